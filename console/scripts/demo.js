@@ -1,5 +1,6 @@
 // Fills a cluster with the tenants, keys and traffic of an imaginary company.
 import { setTimeout as sleep } from "node:timers/promises";
+import { until } from "../tests/cluster.js";
 
 const [KIB, MIB] = [2 ** 10, 2 ** 20];
 const HOUR_MS = 3_600_000;
@@ -39,6 +40,54 @@ async function fillShop(shop) {
   }));
 }
 
+const NAMES = ["Ada", "Grace", "Alan", "Edsger", "Barbara", "Donald", "Margaret"];
+
+/** The keys of a typical Redis application, of every type. */
+async function fillRedis(shop) {
+  const times = (length, commandsAt) =>
+    Array.from({ length }, (_, i) => commandsAt(i + 1, NAMES[i % NAMES.length])).flat();
+  const email = (id, name) => `${name.toLowerCase()}${id}@example.com`;
+  const users = times(1500, (id, name) => [
+    [
+      "HSET",
+      `user:${id}:profile`,
+      "name",
+      name,
+      "email",
+      email(id, name),
+      "plan",
+      id % 5 ? "free" : "plus",
+      "orders",
+      id % 23,
+    ],
+    [
+      "SET",
+      `user:${id}:cart`,
+      JSON.stringify({ currency: "EUR", items: [{ sku: `A-${id}`, quantity: 2 }] }),
+      "EX",
+      86_400 + 97 * id,
+    ],
+    ["SADD", `user:${id}:wishlist`, `A-${id % 90}`, `B-${id % 70}`, `C-${id % 40}`],
+  ]);
+  const others = times(240, (id, name) => [
+    ["ZADD", "leaderboard", (id * 7919) % 10_000, `${name.toLowerCase()}${id}`],
+    ["RPUSH", "queue:emails", JSON.stringify({ template: "receipt", to: email(id, name) })],
+    ["XADD", "events:orders", "*", "order", 10_400 + id, "status", id % 3 ? "paid" : "shipped"],
+    ["INCRBY", "visits", id],
+  ]);
+  const sessions = times(120, (id) => [
+    ["SET", `session:${(id * 2_654_435_761).toString(16)}`, JSON.stringify({ user: id }), "EX", 3600 + id],
+  ]);
+  const first = ["XADD", "events:orders", "*", "order", 10_400, "status", "paid"];
+  await until("the feature level", async () => (await shop.status("redis/0", first)) === 200);
+  const commands = [...users, ...others];
+  // A script counts as one request, so it leaves no spike in the charts.
+  const script = "for _, words in ipairs(cjson.decode(ARGV[1])) do redis.call(unpack(words)) end";
+  const run = (database, batch) => shop.call(`redis/${database}`, ["EVAL", script, 0, JSON.stringify(batch)]);
+  while (commands.length > 0) await run(0, commands.splice(0, 200));
+  await run(1, sessions);
+}
+
 export async function seed(cluster) {
   const tenants = [];
   for (const [name, diskMib, memoryMib, diskShare, memoryShare, rate, demand] of TENANTS) {
@@ -55,6 +104,7 @@ export async function seed(cluster) {
     tenants.push({ ...tenant, name, demand });
   }
   await fillShop(tenants[0]);
+  await fillRedis(tenants[0]);
   return tenants;
 }
 

@@ -17,6 +17,10 @@ export function field(label, controls, hint) {
   return div("field", h("label", { for: id }, label), div("controls", controls), help);
 }
 
+/** An input for a key, a member or another exact text. */
+export const codeInput = (value = "", required = false) =>
+  h("input", { class: "mono", spellcheck: "false", autocapitalize: "off", value, required });
+
 /** @type {(options: Record<string, string>, selected?: string) => HTMLSelectElement} */
 export const select = (options, selected) =>
   h(

@@ -9,13 +9,7 @@ const INDENT_LEVELS_MAX = 20;
  * Whether the text is a JSON object or array.
  * @param {string} text
  */
-export function isJson(text) {
-  try {
-    return JSON.parse(text) instanceof Object;
-  } catch {
-    return false;
-  }
-}
+export const isJson = (text) => /^\s*[{[]/.test(text) && !jsonError(text);
 
 /** @param {string} json */
 export function formatJson(json) {
@@ -29,4 +23,18 @@ export function formatJson(json) {
     if (tokens[index + 1] === ":") return span("json-name", token);
     return span(token.startsWith('"') ? "json-string" : "json-literal", token);
   });
+}
+
+/** @type {(json: string, gap: string) => string} Writes JSON on one line, with `gap` after each comma and colon. */
+export const inlineJson = (json, gap) =>
+  (json.match(TOKEN) ?? []).map((token) => (token === "," || token === ":" ? token + gap : token)).join("");
+
+/** @type {(text: string) => string | undefined} The browser's description of the first syntax error. */
+export function jsonError(text) {
+  try {
+    JSON.parse(text);
+    return undefined;
+  } catch (error) {
+    return String(error).replace(/^SyntaxError: | in JSON at position \d+| is not valid JSON$/g, "");
+  }
 }

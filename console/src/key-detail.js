@@ -1,15 +1,16 @@
 // The selected key: its figures, its value and its actions.
 /** @import { Folder } from "./keys.js" */
 /** @import { Entry } from "./store.js" */
-import { hasCode } from "./client.js";
 import { copy } from "./clipboard.js";
 import { openDialog } from "./dialog.js";
 import { div, h, render } from "./dom.js";
-import { bytes, duration, printable } from "./format.js";
+import { bytes, duration, printable, words } from "./format.js";
 import { icon } from "./icons.js";
+import { changeExpiry, deleteKey, renameKey } from "./key-dialogs.js";
 import { editKey } from "./key-editor.js";
-import { editMember, showMembers } from "./key-members.js";
-import { describeCollection, TYPES } from "./members.js";
+import { showMembers } from "./key-members.js";
+import { newMember } from "./member-dialogs.js";
+import { describeCollection } from "./members.js";
 import { mayWrite } from "./session.js";
 import { everySecond, keepFresh } from "./tasks.js";
 import { valueView } from "./value.js";
@@ -27,19 +28,15 @@ const REFRESH_MS = 30_000;
  */
 export function showKey(element, folder, key, signal) {
   const [errors, summary, value] = [div("slot"), div("stack slot", loading()), div("slot")];
-  const close = h(
-    "a",
-    { class: "button quiet", href: folder.link(folder.prefix), "aria-label": "Close" },
-    icon("close"),
-  );
+  const close = h("a", { class: "button quiet", href: folder.linkHere(), "aria-label": "Close" }, icon("close"));
   const title = div("detail-head", h("h2", { class: "mono" }, printable(key)), close);
   element.replaceChildren(div("padded stack", title, errors, summary, value));
   /** @type {Entry | undefined} */
   let entry;
-  const members = showMembers(folder, key, signal);
+  const members = showMembers(folder, key, () => refresh(), signal);
 
   everySecond(signal, () => entry?.expiresAtMs && render(summary, describe(folder, entry)));
-  return keepFresh(signal, errors, async () => {
+  const refresh = keepFresh(signal, errors, async () => {
     const shownRevision = entry?.revision;
     entry = await folder.store.read(key, signal);
     render(
@@ -49,13 +46,14 @@ export function showKey(element, folder, key, signal) {
         : empty("search", "This key does not exist", "It may have been deleted, or it expired."),
     );
     if (entry?.collection) {
-      await members.read(entry.collection.type);
+      await members.read(entry.collection);
       if (!members.element.isConnected) value.replaceChildren(members.element);
     } else if (entry?.revision !== shownRevision) {
       value.replaceChildren(...(entry ? [valueView(entry)] : []));
     }
     return REFRESH_MS;
   });
+  return refresh;
 }
 
 /** @type {(folder: Folder, entry: Entry) => HTMLElement[]} */
@@ -64,10 +62,8 @@ function describe(folder, entry) {
   const { collection } = entry;
   return [
     facts([
-      [
-        "Size",
-        collection ? `${bytes(collection.size)} in a ${describeCollection(collection)}` : bytes(entry.value.length),
-      ],
+      ["Type", collection ? words(describeCollection(collection)) : "String"],
+      ["Size", bytes(collection?.size ?? entry.value.length)],
       ["Revision", String(entry.revision)],
       ["Time left", entry.expiresAtMs === undefined ? "No expiry" : duration(entry.expiresAtMs - performance.now())],
     ]),
@@ -76,8 +72,13 @@ function describe(folder, entry) {
       isWritable && !collection && button("Edit", () => editKey(folder, entry), { symbol: "edit" }),
       isWritable &&
         collection &&
-        !TYPES[collection.type].isReadOnly &&
-        button("Add member", () => editMember(folder, entry.key, collection.type), { symbol: "plus" }),
+        button(
+          collection.type === "stream" ? "Add entry" : "Add member",
+          () => newMember(folder, entry.key, collection.type),
+          { symbol: "plus" },
+        ),
+      isWritable && button("Rename", () => renameKey(folder, entry)),
+      isWritable && button("Change expiry", () => changeExpiry(folder, entry)),
       !collection && button("Copy as curl", () => copyCommand(folder.store.curl(entry.key)), { symbol: "copy" }),
       isWritable && button("Delete", () => deleteKey(folder, entry), { kind: "danger", symbol: "trash" }),
     ),
@@ -89,31 +90,4 @@ async function copyCommand(command) {
   if (await copy(command)) return toast("Copied. The command reads your key from $INSIDB_API_KEY.");
   const advice = h("p", {}, "The browser denied access to the clipboard. Copy the command from here.");
   openDialog({ title: "Copy as curl", body: [advice, h("code", { class: "secret" }, command)] });
-}
-
-/** @type {(folder: Folder, entry: Entry) => void} */
-function deleteKey(folder, entry) {
-  async function run() {
-    try {
-      await folder.store.delete(entry);
-    } catch (error) {
-      if (!hasCode(error, "precondition_failed")) throw error;
-      throw new Error("Somebody else changed this key, so it was not deleted. Cancel to see the change.", {
-        cause: error,
-      });
-    } finally {
-      folder.refresh();
-    }
-    dialog.close();
-    location.hash = folder.link(folder.prefix);
-    toast("Key deleted");
-  }
-  const name = h("code", {}, printable(entry.key));
-  const body = h(
-    "p",
-    {},
-    name,
-    ` and its ${entry.collection ? "members" : "value"} will be deleted from the ${folder.store.name}. This cannot be undone.`,
-  );
-  const dialog = openDialog({ title: "Delete this key?", body, action: { label: "Delete key", destroys: true, run } });
 }

@@ -5,13 +5,17 @@
 import { hasCode } from "./client.js";
 import { openDialog } from "./dialog.js";
 import { div, h } from "./dom.js";
-import { field, quantityField, select } from "./fields.js";
+import { codeInput, field, quantityField, select } from "./fields.js";
 import { printable, TIME_UNITS } from "./format.js";
-import { folderOf } from "./store.js";
+import { folderOf } from "./key-names.js";
+import { memberFields } from "./member-dialogs.js";
+import { createCollection, TYPE_NAMES } from "./members.js";
 import { valueEditor, valueView } from "./value.js";
 import { notice, toast } from "./widgets.js";
 
 const TTL_MS_SUGGESTED = 3_600_000;
+const TTL_MS_MAX = 315_360_000_000;
+const NAME_TAKEN = "A key with this name exists. Choose another name, or edit that key.";
 
 /**
  * @param {Folder} folder
@@ -19,15 +23,18 @@ const TTL_MS_SUGGESTED = 3_600_000;
  */
 export function editKey(folder, entry) {
   const { store } = folder;
-  const name = h("input", {
-    class: "mono",
-    required: true,
-    spellcheck: "false",
-    autocapitalize: "off",
-    value: folderOf(folder.prefix),
-  });
+  const name = codeInput(folderOf(folder.prefix), true);
+  const types = select(TYPE_NAMES);
   const value = valueEditor(entry);
-  const expiry = expiryField(entry);
+  const content = div("", value.element);
+  /** @type {ReturnType<typeof memberFields> | undefined} The first member of a new collection. */
+  let member;
+  types.onchange = () => {
+    member = types.value === "string" ? undefined : memberFields(/** @type {CollectionType} */ (types.value));
+    content.replaceChildren((member ?? value).element);
+  };
+  // "Keep" is the default even for a key without an expiry: a touch can add one without changing the revision.
+  const expiry = expiryField(entry ? "keep" : "never");
   const conflict = h("div", { class: "stack slot", tabindex: -1 });
   let revision = entry?.revision ?? 0;
 
@@ -35,11 +42,11 @@ export function editKey(folder, entry) {
   async function run() {
     const key = entry?.key ?? name.value;
     try {
-      await store.write(key, value.content(), revision, expiry.value());
+      if (!member) await store.write(key, value.content(), revision, expiry.value());
+      else if (!(await createCollection(store, key, member.draft(), expiry.value()))) throw new Error(NAME_TAKEN);
     } catch (error) {
       if (!hasCode(error, "precondition_failed")) throw error;
-      if (!entry)
-        throw new Error("A key with this name exists. Choose another name, or edit that key.", { cause: error });
+      if (!entry) throw new Error(NAME_TAKEN, { cause: error });
       showConflict(await store.read(key));
       return "stay";
     }
@@ -67,8 +74,8 @@ export function editKey(folder, entry) {
     body: [
       entry
         ? h("p", {}, h("code", {}, printable(entry.key)))
-        : field("Key", name, "A slash makes a folder, as in users/42."),
-      value.element,
+        : div("columns", field("Key", name, "A colon or slash makes a folder, as in user:42."), field("Type", types)),
+      content,
       expiry.element,
       conflict,
     ],
@@ -78,15 +85,22 @@ export function editKey(folder, entry) {
   name.setSelectionRange(name.value.length, name.value.length);
 }
 
-/** @param {Entry} [entry] */
-function expiryField(entry) {
-  // "Keep" is the default even for a key without an expiry: a touch can add one without changing the revision.
-  const choice = select({ ...(entry && { keep: "Keep as it is" }), never: "No expiry", after: "Expire after…" });
+/** @param {"keep" | "never" | "after"} initial */
+export function expiryField(initial) {
+  const choice = select(
+    { ...(initial === "keep" && { keep: "Keep as it is" }), never: "No expiry", after: "Expire after…" },
+    initial,
+  );
   const ttl = quantityField("Time to live", TIME_UNITS, TTL_MS_SUGGESTED);
   choice.onchange = () => (ttl.element.hidden = ttl.element.disabled = choice.value !== "after");
-  ttl.element.hidden = ttl.element.disabled = true;
+  ttl.element.hidden = ttl.element.disabled = initial !== "after";
   return {
     element: div("columns", field("Expiry", choice), ttl.element),
-    value: () => (choice.value === "keep" || choice.value === "never" ? choice.value : ttl.value()),
+    value() {
+      if (choice.value === "keep" || choice.value === "never") return choice.value;
+      if (ttl.value() < 1 || ttl.value() > TTL_MS_MAX)
+        throw new Error("The time to live must be above 0, and at most ten years.");
+      return ttl.value();
+    },
   };
 }

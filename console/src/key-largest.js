@@ -3,22 +3,21 @@
 import { openDialog } from "./dialog.js";
 import { div, h, render, span } from "./dom.js";
 import { bytes, plural, printable } from "./format.js";
-import { nextStart } from "./store.js";
+import { scan } from "./key-listing.js";
 import { failure, meter } from "./widgets.js";
 
-const PAGE_KEYS = 1000;
 const SHOWN_KEYS = 10;
 
 /** @param {Folder} folder */
-export async function showLargest({ store, prefix, linkToKey }) {
+export async function showLargest(folder) {
+  const { store, prefix, linkToKey } = folder;
   const [progress, results, errors] = [h("p", { class: "muted" }, "Scanning…"), div("slot"), div("slot")];
   const title = `Largest keys in ${prefix ? printable(prefix) : `the ${store.name}`}`;
   const { close, signal } = openDialog({ title, body: [progress, results, errors], isWide: true });
   /** @type {ListedKey[]} */
   let largest = [];
   let [keyCount, valueBytes] = [0, 0];
-  /** @type {import("./store.js").PageStart | undefined} */
-  let after;
+  const found = () => `${plural(keyCount, "key")} with ${bytes(valueBytes)} of values`;
 
   /** @param {ListedKey} entry */
   const row = ({ key, key_base64: base64, size }) =>
@@ -33,17 +32,14 @@ export async function showLargest({ store, prefix, linkToKey }) {
     );
 
   try {
-    do {
-      const listing = await store.list({ prefix, ...after, limit: PAGE_KEYS }, signal);
-      const { entries } = listing;
-      after = nextStart(listing);
+    for await (const entries of scan(folder, signal)) {
       keyCount += entries.length;
       valueBytes += entries.reduce((sum, entry) => sum + entry.size, 0);
       largest = [...largest, ...entries].sort((a, b) => b.size - a.size).slice(0, SHOWN_KEYS);
-      const found = `${plural(keyCount, "key")} with ${bytes(valueBytes)} of values`;
-      render(progress, after === undefined ? `${found}, subfolders included.` : `Scanning… ${found} so far.`);
+      render(progress, `Scanning… ${found()} so far.`);
       render(results, keyCount > 0 && h("ol", { class: "ranking" }, largest.map(row)));
-    } while (after !== undefined && progress.isConnected);
+    }
+    render(progress, `${found()}, subfolders included.`);
   } catch (error) {
     render(progress, `The scan stopped after ${plural(keyCount, "key")}.`);
     render(errors, failure(error));

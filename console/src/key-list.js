@@ -1,31 +1,36 @@
 // One page of a folder. The server groups the keys into folders, so a page costs the same however many keys there are.
 /** @import { Child } from "./dom.js" */
+/** @import { FolderPage } from "./key-listing.js" */
 /** @import { Folder } from "./keys.js" */
 /** @import { PageStart } from "./store.js" */
 import { h, render, span } from "./dom.js";
 import { bytes, duration, plural, printable } from "./format.js";
 import { icon } from "./icons.js";
 import { editKey } from "./key-editor.js";
+import { readFolder } from "./key-listing.js";
+import { folderOf } from "./key-names.js";
 import { mayWrite } from "./session.js";
 import { describeCollection } from "./members.js";
-import { folderOf, nextStart } from "./store.js";
 import { everySecond, keepFresh, restartable } from "./tasks.js";
 import { badge, button, empty, pager } from "./widgets.js";
 
-const PAGE_ROWS = 50;
 /** The watch reports changes sooner. This interval matters only while the watch is down. */
 const REFRESH_MS = 30_000;
 
 /**
+ * @callback ShowList
  * @param {HTMLElement} element
  * @param {HTMLElement} errors
  * @param {Folder} folder
  * @param {() => string} selectedKey
  * @param {AbortSignal} signal
+ * @returns {{refresh: () => void, redraw: () => void}}
  */
+
+/** @type {ShowList} */
 export function showList(element, errors, folder, selectedKey, signal) {
   const nextPage = restartable(signal);
-  /** @type {{listing: Listing, afters: PageStart[], readAtMs: number, changed: ListedKey[]} | undefined} */
+  /** @type {{listing: FolderPage, afters: PageStart[], readAtMs: number, changed: ListedKey[]} | undefined} */
   let page;
   let refresh = () => {};
 
@@ -34,8 +39,7 @@ export function showList(element, errors, folder, selectedKey, signal) {
     const pageSignal = nextPage();
     element.ariaBusy = "true";
     refresh = keepFresh(pageSignal, errors, async () => {
-      const request = { prefix: folder.prefix, ...afters.at(-1), limit: PAGE_ROWS, delimiter: "/" };
-      const listing = await folder.store.list(request, pageSignal).catch((error) => {
+      const listing = await readFolder(folder, afters.at(-1), pageSignal).catch((error) => {
         if (!page && !pageSignal.aborted) render(element); // The rows still belong to the previous folder.
         throw error;
       });
@@ -54,8 +58,8 @@ export function showList(element, errors, folder, selectedKey, signal) {
   function redraw() {
     if (!page) return;
     const { listing, afters, changed, readAtMs } = page;
-    const { entries, folders = [], folders_base64: binaryFolders = [] } = listing;
-    const [next, folderCount] = [nextStart(listing), folders.length + binaryFolders.length];
+    const { entries, folders, binaryFolders, next } = listing;
+    const folderCount = folders.length + binaryFolders.length;
     if (entries.length + folderCount + afters.length === 0) return render(element, nothingHere(folder));
     const ageMs = performance.now() - readAtMs;
     const rows = [
@@ -70,7 +74,7 @@ export function showList(element, errors, folder, selectedKey, signal) {
     ];
     const toPrevious = afters.length > 0 && (() => turnTo(afters.slice(0, -1)));
     const toNext = next !== undefined && (() => turnTo([...afters, next]));
-    render(element, table(rows), pager(summary.filter(Boolean).join(" · "), toPrevious, toNext));
+    render(element, keyTable(rows), pager(summary.filter(Boolean).join(" · "), toPrevious, toNext));
   }
 
   turnTo([]);
@@ -80,22 +84,22 @@ export function showList(element, errors, folder, selectedKey, signal) {
 
 /**
  * Lists the prefixes that a restricted API key may read, in place of a folder that it may not list.
- * @type {(element: HTMLElement, errors: HTMLElement, folder: Folder) => ReturnType<typeof showList>}
+ * @type {ShowList}
  */
 export function showPermitted(element, errors, folder) {
   const { read, write } = folder.session.rights;
   const rows = [...new Set([...read, ...write])].sort().map((prefix) => folderRow(folder, prefix, prefix));
   element.ariaBusy = null;
   render(errors);
-  render(element, table(rows), pager("This API key may read only these prefixes.", false, false));
+  render(element, keyTable(rows), pager("This API key may read only these prefixes.", false, false));
   return { refresh() {}, redraw() {} };
 }
 
 /** @type {(folder: Folder, key: string) => string} */
-const nameIn = ({ prefix }, key) => key.slice(folderOf(prefix).length) || key;
+const nameIn = ({ prefix, pattern }, key) => (pattern ? key : key.slice(folderOf(prefix).length) || key);
 
 /** @param {Child} rows */
-function table(rows) {
+export function keyTable(rows) {
   const titles = [h("th", {}, "Name"), h("th", { class: "number" }, "Size"), h("th", { class: "number" }, "Time left")];
   const content = h("table", { class: "rows key-rows" }, h("thead", {}, h("tr", {}, titles)), h("tbody", {}, rows));
   return h("div", { class: "scroll", "data-id": "table" }, content);
@@ -112,9 +116,9 @@ const binaryName = (symbol, base64) =>
   span("row-link mono muted", icon(symbol), span("name", printable(base64)), badge("base64"));
 
 /** @type {(folder: Folder, entry: ListedKey, ageMs: number, isSelected: boolean, isChanged: boolean) => HTMLElement} */
-function keyRow(folder, entry, ageMs, isSelected, isChanged) {
+export function keyRow(folder, entry, ageMs, isSelected, isChanged) {
   const { key, key_base64: base64 = "", type, length = 0, size, ttl_ms: ttlMs } = entry;
-  const target = { href: folder.link(folder.prefix, key), "aria-current": isSelected && "true" };
+  const target = { href: folder.linkHere(key), "aria-current": isSelected && "true" };
   const collection = type && badge(describeCollection({ type, length }));
   const name =
     key === undefined
@@ -142,9 +146,9 @@ function nothingHere(folder) {
     return empty(
       "search",
       "No keys with this prefix",
-      "Shorten the prefix, or try the other store. Upper and lower case differ.",
+      "Shorten the prefix, or use a pattern such as *name*. Upper and lower case differ.",
     );
   const create = mayWrite(session, prefix) && button("Create a key", () => editKey(folder), { symbol: "plus" });
-  const advice = "Keys appear here as soon as they are written. A slash in a name makes a folder.";
+  const advice = "Keys appear here as soon as they are written. A colon or slash in a name makes a folder.";
   return empty("folder", `The ${store.name} is empty`, advice, create);
 }

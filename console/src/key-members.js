@@ -1,66 +1,82 @@
-// The members of the selected collection, page by page, and the dialogs that change them.
+// The members of the selected collection, page by page, from a position or through a search.
 /** @import { Folder } from "./keys.js" */
 /** @import { Member } from "./members.js" */
-import { openDialog } from "./dialog.js";
 import { div, h, render } from "./dom.js";
-import { field } from "./fields.js";
-import { printable } from "./format.js";
-import { addMember, changeMember, readMembers, TYPES } from "./members.js";
+import { icon } from "./icons.js";
+import { editMember, removeMember } from "./member-dialogs.js";
+import { readMembers, TYPES } from "./members.js";
 import { mayWrite } from "./session.js";
-import { textOf } from "./value.js";
-import { badge, button, pager, toast } from "./widgets.js";
+import { decode, inlineView } from "./value.js";
+import { pager, searchBox } from "./widgets.js";
 
-/** @param {string} base64 */
-const decode = (base64) => textOf(Uint8Array.from(atob(base64), (char) => char.charCodeAt(0)));
+/** @typedef {{type: CollectionType, length: number}} Collection */
 
-/** @param {string} base64 */
-function shown(base64) {
-  const text = decode(base64);
-  return text === undefined ? [printable(base64), " ", badge("base64")] : printable(text);
-}
+/** @type {(label: string, symbol: "edit" | "trash", onclick: () => void) => HTMLElement} */
+const rowButton = (label, symbol, onclick) =>
+  h("button", { class: "button quiet", title: label, "aria-label": label, onclick }, icon(symbol));
 
 /** @param {Member} field */
 const shownField = ({ name = "", value = "" }) =>
-  h("div", {}, h("span", { class: "muted" }, shown(name), ": "), shown(value));
+  h("div", {}, h("span", { class: "muted" }, inlineView(name), ": "), inlineView(value));
 
 /**
  * @param {Folder} folder
  * @param {string} key
+ * @param {() => void} refresh Causes a call of `read`.
  * @param {AbortSignal} signal
  */
-export function showMembers(folder, key, signal) {
-  const element = div("stack members");
-  /** @param {CollectionType} type */
-  const isWritable = (type) => mayWrite(folder.session, key) && !TYPES[type].isReadOnly;
-  /** @type {(number | string)[]} Where each page up to the shown one begins. */
-  let starts = [0];
+export function showMembers(folder, key, refresh, signal) {
+  const search = searchBox("Search members", () => restart(jump));
+  const jump = h("input", { class: "jump", oninput: () => restart(search.input) });
+  const page = div("");
+  const element = div("stack members", div("controls", search.element, jump), page);
+  const isWritable = mayWrite(folder.session, key);
+  /** @type {string[]} Where each page up to the shown one begins, except the first. */
+  let starts = [];
   /** @type {CollectionType | undefined} */
   let shownType;
 
-  /** @param {(number | string)[]} wanted */
+  /** @param {string[]} wanted */
   function turnTo(wanted) {
     starts = wanted;
-    folder.refresh();
+    refresh();
   }
 
-  /** @param {CollectionType} type */
-  async function read(type) {
-    if (type !== shownType) [starts, shownType] = [[0], type];
+  /** @param {HTMLInputElement} other A search and a position exclude each other. */
+  function restart(other) {
+    other.value = "";
+    turnTo([]);
+  }
+
+  /** @param {Collection} collection */
+  async function read(collection) {
+    const { type } = collection;
+    const { name, value, position = "" } = TYPES[type];
+    if (type !== shownType) [starts, shownType, jump.value] = [[], type, ""];
+    jump.hidden = !position;
+    jump.ariaLabel = jump.placeholder = `Go to ${position.toLowerCase()}`;
     const pages = starts;
-    const { members, next } = await readMembers(folder.store, key, type, pages.at(-1) ?? 0, signal);
-    const { name, value } = TYPES[type];
-    const titles = [name ?? "Index", value, isWritable(type) && "Actions"].map(
-      (title) => title && h("th", { class: title === "Actions" ? "number muted" : "muted" }, title),
+    const query = { type, from: pages.at(-1) ?? startAt(jump.value.trim(), collection), search: search.input.value };
+    const { members, next } = await readMembers(folder.store, key, query, signal);
+    const titles = [members[0]?.index !== undefined && position, name, value, isWritable && "Actions"].map(
+      (title) => title && h("th", { class: `muted column-${title.toLowerCase()}` }, title),
     );
     const rows = members.map((member) => row(type, member));
     render(
-      element,
-      h("table", { "aria-label": "Members" }, h("thead", {}, h("tr", {}, titles)), h("tbody", {}, rows)),
-      pager(
-        `Page ${pages.length}`,
-        pages.length > 1 && (() => turnTo(pages.slice(0, -1))),
-        next !== undefined && (() => turnTo([...pages, next])),
-      ),
+      page,
+      rows.length > 0
+        ? h("table", { "aria-label": "Members" }, h("thead", {}, h("tr", {}, titles)), h("tbody", {}, rows))
+        : h(
+            "p",
+            { class: "empty muted" },
+            next ? "Nothing found so far. Next continues the search." : "Nothing found.",
+          ),
+      (pages.length > 0 || next) &&
+        pager(
+          `Page ${pages.length + 1}`,
+          pages.length > 0 && (() => turnTo(pages.slice(0, -1))),
+          next !== undefined && (() => turnTo([...pages, next])),
+        ),
     );
   }
 
@@ -70,55 +86,33 @@ export function showMembers(folder, key, signal) {
     // A text area would change the line endings.
     const isEditable = value !== undefined && decode(value)?.includes("\r") === false;
     const actions = [
-      isEditable && button("Edit", () => editMember(folder, key, type, member), { kind: "quiet" }),
-      button("Remove", () => remove(folder, key, type, member), { kind: "quiet" }),
+      isEditable && rowButton("Edit", "edit", () => editMember(folder, key, type, member)),
+      rowButton("Remove", "trash", () => removeMember(folder, key, type, member)),
     ];
     return h(
       "tr",
       // Equal ids keep a row's buttons, so the id must change with the member.
       { "data-id": `${name ?? index} ${value}` },
-      h("td", { class: "mono" }, name === undefined ? String(index) : shown(name)),
-      value !== undefined && h("td", { class: "mono" }, shown(value)),
+      index !== undefined && h("td", { class: "mono muted" }, String(index)),
+      name !== undefined && h("td", { class: "mono" }, inlineView(name)),
+      value !== undefined && h("td", { class: "mono" }, inlineView(value)),
       fields && h("td", { class: "mono" }, fields.map(shownField)),
-      isWritable(type) && h("td", {}, div("actions", actions)),
+      isWritable && h("td", {}, div("actions", actions)),
     );
   }
 
   return { element, read };
 }
 
-/** @type {(folder: Folder, key: string, type: CollectionType, member?: Member) => void} */
-export function editMember(folder, key, type, member) {
-  const labels = TYPES[type];
-  const name = h("input", { class: "mono", spellcheck: "false", autocapitalize: "off" });
-  const value = h("textarea", { class: "mono", spellcheck: "false", rows: type === "zset" ? 1 : 6 });
-  value.value = decode(member?.value ?? "") ?? "";
-  async function run() {
-    const { store } = folder;
-    const change = member
-      ? changeMember(store, key, type, member, value.value)
-      : addMember(store, key, type, name.value, value.value);
-    await change.finally(folder.refresh);
-    toast(member ? "Member saved" : "Member added");
+/** @type {(position: string, collection: Collection) => string} A negative rank or index counts from the end. */
+function startAt(position, { type, length }) {
+  if (type === "stream") {
+    if (!/^(\d+(-\d*)?)?$/.test(position))
+      throw new Error("An id is a time in milliseconds, such as 1700000000000 or 1700000000000-1.");
+    return position.replace(/-$/, "") || "0";
   }
-  const head = member
-    ? member.name !== undefined && h("p", {}, h("code", {}, shown(member.name)))
-    : labels.name && field(labels.name, name);
-  const body = [head, labels.value && field(labels.value, value)];
-  openDialog({ title: member ? "Edit member" : "New member", body, action: { label: member ? "Save" : "Add", run } });
-}
-
-/** @type {(folder: Folder, key: string, type: CollectionType, member: Member) => void} */
-function remove(folder, key, type, member) {
-  async function run() {
-    await changeMember(folder.store, key, type, member).finally(folder.refresh);
-    toast("Member removed");
-  }
-  const body = h(
-    "p",
-    {},
-    h("code", {}, shown(member.name ?? member.value ?? "")),
-    " will be removed. This cannot be undone.",
-  );
-  openDialog({ title: "Remove this member?", body, action: { label: "Remove member", destroys: true, run } });
+  if (!/^-?\d*$/.test(position))
+    throw new Error("A rank or index is a whole number. The first is 0, and the last is -1.");
+  const index = Number(position) || 0;
+  return String(index < 0 ? Math.max(0, length + index) : Math.min(index, length));
 }

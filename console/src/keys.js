@@ -1,20 +1,25 @@
 // The Keys screen: usage above, a folder's list on the left, the selected key on the right. One watch refreshes both.
 /** @import { Session } from "./session.js" */
 import { div, h, render, span } from "./dom.js";
-import { printable } from "./format.js";
+import { select } from "./fields.js";
+import { plural, printable } from "./format.js";
 import { showKey } from "./key-detail.js";
 import { editKey } from "./key-editor.js";
 import { showLargest } from "./key-largest.js";
 import { showList, showPermitted } from "./key-list.js";
+import { escapePattern, folderOf, foldersOf, parsePattern } from "./key-names.js";
+import { showSearch } from "./key-search.js";
+import { TYPE_NAMES } from "./members.js";
 import { href } from "./route.js";
 import { mayRead } from "./session.js";
-import { folderOf, Store, STORE_NAMES } from "./store.js";
+import { Store, STORE_NAMES } from "./store.js";
 import { keepFresh, restartable } from "./tasks.js";
 import { usageTiles } from "./usage.js";
 import { watch } from "./watch.js";
 import { button, empty, pageHead, searchBox, tile } from "./widgets.js";
 
 const USAGE_REFRESH_MS = 5000;
+const COUNT_REFRESH_MS = 30_000;
 const TYPING_PAUSE_MS = 200;
 
 /**
@@ -23,7 +28,10 @@ const TYPING_PAUSE_MS = 200;
  * @property {Session} session
  * @property {Store} store
  * @property {string} prefix
+ * @property {string} pattern Empty for a folder. All matches start with `prefix`.
+ * @property {string} type Empty for all types.
  * @property {(prefix: string, key?: string) => string} link
+ * @property {(key?: string) => string} linkHere Selects a key, or none, and keeps the list.
  * @property {(key: string) => string} linkToKey Shows a key within its own folder.
  * @property {() => void} refresh
  */
@@ -35,10 +43,16 @@ export function keysScreen(session, signal) {
   const stores = h("nav", { class: "segments", "aria-label": "Stores" });
   const [list, listErrors] = [div("listing"), div("slot inset")];
   const detail = h("section", { class: "card detail", "aria-label": "Selected key", tabindex: -1 });
-  const search = searchBox("Search by prefix", onSearch);
-  const toolbar = div("toolbar", stores, search.element);
+  const search = searchBox("Prefix or pattern", onSearch);
+  search.input.placeholder = "Prefix, or pattern like user:*";
+  const types = Object.assign(select({ "": "All types", ...TYPE_NAMES }), {
+    ariaLabel: "Filter by type",
+    onchange: onSearch,
+  });
+  const toolbar = div("toolbar", stores, search.element, types);
+  const total = span("hint total");
   const browser = h("section", { class: "card browser", "aria-label": "Keys and folders", tabindex: -1 });
-  browser.append(toolbar, div("path", crumbs, live), listErrors, list);
+  browser.append(toolbar, div("path", crumbs, total, live), listErrors, list);
   const element = div("stack keys", head, errors, tiles, div("panes", browser, detail));
 
   /** @type {Folder | undefined} */
@@ -47,7 +61,7 @@ export function keysScreen(session, signal) {
   let listView = { refresh() {}, redraw() {} };
   let refreshKey = () => {};
   let typing = 0;
-  /** @type {string | undefined} The prefix that came from the search box, where the user may have typed on since. */
+  /** @type {string | undefined} The link that came from the search box, where the user may have typed on since. */
   let searched;
 
   render(
@@ -68,13 +82,19 @@ export function keysScreen(session, signal) {
   function onSearch() {
     clearTimeout(typing);
     typing = setTimeout(() => {
-      searched = search.input.value;
-      if (folder && !signal.aborted) location.replace(folder.link(searched));
+      if (!folder || signal.aborted) return;
+      const { isLiteral, prefix } = parsePattern(search.input.value);
+      const pattern = isLiteral ? "" : search.input.value;
+      searched = href("keys", { store: folder.store.id, prefix: isLiteral ? prefix : "", pattern, type: types.value });
+      location.replace(searched);
     }, TYPING_PAUSE_MS);
   }
 
-  /** @type {(id: StoreId, prefix: string) => Folder} */
-  function openFolder(id, prefix) {
+  /** @param {{store: StoreId, prefix: string, pattern: string, type: string}} route */
+  function openFolder(route) {
+    const { store: id, type } = route;
+    const prefix = route.pattern ? parsePattern(route.pattern).prefix : route.prefix;
+    const pattern = route.pattern || (type && `${escapePattern(prefix)}*`);
     const folderSignal = nextFolder();
     const store = new Store(session.client, id);
     /** @type {Folder} */
@@ -82,25 +102,30 @@ export function keysScreen(session, signal) {
       session,
       store,
       prefix,
+      pattern,
+      type,
       link: (to, key = "") => href("keys", { store: id, prefix: to, key }),
+      linkHere: (key = "") => href("keys", { ...route, key }),
       linkToKey: (key) => opened.link(mayRead(session, folderOf(key)) ? folderOf(key) : key, key),
-      refresh: () => [listView.refresh, refreshKey, refreshUsage].forEach((refresh) => refresh()),
+      refresh: () => [listView.refresh, refreshKey, refreshUsage, refreshCount].forEach((refresh) => refresh()),
     };
-    if (prefix !== searched) search.input.value = prefix;
+    if (opened.linkHere() !== searched)
+      [search.input.value, types.value] = [route.pattern || escapePattern(prefix), type];
     searched = undefined;
     render(head, folderHead(opened));
     render(stores, storeLinks(opened));
     render(crumbs, breadcrumbs(opened));
     render(live);
-    if (!mayRead(session, prefix)) {
-      listView = showPermitted(list, listErrors, opened);
-      return opened;
-    }
-    listView = showList(list, listErrors, opened, () => selected, folderSignal);
+    const showRows = pattern ? showSearch : mayRead(session, prefix) ? showList : showPermitted;
+    listView = showRows(list, listErrors, opened, () => selected, folderSignal);
+    const refreshCount = showCount(total, opened, folderSignal);
+    live.hidden = pattern !== "";
+    if (!mayRead(session, prefix)) return opened;
     void watch(store, prefix, folderSignal, {
       onState: (isLive) => render(live, span(isLive ? "dot ok" : "dot warning"), isLive ? "Live" : "Reconnecting…"),
       onChange(key) {
-        listView.refresh();
+        if (!pattern) listView.refresh();
+        refreshCount();
         if (key === undefined || key === selected) refreshKey();
       },
     });
@@ -109,13 +134,15 @@ export function keysScreen(session, signal) {
 
   /** @param {URLSearchParams} parameters */
   function show(parameters) {
-    const id = parameters.get("store") === "cache" ? "cache" : "vs";
-    const prefix = parameters.get("prefix") ?? "";
+    const get = (/** @type {string} */ name) => parameters.get(name) ?? "";
+    /** @type {StoreId} */
+    const store = get("store") === "cache" ? "cache" : "vs";
+    const route = { store, prefix: get("prefix"), pattern: get("pattern"), type: get("type") };
     const row = list.querySelector("[aria-current]");
     const hadFocus = detail.contains(document.activeElement);
-    selected = parameters.get("key") ?? "";
-    if (folder?.store.id === id && folder.prefix === prefix) listView.redraw();
-    else folder = openFolder(id, prefix);
+    selected = get("key");
+    if (folder?.linkHere() === href("keys", route)) listView.redraw();
+    else folder = openFolder(route);
 
     const keySignal = nextKey();
     element.classList.toggle("has-selection", selected !== "");
@@ -131,9 +158,27 @@ export function keysScreen(session, signal) {
   }
 
   detail.onkeydown = (event) => {
-    if (event.key === "Escape" && folder) location.hash = folder.link(folder.prefix);
+    if (event.key === "Escape" && folder) location.hash = folder.linkHere();
   };
   return { element, show };
+}
+
+/**
+ * The server knows only the number of keys in a whole store. Any other count takes a search, which the user must ask for.
+ * @type {(element: HTMLElement, folder: Folder, signal: AbortSignal) => () => void}
+ */
+function showCount(element, { session, store, prefix, pattern }, signal) {
+  if (pattern || prefix || !mayRead(session, "")) {
+    const all = href("keys", { store: store.id, pattern: `${escapePattern(prefix)}*` });
+    render(element, !pattern && h("a", { href: all }, "List and count all"));
+    return () => {};
+  }
+  render(element);
+  // The list reports a failure, so this one goes to a detached element.
+  return keepFresh(signal, div(""), async () => {
+    render(element, plural(await store.command(["DBSIZE"], { signal }), "key"));
+    return COUNT_REFRESH_MS;
+  });
 }
 
 /** @param {Folder} folder */
@@ -158,8 +203,8 @@ function storeLinks({ store }) {
 
 /** @param {Folder} folder */
 function breadcrumbs({ prefix, link }) {
-  const folders = [...prefix.matchAll(/[^/]*\//g)].map(({ 0: name, index }) =>
-    h("a", { class: "mono", href: link(prefix.slice(0, index) + name) }, printable(name)),
+  const folders = foldersOf(prefix).map((path, at, paths) =>
+    h("a", { class: "mono", href: link(path) }, printable(path.slice(paths[at - 1]?.length))),
   );
   return [h("a", { href: link("") }, "All keys"), folders];
 }

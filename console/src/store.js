@@ -1,4 +1,4 @@
-// The data operations on one store. Every write names the revision that it replaces.
+// The data operations on one store. A write of a value names the revision that it replaces.
 /** @import { Client, Options } from "./client.js" */
 import { apiUrl, hasCode, newIdempotencyKey } from "./client.js";
 
@@ -13,17 +13,20 @@ import { apiUrl, hasCode, newIdempotencyKey } from "./client.js";
 
 export const STORE_NAMES = { vs: "Value Store", cache: "Cache" };
 
-/**
- * The text up to and with the last slash.
- * @param {string} key
- */
-export const folderOf = (key) => key.slice(0, key.lastIndexOf("/") + 1);
+/** @typedef {{after?: string, after_base64?: string, delimiter?: string}} PageStart */
 
-/** @typedef {{after?: string, after_base64?: string}} PageStart */
+/** @param {string} base64 */
+export const fromBase64 = (base64) => Uint8Array.from(atob(base64), (char) => char.charCodeAt(0));
 
-/** @type {(listing: Listing) => PageStart | undefined} */
-export const nextStart = ({ next, next_base64: binary }) =>
-  (next ?? binary) ? { after: next, after_base64: binary } : undefined;
+/** @type {(base64: string) => string} Bytes that are not UTF-8 become U+FFFD. */
+export const looseText = (base64) => new TextDecoder("utf-8", { ignoreBOM: true }).decode(fromBase64(base64));
+
+/** @type {(error: Error) => never} Rewrites a Redis error as a sentence, without its code and its position in a script. */
+function throwSentence(error) {
+  if (!hasCode(error, "command_failed")) throw error;
+  const text = error.message.replace(/^[A-Z]+ | script: \w+, on @.*|\.$/g, "");
+  throw new Error(`${text.charAt(0).toUpperCase()}${text.slice(1)}.`, { cause: error });
+}
 
 /** @type {(revision: number) => Record<string, string>} */
 function condition(revision) {
@@ -42,7 +45,7 @@ export class Store {
     this.name = STORE_NAMES[id];
   }
 
-  /** @type {(page: PageStart & {prefix: string, limit: number, delimiter?: string}, signal: AbortSignal) => Promise<Listing>} */
+  /** @type {(page: PageStart & {prefix: string, limit: number}, signal: AbortSignal) => Promise<Listing>} */
   list(page, signal) {
     const json = { ...page, entries: true, values: false, types: "all" };
     return this.client.json(`${this.id}/iterate`, { json, isData: true, signal });
@@ -78,7 +81,7 @@ export class Store {
    */
   async command(words, options) {
     const request = { json: words, headers: { "Upstash-Encoding": "base64" }, isData: true, ...options };
-    return (await this.client.json(`redis/${this.id === "vs" ? 0 : 1}`, request)).result;
+    return (await this.client.json(`redis/${this.id === "vs" ? 0 : 1}`, request).catch(throwSentence)).result;
   }
 
   /**
@@ -107,6 +110,12 @@ export class Store {
     else if (ttlMs !== "never") query.ttl_ms = String(ttlMs);
     const options = { query, body, headers: condition(revision), idempotencyKey: newIdempotencyKey(), isData: true };
     await this.client.send(`${this.id}/raw`, { method: "PUT", ...options });
+  }
+
+  /** @type {(key: string, ttlMs: number | "never") => Promise<void>} */
+  async touch(key, ttlMs) {
+    const json = { key, ttl_ms: ttlMs === "never" ? null : ttlMs };
+    await this.client.send(`${this.id}/touch`, { json, idempotencyKey: newIdempotencyKey(), isData: true });
   }
 
   /** @param {Entry} entry */

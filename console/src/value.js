@@ -3,8 +3,9 @@
 /** @import { Entry } from "./store.js" */
 import { div, h, render, span } from "./dom.js";
 import { field } from "./fields.js";
-import { bytes, count } from "./format.js";
-import { formatJson, isJson } from "./json.js";
+import { bytes, count, printable } from "./format.js";
+import { formatJson, inlineJson, isJson, jsonError } from "./json.js";
+import { fromBase64 } from "./store.js";
 import { badge, button } from "./widgets.js";
 
 const SHOWN_CHARS_MAX = 100_000;
@@ -25,6 +26,15 @@ export function textOf(value) {
   } catch {
     return undefined;
   }
+}
+
+/** @param {string} base64 */
+export const decode = (base64) => textOf(fromBase64(base64));
+
+/** @param {string} base64 A member's name or value. */
+export function inlineView(base64) {
+  const text = decode(base64);
+  return text === undefined ? [printable(base64), " ", badge("base64")] : printable(text);
 }
 
 /** @param {Entry} entry */
@@ -90,6 +100,36 @@ function download({ key, value }) {
 }
 
 /**
+ * A text area that keeps the layout of a text. JSON on one line is indented for editing, and goes back on one line.
+ * @param {string | undefined} text Undefined for a binary value.
+ * @param {number} rows
+ */
+export function textEditor(text, rows) {
+  const area = h("textarea", { class: "mono", rows, spellcheck: "false", autocapitalize: "off" });
+  area.value = text ?? "";
+  // A <textarea> turns every line ending into \n. Only a text with one kind of ending can be restored from that.
+  const lineEnd = text?.includes("\r\n") ? "\r\n" : "\n";
+  const isEditable = area.value.replaceAll("\n", lineEnd) === text;
+  const wasJson = text !== undefined && isJson(text);
+  const gap = ["", " "].find((it) => wasJson && text.length <= SHOWN_CHARS_MAX && inlineJson(text, it) === text);
+  if (gap !== undefined) area.value = div("", formatJson(area.value)).textContent;
+  area.setSelectionRange(0, 0);
+  let accepted = text;
+
+  /** Throws if the text is broken JSON, but only once for the same text. */
+  function typed() {
+    const draft = area.value.replaceAll("\n", lineEnd);
+    const error = (wasJson || /^\s*(\{|\[\s*["{[])/.test(draft)) && jsonError(draft);
+    if (error && draft !== accepted) {
+      accepted = draft;
+      throw new Error(`This is not valid JSON. ${error}. Correct it, or submit it again to store it as it is.`);
+    }
+    return error || gap === undefined ? draft : inlineJson(draft, gap);
+  }
+  return { area, isEditable, typed };
+}
+
+/**
  * Fields for a new value: text, or a file.
  * @param {Entry} [entry]
  * @returns {{element: HTMLElement, content: () => Blob}}
@@ -97,12 +137,7 @@ function download({ key, value }) {
 export function valueEditor(entry) {
   const original = entry?.value ?? new Uint8Array();
   const text = textOf(original);
-  const area = h("textarea", { class: "mono", rows: 9, spellcheck: "false", autocapitalize: "off" });
-  area.value = text ?? "";
-  // A <textarea> turns every line ending into \n. Only a text with one kind of ending can be restored from that.
-  const lineEnd = text?.includes("\r\n") ? "\r\n" : "\n";
-  const typed = () => area.value.replaceAll("\n", lineEnd);
-  const isEditable = typed() === text;
+  const { area, isEditable, typed } = textEditor(text, 12);
   const file = h("input", { type: "file" });
   file.onchange = () => (area.disabled = Boolean(file.files?.length));
   const why = `This value (${bytes(original.length)}) cannot be edited as text. It stays as it is unless you choose a file.`;

@@ -39,7 +39,7 @@ test("many keys are browsed by folder, page and prefix, and the largest are foun
   assert.equal((await names(page))[0], "0050");
   await button(page, "Previous").click();
   await link(page, "0000").waitFor();
-  await field(page, "Search by prefix").fill("users/eu/249");
+  await field(page, "Prefix or pattern").fill("users/eu/249");
   await see(page, "10 keys");
   await link(page, "users/").click();
   await link(page, "count").waitFor();
@@ -155,9 +155,9 @@ test("JSON is formatted without changing a number, and an edit keeps line ending
   await button(page, "Raw").click();
   assert.equal(await shownValue(page).textContent(), value);
   await button(page, "Edit").click();
-  await field(page, "Value").fill("one\ntwo");
+  await field(page, "Value").fill("[1,\n2]");
   await confirm(page, "Save");
-  assert.equal((await tenant.get("doc")).value, "one\r\ntwo");
+  assert.equal((await tenant.get("doc")).value, "[1,\r\n2]");
 });
 
 test("bytes are downloaded and uploaded unchanged", async (t) => {
@@ -209,4 +209,51 @@ test("a space at either end of a name is visible", async (t) => {
   const page = await world.signIn(t, tenant.key);
   await link(page, "a b").waitFor();
   assert.deepEqual(await names(page), ["\\u0020", "\\u0020a", "a", "a\\u0020", "a b"]);
+});
+
+test("JSON on one line is edited indented and saved in its layout, and broken JSON needs a second Save", async (t) => {
+  const { tenant, page } = await openKey(t, "doc", { value: "" });
+  for (const value of ['{"id":12345678901234567890,"a, b":1}', '{"id": 12345678901234567890, "a, b": 1}']) {
+    await tenant.set("doc", value);
+    await see(shownValue(page), '"a, b": 1');
+    await button(page, "Edit").click();
+    const indented = await field(page, "Value").inputValue();
+    assert.equal(indented, '{\n  "id": 12345678901234567890,\n  "a, b": 1\n}');
+    await field(page, "Value").fill(indented.replace("a, b", "c: d"));
+    await confirm(page, "Save");
+    assert.equal((await tenant.get("doc")).value, value.replace("a, b", "c: d"));
+    await see(shownValue(page), "c: d");
+  }
+  await button(page, "Edit").click();
+  await field(page, "Value").fill('{ "id": 1, }');
+  await button(page, "Save").click();
+  await see(page.getByRole("alert"), "This is not valid JSON");
+  await confirm(page, "Save");
+  assert.equal((await tenant.get("doc")).value, '{ "id": 1, }');
+});
+
+test("an expiry is set and removed, and a rename replaces no other key", async (t) => {
+  const { tenant, page } = await openKey(t, "old", { value: "mine" });
+  await tenant.set("taken", "theirs");
+  await button(page, "Change expiry").click();
+  await field(page, "Time to live").fill("0");
+  await button(page, "Save").click();
+  await see(page.getByRole("alert"), "must be above 0");
+  await audit(page);
+  await field(page, "Time to live").fill("2");
+  await confirm(page, "Save");
+  await button(page, "Rename").click();
+  await field(page, "New name").fill("taken");
+  await page.keyboard.press("Enter");
+  await see(page.getByRole("alert"), "A key with this name exists");
+  await audit(page);
+  await field(page, "New name").fill("new:name");
+  await confirm(page, "Rename");
+  await link(page, "name").waitFor();
+  assert.ok((await tenant.get("new:name")).ttl_ms > 3_600_000);
+  await button(page, "Change expiry").click();
+  await field(page, "Expiry").selectOption("never");
+  await confirm(page, "Save");
+  const [old, renamed, taken] = await Promise.all(["old", "new:name", "taken"].map((key) => tenant.get(key)));
+  assert.deepEqual([old, renamed.value, renamed.ttl_ms, taken.value], [null, "mine", undefined, "theirs"]);
 });

@@ -1,0 +1,127 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { parsePattern } from "../src/key-names.js";
+import { audit, button, confirm, field, link, MARKUP, see, setUp } from "./browser.js";
+import { until } from "./cluster.js";
+
+const world = setUp();
+const names = (page) => page.getByRole("table").locator(".name").allTextContents();
+const search = (page, text) => field(page, "Prefix or pattern").fill(text);
+const users = (count) => Array.from({ length: count }, (_, i) => `user:${i}:profile`);
+
+async function tenantWith(keys, store) {
+  const tenant = await world.cluster.tenant("app");
+  await tenant.fill(keys.length, (i) => ({ key: keys[i], value: "" }), store);
+  return tenant;
+}
+
+test("a pattern matches the same keys as on the server", async () => {
+  const keys = [
+    "a",
+    "ab",
+    "aab",
+    "aba",
+    "a*",
+    "a.b",
+    "a\nb",
+    "a]",
+    "a\\",
+    "a-",
+    "a^",
+    "a1",
+    "é$",
+    "a".repeat(400),
+  ].sort();
+  const tenant = await tenantWith(keys);
+  const patterns = String.raw`* a a? a?b a.b *a*b **1 a[^b] a[c-a]* a[b a[]b a[^]b a[\]] a[-^] a[*] a\* a\ é$*`;
+  for (const pattern of [...patterns.split(" "), `${"*a".repeat(30)}b`]) {
+    const { prefix, regex } = parsePattern(pattern);
+    const { result } = await tenant.call("redis/0", ["KEYS", pattern]);
+    assert.deepEqual(
+      keys.filter((key) => key.startsWith(prefix) && regex.test(key)),
+      result,
+      pattern,
+    );
+  }
+});
+
+test("the first colon or slash of a name makes its folders", async (t) => {
+  const logs = Array.from({ length: 200 }, (_, i) => `logs/${i}:30`);
+  const tenant = await tenantWith([...users(4500), ...logs, "page[1]:/a/b", "version"]);
+  const page = await world.signIn(t, tenant.key);
+  await see(page, "4,702 keys");
+  await link(page, "version").waitFor();
+  assert.deepEqual(await names(page), ["logs/", "page[1]:", "user:", "version"]);
+  for (const name of [
+    "logs/",
+    "0:30",
+    "All keys",
+    "user:",
+    "0:",
+    "profile",
+    "All keys",
+    "page[1]:",
+    "/a/b",
+    "List and count all",
+  ]) {
+    await link(page, name).click();
+  }
+  await see(page, "1 match in 1 key");
+});
+
+test("the Cache is searched by pattern and type, and only the counted keys are deleted", async (t) => {
+  const tenant = await tenantWith([...users(1200), "user:1:cart"], "cache");
+  const redis = async (...command) => (await tenant.call("redis/1", command)).result;
+  const hash = `user:${MARKUP}:profile`;
+  await until("the feature level", async () => (await tenant.status("redis/1", ["HSET", hash, "a", 1])) === 200);
+  await redis("SET", { base64: btoa("user:\xff:profile") }, "");
+  const page = await world.signIn(t, tenant.key);
+  await link(page, "Cache").click();
+  await link(page, "user:").waitFor();
+  await search(page, "user:*:profile");
+  await see(page, /^1,202 matches in 1,203 keys/);
+  await button(page, "Next").click();
+  await see(page, "Page 2 of 25");
+  await field(page, "Filter by type").selectOption("hash");
+  await see(page, /^1 match in/);
+  assert.deepEqual(await names(page), [hash]);
+  await audit(page);
+  await field(page, "Filter by type").selectOption("string");
+  await see(page, /^1,201 matches/);
+  await button(page, "Delete matches").click();
+  await redis("SET", "user:late:profile", "");
+  await confirm(page, "Delete 1,201 keys");
+  await link(page, "user:late:profile").waitFor();
+  assert.deepEqual(await redis("KEYS", "*"), ["user:1:cart", hash, "user:late:profile"]);
+});
+
+test("a search is stopped, and keeps what it has found", async (t) => {
+  const page = await world.signIn(t, (await tenantWith(users(1200))).key);
+  await link(page, "user:").waitFor();
+  let isStalled = true;
+  await page.route("**/vs/iterate", (route) => (isStalled && route.request().postDataJSON().after) || route.continue());
+  await search(page, "user:*");
+  await see(page, "Searching… 1,000 matches");
+  await button(page, "Stop").click();
+  await see(page, "Stopped: 1,000 matches");
+  await button(page, "Delete matches").click();
+  await see(page, "The search has not finished");
+  await confirm(page, "Cancel");
+  isStalled = false;
+  await button(page, "Search again").click();
+  await see(page, /^1,200 matches/);
+});
+
+test("an alias searches all its prefixes, and deletes only where it may write", async (t) => {
+  const keys = ["app:", "app:jobs:", "docs/", "secret:"].map((prefix) => prefix + MARKUP);
+  const tenant = await tenantWith(keys);
+  const { alias } = await tenant.call("alias/grant", { read: ["app:", "docs/"], write: ["app:jobs:"] });
+  const page = await world.signIn(t, alias);
+  await search(page, `*${MARKUP}`);
+  await see(page, /^3 matches in 3 readable keys/);
+  await button(page, "Delete matches").click();
+  await see(page, "may not delete 2 of the matches");
+  await audit(page);
+  await confirm(page, "Delete 1 key");
+  assert.deepEqual((await tenant.call("redis/0", ["KEYS", "*"])).result, keys.toSpliced(1, 1));
+});
