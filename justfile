@@ -11,9 +11,11 @@ test-deploy *CHECKS:
     deploy/install-tools.sh
     deploy/test.sh {{CHECKS}}
 
-# Static archive, Debian package, clients, list of components and checksums in a new directory, signed with a minisign key.
+# Static archive, Debian package, image, clients, list of components and checksums in a new directory, signed with a minisign key.
 release KEY DIR="target/dist" PROGRAMS="":
-    deploy/release.sh {{quote(KEY)}} {{quote(DIR)}} {{quote(PROGRAMS)}}
+    test -r {{quote(KEY)}} && minisign -v
+    deploy/release.sh {{quote(DIR)}} {{quote(PROGRAMS)}}
+    deploy/sign.sh {{quote(KEY)}} {{quote(DIR)}}
 
 # Restore a backup, or the newest of a directory, on loopback and compare it. Builds the programs unless they are installed.
 restore-drill BACKUP:

@@ -17,8 +17,7 @@ DEBIAN_FRONTEND=noninteractive apt-get install -qq --no-install-recommends --no-
 python3 -m venv "$tools/python"
 "$tools/python/bin/pip" install --quiet --disable-pip-version-check -r deploy/checks/requirements.txt
 [ -x clients/typescript/node_modules/.bin/tsc ] || npm ci --prefix clients/typescript --include=dev --silent --no-audit --no-fund
-[ -x "$tools/conda/bin/docker-compose" ] || micromamba create -qy -p "$tools/conda" -c conda-forge docker-compose=5.5
-CARGO_PROFILE_DEV_DEBUG=0 cargo install --quiet --locked --debug --root "$tools/cargo" --target-dir "$work" cargo-deb@3.8.0
+[ -x "$tools/conda/bin/actionlint" ] || micromamba create -qy -p "$tools/conda" -c conda-forge actionlint=1.7 docker-compose=5.5
 
 # Installing this package would start a server.
 if [ ! -x "$tools/bin/promtool" ]; then

@@ -1,12 +1,12 @@
 #!/usr/bin/env bash
-# Makes a release for this machine's architecture: an archive, the Debian package, the clients for TypeScript and Python, the
-# list of components, checksums and their signature. With PROGRAMS_DIR it builds nothing, and packs the insid and insic that it finds there.
+# Makes a release for this machine's architecture: an archive, the Debian package, the image, the clients for TypeScript and Python,
+# and the list of components. sign.sh adds the checksums. With PROGRAMS_DIR it compiles nothing, and packs the insid and insic there.
 set -euo pipefail
-[[ $# = [23] ]] || { echo "usage: $0 MINISIGN_SECRET_KEY NEW_DIR [PROGRAMS_DIR]" >&2; exit 2; }
-key=$(realpath -e "$1") out=$(realpath -m "$2") programs=${3:+$(realpath -e "$3")}
+[[ $# = [12] ]] || { echo "usage: $0 NEW_DIR [PROGRAMS_DIR]" >&2; exit 2; }
+out=$(realpath -m "$1") programs=${2:+$(realpath -e "$2")}
 [ ! -e "$out" ] || { echo "$out exists: name a new directory" >&2; exit 2; }
 # A missing tool should not be noticed only after the build.
-{ cargo deb --version && minisign -v && npm --version; } >/dev/null
+hash buildah dpkg-shlibdeps npm python3
 
 cd "$(dirname "$0")/.."
 umask 022
@@ -38,15 +38,15 @@ if [[ $(readelf --dynamic "$work/$name"/*) = *NEEDED* ]]; then
 fi
 
 mkdir -p "$out"
-cp -r README.md CHANGELOG.md LICENSE openapi.json config docs deploy/{restore-drill.sh,haproxy.cfg} "$work/$name"
+install deploy/restore-drill.sh "$work/$name/insidb-restore-drill"
+deploy/docs.py "$work/$name"
 deploy/components.py licenses >"$work/$name/THIRD-PARTY-LICENSES"
 tar -C "$work" --sort=name --owner=0 --group=0 --mtime="@$SOURCE_DATE_EPOCH" -czf "$out/$name.tar.gz" "$name"
-deploy/debian/build.sh "$programs" "$out/" >/dev/null
+deploy/debian/build.sh "$programs" "$version" "$out/insidb_$version-1_$(dpkg --print-architecture).deb" >/dev/null
+deploy/container/rootfs.sh "$programs" "$work/rootfs"
+buildah --root "$work/storage" --runroot "$work/run" --storage-driver vfs build --quiet --pull-never --format docker \
+    --build-context rootfs="$work/rootfs" -t "docker-archive:$out/$name.image.tar:insidb:$version" . >/dev/null
 clients/typescript/pack.sh "$out" >/dev/null
 clients/python/pack.sh "$out" >/dev/null
 deploy/components.py cyclonedx >"$out/$name.cdx.json"
-
-cd "$out"
-sha256sum insidb* >SHA256SUMS
-minisign -S -s "$key" -t "$name" -m SHA256SUMS
 ls -1 "$out"/*

@@ -10,11 +10,12 @@ target=${CARGO_TARGET_DIR:-target}
 TOOLS=$(realpath -e "$target/deploy-tools")
 PROGRAMS=$(realpath -e "${PROGRAMS:-$target/debug}")
 OLD_PROGRAMS=$(realpath -e "${OLD_PROGRAMS:-$PROGRAMS}")
-export TOOLS PROGRAMS OLD_PROGRAMS PATH=$PROGRAMS:$TOOLS/bin:$TOOLS/cargo/bin:$TOOLS/conda/bin:$TOOLS/python/bin:$PATH
+export TOOLS PROGRAMS OLD_PROGRAMS PATH=$PROGRAMS:$TOOLS/bin:$TOOLS/conda/bin:$TOOLS/python/bin:$PATH
 if [ $# = 0 ]; then
     set -- lint crates release package container kubernetes monitoring drill
     testing/skip.sh deploy::rollout "it runs only when it is named; see deploy/README.md"
 fi
+export DPKG_DEB_COMPRESSOR_LEVEL=1
 unset "${!INSIDB_@}"
 
 cargo fetch --quiet --locked

@@ -1,9 +1,10 @@
-# The scripts of this directory and of CI, and the configuration of HAProxy.
+# The scripts of this directory and of CI, GitHub's workflow, and the configuration of HAProxy.
 . deploy/checks/assert.sh
 
 shellcheck .ci/run .ci/*.sh testing/*.sh deploy/*.sh deploy/{container,debian}/*.sh deploy/debian/{postinst,prerm,postrm}
-shellcheck console/test.sh clients/*/*.sh crates/server/tests/openapi/test.sh
+shellcheck .github/*.sh console/test.sh clients/*/*.sh crates/server/tests/openapi/test.sh
 shellcheck --shell bash deploy/checks/*.sh
+actionlint .github/workflows/*.yml
 ruff check --no-cache --config crates/server/tests/redis/clients/pyproject.toml deploy
 mypy --strict --cache-dir /dev/null deploy
 /usr/sbin/haproxy -c -dW -f deploy/haproxy.cfg

@@ -18,8 +18,8 @@ ends_for_good() {
 
 mkdir "$root"
 tar -C "$root" --numeric-owner -xf "$TOOLS/debian.tar"
-deploy/debian/build.sh "$OLD_PROGRAMS" "$root/old.deb" --fast --deb-version 0.0.1
-deploy/debian/build.sh "$PROGRAMS" "$root/new.deb" --fast
+deploy/debian/build.sh "$OLD_PROGRAMS" 0.0.1 "$root/old.deb"
+deploy/debian/build.sh "$PROGRAMS" 0.0.2 "$root/new.deb"
 
 # systemd gets a control group of its own, whichever version of them this machine uses.
 mount -t tmpfs tmpfs /run
@@ -69,6 +69,7 @@ prints '*"outdated_nodes":\["*' client cluster status --json
 
 echo "The unit is valid, and the node works within its confines."
 prints '' inside sh -c 'systemd-analyze verify /lib/systemd/system/insid.service 2>&1'
+inside test -f "$(unit Documentation | cut -d : -f 2)"
 inside systemd-analyze security --offline=true --threshold=20 /lib/systemd/system/insid.service | tail -n 1
 pid=$(unit MainPID)
 prints insidb inside ps -o user= "$pid"
@@ -94,6 +95,7 @@ echo damaged >"$root/var/lib/insidb/node.json"
 ends_for_good 3
 
 echo "A backup is restored as docs/install.md says."
+TMPDIR=$WORK "$root/usr/bin/insidb-restore-drill" "$root/var/backups/insidb"
 inside find /var/lib/insidb -mindepth 1 -delete
 inside insid restore - --data-dir /var/lib/insidb <"$(has_backup | tail -n 1)"
 inside systemctl start insid

@@ -1,14 +1,17 @@
-# A release can be verified as docs/install.md says, its programs run, and its list of components is valid.
+# A release can be verified as docs/install.md says, its programs run, its docs have no dead links, and its list of components is valid.
 . deploy/checks/assert.sh
+links=$PWD/deploy/checks/links.py
 
 minisign -G -W -p "$WORK/insidb.pub" -s "$WORK/insidb.key"
 # This check has no network, so pip builds the wheel with the installed flit_core. For pip, 0 turns the isolation off.
-PIP_NO_BUILD_ISOLATION=0 deploy/release.sh "$WORK/insidb.key" "$WORK/release" "$PROGRAMS"
+PIP_NO_BUILD_ISOLATION=0 deploy/release.sh "$WORK/release" "$PROGRAMS"
+deploy/sign.sh "$WORK/insidb.key" "$WORK/release"
 cd "$WORK/release" || exit
 
 minisign -V -p ../insidb.pub -m SHA256SUMS
-for kind in tar.gz deb tgz whl cdx.json; do
-    prints "*.$kind: OK*" sha256sum --check SHA256SUMS
+sha256sum --check SHA256SUMS
+for kind in tar.gz deb image.tar tgz whl cdx.json; do
+    grep -q "[.]$kind$" SHA256SUMS
 done
 echo >>SHA256SUMS
 fails_with 'verification failed' minisign -V -p ../insidb.pub -m SHA256SUMS
@@ -17,6 +20,16 @@ tar --strip-components 1 -xf ./*.tar.gz
 prints 'insid *' ./insid --version
 prints 'insic *' ./insic --version
 grep -q '^====.* tokio' THIRD-PARTY-LICENSES
+test -s LICENSE
+fails_with usage ./insidb-restore-drill
+prints '*"docker.io/library/insidb:*' tar -xOf ./*.image.tar manifest.json
+
+dpkg --extract ./*.deb ../package
+python3 "$links" ../package
+python3 "$links" .
+mkdir ../dead
+echo '![picture](gone.png) [heading](#gone)' >../dead/page.md
+fails_with $'dead link gone.png\npage.md: dead link #gone' python3 "$links" ../dead
 
 prints None python3 -c '
 import sys
