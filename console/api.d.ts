@@ -62,18 +62,79 @@ interface Counts {
   waiting_us?: number;
 }
 
-interface Traffic {
+interface Owner {
+  key_name: string;
   key_uuid: string;
+}
+
+interface Traffic extends Owner {
   total: Counts;
   minutes?: Counts[];
   memory_bytes?: number;
   connections?: number;
+  relayed_connections?: number;
 }
 
-interface TenantStats {
-  tenants: Traffic[];
+interface Coverage {
   nodes: number;
   nodes_answered: number;
+}
+
+interface TenantStats extends Coverage {
+  tenants: Traffic[];
+}
+
+interface Sender extends Owner {
+  address: string;
+  name: string;
+}
+
+interface LoggedRequest {
+  at_unix_ms: number;
+  sender: Sender;
+  command: string;
+  arguments: string[] | null;
+}
+
+interface Connection {
+  id: number;
+  sender: Sender;
+  protocol: string;
+  library: string;
+  library_version: string;
+  age_s: number;
+  idle_s: number;
+  command: string;
+  waits_for: string;
+}
+
+interface ConnectionGroup extends Owner {
+  host: string;
+  name: string;
+  library: string;
+  connections: number;
+  idle: number;
+}
+
+interface Activity extends Coverage {
+  slow: (LoggedRequest & Record<"batch_size" | "total_us" | "waiting_us" | "running_us" | "commit_us", number>)[];
+  slow_threshold_us: number;
+  commands: { command: string; calls: number; errors: number; running_us: number; total_us: number }[];
+  errors: Record<string, number>;
+  busiest_keys: (Owner & { store: StoreId; key: string | null; requests: number })[];
+  refusals: (LoggedRequest & { reason: string; message: string | null; count: number })[];
+  connections: Connection[];
+  connection_count: number;
+  connection_groups: ConnectionGroup[];
+}
+
+interface Endpoint {
+  node: string;
+  url: string;
+  redis: string | null;
+  sentinel: string | null;
+  sentinel_names: string[];
+  has_tls: boolean;
 }
 
 interface Member {
@@ -109,4 +170,5 @@ interface ClusterStatus {
   last_backup: { age_ms: number; bytes: number } | null;
   attention: { level: "error" | "warning"; message: string; node?: string }[];
   health: Health[];
+  endpoints: Endpoint[];
 }

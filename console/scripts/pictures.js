@@ -2,7 +2,7 @@
 import { join } from "node:path";
 import { parseArgs } from "node:util";
 import { launch, link, newPage, see, signInUrl } from "../tests/browser.js";
-import { REPOSITORY, startCluster } from "../tests/cluster.js";
+import { connectRedis, REPOSITORY, startCluster } from "../tests/cluster.js";
 import { seed, sendTraffic } from "./demo.js";
 
 const { values: options } = parseArgs({ options: { minutes: { type: "string", default: "1" } } });
@@ -11,7 +11,7 @@ let browser;
 
 async function open(key, height) {
   const url = signInUrl(cluster.nodes[0], key);
-  const page = await newPage(browser, url, { viewport: { width: 1120, height }, reducedMotion: "reduce" });
+  const page = await newPage(browser, url, { viewport: { width: 1240, height }, reducedMotion: "reduce" });
   await page.goto(url);
   return page;
 }
@@ -21,15 +21,32 @@ async function save(page, name) {
   await page.screenshot({ path: join(REPOSITORY, `docs/pictures/console-${name}.png`) });
 }
 
+/** Gives the slow log some entries from named clients. */
+async function sendSlowCommands({ key, call }) {
+  await call("redis/0", ["SLOWLOG", "RESET"]);
+  for (const [name, command] of [
+    ["cleanup", `EVAL "for _, p in ipairs(ARGV) do redis.call('KEYS', p) end" 0 *:draft *:tmp *:old *:lock`],
+    ["web-2", "SETBIT seen:today 8000000 1"],
+    ["reports", `EVAL "for i = 1, 200 do redis.call('ZRANGE', KEYS[1], 0, -1) end" 1 leaderboard`],
+  ]) {
+    await (await connectRedis(cluster.nodes[0], key, name)).send(command);
+  }
+}
+
 try {
   const tenants = await seed(cluster);
   await sendTraffic(tenants, 60 * Number(options.minutes));
   browser = await launch();
 
+  await sendSlowCommands(tenants[0]);
+  const activity = await open(tenants[0].key, 740);
+  await link(activity, "Activity").click();
+  await see(activity, "Slow log");
+  await save(activity, "activity");
+
   const keys = await open(tenants[0].key, 810);
-  await link(keys, "config/").click();
-  await link(keys, "checkout").click();
-  await Promise.all(["payment_methods", "Live", "of 16 MiB"].map((text) => see(keys, text)));
+  for (const name of ["user:", "1000:", "cart"]) await link(keys, name).click();
+  await Promise.all(["quantity", "Live", "of 16 MiB"].map((text) => see(keys, text)));
   await save(keys, "keys");
 
   const admin = await open(cluster.root.key, 700);
@@ -41,7 +58,6 @@ try {
   await save(admin, "tenants");
 
   cluster.nodes[2].kill();
-  await admin.setViewportSize({ width: 1120, height: 640 });
   await link(admin, "Cluster").click();
   await see(admin, "1 not responding");
   await admin.getByText("has no leader").first().waitFor({ state: "detached" });

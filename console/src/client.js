@@ -1,4 +1,4 @@
-// Sends requests to the node that served the page. This is the only module that holds the API key.
+// Sends requests to the node that served the page. Only this module and saved-key.js hold the API key.
 //
 // 1. A data request waits for its turn, so that the console uses at most a fifth of the key's rate limit.
 // 2. A request that fails for a passing reason, such as an election, is repeated. Writes carry an idempotency key.

@@ -32,9 +32,22 @@ export function clusterScreen({ client }, signal) {
   return { element: div("stack", pageHead("Cluster", `As the node at ${location.host} sees it`), errors, content) };
 }
 
+/**
+ * A single node has no peer address.
+ * @param {ClusterNode} [node]
+ */
+const titleOf = (node) => node && (node.address || location.host);
+
 /** @param {ClusterStatus} status */
 function attention(status) {
   const items = status.attention.map(({ level, message }) => notice(level, message));
+  if (!status.last_backup) {
+    const advice =
+      status.backup_every_ms === null
+        ? "To schedule backups, add a [backup] table to each node's settings."
+        : "The first scheduled backup has not finished. If this lasts, see the leader's log.";
+    items.push(notice("warning", `No backup is on record. ${advice}`));
+  }
   return h(
     "section",
     { class: "attention", "aria-label": "Needs attention" },
@@ -52,7 +65,8 @@ function summary({
   backup_every_ms: everyMs,
 }) {
   const reachable = nodes.filter((node) => node.reachable).length;
-  const name = (/** @type {string | null | undefined} */ id) => (id ? span("mono name", id) : span("alarming", "None"));
+  const name = (/** @type {string | null | undefined} */ id) =>
+    id ? (titleOf(nodes.find(({ node }) => node === id)) ?? id) : span("alarming", "None");
   const schedule = everyMs === null ? "No schedule is set" : `Scheduled every ${duration(everyMs)}`;
   return [
     tile(
@@ -60,7 +74,7 @@ function summary({
       [String(reachable), " ", span("hint", `of ${nodes.length}`)],
       div("hint", reachable === nodes.length ? "All responding" : `${nodes.length - reachable} not responding`),
     ),
-    tile("Value Store leader", name(leader), div("hint", nodes.find((node) => node.node === leader)?.address)),
+    tile("Value Store leader", name(leader), div("hint mono", leader)),
     tile("Cache leader", name(cacheLeader), div("hint", `Generation ${generation}`)),
     tile(
       "Last backup",
@@ -113,11 +127,12 @@ function nodeCard(status, node) {
     : health?.is_ready
       ? badge("Ready", "ok")
       : badge("Not ready", "warning");
-  const where = [node.address, node.node === status.node && "serves this console"].filter(Boolean).join(" · ");
+  const title = titleOf(node);
+  const id = [span("mono", node.node), node.node === status.node && " · serves this console"];
   return h(
     "section",
-    { class: "card padded stack node", "data-id": node.node, "aria-label": `Node ${node.node}` },
-    div("detail-head", div("", h("h2", { class: "mono" }, node.node), h("p", { class: "hint" }, where)), state),
+    { class: "card padded stack node", "data-id": node.node, "aria-label": `Node ${title}` },
+    div("detail-head", div("", h("h2", {}, title), h("p", { class: "hint" }, id)), state),
     facts([
       ["Value Store", membership(node.values, node.reachable)],
       ["Cache", membership(node.cache, node.reachable)],

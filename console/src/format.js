@@ -60,10 +60,11 @@ export function duration(ms) {
 }
 
 /**
- * A sum of processor or waiting time.
+ * A measured time, from microseconds to days.
  * @param {number} us
  */
 export function timeSpent(us) {
+  if (us < 1000) return `${Math.round(us)} µs`;
   if (us >= 60e6) return duration(us / 1000);
   return us < 1e6 ? `${short.format(us / 1000)} ms` : `${short.format(us / 1e6)} s`;
 }
@@ -88,6 +89,15 @@ export const date = (rfc3339) => dates.format(new Date(rfc3339));
 
 /** @param {string} rfc3339 */
 export const day = (rfc3339) => new Date(rfc3339).toLocaleDateString("en-GB", { dateStyle: "medium" });
+
+/**
+ * The time of day, or the date if that is not today.
+ * @param {number} unixMs
+ */
+export function moment(unixMs) {
+  const at = new Date(unixMs);
+  return at.toDateString() === new Date().toDateString() ? at.toLocaleTimeString("en-GB") : dates.format(at);
+}
 
 /**
  * Turns a code such as `rate_limited` into words.

@@ -3,10 +3,12 @@ import { svg } from "./dom.js";
 
 const CIRCLE = "M8 1.75a6.25 6.25 0 1 0 0 12.5 6.25 6.25 0 0 0 0-12.5z";
 const PATHS = {
+  activity: "M1.5 8.5h3l2-5.5 3 10 2-4.5h3",
   back: "M10 3.5 5.5 8l4.5 4.5",
   bars: "M2.5 3.5h11M2.5 8h7M2.5 12.5h3.5",
   close: "m4 4 8 8m0-8-8 8",
   cluster: "M2.5 2.5h11v4.5h-11zM2.5 9h11v4.5h-11zM5 4.75h.01M5 11.25h.01",
+  command_line: "m2.5 4 4 4-4 4M8.5 12.5h5",
   copy: "M5.5 5.5h8v8h-8zM10.5 3v-.5h-8v8h.5",
   download: "M8 2.5v8M4.75 7.5 8 10.75l3.25-3.25M3 13.5h10",
   edit: "m10.75 2.5 2.75 2.75-7.75 7.75-3.25.5.5-3.25z",

@@ -1,15 +1,18 @@
 // The console's entry point.
 //
-// 1. An API key comes from the sign-in form or from the URL's fragment, and becomes a session.
+// 1. An API key comes from the sign-in form, the URL's fragment or the tab's storage, and becomes a session.
 // 2. The fragment then selects one of the session's screens.
 // 3. A screen loads its data until its signal is aborted. Signing out aborts everything, and drops the API key.
 /** @import { ScreenId, Session } from "./session.js" */
+import { activityScreen } from "./activity.js";
 import { clusterScreen } from "./cluster.js";
+import { commandLineScreen } from "./command-line.js";
 import { div, h, render, span } from "./dom.js";
 import { printable, words } from "./format.js";
 import { icon } from "./icons.js";
 import { keysScreen } from "./keys.js";
 import { currentRoute, href, takeApiKey } from "./route.js";
+import { savedKey, saveKey } from "./saved-key.js";
 import { signInPage } from "./sign-in.js";
 import { restartable } from "./tasks.js";
 import { tenantsScreen } from "./tenants.js";
@@ -18,14 +21,21 @@ import { badge, brand, button, moveThroughRows, toasts } from "./widgets.js";
 /** @typedef {{element: HTMLElement, show?: (parameters: URLSearchParams) => void}} Screen */
 
 /** @type {Record<ScreenId, (session: Session, signal: AbortSignal) => Screen>} */
-const SCREENS = { keys: keysScreen, tenants: tenantsScreen, cluster: clusterScreen };
+const SCREENS = {
+  keys: keysScreen,
+  command_line: commandLineScreen,
+  activity: activityScreen,
+  tenants: tenantsScreen,
+  cluster: clusterScreen,
+};
 const nextPage = restartable(new AbortController().signal);
 
 /** @param {{apiKey?: string, reason?: string}} start */
 function showSignIn(start) {
   const signal = nextPage();
+  if (start.apiKey !== savedKey()) saveKey(undefined);
   document.title = "Sign in · InsiDB";
-  document.body.replaceChildren(signInPage(start, (session) => signal.aborted || showConsole(session)));
+  document.body.replaceChildren(signInPage(start, signal, showConsole));
   document.querySelector("input")?.focus();
 }
 
@@ -72,4 +82,4 @@ addEventListener("hashchange", () => {
   const apiKey = takeApiKey();
   if (apiKey !== undefined) showSignIn({ apiKey });
 });
-showSignIn({ apiKey: takeApiKey() });
+showSignIn({ apiKey: takeApiKey() ?? savedKey() });

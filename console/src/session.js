@@ -2,7 +2,7 @@
 // the cluster is available, because that would be an event in the audit log.
 import { ApiError, Client, hasCode } from "./client.js";
 
-/** @typedef {"keys" | "tenants" | "cluster"} ScreenId */
+/** @typedef {"keys" | "command_line" | "activity" | "tenants" | "cluster"} ScreenId */
 
 /**
  * @typedef {object} Session
@@ -15,7 +15,9 @@ import { ApiError, Client, hasCode } from "./client.js";
 
 /** @type {Rights} */
 const NO_RIGHTS = { read: [], write: [] };
-const REFUSED =
+/** @type {Session["screens"]} */
+const OWN_SCREENS = ["keys", "command_line", "activity"];
+export const REFUSED =
   "The node does not accept this API key. Check that it is complete, and has not expired or been revoked.";
 
 /** @type {(apiKey: string) => Promise<Session>} */
@@ -43,14 +45,15 @@ async function identify(client) {
   ]);
   const rights = access?.rights ?? NO_RIGHTS;
   client.rateLimit = limits?.max_limits.rate_per_second_data_limit ?? Infinity;
-  if (client.rateLimit !== Infinity) return { client, name, role: "tenant", screens: ["keys"], rights };
+  if (client.rateLimit !== Infinity) return { client, name, role: "tenant", screens: OWN_SCREENS, rights };
 
   /** @type {{operators: {name: string, role: "observer" | "admin"}[]} | undefined} */
   const list = await client.json("admin/operators/list").catch(ignore("route_not_found"));
-  if (limits) return { client, name, role: "root", screens: list ? ["keys", "tenants", "cluster"] : ["keys"], rights };
+  if (limits)
+    return { client, name, role: "root", screens: list ? [...OWN_SCREENS, "tenants", "cluster"] : OWN_SCREENS, rights };
   if (!list) throw new Error("An operator's key works only on the private listener. Open the console there.");
   const role = list.operators.find((operator) => operator.name === name)?.role ?? "observer";
-  return { client, name, role, screens: ["tenants", "cluster"], rights };
+  return { client, name, role, screens: ["tenants", "activity", "cluster"], rights };
 }
 
 /** @type {(code: string) => (error: unknown) => undefined} */

@@ -3,7 +3,7 @@
 /** @import { Session } from "./session.js" */
 import { hasCode } from "./client.js";
 import { div, h, render, span } from "./dom.js";
-import { bytes, count, date, latency, optional, printable, timeSpent, words } from "./format.js";
+import { bytes, count, date, latency, optional, plural, printable, timeSpent, words } from "./format.js";
 import { icon } from "./icons.js";
 import { href } from "./route.js";
 import { mayAdminister } from "./session.js";
@@ -18,8 +18,9 @@ import {
   rotateKey,
   WHEN_FULL,
 } from "./tenant-dialogs.js";
-import { chart, peak, reasons, usageTiles } from "./usage.js";
-import { badge, button, empty, facts, loading, notice, pageHead } from "./widgets.js";
+import { rateChart } from "./traffic.js";
+import { reasons, usageTiles } from "./usage.js";
+import { badge, button, empty, facts, loading, notice, pageHead, panel } from "./widgets.js";
 
 const REFRESH_MS = 5000;
 
@@ -62,7 +63,7 @@ export function tenantPage(session, id, signal) {
       const { entity } = await client.json("admin/insight/entity", { json: { key_uuid: id }, signal });
       /** @type {TenantStats} */
       const stats = await client.json("admin/insight/stats", { query: { key_uuid: entity.key_uuid }, signal });
-      render(content, describe(session, entity, stats.tenants[0], refresh));
+      render(content, describe(session, entity, stats, refresh));
     } catch (error) {
       if (!hasCode(error, "api_key_not_found")) throw error;
       const gone = empty("search", "This tenant does not exist", "It may have been deleted. Go back to the list.");
@@ -73,11 +74,9 @@ export function tenantPage(session, id, signal) {
   return div("stack", h("a", { class: "back", href: href("tenants") }, icon("back"), "All tenants"), errors, content);
 }
 
-/** @type {(title: string, ...content: Child[]) => HTMLElement} */
-const panel = (title, ...content) => h("section", { class: "card padded stack" }, h("h2", {}, title), ...content);
-
-/** @type {(session: Session, entity: Entity, traffic: Traffic | undefined, refresh: () => void) => Child} */
-function describe(session, entity, traffic, refresh) {
+/** @type {(session: Session, entity: Entity, stats: TenantStats, refresh: () => void) => Child} */
+function describe(session, entity, stats, refresh) {
+  const [traffic] = stats.tenants;
   /** @type {(label: string, dialog: typeof editLimits, kind?: "danger") => HTMLElement | false} */
   const action = (label, dialog, kind) =>
     mayAdminister(session) && button(label, () => dialog(session.client, entity, refresh), { kind });
@@ -108,9 +107,10 @@ function describe(session, entity, traffic, refresh) {
       action("Delete", deleteTenant, "danger"),
     ),
   );
+  const activity = h("a", { class: "button", href: href("activity", { id: entity.key_uuid }) }, "Show activity");
   return [
-    pageHead(printable(entity.key_name), span("mono", entity.key_uuid)),
-    entity.move_state && notice("warning", MOVES[entity.move_state]),
+    pageHead(printable(entity.key_name), span("mono", entity.key_uuid), activity),
+    entity.move_state && notice("warning", MOVES[entity.move_state], entity.move_state === "moved" && relay(stats)),
     div("tiles", usageTiles(entity.usage, traffic)),
     div(
       "panes",
@@ -120,6 +120,18 @@ function describe(session, entity, traffic, refresh) {
   ];
 }
 
+/** @param {TenantStats} stats */
+function relay({ tenants, nodes, nodes_answered: answered }) {
+  const relayed = tenants[0]?.relayed_connections ?? 0;
+  return h(
+    "p",
+    {},
+    h("strong", {}, `${plural(relayed, "Redis connection is", "Redis connections are")} relayed to that cluster.`),
+    answered < nodes && ` Only ${answered} of ${nodes} nodes answered, so there may be more.`,
+    " Point all applications there before you delete this copy.",
+  );
+}
+
 /** @param {Traffic} [traffic] */
 function trafficPanel(traffic) {
   const title = "Requests by the minute";
@@ -127,15 +139,9 @@ function trafficPanel(traffic) {
     return panel(title, h("p", { class: "muted" }, "This tenant sent no data requests in the last hour."));
   const { total, minutes = [] } = traffic;
   const reads = total.hits + total.misses;
-  const legend = span("legend", span("dot accent"), "Served", span("dot error"), "Refused");
   return panel(
     title,
-    div(
-      "",
-      div("axis hint", span("", `Peak: ${count(peak(minutes))} a minute`), legend),
-      chart(minutes, "large"),
-      div("axis hint", span("", "1 hour ago"), span("", "30 min"), span("", "now")),
-    ),
+    rateChart(minutes),
     facts([
       ["Median latency", latency(total.latency_p50_us)],
       ["p99 latency", latency(total.latency_p99_us)],

@@ -4,13 +4,13 @@
 // the server returns the same secret and does not rotate twice.
 /** @import { Client } from "./client.js" */
 import { hasCode, newIdempotencyKey } from "./client.js";
-import { copy } from "./clipboard.js";
 import { openDialog } from "./dialog.js";
-import { div, h, render } from "./dom.js";
+import { h } from "./dom.js";
 import { field, quantityField, select } from "./fields.js";
 import { BYTE_UNITS, bytes, date, plural, printable } from "./format.js";
 import { href } from "./route.js";
-import { button, notice, toast } from "./widgets.js";
+import { showSecret } from "./tenant-secret.js";
+import { toast } from "./widgets.js";
 
 /** @typedef {(client: Client, entity: Entity, onChange: () => void) => void} TenantDialog */
 
@@ -43,20 +43,6 @@ function expiryField(initial) {
   };
 }
 
-/** @type {(title: string, secret: string, remark: string) => void} */
-function showSecret(title, secret, remark) {
-  const result = h("span", { class: "muted", role: "status" });
-  const copySecret = async () =>
-    render(result, (await copy(secret)) ? "Copied" : "Select the key and copy it yourself.");
-  const body = [
-    notice("warning", "Copy the API key now. It is shown only this once."),
-    h("code", { class: "secret" }, secret),
-    div("copy-row", button("Copy API key", copySecret, { kind: "primary", symbol: "copy" }), result),
-    h("p", { class: "muted" }, remark),
-  ];
-  openDialog({ title, body, dismiss: "Done", loss: "The API key cannot be shown again." });
-}
-
 /** @type {(client: Client, isTaken: (name: string) => boolean, onChange: () => void) => void} */
 export function createTenant(client, isTaken, onChange) {
   const idempotencyKey = newIdempotencyKey();
@@ -74,6 +60,7 @@ export function createTenant(client, isTaken, onChange) {
     dialog.close();
     onChange();
     showSecret(
+      client,
       `API key of ${printable(name.value)}`,
       key,
       "The tenant starts with the default limits. Open it to change them.",
@@ -144,6 +131,7 @@ export function rotateKey(client, entity, onChange) {
     dialog.close();
     onChange();
     showSecret(
+      client,
       `New API key of ${printable(entity.key_name)}`,
       key,
       end ? `The old key works until ${date(end)}.` : "The old key no longer works.",

@@ -98,5 +98,5 @@ export function tenantTable(tenants, charts, order, sortBy) {
     );
     return h("tr", { "data-id": tenant.key_uuid }, cells);
   });
-  return h("table", { class: "rows tenant-rows" }, h("thead", {}, h("tr", {}, titles)), h("tbody", {}, rows));
+  return h("table", { class: "rows stacked tenant-rows" }, h("thead", {}, h("tr", {}, titles)), h("tbody", {}, rows));
 }

@@ -12,7 +12,7 @@ import { keepFresh, restartable } from "./tasks.js";
 import { tenantPage } from "./tenant-detail.js";
 import { createTenant } from "./tenant-dialogs.js";
 import { COLUMNS, sorted, tenantTable } from "./tenant-table.js";
-import { button, empty, loading, notice, pageHead, pager, searchBox } from "./widgets.js";
+import { button, empty, loading, pageHead, pager, partialNotice, searchBox } from "./widgets.js";
 
 const PAGE_ROWS = 25;
 const ENTITIES_PER_REQUEST = 1000;
@@ -136,8 +136,7 @@ function tenantList(session) {
       client.json("admin/insight/stats", { query: { limit: String(BUSY_TENANTS_MAX) }, signal }),
       entitiesAt(0),
     ]);
-    const missing = `Only ${stats.nodes_answered} of ${stats.nodes} nodes answered, so some requests are not counted.`;
-    render(partial, stats.nodes_answered < stats.nodes && notice("warning", missing));
+    render(partial, partialNotice(stats));
     const totals = new Map(stats.tenants.map((traffic) => [traffic.key_uuid, traffic.total]));
     // Keyed by ID, because a tenant that is created during the load shifts the offsets.
     /** @type {Map<string, Tenant>} */

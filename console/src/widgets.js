@@ -43,6 +43,30 @@ export const pageHead = (title, subtitle, ...actions) =>
 /** @type {(label: string, figure: Child, ...more: Child[]) => HTMLElement} */
 export const tile = (label, figure, ...more) => div("card tile", div("label", label), div("figure", figure), ...more);
 
+/** @type {(title: string, ...content: Child[]) => HTMLElement} */
+export const panel = (title, ...content) =>
+  h("section", { class: "card padded stack" }, h("h2", {}, title), ...content);
+
+/** @param {Coverage} coverage */
+export const partialNotice = ({ nodes, nodes_answered: answered }) =>
+  answered < nodes &&
+  notice("warning", `Only ${answered} of ${nodes} nodes answered, so some requests are not counted.`);
+
+/**
+ * A row of buttons, of which one is selected.
+ * @template {string} Id
+ * @param {string} label
+ * @param {Record<Id, string>} names
+ * @param {Id} selected
+ * @param {(id: Id) => void} select
+ */
+export function segments(label, names, selected, select) {
+  const buttons = /** @type {Id[]} */ (Object.keys(names)).map((id) =>
+    h("button", { type: "button", "aria-current": id === selected && "true", onclick: () => select(id) }, names[id]),
+  );
+  return h("div", { class: "segments", role: "group", "aria-label": label }, buttons);
+}
+
 /** @param {[term: string, value: Child][]} pairs */
 export const facts = (pairs) =>
   h(

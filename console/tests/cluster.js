@@ -3,6 +3,7 @@ import { spawn } from "node:child_process";
 import { randomUUID } from "node:crypto";
 import { once } from "node:events";
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
+import { connect } from "node:net";
 import { tmpdir } from "node:os";
 import { dirname, join, resolve } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -54,6 +55,19 @@ function caller(node, key) {
       }
     },
   };
+}
+
+/** A named connection to a node's Redis port, which ends with the node. `send` takes an inline command with a short reply. */
+export async function connectRedis(node, key, name) {
+  const [host, port] = node.resp.split(":");
+  const socket = connect(Number(port), host).on("error", () => {}); // The node may reset it.
+  async function send(command) {
+    socket.write(`${command}\r\n`);
+    return String(await once(socket, "data", { signal: AbortSignal.timeout(TIMEOUT_MS) }));
+  }
+  await send(`AUTH ${key}`);
+  await send(`CLIENT SETNAME ${name}`);
+  return { socket, send };
 }
 
 export async function startCluster(nodeCount = 1, settings = {}) {

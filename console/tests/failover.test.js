@@ -33,6 +33,7 @@ test("the console goes on after the leader of three is lost, and reports the los
   await keys.getByText("Live", { exact: true }).waitFor();
   await see(cluster.getByRole("region", { name: "Needs attention" }), `${leader.peer} does not answer`);
   await see(cluster, "1 not responding");
+  await see(cluster.getByRole("region", { name: `Node ${leader.peer}` }), "Not responding");
   await audit(cluster);
   await see(orphan.getByRole("alert"), "open the console on another node");
 

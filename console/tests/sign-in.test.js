@@ -11,7 +11,7 @@ test("a key in the fragment signs in, leaves the address bar, and is kept only i
   assert.equal(page.response.headers()["content-security-policy"], POLICY);
   await see(page, "The Value Store is empty");
   assert.equal(page.url(), world.cluster.nodes[0].console);
-  assert.deepEqual(await screens(page), ["Keys", "Tenants", "Cluster"]);
+  assert.deepEqual(await screens(page), ["Keys", "Command line", "Activity", "Tenants", "Cluster"]);
   await audit(page);
   await link(page, "Tenants").click();
   await see(page, "No tenants yet");
@@ -20,6 +20,8 @@ test("a key in the fragment signs in, leaves the address bar, and is kept only i
   assert.equal(await page.evaluate(() => sessionStorage.length), 0);
   await link(page, "Cluster").click();
   await see(page, "serves this console");
+  await page.getByRole("heading", { name: world.cluster.nodes[0].private }).waitFor();
+  await see(page.getByRole("region", { name: "Needs attention" }), "No backup");
   await audit(page);
   await page.goBack();
   await page.goBack();
@@ -38,9 +40,31 @@ test("the form explains a wrong key, accepts a right one, and returns after sign
   await page.keyboard.insertText(` ${shop.key} `);
   await page.keyboard.press("Enter");
   await see(page, "The data of shop");
-  assert.deepEqual(await screens(page), ["Keys"]);
+  assert.deepEqual(await screens(page), ["Keys", "Command line", "Activity"]);
   await button(page, "Sign out").click();
   assert.equal(await field(page, "API key").inputValue(), "");
+});
+
+test("one can stay signed in for the tab, until signing out or the end of the key", async (t) => {
+  const tenant = await world.cluster.tenant("regular");
+  const page = await world.open(t, world.cluster.nodes[0].console);
+  async function deleteKeyWhileAway() {
+    await page.goto("about:blank");
+    await world.cluster.root.call("admin/api/delete", { key_uuid: tenant.id });
+    await page.goto(world.cluster.nodes[0].console);
+    await see(page, "does not accept this API key");
+  }
+  for (const end of [() => button(page, "Sign out").click(), deleteKeyWhileAway]) {
+    await field(page, "API key").fill(tenant.key);
+    await field(page, "Stay signed in for this tab").check();
+    await button(page, "Sign in").click();
+    await link(page, "Activity").click();
+    await page.reload();
+    await see(page, "The clients of regular");
+    assert.equal(await page.evaluate(() => sessionStorage.length), 1);
+    await end();
+    assert.equal(await page.evaluate(() => sessionStorage.length + localStorage.length), 0);
+  }
 });
 
 test("an admin can change tenants, and an observer can only look", async (t) => {
@@ -50,7 +74,7 @@ test("an admin can change tenants, and an observer can only look", async (t) => 
     ["observer", []],
   ]) {
     const page = await world.signIn(t, await operator(`our-${role}`, role));
-    assert.deepEqual(await screens(page), ["Tenants", "Cluster"]);
+    assert.deepEqual(await screens(page), ["Tenants", "Activity", "Cluster"]);
     assert.equal(await button(page, "New tenant").count(), role === "admin" ? 1 : 0);
     await link(page, "billing").click();
     await see(page, "Value Store quota");
@@ -58,10 +82,10 @@ test("an admin can change tenants, and an observer can only look", async (t) => 
   }
 });
 
-test("the public listener offers only the Keys screen", async (t) => {
+test("the public listener offers only a tenant's screens", async (t) => {
   const node = { console: `http://${world.cluster.nodes[0].public}/console/` };
   const page = await world.signIn(t, world.cluster.root.key, node);
-  assert.deepEqual(await screens(page), ["Keys"]);
+  assert.deepEqual(await screens(page), ["Keys", "Command line", "Activity"]);
   await page.goto(`${node.console}#key=${await operator("outside", "admin")}`);
   await see(page, "works only on the private listener");
   assert.equal(page.url(), node.console);

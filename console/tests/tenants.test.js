@@ -1,14 +1,12 @@
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
-import { once } from "node:events";
 import { mkdtempSync, rmSync } from "node:fs";
-import { connect } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
 import { promisify } from "node:util";
 import { audit, button, confirm, field, link, MARKUP, see, setUp } from "./browser.js";
-import { INSIC, startCluster } from "./cluster.js";
+import { connectRedis, INSIC, startCluster } from "./cluster.js";
 
 const world = setUp();
 const names = (page) => page.getByRole("table").getByRole("link").allTextContents();
@@ -76,19 +74,13 @@ test("a connection limit is set and removed, and is sent only when it changes", 
 
 test("an operator finds the tenant that uses the most processor time, and sees its resources", async (t) => {
   const tenant = await world.cluster.tenant("wasteful");
-  const [host, port] = world.cluster.nodes[0].resp.split(":");
-  const socket = connect(Number(port), host);
-  t.after(() => socket.destroy());
-  // The script runs until the node aborts it.
-  for (const command of [`AUTH ${tenant.key}`, 'EVAL "while true do end" 0']) {
-    socket.write(`${command}\r\n`);
-    await once(socket, "data");
-  }
+  const { send } = await connectRedis(world.cluster.nodes[0], tenant.key, "worker");
+  await send('EVAL "while true do end" 0'); // The script runs until the node aborts it.
   const page = await openTenants(t);
   await button(page, "Processor").click();
   await link(page.getByRole("row").nth(1), "wasteful").click();
   await see(fact(page, "Processor time"), /^[1-9][\d.]* m?s$/);
-  await see(fact(page, "Waiting time"), /^[\d.]+ m?s$/);
+  await see(fact(page, "Waiting time"), /^[\d.]+ [µm]?s$/);
   await see(fact(page, "Memory held"), /^[\d,.]+ (Ki|Mi)?B$/);
   await see(fact(page, "Open connections"), /^1$/);
   await audit(page);
@@ -131,6 +123,29 @@ test("a key with markup in its name is created, rotated, revoked, reinstated and
   await page.getByRole("heading", { name: "Tenants", exact: true }).waitFor();
   await link(page, MARKUP).waitFor({ state: "detached" });
   assert.equal(await statusOf(second), 401);
+});
+
+test("a new tenant gets snippets that work as they are pasted", async (t) => {
+  const [node] = world.cluster.nodes;
+  const page = await openTenants(t);
+  await button(page, "New tenant").click();
+  await field(page, "Name").fill("newcomer");
+  await confirm(page, "Create");
+  const key = await secret(page);
+  async function copied(client, title) {
+    await button(page, client).click();
+    await button(field(page, title), "Copy").click();
+    await see(field(page, title), "Copied");
+    return page.evaluate(() => navigator.clipboard.readText());
+  }
+  assert.equal(await copied("Redis", "URL"), `redis://:${key}@${node.resp}/0`);
+  assert.match(await copied("Sentinel", "Settings"), /^sentinel_address/);
+  const client = `InsiDB("http://${node.public}", "${key}")`;
+  assert.ok((await copied("Python", "first.py")).includes(client));
+  assert.ok((await copied("TypeScript", "first.mts")).includes(client));
+  const script = `${await copied("curl", "Write")} && ${await copied("curl", "Read")}`;
+  assert.match((await promisify(execFile)("sh", ["-c", script], { env: { PATH: process.env.PATH } })).stdout, /hello/);
+  await audit(page);
 });
 
 test("a rotation whose response is lost is not made twice", async (t) => {
@@ -198,7 +213,7 @@ test("the limits dialog explains a huge number, and a node that is slow to answe
 test("a tenant that is leaving or has moved is not called active", async (t) => {
   const other = await startCluster();
   t.after(() => other.stop());
-  const { id } = await world.cluster.tenant("mover");
+  const { id, key } = await world.cluster.tenant("mover");
   const step = (cluster, name, fields) => cluster.root.call("admin/api/move", { key_uuid: id, step: name, ...fields });
   const { identity } = await step(world.cluster, "status");
   const { move_id } = await step(other, "expect", { identity });
@@ -215,7 +230,9 @@ test("a tenant that is leaving or has moved is not called active", async (t) => 
     return promisify(execFile)(INSIC, [...urls, "--key", root.key, ...command], { env: { XDG_CONFIG_HOME: profiles } });
   };
   await insic(other, "login", "--profile", "other");
-  await insic(world.cluster, "keys", "move", id, "--to", "other");
+  await insic(world.cluster, "keys", "move", id, "--to", "other", "--to-redis-url", `redis://${other.nodes[0].resp}`);
+  await connectRedis(world.cluster.nodes[0], key, "worker");
+  await see(page, "1 Redis connection is relayed");
   await see(page, "has moved to another cluster");
   await page.getByText("Moved", { exact: true }).waitFor();
   assert.equal(await page.getByText("Active", { exact: true }).count(), 0);

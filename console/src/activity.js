@@ -1,0 +1,81 @@
+// The Activity screen: rate and latency over time, and below them one view of what the clients are doing.
+/** @import { ViewId } from "./activity-views.js" */
+/** @import { Session } from "./session.js" */
+import { closeConnections } from "./activity-close.js";
+import { activitySource } from "./activity-source.js";
+import { VIEW_NAMES, VIEWS } from "./activity-views.js";
+import { div, h, render } from "./dom.js";
+import { icon } from "./icons.js";
+import { href } from "./route.js";
+import { keepFresh, restartable } from "./tasks.js";
+import { latencyChart, rateChart } from "./traffic.js";
+import { loading, pageHead, panel, partialNotice, segments } from "./widgets.js";
+
+const REFRESH_MS = 5000;
+const ROWS_MAX = 100;
+
+/** @type {(session: Session, signal: AbortSignal) => import("./main.js").Screen} */
+export function activityScreen(session, signal) {
+  const nextTenant = restartable(signal);
+  const [head, errors, content] = [div("stack"), div("slot"), div("stack")];
+  /** @type {ViewId} */
+  let view = "slow";
+
+  /** @param {URLSearchParams} parameters */
+  function show(parameters) {
+    const [id, tenantSignal] = [parameters.get("id"), nextTenant()];
+    const source = activitySource(session, id, tenantSignal);
+    /** @type {[Activity, import("./activity-source.js").Timeline] | undefined} */
+    let loaded;
+    let isPaused = false;
+
+    const refresh = keepFresh(tenantSignal, errors, async () => {
+      if (isPaused) return REFRESH_MS;
+      const fresh = await Promise.all([source.activity(ROWS_MAX), source.timeline()]);
+      if (!isPaused) loaded = fresh;
+      draw();
+      return REFRESH_MS;
+    });
+
+    /** @param {boolean} value */
+    function setPaused(value) {
+      isPaused = value;
+      draw();
+      refresh();
+    }
+
+    /** @param {ViewId} selected */
+    function select(selected) {
+      view = selected;
+      draw();
+    }
+
+    /** @param {Connection | ConnectionGroup} target */
+    const close = (target) => closeConnections(source, target, () => setPaused(false));
+
+    function draw() {
+      const back = id && h("a", { class: "back", href: href("activity") }, icon("back"), "Activity of all tenants");
+      const pause = h(
+        "button",
+        { class: "button", onclick: () => setPaused(!isPaused) },
+        isPaused ? "Resume" : "Pause",
+      );
+      render(head, back, pageHead("Activity", loaded?.[1].subject, loaded && pause));
+      if (!loaded) return render(content, loading());
+      const [activity, { minutes }] = loaded;
+      const context = { namesTenants: source.isAll, rowsMax: ROWS_MAX, close: session.role !== "observer" && close };
+      render(
+        content,
+        div("slot", partialNotice(activity)),
+        div(
+          "panes",
+          panel("Requests", rateChart(minutes)),
+          panel(source.isAll ? "Latency of the slowest tenant" : "Latency", latencyChart(minutes)),
+        ),
+        div("card views", div("toolbar", segments("Views", VIEW_NAMES, view, select)), VIEWS[view](activity, context)),
+      );
+    }
+    draw();
+  }
+  return { element: h("div", { class: "stack activity", tabindex: -1 }, head, errors, content), show };
+}
