@@ -15,7 +15,7 @@ that file (`--update`). They are counts of the program that the tests run: less 
 import argparse, http.client, json, pathlib, re, subprocess, sys, tempfile
 
 import admin, peers
-from processes import ROOT, Process
+from processes import ENVIRONMENT, ROOT, Process
 
 BASELINE = pathlib.Path(__file__).with_name("instructions.json")
 GROWTH_MAX = 0.05
@@ -55,7 +55,8 @@ def count(insid, scratch):
     data = scratch / "data"
     command = ["valgrind", "--tool=callgrind", "--quiet", f"--callgrind-out-file={scratch}/counts", f"--log-file={scratch}/valgrind",
                insid, "dev", "--data-dir", data, "--public", "127.0.0.1:0", "--private", "127.0.0.1:0"]
-    node = Process("insid under valgrind", command, scratch / "insid.log")
+    # Under valgrind, the machine's speed would decide how many requests enter the slow log.
+    node = Process("insid under valgrind", command, scratch / "insid.log", ENVIRONMENT | {"INSIDB_SLOW_REQUEST_MS": "60000"})
     try:
         addresses = node.wait_for("insid under valgrind", lambda: peers.read_json(data / "addresses.json"), 120)
         [key] = admin.create_keys(addresses["private"], peers.root_key(data), 1)

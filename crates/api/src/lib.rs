@@ -3,6 +3,7 @@
 
 pub mod access;
 pub mod account;
+pub mod activity;
 mod answer;
 pub mod code;
 pub mod header;

@@ -57,6 +57,26 @@ answer! {
     }
 }
 
+/// The addresses at which clients reach one node. The host is `0.0.0.0` or `[::]` if the node listens on all addresses and
+/// advertises none.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[non_exhaustive]
+pub struct Endpoints {
+    /// The node's id.
+    pub node: String,
+    /// The URL of its public listener.
+    pub url: String,
+    /// Its Redis port as `host:port`; `null` if it has none.
+    pub redis: Option<String>,
+    /// Its Sentinel port as `host:port`; `null` if it has none.
+    pub sentinel: Option<String>,
+    /// The service names of its Sentinel.
+    pub sentinel_names: Vec<String>,
+    /// Whether the Redis and Sentinel ports use TLS.
+    pub has_tls: bool,
+}
+
 /// How urgent a problem is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
@@ -104,10 +124,13 @@ pub struct ClusterStatus {
     /// The problems that need an operator, errors first.
     #[serde(default)]
     pub attention: Vec<Attention>,
+    /// The addresses of each node that has reported them.
+    #[serde(default)]
+    pub endpoints: Vec<Endpoints>,
 }
 
 impl ClusterStatus {
-    /// Builds the response without `health` and `attention`.
+    /// Builds the response without `health`, `attention` and `endpoints`.
     #[must_use]
     pub fn new(
         cluster: response::Cluster,
@@ -115,6 +138,7 @@ impl ClusterStatus {
         backup_every_ms: Option<u64>,
         last_backup: Option<LastBackup>,
     ) -> Self {
-        Self { cluster, outdated_nodes, backup_every_ms, last_backup, health: Vec::new(), attention: Vec::new() }
+        let (health, attention, endpoints) = Default::default();
+        Self { cluster, outdated_nodes, backup_every_ms, last_backup, health, attention, endpoints }
     }
 }

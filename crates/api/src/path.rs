@@ -42,6 +42,10 @@ pub const MULTI_EXEC: &str = "/multi-exec";
 pub const LIMITS: &str = "/limits";
 /// The caller's requests, refusals and latency.
 pub const STATS: &str = "/stats";
+/// The caller's slow requests, commands, busiest keys, last refusals and connections.
+pub const ACTIVITY: &str = "/activity";
+/// Closes connections of the caller.
+pub const CONNECTIONS_KILL: &str = "/connections/kill";
 /// Returns the caller's name, the node's id and the leader's id.
 pub const PING: &str = "/ping";
 /// Makes an alias.
@@ -81,6 +85,10 @@ pub const ADMIN_ENTITIES: &str = "/admin/insight/entities";
 pub const ADMIN_ENTITY_BY_ALIAS: &str = "/admin/insight/entity_by_alias";
 /// The requests, refusals and latency of each tenant.
 pub const ADMIN_STATS: &str = "/admin/insight/stats";
+/// The activity of one tenant or of all.
+pub const ADMIN_ACTIVITY: &str = "/admin/insight/activity";
+/// Closes connections of any tenant.
+pub const ADMIN_CONNECTIONS_KILL: &str = "/admin/connections/kill";
 /// Operations per second.
 pub const ADMIN_OPS: &str = "/admin/metrics/ops";
 /// Streams a backup of the Value Store.

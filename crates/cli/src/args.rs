@@ -5,8 +5,8 @@ use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use crate::failure::{Failure, Listener};
 use crate::settings::Global;
 use crate::{
-    alias, backup, bench, cluster, completions, keys, limits, lock, login, mistakes, operators, output, ping, store,
-    top,
+    activity, alias, backup, bench, cluster, completions, keys, limits, lock, login, mistakes, operators, output, ping,
+    redis, store, top,
 };
 
 const NOTES: &str = "\
@@ -99,6 +99,18 @@ pub(crate) enum Command {
     /// On a terminal, the table is refreshed every 2 s until Ctrl-C.
     Top(top::Command),
 
+    /// Find out why a tenant is slow: its slow log, commands, busiest keys, refusals and connections
+    ///
+    /// Without a subcommand, it shows the slowest requests and the top of the other lists. It shows the API key in use, unless an operator passes --tenant or
+    /// --all. Operators see no keys and no arguments.
+    Activity(activity::Command),
+
+    /// Run a Redis command over HTTP, and print its reply
+    ///
+    /// Commands that need a connection, such as MULTI, SUBSCRIBE and BLPOP, are refused. The exit code is 3 after an error reply, and 4
+    /// if the outcome is unknown.
+    Redis(redis::Command),
+
     /// Manage aliases: additional API keys for the same data
     #[command(subcommand)]
     Alias(alias::Command),
@@ -140,7 +152,10 @@ impl Command {
     /// The listener that the command calls, so that a hint can name the right option.
     pub(crate) fn listener(&self) -> Listener {
         match self {
+            Self::Activity(command) if command.is_operator() => Listener::Private,
             Self::Values(_)
+            | Self::Activity(_)
+            | Self::Redis(_)
             | Self::Cache(_)
             | Self::Limits(limits::Command::Show { key: None })
             | Self::Top(top::Command { own: true, .. })

@@ -317,13 +317,14 @@ fn print_list(entities: &[account::Entity], out: &mut Output) -> Result<(), Fail
         [
             entity.key_name.clone(),
             entity.key_uuid.clone(),
-            of(usage.bytes_on_disk, max_limits.bytes_on_disk),
-            of(usage.bytes_in_memory, max_limits.bytes_in_memory),
+            of(usage.bytes_on_disk, max_limits.bytes_on_disk, out),
+            of(usage.bytes_in_memory, max_limits.bytes_in_memory, out),
             limit(max_limits.rate_per_second_data_limit, |rate| rate.to_string()),
             entity.expires_at.clone().unwrap_or_else(|| "never".to_owned()),
         ]
     });
-    out.table(["NAME", "UUID", "DISK", "MEMORY", "RATE/S", "EXPIRES"], rows.collect())?;
+    let rows = rows.collect();
+    out.table(["NAME", "UUID", "DISK", "MEMORY", "RATE/S", "EXPIRES"], rows)?;
     for entity in entities {
         if let Some(state) = entity.move_state {
             out.remark(&format!("{} ({}) {}", entity.key_name, entity.key_uuid, describe_move(state)))?;
@@ -343,8 +344,8 @@ fn print_one(entity: &account::Entity, out: &mut Output) -> Result<(), Failure> 
     out.line(&format!("scope    {}", entity.data_scope_uuid))?;
     out.line(&format!("aliases  {aliases}"))?;
     out.line(&format!("expires  {}", entity.expires_at.as_deref().unwrap_or("never")))?;
-    out.line(&format!("disk     {}", of(usage.bytes_on_disk, max_limits.bytes_on_disk)))?;
-    out.line(&format!("memory   {}", of(usage.bytes_in_memory, max_limits.bytes_in_memory)))?;
+    out.line(&format!("disk     {}", of(usage.bytes_on_disk, max_limits.bytes_on_disk, out)))?;
+    out.line(&format!("memory   {}", of(usage.bytes_in_memory, max_limits.bytes_in_memory, out)))?;
     out.line(&format!("rate/s   {}", limit(max_limits.rate_per_second_data_limit, |rate| rate.to_string())))?;
     if let Some(state) = entity.move_state {
         out.line(&format!("move     {}", describe_move(state)))?;
@@ -364,9 +365,12 @@ fn describe_move(state: MoveState) -> &'static str {
     }
 }
 
-/// Formats usage against a limit, such as `1024 of 1GiB`.
-fn of(used: u64, max: Option<u64>) -> String {
-    format!("{} of {}", used, limit(max, size::show))
+/// Formats usage against a limit, such as `662.8KiB of 1GiB`. A script that reads the output gets the exact bytes.
+fn of(used: u64, max: Option<u64>, out: &Output) -> String {
+    match out.is_terminal {
+        true => format!("{} of {}", size::round(used), limit(max, size::round)),
+        false => format!("{used} of {}", limit(max, size::show)),
+    }
 }
 
 /// Formats a limit. `None`, as for the root key, is shown as "no limit".

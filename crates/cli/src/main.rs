@@ -6,6 +6,7 @@
 //!    connections of its own.
 //! 4. `failure` turns what went wrong into a sentence, a hint and an exit code.
 
+mod activity;
 mod alias;
 mod args;
 mod backup;
@@ -32,6 +33,7 @@ mod ping;
 mod profile;
 mod progress;
 mod records;
+mod redis;
 mod reload;
 mod retries;
 mod rights;
@@ -87,6 +89,8 @@ async fn dispatch(command: Command, session: &mut Session) -> Result<Exit, Failu
         Command::Keys(command) => keys::run(command, session).await,
         Command::Limits(command) => limits::run(command, session).await,
         Command::Top(command) => top::run(command, session).await,
+        Command::Activity(command) => activity::run(command, session).await,
+        Command::Redis(command) => redis::run(command, session).await,
         Command::Alias(command) => alias::run(command, session).await,
         Command::Cluster(command) => cluster::run(command, session).await,
         Command::Backup(command) => backup::run(command, session).await,

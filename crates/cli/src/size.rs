@@ -16,6 +16,12 @@ pub(crate) fn show(bytes: u64) -> String {
     }
 }
 
+/// Formats `bytes` for people, with a unit and at most one decimal.
+pub(crate) fn round(bytes: u64) -> String {
+    let (name, unit) = UNITS.into_iter().find(|(_, unit)| bytes >= *unit).unwrap_or(("B", 1));
+    format!("{}{name}", (bytes as f64 / unit as f64 * 10.0).round() / 10.0)
+}
+
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
@@ -32,6 +38,11 @@ mod tests {
         for refused in ["", "MiB", "-1", "+1", "1.5MiB", "8388608TiB", "18446744073709551616"] {
             assert!(parse(refused).is_err(), "{refused:?}");
         }
+    }
+
+    #[test]
+    fn usage_is_rounded() {
+        assert_eq!([0, 103, 678_694, 1 << 30].map(round), ["0B", "103B", "662.8KiB", "1GiB"]);
     }
 
     #[test]

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use api::activity::{Activity, Killed};
 use api::{access, account, moves, operating, path, request, response, stats};
 use reqwest::Method;
 
@@ -392,6 +393,26 @@ impl Admin {
     pub async fn stats_of(&self, key_uuid: &str, minutes: u32) -> Result<stats::Stats, Error> {
         let call = Call::new(Listener::Private, Effect::Read, Method::GET, path::ADMIN_STATS);
         self.client.read_json(&call.query("minutes", minutes.to_string()).query("key_uuid", key_uuid.to_owned())).await
+    }
+
+    /// As [`Client::activity`], for the API key with this public id, or for all. Keys and arguments are left out.
+    ///
+    /// # Errors
+    /// `api_key_not_found`; see [`Error`].
+    pub async fn activity(&self, key_uuid: Option<&str>, limit: usize) -> Result<Activity, Error> {
+        let mut call = Call::new(Listener::Private, Effect::Read, Method::GET, path::ADMIN_ACTIVITY);
+        if let Some(key_uuid) = key_uuid {
+            call = call.query("key_uuid", key_uuid.to_owned());
+        }
+        self.client.read_json(&call.query("limit", limit.to_string())).await
+    }
+
+    /// Closes connections of any tenant, by their ids in [`Admin::activity`].
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub async fn kill_connections(&self, ids: &[u64]) -> Result<Killed, Error> {
+        self.client.kill_at(Listener::Private, path::ADMIN_CONNECTIONS_KILL, ids).await
     }
 
     /// The answering node's operations per second.

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use api::activity::{Activity, KillConnections, Killed};
 use api::{access, account, path, request, response};
 use reqwest::{Method, header::HeaderMap};
 use serde::de::DeserializeOwned;
@@ -50,6 +51,30 @@ impl Client {
     pub async fn stats(&self, minutes: u32) -> Result<api::stats::OwnStats, Error> {
         let call = Call::new(Listener::Public, Effect::Read, Method::GET, path::STATS);
         self.read_json(&call.query("minutes", minutes.to_string())).await
+    }
+
+    /// The caller's slow log, commands, busiest keys, last refusals and connections, with up to `limit` items in each list.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub async fn activity(&self, limit: usize) -> Result<Activity, Error> {
+        let call = Call::new(Listener::Public, Effect::Read, Method::GET, path::ACTIVITY);
+        self.read_json(&call.query("limit", limit.to_string())).await
+    }
+
+    /// Closes connections of the caller, by their ids in [`Client::activity`].
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub async fn kill_connections(&self, ids: &[u64]) -> Result<Killed, Error> {
+        self.kill_at(Listener::Public, path::CONNECTIONS_KILL, ids).await
+    }
+
+    /// Closing a connection twice does no harm, so this is retried like a read.
+    pub(crate) async fn kill_at(&self, listener: Listener, route: &str, ids: &[u64]) -> Result<Killed, Error> {
+        let mut body = KillConnections::default();
+        body.ids = ids.to_vec();
+        self.read_json(&Call::new(listener, Effect::Read, Method::POST, route).json(&body)).await
     }
 
     /// As [`Client::limits`], and includes the Cache's eviction policy.

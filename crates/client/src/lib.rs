@@ -53,7 +53,9 @@ mod writes;
 
 pub use admin::{Admin, ApiKey};
 pub use answer::Answer;
-pub use api::{access, account, code::Code, many, moves, operating, request, response, stats, write::BatchWrite};
+pub use api::{
+    access, account, activity, code::Code, many, moves, operating, request, response, stats, write::BatchWrite,
+};
 pub use backup::Backup;
 pub use batch::{Batch, Outcome, Unmet};
 pub use builder::Builder;

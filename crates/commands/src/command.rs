@@ -242,7 +242,7 @@ impl<'a> Command<'a> {
             }
             Op::Ping(None) => reply.simple("PONG"),
             Op::Ping(Some(message)) => reply.bytes(message),
-            Op::Info(sections) => server::info::run(sections, tx, reply)?,
+            Op::Info(sections) => server::info::info(sections, &[], tx, reply)?,
             Op::Invalid(error) => return Err(error.clone().into()),
             // The connection turns these into other parts of a step, and scripts may not call them.
             Op::Eval(_) | Op::Control(_) | Op::Local(_) => return Err(Error::SYNTAX.into()),

@@ -6,6 +6,7 @@ use crate::{
     arguments::{Args, choice, integer, is, is_flush_mode},
     channels::{Kind, Topic},
     error::{Error, ErrorKind},
+    inspect::Inspect,
 };
 
 /// The maximum length of a connection's name and of a library's name or version, in bytes.
@@ -77,6 +78,8 @@ pub enum Local<'a> {
     FlushScripts,
     /// `PUBSUB`, with the arguments after the subcommand.
     Census(Topic, Args<'a>),
+    /// `SLOWLOG`, `CLIENT LIST` and `CLIENT KILL`.
+    Inspect(Inspect<'a>),
 }
 
 /// The options of `HELLO`.

@@ -24,6 +24,7 @@ pub use self::{
     keys::deletes,
     portion::Trimmed,
     seen::Seen,
+    server::info::info,
     step::{Part, Step, Watched},
     transaction::{Answer, Context, Effects, Transaction, WriteBatch},
     views::{Store, Views},
@@ -45,6 +46,7 @@ pub mod glob;
 mod hashes;
 mod host;
 mod hyperloglog;
+pub mod inspect;
 mod keys;
 mod lists;
 mod members;

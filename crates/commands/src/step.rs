@@ -102,6 +102,20 @@ impl Step {
         }
     }
 
+    /// Shows the arguments after the command's name. A script begins with its text, and a transaction has each command's name
+    /// and first argument.
+    pub fn show<T>(&self, show: impl FnOnce(&[&[u8]]) -> T) -> T {
+        match self {
+            Self::Single(Part::Script(call)) => {
+                show(&[&[&*call.source.text, call.keys.to_string().as_bytes()], &call.args.split()[..]].concat())
+            }
+            Self::Single(part) => show(part.arguments().get(1..).unwrap_or_default()),
+            Self::Exec { parts, .. } => {
+                show(&Vec::from_iter(parts.iter().flat_map(|it| it.arguments().into_iter().take(2))))
+            }
+        }
+    }
+
     /// Whether the step is an `EXEC` after `WATCH`.
     pub fn is_watching(&self) -> bool {
         matches!(self, Self::Exec { watched, .. } if !watched.is_empty())
@@ -152,6 +166,14 @@ impl Step {
 }
 
 impl Part {
+    fn arguments(&self) -> Vec<&[u8]> {
+        match self {
+            Self::Command(args) | Self::Publish(args, _) | Self::Pop(args, _) | Self::Trim(args, _) => args.split(),
+            Self::Script(call) => vec![b"EVAL", &call.source.text],
+            Self::Answered(_) => Vec::new(),
+        }
+    }
+
     fn bytes(&self) -> usize {
         match self {
             Self::Command(args) | Self::Publish(args, _) | Self::Pop(args, _) | Self::Trim(args, _) => args.bytes(),

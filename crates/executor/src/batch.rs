@@ -99,6 +99,10 @@ impl Batch {
                 break;
             }
         }
+        let ended = Instant::now();
+        for (job, Response { timing, .. }) in self.jobs.iter().zip(&mut ran.responses) {
+            timing.waiting_ns = ((ended - job.waits_since).as_nanos() as u64).saturating_sub(timing.running_ns);
+        }
         Ok(ran)
     }
 
@@ -159,7 +163,10 @@ impl Batch {
                 break;
             }
             let start = response.replies.len();
-            if let Err(abort) = self.run_step(node, (job, step), now, ran, response) {
+            let position = response.ends.len();
+            let done = self.run_step(node, (job, step), now, ran, response);
+            response.timing.add_step(position, fair::lap(Instant::now()).running_ns);
+            if let Err(abort) = done {
                 response.replies.truncate(start);
                 match abort {
                     Abort::Error(error)

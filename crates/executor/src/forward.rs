@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use crate::{
     Executor,
     job::{Job, Origin, WAY_BACK, fail_all},
-    request::{Failure, Progress, Request, Response},
+    request::{Failure, Progress, Request, Response, Timing},
 };
 
 /// The most steps in one message, unless its last request has more.
@@ -78,7 +78,7 @@ pub(crate) async fn send(executor: &Executor, address: &str, jobs: Vec<Job>) {
         return fail_all(jobs, &service::Error::OutcomeUnknown.into());
     };
     let failure = match told {
-        Ok(Told::Executed(Opaque(bytes))) => match postcard::from_bytes::<Vec<Response>>(&bytes) {
+        Ok(Told::Executed(Opaque(bytes))) => match decode_responses(&bytes) {
             Ok(responses) if responses.len() == jobs.len() => {
                 return jobs.into_iter().zip(responses).for_each(|(job, response)| respond(executor, job, response));
             }
@@ -102,4 +102,16 @@ fn respond(executor: &Executor, job: Job, mut response: Response) {
 /// Encodes a message to another node, or the response to one.
 pub fn encode(message: &impl Serialize) -> Vec<u8> {
     postcard::to_stdvec(message).expect("a message is plain data: encoding cannot fail")
+}
+
+/// Encodes the responses to a message, and then their timings.
+pub fn encode_responses(responses: &[Response]) -> Vec<u8> {
+    encode(&(responses, Vec::from_iter(responses.iter().map(|response| response.timing))))
+}
+
+fn decode_responses(bytes: &[u8]) -> postcard::Result<Vec<Response>> {
+    let (mut responses, rest) = postcard::take_from_bytes::<Vec<Response>>(bytes)?;
+    let timings = postcard::from_bytes::<Vec<Timing>>(rest).unwrap_or_default();
+    responses.iter_mut().zip(timings).for_each(|(response, timing)| response.timing = timing);
+    Ok(responses)
 }

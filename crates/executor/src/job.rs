@@ -27,7 +27,7 @@ use tokio::{
 
 use crate::{
     error::Error,
-    request::{Failure, Request, Response},
+    request::{Failure, Request, Response, Timing},
 };
 
 /// The time for a response that was decided at the deadline to reach the submitter.
@@ -46,6 +46,8 @@ pub(crate) struct Job {
     pub(crate) caller: Arc<KnownCaller>,
     pub(crate) deadline: Instant,
     pub(crate) origin: Origin,
+    /// When the job was queued, plus the time that its batches have waited for a view.
+    pub(crate) waits_since: Instant,
     state: Arc<AtomicU8>,
     response: oneshot::Sender<Response>,
 }
@@ -89,7 +91,15 @@ impl Job {
         origin: Origin,
     ) -> (Self, Submitter) {
         let ((sender, receiver), state) = (oneshot::channel(), Arc::new(AtomicU8::new(WAITING)));
-        let job = Self { request, caller, deadline, origin, state: state.clone(), response: sender };
+        let job = Self {
+            request,
+            caller,
+            deadline,
+            origin,
+            waits_since: Instant::now(),
+            state: state.clone(),
+            response: sender,
+        };
         let submitter = Submitter { store: job.request.store, until: job.latest_response(), state, response: receiver };
         (job, submitter)
     }
@@ -138,7 +148,10 @@ impl Submitter {
             |state| if change(state, WAITING, WITHDRAWN) { Failure::Overloaded } else { Failure::OutcomeUnknown };
         match stall::within(until + WAY_BACK, |at| extend(store, at), &mut response).await {
             Some(response) => response.unwrap_or_else(|_| Response::of(failure(&state))),
-            None if failure(&state) == Failure::Overloaded => Response::of(Failure::Overloaded),
+            None if failure(&state) == Failure::Overloaded => Response {
+                timing: Timing { waiting_ns: u64::MAX, ..Timing::default() },
+                ..Response::of(Failure::Overloaded)
+            },
             None => match timeout_at(Instant::now() + WAY_BACK, response).await {
                 Ok(Ok(response)) => response,
                 Ok(Err(_)) | Err(_) => Response::of(failure(&state)),

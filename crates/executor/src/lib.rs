@@ -31,8 +31,8 @@ use state::ids::ScopeId;
 pub use self::{
     blocked::Blocked,
     error::{Error, is_failed_condition},
-    forward::{PeerMessage, Trailer, encode},
-    request::{Failure, Progress, Request, Response},
+    forward::{PeerMessage, Trailer, encode, encode_responses},
+    request::{Failure, Progress, Request, Response, Timing},
     retry::{PAUSE, Retry},
 };
 

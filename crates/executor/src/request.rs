@@ -101,6 +101,27 @@ pub struct Response {
     /// The share whose exhaustion on this node has caused [`Failure::Overloaded`].
     #[serde(skip)]
     pub exhausted: Option<service::ledger::Resource>,
+    /// Where the time has gone. It travels after the responses of a message, where releases up to feature level 6 omit and ignore it.
+    #[serde(skip)]
+    pub timing: Timing,
+}
+
+/// The time of a request before its commit, in nanoseconds.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+pub struct Timing {
+    /// The time in the queue, behind the other jobs of its batch, and for its tenant's debt.
+    pub waiting_ns: u64,
+    /// The running time of its steps.
+    pub running_ns: u64,
+    /// The running time and the position of the step that ran longest.
+    pub longest: (u64, usize),
+}
+
+impl Timing {
+    pub(crate) fn add_step(&mut self, position: usize, running_ns: u64) {
+        self.running_ns += running_ns;
+        self.longest = self.longest.max((running_ns, position));
+    }
 }
 
 impl Response {

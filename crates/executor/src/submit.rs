@@ -31,7 +31,9 @@ impl Executor {
         if let Some(id) = self.queues.push([job]) {
             tokio::spawn(Worker::new(self.clone(), id).run());
         }
-        submitter.response(|store, at| self.service.extend(store, at)).await
+        let response = submitter.response(|store, at| self.service.extend(store, at)).await;
+        fair::edit_lap(|lap| lap.explain_idle(response.timing.running_ns, response.timing.waiting_ns));
+        response
     }
 
     /// Executes the requests of another node.

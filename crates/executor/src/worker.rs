@@ -1,6 +1,6 @@
 //! The task that serves one queue: it forwards the jobs, or runs them in batches and commits each batch.
 
-use std::{cell::RefCell, sync::Arc};
+use std::{cell::RefCell, sync::Arc, time::Duration};
 
 use commands::{Abort, Part, Step, Views};
 use consensus::WriteHold;
@@ -200,7 +200,10 @@ impl Worker {
         batch.views.clear();
         let mut need = Abort::NeedsView(batch.store);
         loop {
+            fair::restart_lap();
             self.executor.provide(&mut batch.views, scope, need, latest_attempt(first_load, deadline)).await?;
+            let view_time = Duration::from_nanos(fair::lap(Instant::now()).idle_ns);
+            batch.jobs.iter_mut().for_each(|job| job.waits_since += view_time);
             // The caller is checked after the view was taken, so it sees nothing that was written after its key ended.
             service.callers.renew_with(&mut batch.caller, KeyExpiry::Checked)?;
             let held = RefCell::default();

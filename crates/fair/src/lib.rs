@@ -8,11 +8,12 @@
 //! 4. Time used becomes *debt*, which all tenants repay at the same rate (`debts.rs`). A tenant with too much debt waits, in
 //!    its lanes and at its checkpoints.
 //!
-//! A tenant that is alone on the node has no debt, and its lanes do not yield.
+//! A tenant that is alone on the node has no debt, and its lanes do not yield. A task can ask where its time has gone ([`Lap`]).
 
 mod debts;
 mod detach;
 mod lane;
+mod lap;
 #[cfg(feature = "probe")]
 pub mod probe;
 mod share;
@@ -22,8 +23,11 @@ mod task;
 mod tests;
 
 pub use self::{
+    lap::Lap,
     share::{Processors, Share},
-    task::{Pace, apart, charge_to, checkpoint, exempt, grow, measure, paced, task, work_for},
+    task::{
+        Pace, apart, charge_to, checkpoint, edit_lap, exempt, grow, lap, measure, paced, restart_lap, task, work_for,
+    },
 };
 
 fn lock<T>(mutex: &std::sync::Mutex<T>) -> std::sync::MutexGuard<'_, T> {

@@ -16,7 +16,15 @@ use std::{
 use pin_project_lite::pin_project;
 use tokio::time::Instant;
 
-use crate::{MILLISECOND, detach::Thread, lane::Lane, nanos, share::Share, stopwatch::processor_ns};
+use crate::{
+    MILLISECOND,
+    detach::Thread,
+    lane::Lane,
+    lap::{Lap, Laps},
+    nanos,
+    share::Share,
+    stopwatch::processor_ns,
+};
 
 /// How long a poll runs before it detaches. Detaching costs two changes of thread, so a poll that delays no other tenant gets
 /// longer.
@@ -45,6 +53,21 @@ struct Running {
     since: Instant,
     used_ns: u64,
     thread: Option<OwnThread>,
+    laps: Laps,
+}
+
+/// What a task keeps between its polls.
+struct Resting {
+    tenant: Option<Tenant>,
+    /// The start of the time that is in no lap yet.
+    since: Instant,
+    laps: Laps,
+}
+
+impl Resting {
+    fn new() -> Self {
+        Self { tenant: None, since: Instant::now(), laps: Laps::default() }
+    }
 }
 
 /// The thread of a long poll, and the share that it counts against.
@@ -59,7 +82,7 @@ impl Drop for OwnThread {
 impl Running {
     /// Runs `work` as the current poll. Returns the processor time that it has used too.
     #[inline]
-    fn run<T>(tenant: &mut Option<Tenant>, since: Instant, work: impl FnOnce() -> T) -> (T, u64) {
+    fn run<T>(task: &mut Resting, work: impl FnOnce() -> T) -> (T, u64) {
         /// Ends the poll if it panics.
         struct Unwind;
         impl Drop for Unwind {
@@ -67,12 +90,18 @@ impl Running {
                 RUNNING.take();
             }
         }
-        RUNNING.set(Some(Self { tenant: tenant.take(), since, used_ns: 0, thread: None }));
+        RUNNING.set(Some(Self {
+            tenant: task.tenant.take(),
+            since: task.since,
+            used_ns: 0,
+            thread: None,
+            laps: task.laps,
+        }));
         let (unwind, output) = (Unwind, work());
         mem::forget(unwind);
         let mut running = RUNNING.take().expect("tasks are not nested");
         running.charge(Instant::now());
-        *tenant = running.tenant;
+        *task = Resting { tenant: running.tenant, since: running.since, laps: running.laps };
         (output, running.used_ns)
     }
 
@@ -80,6 +109,7 @@ impl Running {
         let elapsed_ns = nanos(now - mem::replace(&mut self.since, now));
         let used_ns = processor_ns(elapsed_ns);
         self.used_ns += used_ns;
+        self.laps.end_slice(elapsed_ns);
         if let Some(Tenant { share, lane, .. }) = &self.tenant {
             let now_ns = share.time_ns(now);
             share.charge_at(used_ns, elapsed_ns.min(STRETCH_MAX * used_ns), now_ns);
@@ -117,6 +147,7 @@ impl Running {
             share.count_wait(delay);
         }
         (self.thread, self.since) = (Some(own), Instant::now());
+        self.laps.current.waiting_ns += nanos(self.since - now);
     }
 
     fn bind(&mut self, share: &Arc<Share>, waits: bool) -> &Tenant {
@@ -141,7 +172,7 @@ pin_project! {
     struct Task<F> {
         #[pin]
         future: F,
-        tenant: Option<Tenant>,
+        resting: Resting,
         turn: Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
     }
 }
@@ -151,27 +182,32 @@ impl<F: Future> Future for Task<F> {
 
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<F::Output> {
         let (task, now) = (self.project(), Instant::now());
-        if let Some(tenant) = task.tenant.as_ref().filter(|tenant| task.turn.is_none() && tenant.must_wait(now)) {
-            *task.turn = Some(Box::pin(tenant.share.clone().await_turn(tenant.lane.clone())));
+        let (Resting { tenant, since, laps }, mut turn_ns) = (&mut *task.resting, 0);
+        if task.turn.is_none() {
+            laps.current.idle_ns += nanos(now - mem::replace(since, now));
+            if let Some(tenant) = tenant.as_ref().filter(|tenant| tenant.must_wait(now)) {
+                *task.turn = Some(Box::pin(tenant.share.clone().await_turn(tenant.lane.clone())));
+            }
         }
         if let Some(turn) = task.turn {
             ready!(turn.as_mut().poll(context));
-            *task.turn = None;
+            (*task.turn, turn_ns) = (None, nanos(now - mem::replace(since, now)));
         }
+        laps.begin_poll(turn_ns);
         #[cfg(feature = "probe")]
         let _counting = crate::probe::Counting::set(true);
-        Running::run(task.tenant, now, || task.future.poll(context)).0
+        Running::run(task.resting, || task.future.poll(context)).0
     }
 }
 
 /// Wraps the outermost future of a task that works for tenants. Its runtime must have one worker thread.
 pub fn task<F: Future>(future: F) -> impl Future<Output = F::Output> {
-    Task { future, tenant: None, turn: None }
+    Task { future, resting: Resting::new(), turn: None }
 }
 
 /// Runs work outside a [`task`], so that it can detach at its checkpoints. Returns its processor time too.
 pub fn measure<T>(work: impl FnOnce() -> T) -> (T, Duration) {
-    let (output, used_ns) = Running::run(&mut None, Instant::now(), work);
+    let (output, used_ns) = Running::run(&mut Resting::new(), work);
     (output, Duration::from_nanos(used_ns))
 }
 
@@ -214,6 +250,21 @@ pub fn checkpoint() -> Instant {
         })
     });
     resumed.flatten().unwrap_or(now)
+}
+
+/// Ends the current task's lap, and begins the next.
+pub fn lap(now: Instant) -> Lap {
+    with_running(|running| running.laps.take(nanos(now - running.since))).unwrap_or_default()
+}
+
+/// Begins a lap with the current poll, because a request has arrived. The poll's wait in its lane belongs to the lap.
+pub fn restart_lap() {
+    with_running(|running| running.laps.restart());
+}
+
+/// Corrects the current lap, when the task knows what it was idle for.
+pub fn edit_lap(edit: impl FnOnce(&mut Lap)) {
+    with_running(|running| edit(&mut running.laps.current));
 }
 
 /// Runs long work that has no checkpoints, while another thread runs the runtime's tasks.

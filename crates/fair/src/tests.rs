@@ -95,3 +95,24 @@ async fn endless_polls_leave_their_thread_and_are_bounded() {
     assert_eq!(begun, 8);
     assert!(share.used() > Duration::ZERO);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_lap_tells_the_wait_for_a_share_from_other_waits() {
+    let processors = Processors::new(1);
+    let (share, other) = (Arc::new(processors.share()), processors.share());
+    let (second, now) = (Duration::from_secs(1), tokio::time::Instant::now);
+    let laps = task(async {
+        work_for(&share).await;
+        tokio::time::sleep(second).await;
+        let free = crate::lap(now());
+        other.charge(Duration::ZERO);
+        // At three quarters of a processor, this is repaid down to the burst after three seconds.
+        share.charge(Duration::from_millis(2_500));
+        tokio::time::sleep(second).await;
+        crate::restart_lap();
+        [free, crate::lap(now())]
+    });
+    let tenths =
+        laps.await.map(|lap| [lap.waiting_ns, lap.running_ns, lap.idle_ns].map(|ns| (ns + 50_000_000) / 100_000_000));
+    assert_eq!(tenths, [[0, 0, 10], [20, 0, 0]]);
+}

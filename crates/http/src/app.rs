@@ -38,8 +38,8 @@ pub struct App {
     pub backup_every_ms: Option<u64>,
     /// Reloads settings and certificates.
     pub settings: Arc<dyn Settings>,
-    /// Where Redis clients reach this node.
-    pub advertised: peer::message::Advertised,
+    /// Where clients reach this node.
+    pub endpoints: api::operating::Endpoints,
     /// Whether the node is about to stop.
     pub is_draining: AtomicBool,
     /// Generates request ids.

@@ -116,6 +116,9 @@ impl<'a> Call<'a> {
     /// # Errors
     /// 400 when it is empty or too large.
     pub(crate) fn key(&self, bytes: Vec<u8>) -> Result<Key, Error> {
+        if self.payload.bytes_read() > 0 {
+            self.payload.first_key.get_or_init(|| service::journal::shorten(&bytes).into());
+        }
         Ok(Key::new(bytes, self.app.service.bounds.value_bytes_max)?)
     }
 

@@ -9,7 +9,8 @@
 //! 4. The socket is drained before it is closed: see [`listen::close`](close).
 //! 5. At a shutdown, a client may be sending a request on a keep-alive connection. If the connection were simply
 //!    closed, it could not tell whether the request was executed. So each connection serves one more request, with
-//!    `Connection: close`, or is closed after [`FAREWELL_TIME_MAX`] of silence.
+//!    `Connection: close`, or is closed after [`FAREWELL_TIME_MAX`] of silence. A killed connection ends in the same way,
+//!    because behind a proxy its next request may be another tenant's.
 //! 6. hyper sends only the head of a response that may never end. The connection then [sends the body](endless).
 
 use std::{convert::Infallible, mem, pin, sync::Arc};
@@ -23,10 +24,15 @@ use axum::{
     response::Response,
 };
 use bytes::Bytes;
-use futures_util::stream::pending;
+use futures_util::{
+    FutureExt,
+    future::{Abortable, FusedFuture},
+    stream::pending,
+};
 use host::listen::{Connection, FAREWELL_TIME_MAX, LINGER_TIME_MAX, Protocol, Stream, close, told_to_stop};
 use hyper::{body::Incoming, server::conn::http1, service::service_fn};
 use hyper_util::rt::TokioIo;
+use service::journal::WaitsFor;
 use tokio::{
     io::AsyncWriteExt,
     sync::watch,
@@ -51,11 +57,12 @@ const BUFFER_BYTES_MAX: usize = 256 * 1024;
 impl Protocol for Router {
     async fn serve(&self, stream: impl Stream, connection: Connection) {
         let Connection { peer, surplus, times, mut shutdown, .. } = connection;
+        let (origin, killed) = Origin::new(&self.app.service, peer, surplus);
         let activity = Arc::new(Activity::default());
         let stream = Watched::new(stream, times, activity.clone());
         let stopping = shutdown.clone();
-        let answers =
-            Answers { router: self, origin: Origin::new(peer.ip(), surplus), activity: activity.clone(), stopping };
+        let mut must_end = pin::pin!(Abortable::new(told_to_stop(&mut shutdown), killed).map(drop).fuse());
+        let answers = Answers { router: self, origin, activity: activity.clone(), stopping };
         let service = service_fn(|request: Request<Incoming>| answers.answer(request));
         let mut builder = http1::Builder::new();
         let mut was_silent = false;
@@ -68,7 +75,7 @@ impl Protocol for Router {
         let mut connection = builder.serve_connection(TokioIo::new(stream), service);
         let done = tokio::select! {
             done = &mut connection => done,
-            () = told_to_stop(&mut shutdown) => {
+            () = &mut must_end => {
                 match timeout(FAREWELL_TIME_MAX, &mut connection).await {
                     Ok(done) => done,
                     Err(_) => {
@@ -83,7 +90,7 @@ impl Protocol for Router {
         let mut stream = io.into_inner();
         if let Some(body) = stream.take_endless() {
             drop((done, unread));
-            return send_endless(body, stream, shutdown).await;
+            return send_endless(body, stream, must_end).await;
         }
         if let Err(error) = done {
             tracing::debug!(%error, "connection ended");
@@ -112,9 +119,11 @@ impl Protocol for Router {
 
 /// Sends an endless body, and closes the connection. At a shutdown the body ends by itself, but a client that does not
 /// read must not delay the exit.
-async fn send_endless(body: EndlessBody, mut stream: Watched<impl Stream>, mut shutdown: watch::Receiver<bool>) {
+async fn send_endless(body: EndlessBody, mut stream: Watched<impl Stream>, must_end: impl FusedFuture) {
     let cut_off = async {
-        told_to_stop(&mut shutdown).await;
+        if !must_end.is_terminated() {
+            must_end.await;
+        }
         sleep(FAREWELL_TIME_MAX).await;
     };
     let sent = tokio::select! {
@@ -139,6 +148,8 @@ struct Answers<'a> {
 impl Answers<'_> {
     async fn answer(&self, request: Request<Incoming>) -> Result<Response, Infallible> {
         self.activity.request_began();
+        self.origin.connection.wait_for(WaitsFor::Reply);
+        fair::restart_lap();
         let is_chunked = request.version() >= Version::HTTP_11;
         let request = request.map(Body::new);
         let mut answer = match self.refusal(&request) {
@@ -146,9 +157,10 @@ impl Answers<'_> {
             Some(reason) => self.router.refuse(reason, request).await,
         };
         let is_endless = answer.extensions().get::<crate::response::Endless>().is_some();
-        if is_endless || self.origin.must_close() || *self.stopping.borrow() {
+        if is_endless || self.origin.must_close() || self.origin.connection.is_closed() || *self.stopping.borrow() {
             answer.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
         }
+        self.origin.connection.wait_for(if is_endless { WaitsFor::Message } else { WaitsFor::Request });
         if is_endless {
             let body = mem::replace(answer.body_mut(), Body::from_stream(pending::<Result<Bytes, Infallible>>()));
             self.activity.leave_endless(EndlessBody { body, is_chunked });

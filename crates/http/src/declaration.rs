@@ -6,6 +6,11 @@
 mod description;
 mod handler;
 
+use std::{
+    collections::BTreeSet,
+    sync::{Mutex, PoisonError},
+};
+
 use axum::http::Method;
 use service::Class;
 use state::ids::Keyspace;
@@ -41,6 +46,8 @@ pub(crate) struct Endpoint {
 
 /// One route. The methods that set the fields describe them.
 pub(crate) struct Route {
+    /// Its first endpoint, such as `GET /vs`, for the slow log.
+    pub(crate) name: &'static str,
     pub(crate) endpoints: Vec<Endpoint>,
     pub(crate) listeners: &'static [Listener],
     pub(crate) permission: Permission,
@@ -70,8 +77,10 @@ impl Route {
             Permission::Observer => (&[Listener::Private], Audited::IfDenied),
             Permission::Admin | Permission::Root => (&[Listener::Private], Audited::Always),
         };
+        let path = path.into();
         Self {
-            endpoints: vec![Endpoint { method, path: path.into(), is_legacy: false }],
+            name: intern(format!("{method} {path}")),
+            endpoints: vec![Endpoint { method, path, is_legacy: false }],
             listeners,
             permission,
             class: Class::System,
@@ -173,4 +182,13 @@ impl Route {
     pub(crate) fn doc(self, description: Description) -> Self {
         Self { description, ..self }
     }
+}
+
+/// Keeps one copy of a name for the life of the process, however often the routes are declared.
+fn intern(name: String) -> &'static str {
+    static NAMES: Mutex<BTreeSet<&str>> = Mutex::new(BTreeSet::new());
+    let mut names = NAMES.lock().unwrap_or_else(PoisonError::into_inner);
+    let interned = names.get(&*name).copied().unwrap_or_else(|| name.leak());
+    names.insert(interned);
+    interned
 }

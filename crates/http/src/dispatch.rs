@@ -16,7 +16,7 @@ use crate::{
 
 /// The routes of one listener. It looks up a request's path, and passes the request to `layers::answer`.
 pub struct Router {
-    app: Arc<App>,
+    pub(crate) app: Arc<App>,
     listener: Listener,
     paths: FxHashMap<String, Path>,
     /// For each path with a variable tail: the part before the tail, and its key in `paths`.
@@ -37,7 +37,7 @@ impl Router {
 
     /// Serves a request that has come from `peer`.
     pub async fn serve(&self, peer: IpAddr, request: Request<Body>) -> Response {
-        self.answer(Ok(&Origin::new(peer, None)), request).await
+        self.answer(Ok(&Origin::new(&self.app.service, (peer, 0).into(), None).0), request).await
     }
 
     /// Builds the error response for a request that the connection has refused.

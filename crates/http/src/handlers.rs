@@ -4,6 +4,7 @@
 //! [`response`](super::response).
 
 pub(crate) mod account;
+pub(crate) mod activity;
 pub(crate) mod api_keys;
 pub(crate) mod backup;
 pub(crate) mod clear;

@@ -83,7 +83,10 @@ pub(crate) async fn answer(
         Err(refusal) => Err(Error::Connection(refusal)),
     };
     let answered = outlast_freeze(app, answered, &parts).await;
-    let mut response = answered.unwrap_or_else(|error| refuse(app, &error, path, &parts));
+    let mut response = answered.unwrap_or_else(|error| {
+        event.note_error(&error, &payload);
+        refuse(app, &error, path, &parts)
+    });
     if !payload.settle().await {
         response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
     }
@@ -105,14 +108,14 @@ fn catch_panic(
 }
 
 /// Runs steps 1 to 5 of the module's description.
-async fn admit_and_operate(
+async fn admit_and_operate<'a>(
     app: &App,
     listener: Listener,
     path: Option<&Path>,
-    origin: &Origin,
+    origin: &'a Origin,
     parts: &Parts,
     payload: &mut Payload,
-    event: &mut RequestEvent<'_>,
+    event: &mut RequestEvent<'a>,
 ) -> Result<Response, Error> {
     // Health checks and metrics take no slot, since they must work on an overloaded node.
     let mut slot = match path {
@@ -156,14 +159,14 @@ async fn admit_and_operate(
     } else {
         app.service.callers.authenticate_without_lease(key)?
     };
-    event.note_caller(&known);
+    event.note_caller(&known, route, (origin, client));
     authorize(route.permission, known.kind)?;
     if let (Some(slot), Some(scope_in_flight)) = (&mut slot, known.scope_in_flight()) {
         slot.charge_to(scope_in_flight.clone())?;
         payload.charge_to(scope_in_flight.clone())?;
     }
     if listener == Listener::Public {
-        origin.seat(&app.service.in_flight, &known)?;
+        origin.seat(&app.service.in_flight, &known, (route.name, &parts.headers))?;
         fair::work_for(&known.meter.share).await;
     }
     if let Some(query) = parts.uri.query() {
@@ -187,7 +190,9 @@ fn operate_within_rate<'a>(
         return Either::Left(route.handler.call(call, client));
     }
     Either::Right(Box::pin(async move {
-        call.known.await_token(env).await?;
+        let taken = call.known.await_token(env).await;
+        fair::edit_lap(|lap| lap.explain_idle(0, u64::MAX));
+        taken?;
         route.handler.call(call, client).await
     }))
 }

@@ -1,34 +1,56 @@
 //! The connection on which a request has arrived.
 
 use std::{
-    net::IpAddr,
+    net::{IpAddr, SocketAddr},
     sync::{
-        Mutex, PoisonError,
+        Arc, Mutex, PoisonError,
         atomic::{AtomicBool, Ordering},
     },
 };
 
+use axum::http::{HeaderMap, header::USER_AGENT};
+use futures_util::future::AbortRegistration;
 use host::listen::Surplus;
 use service::{
+    Service,
     admission::{callers::KnownCaller, seat::Seat},
+    journal::{Connection, shorten},
     ledger::InFlight,
 };
 
 /// A connection's peer and seat. It counts for the tenant of its latest request.
 pub(crate) struct Origin {
     pub(crate) peer: IpAddr,
+    pub(crate) connection: Arc<Connection>,
     seat: Mutex<Seat>,
     must_close: AtomicBool,
 }
 
 impl Origin {
-    pub(crate) fn new(peer: IpAddr, surplus: Option<Surplus>) -> Self {
-        Self { peer, must_close: surplus.is_some().into(), seat: Mutex::new(Seat::new(surplus)) }
+    /// The connection must end when the registration is aborted.
+    pub(crate) fn new(service: &Service, peer: SocketAddr, surplus: Option<Surplus>) -> (Self, AbortRegistration) {
+        let ((connection, killed), must_close) = (service.open_connection(peer, "http"), surplus.is_some().into());
+        (Self { peer: peer.ip(), connection, must_close, seat: Mutex::new(Seat::new(surplus)) }, killed)
     }
 
     /// As [`Seat::take`].
-    pub(crate) fn seat(&self, in_flight: &InFlight, caller: &KnownCaller) -> Result<(), service::Error> {
-        let taken = self.seat.lock().unwrap_or_else(PoisonError::into_inner).take(in_flight, caller);
+    pub(crate) fn seat(
+        &self,
+        in_flight: &InFlight,
+        caller: &KnownCaller,
+        (route, headers): (&'static str, &HeaderMap),
+    ) -> Result<(), service::Error> {
+        let mut seat = self.seat.lock().unwrap_or_else(PoisonError::into_inner);
+        if seat.is_of(caller) {
+            return Ok(());
+        }
+        // Behind a proxy the last request may have been another tenant's, which must not see this one's library.
+        seat.unlist();
+        let mut status = self.connection.status();
+        let agent = headers.get(USER_AGENT).map(|agent| shorten(agent.as_bytes()));
+        (status.command, status.details.library) = (route, agent.unwrap_or_default());
+        drop(status);
+        let taken = seat.take(in_flight, caller, &self.connection);
         self.must_close.store(taken.is_err(), Ordering::Relaxed);
         taken
     }

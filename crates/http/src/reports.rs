@@ -5,12 +5,14 @@ use std::{
     time::Duration,
 };
 
+use api::operating::Endpoints;
 use consensus::env;
 use futures_util::{FutureExt, future::BoxFuture};
 use node::peer_service::Reporter;
-use peer::message::{Ask, Opaque, Presence, Told};
+use peer::message::{Advertised, Presence};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use service::{
+    activity::Question,
     metrics::disk_space,
     stats::{Report, Selection},
 };
@@ -20,19 +22,6 @@ use crate::{App, settings::Listeners};
 
 /// How long to wait for the other nodes.
 const WAIT_MAX: Duration = Duration::from_secs(1);
-
-/// A question to another node. The order of variants and fields is a format.
-#[derive(Serialize, Deserialize)]
-enum Question {
-    /// Answered with a [`Report`].
-    Stats(Selection),
-    /// Answered with a [`Health`].
-    Health,
-    /// Answered with the node's id and its [`Listeners`].
-    Listeners,
-    /// Answered with the node's id and the warnings about its settings.
-    Warnings,
-}
 
 /// A node's operational state. The order of fields is a format.
 #[derive(Serialize, Deserialize)]
@@ -79,6 +68,14 @@ pub(crate) async fn warnings(app: &App) -> Vec<(NodeId, Vec<String>)> {
     nodes
 }
 
+/// The endpoints of the nodes that answer.
+pub(crate) async fn endpoints(app: &App) -> Vec<Endpoints> {
+    let mut nodes = ask_with(app, &Question::Endpoints, |bytes| serde_json::from_slice(bytes).ok()).await;
+    nodes.push(app.endpoints.clone());
+    nodes.sort_by(|one, other| one.url.cmp(&other.url));
+    nodes
+}
+
 fn own_warnings(app: &App) -> (NodeId, Vec<String>) {
     (app.service.values().member().node, app.settings.warnings())
 }
@@ -93,10 +90,7 @@ async fn ask_others<T: DeserializeOwned>(app: &App, question: &Question) -> Vec<
 }
 
 async fn ask_with<T>(app: &App, question: &Question, decode: fn(&[u8]) -> Option<T>) -> Vec<T> {
-    let ask = Ask::Report(Opaque(encode(question)));
-    let answers = app.service.peer_service().ask_others(&ask, WAIT_MAX).await;
-    let decode = |told| if let Told::Report(Opaque(bytes)) = told { decode(&bytes) } else { None };
-    answers.into_iter().filter_map(decode).collect()
+    app.service.ask_others(question, WAIT_MAX).await.iter().filter_map(|bytes| decode(bytes)).collect()
 }
 
 async fn own_stats(app: &App, selection: Selection) -> Result<Report, service::Error> {
@@ -127,6 +121,8 @@ impl Reporter for App {
                 Question::Health => encode(&own_health(&self)),
                 Question::Listeners => encode(&own_listeners(&self)),
                 Question::Warnings => encode(&own_warnings(&self)),
+                Question::Activity(viewer, task) => self.service.answer_activity(viewer, task).await,
+                Question::Endpoints => serde_json::to_vec(&self.endpoints).ok()?,
             })
         }
         .boxed()
@@ -135,7 +131,7 @@ impl Reporter for App {
     fn presence(&self) -> Presence {
         Presence {
             node: self.service.values().member().node,
-            advertised: self.advertised.clone(),
+            advertised: Advertised { resp: self.endpoints.redis.clone(), sentinel: self.endpoints.sentinel.clone() },
             serves_values: self.service.is_in_touch(Keyspace::Values),
             serves_cache: self.service.is_in_touch(Keyspace::Cache),
             is_stopping: self.is_draining.load(Ordering::Relaxed),

@@ -16,11 +16,12 @@ use std::{io, panic::AssertUnwindSafe, sync::Arc, time::Duration};
 
 use commands::{Command, Op, connection::Local};
 use executor::{Error, PAUSE};
-use futures_util::FutureExt;
+use futures_util::{FutureExt, future::Abortable};
 use host::listen::{Connection, FAREWELL_TIME_MAX, LINGER_TIME_MAX, Stream, Times, close, told_to_stop};
 use resp::request::{Bounds, Next, Parser};
 use service::{
     admission::seat::Seat,
+    journal::WaitsFor,
     ledger::{Held, Resource},
 };
 use tokio::{
@@ -48,7 +49,8 @@ const ARG_OVERHEAD_BYTES: usize = 32;
 /// Serves a connection until it is closed.
 pub(super) async fn serve(redis: &Arc<Redis>, stream: Box<dyn Stream>, connection: Connection) {
     let Connection { peer, surplus, slots, times, shutdown } = connection;
-    let session = Session::new(redis.next_id(), peer);
+    let (published, killed) = redis.service.open_connection(peer, "resp2");
+    let session = Session::new(published, peer);
     let mut client = Serving {
         redis,
         times,
@@ -61,17 +63,18 @@ pub(super) async fn serve(redis: &Arc<Redis>, stream: Box<dyn Stream>, connectio
     };
     client.pipeline.seat = Seat::new(surplus);
     redis.service.metrics.redis_connections().inc();
-    let mut ended = match client.pipeline.check_address().err() {
-        Some(refusal) => {
+    let mut moved = None;
+    let serving = async {
+        if let Err(refusal) = client.pipeline.check_address() {
             client.pipeline.refuse(&refusal);
-            client.pipeline.send().await
+            return client.pipeline.send().await;
         }
-        None => client.run().await,
+        client.run().await?;
+        moved = client.pipeline.moved.take();
+        let Some(moved) = &moved else { return Ok(()) };
+        Box::pin(client.relay(moved, slots)).await
     };
-    let moved = client.pipeline.moved.take();
-    if let (Ok(()), Some(moved)) = (&ended, &moved) {
-        ended = Box::pin(client.relay(moved, slots)).await;
-    }
+    let ended = Abortable::new(serving, killed).await.unwrap_or_else(|_| Err(io::Error::other("it was killed")));
     redis.service.metrics.redis_connections().dec();
     let Pipeline { commands, errors, session, .. } = &client.pipeline;
     let caller = session.caller.as_ref().or(moved.as_ref().map(|moved| &moved.caller));
@@ -118,6 +121,7 @@ impl Serving<'_> {
                 fair::work_for(&known.meter.share).await;
             }
             let silent_since = fair::checkpoint();
+            self.pipeline.await_client(silent_since);
             let is_open = match self.pipeline.session.subscriptions {
                 _ if has_read_ahead => true,
                 None => self.receive().await?,
@@ -140,6 +144,8 @@ impl Serving<'_> {
             let now = Instant::now();
             self.pipeline.budget.received(now - silent_since);
             self.pipeline.session.meter.received_at = Some(now);
+            self.pipeline.session.connection.wait_for(WaitsFor::Reply);
+            fair::restart_lap();
             // Boxed, so that an idle connection does not hold the memory of this future.
             let answered = AssertUnwindSafe(Box::pin(self.answer())).catch_unwind().await;
             let missing_bytes = answered.unwrap_or_else(|_| {
@@ -243,6 +249,8 @@ impl Serving<'_> {
             if !received.is_empty() && self.pipeline.has_replies_due() {
                 self.pipeline.settle().await;
                 self.pipeline.send().await?;
+                // A client that reads slowly does not make its next command slow.
+                fair::lap(Instant::now());
             }
         };
         self.pipeline.settle().await;
@@ -296,6 +304,7 @@ impl Serving<'_> {
     async fn deliver_and_receive(&mut self) -> io::Result<bool> {
         loop {
             self.pipeline.deliver().await?;
+            self.pipeline.await_client(Instant::now());
             let Some(subscriptions) = &self.pipeline.session.subscriptions else { return self.receive().await };
             let (woken, is_stopping) = (subscriptions.woken(), *self.shutdown.borrow());
             tokio::select! {

@@ -13,13 +13,10 @@
 // Proving that the futures are `Send` descends through the service into the types of Raft.
 #![recursion_limit = "256"]
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicU64, Ordering},
-};
+use std::sync::{Arc, atomic::AtomicU64};
 
 use commands::Figures;
-use executor::{Executor, PeerMessage, encode};
+use executor::{Executor, PeerMessage, encode, encode_responses};
 use futures_util::future::BoxFuture;
 use host::listen::{Connection, Protocol, Stream, Threads};
 use service::Service;
@@ -48,7 +45,6 @@ pub struct Redis {
     relay_checks: relay::silence::Checks,
     /// When the log may warn of a refused `SELECT` again, in seconds of the node's uptime.
     select_warning_due_s: AtomicU64,
-    connections: AtomicU64,
 }
 
 /// The settings of the Redis port.
@@ -73,19 +69,11 @@ impl Redis {
     /// Creates the Redis front end for the node's stores. Until it is dropped, it also executes the commands that
     /// followers forward to this node, on `threads`.
     pub fn new(service: Arc<Service>, threads: Threads, options: Options) -> Arc<Self> {
-        let (hubs, statistics, dismissals, relay_checks, select_warning_due_s, connections) = Default::default();
+        let (hubs, statistics, dismissals, relay_checks, select_warning_due_s) = Default::default();
         let clients = Arc::new(Clients { service: service.clone(), hubs, statistics });
         let executor = Executor::new(service.clone(), clients.clone(), threads);
-        let redis = Arc::new(Self {
-            service,
-            executor,
-            clients,
-            options,
-            dismissals,
-            relay_checks,
-            select_warning_due_s,
-            connections,
-        });
+        let redis =
+            Arc::new(Self { service, executor, clients, options, dismissals, relay_checks, select_warning_due_s });
         redis.service.peer_service().execute_with(Arc::<Self>::downgrade(&redis));
         redis.service.execute_with(Arc::<Self>::downgrade(&redis));
         redis
@@ -94,11 +82,6 @@ impl Redis {
     /// The protocol of a listener for Redis clients.
     pub fn listener(self: &Arc<Self>) -> impl Protocol + use<> {
         Listener(self.clone())
-    }
-
-    /// Allocates the id of a new connection, as `CLIENT ID` reports it.
-    fn next_id(&self) -> u64 {
-        self.connections.fetch_add(1, Ordering::Relaxed) + 1
     }
 }
 
@@ -119,7 +102,7 @@ impl node::peer_service::Executor for Redis {
             let trailer = postcard::from_bytes(trailer).ok();
             drop(bytes);
             Some(match message {
-                PeerMessage::Execute(message) => encode(&self.executor.receive(message, trailer).await),
+                PeerMessage::Execute(message) => encode_responses(&self.executor.receive(message, trailer).await),
                 PeerMessage::Census(question) => encode(&question.answer(&self).await),
             })
         })

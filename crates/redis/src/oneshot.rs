@@ -43,7 +43,8 @@ impl Redis {
     async fn collect_replies(self: &Arc<Self>, commands: Commands) -> Result<Replies, service::Error> {
         let Commands { caller, client, database, commands, is_atomic, is_readonly, once } = commands;
         let limited = Limited { per_second: caller.caller.entity.limits.rate_per_second_data_limit, retry_after_s: 1 };
-        let mut session = Session::new(self.next_id(), (Ipv4Addr::UNSPECIFIED, 0).into());
+        let peer = (Ipv4Addr::UNSPECIFIED, 0).into();
+        let mut session = Session::new(self.service.open_connection(peer, "http").0, peer);
         session.meter.attach_request(&self.clients.statistics, &caller);
         session.meter.received_at = Some(Instant::now());
         session.meter.pending.input_bytes = commands.iter().flatten().flatten().map(|arg| arg.len() as u64).sum();
@@ -137,7 +138,10 @@ impl Pipeline<'_> {
     async fn execute_given(&mut self, command: &Given<'_>) {
         match command {
             Ok(command) => self.execute(command.args).await,
-            Err(error) => self.refuse(&error.clone().into()),
+            Err(error) => {
+                self.refuse(&error.clone().into());
+                self.flush_recording();
+            }
         }
     }
 }
@@ -146,7 +150,9 @@ impl Pipeline<'_> {
 fn parse(args: Args<'_>, is_readonly: bool) -> Given<'_> {
     let command = Command::parse(args)?;
     let needs_connection = match command.op {
-        Op::Local(Local::LoadScript(_) | Local::ScriptsExist(_) | Local::FlushScripts | Local::Census(..)) => false,
+        Op::Local(
+            Local::LoadScript(_) | Local::ScriptsExist(_) | Local::FlushScripts | Local::Census(..) | Local::Inspect(_),
+        ) => false,
         ref op => matches!(op, Op::Local(_) | Op::Control(_)),
     };
     let mistake = match () {

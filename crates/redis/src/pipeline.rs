@@ -6,16 +6,18 @@
 //!    [gathered](gather), and executed together. A read runs at once if this node need not ask the leader for it.
 //! 4. [Deletes of many keys](delete), [large trims](trim) and [blocking pops](pop) are loops over those routes.
 //! 5. The connection itself executes the commands that [control] it, and those on its [own state](local).
+//! 6. Calls, times and errors are [recorded](record) in the caller's journal, which clients can [inspect].
 
 use std::{io, sync::Arc};
 
-use commands::{Args, Command, ErrorKind, Op, Route, Step, Views, connection::Control};
+use commands::{Args, Command, ErrorKind, Op, Route, Spec, Step, Views, connection::Control};
 use consensus::env::boottime_ns;
 use executor::{Error, PAUSE};
 use resp::reply::Writer;
 use service::{
     Class,
     admission::{addresses::Client, callers::KnownCaller, seat::Seat},
+    journal::WaitsFor,
     ledger::{Held, Reservation},
     stats::Refusal,
 };
@@ -31,6 +33,7 @@ mod control;
 mod delete;
 mod gather;
 mod handshake;
+mod inspect;
 mod local;
 mod multi;
 mod once;
@@ -38,6 +41,7 @@ mod outlast;
 mod parts;
 mod pop;
 mod read;
+mod record;
 mod relayed;
 mod select;
 mod submit;
@@ -68,6 +72,7 @@ pub(super) struct Pipeline<'a> {
     /// The memory reserved for the large replies among them.
     unread: Vec<Reservation>,
     gathered: gather::Gathered,
+    recording: record::Recording,
     pub(super) budget: TimeBudget,
     slot: Option<Reservation>,
     /// Whether the connection is closed after the buffered replies: after `QUIT`, or after a fatal error.
@@ -102,6 +107,7 @@ impl<'a> Pipeline<'a> {
             out: Vec::new(),
             unread: Vec::new(),
             gathered: gather::Gathered::default(),
+            recording: record::Recording::default(),
             budget: TimeBudget::new(),
             slot: None,
             is_over: false,
@@ -135,6 +141,7 @@ impl<'a> Pipeline<'a> {
             }
             self.refuse(&error);
         }
+        self.record_command(args);
         self.budget.end_command();
     }
 
@@ -157,7 +164,9 @@ impl<'a> Pipeline<'a> {
             && self.caller().is_ok_and(|caller| caller.meter.share.was_slowed());
         let error =
             if is_slowed { &service::Error::Exhausted(service::ledger::Resource::ProcessorTime).into() } else { error };
+        let start = self.out.len();
         error.write_for(is_watching, &mut self.reply());
+        self.note_error(record::Failed::new(&self.out[start..], error.refusal()));
     }
 
     /// Ends the connection after the replies so far. Later commands are skipped, and get no reply.
@@ -199,13 +208,16 @@ impl<'a> Pipeline<'a> {
              and a long list of keys must be split"
         );
         self.refuse(&commands::Error { kind: ErrorKind::TooLarge, text: text.into() }.into());
+        self.flush_recording();
     }
 
     async fn dispatch(&mut self, args: Args<'_>) -> Result<(), Error> {
-        let command = Command::parse(args).inspect_err(|error| match error.kind {
-            ErrorKind::Discarded => self.end_transaction(),
-            _ => self.spoil_queue(),
+        let command = Command::parse(args).inspect_err(|error| {
+            let named = Spec::named(args).or_else(|_| Spec::named(&args[..args.len().min(1)]));
+            self.recording.name = named.map_or(record::UNKNOWN, |spec| spec.name);
+            if error.kind == ErrorKind::Discarded { self.end_transaction() } else { self.spoil_queue() }
         })?;
+        self.begin_command(&command);
         if !matches!(command.op, Op::Control(Control::Auth(_) | Control::Hello(_) | Control::Quit | Control::Reset)) {
             self.check_caller().inspect_err(|_| self.note_refusal(&command))?;
             let is_permitted = command.check_rights(&self.caller()?.caller.rights);
@@ -250,7 +262,7 @@ impl<'a> Pipeline<'a> {
             Route::Write => self.gathered.push_write(command, service.bounds.value_bytes_max, self.out.len())?,
             Route::Executor => {
                 let step = Step::Single(self.part(command)?);
-                self.gathered.push(step, command.load(), self.out.len());
+                self.gathered.push(command.spec.name, step, command.load(), self.out.len());
             }
         }
         self.settle_if_full().await;
@@ -302,6 +314,7 @@ impl<'a> Pipeline<'a> {
         }
         while admitted.is_err() && self.budget.admits(PAUSE) {
             sleep(PAUSE).await;
+            fair::edit_lap(|lap| lap.explain_idle(0, u64::MAX));
             admitted = self.try_admit();
         }
         admitted
@@ -337,7 +350,11 @@ impl<'a> Pipeline<'a> {
         if let Some(bytes) = &mut self.cut_at {
             self.out.truncate(std::mem::take(bytes));
         }
+        self.flush_recording();
+        self.publish_status();
+        self.session.connection.wait_for(WaitsFor::Read);
         self.link.write(&self.out).await?;
+        self.session.connection.wait_for(WaitsFor::Reply);
         self.session.meter.pending.output_bytes += self.out.len() as u64;
         self.session.meter.publish();
         self.out.clear();

@@ -2,10 +2,11 @@
 
 use std::{net::SocketAddr, sync::Arc};
 
-use commands::{Watched, channels::Kind, connection::Tracking, database_number};
+use commands::{Watched, connection::Tracking};
 use resp::reply::Version;
 use service::{
     admission::{addresses::Client, callers::KnownCaller},
+    journal::Connection,
     ledger::{Held, ScopeInFlight},
 };
 use state::ids::{ApiKeyId, Keyspace};
@@ -15,7 +16,8 @@ use super::{pubsub::Subscriptions, statistics::Meter};
 
 /// The state of one connection.
 pub(super) struct Session {
-    pub(super) id: u64,
+    /// The connection as `CLIENT LIST` shows it.
+    pub(super) connection: Arc<Connection>,
     pub(super) peer: SocketAddr,
     /// Set if the connection comes from a relay. `peer` is then the relay's client.
     pub(super) relayed: Option<Relayed>,
@@ -66,9 +68,9 @@ pub(super) struct Library {
 }
 
 impl Session {
-    pub(super) fn new(id: u64, peer: SocketAddr) -> Self {
+    pub(super) fn new(connection: Arc<Connection>, peer: SocketAddr) -> Self {
         Self {
-            id,
+            connection,
             peer,
             relayed: None,
             began: Instant::now(),
@@ -94,7 +96,7 @@ impl Session {
     pub(super) fn reset(&mut self) {
         let library = std::mem::take(&mut self.library);
         let Self { relayed, began, published, .. } = *self;
-        *self = Self { relayed, began, library, published, ..Self::new(self.id, self.peer) };
+        *self = Self { relayed, began, library, published, ..Self::new(self.connection.clone(), self.peer) };
     }
 
     /// The tenant that is charged for the connection's memory.
@@ -108,29 +110,5 @@ impl Session {
             Version::Resp2 => 2,
             Version::Resp3 => 3,
         }
-    }
-
-    /// The line of `CLIENT INFO`.
-    pub(super) fn describe(&self) -> String {
-        let Self { id, peer, name, library, subscriptions, .. } = self;
-        let count = |kind| subscriptions.as_ref().map_or(0, |subscriptions| subscriptions.names(kind).len());
-        format!(
-            "id={id} addr={peer} name={name} age={} idle=0 flags={} db={} sub={} psub={} multi=-1 watch={} \
-             cmd=client|info user=default lib-name={} lib-ver={} resp={}\n",
-            self.began.elapsed().as_secs(),
-            match (count(Kind::Channel) + count(Kind::Pattern), self.tracking) {
-                (0, None) => "N",
-                (0, Some(_)) => "t",
-                (_, None) => "P",
-                (_, Some(_)) => "Pt",
-            },
-            database_number(self.database),
-            count(Kind::Channel),
-            count(Kind::Pattern),
-            self.watched.keys.len(),
-            library.name,
-            library.version,
-            self.protocol(),
-        )
     }
 }

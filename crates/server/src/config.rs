@@ -258,6 +258,8 @@ settings! {
     /// The number of tenants that have Prometheus metrics of their own: those with the most requests at this node in
     /// the last hour. /metrics needs no key and shows their names. 0: none.
     metrics_tenants_max: usize = 20;
+    /// A request that takes this long enters its tenant's slow log. 0: every request.
+    slow_request_ms: u64 = 10;
 }
 
 /// An invalid setting, and where it was set.

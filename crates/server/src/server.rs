@@ -216,8 +216,9 @@ async fn serve(
         node = Node::start(options) => node.map_err(attention)?,
         () = signals.next() => return stopped_while_starting(),
     };
-    let advertised = config.advertised(addresses.resp, addresses.sentinel);
-    let app = app(&config, &node, &secret, env.clone(), metrics, reloader, (connections_max.reserve, advertised));
+    let endpoints =
+        options::endpoints(&config, addresses.public, config.advertised(addresses.resp, addresses.sentinel));
+    let app = app(&config, &node, &secret, env.clone(), metrics, reloader, (connections_max.reserve, endpoints));
     config.warnings().iter().for_each(|warning| tracing::warn!("{warning}"));
 
     let (stop, stopping) = watch::channel(false);

@@ -8,7 +8,7 @@
 //! 4. A failure becomes one [`Error`], which says whether the request may have taken effect.
 
 use std::{
-    sync::{Arc, OnceLock, Weak},
+    sync::{Arc, OnceLock, Weak, atomic::AtomicU64},
     time::Duration,
 };
 
@@ -32,6 +32,7 @@ use self::{
 };
 
 mod access_counts;
+pub mod activity;
 mod admin;
 pub mod admission;
 pub mod backups;
@@ -39,6 +40,7 @@ mod class;
 mod clear;
 mod commands;
 mod error;
+pub mod journal;
 mod leader;
 pub mod ledger;
 mod messages;
@@ -102,6 +104,8 @@ pub struct Options {
     pub processors: usize,
     /// Whether a follower forwards a tenant's write or redirects the client.
     pub on_follower: OnFollower,
+    /// A request that takes this long enters the slow log.
+    pub slow_time: Duration,
 }
 
 /// Both Raft groups, the operations on them, and the state of admission control.
@@ -120,6 +124,10 @@ pub struct Service {
     pub metrics: Metrics,
     /// The cluster's id.
     pub cluster_id: uuid::Uuid,
+    /// [`Options::slow_time`] in nanoseconds.
+    pub slow_ns: u64,
+    /// It starts at a random number, which keeps the ids of different nodes and processes apart.
+    next_connection_id: AtomicU64,
     values: Group<DiskEngine>,
     /// The running cache group, if any. The node replaces it when a new generation begins.
     cache: Arc<ArcSwapOption<Cache>>,
@@ -136,12 +144,15 @@ pub struct Service {
 impl Service {
     /// The service of a running node.
     pub fn new(node: &Node, options: Options) -> Self {
-        let Options { env, root_keys, addresses, in_flight, bounds, metrics, processors, on_follower } = options;
+        let Options { env, root_keys, addresses, in_flight, bounds, metrics, processors, on_follower, slow_time } =
+            options;
         let stats = Arc::new(Stats::new(env.boottime(), env.unix_ms()).with_processors(processors));
         stats.charge_applying(node.values());
         Self {
             callers: Callers::new(env.clone(), &root_keys, node, stats.clone()),
             stats,
+            slow_ns: slow_time.as_nanos().try_into().unwrap_or(u64::MAX),
+            next_connection_id: (1 + (env.random_u64() >> 24)).into(),
             env,
             addresses,
             in_flight,

@@ -27,7 +27,7 @@ use storage::{Engine, View};
 
 use self::counts::Times;
 pub use self::counts::{Counts, Holdings, Meter, Refusal};
-use crate::{Error, Service};
+use crate::{Error, Service, journal::Census};
 
 mod counts;
 #[cfg(test)]
@@ -102,6 +102,7 @@ pub struct Stats {
     /// Finds a meter without waiting for a report that holds the lock on the history.
     meters: papaya::HashMap<ScopeId, Weak<Meter>, rustc_hash::FxBuildHasher>,
     processors: Arc<Processors>,
+    pub(crate) census: Census,
 }
 
 #[derive(Default)]
@@ -128,8 +129,8 @@ struct Evicted {
 impl Stats {
     /// Starts counting. All times are readings of the boot clock.
     pub fn new(now: Duration, unix_ms: u64) -> Self {
-        let (phase, (history, meters)) = (Duration::from_millis(unix_ms % 60_000), Default::default());
-        Self { began: now, phase, history, meters, processors: Processors::new(1) }
+        let (phase, (history, meters, census)) = (Duration::from_millis(unix_ms % 60_000), Default::default());
+        Self { began: now, phase, history, meters, processors: Processors::new(1), census }
     }
 
     /// Sets the number of processors that the scopes share.
@@ -149,6 +150,16 @@ impl Stats {
     /// The meter of a scope.
     pub fn meter(&self, scope: ScopeId) -> Arc<Meter> {
         self.meter_in(&mut self.lock(), scope)
+    }
+
+    /// The meter of one scope if it has any, or those of all scopes.
+    pub(crate) fn meters(&self, scope: Option<ScopeId>) -> Vec<(ScopeId, Arc<Meter>)> {
+        let meters = self.meters.pin();
+        let upgrade = |(scope, meter): (&ScopeId, &Weak<Meter>)| Some((*scope, meter.upgrade()?));
+        match scope {
+            Some(scope) => meters.get_key_value(&scope).and_then(upgrade).into_iter().collect(),
+            None => meters.iter().filter_map(upgrade).collect(),
+        }
     }
 
     fn meter_in(&self, history: &mut History, scope: ScopeId) -> Arc<Meter> {

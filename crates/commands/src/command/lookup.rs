@@ -18,8 +18,11 @@ const ADVICE: &str = "(docs/redis.md lists what InsiDB leaves out)";
 
 impl Spec {
     /// Looks up the command or subcommand that a request names.
+    ///
+    /// # Errors
+    /// If it is unknown.
     #[inline]
-    pub(super) fn named(args: Args<'_>) -> Result<&'static Self, Error> {
+    pub fn named(args: Args<'_>) -> Result<&'static Self, Error> {
         let (name, unknown) = (*args.first().ok_or(Error::text("a command must have a name"))?, || unknown(args));
         // The table names a subcommand `client|id`, but a client cannot call it by that name.
         let mut command = lookup(name).filter(|_| !name.contains(&b'|')).ok_or_else(unknown)?;

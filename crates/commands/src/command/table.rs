@@ -23,6 +23,7 @@ use crate::{
     connection::{self, Hello},
     error::Error,
     hashes, hyperloglog,
+    inspect::{self, Inspect},
     keys::{self, expiry::expire},
     lists::{self, End::*, Move},
     members::{self, Shape},
@@ -44,7 +45,7 @@ use crate::{
 
 /// Commands whose second argument names a subcommand.
 pub(super) const WITH_SUBCOMMANDS: &[&str] =
-    &["client", "command", "config", "memory", "object", "pubsub", "script", "xgroup", "xinfo"];
+    &["client", "command", "config", "memory", "object", "pubsub", "script", "slowlog", "xgroup", "xinfo"];
 
 const NONE: spec::Keys = spec::Keys::at(0, 0, 0);
 const ONE: spec::Keys = spec::Keys::at(1, 1, 1);
@@ -90,6 +91,10 @@ fn flush(args: Args<'_>) -> Result<Op<'_>, Error> {
     if is_flush_mode(&args[1..]) { Ok(Flush) } else { Err(Error::SYNTAX) }
 }
 
+fn inspection(inspect: Inspect<'_>) -> Op<'_> {
+    Local(connection::Local::Inspect(inspect))
+}
+
 fn pop(pop: BlockingPop<'_>) -> Op<'_> {
     Pop(Box::new(pop))
 }
@@ -131,6 +136,13 @@ pub(super) static COMMANDS: &[Spec] = &[
     row("client|info", 2, Nothing, CLIENT, NONE, |_| Ok(Local(connection::Local::Info))),
     row("client|tracking", -3, Nothing, CLIENT, NONE, |a| connection::tracking(a).map(Control)),
     row("client|caching", 3, Nothing, CLIENT, NONE, |a| Ok(Control(connection::caching(a)))),
+    row("client|list", -2, Node, "admin noscript loading stale", NONE, |a| Ok(inspection(Inspect::List(&a[2..])))),
+    row("client|kill", -3, Node, "admin noscript loading stale", NONE, |a| Ok(inspection(inspect::kill(a)))),
+    row("slowlog", -2, Nothing, "", NONE, no_subcommand),
+    row("slowlog|help", 2, Nothing, "loading stale", NONE, |_| Ok(Describe(describe::Describe::Help))),
+    row("slowlog|get", -2, Node, "admin loading stale", NONE, |a| inspect::slow_log(a).map(inspection)),
+    row("slowlog|len", 2, Node, "admin loading stale", NONE, |_| Ok(inspection(Inspect::SlowLogLength))),
+    row("slowlog|reset", 2, Node, "admin loading stale", NONE, |_| Ok(inspection(Inspect::ClearSlowLog))),
     row("command", -1, Nothing, "loading stale", NONE, |_| Ok(Describe(describe::Describe::Info(&[])))),
     row("command|help", 2, Nothing, "loading stale", NONE, |_| Ok(Describe(describe::Describe::Help))),
     row("command|count", 2, Nothing, "loading stale", NONE, |_| Ok(Describe(describe::Describe::Count))),

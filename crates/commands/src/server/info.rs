@@ -13,8 +13,11 @@ use crate::{
     transaction::Transaction,
 };
 
-/// Replies with the named sections, or with all.
-pub(crate) fn run(names: Args<'_>, tx: &Transaction<'_>, reply: &mut dyn Sink) -> Done {
+/// Replies with the named sections, or with all. `more` has the names and lines of the sections that other nodes have contributed to.
+///
+/// # Errors
+/// If a store is damaged.
+pub fn info(names: Args<'_>, more: &[(&'static str, String)], tx: &Transaction<'_>, reply: &mut dyn Sink) -> Done {
     let is_wanted = |section: &str| {
         let names_it = |name| [section, "all", "everything", "default"].iter().any(|known| is(name, known));
         names.is_empty() || names.iter().any(|name| names_it(name))
@@ -24,7 +27,10 @@ pub(crate) fn run(names: Args<'_>, tx: &Transaction<'_>, reply: &mut dyn Sink) -
     let figures = tx.context.host.figures(tx.scope(), may_count && is_wanted("Keyspace"))?;
     let sections =
         sections(figures, Quotas::of(tx.context.caller), may_count, tx.context.host.feature_level()).into_iter();
-    let wanted = sections.filter(|(name, _)| is_wanted(name)).map(|(name, lines)| format!("# {name}\r\n{lines}"));
+    let wanted = sections
+        .chain(more.iter().cloned())
+        .filter(|(name, _)| is_wanted(name))
+        .map(|(name, lines)| format!("# {name}\r\n{lines}"));
     reply.verbatim(&wanted.collect::<Vec<_>>().join("\r\n"));
     Ok(())
 }

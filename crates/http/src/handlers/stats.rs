@@ -86,7 +86,7 @@ fn busiest_first(tenants: impl Iterator<Item = TenantStats>) -> Vec<TenantStats>
 }
 
 /// Looks up a list of ids. API keys that do not exist are left out, since one may be deleted at any time.
-fn names_of(app: &App, ids: &str) -> Result<Names, Error> {
+pub(super) fn names_of(app: &App, ids: &str) -> Result<Names, Error> {
     let ids = ids.split(',').map(|id| Uuid::try_parse(id).ok().map(ApiKeyId)).collect::<Option<Vec<_>>>();
     let ids = ids.filter(|ids| ids.len() <= DETAILED_TENANTS_MAX).ok_or_else(|| {
         Error::invalid(format!("Parameter `key_uuid` must be 1 to {DETAILED_TENANTS_MAX} ids, separated by commas"))
@@ -106,7 +106,7 @@ fn minutes(query: &Query<'_>) -> Result<u32, Error> {
     bounded(query, "minutes", MINUTES_MAX.into(), MINUTES_MAX.into()).map(|minutes| minutes as u32)
 }
 
-fn bounded(query: &Query<'_>, name: &'static str, default: u64, max: u64) -> Result<u64, Error> {
+pub(super) fn bounded(query: &Query<'_>, name: &'static str, default: u64, max: u64) -> Result<u64, Error> {
     let number = Some(query.number(name)?.unwrap_or(default)).filter(|number| (1..=max).contains(number));
     number.ok_or_else(|| Error::invalid(format!("Parameter `{name}` must be 1 to {max}")))
 }

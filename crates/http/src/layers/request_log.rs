@@ -8,14 +8,22 @@ use std::{
 use api::code::{Code, Reason};
 use axum::{http::request::Parts, response::Response};
 use hyper::body::Body as _;
-use service::{Class, admission::callers::KnownCaller, stats::Refusal};
-use state::ids::ApiKeyId;
+use service::{
+    Class,
+    admission::{addresses::Client, callers::KnownCaller},
+    journal::{self, Calls, Excerpt},
+    stats::Refusal,
+};
+use state::ids::{ApiKeyId, Keyspace};
 
 use crate::{
     App,
     audit::Audit,
+    declaration::Route,
+    error::Error,
+    origin::Origin,
     path::Path,
-    request::{body::Payload, id::RequestId},
+    request::{body::Payload, id::RequestId, query::Query},
     routes::standard_method,
 };
 
@@ -36,6 +44,11 @@ pub(crate) struct RequestEvent<'a> {
     parts: &'a Parts,
     /// The caller, once it is authenticated.
     caller: Option<Arc<KnownCaller>>,
+    /// The route's name, the connection and the client's address, which are known together with the caller.
+    command: &'static str,
+    origin: Option<&'a Origin>,
+    client: Client,
+    takes_commands: bool,
     /// The request's audit record, if its route is audited.
     pub(crate) audit: Option<Box<Audit>>,
     start: Instant,
@@ -52,10 +65,31 @@ impl<'a> RequestEvent<'a> {
         start: Instant,
     ) -> Self {
         let class = path.map_or(Class::System, Path::class);
-        Self { app, id, class, path, parts, caller: None, audit: None, start, answered: false }
+        Self {
+            app,
+            id,
+            class,
+            path,
+            parts,
+            caller: None,
+            command: "",
+            origin: None,
+            client: Client::Unnamed,
+            takes_commands: false,
+            audit: None,
+            start,
+            answered: false,
+        }
     }
 
-    pub(crate) fn note_caller(&mut self, known: &Arc<KnownCaller>) {
+    pub(crate) fn note_caller(
+        &mut self,
+        known: &Arc<KnownCaller>,
+        route: &Route,
+        (origin, client): (&'a Origin, Client),
+    ) {
+        (self.command, self.origin, self.client) = (route.name, Some(origin), client);
+        self.takes_commands = route.handler.takes_commands();
         self.caller = Some(known.clone());
         if let Some(audit) = &mut self.audit {
             audit.note_caller(known);
@@ -66,18 +100,57 @@ impl<'a> RequestEvent<'a> {
         self.caller.as_ref().map(|known| known.caller.id)
     }
 
-    /// Counts a data request in its tenant's statistics.
-    fn count_for_tenant(&self, code: Option<Reason>, took: Duration, body_bytes: u64, bytes_out: Option<u64>) {
-        let Some(known) = self.caller.as_ref().filter(|_| self.class != Class::System) else { return };
+    /// The tenant, if this is a data request that the executor of Redis commands has not counted.
+    #[inline]
+    fn tenant(&self, code: Option<Reason>) -> Option<&KnownCaller> {
         let is_counted =
             |code| matches!(code, Reason::CommandFailed | Reason::Code(Code::RateLimited | Code::Forbidden));
-        if self.path.is_some_and(Path::takes_commands) && code.is_none_or(is_counted) {
-            return;
-        }
+        let is_other = self.class == Class::System || (self.takes_commands && code.is_none_or(is_counted));
+        if is_other { None } else { self.caller.as_deref() }
+    }
+
+    fn count(&self, known: &KnownCaller, took: Duration, body_bytes: u64, bytes_out: Option<u64>) {
         let bytes_in = body_bytes + self.parts.uri.query().map_or(0, str::len) as u64;
         known.meter.count_requests(1, took, bytes_in, bytes_out.unwrap_or(0));
-        if let Some(refusal) = code.and_then(refusal) {
-            known.count_refusal(refusal);
+    }
+
+    fn add_to_journal(&self, known: &KnownCaller, payload: &Payload, lap: fair::Lap) {
+        let (service, calls) = (&self.app.service, Calls::of(1, lap));
+        known.journal.count(self.command, calls);
+        if calls.total_ns >= service.slow_ns {
+            known.journal.add_slow(service.env.unix_ms(), self.command, (lap, 1), self.excerpt(payload));
+        }
+        if journal::is_sampled()
+            && let Some(key) = self.key(payload)
+        {
+            known.journal.count_key(if self.class == Class::Cache { Keyspace::Cache } else { Keyspace::Values }, &key);
+        }
+    }
+
+    /// Counts and records an error for the tenant, if it is a refusal.
+    pub(crate) fn note_error(&self, error: &Error, payload: &Payload) {
+        let described = error.describe();
+        let (Some(known), Some(refusal)) = (self.tenant(Some(described.code)), refusal(described.code)) else { return };
+        known.count_refusal(refusal);
+        known.journal.count_error(self.command, described.code.as_str());
+        let cause = (refusal.name(), &*described.text);
+        known.journal.add_refusal(self.app.service.env.unix_ms(), self.command, cause, self.excerpt(payload));
+    }
+
+    /// The request's first key.
+    fn key(&self, payload: &Payload) -> Option<Vec<u8>> {
+        let in_body = payload.first_key.get().map(|key| key.as_bytes().to_vec());
+        in_body.or_else(|| Query::parse(self.parts.uri.query()).ok()?.bytes("key").ok()?)
+    }
+
+    /// Shows the first key, or else the parameters in the URL.
+    #[cold]
+    fn excerpt(&self, payload: &Payload) -> Excerpt {
+        let shown = self.key(payload).or_else(|| self.parts.uri.query().map(Into::into));
+        Excerpt {
+            address: self.client.to_string(),
+            name: String::new(),
+            arguments: journal::shorten_all(shown.as_slice()),
         }
     }
 
@@ -92,10 +165,18 @@ impl<'a> RequestEvent<'a> {
         self.answered = true;
         let status = response.status();
         let code = response.extensions().get::<Reason>().copied();
-        let took = self.start.elapsed();
+        let now = Instant::now();
+        let took = now - self.start;
         self.app.service.metrics.observe_request(self.class, status.as_u16(), code, took);
         let (bytes_in, bytes_out) = (payload.bytes_read(), response.body().size_hint().exact());
-        self.count_for_tenant(code, took, bytes_in, bytes_out);
+        if let Some(known) = self.tenant(code) {
+            self.count(known, took, bytes_in, bytes_out);
+            self.add_to_journal(known, payload, fair::lap(now.into()));
+        }
+        if let Some(origin) = self.origin {
+            let mut published = origin.connection.status();
+            (published.command, published.active_at) = (self.command, now.into());
+        }
         let code = code.map(Reason::as_str);
         let method = standard_method(&self.parts.method).unwrap_or("other");
         let route = self.path.map_or("unknown", Path::text);
@@ -128,7 +209,9 @@ impl Drop for RequestEvent<'_> {
         }
         let took = self.start.elapsed();
         self.app.service.metrics.observe_request(self.class, ABANDONED_STATUS, None, took);
-        self.count_for_tenant(None, took, 0, None);
+        if let Some(known) = self.tenant(None) {
+            self.count(known, took, 0, None);
+        }
         let method = standard_method(&self.parts.method).unwrap_or("other");
         let route = self.path.map_or("unknown", Path::text);
         let duration_us = micros(took);

@@ -124,6 +124,9 @@ fn range(body: &str, field: &str) -> Value {
         (_, "key_base64") | ("Clear", "prefix_base64") => {
             json!({"minLength": 1, "contentEncoding": "base64", "pattern": BASE64})
         }
+        (_, "ids") => {
+            json!({"maxItems": api::activity::ITEMS_MAX, "items": {"type": "integer", "minimum": 0, "maximum": u64::MAX}})
+        }
         (_, "types") => json!({"enum": ["all"]}),
         (_, "expires_at") => json!({"format": "date-time"}),
         (_, "node") => json!({"pattern": "^[0-9a-f]{16}$"}),

@@ -8,7 +8,10 @@
 //! 4. `Payload::settle` runs once the response is known. It drains a small remainder, or reports that the connection
 //!    must be closed.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
 
 use axum::{
     body::Body,
@@ -69,6 +72,8 @@ pub(crate) struct Payload {
     parsed: Held,
     bytes_read: u64,
     ignored: Option<Box<Ignored>>,
+    /// The first key in the body, shortened for the tenant's journal.
+    pub(crate) first_key: OnceLock<Box<str>>,
 }
 
 /// How far a body has been read.
@@ -101,6 +106,7 @@ impl Payload {
             parsed: Held::default(),
             bytes_read: 0,
             ignored: None,
+            first_key: OnceLock::new(),
         }
     }
 
@@ -194,7 +200,12 @@ impl Payload {
             // A short body usually arrives with the headers, so try without a timer first.
             let frame = match self.body.frame().now_or_never() {
                 Some(frame) => Ok(frame),
-                None => timeout_at(deadline.min(Instant::now() + stall_max), self.body.frame()).await,
+                None => {
+                    let frame = timeout_at(deadline.min(Instant::now() + stall_max), self.body.frame()).await;
+                    // A slow client does not make a slow request.
+                    fair::edit_lap(|lap| lap.idle_ns = 0);
+                    frame
+                }
             };
             match frame {
                 Err(_) => {

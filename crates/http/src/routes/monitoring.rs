@@ -1,6 +1,7 @@
-//! The routes of health checks, metrics, statistics and the OpenAPI description.
+//! The routes of health checks, metrics, statistics, activity and the OpenAPI description.
 
 use api::{
+    activity::{Activity, ITEMS_MAX, KillConnections, Killed},
     path, response,
     stats::{MINUTES_MAX, OwnStats, Stats, TENANTS_MAX},
 };
@@ -8,7 +9,7 @@ use axum::http::Method;
 
 use crate::{
     declaration::{Permission::*, Values::*, *},
-    handlers::{monitoring, stats},
+    handlers::{activity, monitoring, stats},
 };
 
 pub(super) fn routes() -> Vec<Route> {
@@ -45,6 +46,21 @@ pub(super) fn routes() -> Vec<Route> {
         Route::new(Method::GET, path::ADMIN_STATS, Observer, handler(|call| Box::pin(stats::admin(call))))
             .query(&[MINUTES, LIMIT, KEY_UUID])
             .doc(to("Get the tenants' statistics").gives::<Stats>()),
+        Route::new(Method::GET, path::ACTIVITY, Tenant, handler(|call| Box::pin(activity::own(call))))
+            .query(&[ITEMS])
+            .doc(to("Get the caller's slow log, commands, busiest keys, refusals and connections").gives::<Activity>()),
+        Route::new(Method::GET, path::ADMIN_ACTIVITY, Observer, handler(|call| Box::pin(activity::admin(call))))
+            .query(&[ITEMS, TENANT])
+            .doc(to("Get the activity of one tenant or of all").gives::<Activity>().fails(&[404])),
+        Route::new(Method::POST, path::CONNECTIONS_KILL, Tenant, handler(|call| Box::pin(activity::kill_own(call))))
+            .doc(to("Close connections of the caller").takes::<KillConnections>().gives::<Killed>()),
+        Route::new(
+            Method::POST,
+            path::ADMIN_CONNECTIONS_KILL,
+            Admin,
+            handler(|call| Box::pin(activity::kill_any(call))),
+        )
+        .doc(to("Close connections of any tenant").takes::<KillConnections>().gives::<Killed>()),
         Route::new(Method::GET, path::ADMIN_OPS, Observer, Handler::Immediate(|call| Ok(monitoring::admin_ops(call))))
             .doc(to("Get the node's operations per second").gives::<response::Ops>()),
     ]
@@ -54,6 +70,15 @@ const MINUTES: Parameter =
     parameter("minutes", UpTo(MINUTES_MAX as u64), "How many minutes to cover. The default is 60");
 const LIMIT: Parameter = parameter("limit", UpTo(TENANTS_MAX as u64), "The most tenants to return. The default is 100")
     .with_id("stats_limit");
+const ITEMS: Parameter =
+    parameter("limit", UpTo(ITEMS_MAX as u64), "The most items of each list but the commands. The default is 100")
+        .with_id("activity_limit");
+const TENANT: Parameter = parameter(
+    "key_uuid",
+    Pattern("^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$"),
+    "The id of an API key. The default is all tenants",
+)
+.with_id("activity_key_uuid");
 const KEY_UUID: Parameter = parameter(
     "key_uuid",
     Pattern("^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}(,[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}){0,99}$"),

@@ -4,7 +4,11 @@ use std::{io, mem, sync::Arc};
 
 use executor::Error;
 use resp::reply::Writer;
-use service::ledger::{Reservation, Resource};
+use service::{
+    journal::WaitsFor,
+    ledger::{Reservation, Resource},
+    stats::Refusal,
+};
 use tokio::sync::Semaphore;
 
 use super::Serving;
@@ -23,14 +27,19 @@ impl Serving<'_> {
             return self.pipeline.send().await;
         }
         let session = &self.pipeline.session;
+        session.connection.wait_for(WaitsFor::Relay);
         let client = (session.peer, session.relayed.map_or(0, |relayed| relayed.hops));
-        let target = match moved.connect(self.redis, client, session.id).await {
+        let target = match moved.connect(self.redis, client, session.connection.id).await {
             Ok(target) => target,
             Err(cause) => {
                 let text =
                     format!("the API key has moved, and its new cluster cannot be reached; nothing was done. {cause}");
+                moved.caller.refuse_login(
+                    &*self.redis.service.env,
+                    (Refusal::Unavailable, &text),
+                    client.0.to_string(),
+                );
                 Writer::new(&mut self.pipeline.out, self.pipeline.session.version).error("MASTERDOWN", text);
-                moved.caller.count_refusal(service::stats::Refusal::Unavailable);
                 return self.pipeline.send().await;
             }
         };

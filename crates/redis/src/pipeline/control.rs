@@ -16,6 +16,8 @@ impl Pipeline<'_> {
         }
         if !matches!(control, Multi | Exec | Discard | Watch(_) | Caching(_)) {
             self.settle().await;
+            // The command may change the caller.
+            self.flush_recording();
         }
         let status = match control {
             Hello(hello) => return self.hello(hello?).await,

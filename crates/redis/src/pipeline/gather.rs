@@ -13,24 +13,31 @@ use commands::{Answer, Arguments, Command, Load, Part, Step, Views, database_num
 use executor::{
     Error, Failure, PAUSE, Progress, Request, Response, Retry, deadlines::latest_attempt, is_failed_condition,
 };
+use service::journal::shorten_all;
 use state::{
     command::{Eviction, Mode, Write},
     ids::Keyspace,
 };
 use tokio::time::Instant;
 
-use super::{Pipeline, pop::is_empty_reply};
+use super::{
+    Pipeline,
+    pop::is_empty_reply,
+    record::{Failed, shorten_step},
+};
 
 /// The most commands, and the most bytes, that are executed together.
 const GATHERED_MAX: usize = 512;
 const GATHERED_BYTES_MAX: usize = 256 * 1024;
+/// Writes need their steps only for the slow log, so those are shortened if they have more bytes than this.
+const KEPT_BYTES_MAX: usize = 16 * 1024;
 
 /// Commands that have no reply yet.
 #[derive(Default)]
 pub(super) struct Gathered {
     steps: Vec<Step>,
-    /// For each step, the offset in the connection's buffer at which its reply belongs.
-    offsets: Vec<usize>,
+    /// For each step, the offset in the connection's buffer at which its reply belongs, and the name of its command.
+    places: Vec<(usize, &'static str)>,
     /// The writes of the steps that read nothing, and the answer of each such step.
     writes: Vec<Write>,
     answers: Vec<Answer>,
@@ -41,21 +48,21 @@ pub(super) struct Gathered {
 
 impl Gathered {
     /// Adds a step whose reply belongs at `offset` of the connection's buffer.
-    pub(super) fn push(&mut self, step: Step, load: Load, offset: usize) {
+    pub(super) fn push(&mut self, name: &'static str, step: Step, load: Load, offset: usize) {
         self.bytes += step.bytes();
         self.load = self.load.max(load);
         self.steps.push(step);
-        self.offsets.push(offset);
+        self.places.push((offset, name));
     }
 
     pub(super) fn push_read(&mut self, command: &Command<'_>, offset: usize) {
         self.reads += 1;
-        self.push(Step::Single(Part::Command(Arguments::new(command.args))), Load::Light, offset);
+        self.push(command.spec.name, Step::Single(Part::Command(Arguments::new(command.args))), Load::Light, offset);
     }
 
     pub(super) fn push_write(&mut self, command: &Command<'_>, bytes_max: usize, offset: usize) -> Result<(), Error> {
         self.answers.push(command.writes(bytes_max, &mut self.writes)?);
-        self.push(Step::Single(Part::Command(Arguments::new(command.args))), Load::Light, offset);
+        self.push(command.spec.name, Step::Single(Part::Command(Arguments::new(command.args))), Load::Light, offset);
         Ok(())
     }
 
@@ -65,13 +72,16 @@ impl Gathered {
 
     /// Drops the commands, and returns the offset of the first reply that is missing.
     pub(super) fn abandon(&mut self) -> Option<usize> {
-        mem::take(self).offsets.first().copied()
+        mem::take(self).places.first().map(|(offset, _)| *offset)
     }
 }
 
 /// Restores the order of replies while gathered commands are answered.
 pub(super) struct Order {
-    offsets: Vec<usize>,
+    pub(super) places: Vec<(usize, &'static str)>,
+    pub(super) steps: Arc<[Step]>,
+    /// The running time and the position of the step that has run longest in the executor.
+    pub(super) longest: (u64, usize),
     /// The replies that were buffered after the first gathered command.
     later: Vec<u8>,
     /// How many gathered commands have their reply.
@@ -81,14 +91,19 @@ pub(super) struct Order {
 }
 
 impl Order {
+    fn new(steps: Arc<[Step]>, places: Vec<(usize, &'static str)>, later: Vec<u8>) -> Self {
+        Self { places, steps, longest: (0, 0), later, answered: 0, pop_waits: false }
+    }
+
     fn is_done(&self) -> bool {
-        self.answered == self.offsets.len()
+        self.answered == self.places.len()
     }
 
     /// Ends the reply of a gathered command, by appending the replies that come before the next one.
     fn advance(&mut self, out: &mut Vec<u8>) {
         if !self.later.is_empty() {
-            let position = |step| self.offsets.get(step).map_or(self.later.len(), |offset| offset - self.offsets[0]);
+            let position =
+                |step: usize| self.places.get(step).map_or(self.later.len(), |(offset, _)| offset - self.places[0].0);
             out.extend_from_slice(&self.later[position(self.answered)..position(self.answered + 1)]);
         }
         self.answered += 1;
@@ -128,31 +143,45 @@ impl Pipeline<'_> {
     }
 
     async fn settle_gathered(&mut self) -> bool {
-        let Gathered { steps, offsets, writes, answers, reads, load, .. } = mem::take(&mut self.gathered);
-        let mut order = Order { later: self.out.split_off(offsets[0]), offsets, answered: 0, pop_waits: false };
-        let is_watching: Vec<usize> = (0..steps.len()).filter(|at| steps[*at].is_watching()).collect();
-        let done = if answers.len() == steps.len() && writes.len() == steps.len() {
-            drop(steps);
+        let Gathered { mut steps, places, writes, answers, reads, load, bytes } = mem::take(&mut self.gathered);
+        let only_writes = answers.len() == steps.len() && writes.len() == steps.len();
+        if only_writes && bytes > KEPT_BYTES_MAX {
+            steps.iter_mut().for_each(shorten_step);
+        }
+        let (steps, later) = (Arc::<[Step]>::from(steps), self.out.split_off(places[0].0));
+        let mut order = Order::new(steps.clone(), places, later);
+        let done = if only_writes {
             self.settle_writes(writes.into(), &answers, &mut order).await
         } else if let ([_], [answer]) = (&steps[..], &answers[..]) {
             Box::pin(self.settle_atomic(writes.into(), *answer, &mut order)).await
         } else if reads == steps.len() {
             Box::pin(self.settle_reads(&steps, &mut order)).await
         } else if self.outlasts(&steps, load) {
-            Box::pin(self.settle_outlasting(steps.into(), load, &mut order)).await
+            Box::pin(self.settle_outlasting(steps, load, &mut order)).await
         } else {
-            Box::pin(self.settle_steps(steps.into(), load, None, &mut order)).await
+            Box::pin(self.settle_steps(steps, load, None, &mut order)).await
         };
+        if reads < order.steps.len() {
+            self.record_batch(&order);
+        }
         let Err(mut error) = done else { return order.pop_waits };
         while !order.is_done() {
-            self.refuse_for(is_watching.binary_search(&order.answered).is_ok(), &error);
-            order.advance(&mut self.out);
+            self.refuse_for(order.steps[order.answered].is_watching(), &error);
+            self.advance(&mut order);
             // An unknown outcome concerns the later commands too, because they were submitted with this one.
             if error.ends_pipeline() && !error.is_outcome_unknown() {
                 error = Error::Skipped;
             }
         }
         false
+    }
+
+    /// Ends the reply of a gathered command.
+    fn advance(&mut self, order: &mut Order) {
+        self.record_error(order.places[order.answered].1, || {
+            order.steps[order.answered].show(|args| shorten_all(args))
+        });
+        order.advance(&mut self.out);
     }
 
     /// Sends the replies so far if they are due, and checks that the next gathered command may still be executed.
@@ -186,7 +215,7 @@ impl Pipeline<'_> {
                     Err(error) if is_failed_condition(&error) => answer.write(None, &mut self.reply()),
                     Err(error) => self.refuse(&error.into()),
                 }
-                order.advance(&mut self.out);
+                self.advance(order);
             }
             if order.is_done() {
                 return Ok(());
@@ -201,7 +230,7 @@ impl Pipeline<'_> {
         let count = self.delete_at_once(writes).await;
         self.budget.end_command();
         answer.write(Some(count?), &mut self.reply());
-        order.advance(&mut self.out);
+        self.advance(order);
         Ok(())
     }
 
@@ -209,10 +238,12 @@ impl Pipeline<'_> {
         for step in steps {
             self.prepare_next(order).await?;
             let Step::Single(Part::Command(args)) = step else { unreachable!("a read is a single command") };
-            if let Err(error) = self.read(&Command::parse(&args.split())?).await {
+            let args = args.split();
+            if let Err(error) = self.read(&Command::parse(&args)?).await {
                 self.refuse(&error);
             }
-            order.advance(&mut self.out);
+            self.record_lap(order.places[order.answered].1, 0, &args[1..]);
+            self.advance(order);
         }
         Ok(())
     }
@@ -220,15 +251,17 @@ impl Pipeline<'_> {
     /// Executes steps of a request with an idempotency key, and advances its progress.
     pub(super) async fn settle_recorded(
         &mut self,
-        steps: Vec<Step>,
+        steps: Vec<(&'static str, Step)>,
         load: Load,
         progress: &mut Progress,
     ) -> Result<(), Error> {
         if steps.is_empty() {
             return Ok(());
         }
-        let mut order = Order { offsets: vec![0; steps.len()], later: Vec::new(), answered: 0, pop_waits: false };
-        let done = self.settle_steps(steps.into(), load, Some(*progress), &mut order).await;
+        let (places, steps): (_, Vec<_>) = steps.into_iter().map(|(name, step)| ((0, name), step)).unzip();
+        let mut order = Order::new(steps.into(), places, Vec::new());
+        let done = self.settle_steps(order.steps.clone(), load, Some(*progress), &mut order).await;
+        self.record_batch(&order);
         progress.position += order.answered as u32;
         done
     }
@@ -293,17 +326,21 @@ impl Pipeline<'_> {
     }
 
     async fn take_replies(&mut self, response: Response, steps: &[Step], order: &mut Order) {
-        let mut start = 0;
+        let (mut start, mut refusals, (running_ns, position)) = (0, response.errors.iter(), response.timing.longest);
+        order.longest = order.longest.max((running_ns, order.answered + position));
         for end in &response.ends {
             let reply = &response.replies[mem::replace(&mut start, *end)..*end];
             self.hang_up_for_relay(reply, &response);
+            if reply.starts_with(b"-") && !matches!(steps[order.answered], Step::Single(Part::Answered(_))) {
+                self.note_error(Failed::new(reply, refusals.next().copied().flatten()));
+            }
             order.pop_waits = matches!(steps[order.answered], Step::Single(Part::Pop(..))) && is_empty_reply(reply);
             if let ([], Step::Single(Part::Command(args))) = (reply, &steps[order.answered]) {
                 Box::pin(self.trim(args)).await;
             } else if !order.pop_waits {
                 self.out.extend_from_slice(reply);
             }
-            order.advance(&mut self.out);
+            self.advance(order);
         }
         self.count_response(response);
     }

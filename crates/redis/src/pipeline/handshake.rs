@@ -55,10 +55,13 @@ impl Pipeline<'_> {
                 "this API key has another scope than the subscriptions: unsubscribe first, and turn tracking off";
             return Err(commands::Error::text(text).into());
         }
-        if let Err(error) = self.seat.take(&self.redis.service.in_flight, &caller) {
-            caller.count_refusal(Refusal::Overloaded);
+        if let Err(error) =
+            self.seat.take(&self.redis.service.in_flight, &caller, &self.session.connection).map_err(Error::from)
+        {
+            let cause = (Refusal::Overloaded, &*error.to_text());
+            caller.refuse_login(&*self.redis.service.env, cause, self.session.peer.to_string());
             self.is_over = true;
-            return Err(error.into());
+            return Err(error);
         }
         // Commands that came with the handshake wait for their share too.
         fair::work_for(&caller.meter.share).await;
@@ -96,7 +99,7 @@ impl Pipeline<'_> {
     }
 
     fn describe_server(&mut self) {
-        let (id, protocol, mut reply) = (self.session.id, self.session.protocol(), self.reply());
+        let (id, protocol, mut reply) = (self.session.connection.id, self.session.protocol(), self.reply());
         reply.map(7);
         reply.bytes(b"server");
         reply.bytes(b"redis");

@@ -22,8 +22,8 @@ impl Pipeline<'_> {
         let (scope, caches, session) = (self.caller()?.scope(), self.redis.executor.caches(), &mut self.session);
         let reply: &mut dyn Sink = &mut Writer::new(&mut self.out, session.version);
         match local {
-            Local::Id => reply.count(session.id),
-            Local::Info => reply.verbatim(&session.describe()),
+            Local::Id => reply.count(session.connection.id),
+            Local::Info => self.describe_client(),
             Local::GetName => reply.optional(Some(session.name.as_bytes()).filter(|name| !name.is_empty())),
             Local::SetName(name) => set(&mut session.name, name, reply),
             Local::SetLibraryName(name) => set(&mut session.library.name, name, reply),
@@ -47,6 +47,10 @@ impl Pipeline<'_> {
                 self.await_earlier().await?;
                 let digest = self.source(Named::Text(text))?.digest();
                 self.reply().bytes(digest.to_string().as_bytes());
+            }
+            Local::Inspect(inspect) => {
+                self.await_earlier().await?;
+                self.inspect(inspect).await?;
             }
             Local::Census(topic, args) => {
                 self.await_earlier().await?;

@@ -133,7 +133,7 @@ impl Pipeline<'_> {
         self.admit().await?;
         if !queue.concerns_connection {
             let parts = self.parts(queue).await?;
-            self.gathered.push(Step::Exec { parts, watched }, queue.load, self.out.len());
+            self.gathered.push(self.recording.name, Step::Exec { parts, watched }, queue.load, self.out.len());
             self.settle_if_full().await;
             return Ok(());
         }
@@ -147,7 +147,8 @@ impl Pipeline<'_> {
             self.send_early().await;
         }
         let start = self.out.len();
-        let gathered = parts.map(|parts| self.gathered.push(Step::Exec { parts, watched }, queue.load, start));
+        let gathered = parts
+            .map(|parts| self.gathered.push(self.recording.name, Step::Exec { parts, watched }, queue.load, start));
         self.settle().await;
         let was_discarded = matches!(self.out.get(start..), Some([] | [b'-' | b'_', ..] | [b'*', b'-', ..]));
         if was_discarded {
@@ -178,6 +179,10 @@ impl Pipeline<'_> {
 }
 
 impl Queue {
+    pub(super) fn len(&self) -> usize {
+        self.commands.len()
+    }
+
     /// Counts a command against the bounds of a transaction, and reserves its memory.
     pub(super) fn count(
         &mut self,

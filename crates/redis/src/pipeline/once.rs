@@ -13,7 +13,12 @@ use state::{
     command::Once,
 };
 
-use super::{Pipeline, delete::fits_one_entry, multi::Queue};
+use super::{
+    Pipeline,
+    delete::fits_one_entry,
+    multi::Queue,
+    record::{Failed, UNKNOWN},
+};
 
 /// A command that is ready to be executed.
 enum Planned<'a> {
@@ -37,25 +42,32 @@ impl Pipeline<'_> {
         let mut transaction = is_atomic.then(Queue::default);
         for command in &commands {
             self.count_command();
+            self.recording.name = UNKNOWN;
+            command.iter().for_each(|command| self.begin_command(command));
+            let (name, args) = (self.recording.name, command.as_ref().map_or(&[][..], |command| command.args));
             let error = match self.plan(command, transaction.as_mut()).await {
                 Ok(planned) => {
                     load = load.max(command.as_ref().map_or(Load::Light, Command::load));
-                    plan.push(planned);
+                    plan.push((name, planned));
+                    self.record_call(args);
                     continue;
                 }
                 Err(Error::RateLimited) if !plan.is_empty() && !is_atomic => Error::RateLimited,
                 Err(error) if error.fails_alone() => error,
                 Err(error) => {
-                    self.count_error(error.refusal());
+                    self.refused(&error);
+                    self.record_call(args);
                     return Err(error);
                 }
             };
             if is_atomic || commands.len() == 1 {
                 // No attempt executes anything.
                 self.refuse(&error);
+                self.record_call(args);
                 return Ok(());
             }
-            plan.push(Planned::Part(self.refused(&error)));
+            plan.push((name, Planned::Part(self.refused(&error))));
+            self.record_call(args);
         }
         self.budget.sent();
         let mut progress = Progress { once, position: 0, records_reads: true };
@@ -95,30 +107,41 @@ impl Pipeline<'_> {
 
     fn refused(&mut self, error: &Error) -> Part {
         self.count_error(error.refusal());
+        self.note_error(Failed::new(error.to_text().as_bytes(), error.refusal()));
         error.to_part()
     }
 
     async fn execute_plan(
         &mut self,
-        plan: Vec<Planned<'_>>,
+        plan: Vec<(&'static str, Planned<'_>)>,
         is_atomic: bool,
         load: Load,
         progress: &mut Progress,
     ) -> Result<(), Error> {
+        let single = |(name, part)| (name, Step::Single(part));
         let mut parts = Vec::with_capacity(plan.len());
-        for planned in plan {
+        for (name, planned) in plan {
             match planned {
-                Planned::Part(part) => parts.push(part),
+                Planned::Part(part) => parts.push((name, part)),
                 Planned::Bulk(names) => {
-                    self.settle_recorded(mem::take(&mut parts).into_iter().map(Step::Single).collect(), load, progress)
+                    self.settle_recorded(mem::take(&mut parts).into_iter().map(single).collect(), load, progress)
                         .await?;
+                    self.recording.name = name;
                     self.delete_once(names, progress).await?;
+                    self.record_outcome(0, names.unwrap_or_default());
                 }
             }
         }
         let steps = match is_atomic {
-            true => vec![Step::Exec { parts, watched: Vec::new() }],
-            false => parts.into_iter().map(Step::Single).collect(),
+            true => {
+                self.recording.name = "exec";
+                self.record_call(&[]);
+                vec![(
+                    "exec",
+                    Step::Exec { parts: parts.into_iter().map(|(_, part)| part).collect(), watched: Vec::new() },
+                )]
+            }
+            false => parts.into_iter().map(single).collect(),
         };
         self.settle_recorded(steps, load, progress).await
     }
@@ -127,7 +150,12 @@ impl Pipeline<'_> {
     /// the delete may be unfinished.
     async fn delete_once(&mut self, names: Option<Args<'_>>, progress: &mut Progress) -> Result<(), Error> {
         self.send_early().await;
-        self.settle_recorded(vec![Step::Single(Part::Answered(Vec::new()))], Load::Light, progress).await?;
+        self.settle_recorded(
+            vec![(self.recording.name, Step::Single(Part::Answered(Vec::new())))],
+            Load::Light,
+            progress,
+        )
+        .await?;
         let deleted = match names {
             _ if !self.out.is_empty() => return Ok(()),
             Some(names) => self.delete(names).await,

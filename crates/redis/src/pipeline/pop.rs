@@ -10,11 +10,12 @@ use executor::{Blocked, Error, Failure, Progress, Request, Response, Retry};
 use futures_util::FutureExt;
 use service::{
     OUTAGE_TIME_MAX,
+    journal::WaitsFor,
     ledger::{Held, Reservation},
 };
 use tokio::{task::coop::unconstrained, time::Instant};
 
-use super::Pipeline;
+use super::{Pipeline, record::Failed};
 
 /// The pause between attempts during an outage.
 pub(super) const OUTAGE_PAUSE: Duration = Duration::from_millis(50);
@@ -77,7 +78,7 @@ impl Pipeline<'_> {
         self.read_arrived(SMALL_INPUT_BYTES)?;
         if !self.gathered.is_empty() {
             // The first attempt joins the batch of the earlier commands, which saves a round through the log.
-            self.gathered.push(step(blocked), Load::Light, self.out.len());
+            self.gathered.push(self.recording.name, step(blocked), Load::Light, self.out.len());
             if !self.settle().await {
                 return Ok(());
             }
@@ -131,6 +132,9 @@ impl Pipeline<'_> {
                     response => {
                         self.hang_up_for_relay(&response.replies, &response);
                         self.out.extend_from_slice(&response.replies);
+                        if let Some(refusal) = response.errors.first() {
+                            self.note_error(Failed::new(&response.replies, *refusal));
+                        }
                         self.count_response(response);
                         return Ok(true);
                     }
@@ -179,11 +183,14 @@ impl Pipeline<'_> {
         let is_due = loop {
             // The client does not sleep while it is sent messages, so that a slow one keeps no other from its element.
             self.deliver().await.map_err(Ended::Gone)?;
+            self.session.connection.wait_for(WaitsFor::Element);
             if let Some(is_due) = self.sleep(blocked).await.transpose() {
                 break is_due;
             }
         };
         self.end_waiting();
+        self.session.connection.wait_for(WaitsFor::Reply);
+        fair::restart_lap();
         blocked.check_may_wait()?;
         is_due
     }

@@ -25,7 +25,13 @@ impl Pipeline<'_> {
     pub(super) async fn read_alone(&mut self, command: &Command<'_>) -> Result<(), Error> {
         match command.op {
             Op::Select(_) => self.settle_earlier().await,
-            Op::Info(_) => Box::pin(self.catch_up()).await,
+            Op::Info(names) => {
+                Box::pin(self.catch_up()).await;
+                let more = Box::pin(self.command_sections(names)).await?;
+                return self
+                    .read_with(&mut |transaction, reply| commands::info(names, &more, transaction, reply))
+                    .await;
+            }
             _ if command.spec.is_rate_limited() => self.await_earlier().await?,
             _ => {}
         }
@@ -104,7 +110,7 @@ impl Pipeline<'_> {
 }
 
 /// Drops an unfinished reply. Its memory is not reserved any more.
-fn discard(out: &mut Vec<u8>, start: usize) {
+pub(super) fn discard(out: &mut Vec<u8>, start: usize) {
     out.truncate(start);
     out.shrink_to(REPLIES_BYTES);
 }

@@ -66,7 +66,7 @@ impl Pipeline<'_> {
         let caller = session.caller.as_mut().ok_or(Error::NoAuth)?;
         let subscriptions = match &mut session.subscriptions {
             Some(subscriptions) => subscriptions,
-            none => none.insert(Box::new(Subscriptions::new(self.redis, session.id, caller)?)),
+            none => none.insert(Box::new(Subscriptions::new(self.redis, session.connection.id, caller)?)),
         };
         subscriptions.catch_up(service, (kind, names), deadline).await?;
         service.callers.renew(caller)?;

@@ -48,7 +48,7 @@ impl Pipeline<'_> {
         let caller = self.session.caller.as_ref().ok_or(Error::NoAuth)?;
         let subscriptions = match &mut self.session.subscriptions {
             Some(subscriptions) => subscriptions,
-            none => none.insert(Box::new(Subscriptions::new(self.redis, self.session.id, caller)?)),
+            none => none.insert(Box::new(Subscriptions::new(self.redis, self.session.connection.id, caller)?)),
         };
         subscriptions.track();
         subscriptions.catch_up(&self.redis.service, (Kind::Channel, &[]), self.budget.deadline()).await

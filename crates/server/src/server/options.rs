@@ -2,6 +2,7 @@
 
 use std::{net::SocketAddr, num::NonZero, sync::Arc, time::Duration};
 
+use api::operating::Endpoints;
 use consensus::{OnFollower, env::Env};
 use host::{
     listen::{self, Times},
@@ -62,6 +63,17 @@ pub(crate) fn redis_options(config: &Config) -> redis::Options {
     }
 }
 
+/// The addresses at which clients reach these listeners.
+pub(crate) fn endpoints(config: &Config, public: SocketAddr, Advertised { resp, sentinel }: Advertised) -> Endpoints {
+    let mut endpoints = Endpoints::default();
+    endpoints.url =
+        Some(public_url(config, public)).filter(|url| !url.is_empty()).unwrap_or_else(|| url_of(config, public));
+    (endpoints.redis, endpoints.sentinel) = (resp, sentinel);
+    endpoints.sentinel_names.clone_from(&config.sentinel_names);
+    endpoints.has_tls = config.public_tls_certificate.is_some();
+    endpoints
+}
+
 /// Builds the state that all requests share.
 pub(crate) fn app(
     config: &Config,
@@ -70,7 +82,7 @@ pub(crate) fn app(
     env: Arc<dyn Env>,
     metrics: Metrics,
     reloader: Arc<Reloader>,
-    (reserve_connections, advertised): (usize, Advertised),
+    (reserve_connections, mut endpoints): (usize, Endpoints),
 ) -> Arc<App> {
     let rates = AddressRates {
         values: config.address_rate_values,
@@ -117,11 +129,13 @@ pub(crate) fn app(
         },
         metrics,
         processors: processors(),
+        slow_time: Duration::from_millis(config.slow_request_ms),
         on_follower: match config.on_follower_write {
             OnFollowerWrite::Forward => OnFollower::Forward,
             OnFollowerWrite::Redirect => OnFollower::Refuse,
         },
     };
+    endpoints.node = node.values().member().node.to_string();
     let app = Arc::new(App {
         request_ids: RequestIds::new(&*env),
         service: Arc::new(Service::new(node, options)),
@@ -138,7 +152,7 @@ pub(crate) fn app(
         backups,
         backup_every_ms: config.backup_every.map(|every| every.as_millis() as u64),
         settings: reloader,
-        advertised,
+        endpoints,
         is_draining: false.into(),
     });
     app.service.peer_service().report_with(Arc::<App>::downgrade(&app));
@@ -187,9 +201,10 @@ pub(crate) fn public_url(config: &Config, public: SocketAddr) -> String {
     if !config.public_url.is_empty() {
         return config.public_url.trim_end_matches('/').to_owned();
     }
-    if public.ip().is_unspecified() {
-        return String::new();
-    }
+    if public.ip().is_unspecified() { String::new() } else { url_of(config, public) }
+}
+
+fn url_of(config: &Config, public: SocketAddr) -> String {
     let scheme = if config.public_tls_certificate.is_some() { "https" } else { "http" };
     format!("{scheme}://{public}")
 }

@@ -36,6 +36,7 @@ fn bodies() -> Vec<String> {
         json!({"keys": vec!["k"; 200_000]}),
         json!({"prefix": "large", "entries": true}),
         json!({"prefix": "small:1"}),
+        json!({"ids": vec![0; 10_000]}),
         json!({"writes": vec![json!({"op": "set", "key": "k", "value": "v".repeat(1_000)}); 1_000]}),
         json!({"writes": vec![json!({"op": "check"}); 50_000]}),
         json!([vec!["MGET"], vec!["large:1"; 15]].concat()),

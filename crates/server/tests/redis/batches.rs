@@ -58,7 +58,7 @@ pub(crate) fn start() -> Cluster {
     start_with("")
 }
 
-fn start_with(settings: &str) -> Cluster {
+pub(crate) fn start_with(settings: &str) -> Cluster {
     let cluster = Cluster::start_with(3, settings);
     for node in 0..3 {
         let level = || cluster.root(node).get("/ping").json()["feature_level"].clone();

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, clippy::print_stdout)]
 #![allow(clippy::disallowed_methods, reason = "tests have real threads, and settings of their own")]
 
+mod activity;
 mod batches;
 mod bounds;
 mod callers;

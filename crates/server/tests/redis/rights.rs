@@ -95,7 +95,7 @@ const REDIS_WRITES: &str = "set @ 2, set @ 2 get, setnx @ 2, setex @ 99 2, psete
 const REDIS_CHANNELS: &str = "subscribe, psubscribe, unsubscribe, punsubscribe, pubsub";
 /// These touch no key by themselves.
 const REDIS_OTHERS: &str = "auth, hello, reset, quit, ping, echo, select, client, command, info, config, time, eval, \
-    evalsha, eval_ro, evalsha_ro, script, multi, exec, discard, unwatch, readonly, readwrite, role";
+    evalsha, eval_ro, evalsha_ro, script, multi, exec, discard, unwatch, readonly, readwrite, role, slowlog";
 
 pub(crate) fn grant(server: &Server, owner: &str, rights: &Value) -> String {
     server.client(owner).post("/alias/grant", rights.clone()).json()["alias"].as_str().unwrap().to_owned()

@@ -55,7 +55,7 @@ fn hear_switch(redis: &mut Redis, old: &str) -> Vec<String> {
 }
 
 /// Servers of Redis, which are killed when this is dropped.
-struct Reference(Vec<Child>);
+pub(crate) struct Reference(pub(crate) Vec<Child>);
 
 impl Reference {
     fn start(&mut self, dir: &Path, settings: &str, arguments: &[&str]) -> Option<SocketAddr> {

@@ -24,6 +24,15 @@ pub enum Client {
     Unnamed,
 }
 
+impl std::fmt::Display for Client {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::At(address) => address.fmt(formatter),
+            Self::Unnamed => formatter.write_str("unknown"),
+        }
+    }
+}
+
 impl Client {
     /// The key by which a client is limited: its IPv4 address, or its IPv6 /64 network. An IPv6 subscriber usually
     /// controls a whole /64.

@@ -38,6 +38,7 @@ use tokio::time::sleep;
 
 use crate::{
     Error,
+    journal::{Excerpt, Journal},
     ledger::ScopeInFlight,
     stats::{Meter, Refusal, Stats},
 };
@@ -94,6 +95,8 @@ pub struct KnownCaller {
     pub hash: ApiKeyHash,
     /// The statistics of the caller's scope on this node.
     pub meter: Arc<Meter>,
+    /// What this API key or alias has done on this node.
+    pub journal: Arc<Journal>,
     /// The token bucket of the caller's scope. Only tenants have a rate limit.
     bucket: Option<Arc<Bucket>>,
     control_version: u64,
@@ -103,7 +106,8 @@ impl KnownCaller {
     /// The root key, which has this hash.
     pub fn root(hash: ApiKeyHash, stats: &Stats) -> Self {
         let (caller, meter) = (Caller::root(), stats.meter(ScopeId::ROOT));
-        Self { caller, kind: Kind::Root, hash, meter, bucket: None, control_version: 0 }
+        let journal = meter.journals.of(&caller, &stats.census);
+        Self { caller, kind: Kind::Root, hash, meter, journal, bucket: None, control_version: 0 }
     }
 
     /// Whether this is the root key.
@@ -127,6 +131,13 @@ impl KnownCaller {
             let Entity { id, name, .. } = &self.caller.entity;
             tracing::warn!(key_uuid = %id, key_name = ?name, reason = refusal.name(), "a tenant's request was refused");
         }
+    }
+
+    /// Counts and records the refusal of a client at `address`, before any command of it.
+    pub fn refuse_login(&self, env: &dyn Env, (refusal, message): (Refusal, &str), address: String) {
+        self.count_refusal(refusal);
+        let excerpt = Excerpt { address, name: String::new(), arguments: Vec::new() };
+        self.journal.add_refusal(env.unix_ms(), "auth", (refusal.name(), message), excerpt);
     }
 
     /// Takes one token for a data operation.
@@ -282,7 +293,7 @@ impl Callers {
     /// Refuses an API key that has expired, or whose tenant this cluster does not serve.
     fn refuse_unserved(&self, known: &KnownCaller, expiry: KeyExpiry) -> Result<(), Error> {
         if expiry == KeyExpiry::Unchecked && known.caller.has_expired(|| self.env.unix_ms()) {
-            known.count_refusal(Refusal::KeyExpired);
+            known.refuse_login(&*self.env, (Refusal::KeyExpired, "The API key has expired"), String::new());
             return Err(Error::Unauthorized);
         }
         match &known.caller.absence {
@@ -325,10 +336,13 @@ impl Callers {
         let known = if let Some(caller) = state.caller(&hash)? {
             let bucket = Some(self.rates.bucket(caller.entity.scope));
             let meter = self.stats.meter(caller.entity.scope);
-            KnownCaller { caller, kind: Kind::Tenant, hash, meter, bucket, control_version }
+            let journal = meter.journals.of(&caller, &self.stats.census);
+            KnownCaller { caller, kind: Kind::Tenant, hash, meter, journal, bucket, control_version }
         } else if let Some(operator) = state.operator(&hash)? {
             let (kind, caller) = (Kind::Operator(operator.role), operator_caller(operator));
-            KnownCaller { caller, kind, hash, meter: Arc::default(), bucket: None, control_version }
+            let meter = Arc::<Meter>::default();
+            let journal = meter.journals.of(&caller, &self.stats.census);
+            KnownCaller { caller, kind, hash, meter, journal, bucket: None, control_version }
         } else {
             self.known.pin().remove(&hash);
             return Err(Error::Unauthorized);

@@ -1,7 +1,9 @@
-//! Counts a connection for the tenant that uses it.
+//! Counts and lists a connection for the tenant that uses it.
 //!
 //! Within its listener's limit, only the API key's own limit can refuse a connection. Beyond that it needs a place in the
 //! reserve, which a tenant gets while all its connections are fewer than the places that remain.
+
+use std::sync::Arc;
 
 use host::listen::Surplus;
 use state::ids::ScopeId;
@@ -9,6 +11,7 @@ use state::ids::ScopeId;
 use super::callers::KnownCaller;
 use crate::{
     Error,
+    journal::{Connection, Listed},
     ledger::{InFlight, Reservation, Resource},
 };
 
@@ -17,12 +20,13 @@ use crate::{
 pub struct Seat {
     surplus: Option<Surplus>,
     taken: Option<(ScopeId, Reservation)>,
+    listed: Option<Listed>,
 }
 
 impl Seat {
     /// The seat of a connection that has not authenticated yet.
     pub fn new(surplus: Option<Surplus>) -> Self {
-        Self { surplus, taken: None }
+        Self { surplus, taken: None, listed: None }
     }
 
     /// Whether the connection is beyond the limit, and has no place in the reserve.
@@ -35,7 +39,32 @@ impl Seat {
     /// # Errors
     /// If the tenant may have no further connection. The caller closes it.
     #[inline]
-    pub fn take(&mut self, in_flight: &InFlight, caller: &KnownCaller) -> Result<(), Error> {
+    pub fn take(
+        &mut self,
+        in_flight: &InFlight,
+        caller: &KnownCaller,
+        connection: &Arc<Connection>,
+    ) -> Result<(), Error> {
+        if !self.is_of(caller) {
+            self.unlist();
+            self.count(in_flight, caller)?;
+            self.listed = Some(Listed::new(&caller.journal, connection));
+        }
+        Ok(())
+    }
+
+    /// Removes the connection from its caller's list. It still counts for the tenant.
+    pub fn unlist(&mut self) {
+        self.listed = None;
+    }
+
+    /// Whether this caller has taken the seat.
+    #[inline]
+    pub fn is_of(&self, caller: &KnownCaller) -> bool {
+        matches!(&self.listed, Some(listed) if Arc::ptr_eq(&listed.journal, &caller.journal))
+    }
+
+    fn count(&mut self, in_flight: &InFlight, caller: &KnownCaller) -> Result<(), Error> {
         if self.taken.as_ref().is_some_and(|(scope, _)| *scope == caller.scope()) {
             return Ok(());
         }

@@ -11,7 +11,10 @@ use std::{
 
 use serde::{Deserialize, Serialize};
 
-use crate::ledger::{Resource, ScopeInFlight};
+use crate::{
+    journal::{Journals, Readers},
+    ledger::{Resource, ScopeInFlight},
+};
 
 /// The positions of the counters. They are part of a message between nodes.
 const BYTES_IN: usize = 0;
@@ -88,6 +91,8 @@ pub struct Meter {
     pub share: Arc<fair::Share>,
     /// What the scope has reserved.
     pub in_flight: Arc<ScopeInFlight>,
+    pub(crate) journals: Journals,
+    pub(crate) readers: Readers,
     counters: [AtomicU64; COUNTERS],
     /// One bit for each kind of refusal that has occurred in this minute.
     refused: AtomicU32,
@@ -95,8 +100,8 @@ pub struct Meter {
 
 impl Meter {
     pub(super) fn new(share: fair::Share) -> Self {
-        let (in_flight, counters, refused) = Default::default();
-        Self { share: Arc::new(share), in_flight, counters, refused }
+        let (in_flight, journals, readers, counters, refused) = Default::default();
+        Self { share: Arc::new(share), in_flight, journals, readers, counters, refused }
     }
 
     pub(crate) fn holdings(&self) -> Holdings {
@@ -141,6 +146,7 @@ impl Meter {
 
     pub(super) fn end_minute(&self) -> Counts {
         self.refused.store(0, Relaxed);
+        self.journals.end_minute();
         self.counts()
     }
 

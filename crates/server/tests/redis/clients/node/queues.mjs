@@ -74,6 +74,7 @@ async function bullmq() {
     if (!process.argv.includes("--real-time")) await skipLeases(redis, queue, worker).catch(disturbed);
     await sleep(300);
   }
+  while ((await retry(() => queue.getWorkers())).filter((client) => client.addr).length !== 1) await sleep(100);
   for (const { id } of jobs) {
     const job = await retry(() => queue.getJob(id));
     if (job?.returnvalue) assert.equal(job.returnvalue, id);

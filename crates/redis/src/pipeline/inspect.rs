@@ -1,0 +1,170 @@
+//! The tenant's [activity](service::activity) in the forms of Redis: `SLOWLOG`, `CLIENT LIST`, `CLIENT KILL` and two sections of
+//! `INFO`.
+
+use api::activity::{Activity, CommandStats, Connection, ITEMS_MAX, SlowRequest};
+use commands::{
+    Args,
+    inspect::{ClientType, Filter, Inspect},
+};
+use executor::Error;
+use resp::reply::Sink;
+use service::{
+    activity::{Task, Topic, Viewer},
+    ledger::Held,
+};
+
+use super::Pipeline;
+
+impl Pipeline<'_> {
+    pub(super) async fn inspect(&mut self, inspect: Inspect<'_>) -> Result<(), Error> {
+        let start = self.out.len();
+        match inspect {
+            Inspect::SlowLog(count) => {
+                let (Activity { slow, .. }, _held) = self.ask(Task::Report(Topic::Slow, count.min(ITEMS_MAX))).await?;
+                self.reply().array(slow.len());
+                fair::paced(slow).for_each(|entry| write_slow(&entry, &mut self.reply()));
+            }
+            Inspect::SlowLogLength => {
+                let length = self.ask(Task::Report(Topic::Slow, ITEMS_MAX)).await?.0.slow.len();
+                self.reply().integer(length as i64);
+            }
+            Inspect::ClearSlowLog => self.ask(Task::ClearSlowLog).await.map(|_| self.reply().simple("OK"))?,
+            Inspect::List(args) => {
+                let (found, _held) = self.find(&fair::apart(|| Filter::parse(args))?).await?;
+                let lines: String = fair::paced(found.connections).map(|connection| line(&connection)).collect();
+                self.reply().verbatim(&lines);
+            }
+            Inspect::Kill(args) => {
+                let filter = fair::apart(|| Filter::parse(args))?;
+                let killed = self.kill(&Filter { skips_caller: filter.skips_caller.or(Some(true)), ..filter }).await?;
+                self.reply().integer(killed.cast_signed());
+            }
+            Inspect::KillAt(address) => match self.kill(&Filter { address: Some(address), ..Filter::default() }).await?
+            {
+                0 => return Err(commands::Error::text("No such client").into()),
+                _ => self.reply().simple("OK"),
+            },
+        }
+        let reserved = self.redis.executor.reserve_reply(self.session.scope_in_flight(), self.out.len() - start);
+        self.unread.extend(reserved.inspect_err(|_| super::read::discard(&mut self.out, start))?);
+        Ok(())
+    }
+
+    /// `CLIENT INFO`
+    pub(super) fn describe_client(&mut self) {
+        self.publish_status();
+        let line = fields(&self.session.connection.describe()) + "\n";
+        self.reply().verbatim(&line);
+    }
+
+    /// The sections `Commandstats` and `Errorstats`, if `INFO` names one. The default sections need no other node.
+    pub(super) async fn command_sections(&mut self, names: Args<'_>) -> Result<Vec<(&'static str, String)>, Error> {
+        const NAMES: [&[u8]; 4] = [b"commandstats", b"errorstats", b"all", b"everything"];
+        if !fair::paced(names).any(|name| NAMES.iter().any(|known| name.eq_ignore_ascii_case(known))) {
+            return Ok(Vec::new());
+        }
+        let (Activity { commands, errors, .. }, _) = self.ask(Task::Report(Topic::Commands, 0)).await?;
+        // The names of routes have a space.
+        let commands = commands.iter().filter(|stats| !stats.command.contains(' ')).map(command_line);
+        let errors = errors.iter().map(|(code, count)| format!("errorstat_{code}:count={count}\r\n"));
+        Ok(vec![("Commandstats", commands.collect()), ("Errorstats", errors.collect())])
+    }
+
+    async fn ask(&mut self, task: Task) -> Result<(Activity, Held), Error> {
+        self.flush_recording();
+        self.publish_status();
+        let (service, caller) = (&self.redis.service, self.session.caller.as_mut().ok_or(Error::NoAuth)?);
+        // Arguments are data, so they need the lease that proves the caller's rights.
+        if !matches!(task, Task::Report(Topic::Commands, _)) {
+            service.callers.renew(caller)?;
+        }
+        let reported = service.activity(caller, Viewer::own(caller), task).await;
+        // Waiting for the other nodes would put a monitor's own commands into the slow log.
+        fair::edit_lap(|lap| lap.idle_ns = 0);
+        Ok(reported?)
+    }
+
+    async fn find(&mut self, filter: &Filter<'_>) -> Result<(Activity, Held), Error> {
+        let (mut found, held) = self.ask(Task::Report(Topic::RedisConnections, usize::MAX)).await?;
+        found.connections.retain(|connection| selects(filter, connection, self.session.connection.id));
+        Ok((found, held))
+    }
+
+    async fn kill(&mut self, filter: &Filter<'_>) -> Result<u64, Error> {
+        let ((found, _held), own_id) = (self.find(filter).await?, self.session.connection.id);
+        if found.connections.is_empty() && found.nodes_answered < found.nodes {
+            let text =
+                "no connection matches, but a node has not answered; nothing was done. Try again when it is back";
+            return Err(commands::Error::text(text).into());
+        }
+        let (own, others): (Vec<_>, _) = found.connections.iter().map(|it| it.id).partition(|id| *id == own_id);
+        let caller = self.caller()?.clone();
+        let killed = self.redis.service.kill(&caller, Viewer::own(&caller), others).await?.killed;
+        // The caller still gets its reply.
+        self.is_over |= !own.is_empty();
+        Ok(killed + own.len() as u64)
+    }
+}
+
+fn is_subscriber(connection: &Connection) -> bool {
+    connection.channels + connection.patterns > 0
+}
+
+fn selects(filter: &Filter<'_>, connection: &Connection, own_id: u64) -> bool {
+    let Connection { id, sender, library, age_s, idle_s, .. } = connection;
+    let kind = if is_subscriber(connection) { ClientType::PubSub } else { ClientType::Normal };
+    let texts = [(filter.address, &sender.address), (filter.name, &sender.name), (filter.library, library)];
+    (filter.ids.is_empty() || filter.ids.binary_search(id).is_ok())
+        && filter.kind.is_none_or(|wanted| wanted == kind)
+        && texts.iter().all(|(wanted, text)| wanted.is_none_or(|wanted| wanted == text.as_bytes()))
+        && (*age_s >= filter.age_min_s && *idle_s >= filter.idle_min_s)
+        && !(filter.skips_caller == Some(true) && *id == own_id)
+}
+
+/// A line of `CLIENT LIST`.
+fn line(connection: &Connection) -> String {
+    format!("{} node={} waits-for={}\n", fields(connection), connection.sender.node, connection.waits_for)
+}
+
+/// The fields that Redis has too. `CLIENT INFO` has no others, because clients parse it strictly.
+fn fields(connection: &Connection) -> String {
+    let Connection { id, sender, age_s, idle_s, database, channels, patterns, watched_keys, .. } = connection;
+    let Connection { command, library, library_version, waits_for, queued_commands, .. } = connection;
+    let flags = [
+        ('P', is_subscriber(connection)),
+        ('x', queued_commands.is_some()),
+        ('b', waits_for == "element"),
+        ('t', connection.is_tracking),
+    ];
+    let flags = String::from_iter(flags.into_iter().filter_map(|(flag, is_set)| is_set.then_some(flag)));
+    format!(
+        "id={id} addr={} name={} age={age_s} idle={idle_s} flags={} db={database} sub={channels} psub={patterns} multi={} \
+         watch={watched_keys} cmd={command} user=default lib-name={library} lib-ver={library_version} resp={}",
+        sender.address,
+        sender.name,
+        if flags.is_empty() { "N" } else { &flags },
+        queued_commands.map_or(-1, u64::cast_signed),
+        connection.protocol.trim_start_matches("resp"),
+    )
+}
+
+fn command_line(CommandStats { command, calls, errors, running_us, total_us, .. }: &CommandStats) -> String {
+    format!(
+        "cmdstat_{command}:calls={calls},usec={running_us},usec_per_call={:.2},rejected_calls=0,failed_calls={errors},\
+         total_usec={total_us}\r\n",
+        *running_us as f64 / (*calls).max(1) as f64
+    )
+}
+
+/// Clients expect six fields, so the times are a further argument.
+fn write_slow(entry: &SlowRequest, reply: &mut dyn Sink) {
+    let SlowRequest { waiting_us, running_us, commit_us, batch_size, .. } = entry;
+    let batch = if *batch_size > 1 { format!(", for {batch_size} commands") } else { String::new() };
+    let times = format!("(waiting {waiting_us} us, running {running_us} us, commit {commit_us} us{batch})");
+    let arguments = entry.arguments.iter().flatten().chain([&times]).map(String::as_str);
+    let words = Vec::from_iter(entry.command.split('|').chain(arguments));
+    reply.array(6);
+    [entry.id, entry.at_unix_ms / 1_000, entry.total_us].into_iter().for_each(|number| reply.count(number));
+    reply.array(words.len());
+    words.iter().chain(&[&*entry.sender.address, &entry.sender.name]).for_each(|text| reply.bytes(text.as_bytes()));
+}

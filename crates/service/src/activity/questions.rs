@@ -1,0 +1,35 @@
+//! The questions that a node asks all others. The crate `http` answers them.
+
+use std::time::Duration;
+
+use peer::message::{Ask, Opaque, Told};
+use serde::{Deserialize, Serialize};
+
+use super::{Task, Viewer};
+use crate::{Service, stats::Selection};
+
+/// A question to another node. The order of variants and fields is a format.
+#[derive(Serialize, Deserialize)]
+pub enum Question {
+    /// Answered with a [`Report`](crate::stats::Report).
+    Stats(Selection),
+    /// Answered with the node's operational state.
+    Health,
+    /// Answered with the node's id and its listeners.
+    Listeners,
+    /// Answered with the node's id and the warnings about its settings.
+    Warnings,
+    /// Answered by [`Service::answer_activity`].
+    Activity(Viewer, Task),
+    /// Answered with the addresses at which clients reach the node.
+    Endpoints,
+}
+
+impl Service {
+    /// The answers of the other nodes. A node of an earlier release gives none to a question that it does not know.
+    pub async fn ask_others(&self, question: &Question, wait_max: Duration) -> Vec<Vec<u8>> {
+        let ask = Ask::Report(Opaque(postcard::to_stdvec(question).expect("text and numbers always serialize")));
+        let answers = self.peer_service().ask_others(&ask, wait_max).await.into_iter();
+        answers.filter_map(|told| if let Told::Report(Opaque(bytes)) = told { Some(bytes) } else { None }).collect()
+    }
+}

@@ -1,0 +1,122 @@
+//! A client's connection as others see it, and the handle that closes it.
+
+use std::{
+    net::SocketAddr,
+    sync::{
+        Arc, Mutex, MutexGuard,
+        atomic::{AtomicU8, Ordering::Relaxed},
+    },
+};
+
+use futures_util::future::{AbortHandle, AbortRegistration};
+use tokio::time::Instant;
+
+use super::{Journal, lock};
+
+/// What a connection waits for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum WaitsFor {
+    /// The client's next request.
+    Request,
+    /// The reply to a running request.
+    Reply,
+    /// The client to read a reply.
+    Read,
+    /// The end of a transaction.
+    Exec,
+    /// An element for a blocking pop.
+    Element,
+    /// A message for a subscription or a watch.
+    Message,
+    /// The cluster that its tenant has moved to.
+    Relay,
+}
+
+/// The names of [`WaitsFor`], in the order of its variants.
+const WAITS: [&str; 7] = ["request", "reply", "read", "exec", "element", "message", "relay"];
+
+/// One connection of either protocol.
+#[derive(Debug)]
+pub struct Connection {
+    /// Its id in the cluster.
+    pub id: u64,
+    began: Instant,
+    waits_for: AtomicU8,
+    status: Mutex<Status>,
+    closer: AbortHandle,
+}
+
+/// The state that a connection publishes. The fields are those of [`api::activity::Connection`].
+#[derive(Debug)]
+#[expect(missing_docs, reason = "see the API")]
+pub struct Status {
+    pub address: SocketAddr,
+    pub protocol: &'static str,
+    pub command: &'static str,
+    pub active_at: Instant,
+    /// The other fields that the connection sets.
+    pub details: api::activity::Connection,
+}
+
+impl Connection {
+    /// The connection's task must end when the registration is aborted.
+    pub(crate) fn new(id: u64, address: SocketAddr, protocol: &'static str) -> (Arc<Self>, AbortRegistration) {
+        let ((closer, closed), began) = (AbortHandle::new_pair(), Instant::now());
+        let status =
+            Mutex::new(Status { address, protocol, command: "", active_at: began, details: Default::default() });
+        (Arc::new(Self { id, began, waits_for: AtomicU8::new(WaitsFor::Reply as u8), status, closer }), closed)
+    }
+
+    /// Publishes what it waits for.
+    #[inline]
+    pub fn wait_for(&self, what: WaitsFor) {
+        self.waits_for.store(what as u8, Relaxed);
+    }
+
+    /// Its published state.
+    #[inline]
+    pub fn status(&self) -> MutexGuard<'_, Status> {
+        lock(&self.status)
+    }
+
+    /// The connection as the API reports it, without its tenant and node.
+    pub fn describe(&self) -> api::activity::Connection {
+        let status = self.status();
+        let mut described = status.details.clone();
+        (described.id, described.sender.address) = (self.id, status.address.to_string());
+        (described.protocol, described.command) = (status.protocol.to_owned(), status.command.to_owned());
+        (described.age_s, described.idle_s) = (self.began.elapsed().as_secs(), status.active_at.elapsed().as_secs());
+        described.waits_for = WAITS[usize::from(self.waits_for.load(Relaxed))].to_owned();
+        described
+    }
+
+    pub(crate) fn close(&self) {
+        self.closer.abort();
+    }
+
+    /// Whether it has been killed.
+    #[inline]
+    pub fn is_closed(&self) -> bool {
+        self.closer.is_aborted()
+    }
+}
+
+/// Keeps a connection in a journal's list until it is dropped.
+#[derive(Debug)]
+pub(crate) struct Listed {
+    pub(crate) journal: Arc<Journal>,
+    id: u64,
+}
+
+impl Listed {
+    pub(crate) fn new(journal: &Arc<Journal>, connection: &Arc<Connection>) -> Self {
+        lock(&journal.connections).insert(connection.id, connection.clone());
+        Self { journal: journal.clone(), id: connection.id }
+    }
+}
+
+impl Drop for Listed {
+    fn drop(&mut self) {
+        lock(&self.journal.connections).remove(&self.id);
+    }
+}
