@@ -13,7 +13,7 @@ const CHARTED_TENANTS_MAX = 25;
  * @param {string | null} id The tenant that an operator has selected.
  * @param {AbortSignal} signal
  */
-export function activitySource({ client, screens }, id, signal) {
+export function activitySource({ client, screens, rights }, id, signal) {
   const isOperator = screens.includes("tenants");
   /** @type {(query: Record<string, string>) => Promise<Traffic[]>} */
   const stats = async (query) => (await client.json("admin/insight/stats", { query, signal })).tenants;
@@ -24,7 +24,11 @@ export function activitySource({ client, screens }, id, signal) {
     /** @type {Traffic[]} */
     const [tenant] = isOperator && id ? await stats({ key_uuid: id }) : [await client.json("stats", { signal })];
     if (!tenant) throw new Error("This tenant does not exist. It may have been deleted.");
-    return { subject: `The clients of ${printable(tenant.key_name)}, on all nodes`, minutes: tenant.minutes ?? [] };
+    const limit = isOperator || rights.write.includes("") ? "" : ". An alias with fewer rights sees only its own.";
+    return {
+      subject: `The clients of ${printable(tenant.key_name)}, on all nodes${limit}`,
+      minutes: tenant.minutes ?? [],
+    };
   }
 
   /** @returns {Promise<Timeline>} */

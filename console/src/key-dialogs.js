@@ -34,10 +34,11 @@ export function renameKey(folder, { key }) {
 
 /** @type {(folder: Folder, entry: Entry) => void} */
 export function changeExpiry(folder, { key }) {
-  const expiry = expiryField("after");
+  const expiry = expiryField("keep");
   async function run() {
     const ttlMs = expiry.value();
-    if (ttlMs !== "keep") await folder.store.touch(key, ttlMs).finally(folder.refresh);
+    if (ttlMs === "keep") return;
+    await folder.store.touch(key, ttlMs).finally(folder.refresh);
     toast("Expiry changed");
   }
   const body = [h("p", {}, h("code", {}, printable(key))), expiry.element];

@@ -85,7 +85,7 @@ export function editKey(folder, entry) {
   name.setSelectionRange(name.value.length, name.value.length);
 }
 
-/** @param {"keep" | "never" | "after"} initial */
+/** @param {"keep" | "never"} initial */
 export function expiryField(initial) {
   const choice = select(
     { ...(initial === "keep" && { keep: "Keep as it is" }), never: "No expiry", after: "Expire after…" },
@@ -93,7 +93,7 @@ export function expiryField(initial) {
   );
   const ttl = quantityField("Time to live", TIME_UNITS, TTL_MS_SUGGESTED);
   choice.onchange = () => (ttl.element.hidden = ttl.element.disabled = choice.value !== "after");
-  ttl.element.hidden = ttl.element.disabled = initial !== "after";
+  ttl.element.hidden = ttl.element.disabled = true;
   return {
     element: div("columns", field("Expiry", choice), ttl.element),
     value() {

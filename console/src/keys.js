@@ -75,6 +75,8 @@ export function keysScreen(session, signal) {
       session.client.json("stats", { signal }),
     ]);
     session.client.rateLimit = limits.max_limits.rate_per_second_data_limit ?? Infinity;
+    // The server reports zeros to an alias that may read only some of the keys.
+    tiles.hidden = !mayRead(session, "") && limits.usage.bytes_on_disk + limits.usage.bytes_in_memory === 0;
     render(tiles, usageTiles(limits, traffic));
     return USAGE_REFRESH_MS;
   });

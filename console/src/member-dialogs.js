@@ -98,6 +98,7 @@ export function removeMember(folder, key, type, member) {
     {},
     h("code", {}, inlineView(member.name ?? member.value ?? "")),
     " will be removed. This cannot be undone.",
+    type !== "stream" && " Removing the last member deletes the key.",
   );
   openDialog({ title: `Remove this ${noun}?`, body, action: { label: `Remove ${noun}`, destroys: true, run } });
 }

@@ -236,6 +236,10 @@ test("an expiry is set and removed, and a rename replaces no other key", async (
   const { tenant, page } = await openKey(t, "old", { value: "mine" });
   await tenant.set("taken", "theirs");
   await button(page, "Change expiry").click();
+  await confirm(page, "Save");
+  assert.equal((await tenant.get("old")).ttl_ms, undefined);
+  await button(page, "Change expiry").click();
+  await field(page, "Expiry").selectOption("after");
   await field(page, "Time to live").fill("0");
   await button(page, "Save").click();
   await see(page.getByRole("alert"), "must be above 0");
