@@ -118,9 +118,10 @@ impl<'a> Blocked<'a> {
         self.pop.group().is_none()
     }
 
-    /// Names an attempt that needs a receipt. In the Cache, the receipts of a busy queue would take too much memory.
+    /// Names an attempt that takes an element on another node, which may fail before it replies.
     pub fn name_attempt(&self) -> Option<Progress> {
-        (!self.only_reads()).then(|| self.executor.name_attempt(self.store)).flatten()
+        let needs_receipt = !self.only_reads() && !self.executor.service.leads(self.store);
+        needs_receipt.then(|| self.executor.name_attempt(self.store)).flatten()
     }
 
     /// Prepares an attempt. One that is lost on its way has an unknown outcome. A read has none, so an idle waiter tries

@@ -30,12 +30,11 @@ const BEGUN: &[u8] =
     send it again with a new idempotency key\r\n";
 
 impl Executor {
-    /// A new name for a request of this node, if the request goes to another node's Value Store. Under that name it can be
-    /// repeated when the leader fails before it replies.
+    /// A new name for a request of this node, under which it can be repeated after an unknown outcome. Requests to the
+    /// Cache get none, because the receipts of a busy queue would take too much memory.
     pub fn name_attempt(&self, store: Keyspace) -> Option<Progress> {
         let service = &self.service;
-        let is_forwarded = store == Keyspace::Values && !service.leads(store);
-        (is_forwarded && service.peer_service().has_level(FEATURE_LEVEL_RECEIPTS)).then(|| {
+        (store == Keyspace::Values && service.peer_service().has_level(FEATURE_LEVEL_RECEIPTS)).then(|| {
             let random = u128::from(service.env.random_u64()) << 64 | u128::from(service.env.random_u64());
             let once = Once { request: RequestId(random.to_le_bytes()), fingerprint: [0; 16] };
             Progress { once, position: 0, records_reads: false }

@@ -4,7 +4,7 @@
 //! completes a job for a failure of the job, and a Celery worker exits at an error in the transaction that acknowledges one. Other
 //! libraries may give up after a second and send again.
 //!
-//! 1. These commands wait for the next leader. A follower repeats those that it has forwarded, under [receipts](executor::Progress).
+//! 1. These commands wait for the next leader. The node repeats those of unknown outcome, under [receipts](executor::Progress).
 //! 2. If the client can find another node, a node that stops or is cut off closes the connection in place of an error reply. It does
 //!    the same for the blocking pops of all clients.
 

@@ -188,7 +188,8 @@ fn libraries_that_need_collections_go_on_when_the_leader_dies() {
         ("laravel", script("php", "php/rounds.php")),
         ("sidekiq", script("ruby", "ruby/rounds.rb")),
     ];
-    let mut cluster = crate::batches::start();
+    // A Celery worker's transactions wait through a failover only with Sentinel on.
+    let mut cluster = crate::batches::start_with("sentinel_address = \"127.0.0.1:0\"");
     crate::batches::elect(&cluster, 0);
     let mut all = commands.map(|(library, command)| {
         let mut rounds = Rounds::start(library, command, &cluster, 1 + library.len() % 2);

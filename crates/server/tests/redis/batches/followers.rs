@@ -1,12 +1,16 @@
 //! A follower's commands run on the leader, with the scripts, rights and protocol version of their connection.
 
-use std::io::Read;
+use std::{
+    io::{Read, Write},
+    thread,
+    time::Duration,
+};
 
 use serde_json::json;
 
 use crate::{
     client::{Redis, meanwhile},
-    harness::{cluster::Cluster, wait_for},
+    harness::{Client, cluster::Cluster, wait_for},
 };
 
 use super::{
@@ -119,36 +123,77 @@ fn replies_have_the_protocol_version_of_their_connection() {
 
 #[test]
 fn scripts_of_ioredis_outlast_failovers_and_run_once() {
-    increments_outlast_failovers(start_led(), "ioredis", |redis| {
-        [&[INCREMENT][..], &[INCREMENT; 3]].map(|it| redis.pipeline(it)).concat()
-    });
+    increments_outlast(fail_over, start_led(), FOLLOWER, "ioredis", scripts);
+}
+
+#[test]
+fn scripts_of_ioredis_outlast_a_slow_commit_at_the_leader_and_run_once() {
+    increments_outlast(pause_followers, start_led(), LEADER, "ioredis", scripts);
 }
 
 #[test]
 fn transactions_of_redis_py_outlast_failovers_and_run_once() {
     let cluster = start_with("sentinel_address = \"127.0.0.1:0\"");
     elect(&cluster, LEADER);
-    increments_outlast_failovers(cluster, "redis-py", |redis| {
-        vec![redis.pipeline(&["MULTI", "INCR n", "EXEC"])[2].trim_matches(['[', ']']).to_owned()]
+    increments_outlast(fail_over, cluster, FOLLOWER, "redis-py", |redis| {
+        let reply = ["MULTI", "INCR n", "EXEC"].into_iter().map_while(|command| try_ask(redis, command)).nth(2);
+        vec![reply.as_deref().unwrap_or("-closed").trim_matches(['[', ']']).to_owned()]
     });
 }
 
+/// With Sentinel on, a node that is out of touch closes the connection.
+fn try_ask(redis: &mut Redis, command: &str) -> Option<String> {
+    redis.stream.write_all(format!("{command}\r\n").as_bytes()).ok()?;
+    redis.stream.peek(&mut [0]).ok()?;
+    redis.read()
+}
+
+fn scripts(redis: &mut Redis) -> Vec<String> {
+    [&[INCREMENT][..], &[INCREMENT; 3]].map(|it| redis.pipeline(it)).concat()
+}
+
 /// A paused leader has the forwarded commands, and does not reply.
-fn increments_outlast_failovers(mut cluster: Cluster, library: &str, increment: fn(&mut Redis) -> Vec<String>) {
+fn fail_over(cluster: &mut Cluster) {
+    for signal in ["STOP", "KILL"] {
+        cluster.signal(LEADER, signal);
+        let probe = || cluster.root(FOLLOWER).request("POST", "/vs", r#"{"key": "probe", "value": "1"}"#).status;
+        wait_for("the next leader", || (probe() == 200).then_some(()));
+        cluster.kill(LEADER);
+        cluster.restart(LEADER);
+        elect(cluster, LEADER);
+    }
+}
+
+/// Stops commits until ordinary writes have run out of time.
+fn pause_followers(cluster: &mut Cluster) {
+    let mut observer = cluster.redis(LEADER, &cluster.root_key, 0);
+    let signal = |signal| (0..3).filter(|node| *node != LEADER).for_each(|node| cluster.signal(node, signal));
+    signal("STOP");
+    for _ in 0..2 {
+        wait_for("a failed write", || (observer.pipeline(&["SET probe 1"]) != ["OK"]).then_some(()));
+    }
+    signal("CONT");
+    elect(cluster, LEADER);
+}
+
+fn increments_outlast(
+    fault: fn(&mut Cluster),
+    mut cluster: Cluster,
+    node: usize,
+    library: &str,
+    increment: fn(&mut Redis) -> Vec<String>,
+) {
     undisturbed(|| {
-        let (mut redis, mut replies) = (cluster.redis(FOLLOWER, &tenant(&cluster), 0), Vec::new());
-        let mut observer = cluster.redis(FOLLOWER, &cluster.root_key, 0);
-        redis.pipeline(&[format!("CLIENT SETINFO LIB-NAME {library}")]);
-        let count = || replies.extend(increment(&mut redis));
-        meanwhile(count, || {
-            for signal in ["STOP", "KILL"] {
-                cluster.signal(LEADER, signal);
-                wait_for("the next leader", || (observer.pipeline(&["SET probe 1"]) == ["OK"]).then_some(()));
-                cluster.kill(LEADER);
-                cluster.restart(LEADER);
-                elect(&cluster, LEADER);
-            }
+        wait_for("a ready node", || {
+            (Client::connect(cluster.nodes[node].public).get("/readyz").status == 200).then_some(())
         });
+        let (mut redis, mut replies) = (cluster.redis(node, &tenant(&cluster), 0), Vec::<String>::new());
+        redis.pipeline(&[format!("CLIENT SETINFO LIB-NAME {library}")]);
+        let count = || match replies.last().map(String::as_str) {
+            Some("-closed") => thread::sleep(Duration::from_millis(10)),
+            _ => replies.extend(increment(&mut redis)),
+        };
+        meanwhile(count, || fault(&mut cluster));
         let counted = replies.iter().take_while(|reply| !reply.starts_with('-'));
         (1..).zip(counted).for_each(|(count, reply)| assert_eq!(*reply, count.to_string()));
         replies.into_iter().find(|reply| reply.starts_with('-')).map_or(Ok(()), Err)
