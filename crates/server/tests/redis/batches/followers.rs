@@ -3,13 +3,12 @@
 use std::{
     io::{Read, Write},
     thread,
-    time::Duration,
 };
 
 use serde_json::json;
 
 use crate::{
-    client::{Redis, meanwhile},
+    client::Redis,
     harness::{Client, cluster::Cluster, wait_for},
 };
 
@@ -189,11 +188,12 @@ fn increments_outlast(
         });
         let (mut redis, mut replies) = (cluster.redis(node, &tenant(&cluster), 0), Vec::<String>::new());
         redis.pipeline(&[format!("CLIENT SETINFO LIB-NAME {library}")]);
-        let count = || match replies.last().map(String::as_str) {
-            Some("-closed") => thread::sleep(Duration::from_millis(10)),
-            _ => replies.extend(increment(&mut redis)),
-        };
-        meanwhile(count, || fault(&mut cluster));
+        thread::scope(|scope| {
+            let fault = scope.spawn(|| fault(&mut cluster));
+            while !fault.is_finished() && replies.last().is_none_or(|reply| !reply.starts_with('-')) {
+                replies.extend(increment(&mut redis));
+            }
+        });
         let counted = replies.iter().take_while(|reply| !reply.starts_with('-'));
         (1..).zip(counted).for_each(|(count, reply)| assert_eq!(*reply, count.to_string()));
         replies.into_iter().find(|reply| reply.starts_with('-')).map_or(Ok(()), Err)
