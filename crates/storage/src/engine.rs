@@ -3,8 +3,8 @@
 //! 1. One writer at a time calls [`Engine::begin`], reads and writes through the [`Transaction`], and
 //!    [commits](Transaction::commit). Views taken after the commit show all of its changes, and earlier views show
 //!    none.
-//! 2. Any number of readers call [`Engine::view`]. A view is an immutable, consistent snapshot. It takes no lock and
-//!    never blocks the writer.
+//! 2. Any number of readers call [`Engine::view`]. A view is an immutable, consistent snapshot. It never waits for a
+//!    transaction, and never blocks the writer.
 //! 3. Durability depends on the engine. A commit is never durable in [`crate::memory`]. In [`crate::disk`] it becomes
 //!    durable with the next checkpoint, and until then the Raft log is its write-ahead log.
 

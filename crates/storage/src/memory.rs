@@ -1,7 +1,7 @@
 //! The engine of the cache group, which keeps the map in memory only.
 //!
 //! 1. The published map is a copy-on-write tree (`tree.rs`), whose clones share all nodes.
-//! 2. A transaction changes its own clone, copying only the nodes on the path to a change, and publishes it at commit.
+//! 2. A transaction changes its own clone, and publishes it at commit.
 //! 3. A view is a reference to the map that was published when the view was taken.
 
 use std::sync::Arc;
@@ -108,7 +108,7 @@ pub struct MemorySavepoint(Tree);
 
 impl Read for MemoryTransaction<'_> {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>> {
-        Ok(self.rows.get(key).flatten())
+        Ok(self.rows.get_to_put(key).flatten())
     }
 
     fn scan(&self, range: KeyRange) -> impl Iterator<Item = Result<Row>> + Send + '_ {
@@ -120,7 +120,7 @@ impl Transaction for MemoryTransaction<'_> {
     type Savepoint = MemorySavepoint;
 
     fn put(&mut self, key: &[u8], value: &[u8]) {
-        self.rows.insert(key, Some(value));
+        self.rows.put(key, value);
     }
 
     fn put_empty_sorted<K: AsRef<[u8]>>(&mut self, keys: &[K]) {
@@ -141,6 +141,7 @@ impl Transaction for MemoryTransaction<'_> {
 
     fn rollback(&mut self, savepoint: MemorySavepoint) {
         self.rows = savepoint.0;
+        self.rows.catch_up();
     }
 
     fn commit(self) -> Result<()> {

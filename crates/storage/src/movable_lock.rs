@@ -48,7 +48,11 @@ pub(crate) struct MovableGuard<'a> {
 
 impl Drop for MovableGuard<'_> {
     fn drop(&mut self) {
-        self.lock.lock().taken = false;
-        self.lock.released.notify_one();
+        let mut queue = self.lock.lock();
+        queue.taken = false;
+        // A notification is a system call, even if nobody waits.
+        if queue.waiting > 0 {
+            self.lock.released.notify_one();
+        }
     }
 }

@@ -5,6 +5,7 @@
 //!    touches few cache lines, and a row costs little more memory than its bytes.
 //! 3. A clone shares the root. A change copies the shared nodes on its path and modifies unshared ones in place, so
 //!    clones never see it. Copying a leaf copies one buffer, without a reference count for each row.
+//!    An [overwrite] of a short value copies nothing, and clones read the former value from an [undo] log.
 //! 4. A leaf that exceeds its bound is *split*, and its parent gains a separator and the new leaf. That may split the
 //!    parent, and so on up to a new root.
 //! 5. A leaf that has shrunk is *joined* with a neighbour once both fit into one, and an empty leaf is dropped. A root
@@ -21,21 +22,26 @@ mod batch;
 mod branch;
 mod cells;
 mod cleared;
+mod hints;
+mod latch;
 mod leaf;
 mod node;
+mod overwrite;
 mod page;
 mod part;
 mod range;
 #[cfg(test)]
 mod tests;
+mod undo;
 
-use std::fmt;
+use std::{fmt, sync::Arc};
 
 pub(crate) use self::{batch::Mark, part::Part, range::Range};
 use self::{
     branch::Branch,
-    leaf::Leaf,
+    latch::Latched,
     node::{Edges, Node, Sibling},
+    overwrite::Overwrites,
 };
 use crate::engine::{Bytes, KeyRange};
 
@@ -53,14 +59,17 @@ struct Bounds {
     branch_children: usize,
     /// The maximum size of a branch's separators. A branch with few children may exceed it.
     branch_bytes: usize,
+    /// The size at which an undo log is full.
+    undo_bytes: usize,
 }
 
 impl Bounds {
     /// Chosen with `examples/tree.rs`, for a million rows of 147 bytes. Each row takes 143 bytes, because prefixes are
     /// stored once. Leaves of 2048 or 1024 bytes raise that to 149 or 159 bytes, and make a scan a fifth slower or
-    /// twice as slow. Larger leaves gain little. With 32 or 64 children, a lookup is a tenth faster, but an overwrite
+    /// twice as slow. Larger leaves gain little. With 32 or 64 children, a lookup is a tenth faster, but an insert
     /// is a tenth or a third slower, because copying a branch increments every child's reference count.
-    const STANDARD: Self = Self { leaf_bytes: 4096, inline_bytes: 512, branch_children: 16, branch_bytes: 4096 };
+    const STANDARD: Self =
+        Self { leaf_bytes: 4096, inline_bytes: 512, branch_children: 16, branch_bytes: 4096, undo_bytes: 4 << 20 };
 }
 
 /// The position at which an oversized node is split.
@@ -76,11 +85,14 @@ enum Cut {
 pub(crate) struct Tree {
     root: Node,
     bounds: &'static Bounds,
+    /// The last overwrite in place that this clone shows.
+    version: u64,
+    overwrites: Option<Arc<Overwrites>>,
 }
 
 impl Tree {
     fn with_bounds(bounds: &'static Bounds) -> Self {
-        Self { root: Node::Leaf(Leaf::default()), bounds }
+        Self { root: Node::Leaf(Latched::default()), bounds, version: 0, overwrites: None }
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -89,21 +101,19 @@ impl Tree {
 
     /// Returns the value or tombstone at `key`, or `None` if the tree has no row for it.
     pub(crate) fn get(&self, key: &[u8]) -> Option<Change> {
-        let mut node = &self.root;
-        loop {
-            match node {
-                Node::Branch(branch) => node = &branch.children()[branch.slot(key)],
-                Node::Leaf(leaf) => return leaf.get(key),
-            }
-        }
+        self.leaf(key).get(self.as_of(), |leaf| leaf.cells().search(key).ok())
     }
 
     fn contains(&self, key: &[u8]) -> bool {
+        self.leaf(key).newest().leaf.cells().search(key).is_ok()
+    }
+
+    fn leaf(&self, key: &[u8]) -> &Latched {
         let mut node = &self.root;
         loop {
             match node {
                 Node::Branch(branch) => node = &branch.children()[branch.slot(key)],
-                Node::Leaf(leaf) => return leaf.cells().search(key).is_ok(),
+                Node::Leaf(leaf) => return leaf,
             }
         }
     }
@@ -111,8 +121,10 @@ impl Tree {
     /// Stores a value or tombstone at `key`. Returns the length of the previous value, which is 0 for a tombstone, or
     /// `None` if there was no row.
     pub(crate) fn insert(&mut self, key: &[u8], change: Option<&[u8]>) -> Option<usize> {
+        self.catch_up();
         let edges = Edges { first: true, last: true };
-        let inserted = self.root.insert(key, change, edges, self.bounds);
+        let log_base = self.overwrites.as_ref().map_or(0, |overwrites| overwrites.log.base);
+        let inserted = self.root.insert(key, change, edges, log_base, self.bounds);
         self.grow(inserted.siblings);
         inserted.former_bytes
     }
@@ -130,6 +142,7 @@ impl Tree {
         if !self.contains(key) {
             return; // avoids copying the nodes on the path
         }
+        self.catch_up();
         self.root.remove(key, self.bounds);
         self.lower();
     }
@@ -159,7 +172,7 @@ impl Tree {
 
     /// The rows of `range`.
     pub(crate) fn range(&self, range: &KeyRange) -> Range<'_> {
-        Range::new(&self.root, range)
+        Range::new(self, range)
     }
 }
 

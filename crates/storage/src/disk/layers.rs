@@ -36,18 +36,32 @@ impl Layer {
         Self { filter: Some(KeyFilter::new()), ..Self::default() }
     }
 
+    fn may_have(&self, key: &[u8]) -> bool {
+        self.filter.as_ref().is_none_or(|filter| filter.may_have(key))
+    }
+
     fn get(&self, key: &[u8]) -> Option<Change> {
-        if self.filter.as_ref().is_none_or(|filter| filter.may_have(key)) { self.changes.get(key) } else { None }
+        if self.may_have(key) { self.changes.get(key) } else { None }
+    }
+
+    /// Returns to an earlier clone.
+    pub(super) fn roll_back(&mut self, earlier: Self) {
+        *self = earlier;
+        self.changes.catch_up();
     }
 
     pub(super) fn set(&mut self, key: &[u8], change: Option<&[u8]>) {
+        let former_bytes = match change {
+            Some(value) if self.may_have(key) => self.changes.put(key, value),
+            _ => self.changes.insert(key, change),
+        };
         if let Some(filter) = &self.filter {
             filter.insert(key);
         }
         let key_bytes = key.len() as u64;
         self.bytes += key_bytes + change.map_or(0, |value| value.len() as u64);
         self.rows += 1;
-        if let Some(former_bytes) = self.changes.insert(key, change) {
+        if let Some(former_bytes) = former_bytes {
             self.bytes -= key_bytes + former_bytes as u64;
             self.rows -= 1;
         }
@@ -110,6 +124,12 @@ impl Layers {
     pub(super) fn change(&self, key: &[u8]) -> Option<Change> {
         let frozen = || self.frozen.as_ref().and_then(|frozen| frozen.get(key));
         self.active.get(key).or_else(frozen)
+    }
+
+    /// As [`Layers::change`], for the writer.
+    pub(super) fn change_to_put(&self, key: &[u8]) -> Option<Change> {
+        let active = if self.active.may_have(key) { self.active.changes.get_to_put(key) } else { None };
+        active.or_else(|| self.frozen.as_ref()?.get(key))
     }
 
     /// Returns the live rows of `range` in key order.

@@ -42,12 +42,14 @@ pub(crate) struct Former {
 impl Tree {
     /// Removes the rows of the ascending `keys`, without leaving tombstones.
     pub(crate) fn remove_sorted<K: AsRef<[u8]>>(&mut self, keys: &[K]) {
+        self.catch_up();
         self.root.remove_sorted(keys, self.bounds);
         self.lower();
     }
 
     /// Sets each of the ascending `keys` to `mark`.
     pub(crate) fn mark_sorted<K: AsRef<[u8]>>(&mut self, keys: &[K], mark: Mark) -> Former {
+        self.catch_up();
         let mut former = Former::default();
         let siblings = self.root.mark_sorted(keys, mark, &mut former, self.bounds);
         self.grow(siblings);
@@ -59,6 +61,7 @@ impl Node {
     fn remove_sorted<K: AsRef<[u8]>>(&mut self, mut keys: &[K], bounds: &Bounds) {
         match self {
             Self::Leaf(leaf) => {
+                let leaf = leaf.get_mut();
                 for stretch in stretches(leaf.cells(), keys).into_iter().rev() {
                     *leaf = leaf.without(stretch.slots);
                 }
@@ -88,6 +91,7 @@ impl Node {
     ) -> Vec<Sibling> {
         match self {
             Self::Leaf(leaf) => {
+                let leaf = leaf.get_mut();
                 for stretch in stretches(leaf.cells(), keys).into_iter().rev() {
                     former.rows += stretch.slots.len() as u64;
                     let bytes = |slot| leaf.cells().key_bytes(slot) + leaf.value_bytes(slot);
@@ -98,7 +102,7 @@ impl Node {
                         continue;
                     }
                     for key in keys.iter().map(AsRef::as_ref) {
-                        *leaf = leaf.set(leaf.cells().search(key), key, mark.change(), bounds);
+                        leaf.put(leaf.cells().search(key), key, mark.change(), bounds);
                     }
                 }
                 node::split_leaf(leaf, Cut::Middle, bounds)

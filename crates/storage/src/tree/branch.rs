@@ -23,6 +23,8 @@ pub(super) struct Branch {
     pub(super) separators: Page,
     children: Box<[Node]>,
     pub(super) cleared: Cleared,
+    /// Names the [undo log](super::undo) under which its leaves may be overwritten. No clone with an earlier log shares the branch.
+    pub(super) log_base: u64,
 }
 
 impl Branch {
@@ -120,6 +122,7 @@ impl Branch {
             separators: separators.join(&right.separators),
             children: [&*self.children, &*right.children].concat().into(),
             cleared: Cleared::default(),
+            log_base: self.log_base,
         }
     }
 
@@ -161,6 +164,7 @@ impl Branch {
             separators: if separators.is_empty() { Page::default() } else { self.separators.part(separators) },
             cleared: self.cleared.part(children.clone()),
             children: self.children[children].into(),
+            log_base: self.log_base,
         }
     }
 }

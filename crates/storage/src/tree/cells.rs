@@ -6,7 +6,7 @@
 //!
 //! [`super::page`] writes this layout.
 
-use std::{cmp::Ordering, ops::Range};
+use std::{cmp::Ordering, hint::select_unpredictable, ops::Range};
 
 /// The size of the head, which has three numbers.
 pub(super) const HEAD_BYTES: usize = 3 * NUMBER_BYTES;
@@ -81,21 +81,32 @@ impl<'a> Cells<'a> {
         let Some(suffix) = key.strip_prefix(self.prefix) else {
             return Err(if key < self.prefix { 0 } else { self.keys });
         };
-        let (mut low, mut high) = (0, self.keys);
+        let (mut low, mut high, wanted) = (0, self.keys, first_word(suffix, suffix.len()));
         while low < high {
             let middle = low.midpoint(high);
-            match compare(self.suffix(middle), suffix) {
-                Ordering::Less => low = middle + 1,
-                Ordering::Equal => return Ok(middle),
-                Ordering::Greater => high = middle,
-            }
+            let (start, end) = (self.offset(middle), self.offset(middle + 1));
+            let found = first_word(&self.strings[start..], end - start);
+            let is_less = if found == wanted {
+                match self.strings[start..end].cmp(suffix) {
+                    Ordering::Equal => return Ok(middle),
+                    order => order.is_lt(),
+                }
+            } else {
+                found < wanted
+            };
+            (low, high) = select_unpredictable(is_less, (middle + 1, high), (low, middle));
         }
         Err(low)
     }
 
+    /// Whether there is a key at `slot`, and it is `key`.
+    pub(super) fn has(self, slot: usize, key: &[u8]) -> bool {
+        slot < self.keys && key.strip_prefix(self.prefix) == Some(self.suffix(slot))
+    }
+
     /// Whether `key` is less than the key at `slot`.
     pub(super) fn is_before(self, key: &[u8], slot: usize) -> bool {
-        key.strip_prefix(self.prefix).map_or_else(|| key < self.prefix, |key| compare(key, self.suffix(slot)).is_lt())
+        key.strip_prefix(self.prefix).map_or_else(|| key < self.prefix, |key| key < self.suffix(slot))
     }
 
     /// Returns the number of strings.
@@ -150,15 +161,14 @@ impl<'a> Cells<'a> {
     }
 }
 
-/// Compares two key suffixes. They mostly differ within a few bytes, where a call of `memcmp` costs more than a loop.
+/// The first eight of the `count` bytes that `bytes` begins with, padded with zeros. Suffixes mostly differ there, and comparing
+/// numbers is cheaper than calling `memcmp`.
 #[inline]
-fn compare(a: &[u8], b: &[u8]) -> Ordering {
-    if let (Some(a), Some(b)) = (a.first_chunk(), b.first_chunk())
-        && a != b
-    {
-        return u64::from_be_bytes(*a).cmp(&u64::from_be_bytes(*b));
+fn first_word(bytes: &[u8], count: usize) -> u64 {
+    match bytes.first_chunk() {
+        Some(word) => u64::from_be_bytes(*word) & !u64::MAX.unbounded_shr(8 * count.min(8) as u32),
+        None => bytes[..count].iter().rfold(0, |word, byte| word >> 8 | u64::from(*byte) << 56),
     }
-    if a.len().min(b.len()) < size_of::<u64>() { a.iter().cmp(b) } else { a.cmp(b) }
 }
 
 /// The length of a string in pieces.

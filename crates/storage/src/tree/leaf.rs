@@ -47,14 +47,14 @@ impl Leaf {
         self.cells().len()
     }
 
+    #[inline]
     pub(super) fn cells(&self) -> Cells<'_> {
         self.page.cells()
     }
 
-    /// Returns the value or tombstone at `key`, or `None` if the leaf has no row for it.
-    pub(super) fn get(&self, key: &[u8]) -> Option<Change> {
-        let cells = self.cells();
-        cells.search(key).ok().map(|slot| self.change(cells, slot))
+    /// Returns the value at `slot`, if it is inline.
+    pub(super) fn inline(&self, slot: usize) -> Option<&[u8]> {
+        self.cells().value(slot).strip_prefix(INLINE)
     }
 
     /// Returns the first key that is at least `from` and is not a tombstone.
@@ -108,11 +108,14 @@ impl Leaf {
         self.outside.as_ref().map_or(0, |_| count())
     }
 
-    /// Returns a copy of the leaf with `change` stored at `key`. `at` is the result of searching for `key`.
-    pub(super) fn set(&self, at: Result<usize, usize>, key: &[u8], change: Option<&[u8]>, bounds: &Bounds) -> Self {
+    /// Stores `change` at `key`. `at` is the result of searching for `key`.
+    pub(super) fn put(&mut self, at: Result<usize, usize>, key: &[u8], change: Option<&[u8]>, bounds: &Bounds) {
+        if at.is_ok_and(|slot| self.overwrite(slot, change, bounds)) {
+            return;
+        }
         let value = encode(change, bounds);
         let outside = change.filter(|value| value.len() > bounds.inline_bytes).map(Bytes::from);
-        match at {
+        *self = match at {
             Ok(slot) => Self {
                 page: self.page.replace(slot, value),
                 outside: self.outside_with(slot..slot + 1, outside.as_ref()),
@@ -121,11 +124,11 @@ impl Leaf {
                 page: self.page.insert(slot, key, Some(value)),
                 outside: self.outside_with(slot..slot, outside.as_ref()),
             },
-        }
+        };
     }
 
     /// Overwrites the row at `slot` and returns true. This requires inline values of equal length.
-    pub(super) fn overwrite(&mut self, slot: usize, change: Option<&[u8]>, bounds: &Bounds) -> bool {
+    fn overwrite(&mut self, slot: usize, change: Option<&[u8]>, bounds: &Bounds) -> bool {
         let new = encode(change, bounds);
         let inline = self.cells().value(slot) != OUTSIDE && new[0] != OUTSIDE;
         inline && self.page.overwrite(slot, new)

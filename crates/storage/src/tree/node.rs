@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use super::{Bounds, Cut, branch::Branch, cells::shared_bytes, leaf::Leaf};
+use super::{Bounds, Cut, branch::Branch, cells::shared_bytes, latch::Latched, leaf::Leaf};
 
 /// A leaf or a branch. Clones share the data.
 #[derive(Clone, Debug)]
 pub(super) enum Node {
-    Leaf(Leaf),
+    Leaf(Latched),
     Branch(Arc<Branch>),
 }
 
@@ -51,14 +51,22 @@ impl Edges {
 }
 
 impl Node {
-    pub(super) fn insert(&mut self, key: &[u8], change: Option<&[u8]>, edges: Edges, bounds: &Bounds) -> Inserted {
+    pub(super) fn insert(
+        &mut self,
+        key: &[u8],
+        change: Option<&[u8]>,
+        edges: Edges,
+        log_base: u64,
+        bounds: &Bounds,
+    ) -> Inserted {
         match self {
-            Self::Leaf(leaf) => insert_into_leaf(leaf, key, change, edges, bounds),
+            Self::Leaf(leaf) => insert_into_leaf(leaf.get_mut(), key, change, edges, bounds),
             Self::Branch(branch) => {
                 let branch = Arc::make_mut(branch);
                 let slot = branch.slot(key);
+                branch.log_base = log_base;
                 let edges = edges.under(slot, branch.children().len());
-                let inserted = branch.child_mut(slot).insert(key, change, edges, bounds);
+                let inserted = branch.child_mut(slot).insert(key, change, edges, log_base, bounds);
                 if inserted.siblings.is_empty() {
                     return inserted;
                 }
@@ -72,6 +80,7 @@ impl Node {
     pub(super) fn remove(&mut self, key: &[u8], bounds: &Bounds) {
         match self {
             Self::Leaf(leaf) => {
+                let leaf = leaf.get_mut();
                 let slot = leaf.cells().search(key).expect("the caller has found it");
                 *leaf = leaf.without(slot..slot + 1);
             }
@@ -101,7 +110,7 @@ impl Node {
     }
 
     /// The leftmost leaf, which has the smallest keys.
-    fn first_leaf(&self) -> &Leaf {
+    fn first_leaf(&self) -> &Latched {
         match self {
             Self::Leaf(leaf) => leaf,
             Self::Branch(branch) => branch.children().first().expect("an empty branch is dropped").first_leaf(),
@@ -109,7 +118,7 @@ impl Node {
     }
 
     /// The rightmost leaf, which has the greatest keys.
-    fn last_leaf(&self) -> &Leaf {
+    fn last_leaf(&self) -> &Latched {
         match self {
             Self::Leaf(leaf) => leaf,
             Self::Branch(branch) => branch.children().last().expect("an empty branch is dropped").last_leaf(),
@@ -118,12 +127,12 @@ impl Node {
 
     /// The shortest separator between this node and `right`, the next one.
     pub(super) fn separator(&self, right: &Self) -> Vec<u8> {
-        separator(self.last_leaf(), right.first_leaf())
+        separator(&self.last_leaf().newest().leaf, &right.first_leaf().newest().leaf)
     }
 
     pub(super) fn is_empty(&self) -> bool {
         match self {
-            Self::Leaf(leaf) => leaf.len() == 0,
+            Self::Leaf(leaf) => leaf.newest().leaf.len() == 0,
             Self::Branch(branch) => branch.children().is_empty(),
         }
     }
@@ -131,7 +140,7 @@ impl Node {
     /// Whether the node is less than half full, and so a candidate for joining with a neighbour.
     pub(super) fn is_small(&self, bounds: &Bounds) -> bool {
         match self {
-            Self::Leaf(leaf) => leaf.bytes() < bounds.leaf_bytes / 2,
+            Self::Leaf(leaf) => leaf.newest().leaf.bytes() < bounds.leaf_bytes / 2,
             Self::Branch(branch) => branch.children().len() < bounds.branch_children / 2,
         }
     }
@@ -141,10 +150,11 @@ impl Node {
     pub(super) fn join(&self, separator: impl FnOnce() -> Vec<u8>, right: &Self, bounds: &Bounds) -> Option<Self> {
         match (self, right) {
             (Self::Leaf(left), Self::Leaf(right)) => {
+                let (left, right) = (&left.newest().leaf, &right.newest().leaf);
                 let bytes_max = bounds.leaf_bytes * 3 / 4;
                 // The joined keys may have a shorter common prefix, so the result can be larger than the sum.
                 let fits = left.bytes() + right.bytes() <= bytes_max && left.joined_bytes(right) <= bytes_max;
-                fits.then(|| Self::Leaf(left.join(right)))
+                fits.then(|| Self::Leaf(Latched::new(left.join(right))))
             }
             (Self::Branch(left), Self::Branch(right)) => {
                 let fits = left.children().len() + right.children().len() <= bounds.branch_children * 3 / 4
@@ -162,14 +172,9 @@ impl Node {
 fn insert_into_leaf(leaf: &mut Leaf, key: &[u8], change: Option<&[u8]>, edges: Edges, bounds: &Bounds) -> Inserted {
     let at = leaf.cells().search(key);
     let former_bytes = at.ok().map(|slot| leaf.value_bytes(slot));
-    let mut inserted = Inserted { former_bytes, siblings: Vec::new() };
-    if at.is_ok_and(|slot| leaf.overwrite(slot, change, bounds)) {
-        return inserted;
-    }
-    *leaf = leaf.set(at, key, change, bounds);
+    leaf.put(at, key, change, bounds);
     let (Ok(slot) | Err(slot)) = at;
-    inserted.siblings = split_leaf(leaf, edges.under(slot, leaf.len()).cut(), bounds);
-    inserted
+    Inserted { former_bytes, siblings: split_leaf(leaf, edges.under(slot, leaf.len()).cut(), bounds) }
 }
 
 /// Splits `leaf` if it is too large. It keeps the first part, and the other parts are returned.
@@ -178,8 +183,10 @@ pub(super) fn split_leaf(leaf: &mut Leaf, cut: Cut, bounds: &Bounds) -> Vec<Sibl
         return Vec::new();
     }
     let parts = leaf.clone().split(cut, bounds);
-    let sibling =
-        |[left, right]: &[Leaf; 2]| Sibling { separator: separator(left, right), node: Node::Leaf(right.clone()) };
+    let sibling = |[left, right]: &[Leaf; 2]| Sibling {
+        separator: separator(left, right),
+        node: Node::Leaf(Latched::new(right.clone())),
+    };
     let siblings = parts.array_windows().map(sibling).collect();
     *leaf = parts[0].clone();
     siblings

@@ -51,6 +51,7 @@ impl Page {
     }
 
     /// Parses the page for reading.
+    #[inline]
     pub(super) fn cells(&self) -> Cells<'_> {
         Cells::new(&self.0)
     }

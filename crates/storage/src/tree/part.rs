@@ -1,6 +1,6 @@
 //! Finds the part of a tree that covers a key, for the search for the next live row.
 
-use super::{Node, Tree, leaf::Leaf};
+use super::{Node, Tree, latch::Latched};
 use crate::engine::Bytes;
 
 /// The key range of one leaf, or of several adjacent nodes that are [cleared](super::cleared).
@@ -10,7 +10,7 @@ pub(crate) struct Part<'a> {
     /// The end of the range, exclusive, or `None` at the end of the tree.
     pub(crate) end: Option<Bytes>,
     /// The leaf, or `None` if the range is cleared.
-    leaf: Option<&'a Leaf>,
+    leaf: Option<&'a Latched>,
 }
 
 impl Part<'_> {
@@ -21,12 +21,12 @@ impl Part<'_> {
 
     /// Returns the first key from `from` on that has a value in this tree.
     pub(crate) fn first_value(&self, from: &[u8]) -> Option<Bytes> {
-        self.leaf.and_then(|leaf| leaf.first_value(from)).map(Bytes::from)
+        self.leaf.and_then(|leaf| leaf.newest().leaf.first_value(from)).map(Bytes::from)
     }
 
     /// Whether this tree hides `key`, by a tombstone or because the range is cleared.
     pub(crate) fn removes(&self, key: &[u8]) -> bool {
-        self.leaf.is_none_or(|leaf| leaf.removes(key))
+        self.leaf.is_none_or(|leaf| leaf.newest().leaf.removes(key))
     }
 }
 

@@ -2,15 +2,15 @@
 
 use std::slice;
 
-use super::{Change, Node, cells::Cells, leaf::Leaf};
+use super::{Change, Node, Tree, leaf::Leaf};
 use crate::engine::{Bytes, KeyRange};
 
 /// An iterator over rows in ascending key order. The first row costs a lookup, and each later one a step.
 pub(crate) struct Range<'a> {
     /// For each branch on the path to the current leaf, the children not yet visited.
     path: Vec<slice::Iter<'a, Node>>,
-    leaf: &'a Leaf,
-    cells: Cells<'a>,
+    tree: &'a Tree,
+    leaf: Leaf,
     /// The rows of `leaf` not yet visited are `slot..stop`.
     slot: usize,
     stop: usize,
@@ -20,9 +20,9 @@ pub(crate) struct Range<'a> {
 }
 
 impl<'a> Range<'a> {
-    pub(super) fn new(root: &'a Node, range: &KeyRange) -> Self {
+    pub(super) fn new(tree: &'a Tree, range: &KeyRange) -> Self {
         let mut path = Vec::new();
-        let mut node = root;
+        let mut node = &tree.root;
         loop {
             match node {
                 Node::Branch(branch) => {
@@ -31,10 +31,10 @@ impl<'a> Range<'a> {
                     path.push(behind.iter());
                 }
                 Node::Leaf(leaf) => {
-                    let (cells, end) = (leaf.cells(), range.end.clone());
-                    let (Ok(slot) | Err(slot)) = cells.search(&range.start);
-                    let mut rows = Self { path, leaf, cells, slot, stop: 0, end, key: Vec::new() };
-                    rows.enter(leaf, slot);
+                    let (leaf, end) = (leaf.rows(tree.as_of(), tree.bounds), range.end.clone());
+                    let (Ok(slot) | Err(slot)) = leaf.cells().search(&range.start);
+                    let mut rows = Self { path, tree, leaf, slot, stop: 0, end, key: Vec::new() };
+                    rows.enter(slot);
                     return rows;
                 }
             }
@@ -47,17 +47,17 @@ impl<'a> Range<'a> {
             let here = rows.min(self.stop.saturating_sub(self.slot) as u64);
             self.slot += here as usize;
             rows -= here;
-            if rows == 0 || self.stop < self.cells.len() || self.advance().is_none() {
+            if rows == 0 || self.stop < self.leaf.len() || self.advance().is_none() {
                 return;
             }
         }
     }
 
-    fn enter(&mut self, leaf: &'a Leaf, slot: usize) {
-        let cells = leaf.cells();
+    fn enter(&mut self, slot: usize) {
+        let cells = self.leaf.cells();
         let end = self.end.as_deref().map_or(Err(cells.len()), |end| cells.search(end));
         let (Ok(stop) | Err(stop)) = end;
-        (self.leaf, self.cells, self.slot, self.stop) = (leaf, cells, slot, stop);
+        (self.slot, self.stop) = (slot, stop);
         self.key.clear();
         self.key.extend_from_slice(cells.prefix());
     }
@@ -78,7 +78,8 @@ impl<'a> Range<'a> {
                     self.path.push(children);
                 }
                 Node::Leaf(leaf) => {
-                    self.enter(leaf, 0);
+                    self.leaf = leaf.rows(self.tree.as_of(), self.tree.bounds);
+                    self.enter(0);
                     return Some(());
                 }
             }
@@ -96,7 +97,7 @@ impl Range<'_> {
     /// Moves to the next row, and returns its slot in `leaf`.
     fn step(&mut self) -> Option<usize> {
         while self.slot >= self.stop {
-            if self.stop < self.cells.len() {
+            if self.stop < self.leaf.len() {
                 return None; // the range ends in this leaf
             }
             self.advance()?;
@@ -107,8 +108,9 @@ impl Range<'_> {
     }
 
     fn key_at(&mut self, slot: usize) -> Bytes {
-        self.key.truncate(self.cells.prefix().len());
-        self.key.extend_from_slice(self.cells.suffix(slot));
+        let cells = self.leaf.cells();
+        self.key.truncate(cells.prefix().len());
+        self.key.extend_from_slice(cells.suffix(slot));
         self.key.as_slice().into()
     }
 }
@@ -118,6 +120,6 @@ impl Iterator for Range<'_> {
 
     fn next(&mut self) -> Option<(Bytes, Change)> {
         let slot = self.step()?;
-        Some((self.key_at(slot), self.leaf.change(self.cells, slot)))
+        Some((self.key_at(slot), self.leaf.change(self.leaf.cells(), slot)))
     }
 }

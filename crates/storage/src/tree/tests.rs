@@ -7,7 +7,8 @@ mod shape;
 use self::shape::{Shape, check};
 use super::{Bounds, Bytes, Change, KeyRange, Tree};
 
-const SMALL: Bounds = Bounds { leaf_bytes: 256, inline_bytes: 16, branch_children: 6, branch_bytes: 256 };
+const SMALL: Bounds =
+    Bounds { leaf_bytes: 256, inline_bytes: 16, branch_children: 6, branch_bytes: 256, undo_bytes: 4096 };
 
 fn tree() -> Tree {
     Tree::with_bounds(&SMALL)
@@ -207,6 +208,38 @@ fn a_change_copies_nothing_that_is_not_on_its_way() {
     tree.remove(b"absent");
     assert_eq!(shared(&tree), leaves - 1);
     assert_eq!(kept.get(&key(7)), Some(value(10)));
+}
+
+#[test]
+fn an_overwrite_copies_nothing_and_an_old_clone_pins_one_log() {
+    let mut tree = filled(0..2000);
+    tree.put(&key(7), b"first     ");
+    let kept = tree.clone();
+    tree.put(&key(7), b"second    ");
+    tree.put(&key(7), b"third");
+    assert_eq!(shape::shared_leaves(&tree, &kept), check(&tree).leaves);
+    (0..1_000_u32).for_each(|number| _ = tree.put(&key(7), &number.to_be_bytes()));
+    assert_eq!(kept.get(&key(7)).flatten().as_deref(), Some(&b"first     "[..]));
+    assert_eq!(kept.overwrites.as_ref().map(std::sync::Arc::strong_count), Some(1));
+}
+
+#[test]
+fn clones_on_other_threads_see_no_later_overwrite() {
+    let (mut tree, (sender, clones)) = (tree(), std::sync::mpsc::sync_channel::<(Tree, Change)>(1));
+    std::thread::scope(|scope| {
+        scope.spawn(|| {
+            for (clone, change) in clones {
+                assert!((0..40).all(|number| clone.get(&key(number)).as_ref() == Some(&change)));
+                assert_eq!(clone.iter().filter(|(_, found)| *found == change).count(), 40);
+            }
+        });
+        for round in 0..5_000 {
+            let value = vec![round as u8; 4 + round / 3 % 8];
+            (0..40).for_each(|number| _ = tree.put(&key(number), &value));
+            sender.send((tree.clone(), Some(value.into()))).expect("the reader has not failed");
+        }
+        drop(sender);
+    });
 }
 
 #[test]

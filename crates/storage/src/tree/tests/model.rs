@@ -15,13 +15,15 @@ type Model = BTreeMap<Bytes, Change>;
 /// Bounds with two rows in a leaf. In the first, the number of children limits a branch, and in the second the size of
 /// its separators.
 const TINY: [Bounds; 2] = [
-    Bounds { leaf_bytes: 64, inline_bytes: 8, branch_children: 4, branch_bytes: 4096 },
-    Bounds { leaf_bytes: 100, inline_bytes: 8, branch_children: 20, branch_bytes: 90 },
+    Bounds { leaf_bytes: 64, inline_bytes: 8, branch_children: 4, branch_bytes: 4096, undo_bytes: 4096 },
+    Bounds { leaf_bytes: 100, inline_bytes: 8, branch_children: 20, branch_bytes: 90, undo_bytes: 200 },
 ];
 
 #[derive(Clone, Debug)]
 enum Step {
     Insert(Bytes, Change),
+    /// Puts a value at a key that exists, and may read it first.
+    Overwrite(prop::sample::Index, Bytes, bool),
     Remove(Bytes),
     RemoveRange(KeyRange),
     /// Removes a sorted batch of keys, some of which may not exist.
@@ -29,7 +31,7 @@ enum Step {
     MarkSorted(Vec<Bytes>, Mark),
     /// Keeps a clone, which must never change.
     Keep,
-    /// Continues from the oldest kept clone, if there is one.
+    /// Continues from the oldest kept clone, if there is one, and keeps the current tree.
     Return,
     Range(KeyRange),
 }
@@ -58,16 +60,17 @@ fn runs() -> impl Strategy<Value = Vec<Bytes>> {
 fn steps() -> impl Strategy<Value = Vec<Step>> {
     let step = prop_oneof![
         40 => (keys(), changes()).prop_map(|(key, change)| Step::Insert(key, change)),
+        60 => (any::<prop::sample::Index>(), vec(any::<u8>(), 0..10), any::<bool>()).prop_map(|(key, value, reads)| Step::Overwrite(key, value.into(), reads)),
         20 => keys().prop_map(Step::Remove),
         1 => ranges().prop_map(Step::RemoveRange),
         2 => runs().prop_map(Step::RemoveSorted),
         2 => runs().prop_map(|keys| Step::MarkSorted(keys, Mark::Removed)),
         2 => runs().prop_map(|keys| Step::MarkSorted(keys, Mark::Empty)),
-        3 => Just(Step::Keep),
-        1 => Just(Step::Return),
+        6 => Just(Step::Keep),
+        2 => Just(Step::Return),
         4 => ranges().prop_map(Step::Range),
     ];
-    vec(step, 0..300)
+    vec(step, 0..500)
 }
 
 struct History {
@@ -80,6 +83,16 @@ impl History {
     fn run(&mut self, step: &Step) {
         match step {
             Step::Insert(key, change) => self.insert(key, change),
+            Step::Overwrite(..) if self.model.is_empty() => {}
+            Step::Overwrite(index, value, reads) => {
+                let index = index.index(self.model.len());
+                let (key, change) = self.model.iter_mut().nth(index).expect("the index is in range");
+                if *reads {
+                    assert_eq!(self.tree.get_to_put(key).as_ref(), Some(&*change));
+                }
+                let former_bytes = change.replace(value.clone()).map_or(0, |former| former.len());
+                assert_eq!(self.tree.put(key, value), Some(former_bytes));
+            }
             Step::Remove(key) => self.remove(key),
             Step::RemoveRange(range) => {
                 let keys: Vec<Bytes> = self.tree.range(range).map(|(key, _)| key).collect();
@@ -92,7 +105,10 @@ impl History {
             Step::MarkSorted(keys, mark) => self.mark(keys, *mark),
             Step::Keep => self.kept.push((self.tree.clone(), self.model.clone())),
             Step::Return if self.kept.is_empty() => {}
-            Step::Return => (self.tree, self.model) = self.kept.remove(0),
+            Step::Return => {
+                self.run(&Step::Keep);
+                (self.tree, self.model) = self.kept.remove(0);
+            }
             Step::Range(range) => {
                 let end = range.end.as_ref();
                 let rows =
@@ -123,7 +139,7 @@ impl History {
     fn remove(&mut self, key: &Bytes) {
         self.model.remove(key);
         self.tree.remove(key);
-        assert_eq!(self.tree.get(key), None);
+        assert_eq!((self.tree.get(key), self.tree.get_to_put(key)), (None, None));
     }
 
     fn check(&self) {
@@ -135,6 +151,7 @@ impl History {
 }
 
 fn agree(tree: &Tree, model: &Model) {
+    assert!(model.iter().all(|(key, change)| tree.get(key).as_ref() == Some(change)));
     assert!(tree.iter().eq(model.iter().map(|(key, change)| (key.clone(), change.clone()))));
 }
 

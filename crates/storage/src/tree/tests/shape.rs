@@ -46,6 +46,7 @@ pub(super) fn check(tree: &Tree) -> Shape {
 fn check_node(node: &Node, between: Between<'_>, depth: usize, bounds: &Bounds, shape: &mut Shape) {
     match node {
         Node::Leaf(leaf) => {
+            let leaf = &leaf.newest().leaf;
             assert!(shape.depth == 0 || shape.depth == depth, "leaves are equally deep");
             check_leaf(leaf, between, bounds);
             shape.depth = depth;
@@ -112,7 +113,7 @@ pub(super) fn shared_leaves(a: &Tree, b: &Tree) -> usize {
 
 fn leaves(node: &Node, found: &mut HashSet<*const u8>) {
     match node {
-        Node::Leaf(leaf) => drop(found.insert(leaf.cells().prefix().as_ptr())),
+        Node::Leaf(leaf) => drop(found.insert(leaf.newest().leaf.cells().prefix().as_ptr())),
         Node::Branch(branch) => branch.children().iter().for_each(|child| leaves(child, found)),
     }
 }

@@ -1,0 +1,87 @@
+//! Overwrites values in place, for an engine's writer. Its tree always has clones, because each commit publishes one.
+//!
+//! Clones that are changed in this way must not be changed at the same time.
+
+use std::sync::Arc;
+
+use super::{
+    Change, Tree,
+    hints::{Hints, Place},
+    latch::AsOf,
+    node::Node,
+    undo::{Declined, UndoLog},
+};
+
+/// What the clones of a tree share beside their nodes.
+pub(super) struct Overwrites {
+    pub(super) log: UndoLog,
+    hints: Hints,
+}
+
+impl Tree {
+    pub(super) fn as_of(&self) -> AsOf<'_> {
+        AsOf(self.version, self.overwrites.as_ref().map(|overwrites| &overwrites.log))
+    }
+
+    /// As [`Tree::get`]. A later [`Tree::put`] of the key needs no search.
+    pub(crate) fn get_to_put(&self, key: &[u8]) -> Option<Change> {
+        let (Some(overwrites), Node::Branch(root)) = (&self.overwrites, &self.root) else { return self.get(key) };
+        let read =
+            |Place { leaf, slot, .. }| leaf.get(self.as_of(), |leaf| leaf.cells().has(slot, key).then_some(slot));
+        let hint = overwrites.hints.of(key);
+        hint.follow(root).and_then(read).or_else(|| read(hint.search(root, key)))
+    }
+
+    /// As [`Tree::insert`]. If one inline value replaces another, it usually copies no node.
+    pub(crate) fn put(&mut self, key: &[u8], value: &[u8]) -> Option<usize> {
+        self.catch_up();
+        match self.overwrite(key, value) {
+            Ok(former_bytes) => {
+                self.version += 1;
+                return Some(former_bytes);
+            }
+            Err(Declined::LogFull) => {
+                self.version += 1;
+                let log = UndoLog::new(self.version, self.bounds.undo_bytes);
+                self.overwrites = Some(Arc::new(Overwrites { log, hints: Hints::new() }));
+            }
+            Err(Declined::Otherwise) => {}
+        }
+        self.insert(key, Some(value))
+    }
+
+    fn overwrite(&self, key: &[u8], value: &[u8]) -> Result<usize, Declined> {
+        let (Node::Branch(root), true) = (&self.root, value.len() <= self.bounds.inline_bytes) else {
+            return Err(Declined::Otherwise);
+        };
+        let Overwrites { log, hints } = self.overwrites.as_deref().ok_or(Declined::LogFull)?;
+        let hint = hints.of(key);
+        let Place { parent, leaf, slot } = hint.follow(root).unwrap_or_else(|| hint.search(root, key));
+        if parent.log_base != log.base {
+            hint.forget();
+            return Err(Declined::Otherwise);
+        }
+        leaf.overwrite((slot, key), value, log, self.bounds).inspect_err(|_| hint.forget())
+    }
+
+    /// Makes an older clone the newest, as after a rollback. It gets its own copies of the leaves that were overwritten since it was
+    /// made, with its own values. Every change begins with this.
+    #[inline]
+    pub(crate) fn catch_up(&mut self) {
+        if self.overwrites.as_ref().is_some_and(|overwrites| overwrites.log.newest() != self.version) {
+            self.restore(&self.clone());
+        }
+    }
+
+    #[cold]
+    fn restore(&mut self, old: &Self) {
+        let AsOf(version, Some(log)) = old.as_of() else { return };
+        self.version = log.newest();
+        let keys: Vec<_> = log.since(version).all().map(|record| record.key.to_vec()).collect();
+        for key in keys {
+            if let Some(change) = old.get(&key) {
+                self.insert(&key, change.as_deref());
+            }
+        }
+    }
+}
