@@ -270,6 +270,10 @@ impl<E: Engine> Group<E> {
         self.inner.shared.real_bytes()
     }
 
+    fn shared(&self) -> &Shared<E> {
+        &self.inner.shared
+    }
+
     /// Returns the checkpoint statistics since startup.
     pub fn checkpoints(&self) -> CheckpointStatus {
         *self.inner.checkpoints.borrow()

@@ -84,7 +84,7 @@ impl<E: Engine> StateMachine<E> {
         };
         let shared = Shared { engine, keyspace, derived: Arc::default() };
         shared.derived.set_may_have_flushed(true);
-        shared.derived.measure(&view, keyspace)?;
+        shared.derived.measure(&view, &applied)?;
         Ok(Self { shared, applied, first_revision: 0 })
     }
 
@@ -158,7 +158,7 @@ impl<E: Engine> StateMachine<E> {
 }
 
 impl<E: Engine> Shared<E> {
-    /// A reader of the newest commit. Takes no lock.
+    /// A reader of the newest commit. It waits for no transaction.
     pub fn reader(&self) -> Reader<E::View> {
         let (view, may_have_flushed) = self.derived.view(|| self.engine.view());
         Reader::new(view, self.keyspace, may_have_flushed)
@@ -187,8 +187,13 @@ impl<E: Engine> Shared<E> {
     ) -> Result<Installed, snapshot::Error> {
         self.derived.set_may_have_flushed(true);
         let applied = snapshot::install(self.engine.as_ref(), self.keyspace, pieces)?;
-        self.derived.measure(&self.engine.view(), self.keyspace)?;
+        self.derived.measure(&self.engine.view(), &applied)?;
         Ok(Installed(applied))
+    }
+
+    /// The bytes of the newest commit's [`Reader::totals`], without a lookup.
+    pub fn held_bytes(&self) -> u64 {
+        self.derived.held_bytes.load(Ordering::Acquire)
     }
 
     /// The memory of all rows of the Cache, with their indexes and overhead. It has no meaning in the Value Store.
@@ -363,6 +368,7 @@ impl<'a, E: Engine> Applying<'a, E> {
         self.derived.set_may_have_flushed(has_flushed);
         // The sum wraps, so a negative growth subtracts.
         self.derived.real_bytes.fetch_add(real_growth.cast_unsigned(), Ordering::Relaxed);
+        self.derived.held_bytes.store(self.next.totals.bytes, Ordering::Release);
         *self.applied = self.next;
         if self.control_changed {
             self.derived.control_version.fetch_add(1, Ordering::Release);
@@ -377,7 +383,7 @@ fn written_rows<'a>(keyspace: Keyspace, batches: impl Iterator<Item = &'a Batch>
         .flat_map(|batch| &batch.commands)
         .filter_map(Command::writes)
         .flat_map(|Writes { scope, writes, .. }| writes.iter().map(|write| (*scope, write.key())))
-        .map(move |(scope, key)| layout::value_key(keyspace, scope, key.as_bytes()))
+        .map(move |(scope, key)| layout::value_key(keyspace, scope, key.as_bytes()).into_vec())
 }
 
 fn outcome(decided: Result<Done, Abort>) -> Result<Outcome, Fault> {

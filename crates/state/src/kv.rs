@@ -1,12 +1,18 @@
 //! Keys and values, validated once at the edge. The types guarantee that the bounds were checked.
 
+use std::borrow::Cow;
+
 use bytes::Bytes;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use smallvec::SmallVec;
 
 /// A tenant's key: not empty, and within the size bound in force when it was parsed. Any bytes are allowed here, and
 /// only HTTP requires text. `Debug` prints only the length, so that keys do not reach logs.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct Key(#[serde(with = "serde_bytes")] Vec<u8>);
+#[derive(PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Key(SmallVec<[u8; INLINE_KEY_BYTES]>);
+
+/// A key up to this size needs no allocation. That is a UUID and a short prefix.
+const INLINE_KEY_BYTES: usize = 48;
 
 /// A stored value: any bytes within the bound, the empty string included. Clones share the bytes. Its `Debug` shows its
 /// length alone.
@@ -29,16 +35,17 @@ pub enum Invalid {
 
 impl Key {
     /// A key of `1..=bytes_max` bytes.
-    pub fn new(bytes: impl Into<Vec<u8>>, bytes_max: usize) -> Result<Self, Invalid> {
-        let bytes = bytes.into();
+    pub fn new(bytes: impl AsRef<[u8]>, bytes_max: usize) -> Result<Self, Invalid> {
+        let bytes = bytes.as_ref();
         match bytes.len() {
             0 => Err(Invalid::EmptyKey),
             len if len > bytes_max => Err(Invalid::KeyTooLarge),
-            _ => Ok(Self(bytes)),
+            _ => Ok(Self(SmallVec::from_slice(bytes))),
         }
     }
 
     /// The key's bytes.
+    #[inline]
     pub fn as_bytes(&self) -> &[u8] {
         &self.0
     }
@@ -52,8 +59,28 @@ impl Value {
     }
 
     /// The value's bytes.
+    #[inline]
     pub fn as_bytes(&self) -> &[u8] {
         &self.0
+    }
+}
+
+impl Clone for Key {
+    // The derived method would copy byte by byte.
+    fn clone(&self) -> Self {
+        Self(SmallVec::from_slice(&self.0))
+    }
+}
+
+impl Serialize for Key {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_bytes(&self.0)
+    }
+}
+
+impl<'de> Deserialize<'de> for Key {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        serde_bytes::deserialize::<Cow<'de, [u8]>, D>(deserializer).map(|bytes| Self(SmallVec::from_slice(&bytes)))
     }
 }
 

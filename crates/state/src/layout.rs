@@ -43,8 +43,9 @@
 //! | `2b` | entity key's id | [`AdmittedRelay`], at the target of a move |
 //!
 //! Ids, scopes and hashes are raw bytes of fixed length, so that no key of one tenant can look like another's. The
-//! value of a record is a version byte, then postcard. [`encode_value`] describes the encoding of a client's value.
+//! value of a record is a version byte, then postcard. [`encode_value_into`] describes the encoding of a client's value.
 
+use smallvec::SmallVec;
 use storage::{Bytes, KeyRange, Read};
 
 pub(crate) use self::{
@@ -224,10 +225,13 @@ pub(crate) fn scope_prefix(keyspace: Keyspace, scope: ScopeId) -> IdKey {
     id_key(tag, scope.0.as_bytes())
 }
 
+/// The result of [`value_key`]. Most need no allocation.
+pub(crate) type ValueKey = SmallVec<[u8; 72]>;
+
 /// The row key of a client's value. `key` may also be a prefix, to start a scan.
-pub(crate) fn value_key(keyspace: Keyspace, scope: ScopeId, key: &[u8]) -> Vec<u8> {
-    let mut row_key = Vec::with_capacity(SCOPE_PREFIX_BYTES + key.len());
-    row_key.extend_from_slice(&scope_prefix(keyspace, scope));
+pub(crate) fn value_key(keyspace: Keyspace, scope: ScopeId, key: &[u8]) -> ValueKey {
+    let mut row_key = ValueKey::from_slice(&scope_prefix(keyspace, scope));
+    row_key.reserve_exact(key.len());
     row_key.extend_from_slice(key);
     row_key
 }
@@ -491,9 +495,10 @@ impl<'a> StoredValue<'a> {
 
 /// Encodes a client's value: version (1 byte), flags (1), revision (8, little-endian), the deadline if [`EXPIRES`] is
 /// set (8, little-endian), the earlier deadline if the flags are [`EXTENDED`] (8, little-endian), then the value's bytes.
-pub(crate) fn encode_value(stored: StoredValue<'_>) -> Vec<u8> {
+pub(crate) fn encode_value_into(stored: StoredValue<'_>, row: &mut Vec<u8>) {
     let StoredValue { revision, expires_at_ms, extended_from_ms, is_collection, value } = stored;
-    let mut row = Vec::with_capacity(VALUE_HEADER_BYTES + 2 * EXPIRY_BYTES + value.len());
+    row.clear();
+    row.reserve_exact(VALUE_HEADER_BYTES + 2 * EXPIRY_BYTES + value.len());
     let flags = expires_at_ms.map_or(NO_FLAGS, |_| extended_from_ms.map_or(EXPIRES, |_| EXTENDED));
     row.extend_from_slice(&[VALUE_VERSION, flags | if is_collection { COLLECTION } else { NO_FLAGS }]);
     row.extend_from_slice(&revision.to_le_bytes());
@@ -504,20 +509,29 @@ pub(crate) fn encode_value(stored: StoredValue<'_>) -> Vec<u8> {
         }
     }
     row.extend_from_slice(value);
+}
+
+#[cfg(any(test, feature = "testing"))]
+pub(crate) fn encode_value(stored: StoredValue<'_>) -> Vec<u8> {
+    let mut row = Vec::new();
+    encode_value_into(stored, &mut row);
     row
 }
 
-/// Decodes a row that [`encode_value`] wrote.
+#[cold]
+fn unknown_value(version: u8, flags: u8) -> Fault {
+    damaged("a value", format!("it has version {version} and flags {flags:#04x}, unknown to this program"))
+}
+
+/// Decodes a row that [`encode_value_into`] wrote.
+#[inline]
 pub(crate) fn decode_value(row: &[u8]) -> Result<StoredValue<'_>, Fault> {
     let cut_short = || damaged("a value", "its header is cut short");
     let (flags, is_collection, mut rest) = match row {
         [VALUE_VERSION, flags, rest @ ..] if matches!(flags & !COLLECTION, NO_FLAGS | EXPIRES | EXTENDED) => {
             (flags & !COLLECTION, flags & COLLECTION != 0, rest)
         }
-        [version, flags, ..] => {
-            let detail = format!("it has version {version} and flags {flags:#04x}, unknown to this program");
-            return Err(damaged("a value", detail));
-        }
+        [version, flags, ..] => return Err(unknown_value(*version, *flags)),
         _ => return Err(cut_short()),
     };
     let mut number = || {

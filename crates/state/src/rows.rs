@@ -10,7 +10,7 @@ use crate::{
     changes::{Mark, Recorded, Recorder},
     hash::StateHash,
     ids::ScopeId,
-    layout::{self, Horizon, Record},
+    layout::{self, Horizon, Record, StoredValue},
     outcome::{Fault, Rejection},
     usage::Usage,
 };
@@ -77,6 +77,8 @@ pub(crate) struct Rows<T: Transaction> {
     /// See [`Applying::pace`](crate::apply::Applying::pace).
     pub(crate) pace: fn(),
     unpaced_bytes: u64,
+    /// The buffer in which values are encoded.
+    encoded: Vec<u8>,
 }
 
 /// A state of the transaction that [`Rows::rollback`] can restore.
@@ -103,6 +105,7 @@ impl<T: Transaction> Rows<T> {
             real_growth,
             pace: || (),
             unpaced_bytes,
+            encoded: Vec::new(),
         }
     }
 
@@ -152,6 +155,14 @@ impl<T: Transaction> Rows<T> {
         }
         self.count_inserted(key, new);
         self.transaction.put(key, new);
+    }
+
+    /// As [`Rows::replace`], for the row of a tenant's key.
+    pub(crate) fn replace_value(&mut self, key: &[u8], old: Option<&[u8]>, new: StoredValue<'_>) {
+        let mut encoded = std::mem::take(&mut self.encoded);
+        layout::encode_value_into(new, &mut encoded);
+        self.replace(key, old, &encoded);
+        self.encoded = encoded;
     }
 
     /// Removes a row. `old` must be its current value, which the hash needs.

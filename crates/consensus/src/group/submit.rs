@@ -122,7 +122,7 @@ impl<E: Engine> Group<E> {
     /// # Errors
     /// When the state cannot be read.
     pub fn memory_need(&self, command: &Writes) -> Result<MemoryNeed, Fault> {
-        self.memory_limit().need(command, &self.local(), self.real_bytes())
+        self.memory_limit().need(command, self.shared())
     }
 
     /// The leader, if it is known and is another member.
@@ -167,7 +167,7 @@ impl<E: Engine> Group<E> {
         if self.disk_space().lacks_disk_space() && !is_vital(&command) {
             return Err(Error::DiskFull.into());
         }
-        let _reservation = self.memory_limit().reserve(&command, || (self.local(), self.real_bytes()))?;
+        let _reservation = self.memory_limit().reserve(&command, self.shared())?;
         self.enqueue(self.proposals().local(), command, deadline).await
     }
 

@@ -13,12 +13,13 @@ use std::{
 };
 
 use state::{
+    apply::Shared,
     command::{Command, Mode, Write, Writes},
     kv::Key,
     outcome::Fault,
     query::{Reader, Stored},
 };
-use storage::View;
+use storage::{Engine, View};
 
 use crate::Error;
 
@@ -55,14 +56,10 @@ impl MemoryLimit {
         Self { bytes_max, overhead_bytes_max, reserved_bytes: AtomicU64::new(0) }
     }
 
-    /// Estimates the memory that a command needs on top of `state`, whose rows take `real_bytes`.
-    pub(crate) fn need<V: View>(
-        &self,
-        command: &Writes,
-        state: &Reader<V>,
-        real_bytes: u64,
-    ) -> Result<MemoryNeed, Fault> {
-        let (growth_bytes, held_bytes) = (growth_bytes(command, state)?, state.totals()?.bytes);
+    /// Estimates the memory that a command needs on top of `state`.
+    pub(crate) fn need<E: Engine>(&self, command: &Writes, state: &Shared<E>) -> Result<MemoryNeed, Fault> {
+        let (held_bytes, real_bytes) = (state.held_bytes(), state.real_bytes());
+        let growth_bytes = growth_bytes(command, &state.reader())?;
         let real_excess_bytes = self.real_excess_bytes(command, state, real_bytes + growth_bytes)?;
         // Eviction counts the bytes of keys and values, and frees their overhead with them.
         let to_evict = (real_excess_bytes as f64 * held_bytes.max(1) as f64 / real_bytes.max(1) as f64).ceil() as u64;
@@ -72,13 +69,13 @@ impl MemoryLimit {
     }
 
     /// The real memory that must be freed before the command's scope may grow.
-    fn real_excess_bytes<V: View>(&self, command: &Writes, state: &Reader<V>, real_bytes: u64) -> Result<u64, Fault> {
+    fn real_excess_bytes<E: Engine>(&self, command: &Writes, state: &Shared<E>, real_bytes: u64) -> Result<u64, Fault> {
         let Some(overhead_bytes) = self.overhead_bytes_max else { return Ok(0) };
         let real_bytes_max = self.bytes_max.saturating_add(overhead_bytes);
         let excess = |needed_free_bytes: u64| (real_bytes + needed_free_bytes).saturating_sub(real_bytes_max);
         match excess(overhead_bytes / RESERVE_DIVISOR) {
             0 => Ok(0),
-            in_reserve => Ok(in_reserve.min(excess(state.real_bytes(command.scope)?))),
+            in_reserve => Ok(in_reserve.min(excess(state.reader().real_bytes(command.scope)?))),
         }
     }
 
@@ -90,11 +87,7 @@ impl MemoryLimit {
     ///
     /// # Errors
     /// [`Error::MemoryFull`]; [`Error::Stopped`] when the state cannot be read.
-    pub(crate) fn reserve<V: View>(
-        &self,
-        command: &Command,
-        state: impl FnOnce() -> (Reader<V>, u64),
-    ) -> Result<Reservation<'_>, Error> {
+    pub(crate) fn reserve<E: Engine>(&self, command: &Command, state: &Shared<E>) -> Result<Reservation<'_>, Error> {
         let nothing = Reservation { limit: self, bytes: 0 };
         let Some(command) = command.writes() else { return Ok(nothing) };
         let bytes: u64 = command.writes.iter().map(bytes_of).sum();
@@ -103,15 +96,14 @@ impl MemoryLimit {
         }
         let reserved_bytes = self.reserved_bytes.fetch_add(bytes, Ordering::AcqRel) + bytes;
         let reservation = Reservation { limit: self, bytes };
-        let (state, real_bytes) = state();
-        let held_bytes = state.totals().map_err(|_| Error::Stopped)?.bytes;
+        let (held_bytes, real_bytes) = (state.held_bytes(), state.real_bytes());
         let excess_bytes = held_bytes.saturating_add(reserved_bytes).saturating_sub(self.bytes_max);
-        let real_excess_bytes = self.real_excess_bytes(command, &state, real_bytes + reserved_bytes);
+        let real_excess_bytes = self.real_excess_bytes(command, state, real_bytes + reserved_bytes);
         let excess_bytes = excess_bytes.max(real_excess_bytes.map_err(|_| Error::Stopped)?);
         if excess_bytes == 0 {
             return Ok(reservation);
         }
-        let growth_bytes = growth_bytes(command, &state).map_err(|_| Error::Stopped)?;
+        let growth_bytes = growth_bytes(command, &state.reader()).map_err(|_| Error::Stopped)?;
         if growth_bytes == 0 || excess_bytes + growth_bytes <= bytes { Ok(reservation) } else { Err(Error::MemoryFull) }
     }
 }

@@ -112,7 +112,7 @@ fn next_step<T: Transaction>(
     rows_max: u32,
 ) -> Result<Step, Fault> {
     let mut range = KeyRange::prefix(&layout::scope_prefix(keyspace, scope));
-    range.start = layout::value_key(keyspace, scope, cursor).into();
+    range.start = layout::value_key(keyspace, scope, cursor)[..].into();
     let mut taken = Vec::new();
     let mut taken_bytes = 0;
     for row in rows.scan(range) {

@@ -50,8 +50,8 @@ pub(super) struct OpenScope {
     /// As [`Writer::extends_lazily`].
     extends_lazily: bool,
     opened: Option<Opened>,
-    /// The API key that was checked last.
-    checked: Option<ApiKeyId>,
+    /// The API key and the control index that were checked last.
+    checked: Option<(ApiKeyId, u64)>,
     /// The requests that got an idempotency record.
     recorded: Vec<RequestId>,
 }
@@ -201,11 +201,10 @@ impl OpenScope {
     fn writer<T: Transaction>(&mut self, rows: &Rows<T>, command: &Writes) -> Result<Writer, Abort> {
         let (keyspace, scope) = (self.keyspace, self.scope);
         let account = writable_account(rows, keyspace, scope, self.first_revision, &mut self.opened)?.account;
-        // In the Value Store one lookup is enough, because a command that deletes an API key closes this `OpenScope`
-        // first.
-        if keyspace == Keyspace::Cache || self.checked != Some(command.api_key) {
+        // One lookup is enough, because a command that deletes an API key or raises a fence closes this `OpenScope` first.
+        if self.checked != Some((command.api_key, command.control_index)) {
             check_caller(rows.read(), keyspace, scope, command.api_key, command.control_index)?;
-            self.checked = Some(command.api_key);
+            self.checked = Some((command.api_key, command.control_index));
         }
         let quota_bytes = account.quota_bytes(keyspace, command.quota_bytes);
         Ok(Writer {

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 
 use storage::{KeyRange, Read};
 
-use crate::{ids::Keyspace, layout, outcome::Fault, rows::real_bytes};
+use crate::{applied::Applied, ids::Keyspace, layout, outcome::Fault, rows::real_bytes};
 
 #[derive(Debug, Default)]
 pub(super) struct Derived {
@@ -12,6 +12,8 @@ pub(super) struct Derived {
     pub(super) control_version: AtomicU64,
     /// See [`Shared::real_bytes`](super::Shared::real_bytes).
     pub(super) real_bytes: AtomicU64,
+    /// See [`Shared::held_bytes`](super::Shared::held_bytes).
+    pub(super) held_bytes: AtomicU64,
     /// Odd from before the engine may show a flushed row until after it shows none. It only grows.
     flush_epoch: AtomicU64,
 }
@@ -34,9 +36,10 @@ impl Derived {
         (view, epoch % 2 == 1 || self.flush_epoch.load(SeqCst) != epoch)
     }
 
-    /// Measures a whole state of the Cache.
-    pub(super) fn measure(&self, read: &impl Read, keyspace: Keyspace) -> Result<(), Fault> {
-        if keyspace == Keyspace::Cache {
+    /// Measures a whole state.
+    pub(super) fn measure(&self, read: &impl Read, applied: &Applied) -> Result<(), Fault> {
+        self.held_bytes.store(applied.totals.bytes, SeqCst);
+        if applied.keyspace == Keyspace::Cache {
             let rows = read.scan(KeyRange::prefix_after(&[], &layout::APPLIED_KEY));
             let bytes = rows.map(|row| row.map(|(key, value)| real_bytes(&key, &value))).sum::<Result<_, _>>()?;
             self.real_bytes.store(bytes, SeqCst);

@@ -257,7 +257,7 @@ impl Writer {
     fn remove<T: Transaction>(&mut self, rows: &mut Rows<T>, (row_key, row): Row) -> Result<(), Abort> {
         let key = Key::new(layout::client_key(&row_key)?, usize::MAX);
         let key = key.map_err(|error| layout::damaged("a value's key", error))?;
-        self.delete(rows, &key, Target::found(row_key.to_vec(), row), Removal::Evicted)
+        self.delete(rows, &key, Target::found(&row_key, row), Removal::Evicted)
     }
 
     fn next_keys<T: Transaction>(&self, rows: &Rows<T>, passed: &[u8]) -> Result<Vec<Row>, Fault> {

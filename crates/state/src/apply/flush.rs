@@ -45,7 +45,7 @@ pub(super) fn at_once<T: Transaction>(
         if key_bytes > DELETE_KEY_BYTES_MAX {
             return Err(Rejection::NotReady.into());
         }
-        writer.delete(rows, key, Target::found(row_key.to_vec(), row), Removal::Requested)
+        writer.delete(rows, key, Target::found(&row_key, row), Removal::Requested)
     });
     deleted.inspect_err(|_| rows.rollback(savepoint))?;
     opened.account.usage = writer.usage;

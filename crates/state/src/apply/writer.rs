@@ -13,7 +13,7 @@ use crate::{
     command::{Condition, Counter, Eviction, Expiry, Write},
     ids::{Keyspace, ScopeId},
     kv::{Key, Value},
-    layout::{self, Deadline, StoredValue},
+    layout::{self, Deadline, StoredValue, ValueKey},
     outcome::{Fault, Rejection},
     rows::{Abort, Rows},
     usage::Usage,
@@ -228,7 +228,7 @@ impl Writer {
         let extended_from_ms =
             self.schedule(rows, key, stored.and_then(|stored| stored.indexed_at_ms()), new.expires_at_ms)?;
         let new = StoredValue { revision: self.usage.revision, extended_from_ms, ..new };
-        rows.replace(&row.key, row.stored.as_deref(), &layout::encode_value(new));
+        rows.replace_value(&row.key, row.stored.as_deref(), new);
         if self.eviction.evicts() && row.stored.is_some() {
             evict::count_access(rows, self.scope, key)?;
         }
@@ -338,14 +338,14 @@ impl Writer {
 
 /// The current row of the key that a write addresses.
 pub(super) struct Target {
-    key: Vec<u8>,
+    key: ValueKey,
     stored: Option<Bytes>,
 }
 
 impl Target {
     /// Wraps a row that the caller has already read.
-    pub(super) fn found(key: Vec<u8>, row: Bytes) -> Self {
-        Self { key, stored: Some(row) }
+    pub(super) fn found(key: &[u8], row: Bytes) -> Self {
+        Self { key: ValueKey::from_slice(key), stored: Some(row) }
     }
 
     pub(super) fn read(read: &impl Read, keyspace: Keyspace, scope: ScopeId, key: &Key) -> Result<Self, Fault> {
@@ -355,13 +355,13 @@ impl Target {
     }
 
     /// Returns the row's key and encoded value, or `None` if the key does not exist.
-    pub(super) fn into_row(self) -> Option<(Vec<u8>, Bytes)> {
+    pub(super) fn into_row(self) -> Option<(ValueKey, Bytes)> {
         Some((self.key, self.stored?))
     }
 
     /// Replaces the row with one that differs only in its header.
     pub(super) fn rewrite<T: Transaction>(&self, rows: &mut Rows<T>, new: StoredValue<'_>) {
-        rows.replace(&self.key, self.stored.as_deref(), &layout::encode_value(new));
+        rows.replace_value(&self.key, self.stored.as_deref(), new);
     }
 
     pub(super) fn stored(&self) -> Result<Option<StoredValue<'_>>, Fault> {

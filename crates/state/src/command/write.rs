@@ -171,6 +171,19 @@ impl Write {
         std::iter::once(self.key()).chain(from)
     }
 
+    /// Whether it raises its scope's revision whenever it is accepted.
+    pub fn always_changes(&self) -> bool {
+        match self {
+            Self::Put { .. } | Self::Add { .. } | Self::Touch { .. } => true,
+            Self::Edit { edit, .. } => !edit.is_delete(),
+            Self::Delete { .. }
+            | Self::Check { .. }
+            | Self::DeleteUpTo { .. }
+            | Self::Publish { .. }
+            | Self::Rename { .. } => false,
+        }
+    }
+
     /// Its condition, unless that always holds.
     pub(crate) fn condition(&self) -> Option<&Condition> {
         let condition = match self {

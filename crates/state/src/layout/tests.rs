@@ -103,8 +103,8 @@ fn formats_stand_as_they_are() {
     assert_eq!(deletion_key(ScopeId(id(7)))[..], [[5].as_slice(), &[7; 16]].concat());
     assert_eq!(fence_key(ScopeId(id(7)))[..], [[7].as_slice(), &[7; 16]].concat());
     assert_eq!(encode(&FenceRow { control_index: 300 })[..], [1, 0xac, 2]);
-    assert_eq!(value_key(Keyspace::Values, ScopeId(id(7)), b"k"), [[0x10].as_slice(), &[7; 16], b"k"].concat());
-    assert_eq!(value_key(Keyspace::Cache, ScopeId(id(7)), b"k"), [[0x11].as_slice(), &[7; 16], b"k"].concat());
+    assert_eq!(value_key(Keyspace::Values, ScopeId(id(7)), b"k")[..], [[0x10].as_slice(), &[7; 16], b"k"].concat());
+    assert_eq!(value_key(Keyspace::Cache, ScopeId(id(7)), b"k")[..], [[0x11].as_slice(), &[7; 16], b"k"].concat());
     let stored = StoredValue {
         revision: 0x0102,
         expires_at_ms: None,

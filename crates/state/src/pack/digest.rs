@@ -62,6 +62,6 @@ pub(crate) fn digest(
 
 /// The rows of a scope's keys in the Value Store, from `key` on.
 pub(super) fn keys_from(scope: ScopeId, key: &[u8]) -> KeyRange {
-    let start = layout::value_key(Keyspace::Values, scope, key).into();
+    let start = layout::value_key(Keyspace::Values, scope, key)[..].into();
     KeyRange { start, ..KeyRange::prefix(&layout::scope_prefix(Keyspace::Values, scope)) }
 }
