@@ -7,6 +7,8 @@ use std::{
 
 use mlua::{Lua, Value};
 use resp::reply::Version;
+use scoped_tls_hkt::scoped_thread_local;
+use smallvec::SmallVec;
 
 use super::{
     CallError, Commands, Error, api,
@@ -25,6 +27,25 @@ type Function = fn(&Calls<'_>, &Arguments<'_>) -> Result<Value>;
 const FUNCTIONS: [(&str, Function); 4] =
     [("call", call), ("pcall", protected_call), ("acl_check_cmd", check_rights), ("setresp", set_version)];
 
+/// Lets the interpreter's one dispatching function reach the [`Calls`] of the current run, which borrow its transaction.
+pub(super) trait Dispatch {
+    /// Calls the function whose number comes first in `packed`. Returns true and its result, or false and its error.
+    fn dispatch(&self, lua: &Lua, limits: &Limits, packed: Packed<usize>) -> mlua::Result<(bool, Value)>;
+}
+
+scoped_thread_local!(pub(super) static CURRENT: for<'a> &'a (dyn Dispatch + 'a));
+
+impl Dispatch for Calls<'_> {
+    fn dispatch(&self, lua: &Lua, limits: &Limits, packed: Packed<usize>) -> mlua::Result<(bool, Value)> {
+        let (name, function) = FUNCTIONS[packed.0];
+        let (args, _) = Arguments::new(lua, limits, name, packed);
+        match function(self, &args) {
+            Ok(result) => Ok((true, result)),
+            Err(failure) => Ok((false, failure.into_value(&args)?)),
+        }
+    }
+}
+
 /// The state that the `redis.call` family shares during one run of a script.
 pub(super) struct Calls<'a> {
     commands: RefCell<&'a mut dyn Commands>,
@@ -41,16 +62,6 @@ impl<'a> Calls<'a> {
 
     pub(super) fn version(&self) -> Version {
         self.version.get()
-    }
-
-    /// Calls the function whose number comes first in `packed`. Returns true and its result, or false and its error.
-    pub(super) fn dispatch(&self, lua: &Lua, limits: &Limits, packed: Packed<usize>) -> mlua::Result<(bool, Value)> {
-        let (name, function) = FUNCTIONS[packed.0];
-        let (args, _) = Arguments::new(lua, limits, name, packed);
-        match function(self, &args) {
-            Ok(result) => Ok((true, result)),
-            Err(failure) => Ok((false, failure.into_value(&args)?)),
-        }
     }
 
     fn execute(&self, args: &[&[u8]], limits: &Limits) -> std::result::Result<(), CallError> {
@@ -104,7 +115,7 @@ fn with_command<T>(args: &Arguments<'_>, work: impl FnOnce(&[&[u8]]) -> T) -> Re
     if args.count == 0 {
         return Err(Failure::redis("Please specify at least one argument for this redis lib call"));
     }
-    let (mut bytes, mut ends) = (Vec::with_capacity(256), Vec::with_capacity(args.count));
+    let (mut bytes, mut ends) = (SmallVec::<[u8; 256]>::new(), SmallVec::<[usize; 8]>::new());
     args.for_each(|value| {
         match value {
             Value::String(text) => {
@@ -122,6 +133,7 @@ fn with_command<T>(args: &Arguments<'_>, work: impl FnOnce(&[&[u8]]) -> T) -> Re
         Ok(())
     })?;
     let mut start = 0;
-    let command: Vec<&[u8]> = ends.iter().map(|end| &bytes[std::mem::replace(&mut start, *end)..*end]).collect();
+    let command: SmallVec<[&[u8]; 8]> =
+        ends.iter().map(|end| &bytes[std::mem::replace(&mut start, *end)..*end]).collect();
     Ok(work(&command))
 }

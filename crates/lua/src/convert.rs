@@ -46,7 +46,10 @@ impl Replier<'_> {
     /// # Errors
     /// When the reply becomes too large or takes too long, which stops the script.
     pub(super) fn write(&mut self, value: &Value, depth: usize) -> Result<()> {
-        self.reserve(0)?;
+        // The first few numbers cannot take long.
+        if !value.is_integer() || self.reply.len() >= ITEMS_PER_CHECK {
+            self.reserve(0)?;
+        }
         match value {
             Value::String(text) => self.bytes(&text.as_bytes())?,
             Value::Integer(number) => self.writer().integer(*number),
@@ -92,12 +95,15 @@ impl Replier<'_> {
     fn write_table(&mut self, table: &Table, depth: usize) -> Result<()> {
         // Most tables are arrays. One pass over their keys is faster than looking each field up.
         let (mut has_fields, field) = (false, |name: &str| table.raw_get::<Value>(name));
-        let mut keys = 0;
+        let (mut keys, mut is_sequence) = (0, true);
         table.for_each(|key: Value, _: Value| {
             (has_fields, keys) = (has_fields || key.is_string(), keys + 1);
+            is_sequence &= key.as_usize() == Some(keys);
             if keys % ITEMS_PER_CHECK == 0 { self.limits.check() } else { Ok(()) }
         })?;
-        if !has_fields {
+        if is_sequence {
+            self.write_elements(table, keys, depth)?;
+        } else if !has_fields {
             self.write_array(table, depth)?;
         } else if let Value::String(text) = field("err")? {
             let text = text.as_bytes();
@@ -157,8 +163,12 @@ impl Replier<'_> {
                 self.limits.check()?;
             }
         }
+        self.write_elements(table, length, depth)
+    }
+
+    fn write_elements(&mut self, table: &Table, length: usize, depth: usize) -> Result<()> {
         self.writer().array(length);
-        table.sequence_values().try_for_each(|value| self.write(&value?, depth + 1))
+        table.sequence_values().take(length).try_for_each(|value| self.write(&value?, depth + 1))
     }
 }
 

@@ -19,7 +19,7 @@ use resp::{REDIS_VERSION, reply::Version};
 
 use super::{
     Bounds, Commands, Digest, Script, api, bits,
-    calls::Calls,
+    calls::{CURRENT, Calls},
     convert::Replier,
     host, json,
     limits::{INSTRUCTIONS_PER_CHECK, Limits},
@@ -190,15 +190,12 @@ impl Interpreter {
         let compiled = self.compile(script.digest, script.code)?;
         let (lua, limits) = (&self.lua, &*self.limits);
         *lua.app_data_mut().expect("the interpreter has a generator") = Random::new(script.random_seed);
-        let (is_done, value): (bool, Value) = lua.scope(|scope| {
-            lua.set_memory_limit(0)?;
-            let dispatch = scope.create_function(|lua, packed| commands.dispatch(lua, limits, packed))?;
-            let (keys, args) = limits.outside_lua(|| self.keys_and_args(script))?;
-            let outcome = self.runner.call((compiled, keys, args, dispatch));
-            // Lift the memory limit: the heap may be full now, and encoding the reply only reads from it.
-            lua.set_memory_limit(0)?;
-            outcome
-        })?;
+        lua.set_memory_limit(0)?;
+        let (keys, args) = limits.outside_lua(|| self.keys_and_args(script))?;
+        let outcome = CURRENT.set(commands, || self.runner.call((compiled, keys, args)));
+        // Lift the memory limit: the heap may be full now, and encoding the reply only reads from it.
+        lua.set_memory_limit(0)?;
+        let (is_done, value): (bool, Value) = outcome?;
         let has_booleans = commands.version() == Version::Resp3;
         let (version, bytes_max) = (script.reply_version, script.reply_bytes_max);
         let mut replier = Replier { reply: Vec::with_capacity(64), bytes_max, limits, version, has_booleans };
@@ -248,6 +245,9 @@ fn host_table(lua: &Lua, limits: &Arc<Limits>, call_site: &Arc<CallSite>) -> Res
     ] {
         table.set(name, host::library(lua, limits, functions)?)?;
     }
+    let own = limits.clone();
+    let dispatch = move |lua: &Lua, packed| CURRENT.with(|calls| calls.dispatch(lua, &own, packed));
+    table.set("dispatch", lua.create_function(dispatch)?)?;
     table.set("null", Value::NULL)?;
     table.set("redis_version", REDIS_VERSION)?;
     table.set("redis_version_number", api::version_number())?;

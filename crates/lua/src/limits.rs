@@ -5,6 +5,7 @@
 //! functions can catch errors or have side effects.
 
 use std::{
+    mem,
     sync::{Mutex, MutexGuard, PoisonError},
     time::{Duration, Instant},
 };
@@ -38,6 +39,8 @@ pub(super) struct Limits {
 
 struct Budget {
     clock: Clock,
+    /// The last reading of the clock. The hook takes one before each call that leaves Lua.
+    now: Instant,
     /// When the script is stopped. Work outside Lua postpones it, up to `deadline`.
     until: Instant,
     deadline: Instant,
@@ -126,15 +129,14 @@ impl Limits {
     /// Runs a command or a conversion without charging its time to the script's time limit. Only the deadline applies,
     /// so that a script can handle as many keys as a transaction.
     pub(super) fn outside_lua<T>(&self, work: impl FnOnce() -> T) -> T {
-        let left = {
-            let mut budget = self.budget();
-            let left = budget.until.saturating_duration_since((budget.clock)());
-            budget.until = budget.deadline;
-            left
+        let (until, began) = {
+            let budget = &mut *self.budget();
+            (mem::replace(&mut budget.until, budget.deadline), budget.now)
         };
         let result = work();
         let mut budget = self.budget();
-        budget.until = budget.deadline.min((budget.clock)() + left);
+        budget.now = (budget.clock)();
+        budget.until = budget.deadline.min(until + (budget.now - began));
         result
     }
 
@@ -152,9 +154,11 @@ impl Limits {
 
 impl Budget {
     fn new(Bounds { deadline, clock, .. }: Bounds) -> Self {
-        let until = deadline.min(clock() + TIME_MAX);
+        let now = clock();
+        let until = deadline.min(now + TIME_MAX);
         Self {
             clock,
+            now,
             until,
             deadline,
             extra: Duration::ZERO,
@@ -166,7 +170,9 @@ impl Budget {
     }
 
     fn check(&mut self) -> mlua::Result<()> {
-        if !self.has_stopped && self.instructions <= INSTRUCTIONS_MAX && (self.clock)() < self.until + self.extra {
+        self.now = (self.clock)();
+        let has_time = self.now < self.until || self.now < self.until + self.extra;
+        if !self.has_stopped && self.instructions <= INSTRUCTIONS_MAX && has_time {
             return Ok(());
         }
         Err(self.halt(Error::TooLong))

@@ -382,8 +382,8 @@ local redis = wrap_all({
   REDIS_VERSION_NUM = host.redis_version_number,
 }, host.redis)
 
--- The dispatcher of calls.rs, which belongs to the transaction of the current run.
-local commands
+-- The dispatcher of calls.rs.
+local commands = host.dispatch
 
 for number, name in next, { [0] = "call", "pcall", "acl_check_cmd", "setresp" } do
   local has_result = name ~= "setresp"
@@ -427,15 +427,15 @@ for name in next, own_globals do
 end
 
 -- Returns true and the script's result, or false and a table with the error and its line.
-local function run(script, keys, args, dispatch)
+local function run(script, keys, args)
   if cjson_settings.is_changed then
     for setting in next, cjson_settings do
       cjson_settings[setting] = nil
     end
   end
-  globals.KEYS, globals.ARGV, commands = keys, args, dispatch
+  globals.KEYS, globals.ARGV = keys, args
   local succeeded, result = xpcall(script, host.handle_error)
-  globals.KEYS, globals.ARGV, commands = nil, nil, nil
+  globals.KEYS, globals.ARGV = nil, nil
   return succeeded, result
 end
 
