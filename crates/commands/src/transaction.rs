@@ -231,7 +231,12 @@ impl<'a> Transaction<'a> {
     pub(crate) fn is_unchanged(&mut self, key: &Key, seen: Seen) -> Result<bool, Abort> {
         self.get(key)?;
         self.watched.push(self.database);
-        Ok(self.rows().get(key).is_some_and(|row| matches!(row.base, Base::View(now) if now == seen)))
+        match self.rows().get(key).map(|row| row.base) {
+            Some(Base::View(now)) => Ok(now == seen),
+            // The client may have seen that write, whose version only a new view has.
+            Some(Base::Batch) if self.context.batch.is_some_and(WriteBatch::is_ahead) => Err(Abort::NeedsOwnBatch),
+            Some(Base::Batch | Base::Unread) | None => Ok(false),
+        }
     }
 
     /// Sets the key without reading it. An expiry in the past deletes the key.

@@ -104,6 +104,11 @@ impl Views {
         self.witness = None;
     }
 
+    /// Moves the time of a store's view forward.
+    pub fn advance(&mut self, store: Keyspace, now_ms: u64) {
+        self.views[index(store)].iter_mut().for_each(|view| view.now_ms = view.now_ms.max(now_ms));
+    }
+
     /// Adds a reader of the newer view's store that was taken before both views. A key that is the same in that reader and
     /// in the newer view was also so in between, so both stores can be read as of the moment of the older view.
     pub fn align(&mut self, witness: Box<dyn Store>) {

@@ -3,17 +3,18 @@
 //! Each step is a transaction of its own, which reads the writes of earlier steps. A step that fails
 //! adds no writes. A step that cannot commit with the earlier ones ends the batch, and is the first of a later one.
 
-use std::{sync::Arc, time::Duration};
+use std::{cell::RefCell, mem, sync::Arc, time::Duration};
 
 use commands::{Abort, Allowance, Context, Host, Step, Transaction, Views, WriteBatch, delete_time};
 use service::{
     admission::callers::KnownCaller,
-    ledger::{Pool, Reservation},
+    ledger::{Held, Pool, Reservation},
 };
 use state::{api_keys::WhenFull, applied::FEATURE_LEVEL_RECEIPTS, bounds::DELETE_KEYS_MAX, ids::Keyspace};
 use tokio::time::Instant;
 
 use crate::{
+    Executor,
     deadlines::{self, latest_start},
     error::Error,
     job::{Job, Origin},
@@ -62,9 +63,18 @@ pub(crate) struct Ran {
     pub(crate) steps: usize,
     /// The deadline of the commit.
     pub(crate) deadline: Instant,
+    /// The scope's revision before the writes.
+    pub(crate) revision: u64,
+    /// The reservation for the memory of the writes.
+    held: Held,
 }
 
 impl Ran {
+    pub(crate) fn new(writes: WriteBatch, revision: u64) -> Self {
+        let (responses, writers, held) = Default::default();
+        Self { writes, responses, writers, steps: 0, deadline: Instant::now(), revision, held }
+    }
+
     /// Records that the job which runs now needs the commit, by this deadline.
     fn add_writer(&mut self, deadline: Instant) {
         if self.writers.last() != Some(&self.responses.len()) {
@@ -75,35 +85,65 @@ impl Ran {
 }
 
 impl Batch {
-    /// Runs the jobs in order, until the batch is full.
+    pub(crate) fn new(store: Keyspace, caller: Arc<KnownCaller>, jobs: Vec<Job>) -> Self {
+        Self { store, caller, jobs, views: Views::default(), steps_max: 0, has_conflicted: false }
+    }
+
+    /// The result before the first job.
+    pub(crate) fn begin(&self) -> Result<Ran, Abort> {
+        let steps: usize = self.jobs.iter().map(|job| job.request.steps.len()).sum();
+        let usage = self.views.usage(self.store, self.caller.scope())?;
+        Ok(Ran::new(
+            WriteBatch::new(self.store, self.free_bytes(usage.bytes), steps.min(self.steps_max)),
+            usage.revision,
+        ))
+    }
+
+    /// As [`Batch::run`], on this node.
+    pub(crate) fn run_on(&self, executor: &Executor, ran: &mut Ran) -> Result<bool, Abort> {
+        let held = RefCell::new(mem::take(&mut ran.held));
+        let replies = &executor.service.in_flight.answer_bytes;
+        let is_open = self.run((executor, replies, &executor.allowance(&self.caller, &held)), ran);
+        ran.held = held.into_inner();
+        is_open
+    }
+
+    /// Runs the jobs that have no response yet in order, until the batch is full. Returns whether it may take further jobs.
     ///
     /// # Errors
     /// If the first step needs another view. The batch then runs again.
-    pub(crate) fn run(&self, node: Node<'_>) -> Result<Ran, Abort> {
-        let began = Instant::now();
-        let steps: usize = self.jobs.iter().map(|job| job.request.steps.len()).sum();
-        let writes = WriteBatch::new(self.store, self.free_bytes()?, steps.min(self.steps_max));
-        let responses = Vec::with_capacity(self.jobs.len());
-        let mut ran = Ran { writes, responses, writers: Vec::new(), steps: 0, deadline: began };
-        for job in &self.jobs {
+    pub(crate) fn run(&self, node: Node<'_>, ran: &mut Ran) -> Result<bool, Abort> {
+        let (began, jobs) = (Instant::now(), &self.jobs[ran.responses.len()..]);
+        ran.responses.reserve(jobs.len());
+        for job in jobs {
             let now = fair::checkpoint();
             if ran.steps > 0 && now > began + BATCH_TIME_MAX {
-                break;
+                return Ok(false);
             }
-            let mut response = Response::default();
-            let goes_on = self.run_job(node, job, (began, now), &mut ran, &mut response)?;
+            let ends = Vec::with_capacity(job.request.steps.len());
+            let mut response = Response { ends, ..Response::default() };
+            let goes_on = self.run_job(node, job, (began, now), ran, &mut response)?;
             if !response.ends.is_empty() || response.failure.is_some() {
                 ran.responses.push(response);
             }
             if !goes_on {
-                break;
+                return Ok(false);
             }
         }
+        Ok(true)
+    }
+
+    /// Whether the next batch may run [ahead](crate::ahead) on this one's view and writes.
+    pub(crate) fn may_go_on(&self, ran: &Ran) -> bool {
+        !ran.writes.is_full() && self.views.older().is_none() && !self.jobs[0].request.has_extra_time
+    }
+
+    /// Notes how long each job has waited, when the commit begins.
+    pub(crate) fn end_waits(&self, responses: &mut [Response]) {
         let ended = Instant::now();
-        for (job, Response { timing, .. }) in self.jobs.iter().zip(&mut ran.responses) {
+        for (job, Response { timing, .. }) in self.jobs.iter().zip(responses) {
             timing.waiting_ns = ((ended - job.waits_since).as_nanos() as u64).saturating_sub(timing.running_ns);
         }
-        Ok(ran)
     }
 
     /// Runs the job's first steps, or finds their receipt. Returns whether the batch may run another job.
@@ -151,21 +191,20 @@ impl Batch {
         ran: &mut Ran,
         response: &mut Response,
     ) -> Result<bool, Abort> {
+        let (until, latest) = (began + JOB_TIME_MAX, latest_start(job.request.load, job.deadline) - COMMIT_TIME_MIN);
         for step in &*job.request.steps {
-            if !response.ends.is_empty() {
-                now = fair::checkpoint();
-                if now > began + JOB_TIME_MAX || response.replies.len() >= REPLIES_BYTES_MAX {
-                    break;
-                }
+            if !response.ends.is_empty() && (now > until || response.replies.len() >= REPLIES_BYTES_MAX) {
+                break;
             }
-            if now + COMMIT_TIME_MIN >= latest_start(job.request.load, job.deadline) {
+            if now >= latest {
                 response.failure = Some(if self.has_conflicted { Failure::Contended } else { Failure::Overloaded });
                 break;
             }
             let start = response.replies.len();
             let position = response.ends.len();
             let done = self.run_step(node, (job, step), now, ran, response);
-            response.timing.add_step(position, fair::lap(Instant::now()).running_ns);
+            now = fair::checkpoint();
+            response.timing.add_step(position, fair::lap(now).running_ns);
             if let Err(abort) = done {
                 response.replies.truncate(start);
                 match abort {
@@ -269,15 +308,14 @@ impl Batch {
     }
 
     /// The bytes that the quota has left, or `None` if no write is refused for it.
-    fn free_bytes(&self) -> Result<Option<i64>, Abort> {
+    fn free_bytes(&self, used_bytes: u64) -> Option<i64> {
         let entity = &self.caller.caller.entity;
         let quota_bytes = match self.store {
-            _ if self.caller.is_root() => return Ok(None),
-            Keyspace::Cache if entity.cache_when_full == WhenFull::Evict => return Ok(None),
+            _ if self.caller.is_root() => return None,
+            Keyspace::Cache if entity.cache_when_full == WhenFull::Evict => return None,
             Keyspace::Cache => entity.limits.bytes_in_memory,
             Keyspace::Values => entity.limits.bytes_on_disk,
         };
-        let used_bytes = self.views.usage(self.store, entity.scope)?.bytes;
-        Ok(Some(i64::try_from(quota_bytes).unwrap_or(i64::MAX).saturating_sub_unsigned(used_bytes)))
+        Some(i64::try_from(quota_bytes).unwrap_or(i64::MAX).saturating_sub_unsigned(used_bytes))
     }
 }

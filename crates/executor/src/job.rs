@@ -116,7 +116,12 @@ impl Job {
 
     /// Whether both jobs can be in one batch. A batch is one command of one API key, and all its jobs wait equally long.
     pub(crate) fn may_share_batch(&self, other: &Self) -> bool {
-        self.caller.hash == other.caller.hash && !self.request.has_extra_time && !other.request.has_extra_time
+        !self.request.has_extra_time && other.may_join(&self.caller)
+    }
+
+    /// Whether the job can be in a batch of this caller that has the usual time.
+    pub(crate) fn may_join(&self, caller: &KnownCaller) -> bool {
+        self.caller.hash == caller.hash && !self.request.has_extra_time
     }
 
     pub(crate) fn is_withdrawn(&self) -> bool {

@@ -6,9 +6,10 @@
 //! 3. On the leader it takes a linearizable view, and runs the waiting jobs back to back in one *batch*. Each sees the
 //!    writes of those before it (`batch.rs`).
 //! 4. The batch's writes go into the log as one atomic command, on the condition that the keys it read are unchanged.
-//!    No reply leaves before that command is applied. Jobs that arrive meanwhile form the next batch (`worker.rs`).
+//!    No reply leaves before that command is applied (`commit.rs`). Jobs that arrive meanwhile form the next batch, which
+//!    may already run (`ahead.rs`).
 //! 5. If a plain write has changed one of those keys, nothing is applied. The worker then holds back the scope's other
-//!    writes, and runs the batch again.
+//!    writes, and runs the batch again (`worker.rs`).
 //!
 //! So a busy key takes many commands in each round through the log, in their order of arrival at the leader. Only the
 //! view and the conditions make a batch correct, and any node may run one. A follower does so while the cluster is below
@@ -36,8 +37,10 @@ pub use self::{
     retry::{PAUSE, Retry},
 };
 
+mod ahead;
 mod batch;
 mod blocked;
+mod commit;
 pub mod deadlines;
 mod error;
 mod forward;

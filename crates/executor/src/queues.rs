@@ -2,10 +2,13 @@
 
 use std::{
     collections::{HashMap, VecDeque},
+    future::poll_fn,
     sync::{Mutex, MutexGuard, PoisonError},
+    task::{Poll, Waker},
 };
 
 use commands::Step;
+use service::admission::callers::KnownCaller;
 
 use crate::job::{Job, QueueId};
 
@@ -23,6 +26,8 @@ struct Queue {
     jobs: VecDeque<Job>,
     has_worker: bool,
     messages_in_flight: usize,
+    /// The worker, while it waits for a job during a commit.
+    waker: Option<Waker>,
 }
 
 impl Queues {
@@ -32,7 +37,32 @@ impl Queues {
         let (id, mut queues) = (jobs.peek()?.queue_id(), self.lock());
         let queue = queues.entry(id).or_default();
         queue.jobs.extend(jobs);
-        queue.needs_worker().then_some(id)
+        let (needs_worker, waker) = (queue.needs_worker(), queue.waker.take());
+        drop(queues);
+        waker.into_iter().for_each(Waker::wake);
+        needs_worker.then_some(id)
+    }
+
+    /// Lets the queue's worker wait for a job that it can run [ahead](crate::ahead).
+    pub(crate) fn await_job(&self, id: QueueId) -> impl Future<Output = ()> {
+        poll_fn(move |context| {
+            let mut queues = self.lock();
+            let queue = queues.entry(id).or_default();
+            queue.waker = queue.jobs.is_empty().then(|| context.waker().clone());
+            if queue.waker.is_some() { Poll::Pending } else { Poll::Ready(()) }
+        })
+    }
+
+    /// Takes further jobs for a batch of this caller, unless the oldest job needs another batch.
+    pub(crate) fn take_of(&self, id: QueueId, caller: &KnownCaller, steps_max: usize) -> Vec<Job> {
+        let mut queues = self.lock();
+        let queue = queues.entry(id).or_default();
+        let jobs = queue.take(steps_max);
+        if jobs.first().is_none_or(|first| first.may_join(caller)) {
+            return jobs;
+        }
+        jobs.into_iter().rev().for_each(|job| queue.jobs.push_front(job));
+        Vec::new()
     }
 
     /// Records that a message to the leader has ended. Returns whether the caller must start the queue's worker.

@@ -55,11 +55,15 @@ fn run(node: &Node, batch: &mut Batch) -> Ran {
     let mut need = Abort::NeedsView(STORE);
     loop {
         node.provide(&mut batch.views, &need);
-        match batch.run((node, &Pool::new(Resource::AnswerBytes, 1 << 20, 0), &|_| Ok(()))) {
+        match batch.begin().and_then(|ran| go_on(node, batch, ran)) {
             Ok(ran) => return ran,
             Err(next) => need = next,
         }
     }
+}
+
+fn go_on(node: &Node, batch: &Batch, mut ran: Ran) -> Result<Ran, Abort> {
+    batch.run((node, &Pool::new(Resource::AnswerBytes, 1 << 20, 0), &|_| Ok(())), &mut ran).map(|_| ran)
 }
 
 /// Each response as its replies, followed by its failure.
@@ -77,8 +81,8 @@ fn commit(node: &Node, jobs: &[&str]) -> Vec<String> {
 }
 
 fn commit_batch(node: &Node, batch: &mut Batch) -> Vec<String> {
-    let Ran { writes, responses, .. } = run(node, batch);
-    if let Some((writes, mode)) = writes.into_commit() {
+    let Ran { mut writes, responses, .. } = run(node, batch);
+    if let Some((writes, mode)) = writes.take_commit() {
         node.write(STORE, writes, mode).result.unwrap();
     }
     said(&responses)
@@ -95,13 +99,13 @@ async fn each_step_sees_the_writes_before_it_and_fails_alone() {
 #[tokio::test(start_paused = true)]
 async fn a_batch_commits_only_if_what_it_has_read_is_unchanged() {
     let node = Node::new(1);
-    let ran = run(&node, &mut batch_of(&["SET a 1", "GET b"]));
+    let mut ran = run(&node, &mut batch_of(&["SET a 1", "GET b"]));
     assert_eq!(ran.writers, [0]);
     commit(&node, &["SET b 1"]);
-    let (writes, mode) = ran.writes.into_commit().unwrap();
+    let (writes, mode) = ran.writes.take_commit().unwrap();
     let rejection = node.write(STORE, writes, mode).result.unwrap_err().rejection;
     assert!(is_failed_condition(&service::Error::Refused { rejection, keyspace: STORE, revision: None }));
-    assert!(run(&node, &mut batch_of(&["GET a", "GET b"])).writes.into_commit().is_none(), "reads need no commit");
+    assert!(run(&node, &mut batch_of(&["GET a", "GET b"])).writes.take_commit().is_none(), "reads need no commit");
 }
 
 #[tokio::test(start_paused = true)]
@@ -117,9 +121,9 @@ async fn a_step_that_cannot_join_ends_its_job_or_the_batch() {
 async fn a_job_that_is_too_late_to_commit_does_not_run() {
     let (node, mut batch) = (Node::new(1), batch_of(&["SET a 1"]));
     advance(BUDGET).await;
-    let ran = run(&node, &mut batch);
+    let mut ran = run(&node, &mut batch);
     assert_eq!(said(&ran.responses), ["Overloaded"]);
-    assert!(ran.writes.into_commit().is_none());
+    assert!(ran.writes.take_commit().is_none());
 }
 
 #[tokio::test(start_paused = true)]
@@ -166,7 +170,7 @@ async fn a_pop_that_finds_nothing_is_logged_only_to_stop_an_attempt_that_is_stil
         batch.jobs[0].request.progress.as_mut().unwrap().records_reads = false;
         batch
     };
-    assert!(run(&node, &mut first_attempt()).writes.into_commit().is_none());
+    assert!(run(&node, &mut first_attempt()).writes.take_commit().is_none());
     assert_eq!(commit_batch(&node, &mut attempts(1, &[(0, "LPOP k")])), ["$-1"]);
     commit_batch(&node, &mut batch_of(&["RPUSH k a"]));
     assert_eq!(commit_batch(&node, &mut first_attempt()), ["$-1"]);
@@ -178,7 +182,7 @@ async fn only_one_of_two_concurrent_attempts_commits() {
     // The attempts read no key, so only their receipts conflict.
     let [first, second] = [(); 2].map(|()| run(&node, &mut attempts(1, &[(0, "PUBLISH news a")])).writes);
     let results =
-        [first, second].map(|writes| writes.into_commit().map(|it| node.write(STORE, it.0, it.1)).unwrap().result);
+        [first, second].map(|mut writes| writes.take_commit().map(|it| node.write(STORE, it.0, it.1)).unwrap().result);
     let [Ok(_), Err(refusal)] = results else { panic!("{results:?}") };
     assert!(is_failed_condition(&service::Error::Refused {
         rejection: refusal.rejection,
@@ -263,4 +267,59 @@ async fn only_transient_errors_are_retried_and_an_outage_is_reported() {
         }
     };
     assert!(matches!(error, Error::Service(service::Error::NoLeader)) && Instant::now() < until, "{error:?}");
+}
+
+/// A batch that has run ahead of the commit of `first`. That has succeeded since, and left the scope at the batch's revision.
+fn ahead(node: &Node, first: &str, next: Vec<Job>) -> Result<Ran, Abort> {
+    let mut batch = batch_of(&[first]);
+    let mut writes = run(node, &mut batch).writes;
+    let (commit, mode) = writes.take_commit().unwrap();
+    go_on(node, &Batch { jobs: next, ..batch }, Ran::new(writes, node.write(STORE, commit, mode).revision))
+}
+
+fn confirm(node: &Node, ran: &mut Ran) -> bool {
+    let mut views = Views::default();
+    node.provide(&mut views, &Abort::NeedsView(STORE));
+    ran.writes.confirm(&views, ScopeId::ROOT, ran.revision).unwrap()
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_batch_that_ran_ahead_commits_only_if_nothing_came_between() {
+    // What happens before the confirmation and after it, and whether the batch is confirmed and commits.
+    for (before, after, expected) in [
+        ("GET n", "SET other 1", (true, true)),
+        ("SET other 1", "GET n", (false, false)),
+        ("GET n", "SET n 1", (true, false)),
+        ("GET n", "EXPIRE n 5", (true, false)),
+        ("GET n", "RPUSH list c", (true, false)),
+    ] {
+        let node = Node::new(1);
+        let mut ran = ahead(&node, "INCR n; RPUSH list a b", batch_of(&["INCR n", "LPOP list"]).jobs).ok().unwrap();
+        assert_eq!(said(&ran.responses), [":2", "$1 a"]);
+        commit(&node, &[before]);
+        let is_confirmed = confirm(&node, &mut ran);
+        commit(&node, &[after]);
+        let (writes, mode) = ran.writes.take_commit().unwrap();
+        assert_eq!(
+            (is_confirmed, is_confirmed && node.write(STORE, writes, mode).result.is_ok()),
+            expected,
+            "{before}; {after}"
+        );
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_batch_that_ran_ahead_is_dropped_if_a_key_that_it_read_has_expired_since() {
+    let (node, mut views) = (Node::new(1), Views::default());
+    let mut ran = ahead(&node, "SET a 1 EX 3600", batch_of(&["GET a"]).jobs).ok().unwrap();
+    node.provide(&mut views, &Abort::NeedsView(STORE));
+    views.advance(STORE, commands::Host::unix_ms(&node) + 3_600_000);
+    assert!(!ran.writes.confirm(&views, ScopeId::ROOT, ran.revision).unwrap());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_listing_does_not_run_ahead() {
+    for listing in ["DBSIZE", "KEYS *"] {
+        assert!(matches!(ahead(&Node::new(1), "SET a 1", batch_of(&[listing]).jobs), Err(Abort::NeedsOwnBatch)));
+    }
 }

@@ -1,20 +1,18 @@
 //! The task that serves one queue: it forwards the jobs, or runs them in batches and commits each batch.
 
-use std::{cell::RefCell, sync::Arc, time::Duration};
+use std::{mem, sync::Arc, time::Duration};
 
-use commands::{Abort, Part, Step, Views};
+use commands::{Abort, Part, Step};
 use consensus::WriteHold;
-use service::{
-    WriteRequest, Written,
-    admission::callers::{KeyExpiry, KnownCaller},
-    ledger::Held,
-};
-use state::command::{Atomic, Mode, Write};
+use service::admission::callers::KeyExpiry;
+use state::command::{Atomic, Mode};
 use tokio::{task::yield_now, time::Instant};
 
 use crate::{
     Executor,
+    ahead::Ahead,
     batch::{Batch, COMMIT_TIME_MIN, Ran},
+    commit::Commit,
     deadlines::latest_attempt,
     error::{Error, is_failed_condition},
     forward,
@@ -31,6 +29,8 @@ pub(crate) struct Worker {
     id: QueueId,
     /// The most steps of the next batch. It falls after a refusal, to find the step that caused it, and then grows again.
     steps_max: usize,
+    /// Whether the last commit was its scope's only change. Otherwise a batch that ran ahead would probably be dropped.
+    is_undisturbed: bool,
     /// Whether the queue knows that it has no worker any more.
     has_ended: bool,
 }
@@ -39,6 +39,8 @@ pub(crate) struct Worker {
 enum Attempt {
     /// The first jobs have these responses.
     Done(Vec<Response>),
+    /// The jobs have been answered. The next batch may have run already.
+    Committed(Option<Box<(Batch, Ran)>>),
     /// Nothing was applied, because a key that the batch has read was changed.
     Conflict { steps: usize },
     /// Nothing was applied, and the batch can run again at once.
@@ -47,7 +49,7 @@ enum Attempt {
 
 impl Worker {
     pub(crate) fn new(executor: Arc<Executor>, id: QueueId) -> Self {
-        Self { executor, id, steps_max: STEPS_MAX, has_ended: false }
+        Self { executor, id, steps_max: STEPS_MAX, is_undisturbed: true, has_ended: false }
     }
 
     pub(crate) fn run(self) -> impl Future<Output = ()> {
@@ -67,10 +69,10 @@ impl Worker {
                     let (small, large): (Vec<_>, Vec<_>) = jobs.into_iter().partition(forward::may_send);
                     self.forward(address, small);
                     for job in large {
-                        self.run_batch(vec![job]).await;
+                        self.run_batches(vec![job]).await;
                     }
                 }
-                None => self.run_batch(jobs).await,
+                None => self.run_batches(jobs).await,
             }
         }
     }
@@ -86,17 +88,24 @@ impl Worker {
         }));
     }
 
-    /// Executes the first of the jobs, and returns the others to the queue.
-    async fn run_batch(&mut self, jobs: Vec<Job>) {
-        let (scope, store) = self.id;
+    /// Executes a batch of the jobs, and the batches that overlap with it.
+    async fn run_batches(&mut self, jobs: Vec<Job>) {
         let caller = jobs[0].caller.clone();
         // The worker does not wait in a lane, because a commit's result must reach its jobs in time.
         fair::charge_to(&caller.meter.share);
         caller.meter.share.repay().await;
-        let mut batch = Batch { store, caller, jobs, views: Views::default(), steps_max: 0, has_conflicted: false };
-        let mut hold = None;
+        let (mut batch, mut ran) = (Batch::new(self.id.1, caller, jobs), None);
+        while let Some(next) = self.run_batch(batch, ran).await {
+            (batch, ran) = (next.0, Some(next.1));
+        }
+    }
+
+    /// Executes the first of the jobs, and returns the others to the queue. The batch may have run already, and so may the next.
+    async fn run_batch(&mut self, mut batch: Batch, mut ran: Option<Ran>) -> Option<Box<(Batch, Ran)>> {
+        let ((scope, store), mut hold) = (self.id, None);
         let responses = loop {
-            match self.attempt(&mut batch, hold.as_ref()).await {
+            match self.attempt(&mut batch, ran.take(), hold.as_ref()).await {
+                Ok(Attempt::Committed(next)) => return next,
                 Ok(Attempt::Done(responses)) => break responses,
                 Ok(Attempt::Again) => {}
                 Ok(Attempt::Conflict { .. }) if self.executor.service.executing_leader(store).is_some() => {
@@ -107,64 +116,109 @@ impl Worker {
                     let first_hold =
                         if hold.is_none() { self.executor.service.hold_writes(store, scope) } else { None };
                     match first_hold {
-                        Some(first_hold) => self.await_queued_writes(&mut batch, hold.insert(first_hold)).await,
+                        Some(first_hold) => self.await_queued_writes(&batch, hold.insert(Arc::new(first_hold))).await,
                         // A key has expired or was evicted, or this node does not lead. Fewer steps read fewer keys.
                         None => self.steps_max = steps.div_ceil(2),
                     }
                 }
                 // Only the first job has asked for views of both stores.
                 Err(Error::Contended) => break vec![Response::of(Failure::Contended)],
-                Err(error) => return fail_all(batch.jobs, &error),
+                Err(error) => {
+                    fail_all(batch.jobs, &error);
+                    return None;
+                }
             }
             batch.jobs.retain(|job| !job.is_withdrawn());
             if batch.jobs.is_empty() {
-                return;
+                return None;
             }
         };
         drop(hold);
-        if responses.len() < batch.jobs.len() {
-            self.executor.queues.put_back(self.id, batch.jobs.drain(responses.len()..));
-        }
+        self.keep_first(&mut batch, responses.len());
         batch.jobs.into_iter().zip(responses).for_each(|(job, response)| job.respond(response));
+        None
     }
 
-    /// Runs the batch on a new view, and commits its writes.
+    /// Returns the batch's later jobs to the queue.
+    fn keep_first(&self, batch: &mut Batch, count: usize) {
+        if count < batch.jobs.len() {
+            self.executor.queues.put_back(self.id, batch.jobs.drain(count..));
+        }
+    }
+
+    /// Runs the batch on a new view unless it has run, and commits its writes.
     ///
     /// # Errors
     /// If the batch cannot run. No job had any effect then.
-    async fn attempt(&mut self, batch: &mut Batch, hold: Option<&WriteHold>) -> Result<Attempt, Error> {
-        let (Ran { writes, mut responses, writers, steps, deadline }, _held) = self.run_on_new_view(batch).await?;
-        let Some((writes, mode)) = writes.into_commit() else {
+    async fn attempt(
+        &mut self,
+        batch: &mut Batch,
+        ran: Option<Ran>,
+        hold: Option<&Arc<WriteHold>>,
+    ) -> Result<Attempt, Error> {
+        let mut ran = match ran {
+            Some(ran) => ran,
+            None => self.run_on_new_view(batch).await?,
+        };
+        self.keep_first(batch, ran.responses.len());
+        batch.end_waits(&mut ran.responses);
+        let Some((writes, mode)) = ran.writes.take_commit() else {
             // The view was linearizable, and was taken after the jobs had arrived. So the replies need no log entry.
             self.steps_max = STEPS_MAX.min(2 * self.steps_max);
-            return Ok(Attempt::Done(responses));
+            return Ok(Attempt::Done(ran.responses));
         };
         // The steps may have waited for their tenant's share. A refusal tells more than an unknown outcome.
-        if Instant::now() + COMMIT_TIME_MIN >= self.executor.service.extend(batch.store, deadline) {
+        if Instant::now() + COMMIT_TIME_MIN >= self.executor.service.extend(batch.store, ran.deadline) {
             return Err(service::Error::Overloaded.into());
         }
-        let writing_jobs = || writers.iter().map(|at| &batch.jobs[*at]);
-        if !writing_jobs().all(Job::claim) {
-            writing_jobs().for_each(Job::release);
+        if !ran.writers.iter().all(|at| batch.jobs[*at].claim()) {
+            batch.jobs.iter().for_each(Job::release);
             return Ok(Attempt::Again);
         }
-        let error = match self.write(&mut batch.caller, writes, mode, deadline, hold).await {
-            Ok(written) => {
-                self.steps_max = STEPS_MAX.min(2 * self.steps_max);
-                for published in responses.iter_mut().filter_map(|response| response.published.as_mut()) {
-                    *published = position_of_messages(&written);
-                }
-                return Ok(Attempt::Done(responses));
-            }
-            Err(error) => error,
+        let may_overlap = self.is_undisturbed && hold.is_none() && self.steps_max == STEPS_MAX && batch.may_go_on(&ran);
+        let commit = Commit {
+            jobs: mem::take(&mut batch.jobs),
+            responses: ran.responses,
+            ..self.commit(batch, ran.deadline, hold)
         };
+        let (mut committing, mut ahead) = (Box::pin(commit.submit(writes, mode)), None);
+        let outcome = tokio::select! {
+            biased;
+            outcome = &mut committing => outcome,
+            () = self.executor.queues.await_job(self.id), if may_overlap => {
+                let ahead = ahead.insert(Ahead::after(batch, ran.writes));
+                // The jobs of a task that has panicked get an unknown outcome, and those that ran ahead a refusal.
+                ahead.run_during(&self.executor, tokio::spawn(committing)).await.or(Err(service::Error::Overloaded))?
+            }
+        };
+        let undisturbed = outcome.as_ref().ok().copied().filter(|committed| committed.is_all_since(ran.revision));
+        self.is_undisturbed = undisturbed.is_some();
+        let next = match ahead {
+            Some(ahead) => ahead.confirm(&self.executor, undisturbed).await,
+            None => None,
+        };
+        let Err((error, Commit { jobs, responses, .. })) = outcome else {
+            self.steps_max = STEPS_MAX.min(2 * self.steps_max);
+            return Ok(Attempt::Committed(next.map(Box::new)));
+        };
+        batch.jobs = jobs;
+        self.after_failure(batch, error, responses, (&ran.writers, ran.steps))
+    }
+
+    /// Decides how a batch goes on whose commit has failed.
+    fn after_failure(
+        &mut self,
+        batch: &mut Batch,
+        error: service::Error,
+        mut responses: Vec<Response>,
+        (writers, steps): (&[usize], usize),
+    ) -> Result<Attempt, Error> {
         if matches!(error, service::Error::OutcomeUnknown) {
             // The other jobs have only read, but they may have seen writes that were lost.
             responses.fill_with(|| Response::of(Failure::NoQuorum));
             writers.iter().for_each(|at| responses[*at] = Response::of(Failure::OutcomeUnknown));
             return Ok(Attempt::Done(responses));
         }
-        writing_jobs().for_each(Job::release);
         if is_failed_condition(&error) {
             return Ok(Attempt::Conflict { steps });
         }
@@ -192,8 +246,7 @@ impl Worker {
         Ok(Attempt::Done(responses))
     }
 
-    /// Also returns the reservation for the memory of the writes.
-    async fn run_on_new_view(&self, batch: &mut Batch) -> Result<(Ran, Held), Error> {
+    async fn run_on_new_view(&self, batch: &mut Batch) -> Result<Ran, Error> {
         let (service, scope) = (&self.executor.service, self.id.0);
         let (deadline, first_load) = (batch.jobs[0].deadline, batch.jobs[0].request.load);
         batch.steps_max = self.steps_max;
@@ -206,13 +259,8 @@ impl Worker {
             batch.jobs.iter_mut().for_each(|job| job.waits_since += view_time);
             // The caller is checked after the view was taken, so it sees nothing that was written after its key ended.
             service.callers.renew_with(&mut batch.caller, KeyExpiry::Checked)?;
-            let held = RefCell::default();
-            match batch.run((
-                &*self.executor,
-                &service.in_flight.answer_bytes,
-                &self.executor.allowance(&batch.caller, &held),
-            )) {
-                Ok(ran) => return Ok((ran, held.take())),
+            match batch.begin().and_then(|mut ran| batch.run_on(&self.executor, &mut ran).map(|_| ran)) {
+                Ok(ran) => return Ok(ran),
                 Err(abort) => need = abort,
             }
         }
@@ -220,30 +268,17 @@ impl Worker {
 
     /// Waits until the scope's writes that were queued before the hold are applied, by sending an empty command after
     /// them.
-    async fn await_queued_writes(&self, batch: &mut Batch, hold: &WriteHold) {
-        let (mode, deadline) = (Mode::Atomic(Atomic::default()), batch.jobs[0].deadline);
+    async fn await_queued_writes(&self, batch: &Batch, hold: &Arc<WriteHold>) {
+        let commit = self.commit(batch, batch.jobs[0].deadline, Some(hold));
         // After a failure, the next attempt conflicts again or reports the same error.
-        drop(self.write(&mut batch.caller, Arc::default(), mode, deadline, Some(hold)).await);
+        drop(Box::pin(commit.submit(Arc::default(), Mode::Atomic(Atomic::default()))).await);
     }
 
-    async fn write(
-        &self,
-        caller: &mut Arc<KnownCaller>,
-        writes: Arc<[Write]>,
-        mode: Mode,
-        deadline: Instant,
-        hold: Option<&WriteHold>,
-    ) -> Result<Written, service::Error> {
-        let (keyspace, key_expiry) = (self.id.1, KeyExpiry::Checked);
-        let request = WriteRequest { caller, keyspace, deadline, follows_redirects: false, hold, key_expiry };
-        self.executor.service.write(request, writes, mode).await.map_err(|failed| failed.error)
+    /// A commit without jobs.
+    fn commit(&self, batch: &Batch, deadline: Instant, hold: Option<&Arc<WriteHold>>) -> Commit {
+        let (executor, caller, hold) = (self.executor.clone(), batch.caller.clone(), hold.cloned());
+        Commit { executor, store: batch.store, caller, deadline, hold, jobs: Vec::new(), responses: Vec::new() }
     }
-}
-
-/// The position in the log of a batch that has published. A batch has no additions, so only messages have a sum.
-fn position_of_messages(written: &Written) -> u64 {
-    let last = || written.results.iter().rev().find_map(|result| result.as_ref().ok()?.sum);
-    written.sum.or_else(last).map_or(0, i64::cast_unsigned)
 }
 
 impl Drop for Worker {

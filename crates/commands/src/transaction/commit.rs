@@ -69,7 +69,7 @@ impl Transaction<'_> {
         if keys > KEYS_MAX || (keys > 1 && bytes > bytes_max) {
             return Err(Error::TOO_MUCH_AT_ONCE.into());
         }
-        if !batch.is_empty() && batch.may_refuse(effects.growth_bytes) {
+        if !batch.is_new() && batch.may_refuse(effects.growth_bytes) {
             return Err(Abort::NeedsOwnBatch);
         }
         effects.listing = self.listing(level_min)?;

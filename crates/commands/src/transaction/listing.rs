@@ -35,7 +35,7 @@ impl Transaction<'_> {
     fn begin_listing(&mut self, prefix: &[u8]) -> Done {
         self.permit_read(prefix)?;
         self.check_order(None)?;
-        if self.context.batch.is_some_and(|batch| !batch.is_empty()) { Err(Abort::NeedsOwnBatch) } else { Ok(()) }
+        if self.context.batch.is_some_and(|batch| !batch.is_new()) { Err(Abort::NeedsOwnBatch) } else { Ok(()) }
     }
 
     /// Lists the keys with this prefix after `start`. Scans at most `keys_max` keys.

@@ -88,6 +88,11 @@ impl Row {
                 (Base::View(Seen::of(stored.as_ref())), stored.map(Entry::of).transpose()?.map(Entry::into_small))
             }
         };
+        if let Some(batch) = batch.filter(|batch| batch.is_ahead())
+            && let Some(at_ms) = entry.as_ref().and_then(|entry| entry.expires_at_ms)
+        {
+            batch.note_expiry(at_ms, views.now_ms(store)?)?;
+        }
         Ok(Self { base, before: entry.as_ref().map(Before::of), entry, ..Self::default() })
     }
 

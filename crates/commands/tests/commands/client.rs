@@ -135,7 +135,7 @@ impl<'n> Client<'n> {
                     self.database = transaction.database;
                     writes.add(effects);
                     // A key that expires just now fails its condition.
-                    let outcome = writes.into_commit().map(|(writes, mode)| self.node.write(store, writes, mode));
+                    let outcome = writes.take_commit().map(|(writes, mode)| self.node.write(store, writes, mode));
                     if outcome.is_none_or(|outcome| outcome.result.is_ok()) {
                         return Ok(());
                     }
