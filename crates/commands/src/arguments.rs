@@ -2,7 +2,9 @@
 
 use std::ops::RangeInclusive;
 
-use serde::{Deserialize, Serialize};
+use bytes::{Bytes, BytesMut};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use smallvec::SmallVec;
 use state::ids::Keyspace;
 
 use crate::error::Error;
@@ -10,25 +12,70 @@ use crate::error::Error;
 /// A command's arguments, its name first.
 pub type Args<'a> = &'a [&'a [u8]];
 
+/// Collects [`Args`]. Most commands need no allocation for it.
+pub type ArgList<'a> = SmallVec<[&'a [u8]; 6]>;
+
+/// The size of an [`Arena`]'s buffers.
+const ARENA_BYTES: usize = 4 * 1024;
+
 /// An owned copy of a command's arguments in one buffer. Each is preceded by its length.
-#[derive(Clone, Serialize, Deserialize)]
-pub struct Arguments(#[serde(with = "serde_bytes")] Vec<u8>);
+#[derive(Clone)]
+pub struct Arguments(Bytes);
+
+/// Lets the [`Arguments`] of a pipeline's commands share a buffer, which is used again once they are dropped.
+#[derive(Default)]
+pub struct Arena(BytesMut);
+
+impl Arena {
+    /// As [`Arguments::new`].
+    pub fn copy(&mut self, args: Args<'_>) -> Arguments {
+        let bytes = encoded_bytes(args);
+        if bytes > ARENA_BYTES / 4 {
+            return Arguments::new(args);
+        }
+        if !self.0.try_reclaim(ARENA_BYTES) && self.0.capacity() < bytes {
+            self.0 = BytesMut::with_capacity(ARENA_BYTES);
+        }
+        encode(args, &mut self.0);
+        Arguments(self.0.split().freeze())
+    }
+}
+
+fn encoded_bytes(args: Args<'_>) -> usize {
+    args.iter().map(|arg| size_of::<u32>() + arg.len()).sum()
+}
+
+fn encode(args: Args<'_>, buffer: &mut BytesMut) {
+    for arg in args {
+        let length = u32::try_from(arg.len()).expect("a command is far smaller than 4 GiB");
+        buffer.extend_from_slice(&length.to_le_bytes());
+        buffer.extend_from_slice(arg);
+    }
+}
+
+impl Serialize for Arguments {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_bytes(&self.0)
+    }
+}
+
+impl<'de> Deserialize<'de> for Arguments {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        serde_bytes::deserialize::<Vec<u8>, D>(deserializer).map(|bytes| Self(bytes.into()))
+    }
+}
 
 impl Arguments {
     /// Copies the arguments.
     pub fn new(args: Args<'_>) -> Self {
-        let mut bytes = Vec::with_capacity(args.iter().map(|arg| size_of::<u32>() + arg.len()).sum());
-        for arg in args {
-            let length = u32::try_from(arg.len()).expect("a command is far smaller than 4 GiB");
-            bytes.extend_from_slice(&length.to_le_bytes());
-            bytes.extend_from_slice(arg);
-        }
-        Self(bytes)
+        let mut buffer = BytesMut::with_capacity(encoded_bytes(args));
+        encode(args, &mut buffer);
+        Self(buffer.freeze())
     }
 
     /// The arguments.
-    pub fn split(&self) -> Vec<&[u8]> {
-        let (mut args, mut rest) = (Vec::with_capacity(8), &self.0[..]);
+    pub fn split(&self) -> ArgList<'_> {
+        let (mut args, mut rest) = (ArgList::new(), &self.0[..]);
         while let Some((length, tail)) = rest.split_first_chunk()
             && let Some((arg, tail)) = tail.split_at_checked(u32::from_le_bytes(*length) as usize)
         {

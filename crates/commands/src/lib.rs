@@ -16,7 +16,7 @@
 //! table. To add a type, write such a module, and add its variants to `command.rs`.
 
 pub use self::{
-    arguments::{Args, Arguments, database_number},
+    arguments::{Arena, ArgList, Args, Arguments, database_number},
     blocking::BlockingPop,
     command::{Command, Load, Op, Route, Spec},
     error::{Abort, Done, Error, ErrorKind},

@@ -12,7 +12,7 @@ use state::{
 };
 
 use crate::{
-    arguments::Arguments,
+    arguments::{ArgList, Arguments},
     command::{Command, Op},
     error::{Abort, Done, Error},
     host::Waiter,
@@ -166,11 +166,11 @@ impl Step {
 }
 
 impl Part {
-    fn arguments(&self) -> Vec<&[u8]> {
+    fn arguments(&self) -> ArgList<'_> {
         match self {
             Self::Command(args) | Self::Publish(args, _) | Self::Pop(args, _) | Self::Trim(args, _) => args.split(),
-            Self::Script(call) => vec![b"EVAL", &call.source.text],
-            Self::Answered(_) => Vec::new(),
+            Self::Script(call) => ArgList::from_slice(&[b"EVAL", &call.source.text]),
+            Self::Answered(_) => ArgList::new(),
         }
     }
 

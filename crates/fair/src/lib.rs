@@ -26,7 +26,8 @@ pub use self::{
     lap::Lap,
     share::{Processors, Share},
     task::{
-        Pace, apart, charge_to, checkpoint, edit_lap, exempt, grow, lap, measure, paced, restart_lap, task, work_for,
+        Pace, apart, charge_to, checkpoint, edit_lap, exempt, grow, lap, measure, paced, restart_lap,
+        restart_lap_after, task, work_for,
     },
 };
 

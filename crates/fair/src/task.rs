@@ -51,6 +51,8 @@ struct Running {
     tenant: Option<Tenant>,
     /// The start of the time that is not charged yet.
     since: Instant,
+    /// The slice is not used up before this time, which spares most checkpoints a subtraction.
+    check_at: Instant,
     used_ns: u64,
     thread: Option<OwnThread>,
     laps: Laps,
@@ -93,6 +95,7 @@ impl Running {
         RUNNING.set(Some(Self {
             tenant: task.tenant.take(),
             since: task.since,
+            check_at: task.since,
             used_ns: 0,
             thread: None,
             laps: task.laps,
@@ -123,8 +126,13 @@ impl Running {
         self.tenant.as_ref().map(|tenant| &tenant.share)
     }
 
-    fn has_used_slice(&self, now: Instant) -> bool {
+    #[inline]
+    fn has_used_slice(&mut self, now: Instant) -> bool {
+        if now < self.check_at {
+            return false;
+        }
         let elapsed_ns = nanos(now - self.since);
+        self.check_at = now + Duration::from_nanos(SLICE_NS - elapsed_ns % SLICE_NS);
         elapsed_ns >= LONE_SLICE_NS
             || (elapsed_ns >= SLICE_NS && self.share().is_some_and(|share| !share.is_alone_at(share.time_ns(now))))
     }
@@ -253,6 +261,7 @@ pub fn checkpoint() -> Instant {
 }
 
 /// Ends the current task's lap, and begins the next.
+#[inline]
 pub fn lap(now: Instant) -> Lap {
     with_running(|running| running.laps.take(nanos(now - running.since))).unwrap_or_default()
 }
@@ -260,6 +269,16 @@ pub fn lap(now: Instant) -> Lap {
 /// Begins a lap with the current poll, because a request has arrived. The poll's wait in its lane belongs to the lap.
 pub fn restart_lap() {
     with_running(|running| running.laps.restart());
+}
+
+/// As [`restart_lap`], but leaves out the part of the current poll before `earliest`.
+pub fn restart_lap_after(earliest: Instant) {
+    with_running(|running| {
+        if earliest > running.since {
+            running.laps.take(nanos(earliest - running.since));
+        }
+        running.laps.restart();
+    });
 }
 
 /// Corrects the current lap, when the task knows what it was idle for.

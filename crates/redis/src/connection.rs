@@ -12,9 +12,9 @@
 mod other_protocol;
 mod relaying;
 
-use std::{io, panic::AssertUnwindSafe, sync::Arc, time::Duration};
+use std::{io, panic::AssertUnwindSafe, pin::Pin, sync::Arc, time::Duration};
 
-use commands::{Command, Op, connection::Local};
+use commands::{ArgList, Command, Op, connection::Local};
 use executor::{Error, PAUSE};
 use futures_util::{FutureExt, future::Abortable};
 use host::listen::{Connection, FAREWELL_TIME_MAX, LINGER_TIME_MAX, Stream, Times, close, told_to_stop};
@@ -26,7 +26,7 @@ use service::{
 };
 use tokio::{
     sync::watch,
-    time::{Instant, sleep, timeout},
+    time::{Instant, Sleep, sleep, timeout},
 };
 
 use super::{Redis, link::Link, pipeline::Pipeline, relay, session::Session, time_budget::PIPELINE_GAP};
@@ -59,6 +59,7 @@ pub(super) async fn serve(redis: &Arc<Redis>, stream: Box<dyn Stream>, connectio
         input: Vec::new(),
         read_bytes: READ_BYTES_MIN,
         reserved: Held::default(),
+        silence: Box::pin(sleep(IDLE_AFTER)),
         pipeline: Pipeline::new(redis, Link::Socket { stream, write_stall_max: times.write_stall_max }, session),
     };
     client.pipeline.seat = Seat::new(surplus);
@@ -110,6 +111,8 @@ struct Serving<'a> {
     read_bytes: usize,
     /// A large command's reservation of `body_bytes_in_flight_max`.
     reserved: Held,
+    /// Ends a wait for input. Moving a timer is cheaper than starting one.
+    silence: Pin<Box<Sleep>>,
     pipeline: Pipeline<'a>,
 }
 
@@ -121,7 +124,7 @@ impl Serving<'_> {
                 fair::work_for(&known.meter.share).await;
             }
             let silent_since = fair::checkpoint();
-            self.pipeline.await_client(silent_since);
+            self.pipeline.await_client();
             let is_open = match self.pipeline.session.subscriptions {
                 _ if has_read_ahead => true,
                 None => self.receive().await?,
@@ -142,10 +145,10 @@ impl Serving<'_> {
                 return Err(io::Error::other(MISTAKE));
             }
             let now = Instant::now();
-            self.pipeline.budget.received(now - silent_since);
+            self.pipeline.budget.received(silent_since, now);
             self.pipeline.session.meter.received_at = Some(now);
             self.pipeline.session.connection.wait_for(WaitsFor::Reply);
-            fair::restart_lap();
+            fair::restart_lap_after(silent_since);
             // Boxed, so that an idle connection does not hold the memory of this future.
             let answered = AssertUnwindSafe(Box::pin(self.answer())).catch_unwind().await;
             let missing_bytes = answered.unwrap_or_else(|_| {
@@ -211,10 +214,10 @@ impl Serving<'_> {
         let (command_bytes_max, mut bounds) = self.bounds();
         let missing_bytes = loop {
             bounds.authenticated = self.pipeline.session.caller.is_some();
-            let received_bytes = received.len();
+            let (received_bytes, mut now) = (received.len(), None);
             match self.parser.next(&mut received, &bounds) {
                 Ok(Next::Request(request)) => {
-                    let args: Vec<&[u8]> = request.iter().collect();
+                    let args: ArgList<'_> = request.iter().collect();
                     if !bounds.authenticated && other_protocol::is_http(&args) {
                         self.pipeline.settle().await;
                         self.pipeline.out.extend_from_slice(other_protocol::HTTP_RESPONSE);
@@ -223,7 +226,7 @@ impl Serving<'_> {
                     } else if self.pipeline.commands == 0 && args[0] == relay::COMMAND.as_bytes() {
                         Box::pin(self.pipeline.answer_relay(&args)).await;
                     } else if received_bytes - received.len() <= command_bytes_max || takes_many_keys(&args) {
-                        self.pipeline.execute(&args).await;
+                        now = Some(self.pipeline.execute(&args).await);
                         if self.pipeline.moved.is_some() {
                             // The target gets the handshake, and all that has followed it.
                             resp::request::write(&mut self.input, &args);
@@ -246,9 +249,9 @@ impl Serving<'_> {
                 break 0;
             }
             // The last replies are left to the caller, which may have to read ahead first.
-            if !received.is_empty() && self.pipeline.has_replies_due() {
+            if !received.is_empty() && self.pipeline.has_replies_due(now.unwrap_or_else(fair::checkpoint)) {
                 self.pipeline.settle().await;
-                self.pipeline.send().await?;
+                Box::pin(self.pipeline.send()).await?;
                 // A client that reads slowly does not make its next command slow.
                 fair::lap(Instant::now());
             }
@@ -278,15 +281,17 @@ impl Serving<'_> {
         let mut wait_max = if is_stopping { FAREWELL_TIME_MAX } else { IDLE_AFTER };
         let mut silence = Duration::ZERO;
         let count = loop {
+            self.silence.as_mut().reset(Instant::now() + wait_max);
             let read = tokio::select! {
                 biased;
-                read = timeout(wait_max, self.pipeline.link.read(&mut self.input)) => read,
+                read = self.pipeline.link.read(&mut self.input) => Some(read),
+                () = &mut self.silence => None,
                 () = told_to_stop(&mut self.shutdown), if !is_stopping => {
                     // A command that is already on its way still gets its reply.
-                    timeout(FAREWELL_TIME_MAX, self.pipeline.link.read(&mut self.input)).await
+                    timeout(FAREWELL_TIME_MAX, self.pipeline.link.read(&mut self.input)).await.ok()
                 }
             };
-            if let Ok(count) = read {
+            if let Some(count) = read {
                 break count?;
             }
             silence += wait_max;
@@ -304,7 +309,8 @@ impl Serving<'_> {
     async fn deliver_and_receive(&mut self) -> io::Result<bool> {
         loop {
             self.pipeline.deliver().await?;
-            self.pipeline.await_client(Instant::now());
+            self.pipeline.await_client();
+            fair::lap(Instant::now());
             let Some(subscriptions) = &self.pipeline.session.subscriptions else { return self.receive().await };
             let (woken, is_stopping) = (subscriptions.woken(), *self.shutdown.borrow());
             tokio::select! {
@@ -331,7 +337,7 @@ impl Serving<'_> {
         if self.input.is_empty() {
             self.input = Vec::with_capacity(READ_BYTES_MIN / 4);
             self.read_bytes = READ_BYTES_MIN;
-            self.pipeline.out = Vec::new();
+            self.pipeline.rest();
             self.parser.rest();
             if self.pipeline.session.caller.is_some() {
                 return IDLE_POLL_INTERVAL;

@@ -1,7 +1,8 @@
 //! Where the replies of a pipeline go.
 
-use std::{future::pending, io, time::Duration};
+use std::{future::pending, io, pin::pin, time::Duration};
 
+use futures_util::FutureExt;
 use host::listen::Stream;
 use service::ledger::{Reservation, SMALL_ANSWER_BYTES};
 use tokio::{
@@ -22,6 +23,15 @@ pub(super) enum Link {
     Collected(Vec<u8>, Reservation),
 }
 
+/// As [`timeout`], without the cost of a timer if the future is ready.
+async fn within<F: Future>(time: Duration, future: F) -> io::Result<F::Output> {
+    let mut future = pin!(future);
+    match future.as_mut().now_or_never() {
+        Some(output) => Ok(output),
+        None => Ok(Box::pin(timeout(time, future)).await?),
+    }
+}
+
 impl Link {
     /// Appends input to the buffer, and returns its size. 0 means that the client has closed the connection.
     pub(super) async fn read(&mut self, buffer: &mut Vec<u8>) -> io::Result<usize> {
@@ -37,7 +47,7 @@ impl Link {
             Self::Socket { .. } if bytes.is_empty() => Ok(()),
             Self::Socket { stream, write_stall_max } => {
                 while !bytes.is_empty() {
-                    match timeout(*write_stall_max, stream.write(&bytes[..bytes.len().min(WRITE_BYTES_MAX)])).await?? {
+                    match within(*write_stall_max, stream.write(&bytes[..bytes.len().min(WRITE_BYTES_MAX)])).await?? {
                         0 => return Err(io::ErrorKind::WriteZero.into()),
                         count => bytes = &bytes[count..],
                     }
@@ -45,7 +55,7 @@ impl Link {
                         fair::checkpoint();
                     }
                 }
-                timeout(*write_stall_max, stream.flush()).await?
+                within(*write_stall_max, stream.flush()).await?
             }
             Self::Collected(replies, reserved) => {
                 let free_bytes = COLLECTED_BYTES_MAX - replies.len();

@@ -105,7 +105,7 @@ impl Pipeline<'_> {
     async fn execute_each(&mut self, commands: &[Given<'_>]) {
         for command in commands {
             self.execute_given(command).await;
-            if self.has_replies_due() {
+            if self.has_replies_due(fair::checkpoint()) {
                 self.settle().await;
                 if let Err(error) = self.send().await {
                     return self.lose_link(error);
@@ -137,7 +137,7 @@ impl Pipeline<'_> {
 
     async fn execute_given(&mut self, command: &Given<'_>) {
         match command {
-            Ok(command) => self.execute(command.args).await,
+            Ok(command) => _ = self.execute(command.args).await,
             Err(error) => {
                 self.refuse(&error.clone().into());
                 self.flush_recording();

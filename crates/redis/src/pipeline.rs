@@ -108,7 +108,7 @@ impl<'a> Pipeline<'a> {
             unread: Vec::new(),
             gathered: gather::Gathered::default(),
             recording: record::Recording::default(),
-            budget: TimeBudget::new(),
+            budget: TimeBudget::new(Instant::now()),
             slot: None,
             is_over: false,
             cut_at: None,
@@ -131,8 +131,9 @@ impl<'a> Pipeline<'a> {
         Ok(networks.admit(self.client)?)
     }
 
-    /// Carries out one command. Its reply is in `out` after the next [`Pipeline::settle`].
-    pub(super) async fn execute(&mut self, args: Args<'_>) {
+    /// Carries out one command. Its reply is in `out` after the next [`Pipeline::settle`]. It ends with a checkpoint, and
+    /// returns that time.
+    pub(super) async fn execute(&mut self, args: Args<'_>) -> Instant {
         self.count_command();
         if let Err(error) = self.dispatch(args).await {
             // Other errors may skip the rest of the pipeline, which must not include the earlier commands.
@@ -141,8 +142,10 @@ impl<'a> Pipeline<'a> {
             }
             self.refuse(&error);
         }
-        self.record_command(args);
+        let now = fair::checkpoint();
+        self.record_command(args, now);
         self.budget.end_command();
+        now
     }
 
     /// Answers with an error.
@@ -255,8 +258,9 @@ impl<'a> Pipeline<'a> {
         let (service, database) = (&self.redis.service, self.session.database);
         match command.route() {
             Route::Read if !command.spec.names_keys() => return self.read_alone(command).await,
-            Route::Read if self.gathered.is_empty() && (self.views.has(database) || service.leads(database)) => {
-                return self.read(command).await;
+            Route::Read if self.gathered.is_empty() && self.views.has(database) => return self.read(command).await,
+            Route::Read if self.gathered.is_empty() && service.leads(database) => {
+                return Box::pin(self.read_on_new_view(command)).await;
             }
             Route::Read => self.gathered.push_read(command, self.out.len()),
             Route::Write => self.gathered.push_write(command, service.bounds.value_bytes_max, self.out.len())?,
@@ -313,7 +317,7 @@ impl<'a> Pipeline<'a> {
             self.settle().await;
         }
         while admitted.is_err() && self.budget.admits(PAUSE) {
-            sleep(PAUSE).await;
+            Box::pin(sleep(PAUSE)).await;
             fair::edit_lap(|lap| lap.explain_idle(0, u64::MAX));
             admitted = self.try_admit();
         }
@@ -340,8 +344,8 @@ impl<'a> Pipeline<'a> {
     }
 
     /// Whether the buffered replies must be sent before further commands are executed.
-    pub(super) fn has_replies_due(&self) -> bool {
-        self.out.len() >= REPLIES_BYTES || self.budget.is_reply_old()
+    pub(super) fn has_replies_due(&self, now: Instant) -> bool {
+        self.out.len() >= REPLIES_BYTES || self.budget.is_reply_old(now)
     }
 
     /// Sends the buffered replies, and releases their memory.
@@ -376,6 +380,11 @@ impl<'a> Pipeline<'a> {
         self.send_error = Some(error);
         self.is_over = true;
         self.budget.skip_rest();
+    }
+
+    /// Frees the buffers of an idle connection.
+    pub(super) fn rest(&mut self) {
+        (self.out, self.gathered) = Default::default();
     }
 
     /// Releases the views and the in-flight slot, once all received commands are answered.

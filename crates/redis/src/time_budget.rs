@@ -34,9 +34,9 @@ pub(super) struct TimeBudget {
 }
 
 impl TimeBudget {
-    pub(super) fn new() -> Self {
+    pub(super) fn new(since: Instant) -> Self {
         Self {
-            since: Instant::now(),
+            since,
             time_max: STORE_TIME_MAX,
             delay: Duration::ZERO,
             waited_for_admission: Duration::ZERO,
@@ -44,10 +44,10 @@ impl TimeBudget {
         }
     }
 
-    /// Starts a new budget when input arrives. `silence` is how long the connection waited for it.
-    pub(super) fn received(&mut self, silence: Duration) {
-        let failed_at = self.failed_at.filter(|at| silence < PIPELINE_GAP && at.elapsed() < REFUSAL_TIME_MAX);
-        *self = Self { failed_at, ..Self::new() };
+    /// Starts a new budget when input arrives. The connection has waited for it since `silent_since`.
+    pub(super) fn received(&mut self, silent_since: Instant, now: Instant) {
+        let failed_at = self.failed_at.filter(|at| now - silent_since < PIPELINE_GAP && now - *at < REFUSAL_TIME_MAX);
+        *self = Self { failed_at, ..Self::new(now) };
     }
 
     /// Restarts the budget after all replies were sent.
@@ -55,9 +55,9 @@ impl TimeBudget {
         (self.since, self.delay) = (Instant::now(), Duration::ZERO);
     }
 
-    /// Whether the buffered replies are so old that they must be sent now. This is the checkpoint between two commands.
-    pub(super) fn is_reply_old(&self) -> bool {
-        fair::checkpoint() > self.since + REPLY_AGE_MAX
+    /// Whether the buffered replies are so old that they must be sent now.
+    pub(super) fn is_reply_old(&self, now: Instant) -> bool {
+        now > self.since + REPLY_AGE_MAX
     }
 
     /// When the store must have answered.
@@ -112,10 +112,12 @@ mod tests {
 
     #[test]
     fn skipped_commands_do_not_prolong_the_refusal() {
-        let mut budget = TimeBudget { failed_at: Some(Instant::now() - REFUSAL_TIME_MAX), ..TimeBudget::new() };
+        let mut budget =
+            TimeBudget { failed_at: Some(Instant::now() - REFUSAL_TIME_MAX), ..TimeBudget::new(Instant::now()) };
         budget.skip_rest();
         assert!(budget.skips_rest());
-        budget.received(Duration::ZERO);
+        let now = Instant::now();
+        budget.received(now, now);
         assert!(!budget.skips_rest());
     }
 }

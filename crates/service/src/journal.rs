@@ -171,6 +171,7 @@ impl Entries {
 
 impl Journal {
     /// Counts calls of a command or a route.
+    #[inline]
     pub fn count(&self, command: &'static str, calls: Calls) {
         self.entries().count(command, calls);
     }

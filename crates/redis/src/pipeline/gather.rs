@@ -9,7 +9,7 @@
 
 use std::{mem, sync::Arc};
 
-use commands::{Answer, Arguments, Command, Load, Part, Step, Views, database_number};
+use commands::{Answer, Arena, Command, Load, Part, Step, Views, database_number};
 use executor::{
     Error, Failure, PAUSE, Progress, Request, Response, Retry, deadlines::latest_attempt, is_failed_condition,
 };
@@ -31,10 +31,13 @@ const GATHERED_MAX: usize = 512;
 const GATHERED_BYTES_MAX: usize = 256 * 1024;
 /// Writes need their steps only for the slow log, so those are shortened if they have more bytes than this.
 const KEPT_BYTES_MAX: usize = 16 * 1024;
+/// The lists keep their capacity for so many commands between pipelines.
+const CAPACITY_MAX: usize = 32;
 
 /// Commands that have no reply yet.
 #[derive(Default)]
 pub(super) struct Gathered {
+    pub(super) arena: Arena,
     steps: Vec<Step>,
     /// For each step, the offset in the connection's buffer at which its reply belongs, and the name of its command.
     places: Vec<(usize, &'static str)>,
@@ -57,13 +60,18 @@ impl Gathered {
 
     pub(super) fn push_read(&mut self, command: &Command<'_>, offset: usize) {
         self.reads += 1;
-        self.push(command.spec.name, Step::Single(Part::Command(Arguments::new(command.args))), Load::Light, offset);
+        self.push_command(command, offset);
     }
 
     pub(super) fn push_write(&mut self, command: &Command<'_>, bytes_max: usize, offset: usize) -> Result<(), Error> {
         self.answers.push(command.writes(bytes_max, &mut self.writes)?);
-        self.push(command.spec.name, Step::Single(Part::Command(Arguments::new(command.args))), Load::Light, offset);
+        self.push_command(command, offset);
         Ok(())
+    }
+
+    fn push_command(&mut self, command: &Command<'_>, offset: usize) {
+        let step = Step::Single(Part::Command(self.arena.copy(command.args)));
+        self.push(command.spec.name, step, Load::Light, offset);
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -74,6 +82,19 @@ impl Gathered {
     pub(super) fn abandon(&mut self) -> Option<usize> {
         mem::take(self).places.first().map(|(offset, _)| *offset)
     }
+}
+
+/// Moves the items of a list into one allocation.
+fn share<T>(list: &mut Vec<T>) -> Arc<[T]> {
+    let items = list.drain(..).collect();
+    list.shrink_to(CAPACITY_MAX);
+    items
+}
+
+fn emptied<T>(mut list: Vec<T>) -> Vec<T> {
+    list.clear();
+    list.shrink_to(CAPACITY_MAX);
+    list
 }
 
 /// Restores the order of replies while gathered commands are answered.
@@ -131,7 +152,7 @@ impl Pipeline<'_> {
             return;
         }
         self.settle().await;
-        if self.has_replies_due() && !self.budget.skips_rest() {
+        if self.has_replies_due(fair::checkpoint()) && !self.budget.skips_rest() {
             Box::pin(self.send_early()).await;
         }
     }
@@ -143,17 +164,19 @@ impl Pipeline<'_> {
     }
 
     async fn settle_gathered(&mut self) -> bool {
-        let Gathered { mut steps, places, writes, answers, reads, load, bytes } = mem::take(&mut self.gathered);
+        let Gathered { arena: _, steps, places, writes, answers, reads, load, bytes } = &mut self.gathered;
+        let (places, answers) = (mem::take(places), mem::take(answers));
+        let (reads, load, bytes) = (mem::take(reads), mem::take(load), mem::take(bytes));
         let only_writes = answers.len() == steps.len() && writes.len() == steps.len();
         if only_writes && bytes > KEPT_BYTES_MAX {
             steps.iter_mut().for_each(shorten_step);
         }
-        let (steps, later) = (Arc::<[Step]>::from(steps), self.out.split_off(places[0].0));
+        let (steps, writes, later) = (share(steps), share(writes), self.out.split_off(places[0].0));
         let mut order = Order::new(steps.clone(), places, later);
         let done = if only_writes {
-            self.settle_writes(writes.into(), &answers, &mut order).await
+            self.settle_writes(writes, &answers, &mut order).await
         } else if let ([_], [answer]) = (&steps[..], &answers[..]) {
-            Box::pin(self.settle_atomic(writes.into(), *answer, &mut order)).await
+            Box::pin(self.settle_atomic(writes, *answer, &mut order)).await
         } else if reads == steps.len() {
             Box::pin(self.settle_reads(&steps, &mut order)).await
         } else if self.outlasts(&steps, load) {
@@ -164,16 +187,21 @@ impl Pipeline<'_> {
         if reads < order.steps.len() {
             self.record_batch(&order);
         }
-        let Err(mut error) = done else { return order.pop_waits };
+        let pop_waits = done.is_ok() && order.pop_waits;
+        done.unwrap_or_else(|error| self.refuse_rest(error, &mut order));
+        (self.gathered.places, self.gathered.answers) = (emptied(order.places), emptied(answers));
+        pop_waits
+    }
+
+    fn refuse_rest(&mut self, mut error: Error, order: &mut Order) {
         while !order.is_done() {
             self.refuse_for(order.steps[order.answered].is_watching(), &error);
-            self.advance(&mut order);
+            self.advance(order);
             // An unknown outcome concerns the later commands too, because they were submitted with this one.
             if error.ends_pipeline() && !error.is_outcome_unknown() {
                 error = Error::Skipped;
             }
         }
-        false
     }
 
     /// Ends the reply of a gathered command.
@@ -186,7 +214,7 @@ impl Pipeline<'_> {
 
     /// Sends the replies so far if they are due, and checks that the next gathered command may still be executed.
     async fn prepare_next(&mut self, order: &Order) -> Result<(), Error> {
-        if order.answered > 0 && self.has_replies_due() {
+        if order.answered > 0 && self.has_replies_due(fair::checkpoint()) {
             Box::pin(self.send_early()).await;
         }
         if self.budget.skips_rest() { Err(Error::Skipped) } else { Ok(()) }
@@ -242,7 +270,7 @@ impl Pipeline<'_> {
             if let Err(error) = self.read(&Command::parse(&args)?).await {
                 self.refuse(&error);
             }
-            self.record_lap(order.places[order.answered].1, 0, &args[1..]);
+            self.record_lap(order.places[order.answered].1, 0, &args[1..], Instant::now());
             self.advance(order);
         }
         Ok(())

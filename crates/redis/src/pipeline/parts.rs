@@ -12,14 +12,14 @@ use super::Pipeline;
 
 impl Pipeline<'_> {
     /// A script gets its source, and a `PUBLISH` the number of its receivers on this node.
-    pub(super) fn part(&self, command: &Command<'_>) -> Result<Part, Error> {
+    pub(super) fn part(&mut self, command: &Command<'_>) -> Result<Part, Error> {
         Ok(match &command.op {
             Op::Eval(eval) => Part::Script(eval.invocation(self.source(eval.script)?)),
             Op::Publish(publish) => {
                 let receivers = self.redis.clients.hubs.receivers(self.caller()?.scope(), publish.channel);
                 Part::Publish(Arguments::new(command.args), receivers)
             }
-            _ => Part::Command(Arguments::new(command.args)),
+            _ => Part::Command(self.gathered.arena.copy(command.args)),
         })
     }
 

@@ -42,6 +42,12 @@ impl Pipeline<'_> {
         self.read_with(&mut |transaction, reply| command.run(transaction, reply)).await
     }
 
+    /// As [`Pipeline::read`], without a first try that would only ask for a view.
+    pub(super) async fn read_on_new_view(&mut self, command: &Command<'_>) -> Result<(), Error> {
+        let need = Abort::NeedsView(self.session.database);
+        self.read_again(Ok(Some(need)), &mut |transaction, reply| command.run(transaction, reply)).await
+    }
+
     /// Most reads find the view that they need, and do not wait.
     pub(super) async fn read_with(&mut self, read: &mut Read<'_>) -> Result<(), Error> {
         self.views.keep_newer();

@@ -1,9 +1,9 @@
 //! Records a connection's commands in its caller's [journal](service::journal), and publishes its state.
 //!
-//! A command's time is a [lap](fair::Lap) of the connection's task. Gathered commands share one lap. An error is noted when it is
-//! written, and recorded once its command is known.
+//! A command's time is a [lap](fair::Lap) of the connection's task. Gathered commands share one lap, and so do quick calls of
+//! one command. An error is noted when it is written, and recorded once its command is known.
 
-use std::mem;
+use std::{mem, time::Duration};
 
 use commands::{Args, Arguments, Command, Op, Part, Step, channels::Kind, database_number};
 use fair::Lap;
@@ -24,6 +24,8 @@ const SECRET: [&str; 3] = ["auth", "hello", UNKNOWN];
 /// The most keys of one command that count towards the busiest keys.
 const SAMPLED_KEYS_MAX: usize = 16;
 const ERROR_BYTES_MAX: usize = 512;
+/// Quick calls share a lap for this part of the time that makes a command slow. A slow command may get their time too.
+const SHARED_LAP_DIVISOR: u64 = 100;
 
 /// What a connection has not recorded yet.
 #[derive(Default)]
@@ -32,6 +34,9 @@ pub(super) struct Recording {
     pub(super) name: &'static str,
     /// Consecutive calls of one command, which are counted together.
     run: (&'static str, Calls),
+    /// Until when further calls of that command share the current lap, and whether any does.
+    shared_until: Option<Instant>,
+    is_lap_shared: bool,
     failed: Option<Failed>,
     /// Whether the received commands may change more of the published state than the last command.
     changes_details: bool,
@@ -58,24 +63,43 @@ pub(super) fn shorten_step(step: &mut Step) {
 }
 
 impl Pipeline<'_> {
+    #[inline]
     pub(super) fn begin_command(&mut self, command: &Command<'_>) {
+        if self.recording.is_lap_shared && !std::ptr::eq(self.recording.name, command.spec.name) {
+            self.flush_calls();
+        }
         self.recording.name = command.spec.name;
         self.recording.changes_details |= matches!(command.op, Op::Control(_) | Op::Local(_) | Op::Select(_));
-        if journal::is_sampled()
-            && let Some(caller) = &self.session.caller
-        {
+        if journal::is_sampled() {
+            self.count_keys(command);
+        }
+    }
+
+    #[cold]
+    fn count_keys(&self, command: &Command<'_>) {
+        if let Some(caller) = &self.session.caller {
             let keys = command.keys().take(SAMPLED_KEYS_MAX);
             keys.for_each(|(key, _)| caller.journal.count_key(self.session.database, key));
         }
     }
 
     /// Records the current command, which has been answered or gathered.
-    pub(super) fn record_command(&mut self, args: Args<'_>) {
-        if self.gathered.is_empty() {
-            self.record_outcome(1, args.get(1..).unwrap_or_default());
-        } else {
-            self.record_call(args);
+    #[inline]
+    pub(super) fn record_command(&mut self, args: Args<'_>, now: Instant) {
+        if !self.gathered.is_empty() {
+            return self.record_call(args);
         }
+        let (name, args) = (self.recording.name, args.get(1..).unwrap_or_default());
+        self.record_error(name, || shorten_all(args));
+        let Recording { run, shared_until, is_lap_shared, .. } = &mut self.recording;
+        let is_repeated = std::ptr::eq(run.0, name);
+        if is_repeated && Some(now) < *shared_until {
+            (run.1.count, *is_lap_shared) = (run.1.count + 1, true);
+            return;
+        }
+        *shared_until =
+            is_repeated.then(|| now + Duration::from_nanos(self.redis.service.slow_ns / SHARED_LAP_DIVISOR));
+        self.record_lap(name, 1, args, now);
     }
 
     /// Records the call and the error of the current command. Its time belongs to the lap of a batch.
@@ -87,15 +111,17 @@ impl Pipeline<'_> {
     /// Records the error and the time of the current command, as so many calls. `args` follow its name.
     pub(super) fn record_outcome(&mut self, count: u64, args: Args<'_>) {
         self.record_error(self.recording.name, || shorten_all(args));
-        self.record_lap(self.recording.name, count, args);
+        self.record_lap(self.recording.name, count, args, Instant::now());
     }
 
     /// Ends the lap of one command.
-    pub(super) fn record_lap(&mut self, name: &'static str, count: u64, args: Args<'_>) {
-        let lap = fair::lap(Instant::now());
+    #[inline]
+    pub(super) fn record_lap(&mut self, name: &'static str, count: u64, args: Args<'_>, now: Instant) {
+        let lap = fair::lap(now);
+        self.recording.is_lap_shared = false;
         self.count_calls(name, Calls::of(count, lap));
         if lap.total_ns() >= self.redis.service.slow_ns {
-            self.record_slow(name, (lap, 1), shorten_all(args));
+            self.record_slow(name, (lap, 1), || shorten_all(args));
         }
     }
 
@@ -111,14 +137,15 @@ impl Pipeline<'_> {
             self.count_calls(name, Calls { running_ns, total_ns: running_ns + waits_ns, ..Calls::default() });
         }
         if lap.total_ns() >= self.redis.service.slow_ns {
-            self.record_slow(places[position].1, (lap, places.len()), steps[position].show(|args| shorten_all(args)));
+            let arguments = || steps[position].show(|args| shorten_all(args));
+            self.record_slow(places[position].1, (lap, places.len()), arguments);
         }
     }
 
     #[cold]
-    fn record_slow(&self, name: &str, batch: (Lap, usize), arguments: Vec<String>) {
+    fn record_slow(&self, name: &str, batch: (Lap, usize), arguments: impl FnOnce() -> Vec<String>) {
         if let Some(caller) = &self.session.caller {
-            caller.journal.add_slow(self.redis.service.env.unix_ms(), name, batch, self.excerpt(name, arguments));
+            caller.journal.add_slow(self.redis.service.env.unix_ms(), name, batch, self.excerpt(name, arguments()));
         }
     }
 
@@ -132,7 +159,10 @@ impl Pipeline<'_> {
     }
 
     fn flush_calls(&mut self) {
-        let (name, calls) = mem::take(&mut self.recording.run);
+        let (name, mut calls) = mem::take(&mut self.recording.run);
+        if mem::take(&mut self.recording.is_lap_shared) {
+            calls.add(Calls::of(0, fair::lap(Instant::now())));
+        }
         if let Some(caller) = self.session.caller.as_ref().filter(|_| !name.is_empty()) {
             caller.journal.count(name, calls);
         }
@@ -160,6 +190,13 @@ impl Pipeline<'_> {
     /// Records the noted error, if there is one, as that of this command.
     #[inline]
     pub(super) fn record_error(&mut self, name: &'static str, arguments: impl FnOnce() -> Vec<String>) {
+        if self.recording.failed.is_some() {
+            self.record_failed(name, arguments);
+        }
+    }
+
+    #[cold]
+    fn record_failed(&mut self, name: &'static str, arguments: impl FnOnce() -> Vec<String>) {
         let (Some(Failed { text, refusal }), Some(caller)) = (self.recording.failed.take(), &self.session.caller)
         else {
             return;
@@ -182,10 +219,9 @@ impl Pipeline<'_> {
         Excerpt { address, name: shorten(self.session.name.as_bytes()), arguments }
     }
 
-    /// Publishes that the connection has answered all commands. The time until `now` belongs to none.
-    pub(crate) fn await_client(&mut self, now: Instant) {
+    /// Publishes that the connection has answered all commands.
+    pub(crate) fn await_client(&mut self) {
         self.recording.changes_details = self.queue.is_some();
-        fair::lap(now);
         self.session.connection.wait_for(match () {
             () if self.queue.is_some() => WaitsFor::Exec,
             () if self.subscribed(Kind::Channel) + self.subscribed(Kind::Pattern) > 0 => WaitsFor::Message,
@@ -193,13 +229,19 @@ impl Pipeline<'_> {
         });
     }
 
+    #[inline]
     pub(super) fn publish_status(&self) {
-        let (session, status) = (&self.session, &mut *self.session.connection.status());
+        let status = &mut *self.session.connection.status();
         status.command = self.recording.name;
-        status.active_at = session.meter.received_at.unwrap_or(status.active_at);
-        if !self.recording.changes_details {
-            return;
+        status.active_at = self.session.meter.received_at.unwrap_or(status.active_at);
+        if self.recording.changes_details {
+            self.publish_details(status);
         }
+    }
+
+    #[cold]
+    fn publish_details(&self, status: &mut journal::Status) {
+        let session = &self.session;
         status.address = session.peer;
         status.protocol = if session.version == Version::Resp3 { "resp3" } else { "resp2" };
         let details = &mut status.details;
