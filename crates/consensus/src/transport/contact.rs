@@ -47,6 +47,8 @@ pub(crate) struct Contact {
     metrics: OnceLock<Metrics>,
     heard: Mutex<Option<Heard>>,
     progress: Mutex<Progress>,
+    /// This member's last quorum as the leader.
+    led: Mutex<Option<Moment>>,
     /// The members whose log has lost acknowledged entries, and when that was last seen.
     reverted: Mutex<BTreeMap<MemberId, Moment>>,
 }
@@ -75,6 +77,7 @@ impl Contact {
             metrics: OnceLock::new(),
             heard: Mutex::default(),
             progress: Mutex::default(),
+            led: Mutex::default(),
             reverted: Mutex::default(),
         }
     }
@@ -119,8 +122,11 @@ impl Contact {
     pub(crate) fn touch_age(&self) -> Option<Duration> {
         let as_leader = if self.leads() { self.own_quorum_age() } else { None };
         as_leader.or_else(|| {
-            let progress_at = self.progress.lock().unwrap_or_else(PoisonError::into_inner).at?;
-            Some(self.staleness()?.max(self.clock.age_of(progress_at)))
+            let progress_at = self.progress.lock().unwrap_or_else(PoisonError::into_inner).at;
+            let as_follower = progress_at.and_then(|at| Some(self.staleness()?.max(self.clock.age_of(at))));
+            // A leader that has just handed over has not asked its successor yet.
+            let led = *self.led.lock().unwrap_or_else(PoisonError::into_inner);
+            as_follower.into_iter().chain(led.map(|at| self.clock.age_of(at))).min()
         })
     }
 
@@ -195,7 +201,9 @@ impl Contact {
         if is_alone(&metrics) {
             return Some(Duration::ZERO);
         }
-        metrics.last_quorum_acked.map(|acked| self.clock.age_of(*acked))
+        let acked = *metrics.last_quorum_acked?;
+        *self.led.lock().unwrap_or_else(PoisonError::into_inner) = Some(acked);
+        Some(self.clock.age_of(acked))
     }
 
     fn lock(&self) -> std::sync::MutexGuard<'_, Option<Heard>> {

@@ -209,6 +209,14 @@ async fn a_leader_answers_at_once_under_its_lease_and_not_once_it_hands_over() {
     assert!(leader.read(soon()).await.is_err());
 }
 
+#[tokio::test]
+async fn a_leader_that_has_handed_over_is_in_touch_before_it_has_asked_its_successor() {
+    let (cluster, ..) = led_for_long().await;
+    let leader = cluster.member(1);
+    leader.transfer(MemberId::from(2), Duration::from_secs(10)).await.unwrap();
+    assert!(!leader.status().is_leader && leader.touch_age().is_some());
+}
+
 /// A refused condition is answered without the log only when a read could be answered under the lease.
 #[tokio::test]
 async fn what_a_condition_refuses_goes_through_no_log_while_reads_need_no_question() {
