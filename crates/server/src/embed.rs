@@ -29,7 +29,7 @@ use state::{
     ids::{NodeId, Position, ScopeId},
     query::Reader,
 };
-use storage::{View, fs::Disk};
+use storage::{View, fs::Disk, memory::MemoryView};
 use tokio::{runtime::Handle, sync::watch, task::AbortHandle};
 use uuid::Uuid;
 
@@ -205,6 +205,11 @@ impl Embedded {
         let in_values = usage(&values, scope, 0)?;
         let cache = self.node.cache().load_full();
         Some((in_values, cache.and_then(|cache| usage(&cache.group.local(), scope, cache.generation))))
+    }
+
+    /// A view of the node's Cache, if it is a member of that group.
+    pub fn cache_view(&self) -> Option<Reader<MemoryView>> {
+        self.node.cache().load().as_ref().map(|cache| cache.group.local())
     }
 
     /// Describes the cache group's registry and membership as this node sees them, for debugging.

@@ -1,5 +1,5 @@
-//! The invariants of every run, under any faults. The submodules check contents, leaders, quotas and states. The world
-//! and the clients check the rest.
+//! The invariants of every run, under any faults. The submodules check contents, leaders, quotas, states and views. The
+//! world and the clients check the rest.
 
 use std::fmt;
 
@@ -7,6 +7,7 @@ pub(crate) mod contents;
 pub(crate) mod leaders;
 pub(crate) mod quotas;
 pub(crate) mod states;
+pub(crate) mod views;
 
 /// A broken invariant.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,6 +29,8 @@ pub enum Invariant {
     OneLeader,
     /// Members that have applied the same entries have the same state.
     EqualStates,
+    /// A view shows the same rows for as long as it is held.
+    StableViews,
     /// No accepted write raises usage above the quota that it was admitted under.
     Quota,
     /// All nodes return the same data, usage matches a recount, and a listing has exactly the keys that exist.

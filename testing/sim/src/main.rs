@@ -25,7 +25,7 @@ struct Arguments {
     #[arg(long, default_value_t = 1)]
     seeds: u64,
     /// How many run at a time.
-    #[arg(long, default_value_t = 1)]
+    #[arg(long, env = "INSIDB_SIM_JOBS", default_value_t = 1)]
     jobs: usize,
     /// How long clients and faults go on in each run, in milliseconds of simulated time.
     #[arg(long, default_value_t = 8_000)]

@@ -21,6 +21,7 @@ use crate::{
         leaders::Leaders,
         quotas::{self, Quotas},
         states::States,
+        views::HeldView,
     },
     nemesis::{Fault, Nemesis},
     network::{Net, Place, Weather},
@@ -47,6 +48,8 @@ const QUOTA_BYTES_MAX: u64 = 700;
 const BURST_LEAD_NS: u64 = 10 * TICK_NS;
 /// How often the invariants of the nodes' states are checked.
 const LOOK_TICKS: u64 = 16;
+/// How long a view is held.
+const VIEW_TICKS: u64 = 256;
 /// How long the cluster may take to form, and to serve again after the faults.
 const RECOVERY_MS: u64 = 30_000;
 /// The errors of a node that has no disk space to create its store, or its log.
@@ -127,6 +130,7 @@ struct World {
     trace: Trace,
     leaders: Leaders,
     states: States,
+    view: Option<HeldView>,
     quotas: Quotas,
     ends: BTreeMap<(u64, u64), End>,
     faults: BTreeMap<String, u64>,
@@ -178,6 +182,7 @@ impl World {
             trace: options.trace.clone(),
             leaders: Leaders::default(),
             states: States::default(),
+            view: None,
             quotas: Quotas::default(),
             ends: BTreeMap::new(),
             faults: BTreeMap::new(),
@@ -294,6 +299,17 @@ impl World {
         if self.ticks.is_multiple_of(LOOK_TICKS) {
             self.look()?;
         }
+        if self.ticks.is_multiple_of(VIEW_TICKS) {
+            self.hold_next_view()?;
+        }
+        Ok(())
+    }
+
+    /// Checks the held view, and takes one of the next node.
+    fn hold_next_view(&mut self) -> Result<(), Violation> {
+        self.view.take().map_or(Ok(()), HeldView::check)?;
+        let host = &self.hosts[(self.ticks / VIEW_TICKS) as usize % self.hosts.len()];
+        self.view = host.look(Embedded::cache_view).flatten().map(|view| HeldView::new(host.place, view));
         Ok(())
     }
 
