@@ -83,7 +83,10 @@ export function keysScreen(session, signal) {
 
   function onSearch() {
     clearTimeout(typing);
+    // "Delete matches" would still delete those of the previous pattern.
+    list.inert = true;
     typing = setTimeout(() => {
+      list.inert = false;
       if (!folder || signal.aborted) return;
       const { isLiteral, prefix } = parsePattern(search.input.value);
       const pattern = isLiteral ? "" : search.input.value;

@@ -88,6 +88,11 @@ test("the Cache is searched by pattern and type, and only the counted keys are d
   await audit(page);
   await field(page, "Filter by type").selectOption("string");
   await see(page, /^1,201 matches/);
+  const isInertWhileTyping = await button(page, "Delete matches").evaluate((element) => {
+    element.ownerDocument.querySelector(".toolbar input").dispatchEvent(new Event("input"));
+    return element.closest("[inert]") !== null;
+  });
+  assert.ok(isInertWhileTyping, "the matches of the previous pattern cannot be deleted");
   await button(page, "Delete matches").click();
   await redis("SET", "user:late:profile", "");
   await confirm(page, "Delete 1,201 keys");
