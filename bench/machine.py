@@ -5,7 +5,7 @@ import os, pathlib, platform, statistics, subprocess, time
 from processes import BUILT, ENVIRONMENT, ROOT, program
 
 BLOCK_BYTES, FILE_BYTES = 512, 1 << 24
-VERSIONS = {"redis-server": ["--version"], "valkey-server": ["--version"], "etcd": ["--version"], "wrk": ["-v"]}
+VERSIONS = {"kvrocks": ["--version"], "redis-server": ["--version"], "valkey-server": ["--version"], "etcd": ["--version"], "wrk": ["-v"]}
 # These keep nothing through a loss of power, and "sync" in no time.
 IN_MEMORY = ("tmpfs", "ramfs")
 

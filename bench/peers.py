@@ -133,7 +133,8 @@ def bare(scratch, options):
 def redis(name, scratch, *settings, server="redis-server"):
     home, port = scratch / name, free_port()
     home.mkdir()
-    command = [program(server), "--port", port, "--bind", "127.0.0.1", "--dir", home, "--save", "", *settings]
+    no_snapshots = () if server == "kvrocks" else ("--save", "")
+    command = [program(server), "--port", port, "--bind", "127.0.0.1", "--dir", home, *no_snapshots, *settings]
     process = Process(name, command, scratch / f"{name}.log")
     process.wait_for(name, lambda: is_open(port))
     return [Peer(name, [process], "redis", f"127.0.0.1:{port}")]

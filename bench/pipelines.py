@@ -1,6 +1,7 @@
-"""Commands, scripts, pipelines and transactions of Redis clients on one node, beside Valkey or Redis"""
+"""Commands, scripts, pipelines and transactions of Redis clients on one node, beside Valkey or Redis, and Kvrocks"""
 
 import contextlib
+import os
 import re
 import statistics
 from collections.abc import Callable
@@ -77,14 +78,15 @@ class Rival:
 
 
 def estimate(arguments: Any) -> float:
-    return 10 + arguments.rounds * (1 + len(LOADS) * 2 * (arguments.seconds + 0.3))
+    return 10 + arguments.rounds * (1 + len(LOADS) * 3 * (arguments.seconds + 0.3))
 
 
 def run(context: Any) -> list[Table]:
     rival = Rival.find(context)
-    rows = measure(context, rival, LOADS, fill)
+    rows = measure(context, rival, LOADS, fill, with_kvrocks=True)
     means = [mean("single commands", [rows[what] for what in COMMANDS]), mean("all", list(rows.values()))]
-    return [Table(f"{CONNECTIONS} connections, {KEYS:,} keys, values of {VALUE_BYTES} bytes", columns(rival), list(rows.values())),
+    both = [*columns(rival), ("Kvrocks /s", "kvrocks", 0), ("ratio to Kvrocks", "kvrocks_ratio", 2)]
+    return [Table(f"{CONNECTIONS} connections, {KEYS:,} keys, values of {VALUE_BYTES} bytes", both, list(rows.values())),
             Table(f"Ratios to {rival.name} {rival.version}",
                   [("loads", "what", None), ("count", "count", 0), ("geometric mean", "mean", 2), ("lowest", "lowest", 2)], means)]
 
@@ -95,19 +97,35 @@ def start_ours(stack: contextlib.ExitStack, data: Path, insid: Path | None = Non
     return Target([addresses["resp"]], [process], peers.root_key(data))
 
 
-def measure(context: Any, rival: Rival, loads: dict[str, Load], prepare: Callable[[Target], None]) -> dict[str, dict[str, Any]]:
+def start_kvrocks(stack: contextlib.ExitStack, context: Any) -> Target | None:
+    if not program("kvrocks"):
+        context.note("NOT MEASURED: Kvrocks is not installed.")
+        return None
+    context.note(f"{machine.version('kvrocks')} syncs every write, and has one worker for each processor.")
+    settings = "--rocksdb.write_options.sync", "yes", "--workers", str(os.cpu_count())
+    return Rival("kvrocks", "Kvrocks", "").start(stack, context, "kvrocks", *settings)
+
+
+def measure(context: Any, rival: Rival, loads: dict[str, Load], prepare: Callable[[Target], None],
+            with_kvrocks: bool = False) -> dict[str, dict[str, Any]]:
     """Runs each load against new servers, and returns its row."""
     context.note(f"{rival.name} runs with `appendfsync always` in the durable rows, and without persistence in the others.")
     with contextlib.ExitStack() as stack:
         ours = start_ours(stack, context.scratch / "insid")
         durable, in_memory = rival.start(stack, context, "fsync", *SYNC_ALWAYS), rival.start(stack, context, "memory")
-        for target in (ours, durable, in_memory):
+        kvrocks = start_kvrocks(stack, context) if with_kvrocks else None
+        for target in filter(None, (ours, durable, in_memory, kvrocks)):
             prepare(target)
-        pairs = {what: (Series(f"{what}, InsiDB", ours, load, CONNECTIONS),
-                        Series(f"{what}, {rival.name}", durable if what.startswith("durable") else in_memory, load, CONNECTIONS))
+        sides = {what: (Series(f"{what}, InsiDB", ours, load, CONNECTIONS),
+                        Series(f"{what}, {rival.name}", durable if what.startswith("durable") else in_memory, load, CONNECTIONS),
+                        Series(f"{what}, Kvrocks", kvrocks, load, CONNECTIONS) if kvrocks and load.database == VALUE_STORE else None)
                  for what, load in loads.items()}
-        resp.rounds(context, [series for pair in pairs.values() for series in pair])
-    return {what: compare(what, *pair) for what, pair in pairs.items()}
+        resp.rounds(context, [series for side in sides.values() for series in side if series])
+    rows = {}
+    for what, (mine, theirs, third) in sides.items():
+        beside = compare(what, mine, third)
+        rows[what] = compare(what, mine, theirs) | {"kvrocks": beside.get("theirs"), "kvrocks_ratio": beside.get("ratio")}
+    return rows
 
 
 def fill(target: Target) -> None:

@@ -12,7 +12,8 @@ BUILT = pathlib.Path(os.environ.get("INSIDB_BENCH_BIN_DIR") or
                      pathlib.Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")) / "release").resolve()
 
 # What in this environment is about this program, or about clients, and no setting of a node.
-NO_SETTINGS = ("INSIDB_BENCH_BIN_DIR", "INSIDB_BENCH_VALKEY", "INSIDB_URL", "INSIDB_ADMIN_URL", "INSIDB_API_KEY", "INSIDB_INSTANCE_SECRET")
+NO_SETTINGS = ("INSIDB_BENCH_BIN_DIR", "INSIDB_BENCH_VALKEY", "INSIDB_BENCH_KVROCKS", "INSIDB_URL", "INSIDB_ADMIN_URL", "INSIDB_API_KEY",
+               "INSIDB_INSTANCE_SECRET")
 ENVIRONMENT = {name: value for name, value in os.environ.items() if name not in NO_SETTINGS} | {"INSIDB_LOG_LEVEL": "warn"}
 
 # How to get what is not there.
@@ -32,9 +33,10 @@ class OutOfTime(Exception):
 def program(name):
     """The path of a program, or none when it is not there."""
     ours = {"insid": BUILT / "insid", "insic": BUILT / "insic", "bare": BUILT / "examples" / "bare"}
-    if name == "valkey-server" and (named := os.environ.get("INSIDB_BENCH_VALKEY")):
+    variable = {"valkey-server": "INSIDB_BENCH_VALKEY", "kvrocks": "INSIDB_BENCH_KVROCKS"}.get(name)
+    if variable and (named := os.environ.get(variable)):
         if not (path := shutil.which(named)):
-            raise SystemExit(f"INSIDB_BENCH_VALKEY is {named}, which is not a program: set it to the path of valkey-server")
+            raise SystemExit(f"{variable} is {named}, which is not a program: set it to the path of {name}")
         return path
     return shutil.which(str(ours.get(name, name)))
 
