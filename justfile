@@ -17,6 +17,10 @@ release KEY DIR="target/dist" PROGRAMS="":
     deploy/release.sh {{quote(DIR)}} {{quote(PROGRAMS)}}
     deploy/sign.sh {{quote(KEY)}} {{quote(DIR)}}
 
+# All that is too long for CI: planted bugs, 1,000 seeds, fuzzers, the rolling upgrade and the SDK's interface. It resumes.
+release-check *WORDS:
+    testing/release-check.sh {{WORDS}}
+
 # Restore a backup, or the newest of a directory, on loopback and compare it. Builds the programs unless they are installed.
 restore-drill BACKUP:
     @command -v insid >/dev/null || cargo build --release --bin insid --bin insic

@@ -1,0 +1,69 @@
+#!/usr/bin/env bash
+# Runs the checks that are too long for CI on the committed code, and prints one table.
+#
+#   testing/release-check.sh              all checks that this code has not passed yet
+#   testing/release-check.sh fuzz sdk     only those whose names contain one of these words
+#   testing/release-check.sh --table      none
+#
+# Results and logs stay in target/release-check. They count until a file changes that is not documentation.
+# The exit code is 0 only once every check has passed.
+set -uo pipefail
+cd "$(dirname "$0")/.." || exit 2
+fuzz_seconds=180
+code=(. ':!*.md' ':!docs')
+
+if [ -n "$(git status --porcelain -- "${code[@]}")" ]; then
+    echo "release-check.sh: the code differs from HEAD. Commit or stash the changes." >&2
+    exit 2
+fi
+version=$(git ls-files --stage -- "${code[@]}" | git hash-object --stdin) || exit 2
+results=$(realpath -m "${CARGO_TARGET_DIR:-target}/release-check/${version:0:12}")
+mkdir -p "$results" || exit 2
+words=("$@") rows=() missing=0 selected=0
+trap 'echo "Interrupted. Run the command again to resume." >&2; exit 130' INT TERM
+
+is_selected() {
+    for word in "${words[@]}"; do [[ $1 == *"$word"* ]] && return; done
+    [ ${#words[@]} -eq 0 ]
+}
+
+# check NAME COMMAND...
+check() {
+    local name=$1 verdict=pending seconds=- began=$SECONDS
+    [ -s "$results/$name" ] && read -r verdict seconds <"$results/$name"
+    if is_selected "$name" && ((++selected)) && [ "$verdict" != passed ]; then
+        echo "running $name" >&2
+        # A check that skips itself has not passed, even if CI allows that.
+        if "${@:2}" >"$results/$name.log" 2>&1 && ! grep --quiet '^SKIPPED ' "$results/$name.log"; then
+            verdict=passed
+        else
+            verdict=FAILED
+            tail -n 5 "$results/$name.log" >&2
+        fi
+        seconds=$((SECONDS - began))
+        echo "$verdict $seconds" >"$results/$name"
+    fi
+    [ "$verdict" = passed ] || missing=$((missing + 1))
+    rows+=("$name" "$verdict" "$seconds")
+}
+
+export INSIDB_NO_SKIPS=1
+check sdk-interface .ci/sdk-interface.sh
+check upgrade testing/upgrade.sh
+for file in fuzz/fuzz_targets/*.rs; do
+    target=$(basename "$file" .rs)
+    check "fuzz-$target" env -u CARGO_TARGET_DIR fuzz/run.sh $fuzz_seconds "$target"
+done
+for first in $(seq 1 100 1000); do
+    check "seeds-$first-$((first + 99))" \
+        cargo run --locked --bin insidb-sim -- --seed "$first" --seeds 100 --jobs "$(nproc)" --keep-going
+done
+check mutations env INSIDB_MUTATIONS_RESULTS="$results/mutations.d" mutations/run.sh
+
+printf '%-20s %-8s %7s\n' check verdict seconds "${rows[@]}"
+echo "$(git log -1 --format=%h): $missing checks have not passed. The logs are in $results."
+if [ $selected -eq 0 ] && [ "$*" != --table ]; then
+    echo "release-check.sh: no check matches '$*'. The table has their names." >&2
+    exit 2
+fi
+[ $missing -eq 0 ]
