@@ -204,14 +204,21 @@ pub(crate) fn describe_service(error: &service::Error) -> (&'static str, Cow<'st
         }
         service::Error::NoQuorum => (MASTERDOWN, "the leader cannot reach a majority; nothing was done"),
         service::Error::OutcomeUnknown => ("ERR", "outcome unknown: the write may have been done"),
-        service::Error::MemoryFull => ("OOM", "the node's cache memory is full; nothing was done"),
+        service::Error::MemoryFull => (
+            "OOM",
+            "the node's cache memory is full; nothing was done. Its limits are cache_bytes_max and cache_overhead_bytes_max",
+        ),
         service::Error::DiskFull => ("MISCONF", "the disk of the node is full; nothing was done, and reads go on"),
         service::Error::AddressForbidden | service::Error::AddressUnnamed => {
             ("ERR", "This address may not use this node (see permitted_ips)")
         }
         service::Error::RateLimited(_) | service::Error::AddressRateLimited(_) => return Error::RateLimited.describe(),
         service::Error::Unauthorized | service::Error::ApiKeyGone => ("NOAUTH", "Authentication required."),
-        service::Error::Overloaded | service::Error::Fenced => ("ERR", OVERLOADED),
+        service::Error::Fenced => ("ERR", OVERLOADED),
+        service::Error::Overloaded => {
+            let advice = "SLOWLOG shows whether it has waited for other commands of this API key";
+            return ("ERR", format!("{OVERLOADED}. {advice}").into());
+        }
         service::Error::Exhausted(Resource::Connections) => ("ERR", TOO_MANY_CLIENTS),
         service::Error::ConnectionLimit(max) => {
             return ("ERR", format!("{TOO_MANY_CLIENTS}: this API key may have {max} on each node; close one").into());

@@ -215,7 +215,8 @@ impl Worker {
     ) -> Result<Attempt, Error> {
         if matches!(error, service::Error::OutcomeUnknown) {
             // The other jobs have only read, but they may have seen writes that were lost.
-            responses.fill_with(|| Response::of(Failure::NoQuorum));
+            let is_slow = self.executor.service.has_quorum(batch.store);
+            responses.fill_with(|| Response::of(if is_slow { Failure::Overloaded } else { Failure::NoQuorum }));
             writers.iter().for_each(|at| responses[*at] = Response::of(Failure::OutcomeUnknown));
             return Ok(Attempt::Done(responses));
         }

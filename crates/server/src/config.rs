@@ -255,8 +255,8 @@ settings! {
     log_level: String = "info".to_owned();
     /// The log format: "text", "json", or "auto" for text on a terminal and JSON elsewhere.
     log_format: LogFormat = LogFormat::Auto;
-    /// The number of tenants that have Prometheus metrics of their own: those with the most requests at this node in
-    /// the last hour. /metrics needs no key and shows their names. 0: none.
+    /// The number of tenants that have Prometheus metrics of their own: those with the most requests and processor time at
+    /// this node in the last hour. /metrics needs no key and shows their names. 0: none.
     metrics_tenants_max: usize = 20;
     /// A request that takes this long enters its tenant's slow log. 0: every request.
     slow_request_ms: u64 = 10;

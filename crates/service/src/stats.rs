@@ -244,13 +244,13 @@ impl Stats {
 }
 
 impl History {
-    /// The `limit` scopes with the most requests since the minute `first` began, and their counts since then.
+    /// The `limit` scopes with the [most work](Counts::work) since the minute `first` began, and their counts since then.
     fn busiest(&self, first: i64, limit: usize) -> Vec<(ScopeId, Counts)> {
         let totals = self.scopes.iter().map(|(id, scope)| (*id, scope.meter.counts().since(&scope.at_start(first))));
         let mut totals: Vec<_> = totals
             .filter(|(id, total)| *total != Counts::default() || self.scopes[id].meter.holdings().connections > 0)
             .collect();
-        totals.sort_by_cached_key(|(id, total)| (Reverse(total.requests()), *id));
+        totals.sort_by_cached_key(|(id, total)| (Reverse(total.work()), *id));
         totals.truncate(limit);
         totals
     }

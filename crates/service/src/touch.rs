@@ -22,6 +22,8 @@ pub const OUTAGE_TIME_MAX: Duration = Duration::from_secs(5);
 /// A member that was last in touch this long ago is in an outage. An idle follower checks only once a second, and may
 /// then have to wait for an election.
 const TOUCH_AGE_MAX: Duration = Duration::from_secs(3);
+/// Several heartbeats, and less than a command's deadline.
+const QUORUM_AGE_MAX: Duration = Duration::from_millis(250);
 
 const STORES: [(Keyspace, &str); 2] = [(Keyspace::Values, "Value Store"), (Keyspace::Cache, "Cache")];
 
@@ -64,10 +66,18 @@ impl Service {
 
     /// Whether this node is in touch with a store now.
     pub fn is_in_touch(&self, store: Keyspace) -> bool {
-        let age = match store {
+        self.touch_age(store).is_some_and(|age| age < TOUCH_AGE_MAX) && self.callers.check_lease().is_ok()
+    }
+
+    /// Whether this node leads a store and has just had a quorum. A commit that times out then was only slow.
+    pub fn has_quorum(&self, store: Keyspace) -> bool {
+        self.leads(store) && self.touch_age(store).is_some_and(|age| age < QUORUM_AGE_MAX)
+    }
+
+    fn touch_age(&self, store: Keyspace) -> Option<Duration> {
+        match store {
             Keyspace::Values => self.values.touch_age(),
             Keyspace::Cache => self.cache.load().as_ref().and_then(|cache| cache.group.touch_age()),
-        };
-        age.is_some_and(|age| age < TOUCH_AGE_MAX) && self.callers.check_lease().is_ok()
+        }
     }
 }

@@ -102,6 +102,7 @@ impl Service {
         match done {
             Ok(_) => Ok(()),
             // No write of the client has been submitted, so a retry is safe: do not report an unknown outcome.
+            Err(consensus::Error::OutcomeUnknown) if self.has_quorum(keyspace) => Err(Error::Overloaded),
             Err(consensus::Error::OutcomeUnknown) => Err(Error::NoQuorum),
             Err(error) => Err(error.into()),
         }

@@ -181,6 +181,11 @@ impl Counts {
         self.0[LATENCIES..].iter().sum()
     }
 
+    /// The requests, and one more for each 0.1 ms of processor time. So a few costly requests weigh as much as many cheap ones.
+    pub(super) fn work(&self) -> u64 {
+        self.requests() + self.1[0] / 100
+    }
+
     /// The sum of consecutive periods.
     pub fn sum(periods: &[Self]) -> Self {
         Self(

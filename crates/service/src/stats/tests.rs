@@ -107,3 +107,12 @@ fn measure_memory() {
     }
     println!("10,000 tenants after two hours: {} MiB", resident_mib() - before);
 }
+
+#[test]
+fn a_scope_with_one_costly_request_is_among_the_busiest() {
+    let stats = Stats::new(Duration::ZERO, 0);
+    request(&stats, 1, 200);
+    request(&stats, 2, 1);
+    stats.meter(scope(2)).share.charge(Duration::from_secs(1));
+    assert_eq!(stats.busiest_meters(1)[0].0, scope(2));
+}
