@@ -7,12 +7,15 @@ spent in a function and in all that it calls, by the calls of one phase:
     get, set         the request's way through the HTTP layers to the answer, without hyper and without other tasks
     apply            one entry with one set, from the log into the state
     append           the sync thread's part of one set: the record, and its way to the disk
+    redis get, redis set, redis script
+                     the tasks of the connection and of the executor, without Raft
+    redis gets       the same for a pipeline of 16 gets
 
 More than 5 % above `instructions.json` is a failure, which names the function; a change that is worth its instructions changes
 that file (`--update`). They are counts of the program that the tests run: less noise than any clock has.
 """
 
-import argparse, http.client, json, pathlib, re, subprocess, sys, tempfile
+import argparse, http.client, json, pathlib, re, socket, subprocess, sys, tempfile
 
 import admin, peers
 from processes import ENVIRONMENT, ROOT, Process
@@ -27,6 +30,17 @@ PATHS = {
     "apply": ("set", "consensus::apply::state_machine::Machine<E>::apply_chunk"),
     "append": ("set", "consensus::log::disk::writer::Writer::write"),
 }
+LIMITER = "local n = redis.call('INCR', KEYS[1]) if n == 1 then redis.call('PEXPIRE', KEYS[1], 600000) end return n"
+# By phase: a Redis command, how many of it make a pipeline, and the lines of each reply.
+REDIS = {
+    "redis get": (("GET", "key:0000000000000001"), 1, 2),
+    "redis gets": (("GET", "key:0000000000000001"), 16, 2),
+    "redis set": (("SET", "key:0000000000000001", "x" * 100), 1, 1),
+    "redis script": (("EVAL", LIMITER, "1", "rate"), 1, 1),
+}
+PATHS |= {phase: (phase, "<fair::task::Task<F> as core::future::future::Future>::poll") for phase in REDIS}
+# The machine's speed decides how often a poll outlasts its slice, so the change of thread is not counted.
+END_OF_SLICE = "fair::task::Running::end_slice"
 
 
 def main():
@@ -40,10 +54,10 @@ def main():
         BASELINE.write_text(json.dumps(found, indent=1) + "\n")
     expected = json.loads(BASELINE.read_text())
     grown = []
-    print(f"{'path':8} {'expected':>10} {'found':>10}")
+    print(f"{'path':12} {'expected':>10} {'found':>10}")
     for path, instructions in found.items():
         growth = instructions / expected[path] - 1
-        print(f"{path:8} {expected[path]:10,} {instructions:10,} {growth:+7.1%}")
+        print(f"{path:12} {expected[path]:10,} {instructions:10,} {growth:+7.1%}")
         if growth > GROWTH_MAX:
             grown.append(path)
     if grown:
@@ -54,7 +68,7 @@ def count(insid, scratch):
     """Instructions of one operation, by path."""
     data = scratch / "data"
     command = ["valgrind", "--tool=callgrind", "--quiet", f"--callgrind-out-file={scratch}/counts", f"--log-file={scratch}/valgrind",
-               insid, "dev", "--data-dir", data, "--public", "127.0.0.1:0", "--private", "127.0.0.1:0"]
+               insid, "dev", "--data-dir", data, "--public", "127.0.0.1:0", "--private", "127.0.0.1:0", "--resp", "127.0.0.1:0"]
     # Under valgrind, the machine's speed would decide how many requests enter the slow log.
     node = Process("insid under valgrind", command, scratch / "insid.log", ENVIRONMENT | {"INSIDB_SLOW_REQUEST_MS": "60000"})
     try:
@@ -71,13 +85,22 @@ def count(insid, scratch):
                 getattr(client, phase)()
             control(f"--dump={phase}", node.child.pid)
             costs[phase] = inclusive(scratch / f"counts.{dump}")
+        redis = RedisClient(addresses["resp"], key)
+        for dump, (phase, load) in enumerate(REDIS.items(), len(costs) + 1):
+            redis.warm_up(*load)
+            control("--zero", node.child.pid)
+            for _ in range(REQUESTS):
+                if error := redis.ask(*load):
+                    sys.exit(f"{phase} was answered {error!r}")
+            control("--dump", node.child.pid)
+            costs[phase] = inclusive(scratch / f"counts.{dump}")
     finally:
         node.kill()
     found = {}
     for path, (phase, function) in PATHS.items():
         if function not in costs[phase]:
             sys.exit(f"{function} was not called in the phase {phase}, or has another name: look after PATHS")
-        found[path] = round(costs[phase][function] / REQUESTS)
+        found[path] = round((costs[phase][function] - (costs[phase].get(END_OF_SLICE, 0) if phase in REDIS else 0)) / REQUESTS)
     return found
 
 
@@ -101,6 +124,33 @@ class Client:
 
     def set(self):
         self.ask("POST", f"{admin.BASE}/vs", self.body)
+
+
+class RedisClient:
+    """The same tenant with one Redis connection."""
+
+    def __init__(self, address: str, key: str) -> None:
+        host, port = address.split(":")
+        self.stream = socket.create_connection((host, int(port)), timeout=60).makefile("rwb")
+        self.warm_up(("AUTH", key), 1, 1)
+
+    def warm_up(self, words: tuple[str, ...], count: int, lines: int) -> None:
+        """The first commands may time out, while valgrind translates their code."""
+        for _ in range(20):
+            self.ask(words, count, lines)
+
+    def ask(self, words: tuple[str, ...], count: int, lines: int) -> bytes:
+        """Returns the last error, which is empty if there was none."""
+        self.stream.write((f"*{len(words)}\r\n" + "".join(f"${len(word)}\r\n{word}\r\n" for word in words)).encode() * count)
+        self.stream.flush()
+        error = b""
+        for _ in range(count):
+            first = self.stream.readline() or b"-the connection has ended"
+            if first.startswith(b"-"):
+                error = first
+            elif lines > 1:
+                self.stream.readline()
+        return error
 
 
 def control(what, pid):
