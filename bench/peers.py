@@ -140,12 +140,16 @@ def redis(name, scratch, *settings, server="redis-server"):
     return [Peer(name, [process], "redis", f"127.0.0.1:{port}")]
 
 
+def valkey_or_redis() -> str:
+    return "valkey-server" if program("valkey-server") else "redis-server"
+
+
 def redis_fsync(scratch, _):
-    return redis("redis-fsync", scratch, "--appendonly", "yes", "--appendfsync", "always")
+    return redis("redis-fsync", scratch, "--appendonly", "yes", "--appendfsync", "always", server=valkey_or_redis())
 
 
 def redis_memory(scratch, _):
-    return redis("redis-memory", scratch, "--appendonly", "no")
+    return redis("redis-memory", scratch, "--appendonly", "no", server=valkey_or_redis())
 
 
 def etcd(scratch, _):
