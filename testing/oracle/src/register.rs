@@ -31,7 +31,7 @@ pub enum Request {
     Bump(i64),
     /// Removes the key if it holds this value. Clients never send this: it models the expiry of a value. For each write
     /// with a time to live, the test records an answered `Expire` that spans the earliest to the latest possible expiry
-    /// time.
+    /// time. That is `u64::MAX` if the value may never expire.
     Expire(i64),
 }
 

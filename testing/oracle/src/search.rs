@@ -84,6 +84,8 @@ pub(crate) fn check(operations: &[Sent<'_>]) -> Result<(), Finding> {
 
 fn call(&Sent { operation, pipeline }: &Sent<'_>) -> Option<Call> {
     let returned = match operation.outcome {
+        // An expiry without a latest time need never happen. As an answer, it would be tried in every state.
+        Outcome::Known { returned_ns: u64::MAX, .. } if matches!(operation.request, Request::Expire(_)) => None,
         Outcome::Known { returned_ns, answer, .. } => Some((returned_ns, answer)),
         Outcome::Unknown => None,
         Outcome::Refused => return None,

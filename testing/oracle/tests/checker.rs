@@ -119,6 +119,15 @@ fn a_write_without_an_answer_may_change_a_value_before_it_expires() {
 }
 
 #[test]
+fn many_values_that_may_expire_at_any_time_do_not_slow_the_search() {
+    let expiring =
+        |value| [unanswered(0, Request::Set(value)), answered(1, u64::MAX, Request::Expire(value), Answer::Done)];
+    let then = |last| Vec::from_iter((100..140).flat_map(expiring).chain([set(2, 3, 1), get(4, 5, last)]));
+    is_good(&then(None));
+    is_bad(&then(Some(2)));
+}
+
+#[test]
 fn stale_reads_lost_writes_and_doubled_bumps_are_found() {
     // A stale read, from another node.
     is_bad(&[set(0, 1, 1), set(2, 3, 2), get(4, 5, Some(1))]);
@@ -436,13 +445,13 @@ fn happened(drawn: &[Drawn]) -> Vec<Operation> {
     let mut content = None;
     let mut history = Vec::new();
     for (request, called, length, _, is_answered, takes_effect) in order {
-        let is_answered = &(*is_answered || matches!(request, Request::Expire(_)));
         let (next, answer) = request.apply(content);
         if *is_answered || *takes_effect {
             content = next;
         }
         history.push(match is_answered {
             true => answered(*called, called + length, *request, answer),
+            false if matches!(request, Request::Expire(_)) => answered(*called, u64::MAX, *request, answer),
             false => unanswered(*called, *request),
         });
     }

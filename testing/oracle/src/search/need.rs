@@ -71,6 +71,12 @@ impl Needs {
                 _ => {}
             }
         }
+        // A value that may expire can explain any later answer that needs an absent key.
+        for call in unanswered {
+            if let Request::Expire(value) = call.request {
+                needs.mention(Some(value), answered.len());
+            }
+        }
         needs.look_from_above();
         // A compare-and-swap with unknown outcome keeps its old value relevant for as long as its new value is
         // relevant.

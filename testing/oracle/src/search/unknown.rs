@@ -144,10 +144,10 @@ impl Unknowns {
             Request::Cas { old, new } => {
                 (Some(Some(new)), needs.last_of(new).max(needs.last_refuted(Some(old))), Spent::Nothing)
             }
-            Request::Delete => (Some(None), usize::MAX, Spent::Nothing),
+            Request::Delete | Request::Expire(_) => (Some(None), usize::MAX, Spent::Nothing),
             Request::Bump(_) => (None, usize::MAX, Spent::Nothing),
-            // Never unknown: such reads are dropped, and expiries are always recorded as answered.
-            Request::Get | Request::Expire(_) => (None, 0, Spent::Nothing),
+            // Never unknown: such reads are dropped.
+            Request::Get => (None, 0, Spent::Nothing),
         };
         if let Some(written) = written {
             self.writers.entry(written).or_default().push(number);
@@ -262,10 +262,13 @@ impl Looking<'_> {
     /// Uses a write that produces the needed value, and then searches for that write's own precondition.
     fn write(&mut self, kind: usize, used: &mut Used, later: &mut Vec<Request>) {
         let needs = match self.unknowns.kinds[kind].request {
+            // The chain would make the key absent twice.
+            Request::SetNx(_) if later.iter().any(|request| matches!(request, Request::Expire(_))) => return,
             Request::SetNx(_) => Some(Goal::Exactly(None)),
+            Request::Expire(value) => Some(Goal::Exactly(Some(value))),
             Request::Cas { old, new } if old != new => Some(Goal::Exactly(Some(old))),
             Request::Cas { .. } => return,
-            Request::Set(_) | Request::Delete | Request::Get | Request::Bump(_) | Request::Expire(_) => None,
+            Request::Set(_) | Request::Delete | Request::Get | Request::Bump(_) => None,
         };
         self.with(kind, used, later, |looking, used, later| match needs {
             Some(goal) => looking.look(goal, used, later),
@@ -332,12 +335,7 @@ impl Looking<'_> {
 /// The value that a request needs in order to take effect.
 fn needed(request: Request) -> Content {
     match request {
-        Request::Cas { old, .. } => Some(old),
-        Request::Get
-        | Request::Set(_)
-        | Request::SetNx(_)
-        | Request::Delete
-        | Request::Bump(_)
-        | Request::Expire(_) => None,
+        Request::Cas { old, .. } | Request::Expire(old) => Some(old),
+        Request::Get | Request::Set(_) | Request::SetNx(_) | Request::Delete | Request::Bump(_) => None,
     }
 }
