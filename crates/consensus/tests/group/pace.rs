@@ -185,6 +185,8 @@ async fn the_reserve_of_memory_is_kept_for_those_who_write_little() {
     let mut waits = Box::pin(group.submit(large(), soon()));
     assert!(timeout(Duration::from_millis(100), &mut waits).await.is_err(), "its ration is used up");
     group.submit(bump(), soon()).await.unwrap();
+    // The large write has made a second checkpoint due, which may begin before the waiting write gets its turn.
+    go_on.send(End::Written).unwrap();
     go_on.send(End::Written).unwrap();
     waits.await.unwrap();
     group.shutdown().await;
