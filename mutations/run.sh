@@ -2,25 +2,32 @@
 # Puts one deliberate bug after another into a clean tree of HEAD and demands that the suite finds it: see README.md.
 #   mutations/run.sh               all of them
 #   mutations/run.sh 07 fence      those whose names contain one of these
-# What was built stays in target/mutations (or CARGO_TARGET_DIR), and what was said, in target/mutations-said.
+# The tree and its builds stay in target/mutations, and the commands' output in target/mutations-said.
 # With INSIDB_MUTATIONS_RESULTS, the output goes to that directory, and a run resumes from the results there.
 set -uo pipefail
 top=$(git -C "$(dirname "$0")" rev-parse --show-toplevel) || exit 2
-export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-$top/target/mutations}
+target=$(realpath -m "${CARGO_TARGET_DIR:-$top/target}")
+# Cargo goes by modification times, so in a shared directory it would take a build with a bug for one of the real tree.
+export CARGO_TARGET_DIR=$target/mutations
 export INSIDB_SIM_JOBS=${INSIDB_SIM_JOBS:-$(nproc)} CARGO_PROFILE_DEV_DEBUG=0
-said=${INSIDB_MUTATIONS_RESULTS:-$top/target/mutations-said}
+said=${INSIDB_MUTATIONS_RESULTS:-$target/mutations-said}
 [ -n "${INSIDB_MUTATIONS_RESULTS:-}" ] || rm -f "$said/passed"
 # No command takes as long on two slow cores; a bug may well make something wait for ever.
 seconds_max=2400
 
-home=$(mktemp -d) && tree=$home/tree && mkdir -p "$said" || exit 2
-git -C "$top" worktree add --quiet --detach "$tree" HEAD || exit 2
-trap 'git -C "$top" worktree remove --force "$tree"; rm -rf "$home"' EXIT
+mkdir -p "$said" "$CARGO_TARGET_DIR" && exec 3>"$CARGO_TARGET_DIR/lock" || exit 2
+flock --nonblock 3 || { echo "another run uses $CARGO_TARGET_DIR. Wait for it to end." >&2; exit 2; }
+# All bugs and runs share one tree, so that only changed files are built again.
+tree=$CARGO_TARGET_DIR/tree
+commit=$(git -C "$top" rev-parse HEAD) || exit 2
+[ -d "$tree/.git" ] || git clone --quiet --shared --no-checkout "$top" "$tree" || exit 2
+reset() { git -C "$tree" checkout --quiet --force --detach "$commit" && git -C "$tree" clean --quiet --force -d; }
+reset || exit 2
 
 # The value of a line of a patch's header.
 field() { sed -n '/^diff --git/q; s/^'"$2"': //p' "$1"; }
 # Runs a command of a header in the tree; what it says goes to the file.
-run() { (cd "$tree" && timeout "$seconds_max" bash -c "$1") >"$2" 2>&1; }
+run() { (cd "$tree" && timeout "$seconds_max" bash -c "$1") </dev/null >"$2" 2>&1 3>&-; }
 # Whether a command has passed without a bug, or a bug was caught.
 has_passed() { grep --quiet --no-messages --line-regexp --fixed-strings -- "$1" "$said/passed"; }
 
@@ -44,9 +51,7 @@ printf '\n%-36s %-9s %7s  %s\n' mutation verdict seconds said
 for patch in "${patches[@]}"; do
     name=$(basename "$patch" .patch)
     has_passed "$name" && printf '%-36s caught earlier\n' "$name" && continue
-    # Not a tree of its own each: what a patch does not touch need not be built again.
-    git -C "$tree" checkout --quiet --force HEAD && git -C "$tree" clean --quiet --force -d || exit 2
-    git -C "$tree" apply "$patch" || exit 2
+    reset && git -C "$tree" apply "$patch" || exit 2
     began=$SECONDS
     if run "$(field "$patch" Command)" "$said/$name"; then
         verdict=SURVIVED
