@@ -53,14 +53,16 @@ pub(crate) type Change = Option<Bytes>;
 struct Bounds {
     /// The maximum size of a leaf's keys and values. A leaf with one row may exceed it.
     leaf_bytes: usize,
+    /// The most rows of a leaf.
+    leaf_rows: usize,
     /// The longest value that a leaf stores inline. Longer values are shared between copies of the leaf.
     inline_bytes: usize,
     /// The most children of a branch.
     branch_children: usize,
     /// The maximum size of a branch's separators. A branch with few children may exceed it.
     branch_bytes: usize,
-    /// The size at which an undo log is full.
-    undo_bytes: usize,
+    /// The sizes of the smallest and the largest undo log.
+    undo_bytes: [usize; 2],
 }
 
 impl Bounds {
@@ -68,8 +70,17 @@ impl Bounds {
     /// stored once. Leaves of 2048 or 1024 bytes raise that to 149 or 159 bytes, and make a scan a fifth slower or
     /// twice as slow. Larger leaves gain little. With 32 or 64 children, a lookup is a tenth faster, but an insert
     /// is a tenth or a third slower, because copying a branch increments every child's reference count.
-    const STANDARD: Self =
-        Self { leaf_bytes: 4096, inline_bytes: 512, branch_children: 16, branch_bytes: 4096, undo_bytes: 4 << 20 };
+    ///
+    /// The bound on rows keeps a transaction's copies small if rows are short. The allocator retains that memory once for
+    /// each thread that has written.
+    const STANDARD: Self = Self {
+        leaf_bytes: 4096,
+        leaf_rows: 64,
+        inline_bytes: 512,
+        branch_children: 16,
+        branch_bytes: 4096,
+        undo_bytes: [128 << 10, 4 << 20],
+    };
 }
 
 /// The position at which an oversized node is split.

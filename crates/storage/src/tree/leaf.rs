@@ -47,6 +47,11 @@ impl Leaf {
         self.cells().len()
     }
 
+    /// Whether the leaf must be split.
+    pub(super) fn is_over(&self, bounds: &Bounds) -> bool {
+        self.len() > bounds.leaf_rows || (self.len() > 1 && self.bytes() > bounds.leaf_bytes)
+    }
+
     #[inline]
     pub(super) fn cells(&self) -> Cells<'_> {
         self.page.cells()
@@ -158,10 +163,10 @@ impl Leaf {
 
     /// Splits the leaf until all parts are within `bounds`. An insert yields at most three parts.
     pub(super) fn split(self, cut: Cut, bounds: &Bounds) -> Vec<Self> {
-        let rows = self.len();
-        if rows < 2 || self.bytes() <= bounds.leaf_bytes {
+        if !self.is_over(bounds) {
             return vec![self];
         }
+        let rows = self.len();
         let at = match cut {
             Cut::AfterFirst => 1,
             Cut::BeforeLast => rows - 1,

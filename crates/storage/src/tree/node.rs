@@ -140,7 +140,10 @@ impl Node {
     /// Whether the node is less than half full, and so a candidate for joining with a neighbour.
     pub(super) fn is_small(&self, bounds: &Bounds) -> bool {
         match self {
-            Self::Leaf(leaf) => leaf.newest().leaf.bytes() < bounds.leaf_bytes / 2,
+            Self::Leaf(leaf) => {
+                let leaf = &leaf.newest().leaf;
+                leaf.bytes() < bounds.leaf_bytes / 2 && leaf.len() < bounds.leaf_rows / 2
+            }
             Self::Branch(branch) => branch.children().len() < bounds.branch_children / 2,
         }
     }
@@ -153,7 +156,9 @@ impl Node {
                 let (left, right) = (&left.newest().leaf, &right.newest().leaf);
                 let bytes_max = bounds.leaf_bytes * 3 / 4;
                 // The joined keys may have a shorter common prefix, so the result can be larger than the sum.
-                let fits = left.bytes() + right.bytes() <= bytes_max && left.joined_bytes(right) <= bytes_max;
+                let fits = left.len() + right.len() <= bounds.leaf_rows * 3 / 4
+                    && left.bytes() + right.bytes() <= bytes_max
+                    && left.joined_bytes(right) <= bytes_max;
                 fits.then(|| Self::Leaf(Latched::new(left.join(right))))
             }
             (Self::Branch(left), Self::Branch(right)) => {
@@ -179,7 +184,7 @@ fn insert_into_leaf(leaf: &mut Leaf, key: &[u8], change: Option<&[u8]>, edges: E
 
 /// Splits `leaf` if it is too large. It keeps the first part, and the other parts are returned.
 pub(super) fn split_leaf(leaf: &mut Leaf, cut: Cut, bounds: &Bounds) -> Vec<Sibling> {
-    if leaf.bytes() <= bounds.leaf_bytes {
+    if !leaf.is_over(bounds) {
         return Vec::new();
     }
     let parts = leaf.clone().split(cut, bounds);

@@ -2,7 +2,10 @@
 //!
 //! Clones that are changed in this way must not be changed at the same time.
 
-use std::sync::Arc;
+use std::sync::{
+    Arc,
+    atomic::{AtomicUsize, Ordering::Relaxed},
+};
 
 use super::{
     Change, Tree,
@@ -12,10 +15,15 @@ use super::{
     undo::{Declined, UndoLog},
 };
 
+/// The room in the next log for each branch that was copied because the last one was new: that of some fifty records.
+const LOG_BYTES_PER_COPY: usize = 8 << 10;
+
 /// What the clones of a tree share beside their nodes.
 pub(super) struct Overwrites {
     pub(super) log: UndoLog,
     hints: Hints,
+    /// The overwrites that had to copy their path because this log was new.
+    copies: AtomicUsize,
 }
 
 impl Tree {
@@ -42,22 +50,30 @@ impl Tree {
             }
             Err(Declined::LogFull) => {
                 self.version += 1;
-                let log = UndoLog::new(self.version, self.bounds.undo_bytes);
-                self.overwrites = Some(Arc::new(Overwrites { log, hints: Hints::new() }));
+                let log = UndoLog::new(self.version, self.next_log_bytes());
+                self.overwrites = Some(Arc::new(Overwrites { log, hints: Hints::new(), copies: 0.into() }));
             }
             Err(Declined::Otherwise) => {}
         }
         self.insert(key, Some(value))
     }
 
+    /// A large log costs memory, and saves copies only if the overwrites are spread over many branches.
+    pub(super) fn next_log_bytes(&self) -> usize {
+        let copies = self.overwrites.as_ref().map_or(0, |overwrites| overwrites.copies.load(Relaxed));
+        let [min, max] = self.bounds.undo_bytes;
+        copies.saturating_mul(LOG_BYTES_PER_COPY).clamp(min, max)
+    }
+
     fn overwrite(&self, key: &[u8], value: &[u8]) -> Result<usize, Declined> {
         let (Node::Branch(root), true) = (&self.root, value.len() <= self.bounds.inline_bytes) else {
             return Err(Declined::Otherwise);
         };
-        let Overwrites { log, hints } = self.overwrites.as_deref().ok_or(Declined::LogFull)?;
+        let Overwrites { log, hints, copies } = self.overwrites.as_deref().ok_or(Declined::LogFull)?;
         let hint = hints.of(key);
         let Place { parent, leaf, slot } = hint.follow(root).unwrap_or_else(|| hint.search(root, key));
         if parent.log_base != log.base {
+            copies.fetch_add(leaf.newest().leaf.cells().has(slot, key).into(), Relaxed);
             hint.forget();
             return Err(Declined::Otherwise);
         }

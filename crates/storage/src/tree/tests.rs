@@ -7,8 +7,14 @@ mod shape;
 use self::shape::{Shape, check};
 use super::{Bounds, Bytes, Change, KeyRange, Tree};
 
-const SMALL: Bounds =
-    Bounds { leaf_bytes: 256, inline_bytes: 16, branch_children: 6, branch_bytes: 256, undo_bytes: 4096 };
+const SMALL: Bounds = Bounds {
+    leaf_bytes: 256,
+    leaf_rows: 64,
+    inline_bytes: 16,
+    branch_children: 6,
+    branch_bytes: 256,
+    undo_bytes: [1024, 4096],
+};
 
 fn tree() -> Tree {
     Tree::with_bounds(&SMALL)
@@ -108,6 +114,30 @@ fn a_fill_between_two_rows_leaves_leaves_half_full_at_least() {
     }
     let shape = check(&tree);
     assert!(shape.bytes / shape.leaves > SMALL.leaf_bytes / 3, "{shape:?}");
+}
+
+#[test]
+fn leaves_of_short_rows_are_split_and_joined_by_their_number() {
+    let mut tree = Tree::default();
+    for number in 0..6400 {
+        tree.insert(&key(number), Some(b""));
+    }
+    assert_eq!(check(&tree).leaves, 100);
+    (0..6400).filter(|number| number % 16 != 0).for_each(|number| tree.remove(&key(number)));
+    let shape = check(&tree);
+    assert!(shape.rows / shape.leaves >= 16, "{shape:?}");
+}
+
+#[test]
+fn the_undo_log_is_large_only_while_overwrites_are_spread_widely() {
+    let (mut tree, [min, max]) = (Tree::default(), Bounds::STANDARD.undo_bytes);
+    let mut put = |count, number: fn(usize) -> usize| {
+        (0..count).for_each(|at| _ = tree.put(&key(number(at)), &[0; 500]));
+        tree.next_log_bytes()
+    };
+    assert_eq!(put(90_000, |at| at), min, "new keys");
+    assert_eq!(put(20_000, |at| at * 1237 % 90_000), max, "all keys");
+    assert_eq!(put(20_000, |_| 7), min, "one key");
 }
 
 #[test]

@@ -15,8 +15,22 @@ type Model = BTreeMap<Bytes, Change>;
 /// Bounds with two rows in a leaf. In the first, the number of children limits a branch, and in the second the size of
 /// its separators.
 const TINY: [Bounds; 2] = [
-    Bounds { leaf_bytes: 64, inline_bytes: 8, branch_children: 4, branch_bytes: 4096, undo_bytes: 4096 },
-    Bounds { leaf_bytes: 100, inline_bytes: 8, branch_children: 20, branch_bytes: 90, undo_bytes: 200 },
+    Bounds {
+        leaf_bytes: 64,
+        leaf_rows: 64,
+        inline_bytes: 8,
+        branch_children: 4,
+        branch_bytes: 4096,
+        undo_bytes: [4096; 2],
+    },
+    Bounds {
+        leaf_bytes: 100,
+        leaf_rows: 4,
+        inline_bytes: 8,
+        branch_children: 20,
+        branch_bytes: 90,
+        undo_bytes: [100, 200],
+    },
 ];
 
 #[derive(Clone, Debug)]

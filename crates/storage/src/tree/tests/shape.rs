@@ -61,6 +61,7 @@ fn check_node(node: &Node, between: Between<'_>, depth: usize, bounds: &Bounds, 
 fn check_leaf(leaf: &Leaf, between: Between<'_>, bounds: &Bounds) {
     assert!(leaf.len() > 0, "an empty leaf is dropped");
     assert!(leaf.len() == 1 || leaf.bytes() <= bounds.leaf_bytes, "{} bytes", leaf.bytes());
+    assert!(leaf.len() <= bounds.leaf_rows, "{} rows", leaf.len());
     check_keys(leaf.cells(), between);
     let cells = leaf.cells();
     let changes: Vec<Change> = (0..leaf.len()).map(|slot| leaf.change(cells, slot)).collect();
