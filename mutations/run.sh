@@ -50,14 +50,15 @@ bad=0
 printf '\n%-36s %-9s %7s  %s\n' mutation verdict seconds said
 for patch in "${patches[@]}"; do
     name=$(basename "$patch" .patch)
-    has_passed "$name" && printf '%-36s caught earlier\n' "$name" && continue
+    version="$name $(git hash-object "$patch")"
+    has_passed "$version" && printf '%-36s caught earlier\n' "$name" && continue
     reset && git -C "$tree" apply "$patch" || exit 2
     began=$SECONDS
     if run "$(field "$patch" Command)" "$said/$name"; then
         verdict=SURVIVED
     elif grep --quiet --extended-regexp -- "$(field "$patch" Output)" "$said/$name"; then
         verdict=caught
-        echo "$name" >>"$said/passed"
+        echo "$version" >>"$said/passed"
     else
         # It may not have been built.
         verdict=UNCLEAR

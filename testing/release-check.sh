@@ -5,7 +5,8 @@
 #   testing/release-check.sh fuzz sdk     only those whose names contain one of these words
 #   testing/release-check.sh --table      none
 #
-# Results and logs stay in target/release-check. They count until a file changes that is not documentation.
+# Results and logs stay in target/release-check. They count until a file changes that is not documentation. After a change
+# to a mutation's patch, only that mutation runs again.
 # The exit code is 0 only once every check has passed.
 set -uo pipefail
 cd "$(dirname "$0")/.." || exit 2
@@ -16,9 +17,11 @@ if [ -n "$(git status --porcelain -- "${code[@]}")" ]; then
     echo "release-check.sh: the code differs from HEAD. Commit or stash the changes." >&2
     exit 2
 fi
-version=$(git ls-files --stage -- "${code[@]}" | git hash-object --stdin) || exit 2
+version=$(git ls-files --stage -- "${code[@]}" ':!mutations/*.patch' | git hash-object --stdin) || exit 2
 results=$(realpath -m "${CARGO_TARGET_DIR:-target}/release-check/${version:0:12}")
 mkdir -p "$results" || exit 2
+patches=$results/patches-$(cat mutations/*.patch | git hash-object --stdin)
+[ -e "$patches" ] || { rm -f "$results"/{mutations,patches-*} && touch "$patches"; }
 words=("$@") rows=() missing=0 selected=0
 trap 'echo "Interrupted. Run the command again to resume." >&2; exit 130' INT TERM
 
