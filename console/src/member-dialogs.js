@@ -65,7 +65,8 @@ export function newMember(folder, key, type) {
   const { element, draft } = memberFields(type);
   const isEntry = type === "stream";
   async function run() {
-    await addMember(folder.store, key, draft()).finally(folder.refresh);
+    const { name, value, fields } = draft();
+    await addMember(folder.store, key, type, name, value, fields).finally(folder.refresh);
     toast(isEntry ? "Entry added" : "Member added");
   }
   openDialog({

@@ -120,9 +120,10 @@ const addCommand = (key, { type, name, value, fields }) =>
     stream: ["XADD", key, name, ...fields],
   })[type];
 
-/** @type {(store: Store, key: string, draft: Draft) => Promise<void>} */
-export async function addMember(store, key, draft) {
-  if ((await store.change(addCommand(key, draft))) === 0) throw new Error("It exists already, so nothing was added.");
+/** @type {(store: Store, key: string, type: CollectionType, name: string, value: string, fields?: string[]) => Promise<void>} */
+export async function addMember(store, key, type, name, value, fields = []) {
+  const command = addCommand(key, { type, name, value, fields });
+  if ((await store.change(command)) === 0) throw new Error("It exists already, so nothing was added.");
 }
 
 /** @type {(store: Store, key: string, draft: Draft, ttlMs: number | string) => Promise<boolean>} False if the key exists. */
