@@ -5,20 +5,21 @@
 #   testing/release-check.sh fuzz sdk     only those whose names contain one of these words
 #   testing/release-check.sh --table      none
 #
-# Results and logs stay in target/release-check. They count until a file changes that is not documentation. After a change
-# to a mutation's patch, only that mutation runs again.
+# Results and logs stay in target/release-check. They count until the code changes. After a change to a mutation's patch, only
+# that mutation runs again.
 # The exit code is 0 only once every check has passed.
 set -uo pipefail
 cd "$(dirname "$0")/.." || exit 2
 fuzz_seconds=180
-code=(. ':!*.md' ':!docs')
+code=(. ':!*.md' ':!docs' ':!bench' ':!deploy')
 
 if [ -n "$(git status --porcelain -- "${code[@]}")" ]; then
     echo "release-check.sh: the code differs from HEAD. Commit or stash the changes." >&2
     exit 2
 fi
 version=$(git ls-files --stage -- "${code[@]}" ':!mutations/*.patch' | git hash-object --stdin) || exit 2
-results=$(realpath -m "${CARGO_TARGET_DIR:-target}/release-check/${version:0:12}")
+target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
+results=$target/release-check/${version:0:12}
 mkdir -p "$results" || exit 2
 patches=$results/patches-$(cat mutations/*.patch | git hash-object --stdin)
 [ -e "$patches" ] || { rm -f "$results"/{mutations,patches-*} && touch "$patches"; }
@@ -50,16 +51,25 @@ check() {
     rows+=("$name" "$verdict" "$seconds")
 }
 
+# Runs a command with the build settings of test.sh, so that it reuses that build.
+as_tested() {
+    CARGO_PROFILE_DEV_DEBUG=0 CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_CODEGEN_UNITS=1 "$@"
+}
+
+seeds_from() {
+    as_tested cargo build --workspace --bins --examples --locked &&
+        "$target/debug/insidb-sim" --seed "$1" --seeds 100 --jobs "$(nproc)" --keep-going
+}
+
 export INSIDB_NO_SKIPS=1
 check sdk-interface .ci/sdk-interface.sh
-check upgrade testing/upgrade.sh
+check upgrade as_tested testing/upgrade.sh
 for file in fuzz/fuzz_targets/*.rs; do
-    target=$(basename "$file" .rs)
-    check "fuzz-$target" env -u CARGO_TARGET_DIR fuzz/run.sh $fuzz_seconds "$target"
+    fuzzer=$(basename "$file" .rs)
+    check "fuzz-$fuzzer" env -u CARGO_TARGET_DIR fuzz/run.sh $fuzz_seconds "$fuzzer"
 done
 for first in $(seq 1 100 1000); do
-    check "seeds-$first-$((first + 99))" \
-        cargo run --locked --bin insidb-sim -- --seed "$first" --seeds 100 --jobs "$(nproc)" --keep-going
+    check "seeds-$first-$((first + 99))" seeds_from "$first"
 done
 check mutations env INSIDB_MUTATIONS_RESULTS="$results/mutations.d" mutations/run.sh
 
