@@ -13,17 +13,28 @@ cd "$(dirname "$0")/.." || exit 2
 fuzz_seconds=180
 code=(. ':!*.md' ':!docs' ':!bench' ':!deploy')
 
-if [ -n "$(git status --porcelain -- "${code[@]}")" ]; then
-    echo "release-check.sh: the code differs from HEAD. Commit or stash the changes." >&2
+fail() {
+    echo "release-check.sh: $1" >&2
     exit 2
-fi
-version=$(git ls-files --stage -- "${code[@]}" ':!mutations/*.patch' | git hash-object --stdin) || exit 2
-target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
-results=$target/release-check/${version:0:12}
+}
+
+# Identifies the committed code, without these files.
+version() {
+    local changed
+    changed=$(git status --porcelain -- "${code[@]}") || exit 2
+    [ -z "$changed" ] || fail "these files differ from HEAD. Commit, remove or ignore them."$'\n'"$changed"
+    git ls-files --stage -- "${code[@]}" "$@" | git hash-object --stdin | cut -c 1-12
+}
+
+[[ $* != *--help* ]] || { sed -n '2,/^set/s/^# \?//p' testing/release-check.sh; exit; }
+[[ $* != *--table* || $# -eq 1 ]] || fail "--table takes no words."
+checked=$(version) || exit 2
+# The variable overrides Cargo's other settings, so the programs that run are those that were built.
+export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-$PWD/target}
+results=$(realpath -m "$CARGO_TARGET_DIR/release-check/$(version ':!mutations/*.patch')")
 mkdir -p "$results" || exit 2
-patches=$results/patches-$(cat mutations/*.patch | git hash-object --stdin)
-[ -e "$patches" ] || { rm -f "$results"/{mutations,patches-*} && touch "$patches"; }
-words=("$@") rows=() missing=0 selected=0
+[ -e "$results/version-$checked" ] || { rm -f "$results"/{mutations,version-*} && touch "$results/version-$checked"; }
+words=("$@") rows=() missing=0
 trap 'echo "Interrupted. Run the command again to resume." >&2; exit 130' INT TERM
 
 is_selected() {
@@ -35,15 +46,17 @@ is_selected() {
 check() {
     local name=$1 verdict=pending seconds=- began=$SECONDS
     [ -s "$results/$name" ] && read -r verdict seconds <"$results/$name"
-    if is_selected "$name" && ((++selected)) && [ "$verdict" != passed ]; then
+    if is_selected "$name" && [ "$verdict" != passed ]; then
+        exec 4>"$results/$name.lock" && flock --nonblock 4 || fail "another run is at $name. Wait for it to end."
         echo "running $name" >&2
         # A check that skips itself has not passed, even if CI allows that.
-        if "${@:2}" >"$results/$name.log" 2>&1 && ! grep --quiet '^SKIPPED ' "$results/$name.log"; then
+        if "${@:2}" >"$results/$name.log" 2>&1 4>&- && ! grep --quiet '^SKIPPED ' "$results/$name.log"; then
             verdict=passed
         else
             verdict=FAILED
             tail -n 5 "$results/$name.log" >&2
         fi
+        [ "$(version)" = "$checked" ] || fail "the code has changed during $name, which therefore does not count."
         seconds=$((SECONDS - began))
         echo "$verdict $seconds" >"$results/$name"
     fi
@@ -58,7 +71,7 @@ as_tested() {
 
 seeds_from() {
     as_tested cargo build --workspace --bins --examples --locked &&
-        "$target/debug/insidb-sim" --seed "$1" --seeds 100 --jobs "$(nproc)" --keep-going
+        "$CARGO_TARGET_DIR/debug/insidb-sim" --seed "$1" --seeds 100 --jobs "$(nproc)" --keep-going
 }
 
 export INSIDB_NO_SKIPS=1
@@ -74,9 +87,8 @@ done
 check mutations env INSIDB_MUTATIONS_RESULTS="$results/mutations.d" mutations/run.sh
 
 printf '%-20s %-8s %7s\n' check verdict seconds "${rows[@]}"
-echo "$(git log -1 --format=%h): $missing checks have not passed. The logs are in $results."
-if [ $selected -eq 0 ] && [ "$*" != --table ]; then
-    echo "release-check.sh: no check matches '$*'. The table has their names." >&2
-    exit 2
-fi
+echo "$(git log -1 --format=%h): $missing of $((${#rows[@]} / 3)) have not passed. The logs are in $results."
+for word; do
+    [[ $word == --table || ${rows[*]} == *"$word"* ]] || fail "no check matches '$word'. The table has their names."
+done
 [ $missing -eq 0 ]
