@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use bytes::Bytes;
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error as _};
 use smallvec::SmallVec;
 
 /// A tenant's key: not empty, and within the size bound in force when it was parsed. Any bytes are allowed here, and
@@ -80,7 +80,8 @@ impl Serialize for Key {
 
 impl<'de> Deserialize<'de> for Key {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        serde_bytes::deserialize::<Cow<'de, [u8]>, D>(deserializer).map(|bytes| Self(SmallVec::from_slice(&bytes)))
+        let bytes: Cow<'de, [u8]> = serde_bytes::deserialize(deserializer)?;
+        Self::new(bytes, usize::MAX).map_err(D::Error::custom)
     }
 }
 
