@@ -179,6 +179,10 @@ impl Writer {
         'round: while before - self.usage.bytes < bytes {
             let next = self.next_keys(rows, &passed)?;
             if next.is_empty() {
+                if passed.is_empty() {
+                    // The usage counts bytes that no key holds.
+                    return Err(Fault::Unbalanced { scope: self.scope }.into());
+                }
                 passed.clear();
             }
             // Each read-ahead counts against the scan budget, including the empty one at which the cursor wraps around.
@@ -289,4 +293,21 @@ fn count_evicted<T: Transaction>(rows: &mut Rows<T>, scope: ScopeId, keys: u32) 
         rows.store(row_key, &EvictedKeys(before + u64::from(keys)))?;
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use storage::{Engine, MemoryEngine};
+
+    use super::*;
+    use crate::{applied::Totals, hash::StateHash, usage::Usage};
+
+    #[test]
+    fn usage_without_keys_is_a_fault_and_no_endless_search() {
+        let engine = MemoryEngine::new();
+        let mut rows = Rows::new(engine.begin(), StateHash::default(), Totals::default());
+        let usage = Usage { bytes: 10, keys: 1, revision: 1 };
+        let freed = Writer::unlimited(Keyspace::Cache, ScopeId::ROOT, 0, usage).evict(&mut rows, 5, [].into_iter());
+        assert!(matches!(freed, Err(Abort::Failed(Fault::Unbalanced { .. }))));
+    }
 }
