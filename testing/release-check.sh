@@ -47,7 +47,8 @@ check() {
     local name=$1 verdict=pending seconds=- began=$SECONDS
     [ -s "$results/$name" ] && read -r verdict seconds <"$results/$name"
     if is_selected "$name" && [ "$verdict" != passed ]; then
-        exec 4>"$results/$name.lock" && flock --nonblock 4 || fail "another run is at $name. Wait for it to end."
+        exec 4>"$results/$name.lock" || exit 2
+        flock --nonblock 4 || fail "another run is at $name. Wait for it to end."
         echo "running $name" >&2
         # A check that skips itself has not passed, even if CI allows that.
         if "${@:2}" >"$results/$name.log" 2>&1 4>&- && ! grep --quiet '^SKIPPED ' "$results/$name.log"; then
