@@ -154,6 +154,12 @@ impl State {
             return;
         }
         if !is_stream && self.random.chance(self.weather.loss_per_mille) {
+            // Half of the callers see their connection break. The others wait until they time out.
+            if let Packet::Reply { id, .. } = packet
+                && self.random.chance(500)
+            {
+                self.deliver(from, to, Packet::broken_reply(id));
+            }
             return;
         }
         if let Packet::Call { sender, asked, .. } = &packet
@@ -551,11 +557,7 @@ impl Net {
 impl State {
     fn reply_broken(&mut self, from: Place, to: Place, id: u64) {
         let is_client = !self.ports.contains_key(&to) && !self.directory.has(to);
-        let packet = if is_client {
-            Packet::Response { id, answer: None }
-        } else {
-            Packet::Reply { id, replied: Err(WireError::Broken("the connection broke".to_owned())) }
-        };
+        let packet = if is_client { Packet::Response { id, answer: None } } else { Packet::broken_reply(id) };
         self.send(from, to, packet);
     }
 }

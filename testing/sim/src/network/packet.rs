@@ -54,6 +54,11 @@ pub(super) enum Packet {
 }
 
 impl Packet {
+    /// What a caller gets when the connection breaks, whether or not its call has arrived.
+    pub(super) fn broken_reply(id: u64) -> Self {
+        Self::Reply { id, replied: Err(WireError::Broken("the connection broke".to_owned())) }
+    }
+
     /// The packet's kind, for the trace. It omits details that differ between equal runs.
     pub(super) fn kind(&self) -> &'static str {
         match self {
