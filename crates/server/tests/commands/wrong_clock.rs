@@ -1,5 +1,5 @@
 //! Tests that the store uses elapsed time: a wall clock that was wrong at the first start neither expires keys early
-//! nor shifts absolute expiry times.
+//! nor shifts absolute expiry times, and one that is set back brings no expired key back.
 
 use std::{
     fs,
@@ -112,6 +112,30 @@ fn keys_keep_their_time_after_the_clock_is_corrected() {
     assert_eq!(hours(redis(&server, 1, "PTTL copy")), 1, "in the Cache");
     redis::<()>(&server, 1, "COPY copy back DB 0");
     assert_eq!(hours(redis(&server, 0, "PTTL back")), 1, "back in the Value Store");
+}
+
+/// Without the file `time`, and with a wall clock that is behind, the store's clock resumes at the last log entry.
+#[test]
+fn a_key_that_was_read_as_expired_stays_so_when_the_clock_is_set_back() {
+    let reads: [fn(&Server) -> bool; 3] = [
+        |server| server.client(&server.root_key).get("/vs?key=k").status == 404,
+        |server| {
+            server.client(&server.root_key).post("/vs/get", json!({"keys": ["k"]})).json()["entries"] == json!([null])
+        },
+        |server| redis::<Option<String>>(server, 0, "GET k").is_none(),
+    ];
+    let home = tempdir().unwrap();
+    let clock = WrongClock::new(home.path(), -HOUR_MS / 1000);
+    for (number, has_expired) in reads.into_iter().enumerate() {
+        let data = home.path().join(number.to_string());
+        let server = Server::start(&data);
+        // The key expires before an idle leader logs the time, which it does once a second.
+        redis::<()>(&server, 0, "SET k v PX 900");
+        wait_for("the key to expire", || has_expired(&server).then_some(()));
+        server.kill();
+        fs::remove_file(data.join("time")).unwrap();
+        assert!(has_expired(&Server::start_with(&data, &[], &clock.environment())), "read {number}");
+    }
 }
 
 /// The leader executes a follower's scripts and most of its writes. Its wall clock must not decide them.
