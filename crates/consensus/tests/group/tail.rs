@@ -25,7 +25,8 @@ use futures_util::{
 };
 use openraft::{RaftLogReader as _, storage::RaftLogStorage as _};
 use state::{apply::StateMachine, ids::Keyspace};
-use storage::memory::MemoryEngine;
+use storage::{fs::faulty::FaultyDisk, memory::MemoryEngine};
+use tokio::time::Instant;
 
 use crate::{
     durable::Durable,
@@ -184,6 +185,43 @@ async fn a_tail_that_fills_the_disk_makes_space_for_new_entries() {
     durable.await_equal_states().await;
     eventually("the disk to have room again", || async { !durable.group(full).is_disk_full() }).await;
     assert!(durable.running[&full].log.tail_start(100 * SEGMENT_BYTES) > 300);
+    durable.stop().await;
+}
+
+/// Keeps a disk full until it is dropped. A failed test could not end while a checkpoint waits for space.
+struct Ballast(FaultyDisk);
+
+impl Drop for Ballast {
+    fn drop(&mut self) {
+        self.0.set_capacity(None);
+    }
+}
+
+/// Entries that do not fit wait outside openraft. Inside, they would hold up the heartbeats behind them.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_follower_whose_disk_is_full_still_confirms_its_leader() {
+    let mut durable = Durable::start_with(3, 1_000 * TAIL_BYTES, Duration::from_secs(3)).await;
+    let leader = durable.leader().await;
+    let [full, other] = durable.others(leader).try_into().unwrap();
+    let disk = durable.disks[&full].clone();
+    disk.set_capacity(Some(disk.used_bytes()));
+    let ballast = Ballast(disk.clone());
+    // This is twice what the disk holds, even after the log has given up its spare segments.
+    for n in 0..2 * disk.used_bytes() / VALUE_BYTES as u64 {
+        durable.group(leader).submit(set(&format!("k{n}"), &value()), soon()).await.unwrap();
+    }
+    eventually("the member to find its disk full", || async { durable.group(full).is_disk_full() }).await;
+
+    durable.crash(other, None).await;
+    let crashed = Instant::now();
+    eventually("the full member to confirm the leader", || async {
+        let since_crash = crashed.elapsed();
+        durable.group(leader).quorum_age().is_some_and(|age| age < since_crash)
+    })
+    .await;
+
+    drop(ballast);
+    durable.await_equal_states().await;
     durable.stop().await;
 }
 
