@@ -1,14 +1,15 @@
-//! Gives the sorted sets of feature level 6 their trees of ranks, in bounded steps.
+//! Gives the collections of earlier feature levels their indexes, in bounded steps: sorted sets their trees of ranks, and
+//! streams the index of their pending entries.
 //!
-//! From level 7 on, a new sorted set has its tree at once. So one pass over a store's large collections is enough. Each process
-//! makes that pass when it first leads the store.
+//! A new collection has the indexes of its level at once. So one pass over a store's large collections is enough for each level.
+//! Each process makes that pass when it first leads the store.
 
 use std::{sync::Arc, time::Duration};
 
 use arc_swap::ArcSwapOption;
 use consensus::Group;
 use state::{
-    applied::FEATURE_LEVEL_RECEIPTS,
+    applied::{FEATURE_LEVEL_EIGHTH, FEATURE_LEVEL_RECEIPTS},
     bounds::PURGE_ROWS_MAX,
     command::{Cleanup, Command},
     outcome::{Done, Outcome},
@@ -25,32 +26,35 @@ const PAUSE: Duration = Duration::from_millis(1);
 
 /// Serves both stores until the task is aborted.
 pub(crate) async fn run(values: Group<DiskEngine>, cache: Arc<ArcSwapOption<Cache>>) {
-    let (mut are_values_done, mut done_generation) = (false, None);
+    // The level of the last complete pass, and the Cache's generation.
+    let (mut values_level, mut cache_level, mut generation) = (0, 0, None);
     loop {
         sleep(POLL_INTERVAL).await;
-        are_values_done = are_values_done || pass("values", &values).await.is_some();
-        if let Some(cache) = cache.load_full().filter(|cache| Some(cache.generation) != done_generation) {
-            done_generation = pass("cache", &cache.group).await.map(|()| cache.generation);
+        values_level = pass("values", &values, values_level).await.unwrap_or(values_level);
+        if let Some(cache) = cache.load_full() {
+            if generation.replace(cache.generation) != Some(cache.generation) {
+                cache_level = 0;
+            }
+            cache_level = pass("cache", &cache.group, cache_level).await.unwrap_or(cache_level);
         }
     }
 }
 
-/// Returns `None` if the pass must be made again.
-async fn pass<E: Engine>(store: &str, group: &Group<E>) -> Option<()> {
-    group
-        .local()
-        .applied()
-        .ok()
-        .filter(|state| state.feature_level >= FEATURE_LEVEL_RECEIPTS && group.status().is_leader)?;
-    let (mut last, mut sets) = (None, 0);
+/// Makes a pass if the store's level is above `done_level`. Returns that level if the pass is complete.
+async fn pass<E: Engine>(store: &str, group: &Group<E>, done_level: u32) -> Option<u32> {
+    let level = group.local().applied().ok()?.feature_level;
+    if level <= done_level || level < FEATURE_LEVEL_RECEIPTS || !group.status().is_leader {
+        return None;
+    }
+    let (mut last, mut sets, mut streams, rows_max) = (None, 0_u64, 0_u64, PURGE_ROWS_MAX);
     for count in 1_usize.. {
-        let Some((scope, id, mut needs_step)) = group.local().collection_after(last).ok()? else { break };
-        sets += u64::from(needs_step);
-        while needs_step {
-            let step = Command::Cleanup(Cleanup::Rank { scope, id, rows_max: PURGE_ROWS_MAX });
-            let outcome = group.submit(step, Instant::now() + STEP_WAIT_MAX).await;
-            let Ok(Outcome::Done(Done::Purged { done, .. })) = outcome else { return None };
-            needs_step = !done;
+        let Some((scope, id, lacks_tree)) = group.local().collection_after(last).ok()? else { break };
+        if lacks_tree {
+            repeat(group, Cleanup::Rank { scope, id, rows_max }).await?;
+            sets += 1;
+        } else if level >= FEATURE_LEVEL_EIGHTH && group.local().lacks_pending_index(scope, id).ok()? {
+            repeat(group, Cleanup::IndexPending { scope, id, rows_max }).await?;
+            streams += 1;
         }
         last = Some((scope, id));
         if count.is_multiple_of(COLLECTIONS_PER_PAUSE) {
@@ -60,5 +64,19 @@ async fn pass<E: Engine>(store: &str, group: &Group<E>) -> Option<()> {
     if sets > 0 {
         tracing::info!(store, sets, "indexed the ranks of sorted sets");
     }
-    Some(())
+    if streams > 0 {
+        tracing::info!(store, streams, "indexed the pending entries of streams");
+    }
+    Some(level)
+}
+
+/// Repeats a step until it has no more to do. Returns `None` if one fails.
+async fn repeat<E: Engine>(group: &Group<E>, step: Cleanup) -> Option<()> {
+    loop {
+        match group.submit(Command::Cleanup(step.clone()), Instant::now() + STEP_WAIT_MAX).await {
+            Ok(Outcome::Done(Done::Purged { done: false, .. })) => {}
+            Ok(Outcome::Done(Done::Purged { done: true, .. })) => return Some(()),
+            _ => return None,
+        }
+    }
 }

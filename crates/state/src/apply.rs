@@ -37,7 +37,7 @@ use storage::{Engine, KeyRange, Prefetched, Read};
 
 use self::{data::OpenScope, derived::Derived};
 use crate::{
-    applied::{Applied, FEATURE_LEVEL_RECEIPTS, Membership},
+    applied::{Applied, FEATURE_LEVEL_EIGHTH, FEATURE_LEVEL_RECEIPTS, Membership},
     changes::{IsWatched, Recorded},
     command::{Batch, Command, Writes},
     hash::StateHash,
@@ -292,6 +292,7 @@ impl<'a, E: Engine> Applying<'a, E> {
         let mut open: Option<OpenScope> = None;
         for command in commands {
             self.rows.plants_trees = self.next.feature_level >= FEATURE_LEVEL_RECEIPTS;
+            self.rows.indexes_pending = self.next.feature_level >= FEATURE_LEVEL_EIGHTH;
             let writes = command.writes().filter(|writes| data::is_for_group(writes, self.next.keyspace));
             if let Some(ended) = open.take_if(|open| writes.is_none_or(|writes| writes.scope != open.scope())) {
                 ended.close(&mut self.rows)?;

@@ -8,17 +8,18 @@
 //! 4. The state machine makes the same changes with the same code (`layout/head.rs`), and knows no Redis command.
 //! 5. A collection ends with its head. Its rows are *reaped* afterwards, in bounded steps (`apply/reap.rs`).
 
-use std::{borrow::Cow, fmt, iter};
+use std::{borrow::Cow, fmt, iter, ops::RangeInclusive};
 
 use storage::{Bytes, KeyRange, Overlay, Row, View};
 
-use self::draft::{DRAFT_ID, Draft, LazyOrder};
+use self::draft::{Draft, LazyOrder};
 pub use crate::member::{Edit, Gap, Kind, Member, Order, Score, Summary, cursor, position, stream};
 use crate::{
     ids::ScopeId,
     layout::{
-        Head,
-        members::{Collection, ReadRows},
+        Head, damaged,
+        members::{Collection, DRAFT_ID, ReadRows},
+        pending,
         ranks::Tree,
     },
     outcome::Fault,
@@ -163,6 +164,32 @@ impl Members {
         let Some(set) = self.collection(source) else { return Ok(None) };
         let rows = Draft(source, self.order.rows(source, set)?);
         Ok(Tree::open(&rows, set)?.filter(Tree::is_complete).map(|tree| Ranks { tree, rows }))
+    }
+
+    /// The pending entries of one consumer of a stream's group. `None` if the stream is inline, or has not got its index yet.
+    pub fn pending_of<'a>(
+        &'a self,
+        source: Source<'a>,
+        (group, consumer): (&[u8], &[u8]),
+        ids: RangeInclusive<stream::Id>,
+    ) -> Result<Option<Scan<'a>>, Fault> {
+        let rows = Draft(source, &self.overlay);
+        let Some(collection) = self.collection(source) else { return Ok(None) };
+        if !pending::is_complete(&rows, collection)? {
+            return Ok(None);
+        } else if ids.is_empty() {
+            return Ok(Some(Box::new(iter::empty())));
+        }
+        let (range, prefix) = (pending::range(collection, group, consumer, ids), stream::pending_of(group));
+        Ok(Some(Box::new(draft::scan(self.overlay.as_ref(), &range, source.rows.keys(range.clone())).map(
+            move |row| {
+                let name = stream::Id::of_name(&row?.0).name(&prefix);
+                let value = rows.get(&collection.key(&name))?;
+                let value =
+                    value.ok_or_else(|| damaged("a stream's index", "it names an entry that is not pending"))?;
+                Ok(Member { name: name.into(), value: value.to_vec().into() })
+            },
+        ))))
     }
 
     /// Sets a member, or removes it, and records the change in `edit`. Returns whether the member existed. Removing a

@@ -192,6 +192,15 @@ pub enum Cleanup {
         /// The most rows to read in this step.
         rows_max: u32,
     },
+    /// One step by which a stream of feature level 7 gets its index of pending entries. Needs feature level 8.
+    IndexPending {
+        /// The scope.
+        scope: ScopeId,
+        /// The collection's id.
+        id: u64,
+        /// The most rows to read in this step.
+        rows_max: u32,
+    },
 }
 
 /// A change to the cache group's registry. Rule numbers refer to "The volatile group" in `ARCHITECTURE.md`.
@@ -262,7 +271,10 @@ impl Command {
         };
         let rows = match self {
             Self::Cleanup(
-                Cleanup::Purge { rows_max, .. } | Cleanup::Reap { rows_max, .. } | Cleanup::Rank { rows_max, .. },
+                Cleanup::Purge { rows_max, .. }
+                | Cleanup::Reap { rows_max, .. }
+                | Cleanup::Rank { rows_max, .. }
+                | Cleanup::IndexPending { rows_max, .. },
             )
             | Self::Expire(Expire { keys_max: rows_max, .. }) => *rows_max as usize,
             other => other.writes().map_or(0, |writes| writes.writes.iter().map(rows).sum()),

@@ -63,6 +63,7 @@ use crate::{
 mod flushed;
 mod head;
 pub(crate) mod members;
+pub(crate) mod pending;
 pub(crate) mod ranks;
 mod records;
 
@@ -189,7 +190,12 @@ pub(crate) fn residence_key(scope: ScopeId) -> IdKey {
 
 /// The key of the row that records a completed move to this cluster. It is never removed.
 pub(crate) fn takeover_key(id: ApiKeyId, index: u64) -> Vec<u8> {
-    [&id_key(TAG_TAKEOVER, id.0.as_bytes())[..], &index.to_be_bytes()].concat()
+    [&takeover_prefix(id)[..], &index.to_be_bytes()].concat()
+}
+
+/// The prefix of an API key's [`takeover_key`]s.
+pub(crate) fn takeover_prefix(id: ApiKeyId) -> IdKey {
+    id_key(TAG_TAKEOVER, id.0.as_bytes())
 }
 
 /// The key of a scope's fence.

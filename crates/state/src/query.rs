@@ -312,6 +312,12 @@ impl<V: View> Reader<V> {
         layout::members::owner(&key).map(|(scope, id)| Some((scope, id, layout::members::is_order_row(&key))))
     }
 
+    /// Whether a large collection is a stream that needs [`Cleanup::IndexPending`](crate::command::Cleanup::IndexPending).
+    pub fn lacks_pending_index(&self, scope: ScopeId, id: u64) -> Result<bool, Fault> {
+        let stream = members::Collection { scope, id, kind: crate::member::Kind::Stream };
+        Ok(layout::pending::has_counters(self, stream)? && !layout::pending::is_complete(self, stream)?)
+    }
+
     /// Estimates a scope's part of the Cache's [real memory](crate::apply::Shared::real_bytes).
     pub fn real_bytes(&self, scope: ScopeId) -> Result<u64, Fault> {
         /// The mean overhead of a key or a member, each of which has one to three rows.

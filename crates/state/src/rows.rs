@@ -72,6 +72,8 @@ pub(crate) struct Rows<T: Transaction> {
     pub(crate) may_have_flushed: bool,
     /// Whether new sorted sets get a [tree](layout::ranks), which follows from the feature level.
     pub(crate) plants_trees: bool,
+    /// Whether new streams get an [index](layout::pending), which follows from the feature level.
+    pub(crate) indexes_pending: bool,
     /// The change of the [`real_bytes`] of all rows.
     pub(crate) real_growth: i64,
     /// See [`Applying::pace`](crate::apply::Applying::pace).
@@ -102,6 +104,7 @@ impl<T: Transaction> Rows<T> {
             recorder,
             may_have_flushed: true,
             plants_trees: false,
+            indexes_pending: false,
             real_growth,
             pace: || (),
             unpaced_bytes,

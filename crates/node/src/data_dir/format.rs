@@ -6,9 +6,9 @@ use std::{
     sync::{Mutex, PoisonError},
 };
 
-use state::applied::{FEATURE_LEVEL_ACCESS, FEATURE_LEVEL_COLLECTIONS};
+use state::applied::{FEATURE_LEVEL_ACCESS, FEATURE_LEVEL_COLLECTIONS, FEATURE_LEVEL_RECEIPTS};
 
-use super::identity::{FORMAT, FORMAT_WITH_COLLECTIONS, FORMAT_WITH_RIGHTS, Identity};
+use super::identity::{FORMAT, FORMAT_WITH_COLLECTIONS, FORMAT_WITH_RECEIPTS, FORMAT_WITH_RIGHTS, Identity};
 
 /// The format of an open data directory.
 pub(crate) struct Format {
@@ -23,6 +23,7 @@ impl Format {
         let format = match level {
             ..=FEATURE_LEVEL_ACCESS => FORMAT_WITH_RIGHTS,
             FEATURE_LEVEL_COLLECTIONS => FORMAT_WITH_COLLECTIONS,
+            FEATURE_LEVEL_RECEIPTS => FORMAT_WITH_RECEIPTS,
             _ => FORMAT,
         };
         let mut identity = self.identity.lock().unwrap_or_else(PoisonError::into_inner);

@@ -13,9 +13,11 @@ use state::ids::NodeId;
 use uuid::Uuid;
 
 /// The data directory format of this release. Format 5 introduced sorted runs, 6 expiring keys, 7 idempotency records,
-/// 9 rights of API keys, 10 the commands of feature level 6, and 11 those of level 7. Formats 4 and 8 are skipped: one
+/// 9 rights of API keys, and 10 to 12 are those of feature levels 6 to 8. Formats 4 and 8 are skipped: one
 /// flipped bit would turn those digits into [`HANDOVER_UNDER_WAY`].
-pub(crate) const FORMAT: u32 = 11;
+pub(crate) const FORMAT: u32 = 12;
+/// The format of a cluster with feature level 7.
+pub(crate) const FORMAT_WITH_RECEIPTS: u32 = 11;
 /// The format of a cluster with feature level 6.
 pub(crate) const FORMAT_WITH_COLLECTIONS: u32 = 10;
 /// The format of feature level 5.
@@ -111,6 +113,12 @@ pub(crate) fn sync_identity(path: &Path) -> anyhow::Result<()> {
 /// So the id shows how the cluster's token must be derived.
 pub fn recovered_cluster_id(env: &dyn Env) -> Uuid {
     uuid::Builder::from_custom_bytes(random_bytes(env)).into_uuid()
+}
+
+/// Generates the id of a cluster that is restored in place of its founding. Its other nodes were configured before the id
+/// existed, so it has the token of a founded cluster. It is a version 7 UUID, by which `insic` knows that it was restored.
+pub(crate) fn refounded_cluster_id(env: &dyn Env) -> Uuid {
+    uuid::Builder::from_unix_timestamp_millis(env.unix_ms(), &random_bytes(env)).into_uuid()
 }
 
 /// Whether the id comes from [`recovered_cluster_id`].

@@ -35,6 +35,9 @@ pub(super) fn apply<T: Transaction>(rows: &mut Rows<T>, keyspace: Keyspace, clea
         (&Cleanup::Rank { scope, id, rows_max }, Keyspace::Values | Keyspace::Cache) => {
             edit::rank(rows, layout::members::Collection { scope, id, kind: Kind::SortedSet }, rows_max)
         }
+        (&Cleanup::IndexPending { scope, id, rows_max }, Keyspace::Values | Keyspace::Cache) => {
+            edit::index_pending(rows, layout::members::Collection { scope, id, kind: Kind::Stream }, rows_max)
+        }
         (Cleanup::Finish(scope), Keyspace::Values) => finish(rows, *scope),
         (Cleanup::CloseScope(_), Keyspace::Values) | (Cleanup::Finish(_), Keyspace::Cache) => {
             Err(Rejection::WrongGroup.into())

@@ -2,7 +2,7 @@
 
 use std::{iter::Peekable, mem};
 
-use storage::{Bytes, Transaction};
+use storage::{Bytes, KeyRange, Row, Transaction};
 
 use super::{
     flush::read_page,
@@ -10,14 +10,14 @@ use super::{
     writer::{Target, Writer},
 };
 use crate::{
-    bounds::{MEMBERS_MAX_LEAST, PURGE_BYTES_MAX, QUOTA_BYTES_PER_MEMBER, UNREAPED_BYTES_MAX_LEAST},
+    bounds::{MEMBERS_MAX_LEAST, PURGE_BYTES_MAX, PURGE_ROWS_MAX, QUOTA_BYTES_PER_MEMBER, UNREAPED_BYTES_MAX_LEAST},
     changes::{Effect, Removal},
     ids::ScopeId,
     kv::Key,
     layout::{
         Head, StoredValue,
         members::{Collection, MemberCounts, MemberRows, ReadRows, unreaped_key},
-        ranks,
+        pending, ranks,
     },
     member::{Edit, Kind},
     outcome::{Done, Fault, Rejection},
@@ -60,6 +60,17 @@ impl<'a, T: Transaction> Guarded<'a, T> {
         }
         head.first = edit.first;
         Ok(())
+    }
+
+    /// Gives a stream its whole index. Only a new stream has few enough pending entries for that.
+    pub(super) fn index_new(&mut self, stream: Collection) -> Result<(), Fault> {
+        while self.rows.indexes_pending && !pending::step(self, stream, |it, range| it.page(range, PURGE_ROWS_MAX))? {}
+        Ok(())
+    }
+
+    /// The rows that one step of an upgrade reads.
+    fn page(&self, range: KeyRange, rows_max: u32) -> Result<Vec<Row>, Fault> {
+        read_page(self.rows.scan(range).take(rows_max.max(1) as usize), PURGE_BYTES_MAX)
     }
 
     /// Adds members to a set that has just outgrown its head, as long as each sorts after all its rows. They need no lookup, and
@@ -115,13 +126,26 @@ pub(super) fn rank<T: Transaction>(rows: &mut Rows<T>, set: Collection, rows_max
     if !rows.plants_trees {
         return Err(Rejection::NotReady.into());
     }
-    let page = |guarded: &Guarded<'_, T>, range| {
-        let page = read_page(guarded.rows.scan(range).take(rows_max.max(1) as usize), PURGE_BYTES_MAX)?;
-        Ok(page.into_iter().map(|(key, _)| key).collect())
-    };
+    let page = |it: &Guarded<'_, T>, range| Ok(it.page(range, rows_max)?.into_iter().map(|(key, _)| key).collect());
     // The reaper may have passed the nodes of a set that has ended.
     let done = rows.contains(&unreaped_key(set.scope, set.id))?
         || ranks::upgrade_step(&mut Guarded::by_caller(rows), set, page)?;
+    Ok(Done::Purged { rows: 0, done })
+}
+
+/// One step of [`Cleanup::IndexPending`](crate::command::Cleanup::IndexPending).
+pub(super) fn index_pending<T: Transaction>(
+    rows: &mut Rows<T>,
+    stream: Collection,
+    rows_max: u32,
+) -> Result<Done, Abort> {
+    if !rows.indexes_pending {
+        return Err(Rejection::NotReady.into());
+    }
+    let (has_ended, mut rows) = (rows.contains(&unreaped_key(stream.scope, stream.id))?, Guarded::by_caller(rows));
+    let done = has_ended
+        || !pending::has_counters(&rows, stream)?
+        || pending::step(&mut rows, stream, |it, range| it.page(range, rows_max))?;
     Ok(Done::Purged { rows: 0, done })
 }
 
@@ -164,6 +188,9 @@ impl Writer {
         guarded.apply(&mut head, (self.scope, self.usage.revision + 1), edit)?;
         if head.summary.length == 0 {
             return Err(Rejection::KeyAbsent.into());
+        }
+        if let Some(stream) = head.large_stream(self.scope).filter(|_| row_members_before == 0) {
+            guarded.index_new(stream)?;
         }
         let rows = &mut *guarded.rows;
         let added_members = head.row_members().wrapping_sub(row_members_before).cast_signed();

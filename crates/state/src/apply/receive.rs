@@ -16,7 +16,7 @@ use crate::{
     bounds::PURGE_BYTES_MAX,
     changes::{Effect, Removal},
     ids::{Keyspace, ScopeId},
-    layout::{self, Head, StoredValue},
+    layout::{self, Head, StoredValue, pending},
     member::Edit,
     moves::{Arrival, Chunk, Content, Item},
     outcome::{Rejection, RequestRecord},
@@ -95,7 +95,18 @@ impl Writer {
         let mut head = continued.unwrap_or_else(|| Head::new(edit.kind));
         head.id = head.id.or(has_rows.then_some(new_id));
         let members_before = head.row_members();
-        Guarded::by_caller(rows).apply(&mut head, (self.scope, new_id), edit)?;
+        let mut guarded = Guarded::by_caller(rows);
+        // Pending entries are copied after the counters. Until then, only those that change during the move arrive.
+        let is_new = head
+            .large_stream(self.scope)
+            .map_or(Ok(false), |it| pending::has_counters(&guarded, it))
+            .map(|has| !has)?;
+        guarded.apply(&mut head, (self.scope, new_id), edit)?;
+        match head.large_stream(self.scope) {
+            Some(stream) if head.summary.length == 0 => pending::remove(&mut guarded, stream)?,
+            Some(stream) if is_new => guarded.index_new(stream)?,
+            Some(_) | None => {}
+        }
         reap::count(rows, self.keyspace, self.scope, head.row_members().wrapping_sub(members_before).cast_signed(), 0)?;
         // The members that are copied so far may all be removed. Later ones then begin a new collection.
         if head.summary.length == 0 {

@@ -9,6 +9,7 @@ use crate::{
     layout::{
         self, Head,
         members::{self, Collection, MemberCounts, Unreaped},
+        pending,
         ranks::Tree,
     },
     member::{Kind, Summary},
@@ -65,6 +66,9 @@ impl<V: View> Reader<V> {
     fn add_rows(&self, collection: Collection, found: &mut Summary, checks_order: bool) -> Result<usize, Fault> {
         let tree = if checks_order { Tree::open(self, collection)? } else { None };
         let (mut expected_rows, ranked) = tree.as_ref().map_or(Ok((0, 0)), |tree| tree.check(self))?;
+        let frontier = if collection.kind == Kind::Stream { pending::frontier(self, collection)? } else { None };
+        let mut lacks_index_row = false;
+        expected_rows += usize::from(frontier.is_some());
         let (mut rows, mut has_order_rows, mut order_rows) = (0, false, 0);
         for row in self.view().scan(KeyRange::prefix(&collection.join(&[]))) {
             let (key, value) = row?;
@@ -73,13 +77,20 @@ impl<V: View> Reader<V> {
             let Some(name) = collection.name(&key)? else { continue };
             add(found, name, &value);
             expected_rows += 1;
+            if frontier.as_ref().is_some_and(|frontier| *name < **frontier)
+                && let Some(key) = pending::key(collection, name, &value)
+            {
+                expected_rows += 1;
+                lacks_index_row |= !layout::contains(self.view(), &key)?;
+            }
             for key in collection.order_keys(name, &value).filter(|_| checks_order && has_order_rows) {
                 order_rows += usize::from(layout::contains(self.view(), &key)?);
             }
         }
         let ordered = if tree.is_some_and(|tree| tree.is_complete()) { ranked } else { order_rows as u64 / 2 };
-        let is_right =
-            rows == expected_rows + order_rows && (collection.kind != Kind::SortedSet || ordered == found.length);
+        let is_right = rows == expected_rows + order_rows
+            && !lacks_index_row
+            && (collection.kind != Kind::SortedSet || ordered == found.length);
         if is_right || !checks_order { Ok(rows) } else { Err(Fault::Unbalanced { scope: collection.scope }) }
     }
 }

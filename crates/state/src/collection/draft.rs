@@ -7,15 +7,13 @@ use storage::{Bytes, KeyRange, Overlay, Row};
 use super::Source;
 use crate::{
     layout::{
-        members::{Collection, MemberRows, ReadRows},
+        members::{Collection, DRAFT_ID, MemberRows, ReadRows},
         ranks::{self, Reorder},
     },
     member::Score,
     outcome::Fault,
 };
 
-/// The id of rows that exist only in an overlay. No revision is as high.
-pub(super) const DRAFT_ID: u64 = u64::MAX;
 /// So many changes of an order are made between two calls of [`Source::pace`].
 const REORDERS_PER_PACE: usize = 32;
 

@@ -159,6 +159,7 @@ fn seeds() -> Vec<Vec<u8>> {
         vec![collections, Command::Cleanup(Cleanup::Reap { scope: ScopeId::ROOT, rows_max: 2 })],
         [create.clone()].into_iter().chain(departure.map(|step| Command::Move(step.into()))).collect(),
         vec![],
+        vec![Command::Cleanup(Cleanup::IndexPending { scope: ScopeId::ROOT, id: 1, rows_max: 2 })],
         vec![Command::Writes(root.clone())],
         vec![create.clone(), Command::Writes(own.clone())],
         vec![

@@ -7,6 +7,7 @@ use serde_bytes::Bytes;
 use super::{
     damaged,
     members::{self, MemberRows},
+    pending,
     ranks::Reorder,
 };
 use crate::{
@@ -64,6 +65,12 @@ impl Head {
         self.id.map_or(0, |_| self.summary.length)
     }
 
+    /// The rows of a stream that has outgrown its head.
+    pub(crate) fn large_stream(&self, scope: ScopeId) -> Option<members::Collection> {
+        let kind = self.summary.kind;
+        self.id.filter(|_| kind == Kind::Stream).map(|id| members::Collection { scope, id, kind })
+    }
+
     /// The name and the value of each inline member.
     pub(crate) fn inline(&self) -> impl Iterator<Item = (&[u8], &[u8])> {
         unpack(&self.inline).map(|(_, name, value)| (name, value))
@@ -81,9 +88,10 @@ impl Head {
         let kind = self.summary.kind;
         let old_bytes = match self.id {
             Some(id) => {
-                let key = members::Collection { scope, id, kind }.key(name);
+                let collection = members::Collection { scope, id, kind };
+                let key = collection.key(name);
                 let old = rows.get(&key)?;
-                change_rows((rows, reorders), kind, (name, &key), old.as_deref(), value);
+                change_rows((rows, reorders), collection, (name, &key), old.as_deref(), value)?;
                 old.map(|old| kind.member_bytes(name, &old))
             }
             None => self.change_inline(name, value),
@@ -97,7 +105,7 @@ impl Head {
         if self.inline.len() > INLINE_BYTES_MAX {
             let collection = members::Collection { scope, id: *self.id.insert(new_id), kind };
             for (_, name, value) in unpack(&mem::take(&mut self.inline)) {
-                change_rows((rows, reorders), kind, (name, &collection.key(name)), None, Some(value));
+                change_rows((rows, reorders), collection, (name, &collection.key(name)), None, Some(value))?;
             }
         }
         Ok(old_bytes.is_some())
@@ -115,24 +123,27 @@ impl Head {
     }
 }
 
-/// Changes the row of a member, and notes the change of a sorted set's order.
+/// Changes the row of a member and a stream's index, and notes the change of a sorted set's order.
 fn change_rows(
     (rows, reorders): (&mut impl MemberRows, &mut Vec<Reorder>),
-    kind: Kind,
+    collection: members::Collection,
     (name, key): (&[u8], &[u8]),
     old: Option<&[u8]>,
     new: Option<&[u8]>,
-) {
+) -> Result<(), Fault> {
     if old == new {
-        return;
+        return Ok(());
     }
     rows.change(key, old, new);
-    if kind == Kind::SortedSet {
+    if collection.kind == Kind::Stream {
+        pending::change(rows, collection, name, old, new)?;
+    } else if collection.kind == Kind::SortedSet {
         let reorder = |score: Option<&[u8]>, is_present| {
             Some(Reorder { score: Score::of_value(score?), name: name.to_vec(), is_present })
         };
         reorders.extend(reorder(old, false).into_iter().chain(reorder(new, true)));
     }
+    Ok(())
 }
 
 /// The place, the name and the value of each inline member.

@@ -9,6 +9,7 @@
 //! | `02` in a list or stream | the member's name | its value |
 //! | `02` otherwise | the hash of the member's name (6 bytes), the name | its value |
 //! | `03` in a sorted set | an id (8 bytes, big-endian) | a node of its [tree](super::ranks), or a piece of a long name |
+//! | `03` in a stream | see [`pending`](super::pending) | its index of pending entries |
 //!
 //! The hash makes a position among the members a small number. So a scan's cursor is valid on any node, and a random
 //! number selects a random member. Sections `00` and `01` are the *order rows* of feature level 6.
@@ -33,10 +34,12 @@ pub(crate) const COUNTS_PREFIX: [u8; 1] = [0x24];
 const ASCENDING: u8 = 0;
 const DESCENDING: u8 = 1;
 const BY_NAME: u8 = 2;
-const NODES: u8 = 3;
+pub(super) const INDEX: u8 = 3;
 
 /// The length of the tag, the scope and the id.
 pub(crate) const PREFIX_BYTES: usize = SCOPE_PREFIX_BYTES + size_of::<u64>();
+/// The id of rows that exist only in a proposer's overlay. No revision is as high.
+pub(crate) const DRAFT_ID: u64 = u64::MAX;
 /// In an inverted name, this byte is followed by 0 if it stands for itself, and by itself at the end.
 const ESCAPE: u8 = 0xff;
 
@@ -165,16 +168,16 @@ impl Collection {
     }
 
     pub(crate) fn node_key(self, id: u64) -> Vec<u8> {
-        self.join(&[&[NODES], &id.to_be_bytes()])
+        self.join(&[&[INDEX], &id.to_be_bytes()])
     }
 
     /// The rows in the order in which they are reaped, from the one whose key has `rest` after the id. Those that count
     /// against the quota come last, so a collection has unreaped bytes as long as it has any row.
     pub(crate) fn reaped_from(self, rest: &[u8]) -> impl Iterator<Item = KeyRange> {
         let range = |rest, end| KeyRange { start: self.join(&[rest]).into(), end: Some(self.join(&[&[end]]).into()) };
-        let nodes = matches!(rest, [] | [NODES, ..]).then(|| range(rest.max(&[NODES]), NODES + 1));
-        let others = range(if nodes.is_some() { &[] } else { rest }, NODES);
-        nodes.into_iter().chain([others])
+        let index = matches!(rest, [] | [INDEX, ..]).then(|| range(rest.max(&[INDEX]), INDEX + 1));
+        let others = range(if index.is_some() { &[] } else { rest }, INDEX);
+        index.into_iter().chain([others])
     }
 
     /// The member that an order row or the row of its value stands for.
@@ -193,7 +196,7 @@ impl Collection {
         match key.get(PREFIX_BYTES..) {
             Some([BY_NAME, name @ ..]) if matches!(self.kind, Kind::List | Kind::Stream) => Ok(Some(name)),
             Some([BY_NAME, rest @ ..]) => rest.get(CURSOR_BYTES..).map(Some).ok_or_else(too_short),
-            Some([ASCENDING | DESCENDING | NODES, ..]) => Ok(None),
+            Some([ASCENDING | DESCENDING | INDEX, ..]) => Ok(None),
             Some(_) | None => Err(damaged("a member's key", "it has no known section")),
         }
     }

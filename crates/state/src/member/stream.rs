@@ -25,7 +25,8 @@ pub const COUNTERS: &[u8] = &[1];
 /// The prefix of the groups.
 pub const GROUPS: &[u8] = &[2];
 const CONSUMERS: &[u8] = &[3];
-const PENDING: &[u8] = &[4];
+/// The prefix of all groups' pending entries.
+pub(crate) const PENDING: &[u8] = &[4];
 /// Every name sorts before this.
 pub const END: &[u8] = &[5];
 

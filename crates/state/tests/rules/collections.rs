@@ -40,7 +40,7 @@ enum Step {
     Flush,
     /// Replaces the state by its own snapshot.
     Install,
-    /// Raises the feature level, and makes one step towards the tree of each sorted set.
+    /// Raises the feature level, and makes one step towards the tree of each sorted set and the index of each stream.
     Rank(u32),
 }
 
@@ -61,7 +61,8 @@ fn member(kind: Kind, name: u8, value: u8) -> (Vec<u8>, Vec<u8>) {
             (name, Score::new(f64::from(value % 4) - 1.5).value().into())
         }
         Kind::List => (position(i64::from(name) - 6).into(), bytes(value)),
-        Kind::Stream if name < 9 => (Id(name.into()).name(stream::ENTRIES), stream::pack(&[b"f", &bytes(value)])),
+        Kind::Stream if name == 0 => (stream::COUNTERS.into(), stream::encode(&stream::Counters::default())),
+        Kind::Stream if name < 5 => (Id(name.into()).name(stream::ENTRIES), stream::pack(&[b"f", &bytes(value)])),
         Kind::Stream => {
             let pending = stream::Pending { consumer: bytes(value), delivered_ms: 1, deliveries: 1 };
             (Id(name.into()).name(&stream::pending_of(b"group")), stream::encode(&pending))
@@ -77,6 +78,7 @@ fn usage(kind: Kind, name: &[u8], value: &[u8]) -> usize {
         Kind::Stream if name.starts_with(stream::ENTRIES) => {
             16 + 1 + stream::fields(value).last().unwrap().len().max(1)
         }
+        Kind::Stream if name == stream::COUNTERS => 32,
         Kind::Stream => 32 + "group".len() + stream::decode::<stream::Pending>(value).unwrap().consumer.len(),
     }
 }
@@ -133,13 +135,19 @@ impl<E: Engine> Model<E> {
         }
     }
 
-    /// Returns whether all sorted sets have their trees, and no order rows.
+    /// Returns whether all sorted sets have their trees and no order rows, and all streams their indexes.
     fn rank(&mut self, rows_max: u32) -> bool {
         self.store.raise(state::applied::FEATURE_LEVEL);
         let (mut last, mut is_done) = (None, true);
         while let Some((scope, id, is_due)) = self.store.machine.reader().collection_after(last).unwrap() {
-            let step = Command::Cleanup(Cleanup::Rank { scope, id, rows_max });
-            is_done &= !is_due || matches!(self.store.apply(step), Outcome::Done(Done::Purged { done: true, .. }));
+            let step = if is_due {
+                Cleanup::Rank { scope, id, rows_max }
+            } else {
+                Cleanup::IndexPending { scope, id, rows_max }
+            };
+            let is_due = is_due || self.store.machine.reader().lacks_pending_index(scope, id).unwrap();
+            is_done &= !is_due
+                || matches!(self.store.apply(Command::Cleanup(step)), Outcome::Done(Done::Purged { done: true, .. }));
             last = Some((scope, id));
         }
         is_done
@@ -224,6 +232,12 @@ fn compare(members: &Members, source: Source<'_>, kind: Kind, contents: &Content
         return assert_eq!(scan(Order::Position(i64::MIN)), expected);
     }
     if kind == Kind::Stream {
+        for owner in (0..12).map(|value| member(Kind::Hash, 0, value).1) {
+            let Some(found) = members.pending_of(source, (b"group", &owner), Id(6)..=Id(200)).unwrap() else { break };
+            let is_own = |(name, value): &&(Vec<u8>, Vec<u8>)| matches!(stream::Part::decode(name, value), Some(stream::Part::Pending(_, Id(6..=200), it)) if it.consumer == owner);
+            let found = found.map(Result::unwrap).map(|it| (it.name.into_owned(), it.value.into_owned()));
+            assert_eq!(Vec::from_iter(found), Vec::from_iter(expected.iter().filter(is_own).cloned()));
+        }
         return assert_eq!(scan(Order::Names(&[], stream::END)), expected);
     }
     let mut found = scan(Order::Cursor(0));
@@ -289,11 +303,11 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
     vec(step, 0..40)
 }
 
-/// One sorted set, which grows and shrinks by several levels while it gets its tree.
-fn steps_of_ranks() -> impl Strategy<Value = Vec<Step>> {
+/// One collection, which grows and shrinks a lot while it gets its tree or its index.
+fn steps_of_upgrade(kind: Kind) -> impl Strategy<Value = Vec<Step>> {
     let edit = |share, count| {
         vec((any::<u8>(), proptest::option::weighted(share, 0..12_u8)), count)
-            .prop_map(|it| Step::Edit('a', Kind::SortedSet, it))
+            .prop_map(move |it| Step::Edit('a', kind, it))
     };
     let later = prop_oneof![edit(0.9, 1..200), edit(0.5, 1..4), edit(0.01, 1..700), (1..150_u32).prop_map(Step::Rank)];
     (edit(0.9, 1..400), vec(later, 0..24)).prop_map(|(first, later)| [vec![first], later].concat())
@@ -320,6 +334,32 @@ fn a_sorted_set_of_level_6_gets_its_tree_and_keeps_its_hash_in_backups() {
         model.check();
     }
     assert_eq!(look(&model), (true, 1, contents));
+}
+
+#[test]
+fn a_stream_of_level_7_gets_in_steps_the_rows_that_a_new_one_has_at_once() {
+    let start = |host: &DiskHost, level| {
+        let mut model = Model { store: Store::new(host.open(Keyspace::Values)), keys: BTreeMap::new() };
+        model.store.raise(level);
+        model.edit('a', Kind::Stream, &Vec::from_iter((0..205).map(|name| (name, Some(name % 12)))));
+        model
+    };
+    let rows =
+        |host: &DiskHost| Vec::from_iter(host.engine().view().scan(KeyRange::prefix(&TAGS[..1])).map(Result::unwrap));
+    let contents = |model: &Model<_>| {
+        snapshot::contents(model.store.machine.reader().export().map(|piece| Ok(piece.unwrap()))).unwrap()
+    };
+    let hosts = [DiskHost::new(), DiskHost::new()];
+    let (mut old, new) = (start(&hosts[0], 7), start(&hosts[1], 8));
+    let early = Command::Cleanup(Cleanup::IndexPending { scope: SCOPE, id: 1, rows_max: 50 });
+    assert_eq!(old.store.apply(early), Outcome::Refused(state::outcome::Rejection::NotReady));
+    assert_eq!((hosts.each_ref().map(|host| rows(host).len()), contents(&old)), ([205, 406], contents(&new)));
+    for step in 1..=4 {
+        assert!(!old.rank(50));
+        assert_eq!(rows(&hosts[0]).len(), 206 + 50 * step);
+        old.check();
+    }
+    assert!(old.rank(50) && rows(&hosts[0]) == rows(&hosts[1]));
 }
 
 #[test]
@@ -366,7 +406,12 @@ proptest! {
     }
 
     #[test]
-    fn ranks_are_right_before_while_and_after_a_tree_is_built(steps in steps_of_ranks()) {
+    fn ranks_are_right_before_while_and_after_a_tree_is_built(steps in steps_of_upgrade(Kind::SortedSet)) {
+        run::<MemoryHost>(Keyspace::Cache, &steps);
+    }
+
+    #[test]
+    fn pending_entries_are_right_before_while_and_after_their_index_is_built(steps in steps_of_upgrade(Kind::Stream)) {
         run::<MemoryHost>(Keyspace::Cache, &steps);
     }
 }

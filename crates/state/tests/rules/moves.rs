@@ -7,9 +7,10 @@ use state::{
     api_keys::{Entity, Limits},
     apply::{Payload, StateMachine},
     changes::Change,
-    collection::{Edit, Kind, Members, Order, Score, Source, position},
+    collection::{Edit, Kind, Members, Order, Score, Source, position, stream},
     command::{
-        Admin, Atomic, Batch, Cleanup, Command, Condition, Expire, Expiry, Flush, KeyRef, Mode, Once, Write, Writes,
+        Admin, Atomic, Batch, Cleanup, Command, Condition, Expire, Expiry, Flush, KeyRef, Mode, Once, RaiseLevel,
+        Write, Writes,
     },
     ids::{ApiKeyHash, ApiKeyId, Keyspace, Position, ScopeId, Slot},
     moves::{Chunk, Move, MoveId, Residence},
@@ -67,6 +68,24 @@ impl Side {
         outcome
     }
 
+    /// Raises the feature level, and indexes the streams that exist, as a leader does once.
+    fn upgrade(&mut self) {
+        self.index += 1;
+        let (membership, mut applying) = (Position { term: 1, index: self.index }, self.machine.begin());
+        applying.apply(membership, Payload::Membership(&[])).unwrap();
+        applying.commit().unwrap();
+        assert_eq!(
+            self.apply(Command::RaiseLevel(RaiseLevel { level: state::applied::FEATURE_LEVEL, membership })),
+            ACCEPTED
+        );
+        let mut last = None;
+        while let Some((scope, id, _)) = self.machine.reader().collection_after(last).unwrap() {
+            let step = Command::Cleanup(Cleanup::IndexPending { scope, id, rows_max: 3 });
+            while self.apply(step.clone()) == Outcome::Done(Done::Purged { rows: 0, done: false }) {}
+            last = Some((scope, id));
+        }
+    }
+
     fn sweep(&mut self) {
         self.apply(Command::Expire(Expire { scope: self.entity().scope, slot: Slot::FIRST, keys_max: 100 }));
     }
@@ -77,9 +96,18 @@ impl Side {
         let describe = |name: char| {
             let stored = reader.get(scope, &parse_key(&name.to_string())).unwrap()?;
             let members = Members::of(&stored).unwrap().map(|members| {
-                let order =
-                    if members.summary().kind == Kind::List { Order::Position(i64::MIN) } else { Order::Cursor(0) };
-                let all = members.scan(Source { rows: &reader, scope, pace: &() }, order).map(Result::unwrap);
+                let source = Source { rows: &reader, scope, pace: &() };
+                let order = match members.summary().kind {
+                    Kind::List => Order::Position(i64::MIN),
+                    Kind::Stream => {
+                        let index =
+                            members.pending_of(source, (b"g", b""), stream::Id::ZERO..=stream::Id::MAX).unwrap();
+                        assert_eq!(index.is_some(), self.machine.applied().feature_level >= 8 && !members.is_inline());
+                        Order::Names(&[], stream::END)
+                    }
+                    Kind::Hash | Kind::Set | Kind::SortedSet => Order::Cursor(0),
+                };
+                let all = members.scan(source, order).map(Result::unwrap);
                 (
                     members.summary(),
                     members.first(),
@@ -108,6 +136,8 @@ enum Step {
     Touch(char, Option<u64>),
     Delete(char),
     Flush,
+    UpgradeSource,
+    UpgradeTarget,
     /// Time passes, and both sides remove expired keys.
     Wait(u64),
     /// Carries a chunk of this size, which sees so many changes. It arrives twice.
@@ -134,6 +164,8 @@ impl Pair {
     fn step(&mut self, step: &Step) {
         let (key, condition) = (|name: &char| parse_key(&name.to_string()), Condition::Always);
         let write = match step {
+            Step::UpgradeSource => return self.source.upgrade(),
+            Step::UpgradeTarget => return self.target.upgrade(),
             Step::Flush => {
                 let Entity { id, scope, .. } = self.source.entity();
                 return drop(self.source.apply(Command::FlushLazily(Flush { scope, api_key: id, control_index: 0 })));
@@ -147,9 +179,22 @@ impl Pair {
             Step::Edit(name, kind, is_new, changes) => {
                 let mut edit = Edit::new(*kind, *is_new);
                 edit.first = changes[0].0.into();
-                for (name, value) in changes {
-                    let name = if *kind == Kind::List { position((*name).into()).to_vec() } else { vec![*name; 150] };
+                if *kind == Kind::Stream {
+                    edit.push(stream::COUNTERS, Some(&stream::encode(&stream::Counters::default())));
+                }
+                for (number, value) in changes {
+                    let name = match kind {
+                        Kind::List => position((*number).into()).to_vec(),
+                        Kind::Stream if *number < 6 => stream::Id((*number).into()).name(stream::ENTRIES),
+                        Kind::Stream => stream::Id((*number).into()).name(&stream::pending_of(b"g")),
+                        Kind::Hash | Kind::Set | Kind::SortedSet => vec![*number; 150],
+                    };
                     let value = value.map(|value| match kind {
+                        Kind::Stream if *number >= 6 => stream::encode(&stream::Pending {
+                            consumer: vec![value; 150],
+                            delivered_ms: 1,
+                            deliveries: 1,
+                        }),
                         Kind::Hash | Kind::List | Kind::Stream => vec![value; 150],
                         Kind::Set => Vec::new(),
                         Kind::SortedSet => Score::new(value.into()).value().into(),
@@ -221,7 +266,19 @@ fn is_served(side: &mut Side) -> bool {
 fn steps() -> impl Strategy<Value = Vec<Step>> {
     let (key, ttl) =
         (|| proptest::char::range(*NAMES.start(), *NAMES.end()), || proptest::option::weighted(0.3, 1..50_u64));
-    let kind = select(&[Kind::Hash, Kind::Hash, Kind::Hash, Kind::Set, Kind::SortedSet, Kind::List][..]);
+    let kind = select(
+        &[
+            Kind::Hash,
+            Kind::Hash,
+            Kind::Hash,
+            Kind::Set,
+            Kind::SortedSet,
+            Kind::List,
+            Kind::Stream,
+            Kind::Stream,
+            Kind::Stream,
+        ][..],
+    );
     let changes = vec((0..16_u8, proptest::option::weighted(0.7, 0..4_u8)), 1..24);
     let step = prop_oneof![
         2 => (key(), any::<u8>(), ttl()).prop_map(|(name, value, ttl_ms)| Step::Set(name, value, ttl_ms)),
@@ -230,6 +287,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
         3 => (key(), ttl()).prop_map(|(name, ttl_ms)| Step::Touch(name, ttl_ms)),
         1 => key().prop_map(Step::Delete),
         1 => Just(Step::Flush),
+        1 => select(vec![Step::UpgradeSource, Step::UpgradeTarget]),
         2 => (1..20_u64).prop_map(Step::Wait),
         8 => (1..1_500_usize, 0..12_usize).prop_map(|(bytes_max, changes_max)| Step::Carry(bytes_max, changes_max)),
     ];
