@@ -11,7 +11,6 @@
 //! The benchmark usually shares a machine with the server, so requests must be cheap. They bypass the SDK, which does
 //! more work per call than the server does.
 
-mod alarm;
 mod answer;
 mod args;
 mod connection;

@@ -6,10 +6,9 @@ use tokio::process::Child;
 
 /// Sends SIGTERM to the command.
 pub(crate) fn end(child: &Child) {
-    let id = child.id().and_then(|id| i32::try_from(id).ok()).and_then(rustix::process::Pid::from_raw);
-    if let Some(id) = id {
+    if let Some(id) = child.id() {
         // An error means that the process has already exited.
-        let _ = rustix::process::kill_process(id, rustix::process::Signal::TERM);
+        let _ = platform::terminate(id);
     }
 }
 

@@ -7,7 +7,6 @@ use std::fs;
 use std::io::{self, IsTerminal};
 
 use clap::Args;
-use rustix::process::{Signal, getpgrp, getpid};
 
 use crate::output::Output;
 use crate::settings::environment;
@@ -50,21 +49,15 @@ impl Confirmation {
 
 /// Whether an interactive shell has started this program as a job. A script's commands share the script's process group.
 fn was_typed() -> bool {
-    getpgrp() == getpid() && is_child_of_prompt().unwrap_or(false)
+    platform::leads_process_group() && is_child_of_prompt().unwrap_or(false)
 }
 
-/// Whether the parent is an interactive shell that has started this very program. `None` if `/proc` does not tell.
+/// Whether the parent is an interactive shell that has started this very program. `None` means no.
 fn is_child_of_prompt() -> Option<bool> {
-    let status = fs::read_to_string(format!("/proc/{}/status", std::os::unix::process::parent_id())).ok()?;
-    let field = |name: &str| Some(status.lines().find_map(|line| line.strip_prefix(name))?.trim());
-    let signals = |name| u128::from_str_radix(field(name)?, 16).ok();
-    let has = |set: u128, signal: Signal| set & (1 << (signal.as_raw() - 1)) != 0;
-    let (ignored, caught) = (signals("SigIgn:")?, signals("SigCgt:")?);
-    // POSIX has an interactive shell survive both signals. A script with `set -m` also starts jobs, but does not.
-    let is_interactive = has(ignored, Signal::TSTP) && has(ignored | caught, Signal::TERM);
-    if !is_interactive || !matches!(field("Name:")?, "bash" | "zsh") {
-        return Some(is_interactive);
+    let shell = platform::interactive_shell(std::os::unix::process::parent_id())?;
+    if !matches!(shell.as_str(), "bash" | "zsh") {
+        return Some(true);
     }
     // A script that ends with `exec insic` hands over its job. These shells export the program that they started as `_`.
-    Some(fs::canonicalize(environment("_")?).ok()? == std::env::current_exe().ok()?)
+    Some(fs::canonicalize(environment("_")?).ok()? == std::env::current_exe().and_then(fs::canonicalize).ok()?)
 }

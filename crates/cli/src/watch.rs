@@ -11,7 +11,6 @@ use clap::Args;
 use insidb_client::{Change, Keyspace, Store, Watch, WatchEvent, WatchOptions};
 use serde::Serialize;
 use text::duration;
-use tokio::io::Interest;
 use tokio::net::unix::pipe;
 
 use self::hook::{Hook, Signals};
@@ -172,7 +171,7 @@ async fn stdout_closed() {
     // The unchecked constructor leaves the descriptor blocking. It fails on a file, which has no reader to lose.
     let stdout = io::stdout().as_fd().try_clone_to_owned().and_then(pipe::Sender::from_owned_fd_unchecked);
     if let Ok(stdout) = stdout
-        && stdout.ready(Interest::ERROR).await.is_ok()
+        && platform::reader_gone(&stdout).await.is_ok()
     {
         return;
     }

@@ -5,8 +5,6 @@
 
 use std::cell::Cell;
 
-use rustix::time::{ClockId, clock_gettime};
-
 use crate::{MILLISECOND, nanos};
 
 /// The most time that is charged between two readings of the processor clock.
@@ -24,7 +22,7 @@ pub(crate) fn processor_ns(elapsed_ns: u64) -> u64 {
         CLOCK.set((last_ns, charged_ns + elapsed_ns));
         return elapsed_ns;
     }
-    let now_ns = nanos(clock_gettime(ClockId::ThreadCPUTime).try_into().expect("the clock counts up from zero"));
+    let now_ns = nanos(platform::thread_processor_time());
     CLOCK.set((now_ns, 0));
     elapsed_ns.min(now_ns.saturating_sub(last_ns + charged_ns))
 }

@@ -1,6 +1,6 @@
 //! Finds nodes that still run an old executable. Installing a new release does not restart the running process.
 
-use std::{os::unix::fs::MetadataExt, time::Duration};
+use std::time::Duration;
 
 use futures_util::future::join_all;
 use peer::message::{Ask, Program, Told};
@@ -13,8 +13,7 @@ pub(super) fn own() -> Program {
     let version = [env!("CARGO_PKG_VERSION_MAJOR"), env!("CARGO_PKG_VERSION_MINOR"), env!("CARGO_PKG_VERSION_PATCH")];
     Program {
         release: (FEATURE_LEVEL, version.map(|part| part.parse().expect("cargo gives numbers"))),
-        // An installer replaces the file, which leaves the running executable without any hard link.
-        is_replaced: std::fs::metadata("/proc/self/exe").is_ok_and(|file| file.nlink() == 0),
+        is_replaced: platform::is_executable_replaced(),
     }
 }
 

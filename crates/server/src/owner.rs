@@ -24,7 +24,7 @@ pub(crate) struct Owner {
 impl Owner {
     /// Finds the owner of `dir`, an absolute path. Returns `None` unless this process runs as root.
     pub(crate) fn of(dir: &Path) -> Option<Self> {
-        if !rustix::process::geteuid().is_root() {
+        if !platform::is_root() {
             return None;
         }
         let (existing, found) = dir.ancestors().find_map(|path| Some((path, fs::metadata(path).ok()?)))?;

@@ -144,7 +144,7 @@ async fn open(places: Vec<Place>) -> Result<Vec<Seat>, Failure> {
             opening.spawn(async move {
                 match node.connect().await {
                     Ok(stream) => Ok(Seat { number, target, stream }),
-                    Err(error) if error.raw_os_error() == Some(rustix::io::Errno::MFILE.raw_os_error()) => {
+                    Err(error) if platform::is_out_of_files(&error) => {
                         Err(cannot(&format!("open connection {}", number + 1), &error))
                     }
                     Err(error) => Err(node.unreachable(&error)),

@@ -4,15 +4,14 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use platform::{Alarm, processor_time};
 use rand::SeedableRng;
 use rand::rngs::SmallRng;
-use rustix::time::{ClockId, clock_gettime};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::watch;
 use tokio::time::{Interval, MissedTickBehavior, interval_at};
 
 use super::Service;
-use super::alarm::Alarm;
 use super::args::Command;
 use super::connection::Connection;
 use super::crew::{Crew, Job, Shift};
@@ -213,11 +212,6 @@ fn desk(command: &Command, thread: u32, start: Instant, stopped: &watch::Receive
     let timetable = command.rate.map(|per_second| Timetable { start, per_second, threads, thread });
     let schedule = Schedule::new(start, command.warmup, command.end(thread, threads), timetable, stopped.clone());
     Desk::new(schedule)
-}
-
-/// The processor time of this process so far, all threads together.
-fn processor_time() -> Duration {
-    Duration::try_from(clock_gettime(ClockId::ProcessCPUTime)).unwrap_or_default()
 }
 
 fn ticks(first: Instant) -> Interval {

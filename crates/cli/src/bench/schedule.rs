@@ -8,9 +8,8 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use platform::Alarm;
 use tokio::sync::{Semaphore, watch};
-
-use super::alarm::Alarm;
 
 /// The due times of one thread's requests in an open loop. The threads share one total rate.
 #[derive(Clone, Copy, Debug)]

@@ -46,7 +46,7 @@ fn sections(figures: Figures, quotas: Quotas, may_count: bool, level: u32) -> [(
     let server = format!(
         "redis_version:{REDIS_VERSION}\r\nredis_mode:standalone\r\nos:{} {}\r\narch_bits:{}\r\ninsidb_version:{}\r\n\
          insidb_feature_level:{level}\r\nrun_id:{run_id:040x}\r\nuptime_in_seconds:{}\r\n",
-        if cfg!(target_os = "linux") { "Linux" } else { std::env::consts::OS },
+        platform::NAME,
         std::env::consts::ARCH,
         usize::BITS,
         env!("CARGO_PKG_VERSION"),

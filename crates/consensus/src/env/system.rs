@@ -7,7 +7,7 @@ use std::{
     time::{Duration, Instant, SystemTime, UNIX_EPOCH},
 };
 
-use rustix::time::{ClockId, clock_gettime};
+use platform::{boot_id, since_boot};
 
 use super::{Body, Boot, Env, Join, Signal};
 
@@ -48,7 +48,9 @@ impl Env for System {
         self.run_blocking(Box::new(move || {
             let (sender, receiver) = mpsc::channel::<Body>();
             let low_priority = move || {
-                lower_priority();
+                if let Err(error) = platform::lower_thread_priority() {
+                    tracing::warn!(%error, "what goes on in the background cannot stand back");
+                }
                 receiver.iter().for_each(|body| body());
             };
             match thread::Builder::new().name("background".to_owned()).spawn(low_priority) {
@@ -92,39 +94,6 @@ impl Env for System {
     }
 }
 
-/// A clock that counts suspensions. Linux has a separate one. On other systems, such as macOS, the POSIX monotonic
-/// clock counts them, and [`Instant`] uses a different clock.
-#[cfg(target_os = "linux")]
-const BOOT_CLOCK: ClockId = ClockId::Boottime;
-#[cfg(not(target_os = "linux"))]
-const BOOT_CLOCK: ClockId = ClockId::Monotonic;
-
-/// Reads the UUID that Linux generates at each boot. A container sees its host's.
-fn boot_id() -> Option<u128> {
-    let uuid = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()?;
-    u128::from_str_radix(&uuid.trim().replace('-', ""), 16).ok()
-}
-
-fn since_boot() -> Duration {
-    Duration::try_from(clock_gettime(BOOT_CLOCK)).expect("it counts up from zero")
-}
-
-/// The niceness of background threads, which gives them about a tenth of a normal thread's share of a busy CPU. With a
-/// smaller share, a persistently busy node would reach its limit of unwritten data before a checkpoint ends.
-#[cfg(target_os = "linux")]
-const BACKGROUND_NICE: i32 = 10;
-
-/// Lowers the priority of the calling thread only, because on Linux niceness is per thread.
-#[cfg(target_os = "linux")]
-fn lower_priority() {
-    if let Err(error) = rustix::process::nice(BACKGROUND_NICE) {
-        tracing::warn!(%error, "what goes on in the background cannot stand back");
-    }
-}
-
-#[cfg(not(target_os = "linux"))]
-fn lower_priority() {}
-
 impl Join for thread::JoinHandle<()> {
     fn join(self: Box<Self>) {
         // The panic hook has already reported any panic. The caller only needs to know that the thread ended.
@@ -160,7 +129,7 @@ impl Signal for Flag {
     }
 }
 
-#[cfg(all(test, target_os = "linux"))]
+#[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
 
@@ -174,10 +143,11 @@ mod tests {
     }
 
     #[tokio::test]
+    #[cfg_attr(not(target_os = "linux"), ignore = "only Linux has a niceness for each thread")]
     async fn what_goes_on_in_the_background_stands_back_and_nothing_else_does() {
         let before = nice();
         let aside = background(&System::new(), nice).await;
-        assert_eq!(aside, (before + BACKGROUND_NICE).min(19), "as far as it goes");
+        assert_eq!(aside, (before + 10).min(19), "as far as it goes");
         assert_eq!(blocking(&System::new(), nice).await, before);
         assert_eq!(nice(), before);
     }

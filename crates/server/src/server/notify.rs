@@ -1,9 +1,6 @@
 //! Reports the server's state to a service manager such as systemd, as sd_notify(3) specifies.
 
-use std::{
-    io,
-    os::unix::net::{SocketAddr, UnixDatagram},
-};
+use std::{io, os::unix::net::UnixDatagram};
 
 /// The socket that `NOTIFY_SOCKET` names, if it names one.
 pub(crate) struct ServiceManager(pub(crate) Option<String>);
@@ -28,10 +25,5 @@ impl ServiceManager {
 }
 
 fn send(socket: &str, state: &str) -> io::Result<()> {
-    let address = match socket.strip_prefix('@') {
-        #[cfg(target_os = "linux")]
-        Some(name) => <SocketAddr as std::os::linux::net::SocketAddrExt>::from_abstract_name(name)?,
-        _ => SocketAddr::from_pathname(socket)?,
-    };
-    UnixDatagram::unbound()?.send_to_addr(state.as_bytes(), &address).map(drop)
+    UnixDatagram::unbound()?.send_to_addr(state.as_bytes(), &platform::socket_address(socket)?).map(drop)
 }

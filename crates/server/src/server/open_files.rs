@@ -4,8 +4,6 @@
 //! next log segment must stop. So the limit is raised as far as the system allows, and the listeners get only what the
 //! node does not need for its files.
 
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-
 /// The descriptors reserved for the node's own files, and for excess connections while they are being refused.
 const OWN_FILES: u64 = 256;
 
@@ -28,12 +26,10 @@ pub(crate) struct ConnectionsMax {
     pub(crate) reserve: usize,
 }
 
-/// Raises the soft limit on open files to the hard limit, and returns the limit in force.
+/// Raises the limit on open files as far as the system allows, and returns the limit in force.
 pub(crate) fn raise_limit() -> u64 {
-    let limit = getrlimit(Resource::Nofile);
-    let raised = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit });
-    let in_force = if raised.is_ok() { limit.maximum } else { limit.current };
-    in_force.unwrap_or(u64::MAX)
+    platform::raise_open_files_max();
+    platform::open_files_max().unwrap_or(u64::MAX)
 }
 
 /// The most connections for each listener, up to `wanted`, when the process may open `files` files.

@@ -113,6 +113,5 @@ impl Upkeep<'_> {
 
 /// The free bytes and the size of the disk that holds `dir`.
 pub fn disk_space(dir: &Path) -> Option<(u64, u64)> {
-    let disk = rustix::fs::statvfs(dir).ok()?;
-    Some((disk.f_bavail * disk.f_frsize, disk.f_blocks * disk.f_frsize))
+    platform::disk_space(dir).ok().map(|disk| (disk.free_bytes, disk.size_bytes))
 }

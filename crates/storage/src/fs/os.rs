@@ -2,22 +2,14 @@
 
 use std::{
     fs::{self, DirBuilder, OpenOptions},
-    io::{self, IoSliceMut},
+    io,
     os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt},
     path::Path,
     sync::Arc,
     task::Poll,
 };
 
-use rustix::{
-    fs::{Advice, FallocateFlags, fadvise, fallocate, statvfs},
-    io::{Errno, ReadWriteFlags, preadv2, retry_on_intr},
-};
-
 use super::{Disk, File};
-
-/// Zeros are written in pieces of this size where the file system cannot reserve space.
-const ZEROS_BYTES: usize = 256 * 1024;
 
 /// The operating system's own files and directories.
 #[derive(Clone, Copy, Debug, Default)]
@@ -67,8 +59,7 @@ impl Disk for OsDisk {
     }
 
     fn free_bytes(&self, dir: &Path) -> io::Result<u64> {
-        let system = statvfs(dir)?;
-        Ok(system.f_bavail.saturating_mul(system.f_frsize))
+        Ok(platform::disk_space(dir)?.free_bytes)
     }
 }
 
@@ -89,12 +80,7 @@ impl File for OsFile {
     }
 
     fn poll_read_exact_at(&self, out: &mut [u8], offset: u64) -> io::Result<Poll<()>> {
-        match preadv2(&self.0, &mut [IoSliceMut::new(out)], offset, ReadWriteFlags::NOWAIT) {
-            Ok(bytes) if bytes == out.len() => Ok(Poll::Ready(())),
-            Ok(_) | Err(Errno::AGAIN) => Ok(Poll::Pending),
-            // Some file systems do not support non-blocking reads. A real error will recur in the blocking read.
-            Err(_) => self.read_exact_at(out, offset).map(Poll::Ready),
-        }
+        platform::poll_read_exact_at(&self.0, out, offset)
     }
 
     fn write_all_at(&self, data: &[u8], offset: u64) -> io::Result<()> {
@@ -106,14 +92,7 @@ impl File for OsFile {
     }
 
     fn allocate(&self, len: u64) -> io::Result<()> {
-        if len == 0 {
-            return Ok(());
-        }
-        match retry_on_intr(|| fallocate(&self.0, FallocateFlags::empty(), 0, len)) {
-            // The file system does not support `fallocate`, so allocate the space by writing zeros.
-            Err(Errno::OPNOTSUPP) => write_zeros(&self.0, self.len()?, len),
-            result => Ok(result?),
-        }
+        platform::allocate(&self.0, len)
     }
 
     fn sync_data(&self) -> io::Result<()> {
@@ -121,19 +100,8 @@ impl File for OsFile {
     }
 
     fn drop_cache(&self) -> io::Result<()> {
-        Ok(fadvise(&self.0, 0, None, Advice::DontNeed)?)
+        platform::drop_cache(&self.0)
     }
-}
-
-fn write_zeros(file: &fs::File, from: u64, to: u64) -> io::Result<()> {
-    let zeros = vec![0; ZEROS_BYTES];
-    let mut at = from;
-    while at < to {
-        let piece = (to - at).min(ZEROS_BYTES as u64);
-        file.write_all_at(&zeros[..piece as usize], at)?;
-        at += piece;
-    }
-    Ok(())
 }
 
 #[cfg(test)]
@@ -187,17 +155,5 @@ mod tests {
         file.read_exact_at(&mut [0; 20_000], 0).unwrap();
         assert!(file.poll_read_exact_at(&mut out, 100).unwrap().is_ready() && out == [7; 9_000]);
         assert!(!matches!(file.poll_read_exact_at(&mut out, 19_999), Ok(Poll::Ready(()))), "past the end");
-    }
-
-    #[test]
-    fn zeros_are_written_where_space_cannot_be_reserved() {
-        let root = tempfile::tempdir().unwrap();
-        let file = OsDisk.create(&root.path().join("file")).unwrap();
-        file.write_all_at(b"content", 0).unwrap();
-        let raw = OpenOptions::new().write(true).open(root.path().join("file")).unwrap();
-        write_zeros(&raw, 7, 300_000).unwrap();
-        let content = fs::read(root.path().join("file")).unwrap();
-        assert_eq!(content.len(), 300_000);
-        assert!(content.starts_with(b"content\0") && content[7..].iter().all(|byte| *byte == 0));
     }
 }
