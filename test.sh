@@ -125,6 +125,8 @@ gate() {
     lint
     if has_nextest; then run_tests "not ($long_runs)"; else cargo test --workspace --tests --locked; fi
     cargo test --workspace --doc --locked
+    # What the workflow runs on macOS.
+    testing/smoke.sh "$target/debug"
     # How many instructions the hot paths take: counts, where seconds would say little.
     if command -v valgrind >/dev/null && command -v python3 >/dev/null; then
         bench/instructions.py --insid "$target/debug/insid"

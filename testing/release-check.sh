@@ -78,6 +78,8 @@ seeds_from() {
 export INSIDB_NO_SKIPS=1
 check sdk-interface .ci/sdk-interface.sh
 check upgrade as_tested testing/upgrade.sh
+check upgrade-944e4c7 as_tested env INSIDB_UPGRADE_FROM=944e4c7 testing/upgrade.sh
+check macos testing/link-macos.sh
 for file in fuzz/fuzz_targets/*.rs; do
     fuzzer=$(basename "$file" .rs)
     check "fuzz-$fuzzer" env -u CARGO_TARGET_DIR fuzz/run.sh $fuzz_seconds "$fuzzer"

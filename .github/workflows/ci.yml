@@ -31,6 +31,19 @@ jobs:
       - run: .github/prepare.sh
       - run: .ci/run
 
+  macos:
+    runs-on: macos-15
+    timeout-minutes: 60
+    env:
+      RUSTUP_TOOLCHAIN: "1.95"
+    steps:
+      - uses: actions/checkout@v5
+        with: {persist-credentials: false}
+      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
+      - run: cargo build --locked --profile quick --bin insid --bin insic
+      - run: testing/smoke.sh target/quick
+      - run: cargo test --locked --package insidb-platform
+
   build:
     if: github.ref_type == 'tag'
     strategy:
@@ -53,7 +66,7 @@ jobs:
         with: {name: "${{ runner.arch }}", path: target/dist}
 
   publish:
-    needs: [test, build]
+    needs: [test, macos, build]
     runs-on: ubuntu-24.04
     permissions:
       contents: write
