@@ -1,6 +1,6 @@
 //! The contents of `Ask::Execute` and `Told::Executed` keep the bytes that the nodes of earlier releases exchanged.
 
-use executor::Response;
+use executor::{Response, Timing, Trailer};
 use insidb_testkit::recorded;
 use serde::{Serialize, de::DeserializeOwned};
 
@@ -14,6 +14,8 @@ fn recorded_requests_to_the_executor_keep_their_bytes() {
         assert!(matches!(recorded::round_trip("requests", &bytes), PeerMessage::Execute(_)));
     }
     recorded::check::<Vec<Response>>("Executed::Requests");
+    recorded::check::<(PeerMessage, Trailer)>("Execute::TimedRequests");
+    recorded::check::<(Vec<Response>, Vec<Timing>)>("Executed::TimedRequests");
 }
 
 #[test]

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Runs every kind of write through a cluster of a release, and stores what later versions are tested against.
 
-Needs root, and a release with feature level 6 or later. Run write.py first: it makes the folder. README.md describes
+Needs root, and a release with feature level 7 or later. Run write.py first: it makes the folder. README.md describes
 the files.
 """
 
@@ -18,6 +18,7 @@ from typing import Any
 import record_collections
 import record_moves
 import record_peers
+import record_streams
 from record_cluster import DAY_MS, ROOT, SECRET, Cluster, Json, Request, wait_for
 
 # Each node has a loopback address of its own, with the tap at port 1. Nobody listens there later, when a test starts
@@ -29,7 +30,7 @@ OTHER_HOSTS = ["127.77.0.4"]
 BRIEF_TTL_MS = 60_000
 RECORDED_HEADERS = ["x-insidb-revision", "x-insidb-ttl-ms", "idempotent-replayed", "x-insidb-left-out"]
 # Fields whose values change with the time, the settings, or a restore.
-MASKED = {"ttl_ms": "<number>", "max_value_size": "<number>", "cluster_id": "<text>"}
+MASKED = {"ttl_ms": "<number>", "max_value_size": "<number>", "cluster_id": "<text>", "identity": "<text>"}
 
 
 def write_over_http(cluster: Cluster, tenant: str, store: str) -> None:
@@ -109,6 +110,46 @@ def write_once(cluster: Cluster, tenant: str) -> list[Request]:
     for request in requests:
         cluster.expect(200, request)
     return [*requests, Request(tenant, "/vs", {"key": "once/other", "value": "v"}, {"Idempotency-Key": "write-0"})]
+
+
+def leave_receipts(cluster: Cluster) -> list[Request]:
+    """Redis commands with an Idempotency-Key. Returns them, and a read that shows that none runs again."""
+    tenant = cluster.tenant("receipts")
+    listing = """EVAL "return redis.call('INCRBY', 'n', #redis.call('KEYS', '*'))" 0"""
+    bodies: list[tuple[str, list[Any]]] = [
+        ("", ["INCR", "n"]),
+        ("/pipeline", record_collections.parse("RPUSH list a b; GET n; LPOP list; INCR list; INCR n")),
+        ("/multi-exec", record_collections.parse("INCR n; XADD stream * a 1; SET expiring v EX 86400")),
+        ("", record_collections.parse(listing)[0]),
+    ]
+    requests = [
+        Request(tenant, f"/redis/0{path}", body, {"Idempotency-Key": f"receipt-{number}"})
+        for number, (path, body) in enumerate(bodies)
+    ]
+    for request in requests:
+        cluster.expect(200, request)
+    other = Request(tenant, "/redis/0", ["DECR", "n"], {"Idempotency-Key": "receipt-0"})
+    return [*requests, other, record_collections.pipeline(tenant, "GET n; LRANGE list 0 -1; XLEN stream")]
+
+
+def limit_connections(cluster: Cluster) -> list[Request]:
+    """A limit on connections, alone and with other limits, and one that is removed."""
+    tenants = [cluster.tenant("limited", connections=20, cache_when_full="evict"), cluster.tenant("freed", connections=9)]
+    for name, connections in ("limited", 21), ("freed", 0):
+        cluster.admin("limits/set", key_uuid=name, limits={"connections": connections})
+    return [Request(tenant, "/limits") for tenant in tenants]
+
+
+def flush_lazily(cluster: Cluster) -> list[Request]:
+    """A flush whose rows are left to the reaper, and writes to its keys. Returns requests that go on from there."""
+    tenant = cluster.tenant("flushed")
+    record_collections.write_large(cluster, tenant, 0, "large")
+    record_streams.write_group(cluster, tenant, 0, "stream")
+    fill = [f"SET {number} v" + " EX 86400" * (number % 2) for number in range(3000)]
+    cluster.redis(tenant, 0, fill, ["FLUSHDB", "SET 1 again", "INCR 2", "HSET large/hash new 1", "XADD stream 1-1 a 1"])
+    script = "DBSIZE; GET 2998; SET 2999 later NX; TTL 1; HGETALL large/hash; SADD large/set later; XINFO GROUPS stream"
+    listing = Request(tenant, "/vs/iterate?entries=true&types=all")
+    return [listing, record_collections.pipeline(tenant, script), Request(tenant, "/limits")]
 
 
 def change_access(cluster: Cluster, tenant: str) -> list[Request]:
@@ -206,15 +247,16 @@ def run(cluster: Cluster, other: Cluster) -> tuple[list[Request], list[Request]]
     cluster.redis(tenant, 1, ["FLUSHDB"])
     requests = change_access(cluster, tenant) + issue_once(cluster) + fill_quotas(cluster) + delete_in_bulk(cluster)
     collections, later_collections = record_collections.run(cluster)
+    streams, later_streams = record_streams.run(cluster)
     moves, later_moves = record_moves.run(cluster, other)
     fill_memory(cluster)
     change_leader(cluster)
-    requests += write_once(cluster, tenant)
+    requests += write_once(cluster, tenant) + leave_receipts(cluster) + limit_connections(cluster)
     wait_for(lambda: cluster.expect(200, Request(ROOT, "/admin/cluster/status"))["last_backup"])
     requests += [Request(tenant, f"/vs?key={key}") for key in ("expiring", "touched", "r/renamed")]
     everything = Request(tenant, "/vs/iterate?entries=true&limit=1000")
     requests += [everything, Request(tenant, "/limits"), Request(tenant, "/alias/list")]
-    return requests + collections + moves, later_collections + later_moves
+    return requests + collections + streams + moves, later_collections + later_streams + later_moves
 
 
 def exchange(cluster: Cluster, request: Request) -> Json:
@@ -282,9 +324,10 @@ def record(cluster: Cluster, other: Cluster, folder: Path) -> None:
     exchanges = [exchange(cluster, request) for request in requests]
     brief = cluster.tenant("brief")
     cluster.expect(200, Request(brief, "/vs", {"key": "brief", "value": "v", "ttl_ms": BRIEF_TTL_MS}))
-    # The backup follows at once, so it usually finds the rows of these collections before they are reaped.
+    # The backup follows at once, so it usually finds the rows of these collections and keys before they are reaped.
     record_collections.write_large(cluster, brief, 0, "unreaped")
     cluster.expect(200, Request(brief, "/vs/clear", {"prefix": "unreaped/"}))
+    later += flush_lazily(cluster)
     (folder / "replay.backup.zst").write_bytes(cluster.expect(200, Request(ROOT, "/admin/backup")))
     wait_for(cluster.is_in_step)
     cluster.expect(200, Request(brief, "/vs?key=brief"))

@@ -20,6 +20,7 @@ SETTINGS = {
     "log_segment_bytes": 1 << 20,
     "max_value_size": 1 << 14,
     "cache_bytes_max": 1 << 20,
+    "slow_request_ms": 1,
 }
 DAY_MS = 86_400_000
 # Stands for the root key. No recorded request uses it, because it differs after a restore.
@@ -62,7 +63,9 @@ class Cluster:
         for number, host in enumerate(self.hosts):
             settings: Json = SETTINGS | {
                 "data_dir": str(self.home / f"data/node{number}"),
-                **{f"{listener}_address": "127.0.0.1:0" for listener in ("public", "private", "resp")},
+                **{f"{listener}_address": "127.0.0.1:0" for listener in ("public", "private", "sentinel")},
+                # A relay's URL is stored, so it must be one at which nobody listens later.
+                "resp_address": f"{host}:3",
                 "peer_address": f"{host}:2",
                 "peer_advertise": f"{host}:1",
                 "join": [f"{other}:1" for other in self.hosts if number > 0],

@@ -14,6 +14,8 @@ LARGE = 100
 # The members of the sorted sets `ranking`, whose scores have many ties, and `words`, whose scores are all equal.
 RANKED, WORDS = 3000, 600
 BINARY = {"base64": base64.b64encode(b"\xff\x00\xfe").decode()}
+# Lua for the names of the sorted set `long`. Their lengths lie on both sides of the bounds in `state/src/layout/ranks`.
+LONG_NAME = "local function name(n) return string.rep('x', ({9, 60, 70, 1020, 1030, 5000})[n % 6 + 1]) .. n end "
 READ_ALL = {"hash": "HGETALL {}", "set": "SMEMBERS {}", "zset": "ZRANGE {} 0 -1 WITHSCORES", "list": "LRANGE {} 0 -1"}
 # Changes of a collection with the members that `fill` gives it. {0} is its key.
 EDITS = {
@@ -41,7 +43,7 @@ def pipeline(tenant: str, script: str) -> Request:
 def execute(cluster: Cluster, tenant: str, database: int, commands: list[Command]) -> None:
     """One request for each command, so that each is a log entry of its own."""
     for command in commands:
-        cluster.expect(200, Request(tenant, f"/redis/{database}", command))
+        cluster.expect(200, Request(tenant, f"/redis/{database}", command, {"Upstash-Encoding": "base64"}))
 
 
 def fill(kind: str, key: str, count: int) -> Command:
@@ -124,6 +126,35 @@ def write_rankings(cluster: Cluster, tenant: str) -> None:
     execute(cluster, tenant, 0, parse(script))
 
 
+def write_long_names(cluster: Cluster, tenant: str) -> None:
+    """A tree of ranks whose names differ only after a long prefix. Some then move or leave."""
+    add = "for n = {0}, {0} + 19 do redis.call('ZADD', KEYS[1], n % 4, name(n * 7 % 120)) end"
+    scripts = [
+        *map(add.format, range(0, 120, 20)),
+        "for n = 0, 119, 11 do redis.call('ZINCRBY', KEYS[1], 1, name(n)) redis.call('ZREM', KEYS[1], name(n + 1)) end",
+        "redis.call('ZREMRANGEBYRANK', KEYS[1], 30, 39)",
+    ]
+    execute(cluster, tenant, 0, [["EVAL", LONG_NAME + script, 1, "long"] for script in scripts])
+
+
+def read_long_names(tenant: str, change: str = "") -> Request:
+    """After a change in Lua: the rank of each name, and the end of the name at each rank."""
+    ranks = "local r = {} for n = 0, 121 do r[n + 1] = redis.call('ZRANK', KEYS[1], name(n)) end return r"
+    names = "local r = redis.call('ZRANGE', KEYS[1], 0, -1) for i, e in ipairs(r) do r[i] = #e .. e:sub(-4) end return r"
+    commands = [["EVAL", LONG_NAME + script, 1, "long"] for script in (change, ranks, names)]
+    return Request(tenant, "/redis/0/pipeline", commands)
+
+
+def write_estimates(cluster: Cluster, tenant: str) -> None:
+    """HyperLogLogs in both encodings, and the other commands that store what they compute."""
+    script = (
+        "PFADD hll/sparse a b BINARY; PFADD hll/empty; PFCOUNT hll/sparse; PFMERGE hll/merged hll/sparse hll/dense; "
+        "BITOP XOR stored/xor hll/sparse hll/empty; SORT large/list ALPHA DESC LIMIT 0 5 STORE stored/sorted; "
+        "ZDIFFSTORE stored/diff 2 large/zset small/zset; ZMPOP 1 stored/diff MAX COUNT 2; LMPOP 1 stored/sorted LEFT"
+    )
+    execute(cluster, tenant, 0, [["PFADD", "hll/dense", *range(3000)], *parse(script)])
+
+
 def read_rankings(tenant: str) -> list[Request]:
     """Answers by rank, by score and by name, in both directions."""
     members = [f"p{number}" for number in range(0, RANKED, 97)] + ["p", "p1", "p2", "p5", "bottom", "top"]
@@ -166,9 +197,12 @@ def run(cluster: Cluster) -> tuple[list[Request], list[Request]]:
     end_and_rename(cluster, tenant)
     write_binary_keys(cluster, tenant)
     refuse_and_purge(cluster)
+    write_estimates(cluster, tenant)
     write_rankings(cluster, ranked)
+    write_long_names(cluster, ranked)
     requests = [*read_all(cluster, tenant), Request(tenant, "/vs/iterate?entries=true"), *read_rankings(ranked)]
     requests += [pipeline(ranked, "ZRANGE ranking 0 -1 WITHSCORES; ZRANGE words - + BYLEX"), Request(ranked, "/limits")]
+    requests += [read_long_names(ranked), pipeline(tenant, "PFCOUNT hll/sparse hll/empty; PFCOUNT hll/dense hll/merged")]
 
     # A new large collection must not get the id, and so the rows, of a stored one.
     changes = (
@@ -181,4 +215,7 @@ def run(cluster: Cluster) -> tuple[list[Request], list[Request]]:
         "ZPOPMAX ranking; ZREMRANGEBYLEX words [30 (38; ZADD words 0 1f0a"
     )
     later = [pipeline(tenant, changes), Request(tenant, "/limits"), pipeline(ranked, reranking), *read_rankings(ranked)]
+    later.append(pipeline(tenant, "PFADD hll/sparse later; PFADD hll/dense later; PFCOUNT hll/sparse; PFCOUNT hll/dense"))
+    change = "for n = 2, 121, 17 do redis.call('ZADD', KEYS[1], 1, name(n)) redis.call('ZREM', KEYS[1], name(n + 3)) end"
+    later.append(read_long_names(ranked, change))
     return requests, later

@@ -3,6 +3,7 @@
 from dataclasses import dataclass
 
 import record_collections
+import record_streams
 from record_cluster import DAY_MS, ROOT, Cluster, Json, Request
 
 # The source only names this URL in its answers.
@@ -34,6 +35,12 @@ class Move:
         while not self.carry("read"):
             pass
 
+    def relay(self) -> None:
+        """Makes the source relay the tenant's Redis connections after the move."""
+        target = {"cluster_id": self.move_id.split(":")[0], "urls": [f"redis://{self.target.address(0, 'resp')}"]}
+        self.step(self.source, "probe", **target)
+        self.step(self.target, "admit", relay_proof=self.step(self.source, "relay", **target)["relay_proof"])
+
     def freeze(self) -> str:
         """Returns the last parcel."""
         return str(self.step(self.source, "freeze", bookmark=self.bookmark)["parcel"])
@@ -49,14 +56,19 @@ def begin(source: Cluster, target: Cluster, name: str, is_large: bool = False) -
     source.expect(200, Request(key, "/alias/grant", {"name": "worker", "read": [""]}))
     source.expect(200, Request(key, "/vs", {"key": "once", "value": "v"}, {"Idempotency-Key": "moved"}))
     source.redis(key, 0, [f"SET expiring v PX {DAY_MS}", "SET deleted v", "HSET small a 1"])
+    source.expect(200, Request(key, "/redis/0", ["INCR", "received"], {"Idempotency-Key": "receipt"}))
     if is_large:
         record_collections.write_large(source, key, 0, "large")
+        record_streams.write_group(source, key, 0, "stream")
+        source.admin("limits/set", key_uuid=name, limits={"connections": 30})
     status = source.admin("api/move", key_uuid=name, step="status")
     expected = target.admin("api/move", key_uuid=status["key_uuid"], step="expect", identity=status["identity"])
     move = Move(source, target, key, status["key_uuid"], expected["move_id"], expected["bookmark"])
     move.step(source, "leave")
     move.copy()
     source.redis(key, 0, ["DEL deleted", "HSET small b 2", "ZADD large/zset 7 member-001", "LPOP large/list"])
+    if is_large:
+        source.redis(key, 0, ["XACK stream first 8-0", "XCLAIM stream first grace 0 9-0 JUSTID"])
     move.copy()
     return move
 
@@ -67,6 +79,9 @@ def run(cluster: Cluster, other: Cluster) -> tuple[list[Request], list[Request]]
     leaving, frozen, moved, stayed = (begin(cluster, other, name) for name in ("leaving", "frozen", "moved", "stayed"))
     arrived, arriving = (begin(other, cluster, name, is_large=True) for name in ("arrived", "arriving"))
     cancelled, discarded = (begin(other, cluster, name) for name in ("cancelled", "discarded"))
+    for move in leaving, moved, stayed, arrived, arriving:
+        move.relay()
+    stayed.step(cluster, "relay")
     for move in frozen, stayed:
         move.freeze()
     for move in moved, arrived:
@@ -74,6 +89,7 @@ def run(cluster: Cluster, other: Cluster) -> tuple[list[Request], list[Request]]
     for move, end in (stayed, "cancel"), (cancelled, "cancel"), (discarded, "discard"):
         move.step(move.target, end)
         move.step(move.source, "stay")
+    other.redis(arrived.key, 0, ["SET relayed v"])
     assert arrived.step(cluster, "cancel")["has_taken_over"]
     cluster.expect(409, Request(ROOT, "/admin/api/delete", {"key_uuid": frozen.uuid}))
 
@@ -86,8 +102,12 @@ def run(cluster: Cluster, other: Cluster) -> tuple[list[Request], list[Request]]
     def step(move: Move, **body: str) -> Request:
         return Request(operator, "/admin/api/move", {"key_uuid": move.uuid, **body})
 
+    requests += [step(move, step="status") for move in (leaving, moved, stayed)]
+    requests.append(record_streams.read_group(arrived.key, "stream"))
+    requests.append(Request(arrived.key, "/redis/0/pipeline", [["GET", "received"], ["GET", "relayed"]]))
     read = "HGETALL small; ZRANK large/zset member-001; LLEN large/list; EXISTS deleted expiring"
     takeover = [step(arriving, step="write", parcel=arriving.freeze()), record_collections.pipeline(arriving.key, read)]
+    takeover.append(record_streams.read_group(arriving.key, "stream"))
     for request in takeover:
         request.needs_cluster_id = True
     thaw = [step(frozen, step="stay", move_id=frozen.move_id), record_collections.pipeline(frozen.key, read)]

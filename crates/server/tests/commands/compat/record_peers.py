@@ -4,23 +4,26 @@ import contextlib
 import http.client
 
 from peer_tap import Message
-from record_cluster import ROOT, Cluster, Request, wait_for
+from record_cluster import ROOT, Cluster, Redis, Request, wait_for
 
 # The variants of `Ask` and `Told`, in the order of their encoding.
 VARIANTS = {
     "Ask": "Identify Join Change Status Renew Barrier AwaitApplied HashAt TransferCache Shares Handshake Process Time "
-    "FeatureLevel PinLevel Program Execute Watched Report",
+    "FeatureLevel PinLevel Program Execute Watched Report Presence",
     "Told": "Identity Done NotLeader Refused Status Renewed Unknown Applied InForce Hash Shares Condemned Handshake "
-    "Process Time FeatureLevel Program Executed Report",
+    "Process Time FeatureLevel Program Executed Report Presence",
 }
 # The second byte of a forwarded write and of its answer. All of these are kept.
 FORWARDED = {"Question": 4, "Answer": 3}
-# The variants of the opaque contents of these questions.
-CONTENTS = {"Ask::Execute": ["Requests", "Census"], "Ask::Report": ["Stats", "Health"]}
+# The variants of the opaque contents of these questions. Since feature level 7, times follow `Requests` and `Stats`.
+CONTENTS = {
+    "Ask::Execute": ["TimedRequests", "Census"],
+    "Ask::Report": ["TimedStats", "Health", "Listeners", "Warnings", "Activity", "Endpoints"],
+}
 # The labels of those contents, and of the contents of the answers.
 OPAQUE = {"Ask::Execute": "Execute", "Told::Executed": "Executed", "Ask::Report": "Report", "Told::Report": "Reported"}
-# Longer messages are left out.
-BYTES_MAX = 1024
+# Longer messages are left out. Reports in JSON are longer than the others.
+BYTES_MAX, REPORT_BYTES_MAX = 1024, 4096
 
 
 def send_all_kinds(cluster: Cluster) -> None:
@@ -32,9 +35,27 @@ def send_all_kinds(cluster: Cluster) -> None:
             assert watcher.getresponse().status == 200
             publish(cluster, tenant, database)
             pop(cluster, tenant, database)
+            announce(cluster, tenant, database)
     forward(cluster, tenant)
     cluster.expect(200, Request(tenant, "/stats?minutes=2"))
     cluster.expect(200, Request(ROOT, "/admin/insight/stats?minutes=1&limit=2"))
+    ask_for_activity(cluster, tenant)
+    cluster.expect(200, Request(ROOT, "/admin/cluster/status"))
+    with contextlib.closing(Redis(cluster.address(1, "sentinel"))) as sentinel:
+        sentinel.send("SENTINEL get-master-addr-by-name mymaster")
+        wait_for(lambda: any(label(it.type, it.body) == "Told::Presence" for it in cluster.tap.messages))
+
+
+def ask_for_activity(cluster: Cluster, tenant: str) -> None:
+    """Each viewer and each task, about a connection to another node."""
+    alias = cluster.expect(200, Request(tenant, "/alias/grant", {"read": ["a"], "write": ["b"]}))["alias"]
+    cluster.expect(403, Request(alias, "/vs?key=refused"), node=2)
+    with contextlib.closing(cluster.connect(tenant, node=2)) as other:
+        other.run("CLIENT SETNAME other", "SET busy v")
+        for key, path in (tenant, "/activity"), (alias, "/activity"), (ROOT, "/admin/insight/activity"):
+            cluster.expect(200, Request(key, f"{path}?limit=1"))
+        cluster.redis(tenant, 0, ["SLOWLOG GET 1", "INFO commandstats", "CLIENT LIST", "SLOWLOG RESET"])
+        cluster.expect(200, Request(tenant, "/connections/kill", {"ids": [1, 2]}))
 
 
 def publish(cluster: Cluster, tenant: str, database: int) -> None:
@@ -53,9 +74,21 @@ def publish(cluster: Cluster, tenant: str, database: int) -> None:
         subscriber.read_until("last")
 
 
+def announce(cluster: Cluster, tenant: str, database: int) -> None:
+    """Changes of collections while a client awaits their keyspace notifications, and a write with a receipt."""
+    with contextlib.closing(cluster.connect(tenant, node=2)) as subscriber:
+        subscriber.send(f"PSUBSCRIBE __keyspace@{database}__:*")
+        subscriber.read_until(":1")
+        cluster.redis(tenant, database, ["HSET told a 1"], ["MULTI", "HINCRBY told a 1", "XADD told/s * a 1", "EXEC"])
+        subscriber.read_until("xadd")
+    commands = [["HDEL", "told", "a"], ["GET", "absent"]]
+    cluster.expect(200, Request(tenant, f"/redis/{database}/pipeline", commands, {"Idempotency-Key": "told"}))
+
+
 def pop(cluster: Cluster, tenant: str, database: int) -> None:
     """Each blocking pop waits at a follower, until a client of the other follower adds an element."""
     pops = ["BLPOP {} 0", "BRPOP {} 20", "BLMOVE {} taken LEFT RIGHT 0", "BZPOPMIN {} 0", "BZPOPMAX {} 0"]
+    pops += ["BLMPOP 0 1 {} LEFT", "BZMPOP 0 1 {} MIN"]
     for number, command in enumerate(pops):
         name = f"awaited/{database}/{number}"
         with contextlib.closing(cluster.connect(tenant, database)) as waiter:
@@ -102,9 +135,9 @@ def lines(messages: list[Message]) -> list[str]:
     """
     found: dict[object, str] = {}
     for type, body, question in messages:
-        if len(body) >= BYTES_MAX:
-            continue
         name = label(type, body)
+        if len(body) >= (REPORT_BYTES_MAX if name == "Told::Report" else BYTES_MAX):
+            continue
         variant = body[1] if type in FORWARDED else None
         is_forwarded = type in FORWARDED and variant == FORWARDED[type]
         if name in OPAQUE:

@@ -91,6 +91,8 @@ fn requests_are_answered_as_they_were() {
 fn metrics_keep_their_names_and_types() {
     let dir = tempfile::tempdir().unwrap();
     let server = Server::start(dir.path());
+    // The metrics of single tenants appear with their first request.
+    server.client(&server.create_key_with_id("tenant").0).get("/vs?key=absent");
     let metrics = Client::connect(server.private).get("/metrics");
     for text in super::texts("metrics.txt") {
         for line in text.lines() {
