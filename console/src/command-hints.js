@@ -96,6 +96,8 @@ XGROUP CREATE: key group id|$ [MKSTREAM] [ENTRIESREAD count]
 XGROUP SETID: key group id|$ [ENTRIESREAD count]
 XGROUP CREATECONSUMER, XGROUP DELCONSUMER: key group consumer
 XGROUP DESTROY, XINFO CONSUMERS: key group
+XINFO GROUPRANGE: key name count
+XINFO CONSUMERRANGE: key group name count
 XINFO STREAM: key [FULL [COUNT count]]
 EVAL, EVAL_RO: script numkeys [key …] [argument …]
 EVALSHA, EVALSHA_RO: sha1 numkeys [key …] [argument …]

@@ -107,6 +107,12 @@ impl<'a> Collection<'a> {
 /// Members that are read one by one. Each counts as work.
 pub(crate) type Walk<'a> = Box<dyn Iterator<Item = Result<Member<'a>, Abort>> + 'a>;
 
+/// Skips members. Unlike [`Iterator::skip`], it passes an error on.
+pub(crate) fn skip(mut walk: Walk<'_>, count: u64) -> Result<Walk<'_>, Abort> {
+    walk.by_ref().take(usize::try_from(count).unwrap_or(usize::MAX)).try_for_each(|member| member.map(drop))?;
+    Ok(walk)
+}
+
 /// Converts the indexes of Redis, which are inclusive and count from the end if negative, into a range within `length`.
 pub(crate) fn index_range(start: i64, stop: i64, length: u64) -> std::ops::Range<u64> {
     let from_front = |index: i64| i128::from(index) + if index < 0 { i128::from(length) } else { 0 };

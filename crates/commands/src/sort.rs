@@ -10,9 +10,10 @@ use state::{
 
 use crate::{
     arguments::{Args, double, integer, is},
-    collection::Collection,
+    collection::{Collection, Walk, skip},
     error::{Abort, Done, Error, ErrorKind},
     lists::End,
+    sorted_sets::spans::Span,
     transaction::Transaction,
 };
 
@@ -85,10 +86,9 @@ impl<'a> Sort<'a> {
         }
         let (source, gets) =
             (tx.any_collection(key, Kind::List)?, if self.gets.is_empty() { &[&b"#"[..]] } else { &self.gets[..] });
-        let elements = self.order(&source, tx)?;
-        let elements = elements.iter().skip(self.offset).take(self.count.unwrap_or(usize::MAX));
+        let elements = self.page(&source, tx)?;
         let length = elements.len() * gets.len();
-        let wanted = elements.flat_map(|(_, element)| gets.iter().map(move |pattern| (pattern, element)));
+        let wanted = elements.iter().flat_map(|(_, element)| gets.iter().map(move |pattern| (pattern, element)));
         let Some((target, _)) = self.target else {
             reply.array(length);
             for (pattern, element) in wanted {
@@ -104,13 +104,55 @@ impl<'a> Sort<'a> {
         tx.replace(&tx.key(target)?, list, None, "sortstore").map(|()| reply.count(length))
     }
 
-    /// All elements in the order of the result. Equal weights are ordered by their elements.
-    fn order(&self, source: &Collection<'_>, tx: &mut Transaction<'_>) -> Result<Vec<(Weight, Vec<u8>)>, Abort> {
-        if matches!(source.kind(), Kind::Hash | Kind::Stream) {
-            return Err(Error::WRONG_TYPE.into());
+    /// The elements within `LIMIT`, in the order of the result. Equal weights are ordered by their elements.
+    fn page(&self, source: &Collection<'_>, tx: &mut Transaction<'_>) -> Result<Vec<(Weight, Vec<u8>)>, Abort> {
+        let length = source.len() as usize;
+        let start = self.offset.min(length);
+        let end = start.saturating_add(self.count.unwrap_or(usize::MAX)).min(length);
+        // Like Redis, this sorts a set for `STORE` and for scripts. It also sorts a small one, which costs next to nothing.
+        let sorts_set = || self.target.is_some() || tx.context.work.is_in_script() || source.members.is_inline();
+        let (members, is_reversed): (Walk<'_>, _) = match source.kind() {
+            Kind::Hash | Kind::Stream => return Err(Error::WRONG_TYPE.into()),
+            kind if !self.keeps_order || (kind == Kind::Set && sorts_set()) => {
+                let mut all = self.sorted(source, tx)?;
+                all.truncate(end);
+                all.drain(..start);
+                return Ok(all);
+            }
+            _ if start == end => return Ok(Vec::new()),
+            Kind::List if self.is_descending => (source.elements((length - end) as u64..(length - start) as u64), true),
+            Kind::List => (source.elements(start as u64..end as u64), false),
+            Kind::SortedSet => (source.span(&Span::Ranks(start as i64, end as i64 - 1), self.is_descending)?, false),
+            // A set has no order that `DESC` could reverse.
+            Kind::Set => (Box::new(skip(source.all(), start as u64)?.take(end - start)), false),
+        };
+        let mut page = self.weighed(source, members, tx)?;
+        if is_reversed {
+            page.reverse();
         }
+        Ok(page)
+    }
+
+    fn sorted(&self, source: &Collection<'_>, tx: &mut Transaction<'_>) -> Result<Vec<(Weight, Vec<u8>)>, Abort> {
+        let mut elements = self.weighed(source, source.all(), tx)?;
+        elements.sort_unstable_by(|one, other| {
+            source.work.tick();
+            one.cmp(other)
+        });
+        if self.is_descending {
+            elements.reverse();
+        }
+        Ok(elements)
+    }
+
+    fn weighed(
+        &self,
+        source: &Collection<'_>,
+        members: Walk<'_>,
+        tx: &mut Transaction<'_>,
+    ) -> Result<Vec<(Weight, Vec<u8>)>, Abort> {
         let (mut elements, mut bytes) = (Vec::new(), 0);
-        for member in source.all() {
+        for member in members {
             let element = member.map(|it| if source.kind() == Kind::List { it.value } else { it.name })?.into_owned();
             let weight = self.weigh(&element, tx)?;
             bytes += ELEMENT_BYTES + element.len() + if let Weight::Text(text) = &weight { text.len() } else { 0 };
@@ -118,15 +160,6 @@ impl<'a> Sort<'a> {
                 return Err(Error::text("the elements to sort are over 16 MiB: keep them in a sorted set").into());
             }
             elements.push((weight, element));
-        }
-        if !self.keeps_order || source.kind() == Kind::Set {
-            elements.sort_unstable_by(|one, other| {
-                source.work.tick();
-                one.cmp(other)
-            });
-        }
-        if self.is_descending {
-            elements.reverse();
         }
         Ok(elements)
     }

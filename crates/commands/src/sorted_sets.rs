@@ -16,7 +16,7 @@ use crate::{
 };
 
 pub(crate) mod ranges;
-mod spans;
+pub(crate) mod spans;
 
 /// A command on a sorted set.
 pub enum Op<'a> {

@@ -121,6 +121,10 @@ impl<'a> Work<'a> {
         self.reserve().map(|()| result)
     }
 
+    pub(crate) fn is_in_script(&self) -> bool {
+        self.is_in_script.get()
+    }
+
     /// Reports a command, key, value or channel of this size, before it is copied or processed.
     #[inline]
     pub(crate) fn item(&self, bytes: usize) -> Done {

@@ -6,7 +6,7 @@ use std::ops::{Bound, Range};
 use state::collection::{Gap, Member, Order, Ranks, Score};
 
 use crate::{
-    collection::{Collection, Walk, index_range},
+    collection::{Collection, Walk, index_range, skip},
     error::Abort,
     portion::Portion,
 };
@@ -200,10 +200,4 @@ impl Collection<'_> {
 
 fn while_within<'a>(walk: Walk<'a>, is_within: impl Fn(&Member<'a>) -> bool + 'a) -> Walk<'a> {
     Box::new(walk.take_while(move |member| member.as_ref().map_or(true, &is_within)))
-}
-
-/// Skips members. Unlike [`Iterator::skip`], it passes an error on.
-fn skip(mut walk: Walk<'_>, count: u64) -> Result<Walk<'_>, Abort> {
-    walk.by_ref().take(usize::try_from(count).unwrap_or(usize::MAX)).try_for_each(|member| member.map(drop))?;
-    Ok(walk)
 }

@@ -80,9 +80,9 @@ impl<'n> Group<'n> {
         self.changed.get(name).map_or_else(|| stream.record(&self.name_of(name)), |changed| Ok(Some(*changed)))
     }
 
-    /// The consumers as they were saved.
-    pub(super) fn consumers<'s>(&self, stream: &'s Stream<'_>) -> Items<'s, (Vec<u8>, Consumer)> {
-        Box::new(stream.records(&stream::consumers_of(self.name)).take(self.state.consumers as usize))
+    /// The consumers as they were saved, from a name on.
+    pub(super) fn consumers<'s>(&self, stream: &'s Stream<'_>, from: &[u8]) -> Items<'s, (Vec<u8>, Consumer)> {
+        Box::new(stream.records(&stream::consumers_of(self.name), from).take(self.state.consumers as usize))
     }
 
     fn change(&mut self, stream: &Stream<'_>, name: &[u8], change: impl FnOnce(&mut Consumer)) -> Done {
@@ -138,7 +138,7 @@ impl<'n> Group<'n> {
         if self.state.pending == 0 { Ok(None) } else { stream.record(&id.name(&self.prefix)) }
     }
 
-    /// The pending entries of the group, or of one consumer. That reads those of the others too.
+    /// The pending entries of the group, or of one consumer. Without an index, that reads those of the others too.
     pub(super) fn pending<'s>(
         &self,
         stream: &'s Stream<'_>,
@@ -149,8 +149,12 @@ impl<'n> Group<'n> {
             Some(name) => self.consumer(stream, name)?.map_or(0, |consumer| consumer.pending),
             None => self.state.pending,
         };
-        let all = stream
-            .walk(&self.prefix, ids)
+        if count == 0 {
+            return Ok(Box::new(std::iter::empty()));
+        }
+        let indexed = consumer.map_or(Ok(None), |name| stream.pending_of((self.name, name), ids))?;
+        let all = indexed
+            .unwrap_or_else(|| stream.walk(&self.prefix, ids))
             .map(|member| member.and_then(|it| Ok((Id::of_name(&it.name), decode::<Pending>(&it.value)?))));
         let own = all.filter(move |it| {
             it.as_ref().ok().zip(consumer).is_none_or(|((_, pending), name)| pending.consumer == name)
@@ -210,7 +214,7 @@ impl<'n> Group<'n> {
     pub(super) fn destroy(mut self, stream: &mut Stream<'_>, portion: &mut Portion) -> Done {
         self.release_all(stream, None, portion)?;
         let mut names = Vec::new();
-        for consumer in self.consumers(stream) {
+        for consumer in self.consumers(stream, b"") {
             let (name, _) = consumer?;
             if !portion.take(self.prefix.len() + name.len()) {
                 break;

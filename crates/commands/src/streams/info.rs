@@ -11,8 +11,8 @@ use super::{
     stream::Stream,
 };
 use crate::{
-    arguments::{Args, integer, is},
-    error::{Abort, Done, Error},
+    arguments::{Args, bounded, integer, is},
+    error::{Done, Error},
     time::Unit,
     transaction::Transaction,
 };
@@ -23,8 +23,24 @@ const COUNT_DEFAULT: usize = 10;
 pub enum Op<'a> {
     /// With `FULL`, the most entries of each list.
     Stream(Result<Option<usize>, Error>),
-    Groups,
-    Consumers(&'a [u8]),
+    Groups(Names<'a>),
+    Consumers(&'a [u8], Names<'a>),
+}
+
+/// Selects groups or consumers by the order of their names.
+#[derive(Clone, Copy)]
+pub struct Names<'a> {
+    from: &'a [u8],
+    count: usize,
+}
+
+impl<'a> Names<'a> {
+    pub(crate) const ALL: Self = Self { from: b"", count: usize::MAX };
+
+    /// The last two arguments of `XINFO GROUPRANGE` and `XINFO CONSUMERRANGE`, which only InsiDB has.
+    pub(crate) fn parse(from: &'a [u8], count: &[u8]) -> Result<Self, Error> {
+        Ok(Self { from, count: bounded(count, 1..=i64::MAX, "count must be > 0")? as usize })
+    }
 }
 
 /// `XINFO STREAM`
@@ -44,8 +60,8 @@ impl Op<'_> {
         match self {
             _ if !stream.exists() => Err(Error::NO_SUCH_KEY.into()),
             Self::Stream(count) => report.stream(count.clone()?),
-            Self::Groups => report.groups(None),
-            Self::Consumers(name) => report.consumers(&Group::of_key(stream, name)?, None),
+            Self::Groups(names) => report.groups(*names, None),
+            Self::Consumers(group, names) => report.consumers(&Group::of_key(stream, group)?, *names, None),
         }
     }
 }
@@ -79,10 +95,6 @@ impl Report<'_, '_, '_> {
         self.tx.context.work.items(fields, 0)
     }
 
-    fn all_groups(&self) -> Result<Vec<(Vec<u8>, stream::Group)>, Abort> {
-        collect(self.stream.records(GROUPS), |(name, _)| name, self.tx)
-    }
-
     fn stream(&mut self, full: Option<usize>) -> Done {
         let Self { stream, tx, .. } = *self;
         self.reply.map(if full.is_some() { 9 } else { 10 });
@@ -98,9 +110,9 @@ impl Report<'_, '_, '_> {
             let entries = replies::collect(stream.entries(Interval::ALL, false).take(count), tx)?;
             replies::write_entries(&entries, tx, self.field("entries"))?;
             self.field("groups");
-            return self.groups(full);
+            return self.groups(Names::ALL, full);
         }
-        let groups = self.all_groups()?.len();
+        let groups = stream.records::<stream::Group>(GROUPS, b"").try_fold(0_u64, |count, it| it.map(|_| count + 1))?;
         self.field("groups").count(groups);
         for (name, is_reverse) in [("first-entry", false), ("last-entry", true)] {
             match stream.entries(Interval::ALL, is_reverse).next() {
@@ -111,8 +123,9 @@ impl Report<'_, '_, '_> {
         Ok(())
     }
 
-    fn groups(&mut self, full: Option<usize>) -> Done {
-        let groups = self.all_groups()?;
+    fn groups(&mut self, names: Names<'_>, full: Option<usize>) -> Done {
+        let groups = self.stream.records::<stream::Group>(GROUPS, names.from).take(names.count);
+        let groups = collect(groups, |(name, _)| name, self.tx)?;
         self.reply.array(groups.len());
         for (name, state) in groups {
             let group = Group::new(&name, Some(state));
@@ -128,15 +141,15 @@ impl Report<'_, '_, '_> {
                 self.field("pel-count").count(state.pending);
                 self.pending(&group, None, count)?;
                 self.field("consumers");
-                self.consumers(&group, full)?;
+                self.consumers(&group, Names::ALL, full)?;
             }
         }
         Ok(())
     }
 
-    fn consumers(&mut self, group: &Group<'_>, full: Option<usize>) -> Done {
+    fn consumers(&mut self, group: &Group<'_>, names: Names<'_>, full: Option<usize>) -> Done {
         let (tx, now_ms) = (self.tx, self.tx.now_ms()?);
-        let consumers = collect(group.consumers(self.stream), |(name, _)| name, tx)?;
+        let consumers = collect(group.consumers(self.stream, names.from).take(names.count), |(name, _)| name, tx)?;
         self.reply.array(consumers.len());
         for (name, consumer) in consumers {
             let time = |at_ms: Option<u64>| match at_ms {

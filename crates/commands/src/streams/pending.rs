@@ -69,7 +69,7 @@ pub(super) fn summarize(stream: &Stream<'_>, group: &Group<'_>, tx: &Transaction
     };
     write_id(first, reply);
     write_id(stream.ids_in_reverse(&group.prefix, Interval::after(first)).next().unwrap_or(Ok(first))?, reply);
-    let busy = group.consumers(stream).filter(|it| !it.as_ref().is_ok_and(|(_, consumer)| consumer.pending == 0));
+    let busy = group.consumers(stream, b"").filter(|it| !it.as_ref().is_ok_and(|(_, consumer)| consumer.pending == 0));
     let busy = collect(busy, |(name, _)| name, tx)?;
     reply.array(busy.len());
     for (name, consumer) in busy {

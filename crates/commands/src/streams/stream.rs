@@ -84,10 +84,14 @@ impl<'a> Stream<'a> {
         self.members.get(name)?.map(|value| decode(&value)).transpose()
     }
 
-    /// The groups or consumers with this prefix, and the rest of their names.
-    pub(super) fn records<T: DeserializeOwned>(&self, prefix: &[u8]) -> Items<'_, (Vec<u8>, T)> {
+    /// The groups or consumers with this prefix, and the rest of their names, which begin at `from`.
+    pub(super) fn records<T: DeserializeOwned + 'static>(&self, prefix: &[u8], from: &[u8]) -> Items<'_, (Vec<u8>, T)> {
         let (end, skipped) = ([prefix, &[u8::MAX; stream::NAME_BYTES_MAX + 1]].concat(), prefix.len());
-        let members = self.members.scan(Order::Names(prefix, &end));
+        let start = [prefix, from].concat();
+        if start >= end {
+            return Box::new(iter::empty());
+        }
+        let members = self.members.scan(Order::Names(&start, &end));
         Box::new(members.map(move |member| member.and_then(|it| Ok((it.name[skipped..].to_vec(), decode(&it.value)?)))))
     }
 
@@ -113,6 +117,12 @@ impl<'a> Stream<'a> {
     /// The entries, or a group's pending entries, with these ids.
     pub(super) fn walk(&self, prefix: &[u8], ids: Interval) -> Walk<'_> {
         within(prefix, ids, |order| self.members.scan(order))
+    }
+
+    /// The pending entries of a group's consumer with these ids, if the stream has an index of them.
+    pub(super) fn pending_of(&self, owner: (&[u8], &[u8]), ids: Interval) -> Result<Option<Walk<'_>>, Abort> {
+        let found = self.members.members.pending_of(self.members.source, owner, ids.0..=ids.1)?;
+        Ok(found.map(|pending| self.members.counted(pending)))
     }
 
     /// As [`Stream::walk`], and reads only the ids.

@@ -1,9 +1,14 @@
 //! The least that stands in for a connection and an executor: it sends each command on its route, and commits at once.
 
-use std::mem;
+use std::{
+    cell::Cell,
+    mem,
+    sync::LazyLock,
+    time::{Duration, Instant},
+};
 
 use commands::{
-    Abort, Args, Arguments, Command, Context, Error, ErrorKind, Host, Op, Part, Route, Step, Transaction, Views,
+    Abort, Args, Arguments, Command, Context, Error, ErrorKind, Host, Op, Part, Route, Step, Transaction, Views, Work,
     WriteBatch,
     connection::{Control, Local},
     script::{Digest, Found, Named, Source},
@@ -24,11 +29,26 @@ pub(crate) struct Client<'n> {
     version: Version,
     /// The commands since `MULTI`. A command that could not be queued is `None`.
     queued: Option<Vec<Option<Part>>>,
+    /// The memory that the last transaction has asked for, which is a multiple of its counted work.
+    pub(crate) reserved_bytes: usize,
+}
+
+/// No command runs out of time, however slow the machine is.
+fn stopped_clock() -> Instant {
+    static START: LazyLock<Instant> = LazyLock::new(Instant::now);
+    *START
 }
 
 impl<'n> Client<'n> {
     pub(crate) fn new(node: &'n Node, writes_blind: bool) -> Self {
-        Self { node, writes_blind, database: Keyspace::Values, version: Version::Resp2, queued: None }
+        Self {
+            node,
+            writes_blind,
+            database: Keyspace::Values,
+            version: Version::Resp2,
+            queued: None,
+            reserved_bytes: 0,
+        }
     }
 
     /// The encoded reply to a command.
@@ -124,7 +144,17 @@ impl<'n> Client<'n> {
         let (mut views, mut store) = (Views::default(), self.database);
         loop {
             out.clear();
-            let (mut writes, work) = (WriteBatch::new(store, None, 1), Node::work());
+            let (mut writes, reserved_bytes) = (WriteBatch::new(store, None, 1), Cell::new(0));
+            let allowance = |bytes| {
+                reserved_bytes.set(bytes);
+                Ok(())
+            };
+            let work = Work::new(
+                stopped_clock,
+                stopped_clock() + Duration::from_secs(3_600),
+                Some(Duration::ZERO),
+                &allowance,
+            );
             let context = Context::for_reading(self.node, &views, &self.node.caller, &work);
             let mut transaction = Transaction::new(Context { batch: Some(&writes), ..context }, self.database);
             match step.run(&mut transaction, out, self.version) {
@@ -132,7 +162,7 @@ impl<'n> Client<'n> {
                 Err(Abort::OtherStore) => store = Views::other(store),
                 Err(need) => self.node.provide(&mut views, &need),
                 Ok((effects, None)) => {
-                    self.database = transaction.database;
+                    (self.database, self.reserved_bytes) = (transaction.database, reserved_bytes.get());
                     writes.add(effects);
                     // A key that expires just now fails its condition.
                     let outcome = writes.take_commit().map(|(writes, mode)| self.node.write(store, writes, mode));

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod client;
+mod costs;
 mod like_redis;
 mod random;
 mod table;

@@ -62,7 +62,7 @@ const HTTP: &[(Access, &str, &str, &str)] = &[
     (Write, "POST", "/cache/delete", r#"{"key":"@"}"#),
 ];
 
-const REDIS_READS: &str = "get @, strlen @, getrange @ 0 1, mget config/a @, exists config/a @, touch @, type @, \
+pub(crate) const REDIS_READS: &str = "get @, strlen @, getrange @ 0 1, mget config/a @, exists config/a @, touch @, type @, \
     memory usage @, ttl @, pttl @, expiretime @, pexpiretime @, keys @*, scan 0 match @*, keys *, scan 0, keys [cs]*, \
     dbsize, randomkey, watch @, \
     object encoding @, getbit @ 0, bitcount @, bitfield_ro @, hget @ a, hmget @ a, hgetall @, hkeys @, hvals @, \
@@ -73,8 +73,8 @@ const REDIS_READS: &str = "get @, strlen @, getrange @ 0 1, mget config/a @, exi
     lrange @ 0 1, lindex @ 0, lpos @ a, substr @ 0 1, bitpos @ 1, pfcount config/a @, sort_ro @, \
     sintercard 2 config/a @, zunion 2 config/a @, zinter 2 config/a @, zdiff 2 config/a @, zintercard 2 config/a @, \
     xlen @, xrange @ - +, xrevrange @ + -, xread streams config/a @ 0 0, xpending @ g, xinfo stream @, \
-    xinfo groups @, xinfo consumers @ g";
-const REDIS_WRITES: &str = "set @ 2, set @ 2 get, setnx @ 2, setex @ 99 2, psetex @ 99999 2, getset @ 2, getdel @, \
+    xinfo groups @, xinfo consumers @ g, xinfo grouprange @ g 1, xinfo consumerrange @ g c 1";
+pub(crate) const REDIS_WRITES: &str = "set @ 2, set @ 2 get, setnx @ 2, setex @ 99 2, psetex @ 99999 2, getset @ 2, getdel @, \
     getex @ ex 99, append @ 2, setrange @ 0 2, delex @, delifeq @ 1, incr @, decr @, incrby @ 2, decrby @ 2, \
     incrbyfloat @ 2, mset jobs/b 2 @ 2, msetnx jobs/c 2 @ 2, del @, del jobs/a @, unlink @, rename @ jobs/b, \
     rename jobs/a @, renamenx @ jobs/d, copy config/a @ replace, expire @ 99, pexpire @ 99999, expireat @ 1, \

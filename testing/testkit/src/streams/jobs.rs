@@ -81,6 +81,18 @@ impl<C: Cluster> Clients<'_, C> {
         let mut session = Session::new(self);
         (ledger.last_delivered, ledger.pending) =
             session.insist("MULTI;XINFO GROUPS jobs;XPENDING jobs workers - + 1000000;EXEC", group).await;
+        // One consumer's pending entries come from an index.
+        let owned = |list: &Value| each(list, |pending| Some((id(&pending[0])?, pending[1].as_str()?.to_owned())));
+        for consumer in (0..CONSUMERS).map(|number| number.to_string()) {
+            let request =
+                format!("MULTI;XPENDING jobs workers - + 1000000;XPENDING jobs workers - + 1000000 {consumer};EXEC");
+            let (mut all, own): (Vec<_>, Vec<_>) =
+                session.insist(&request, |replies| owned(&replies[0]).zip(owned(&replies[1]))).await;
+            all.retain(|(_, owner)| *owner == consumer);
+            if all != own {
+                self.violation(format!("consumer {consumer} has {own:?} instead of {all:?}"));
+            }
+        }
         loop {
             let ((ms, sequence), _) = ledger.entries.last().copied().unwrap_or_default();
             let request = format!("XRANGE jobs ({ms}-{sequence} + COUNT 500");

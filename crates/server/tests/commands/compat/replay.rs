@@ -30,6 +30,8 @@ const DOWNTIME_S: u64 = 120;
 const TTL_HEADER: &str = "x-insidb-ttl-ms";
 /// The release whose sorted sets have no trees of ranks.
 const WITHOUT_TREES: &str = "944e4c7";
+/// The release whose streams have no index of pending entries.
+const WITHOUT_PENDING_INDEX: &str = "656d023";
 
 /// `replay.json`.
 #[derive(Deserialize)]
@@ -81,17 +83,20 @@ impl Recording {
         assert_eq!(until_served(|| Client::connect(public).key(&self.brief_key).get("/vs?key=brief")).status, 404);
     }
 
-    /// Repeats the reads of sorted sets while they get their trees of ranks, and once more after `log` reports the end.
+    /// Repeats the reads of sorted sets or streams while they get their indexes, and once more after `log` reports the end.
     fn check_while_indexing(&self, version: &Path, public: SocketAddr, private: SocketAddr, log: impl Fn() -> String) {
-        let reads = self.exchanges.iter().filter(|exchange| exchange.body.contains(r#"["Z"#));
-        if version.ends_with(WITHOUT_TREES) {
-            assert!(reads.clone().count() > 0);
-            wait_for("the trees of ranks", || {
-                let is_done = log().contains(RANKS_INDEXED);
-                reads.clone().for_each(|exchange| exchange.check(public, private));
-                is_done.then_some(())
-            });
-        }
+        let (command, end) = match version {
+            _ if version.ends_with(WITHOUT_TREES) => (r#"["Z"#, RANKS_INDEXED),
+            _ if version.ends_with(WITHOUT_PENDING_INDEX) => ("XPENDING", "indexed the pending entries of streams"),
+            _ => return,
+        };
+        let reads = self.exchanges.iter().filter(|exchange| exchange.body.contains(command));
+        assert!(reads.clone().count() > 0);
+        wait_for("the indexes", || {
+            let is_done = log().contains(end);
+            reads.clone().for_each(|exchange| exchange.check(public, private));
+            is_done.then_some(())
+        });
     }
 }
 
