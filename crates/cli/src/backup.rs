@@ -215,7 +215,7 @@ fn extract(
         }
         extractor.add(entry, unix_offset_ms, out).inspect_err(|_| has_output_failed = true)
     });
-    let found = found.map_err(|error| match error {
+    let found = found.inspect_err(|_| extractor.break_off(out)).map_err(|error| match error {
         ::backup::Error::Source(error) if has_output_failed => Failure::Output(error),
         error => unusable(file, &error),
     })?;

@@ -47,7 +47,7 @@ pub(crate) async fn export<S: Keyspace>(export: Export, store: &Store<S>, out: &
             let expires_at_ms = ttl_ms.map(|left_ms| now_ms.saturating_add(left_ms));
             let record = Record { key, key_base64, value, value_base64, expires_at_ms, ..Record::default() };
             let Some(kind) = kind else {
-                printer.print(&record, out)?;
+                printer.print(record, out)?;
                 continue;
             };
             let unknown = || failed(format!("a key has the type {kind}: export it with a newer insic"));
@@ -59,7 +59,10 @@ pub(crate) async fn export<S: Keyspace>(export: Export, store: &Store<S>, out: &
         for group in collections.chunks_mut(GROUP_KEYS) {
             let firsts = read(group.iter().filter_map(|listed| listed.pages.command()).collect(), store).await?;
             for (collection, first) in group.iter_mut().zip(firsts) {
-                if print_collection(collection, first, store, &mut printer, out).await? {
+                let printed = print_collection(collection, first, store, &mut printer, out).await;
+                let is_consistent = printed.inspect_err(|_| printer.break_off(out))?;
+                printer.end_key(out)?;
+                if is_consistent {
                     continue;
                 }
                 changed += 1;
@@ -124,7 +127,7 @@ fn all_types() -> Iterate {
 }
 
 /// Prints a line for each page. Returns false if the lines may not be one state of the collection. A collection that has been
-/// deleted since it was listed is left out.
+/// deleted since it was listed is left out, or taken back.
 async fn print_collection<S: Keyspace>(
     Listed { record, revision, pages }: &mut Listed,
     mut reply: Reply,
@@ -135,28 +138,35 @@ async fn print_collection<S: Keyspace>(
     let mut continues = false;
     loop {
         if matches!(&reply, Reply::Error(error) if error.starts_with("WRONGTYPE")) {
-            return Ok(false);
+            break;
         }
         let members = pages.advance(&reply).ok_or_else(|| unexported(record, &reply))?;
         if !members.is_empty() {
             let (kind, members) = (Some(pages.kind), Some(members));
-            printer.print(&Record { kind, members, continues, ..record.clone() }, out)?;
+            printer.print(Record { kind, members, continues, ..record.clone() }, out)?;
             continues = true;
         }
         match pages.command() {
             Some(command) => reply = read(vec![command], store).await?.remove(0),
             None if pages.read == 1 => return Ok(true),
-            None => return Ok(present_revision(record, store).await? == Some(*revision)),
+            None => match present_revision(record, store).await? {
+                Some(present) => return Ok(present == *revision),
+                None => break,
+            },
         }
     }
+    printer.retract(out)?;
+    Ok(false)
 }
 
-/// The revision of the first key that begins with the record's key. No two keys have the same revision.
+/// The revision of the record's key, if it exists.
 async fn present_revision<S: Keyspace>(record: &Record, store: &Store<S>) -> Result<Option<u64>, Failure> {
     let mut request = all_types();
     request.prefix = record.key_base64.is_none().then(|| record.key.clone());
     (request.prefix_base64, request.limit, request.values) = (record.key_base64.clone(), Some(1), Some(false));
-    Ok(store.page(request).await?.value.entries.first().map(|entry| entry.revision))
+    let entries = store.page(request).await?.value.entries;
+    let own = entries.first().filter(|entry| (&entry.key, &entry.key_base64) == (&record.key, &record.key_base64));
+    Ok(own.map(|entry| entry.revision))
 }
 
 fn failed(message: String) -> Failure {

@@ -65,17 +65,22 @@ impl Extractor {
         self.printer.finish(out)
     }
 
+    /// Ends the output after a failure.
+    pub(super) fn break_off(&mut self, out: &mut Output) {
+        self.printer.break_off(out);
+    }
+
     fn end_key(&mut self, out: &mut Output) -> io::Result<()> {
         if let Some(mut file) = self.waiting.take() {
             file.rewind()?;
             BufReader::new(file).lines().try_for_each(|line| self.print(serde_json::from_str(&line?)?, out))?;
         }
         self.continues = false;
-        Ok(())
+        self.printer.end_key(out)
     }
 
     fn print(&mut self, record: Record, out: &mut Output) -> io::Result<()> {
-        self.printer.print(&Record { continues: mem::replace(&mut self.continues, true), ..record }, out)
+        self.printer.print(Record { continues: mem::replace(&mut self.continues, true), ..record }, out)
     }
 }
 

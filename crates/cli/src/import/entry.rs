@@ -49,7 +49,7 @@ impl Entry {
     pub(super) fn new(place: Place, record: &Record, prefix: &str, stream: &mut Rebuild) -> Result<Self, String> {
         let Content { words, usage_bytes: content_bytes, packed_sizes } = match record.kind {
             Some(kind) => members(kind, record, stream)?,
-            None if record.is_collection() => return Err("`members` and `continues` need a `type`".to_owned()),
+            None if record.is_collection() => return Err("`members`, `more` and `continues` need a `type`".to_owned()),
             None => {
                 let value = record.value()?;
                 Content { usage_bytes: bytes(&value).len(), words: vec![value], packed_sizes: Vec::new() }

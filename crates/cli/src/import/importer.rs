@@ -1,7 +1,8 @@
 //! Turns records into writes, in their order and in bounded memory.
 //!
 //! Small keys wait for a group. A collection is held until its last record has come. If it outgrows one request, it is
-//! *staged* under another key page by page, and then renamed. So a key never holds a part of a collection.
+//! *staged* under another key page by page, and then renamed. So a key never holds a part of a collection. If a record announces
+//! more and none comes, the import fails.
 
 use std::{mem, ops::Range, slice};
 
@@ -46,6 +47,8 @@ pub(super) struct Importer<'a, S> {
     dry_run: Option<DryRun>,
     group: Group,
     held: Option<Held>,
+    /// The place and the name of the last record, if it has announced another one.
+    unfinished: Option<(Place, String)>,
     /// The state of the held collection, if it is a stream.
     stream: Rebuild,
     /// Set by the first stream.
@@ -86,6 +89,7 @@ impl<'a, S: Keyspace> Importer<'a, S> {
             dry_run,
             group,
             held,
+            unfinished: None,
             stream: Rebuild::default(),
             lacks_streams: None,
         }
@@ -104,9 +108,20 @@ impl<'a, S: Keyspace> Importer<'a, S> {
 
     pub(super) async fn add(&mut self, place: Place, record: Record) -> Result<(), Failure> {
         let wrong = |cause: &str| Failure::usage(located(place, cause), "correct the line, and run the import again");
+        if record.vanished {
+            let is_announced = self.unfinished.take().is_some_and(|(_, name)| name == record.name());
+            let Some(key) = self.held.as_ref().filter(|_| is_announced).map(|held| held.entry.key.clone()) else {
+                return Err(wrong("`vanished` needs a line with the same key and `more` before it"));
+            };
+            self.drop_held(None).await?;
+            self.held = None;
+            return self.altered(bytes(&key), Alteration::ChangedWhileRead);
+        }
         if !record.continues {
+            self.check_finished()?;
             self.stream = Rebuild::default();
         }
+        self.unfinished = record.more.then(|| (place, record.name()));
         let entry =
             Entry::new(place, &record, &self.options.prefix, &mut self.stream).map_err(|cause| wrong(&cause))?;
         if !record.continues && bytes(&entry.key).ends_with(STAGED_SUFFIX) {
@@ -152,6 +167,14 @@ impl<'a, S: Keyspace> Importer<'a, S> {
         self.stage(false).await
     }
 
+    /// Fails if the last record has announced another one.
+    fn check_finished(&self) -> Result<(), Failure> {
+        let Some((place, name)) = &self.unfinished else { return Ok(()) };
+        let cause = format!("the input is cut off after this line, so the {name} was left as it was");
+        let hint = "the file is incomplete, or the command before the pipe has failed: export or extract again";
+        Err(Failure::usage(located(*place, &cause), hint))
+    }
+
     /// Gives up the collection of the last record: for a reason, or else because it has ended at the source.
     pub(super) async fn drop_held(&mut self, reason: Option<Reason>) -> Result<(), Failure> {
         let Some(held) = self.held.as_mut().filter(|held| !held.is_dropped) else { return Ok(()) };
@@ -194,6 +217,7 @@ impl<'a, S: Keyspace> Importer<'a, S> {
     pub(super) async fn finish(mut self, read: Result<(), Failure>) -> Result<Exit, Failure> {
         let written = async {
             read?;
+            self.check_finished()?;
             self.release().await?;
             self.send().await?;
             self.check_usage().await

@@ -1,4 +1,7 @@
-//! Reads a stream page by page, in the order of an export. It uses only what Redis 6.0 has.
+//! Reads a stream page by page, in the order of an export. It needs only what Redis 6.0 has.
+//!
+//! Redis lists all groups or consumers in one reply, whose size InsiDB bounds. So many of them are read with InsiDB's own
+//! subcommands, if the server has those.
 
 use insidb_client::{Reply, Value};
 use state::collection::stream::Id;
@@ -10,11 +13,14 @@ use crate::records::{Part, Text, parse_id, unix_ms};
 const FIRST_ENTRIES: u64 = 64;
 const PAGE_FACTOR: u64 = 4;
 
+/// The name at which a page of groups or consumers begins. `None` reads all of them at once.
+type FirstName = Option<Vec<u8>>;
+
 /// The next read of a stream.
 pub(super) enum Step {
     Info,
-    Groups,
-    Consumers(Vec<u8>),
+    Groups(FirstName),
+    Consumers(Vec<u8>, FirstName),
     Pending(Vec<u8>, Id),
     /// Ends at the last id of the counters, so that writers cannot prolong the read.
     Entries {
@@ -31,8 +37,21 @@ impl Step {
         let text = |it: &dyn ToString| Value::from(it.to_string());
         match self {
             Self::Info => vec!["XINFO".into(), "STREAM".into(), key],
-            Self::Groups => vec!["XINFO".into(), "GROUPS".into(), key],
-            Self::Consumers(group) => vec!["XINFO".into(), "CONSUMERS".into(), key, group[..].into()],
+            Self::Groups(None) => vec!["XINFO".into(), "GROUPS".into(), key],
+            Self::Groups(Some(from)) => {
+                vec!["XINFO".into(), "GROUPRANGE".into(), key, from[..].into(), text(&PAGE_MEMBERS)]
+            }
+            Self::Consumers(group, None) => vec!["XINFO".into(), "CONSUMERS".into(), key, group[..].into()],
+            Self::Consumers(group, Some(from)) => {
+                vec![
+                    "XINFO".into(),
+                    "CONSUMERRANGE".into(),
+                    key,
+                    group[..].into(),
+                    from[..].into(),
+                    text(&PAGE_MEMBERS),
+                ]
+            }
             Self::Pending(group, from) => {
                 vec!["XPENDING".into(), key, group[..].into(), text(from), "+".into(), text(&PAGE_MEMBERS)]
             }
@@ -49,18 +68,29 @@ impl Step {
             // The stream or the group was deleted meanwhile, which the caller notices like any other change.
             _ if error.starts_with("NOGROUP") || error.starts_with("ERR no such key") => Some(Vec::new()),
             Self::Info => info(reply, stack),
-            Self::Groups => {
+            Self::Groups(Some(from)) if from.is_empty() && !error.is_empty() => {
+                stack.push(Self::Groups(None));
+                Some(Vec::new())
+            }
+            Self::Consumers(group, Some(from)) if from.is_empty() && !error.is_empty() => {
+                stack.push(Self::Consumers(group, None));
+                Some(Vec::new())
+            }
+            Self::Groups(from) => {
+                stack.extend(from.and(next_name(reply)).map(|from| Self::Groups(Some(from))));
                 for group in array(reply)?.iter().rev() {
                     let (name, has) = (bytes(field(group, "name")?)?, |name| figure(group, name) > Some(0));
                     stack.extend(has("pending").then(|| Self::Pending(name.to_vec(), Id::ZERO)));
-                    stack.extend(has("consumers").then(|| Self::Consumers(name.to_vec())));
+                    let from = first_name(figure(group, "consumers")?);
+                    stack.extend(has("consumers").then(|| Self::Consumers(name.to_vec(), from)));
                 }
                 each(reply, |group| {
                     let last_id = id(field(group, "last-delivered-id")?)?.to_string();
                     Some(Part::Group { name: name(group)?, last_id, entries_read: figure(group, "entries-read") })
                 })
             }
-            Self::Consumers(group) => {
+            Self::Consumers(group, from) => {
+                stack.extend(from.and(next_name(reply)).map(|from| Self::Consumers(group.clone(), Some(from))));
                 each(reply, |it| Some(Part::Consumer { group: Text::new(&group), name: name(it)? }))
             }
             Self::Pending(group, _) => {
@@ -86,18 +116,18 @@ impl Step {
 }
 
 fn info(reply: &Reply, stack: &mut Vec<Step>) -> Option<Vec<Part>> {
-    let (last, has_groups) = (id(field(reply, "last-generated-id")?)?, figure(reply, "groups")? > 0);
+    let (last, groups) = (id(field(reply, "last-generated-id")?)?, figure(reply, "groups")?);
     let counters = Part::Counters {
         last_id: last.to_string(),
         entries_added: figure(reply, "entries-added"),
         max_deleted_id: field(reply, "max-deleted-entry-id").and_then(id).map(|id| id.to_string()),
     };
     // This reply has all of such a stream. RQ keeps one for each job.
-    if !has_groups && figure(reply, "length")? == 1 {
+    if groups == 0 && figure(reply, "length")? == 1 {
         return Some(vec![entry(field(reply, "first-entry")?)?, counters]);
     }
     stack.push(Step::Entries { from: Id::ZERO, last, count_max: FIRST_ENTRIES, counters });
-    stack.extend(has_groups.then_some(Step::Groups));
+    stack.extend((groups > 0).then(|| Step::Groups(first_name(groups))));
     Some(Vec::new())
 }
 
@@ -117,6 +147,16 @@ fn pending(group: &[u8], reply: &Reply, now_ms: u64) -> Option<Part> {
         delivered_at_ms: now_ms.saturating_sub_signed(*idle_ms),
         deliveries: deliveries.unsigned_abs(),
     })
+}
+
+/// Where the reading of so many groups or consumers begins.
+fn first_name(count: u64) -> FirstName {
+    (count > PAGE_MEMBERS).then(Vec::new)
+}
+
+/// The name after a full page of groups or consumers.
+fn next_name(page: &Reply) -> Option<Vec<u8>> {
+    Some([bytes(field(array(page)?.get(PAGE_MEMBERS as usize - 1)?, "name")?)?, &[0]].concat())
 }
 
 /// The id after a full page of entries or pending entries.

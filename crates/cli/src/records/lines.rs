@@ -21,11 +21,13 @@ pub(super) struct Line {
 pub(super) struct Lines {
     file: Box<dyn BufRead>,
     count: u64,
+    /// Whether the last line has no line ending.
+    pub(super) is_unterminated: bool,
 }
 
 impl Lines {
     pub(super) fn new(file: Box<dyn BufRead>) -> Self {
-        Self { file, count: 0 }
+        Self { file, count: 0, is_unterminated: false }
     }
 
     /// The next line, or `None` at the end of the file.
@@ -48,6 +50,7 @@ impl Lines {
             }
         }
         let text = String::from_utf8(bytes).map_err(|_| refused(self.count, "the text is not UTF-8", ENCODING_HINT))?;
+        self.is_unterminated = !text.ends_with(['\r', '\n']);
         Ok((!text.is_empty()).then_some(Line { number: self.count, text }))
     }
 

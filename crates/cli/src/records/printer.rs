@@ -1,5 +1,8 @@
 //! Prints records as JSON lines, or as a table for spreadsheets.
 //!
+//! A line of a collection says whether another follows, so that an import notices a file that is cut off. That is known only with
+//! the next record, so the printer holds one back.
+//!
 //! Each cell of a table begins with an apostrophe, so that a spreadsheet takes none for a formula, a number or a date.
 //! The header's cells have one too, which tells an import to remove them. A spreadsheet that drops the apostrophes drops
 //! the header's as well.
@@ -36,6 +39,9 @@ pub(crate) struct Printer {
     /// The format of the output
     #[arg(long, value_enum, default_value = "jsonl")]
     format: Format,
+    /// The last record of a collection, which is not printed yet.
+    #[arg(skip)]
+    held: Option<Box<Record>>,
     #[arg(skip)]
     has_header: bool,
     #[arg(skip)]
@@ -45,7 +51,37 @@ pub(crate) struct Printer {
 }
 
 impl Printer {
-    pub(crate) fn print(&mut self, record: &Record, out: &mut Output) -> io::Result<()> {
+    pub(crate) fn print(&mut self, record: Record, out: &mut Output) -> io::Result<()> {
+        self.release(record.continues, out)?;
+        if !record.is_collection() {
+            return self.write(&record, out);
+        }
+        self.held = Some(record.into());
+        Ok(())
+    }
+
+    /// Ends the last collection, which is complete.
+    pub(crate) fn end_key(&mut self, out: &mut Output) -> io::Result<()> {
+        self.release(false, out)
+    }
+
+    /// Leaves the last collection unfinished after a failure, so that an import fails too.
+    pub(crate) fn break_off(&mut self, out: &mut Output) {
+        // The caller reports its own failure.
+        drop(self.release(true, out));
+    }
+
+    /// Takes the last collection back, because it was deleted while it was read.
+    pub(crate) fn retract(&mut self, out: &mut Output) -> io::Result<()> {
+        let Some(held) = self.held.take().filter(|held| held.continues) else { return Ok(()) };
+        self.write(&Record { vanished: true, members: Some(Vec::new()), ..*held }, out)
+    }
+
+    fn release(&mut self, more: bool, out: &mut Output) -> io::Result<()> {
+        self.held.take().map_or(Ok(()), |held| self.write(&Record { more, ..*held }, out))
+    }
+
+    fn write(&mut self, record: &Record, out: &mut Output) -> io::Result<()> {
         if self.format == Format::Jsonl {
             return out.json(record);
         }
@@ -55,15 +91,16 @@ impl Printer {
         let expiry = record.expires_at_ms.map(|at_ms| at_ms.to_string()).unwrap_or_default();
         let mut collection = String::new();
         if let (Some(kind), Some(members)) = (record.kind, &record.members) {
+            let Record { continues, more, vanished, .. } = *record;
             collection =
-                crate::escape::json(&Collection { kind, continues: record.continues, members: members.clone() })?;
+                crate::escape::json(&Collection { kind, continues, more, vanished, members: members.clone() })?;
             for c in NONCHARACTERS.into_iter().chain([';']) {
                 collection = collection.replace(c, &format!("\\u{:04x}", u32::from(c)));
             }
             if is_long(&collection) && members.len() > 1 {
                 let (first, second) = members.split_at(members.len() / 2);
-                self.print(&Record { members: Some(first.to_vec()), ..record.clone() }, out)?;
-                return self.print(&Record { members: Some(second.to_vec()), continues: true, ..record.clone() }, out);
+                self.write(&Record { members: Some(first.to_vec()), more: true, ..record.clone() }, out)?;
+                return self.write(&Record { members: Some(second.to_vec()), continues: true, ..record.clone() }, out);
             }
         }
         let row = [key, value, &expiry, &key_base64, &value_base64, &collection];
@@ -78,6 +115,7 @@ impl Printer {
     }
 
     pub(crate) fn finish(mut self, out: &mut Output) -> Result<Exit, Failure> {
+        self.end_key(out)?;
         if self.format == Format::Csv {
             self.print_header(out)?;
         }

@@ -26,6 +26,12 @@ pub(crate) struct Record {
     /// Whether the members are added to those of the line before.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) continues: bool,
+    /// Whether the next line must continue this one. Earlier releases did not write this, so its absence promises nothing.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) more: bool,
+    /// Whether the collection of the lines before was deleted while they were read, so that they are void.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) vanished: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) members: Option<Vec<Member>>,
     /// In milliseconds since the Unix epoch; none: it never expires.
@@ -61,6 +67,10 @@ pub(super) struct Collection {
     pub(super) kind: Type,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) continues: bool,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) more: bool,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) vanished: bool,
     pub(super) members: Vec<Member>,
 }
 
@@ -188,6 +198,6 @@ impl Record {
 
     /// Whether the record has any field of a collection.
     pub(crate) fn is_collection(&self) -> bool {
-        self.kind.is_some() || self.members.is_some() || self.continues
+        self.kind.is_some() || self.members.is_some() || self.continues || self.more
     }
 }

@@ -119,6 +119,12 @@ impl Table {
                 cell.remove(0);
             }
             let record = self.record(number, &cells)?;
+            // An exported row that is cut off before its collection looks like one with an empty value.
+            let is_export = self.names.last().is_some_and(|name| name == "'collection_json");
+            if is_export && lines.is_unterminated && record.value.as_deref() == Some("") {
+                let hint = "export again; if the row is complete, end it with a line break";
+                return Err(refused(number, "the file is cut off in this row", hint));
+            }
             if is_cut {
                 self.cut_rows += 1;
                 let name = if self.cut_rows > NAMED_MAX { "a further key".to_owned() } else { record.name() };
@@ -176,6 +182,8 @@ impl Table {
             value: ((base64.is_empty() && collection.is_none()) || !value.is_empty()).then(|| value.to_owned()),
             kind: collection.as_ref().map(|collection| collection.kind),
             continues: collection.as_ref().is_some_and(|collection| collection.continues),
+            more: collection.as_ref().is_some_and(|collection| collection.more),
+            vanished: collection.as_ref().is_some_and(|collection| collection.vanished),
             members: collection.map(|collection| collection.members),
             is_leased: false,
             value_base64: (!base64.is_empty()).then(|| base64.to_owned()),

@@ -2,6 +2,7 @@
 //!
 //! `INSIDB_TEST_REDIS` names another program for `redis-server`, such as `valkey-server`.
 
+mod cuts;
 mod files;
 mod limits;
 mod servers;
