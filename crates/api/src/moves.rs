@@ -44,6 +44,8 @@ pub enum MoveStep {
     Relay,
     /// At the target, with `relay_proof`, after `expect`: accepts the source's relay.
     Admit,
+    /// As `relay`, with `move_id`, for a cluster that was restored from a backup of the target, and has taken over by that move.
+    Follow,
 }
 
 /// Asks for one step.
@@ -71,7 +73,7 @@ pub struct Move {
     /// From the source's answer to `read` or `freeze`.
     #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
     pub parcel: Option<String>,
-    /// The URLs at which the tenant's clients reach the target. For `probe` and `relay`, those of its Redis ports.
+    /// The URLs at which the tenant's clients reach the target. For `probe`, `relay` and `follow`, those of its Redis ports.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub urls: Vec<String>,
     /// From the target's status.
@@ -135,6 +137,9 @@ pub struct MoveStatus {
     pub is_current: bool,
     /// After `write`, `cancel` and `discard`: whether this cluster has taken over.
     pub has_taken_over: bool,
+    /// After `status`: the number in the id of the last move by which this cluster has taken the API key over.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_takeover: Option<u64>,
     /// After `relay`: the URLs of the target's Redis ports.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub relay_urls: Vec<String>,

@@ -182,6 +182,17 @@ pub fn tune(socket: &TcpStream) -> io::Result<()> {
     SockRef::from(socket).set_tcp_keepalive(&keepalive)
 }
 
+/// Makes an idle connection fail once its other end has answered no TCP keepalive probe for `silence_max`. Probing begins after
+/// the same time.
+///
+/// # Errors
+/// If the connection has ended.
+pub fn bound_silence(socket: &TcpStream, silence_max: Duration) -> io::Result<()> {
+    const PROBES: u32 = 5;
+    let keepalive = TcpKeepalive::new().with_time(silence_max).with_interval(silence_max / PROBES).with_retries(PROBES);
+    SockRef::from(socket).set_tcp_keepalive(&keepalive)
+}
+
 async fn run(protocol: &impl Protocol, socket: TcpStream, connection: Connection, options: &Options) {
     if tune(&socket).is_err() {
         return;

@@ -129,6 +129,19 @@ impl Names {
         answer.map_err(|reason| io::Error::other(format!("the name in {address} does not resolve: {reason}")))
     }
 
+    /// As [`Names::resolve`], but first waits up to `wait_max` for a new lookup. It is for callers that connect too seldom to
+    /// keep the cache current.
+    ///
+    /// # Errors
+    /// When the name does not resolve and never did.
+    pub async fn resolve_anew(&self, address: &str, wait_max: Duration) -> io::Result<Vec<SocketAddr>> {
+        let mut news = self.0.news.subscribe();
+        self.refresh(address);
+        let is_looked_up = || self.names().get(address).is_some_and(Name::is_looked_up);
+        let _ = timeout(wait_max, async { while is_looked_up() && news.changed().await.is_ok() {} }).await;
+        self.resolve(address).await
+    }
+
     /// Starts a background lookup of the name, unless one is running or has just finished.
     pub fn refresh(&self, address: &str) {
         if address.parse::<SocketAddr>().is_ok() {

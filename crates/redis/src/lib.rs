@@ -42,7 +42,7 @@ pub struct Redis {
     clients: Arc<Clients>,
     options: Options,
     dismissals: dismissal::Dismissals,
-    relay_checks: relay::silence::Checks,
+    relay_targets: relay::Targets,
     /// When the log may warn of a refused `SELECT` again, in seconds of the node's uptime.
     select_warning_due_s: AtomicU64,
 }
@@ -69,11 +69,11 @@ impl Redis {
     /// Creates the Redis front end for the node's stores. Until it is dropped, it also executes the commands that
     /// followers forward to this node, on `threads`.
     pub fn new(service: Arc<Service>, threads: Threads, options: Options) -> Arc<Self> {
-        let (hubs, statistics, dismissals, relay_checks, select_warning_due_s) = Default::default();
+        let (hubs, statistics, dismissals, relay_targets, select_warning_due_s) = Default::default();
         let clients = Arc::new(Clients { service: service.clone(), hubs, statistics });
         let executor = Executor::new(service.clone(), clients.clone(), threads);
         let redis =
-            Arc::new(Self { service, executor, clients, options, dismissals, relay_checks, select_warning_due_s });
+            Arc::new(Self { service, executor, clients, options, dismissals, relay_targets, select_warning_due_s });
         redis.service.peer_service().execute_with(Arc::<Self>::downgrade(&redis));
         redis.service.execute_with(Arc::<Self>::downgrade(&redis));
         redis

@@ -1,8 +1,9 @@
 //! What the two clusters of a move know about the relay of a tenant's Redis connections.
 
 use state::{
+    command::KeyRef,
     ids::{ApiKeyId, ScopeId},
-    moves::{Absence, Relay},
+    moves::{Absence, Relay, Residence},
 };
 
 use super::{Error, Service};
@@ -29,9 +30,13 @@ impl Service {
         Ok(self.command_executor()?.probe(relay).await)
     }
 
-    /// At the target: whether this is the token of the relay that was admitted for the API key.
+    /// At the target: whether this is the token of the relay that was admitted for the API key. A cluster that was restored from
+    /// a backup of an unfinished copy has the token, but not the tenant.
     pub fn admits_relay(&self, key: ApiKeyId, token: &str) -> Result<bool, Error> {
-        let admitted = self.values.local().admitted_relay(key)?;
+        let state = self.values.local();
+        let Some(entity) = state.entity(&KeyRef::Id(key))? else { return Ok(false) };
+        let has_arrived = !matches!(state.residence(entity.scope)?, Some(Residence::Arriving(_)));
+        let admitted = state.admitted_relay(key)?.filter(|_| has_arrived);
         Ok(admitted.is_some_and(|hash| is_equal(&hash, &hash_api_key(token)).into()))
     }
 }

@@ -1,7 +1,7 @@
 //! `insic keys move`: carries one tenant from this cluster to another. `state::moves` explains the protocol.
 //!
 //! The command keeps no state. It asks both clusters where the move stands and goes on from there, so it may be killed
-//! at any point.
+//! at any point. Once the move is finished, it leaves the tenant's settings at the target alone.
 
 use std::{path::PathBuf, time::Duration};
 
@@ -13,6 +13,7 @@ use insidb_client::{
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
+use self::standing::Standing;
 use super::{Which, relaying};
 use crate::confirm::Confirmation;
 use crate::failure::{Exit, Failure};
@@ -21,6 +22,8 @@ use crate::profile::Profiles;
 use crate::progress::Progress;
 use crate::session::Session;
 use crate::settings::builder;
+
+mod standing;
 
 /// How long a step is repeated while a cluster does not answer.
 const OUTAGE_MAX: Duration = Duration::from_secs(60);
@@ -87,21 +90,39 @@ pub(super) async fn run(command: Command, source: Admin, session: &mut Session) 
         stopped(format!("the target: {error}"), &hint, Failure::from(error).exit())
     })?;
     let urls = public_urls(if command.to_url.is_empty() { profile_urls } else { command.to_url })?;
-    check_pair(&here, &there)?;
-    if let Some(relay) = command.relay.request(&there.cluster_id, profile_ca.as_deref())? {
-        let step = if command.prepare { MoveStep::Probe } else { MoveStep::Relay };
+    let relay = command.relay.request(&there.cluster_id, profile_ca.as_deref())?;
+    let target = Cluster { role: "target", admin, id: source.id.clone() };
+    let standing = Standing::find(&target, &here, &there, command.abort).await?;
+    let is_restored = standing == Standing::Restored;
+    let admits = here.state != Some(MoveState::Moved) || relay.is_some() || is_restored;
+    if admits {
+        standing::check_no_later_move(&here, &there)?;
+    }
+    if let Some(mut relay) = relay {
+        let step = match (command.prepare, is_restored) {
+            (true, _) => MoveStep::Probe,
+            (_, true) => MoveStep::Follow,
+            _ => MoveStep::Relay,
+        };
+        relay.move_id.clone_from(&here.move_id);
         let set = source.step(step, |request| *request = relay).await.map_err(|error| {
-            let hint = "check --to-redis-url and --to-redis-ca. Nothing was changed";
-            stopped(format!("the relay: {}", error.1), hint, Failure::from(error).exit())
+            let release = if is_restored { ", and that the source's nodes run this release" } else { "" };
+            let hint = format!("check --to-redis-url and --to-redis-ca{release}. Nothing was changed");
+            stopped(format!("the relay: {}", error.1), &hint, Failure::from(error).exit())
         })?;
         here.relay_proof = set.relay_proof;
     }
-    let target = Cluster { role: "target", admin, id: source.id.clone() };
+    if is_restored && !command.prepare {
+        out.notice(
+            "warning: the target was restored from a backup. If the original still runs, both serve the API key",
+        )?;
+    }
     let mut mover = Mover { source, target, urls, frozen_at: None };
-    let ended = match (command.abort, command.prepare) {
-        (true, _) => mover.abort(here, there, out).await,
-        (_, true) => mover.prepare(here, &there, out).await,
-        _ => mover.carry(here, there, out).await,
+    let ended = match (command.abort, command.prepare, standing) {
+        (true, ..) => mover.abort(here, there, standing, out).await,
+        (_, true, _) => mover.prepare(here, &there, out).await,
+        (.., Standing::Open) => mover.carry(here, there, out).await,
+        (.., Standing::TakenOver | Standing::Restored) => mover.resume(here, admits, out).await,
     };
     ended.map_err(|failure| match failure {
         Failure::Unserved { message, hint: None, exit } => {
@@ -136,26 +157,6 @@ fn public_urls(urls: Vec<String>) -> Result<Vec<String>, Failure> {
             Failure::usage("the target's URLs are missing, are not HTTP URLs, or are too many", hint)
         },
     )
-}
-
-fn check_pair(here: &MoveStatus, there: &MoveStatus) -> Result<(), Failure> {
-    if here.cluster_id == there.cluster_id {
-        return Err(Failure::usage("the source and the target are the same cluster", "check --to and --admin-url"));
-    }
-    match here.move_id.as_ref().and_then(|id| id.split_once(':')) {
-        Some((cluster, _))
-            if cluster == there.cluster_id && here.state == Some(MoveState::Moved) && there.key_uuid.is_none() =>
-        {
-            let hint =
-                "if it has not moved on from there, this is its last copy: --abort --force serves it as of the move";
-            Err(stopped("the API key has moved, and was then deleted at the target", hint, Exit::Refused))
-        }
-        Some((cluster, _)) if cluster != there.cluster_id => {
-            let message = format!("the API key is moving or has moved to another cluster, with the id {cluster}");
-            Err(stopped(message, "name that cluster's profile with --to", Exit::Refused))
-        }
-        Some(_) | None => Ok(()),
-    }
 }
 
 async fn force(source: &Cluster, here: MoveStatus, ask: &Confirmation, out: &mut Output) -> Result<Exit, Failure> {
@@ -231,15 +232,16 @@ impl Mover {
                     id
                 }
             };
-            if here.relay_proof.is_some() && there.key_uuid.is_some() {
-                self.target.step(MoveStep::Admit, |step| step.relay_proof = here.relay_proof.clone()).await?;
+            if there.key_uuid.is_some() {
+                self.admit_relay(&here).await?;
             }
             let copied = match there.bookmark.take().filter(|_| there.move_id.as_ref() == Some(&id)) {
                 Some(bookmark) => self.copy(bookmark, &here, out.json).await?,
                 None => Copied::FellBehind,
             };
             if matches!(copied, Copied::TakenOver) || !self.cancel(&id, MoveStep::Cancel).await? {
-                return self.finish(id, out).await;
+                let finished = self.finish(id, &here, out).await?;
+                return self.report_move(finished, out);
             }
             if let Copied::Refused(failure) = copied {
                 return Err(stopped(
@@ -254,6 +256,20 @@ impl Mover {
         }
         let hint = "the source serves the tenant. Lower its rate limit for the move, and run the command again";
         Err(stopped("the tenant changes its data faster than it is copied", hint, Exit::Refused))
+    }
+
+    /// Goes on after the takeover.
+    async fn resume(&self, here: MoveStatus, admits: bool, out: &mut Output) -> Result<Exit, Failure> {
+        if admits {
+            self.admit_relay(&here).await?;
+        }
+        let finished = self.finish(here.move_id.clone().unwrap_or_default(), &here, out).await?;
+        self.report_move(finished, out)
+    }
+
+    async fn admit_relay(&self, here: &MoveStatus) -> Result<(), StepError> {
+        let Some(proof) = here.relay_proof.clone() else { return Ok(()) };
+        self.target.step(MoveStep::Admit, |step| step.relay_proof = Some(proof)).await.map(drop)
     }
 
     /// Carries chunks until the copy is current, freezes the tenant, and carries the rest.
@@ -272,7 +288,7 @@ impl Mover {
                 Ok(Some((_, there))) if there.has_taken_over => return Ok(Copied::TakenOver),
                 Ok(Some(carried)) => carried,
                 Ok(None) => return Ok(Copied::FellBehind),
-                Err(refused) if refused.is_conflict() => return Ok(Copied::Refused(refused.into())),
+                Err(refused) if refused.has_status(409) => return Ok(Copied::Refused(refused.into())),
                 Err(error) => return Err(error.into()),
             };
             let Some(next) = there.bookmark else {
@@ -295,10 +311,49 @@ impl Mover {
         Ok(true)
     }
 
-    async fn finish(&self, id: String, out: &mut Output) -> Result<Exit, Failure> {
+    /// Gives the target the connection limit, and then refers clients to it. In this order, a source that says `moved` proves
+    /// that the limit was copied, so no later run copies it again.
+    async fn finish(&self, id: String, here: &MoveStatus, out: &mut Output) -> Result<MoveStatus, Failure> {
+        let missing = self.missing_connection_limit().await?;
+        let (target, copies) = (&self.target, here.state != Some(MoveState::Moved));
+        let copied = match missing.filter(|_| copies) {
+            Some(max) => target.repeat(|| target.admin.set_connections(target.key(), max.cast_signed())).await,
+            None => Ok(()),
+        };
+        // A target that answers but refuses the limit must not keep the source frozen.
+        let refusal = match copied {
+            Err(outage) if target.admin.step_move(target.key(), Move::default()).await.is_err() => {
+                return Err(outage.into());
+            }
+            copied => copied.err(),
+        };
         let finish = |step: &mut Move| (step.move_id, step.urls) = (Some(id), self.urls.clone());
-        let MoveStatus { keys, relay_urls, .. } = self.source.step(MoveStep::Finish, finish).await?;
-        self.copy_connection_limit().await?;
+        let finished = self.source.step(MoveStep::Finish, finish).await?;
+        let Some(max) = missing else { return Ok(finished) };
+        let hint = format!(
+            "the API key has moved, and has no connection limit at the target. To set the source's, run this against the \
+             target: insic limits set {} --connections {max}",
+            target.id
+        );
+        if let Some(StepError(_, error)) = refusal {
+            return Err(stopped(format!("the target: {error}"), &hint, Failure::from(error).exit()));
+        } else if !copies {
+            out.remark(&hint)?;
+        }
+        Ok(finished)
+    }
+
+    /// The source's connection limit, if the target has the tenant and no such limit. The chunks of a move do not carry it, because
+    /// earlier releases must be able to read them.
+    async fn missing_connection_limit(&self) -> Result<Option<u64>, StepError> {
+        let Some(max) = self.source.connection_limit().await? else { return Ok(None) };
+        match self.target.connection_limit().await {
+            Err(gone) if gone.has_status(404) => Ok(None),
+            own => Ok(own?.is_none().then_some(max)),
+        }
+    }
+
+    fn report_move(&self, MoveStatus { keys, relay_urls, .. }: MoveStatus, out: &mut Output) -> Result<Exit, Failure> {
         let (key_uuid, pause_ms) = (&self.source.id, self.frozen_at.map(|at| at.elapsed().as_millis()));
         if out.json {
             out.json(&Report { status: "moved", key_uuid, keys: Some(keys), pause_ms, relay_urls: &relay_urls })?;
@@ -316,19 +371,16 @@ impl Mover {
         Ok(Exit::Done)
     }
 
-    /// The chunks of a move do not carry this limit, because earlier releases must be able to read them.
-    async fn copy_connection_limit(&self) -> Result<(), StepError> {
-        let key = || ApiKey::Uuid(self.source.id.clone());
-        let limits = self.source.repeat(|| self.source.admin.all_limits(key())).await?;
-        let Some(max) = limits.max_limits.connections else { return Ok(()) };
-        self.target.repeat(|| self.target.admin.set_connections(key(), max.cast_signed())).await
-    }
-
-    async fn abort(&self, here: MoveStatus, there: MoveStatus, out: &mut Output) -> Result<Exit, Failure> {
-        match here.move_id {
-            Some(id) if !self.cancel(&id, MoveStep::Discard).await? => {
-                let finish = |step: &mut Move| (step.move_id, step.urls) = (Some(id), self.urls.clone());
-                self.source.step(MoveStep::Finish, finish).await?;
+    async fn abort(
+        &self,
+        here: MoveStatus,
+        there: MoveStatus,
+        standing: Standing,
+        out: &mut Output,
+    ) -> Result<Exit, Failure> {
+        match here.move_id.clone() {
+            Some(id) if standing != Standing::Open || !self.cancel(&id, MoveStep::Discard).await? => {
+                self.finish(id, &here, out).await?;
                 let hint = "to return, delete the source's copy, and move the API key back";
                 return Err(stopped("the target has taken over, so the move is complete", hint, Exit::Negative));
             }
@@ -364,7 +416,15 @@ impl Cluster {
         let mut request = Move::default();
         fill(&mut request);
         request.step = step;
-        self.repeat(|| self.admin.step_move(ApiKey::Uuid(self.id.clone()), request.clone())).await
+        self.repeat(|| self.admin.step_move(self.key(), request.clone())).await
+    }
+
+    fn key(&self) -> ApiKey {
+        ApiKey::Uuid(self.id.clone())
+    }
+
+    async fn connection_limit(&self) -> Result<Option<u64>, StepError> {
+        Ok(self.repeat(|| self.admin.all_limits(self.key())).await?.max_limits.connections)
     }
 
     /// Repeats an idempotent request through a failover.
@@ -395,8 +455,8 @@ impl Cluster {
 }
 
 impl StepError {
-    fn is_conflict(&self) -> bool {
-        self.1.refusal().is_some_and(|refusal| refusal.status == 409)
+    fn has_status(&self, status: u16) -> bool {
+        self.1.refusal().is_some_and(|refusal| refusal.status == status)
     }
 }
 

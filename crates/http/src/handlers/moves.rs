@@ -91,6 +91,11 @@ async fn perform(
         MoveStep::Stay => Move::Stay(key, move_id()?),
         MoveStep::Relay if request.urls.is_empty() => Move::Relay(key, None),
         MoveStep::Relay => Move::Relay(key, Some(probed_relay(service, key, request, deadline).await?)),
+        MoveStep::Follow => {
+            // The relay stays bound to its move, whose id names the cluster that the backup was taken of.
+            let cluster = move_id()?.cluster;
+            Move::Relay(key, Some(Relay { cluster, ..probed_relay(service, key, request, deadline).await? }))
+        }
         MoveStep::Probe => return probed_relay(service, key, request, deadline).await.map(|_| false),
         MoveStep::Admit => Move::Admit(key, decode("relay_proof", &request.relay_proof, |_| true)?),
         _ => return Err(Error::invalid("Field `step` is not known to this node")),
@@ -142,6 +147,7 @@ async fn describe(
     (status.key_uuid, status.keys) = (Some(key.to_string()), reader.usage(entity.scope)?.keys);
     if step == MoveStep::Status {
         status.identity = Some(encode(&reader.identity(&entity)?));
+        status.last_takeover = reader.last_takeover(key)?;
     }
     if let Some(Relay { urls, token, .. }) = reader.relay(key)? {
         (status.relay_urls, status.relay_proof) = (urls, Some(encode(&hash_api_key(&token))));

@@ -40,6 +40,11 @@ impl Name {
         is_due
     }
 
+    /// Whether a lookup is running.
+    pub(super) fn is_looked_up(&self) -> bool {
+        self.is_looked_up
+    }
+
     /// When the name was last used.
     pub(super) fn asked_at(&self) -> Option<Instant> {
         self.asked_at

@@ -83,8 +83,8 @@ impl Pipeline<'_> {
         if !service.is_in_touch(Keyspace::Values) {
             return Err(service::Error::NoLeader.into());
         } else if !service.admits_relay(tenant, &token)? {
-            let text =
-                "this cluster has not admitted that relay: the tenant was deleted here, or has come by another move";
+            let text = "this cluster has not admitted that relay: the tenant was deleted here, has not arrived, or has come \
+                by another move";
             return Err(commands::Error::text(text).into());
         } else if hops > HOPS_MAX {
             return Err(commands::Error::text("too many relays: connect to the cluster that serves the API key").into());

@@ -14,6 +14,8 @@ mod moves;
 mod older_insidb;
 mod peers;
 mod rates;
+mod relay_network;
+mod repeated_moves;
 mod requests;
 mod sdk;
 mod upgrade;

@@ -11,7 +11,7 @@ use std::{
     fs,
     path::Path,
     process::{Child, Command, Stdio},
-    sync::mpsc::Receiver,
+    sync::mpsc::{Receiver, Sender},
     time::Duration,
 };
 
@@ -23,34 +23,50 @@ use crate::harness::{Client, cluster::Cluster, history::Traffic, setting, wait_f
 
 /// The steps of a move. `handover` is the `write` with which the target takes over.
 const STEPS: [&str; 7] = ["expect", "leave", "read", "write", "freeze", "handover", "finish"];
-const SOURCE: usize = 0;
-const TARGET: usize = 1;
+pub(crate) const SOURCE: usize = 0;
+pub(crate) const TARGET: usize = 1;
 const PROFILES: [&str; 2] = ["source", "target"];
 
-struct Pair {
-    clusters: [Cluster; 2],
+pub(crate) struct Pair {
+    pub(crate) clusters: [Cluster; 2],
     steps: Receiver<Passed>,
+    sender: Sender<Passed>,
     config: TempDir,
 }
 
 /// What happens after a cluster has performed a step, in place of its answer.
 #[derive(Clone, Copy, PartialEq)]
-enum Fault {
+pub(crate) enum Fault {
     KillCommand,
     KillLeader(usize),
 }
 
 impl Pair {
-    fn start(nodes: usize) -> Self {
+    pub(crate) fn start(nodes: usize) -> Self {
         Self::of([Cluster::start(nodes), Cluster::start(nodes)])
     }
 
     fn of(clusters: [Cluster; 2]) -> Self {
         let (sender, steps) = std::sync::mpsc::channel();
-        let (config, mut profiles) = (tempdir().unwrap(), String::new());
-        for (name, cluster) in PROFILES.iter().zip(&clusters) {
+        let config = tempdir().unwrap();
+        fs::create_dir(config.path().join("insidb")).unwrap();
+        let pair = Self { clusters, steps, sender, config };
+        pair.write_profiles();
+        pair
+    }
+
+    /// Gives the profile `target` to another cluster, and returns the former one.
+    pub(crate) fn replace_target(&mut self, cluster: Cluster) -> Cluster {
+        let former = std::mem::replace(&mut self.clusters[TARGET], cluster);
+        self.write_profiles();
+        former
+    }
+
+    fn write_profiles(&self) {
+        let mut profiles = String::new();
+        for (name, cluster) in PROFILES.iter().zip(&self.clusters) {
             let admin =
-                |node: &crate::harness::cluster::Node| intercept(node.private, &cluster.root_key, sender.clone());
+                |node: &crate::harness::cluster::Node| intercept(node.private, &cluster.root_key, self.sender.clone());
             let admin_urls = Vec::from_iter(cluster.nodes.iter().map(admin));
             profiles += &format!(
                 "[{name}]\nurl = {:?}\nadmin_url = {admin_urls:?}\nkey = {:?}\n",
@@ -58,9 +74,7 @@ impl Pair {
                 cluster.root_key
             );
         }
-        fs::create_dir(config.path().join("insidb")).unwrap();
-        fs::write(config.path().join("insidb/profiles.toml"), profiles).unwrap();
-        Self { clusters, steps, config }
+        fs::write(self.config.path().join("insidb/profiles.toml"), profiles).unwrap();
     }
 
     fn spawn(&self, arguments: &[&str]) -> Child {
@@ -70,7 +84,7 @@ impl Pair {
     }
 
     /// Runs `insic`, with a fault at each of the steps in turn. Returns its exit code and all that it has printed.
-    fn run(&mut self, arguments: &[&str], fault: Option<(&[&str], Fault)>) -> (Option<i32>, String) {
+    pub(crate) fn run(&mut self, arguments: &[&str], fault: Option<(&[&str], Fault)>) -> (Option<i32>, String) {
         let (mut command, (mut steps, fault)) = (self.spawn(arguments), fault.unwrap_or((&[], Fault::KillCommand)));
         while command.try_wait().unwrap().is_none() {
             let Ok(passed) = self.steps.recv_timeout(Duration::from_millis(10)) else { continue };
@@ -93,7 +107,12 @@ impl Pair {
         (output.status.code(), printed)
     }
 
-    fn carry(&mut self, name: &str, options: &[&str], fault: Option<(&[&str], Fault)>) -> (Option<i32>, String) {
+    pub(crate) fn carry(
+        &mut self,
+        name: &str,
+        options: &[&str],
+        fault: Option<(&[&str], Fault)>,
+    ) -> (Option<i32>, String) {
         self.run(&[&["--profile", "source", "keys", "move", name, "--to", "target"], options].concat(), fault)
     }
 
@@ -106,7 +125,7 @@ impl Pair {
         }
     }
 
-    fn succeed(&mut self, name: &str, options: &[&str]) -> String {
+    pub(crate) fn succeed(&mut self, name: &str, options: &[&str]) -> String {
         let (exit, printed) = self.carry(name, options, None);
         assert_eq!(exit, Some(0), "{printed}");
         printed
@@ -118,7 +137,7 @@ impl Pair {
         (0..cluster.nodes.len()).map(|node| cluster.client(node, key).get("/limits").status).collect()
     }
 
-    fn client(&self, side: usize, key: &str) -> Client {
+    pub(crate) fn client(&self, side: usize, key: &str) -> Client {
         self.clusters[side].client(0, key).problems()
     }
 }

@@ -1,6 +1,6 @@
 //! Reads a tenant's part in a move, and its identity.
 
-use storage::{Read, View};
+use storage::{KeyRange, Read, View};
 
 use super::Reader;
 use crate::{
@@ -25,6 +25,12 @@ impl<V: View> Reader<V> {
     /// The hash of the token with which a relay may pass the connections of an entity key on to this cluster.
     pub fn admitted_relay(&self, id: ApiKeyId) -> Result<Option<ApiKeyHash>, Fault> {
         Ok(layout::load(self.view(), &layout::admitted_relay_key(id))?.map(|layout::AdmittedRelay(hash)| hash))
+    }
+
+    /// The [`index`](crate::moves::MoveId::index) of the last move by which this cluster has taken an entity key over.
+    pub fn last_takeover(&self, id: ApiKeyId) -> Result<Option<u64>, Fault> {
+        let last = self.view().scan(KeyRange::prefix(&layout::takeover_prefix(id))).last().transpose()?;
+        Ok(last.and_then(|(key, _)| key.last_chunk().copied().map(u64::from_be_bytes)))
     }
 
     /// The identity of an entity key of this view.
