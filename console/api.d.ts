@@ -135,6 +135,8 @@ interface Endpoint {
   sentinel: string | null;
   sentinel_names: string[];
   has_tls: boolean;
+  certificate_hosts?: string[];
+  certificate_pem?: string;
 }
 
 interface Member {

@@ -3,5 +3,8 @@
 set -eu
 cd "$(dirname "$0")"
 npm ci --no-audit --no-fund
+# The tests run the snippets for Python too.
+python3 -m venv node_modules/.python
+node_modules/.python/bin/pip install --quiet --disable-pip-version-check -r tests/requirements.txt
 npm run lint
 npm test

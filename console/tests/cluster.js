@@ -11,7 +11,7 @@ import { fileURLToPath } from "node:url";
 
 export const REPOSITORY = fileURLToPath(new URL("../..", import.meta.url));
 export const TIMEOUT_MS = 60_000;
-const INSID = process.env.INSID ?? resolve(REPOSITORY, process.env.CARGO_TARGET_DIR ?? "target", "debug/insid");
+export const INSID = process.env.INSID ?? resolve(REPOSITORY, process.env.CARGO_TARGET_DIR ?? "target", "debug/insid");
 export const INSIC = process.env.INSIC ?? join(dirname(INSID), "insic");
 
 /** Waits until `condition` returns something true, and returns that. */

@@ -75,6 +75,12 @@ pub struct Endpoints {
     pub sentinel_names: Vec<String>,
     /// Whether the Redis and Sentinel ports use TLS.
     pub has_tls: bool,
+    /// The host names and IP addresses for which the certificate of these listeners is valid. A name may begin with `*.`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub certificate_hosts: Vec<String>,
+    /// That certificate in PEM, if it is self-signed, so that clients must be told to trust it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub certificate_pem: Option<String>,
 }
 
 /// How urgent a problem is.

@@ -2,6 +2,7 @@
 
 pub mod acceptor;
 pub mod connector;
+pub mod fields;
 pub mod identity;
 pub mod pem;
 mod validity;

@@ -9,7 +9,10 @@ use api::operating::Endpoints;
 use consensus::env;
 use futures_util::{FutureExt, future::BoxFuture};
 use node::peer_service::Reporter;
-use peer::message::{Advertised, Presence};
+use peer::{
+    message::{Advertised, Presence},
+    turned_away::Caller,
+};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use service::{
     activity::Question,
@@ -71,13 +74,36 @@ pub(crate) async fn warnings(app: &App) -> Vec<(NodeId, Vec<String>)> {
 /// The endpoints of the nodes that answer.
 pub(crate) async fn endpoints(app: &App) -> Vec<Endpoints> {
     let mut nodes = ask_with(app, &Question::Endpoints, |bytes| serde_json::from_slice(bytes).ok()).await;
-    nodes.push(app.endpoints.clone());
+    nodes.push(own_endpoints(app));
     nodes.sort_by(|one, other| one.url.cmp(&other.url));
     nodes
 }
 
+/// The callers that one node turns away, each with the reason.
+pub(crate) type TurnedAway = (NodeId, Vec<(Caller, String)>);
+
+/// The callers that are turned away by the nodes that answer.
+pub(crate) async fn turned_away(app: &App) -> Vec<TurnedAway> {
+    let mut nodes = ask_others(app, &Question::TurnedAway).await;
+    nodes.push(own_turned_away(app));
+    nodes.sort();
+    nodes
+}
+
+fn own_turned_away(app: &App) -> TurnedAway {
+    (app.service.values().member().node, app.service.peer_service().turned_away.list())
+}
+
+fn own_endpoints(app: &App) -> Endpoints {
+    let mut endpoints = app.endpoints.clone();
+    (endpoints.certificate_hosts, endpoints.certificate_pem) = app.settings.public_certificate();
+    endpoints
+}
+
 fn own_warnings(app: &App) -> (NodeId, Vec<String>) {
-    (app.service.values().member().node, app.settings.warnings())
+    let mut warnings = app.settings.warnings();
+    warnings.extend(app.service.findings().and_then(|findings| findings.warning.clone()));
+    (app.service.values().member().node, warnings)
 }
 
 fn own_listeners(app: &App) -> (NodeId, Listeners) {
@@ -122,7 +148,9 @@ impl Reporter for App {
                 Question::Listeners => encode(&own_listeners(&self)),
                 Question::Warnings => encode(&own_warnings(&self)),
                 Question::Activity(viewer, task) => self.service.answer_activity(viewer, task).await,
-                Question::Endpoints => serde_json::to_vec(&self.endpoints).ok()?,
+                Question::Endpoints => serde_json::to_vec(&own_endpoints(&self)).ok()?,
+                Question::TurnedAway => encode(&own_turned_away(&self)),
+                Question::OpenPorts => self.service.answer_open_ports()?,
             })
         }
         .boxed()
@@ -143,18 +171,40 @@ impl Reporter for App {
 mod tests {
     use insidb_testkit::recorded;
 
-    use super::{Health, Question, Report};
+    use super::{Endpoints, Health, Listeners, NodeId, Question, Report};
 
     /// Nodes of earlier releases exchanged these bytes.
     #[test]
     fn recorded_reports_keep_their_bytes() {
-        for bytes in recorded::labelled("Report::Stats") {
-            assert!(matches!(recorded::round_trip("statistics", &bytes), Question::Stats(_)));
-        }
-        for bytes in recorded::labelled("Report::Health") {
-            assert!(matches!(recorded::round_trip("health", &bytes), Question::Health));
+        for (label, bytes) in recorded::messages("Report::") {
+            let question = recorded::round_trip(&label, &bytes);
+            let is_same = match label.as_str() {
+                "Stats" | "TimedStats" => matches!(question, Question::Stats(_)),
+                "Health" => matches!(question, Question::Health),
+                "Listeners" => matches!(question, Question::Listeners),
+                "Warnings" => matches!(question, Question::Warnings),
+                "Activity" => matches!(question, Question::Activity(..)),
+                "Endpoints" => matches!(question, Question::Endpoints),
+                _ => false,
+            };
+            assert!(is_same, "{label} {bytes:02x?}");
         }
         recorded::check::<Report>("Reported::Stats");
         recorded::check::<Health>("Reported::Health");
+        recorded::check::<(NodeId, Listeners)>("Reported::Listeners");
+        recorded::check::<(NodeId, Vec<String>)>("Reported::Warnings");
+        for mut bytes in recorded::labelled("Reported::TimedStats") {
+            // The tenants come in the order of a hash table.
+            let mut encoded = Report::decode(&bytes).unwrap().encode();
+            bytes.sort_unstable();
+            encoded.sort_unstable();
+            assert_eq!(encoded, bytes);
+        }
+        for bytes in recorded::labelled("Reported::Activity") {
+            assert_eq!(serde_json::from_slice::<api::activity::Activity>(&bytes).unwrap().nodes_answered, 1);
+        }
+        for bytes in recorded::labelled("Reported::Endpoints") {
+            assert!(serde_json::from_slice::<Endpoints>(&bytes).unwrap().sentinel.is_some());
+        }
     }
 }

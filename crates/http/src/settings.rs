@@ -41,6 +41,9 @@ pub trait Settings: Send + Sync {
     /// When each listener's certificate expires, in seconds since the Unix epoch.
     fn certificate_expiries(&self) -> Vec<(&'static str, i64)>;
 
+    /// The hosts for which the certificate of the tenants' listeners is valid, and its PEM if it is self-signed.
+    fn public_certificate(&self) -> (Vec<String>, Option<String>);
+
     /// The listeners, which no reload changes.
     fn listeners(&self) -> Listeners;
 

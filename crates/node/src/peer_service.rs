@@ -26,6 +26,7 @@ use futures_util::{FutureExt, future::BoxFuture, stream::BoxStream};
 use peer::{
     Inbound, Peers, Sender,
     message::{Ask, Change, Identity, Opaque, Presence, Status, Told},
+    turned_away::TurnedAway,
 };
 use state::{
     Fault,
@@ -77,6 +78,8 @@ pub struct PeerService {
     pub(crate) executor: OnceLock<Weak<dyn Executor>>,
     /// A weak reference, for the same reason.
     pub(crate) reporter: OnceLock<Weak<dyn Reporter>>,
+    /// The callers that this node refuses.
+    pub turned_away: Arc<TurnedAway>,
 }
 
 impl PeerService {
@@ -176,7 +179,7 @@ impl PeerService {
             {
                 cluster.not_leader()
             }
-            Ask::Join(newcomer) => admission::join(admin, newcomer).await,
+            Ask::Join(newcomer) => admission::join(admin, newcomer, &self.turned_away).await,
             Ask::Change(Change::Add { address }) => admission::add(admin, &address).await,
             Ask::Change(Change::Remove { node }) => removal::remove(admin, node).await,
             Ask::Change(Change::Transfer { node }) => transfer::transfer(admin, node).await,

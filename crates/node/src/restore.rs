@@ -2,6 +2,10 @@
 //!
 //! The identity file is written last, so no node can start on a partial restore. After an error the directory is rolled
 //! back.
+//!
+//! The new cluster always gets a new id, so that it and the original refuse each other's nodes. Its token depends on that id, so
+//! that not even an empty node of the original can join it. The exception is a cluster that `insid init` has prepared and that
+//! was never founded: it has a secret and a `join` list of its own, and its empty nodes join as they would after the founding.
 
 use std::{io::Read, path::Path, sync::Arc};
 
@@ -23,12 +27,11 @@ use storage::{disk::DiskEngine, fs::OsDisk};
 use super::{
     data_dir::{
         TIME,
-        identity::{FORMAT, Identity},
+        identity::{FORMAT, Identity, recovered_cluster_id, refounded_cluster_id},
         restore_target::{ReadDataDir, RestoreTarget},
     },
     recover::{PAGE_CACHE_BYTES, member, open_log},
 };
-use crate::data_dir::identity::recovered_cluster_id;
 
 /// The result of a restore.
 pub struct Restored {
@@ -46,7 +49,7 @@ pub struct Restored {
 /// When the backup is damaged, the directory is in use or holds other data, or the disk fails or is full.
 pub async fn restore(source: impl Read, path: &Path, read_data_dir: ReadDataDir) -> anyhow::Result<Restored> {
     let target = RestoreTarget::claim(path, read_data_dir)?;
-    let restored = fill(source, path).await;
+    let restored = fill(source, path, target.is_of_first_node()).await;
     if let Err(error) = &restored {
         target
             .roll_back()
@@ -55,10 +58,10 @@ pub async fn restore(source: impl Read, path: &Path, read_data_dir: ReadDataDir)
     restored
 }
 
-async fn fill(source: impl Read, path: &Path) -> anyhow::Result<Restored> {
+async fn fill(source: impl Read, path: &Path, is_of_first_node: bool) -> anyhow::Result<Restored> {
     let env: Arc<dyn Env> = Arc::new(System::new());
-    let identity =
-        Identity { format: FORMAT, cluster_id: recovered_cluster_id(&*env), node_id: NodeId(env.random_u64()) };
+    let cluster_id = if is_of_first_node { refounded_cluster_id(&*env) } else { recovered_cluster_id(&*env) };
+    let identity = Identity { format: FORMAT, cluster_id, node_id: NodeId(env.random_u64()) };
     let Backup { head, mut pieces } = Backup::open(source).context("the backup cannot be used")?;
     let options = storage::disk::Options { cache_bytes: PAGE_CACHE_BYTES };
     let engine = DiskEngine::open(Arc::new(OsDisk), &path.join("store"), options)?;

@@ -61,6 +61,7 @@ impl Shared {
             has_highest_level: Default::default(),
             executor: Default::default(),
             reporter: Default::default(),
+            turned_away: Default::default(),
             leadership,
             cluster,
         };
@@ -105,7 +106,8 @@ impl Tasks {
     pub(crate) fn serve_peers(&mut self, options: &Options, shared: &Shared, starts: Starts) {
         let (side, cluster) = (&options.peer, shared.peer_service.cluster.clone());
         let cluster_id = Arc::new(OnceLock::from(cluster.id));
-        let options = ServeOptions { token: side.token.clone(), cluster_id, tls: side.tls.clone() };
+        let turned_away = shared.peer_service.turned_away.clone();
+        let options = ServeOptions { token: side.token.clone(), cluster_id, tls: side.tls.clone(), turned_away };
         let serving = side.network.serve(options, shared.peer_service.clone(), self.stop_listener.subscribe());
         let shutdown = self.shutdown.clone();
         self.listener = Some(tokio::spawn(async move {

@@ -112,9 +112,7 @@ pub fn read(metadata: &MetadataMap, token: &Token, cluster_id: Option<Uuid>) -> 
     if version != PROTOCOL.to_string() {
         return Err(format!("the sender speaks version {version} of the nodes' protocol; this node speaks {PROTOCOL}"));
     }
-    let head = metadata.get_bin(HEAD).and_then(|value| value.to_bytes().ok()).ok_or("the call has no head")?;
-    let mut head: Head =
-        postcard::from_bytes(&head).map_err(|error| format!("the call's head is malformed: {error}"))?;
+    let mut head = claimed(metadata)?;
     head.process = metadata.get(PROCESS).and_then(|value| value.to_str().ok()?.parse().ok());
     match (head.cluster_id, cluster_id) {
         (Some(theirs), Some(ours)) if theirs != ours => {
@@ -122,4 +120,10 @@ pub fn read(metadata: &MetadataMap, token: &Token, cluster_id: Option<Uuid>) -> 
         }
         _ => Ok(head),
     }
+}
+
+/// The head as the sender has written it, whether or not its token is right.
+pub(crate) fn claimed(metadata: &MetadataMap) -> Result<Head, String> {
+    let head = metadata.get_bin(HEAD).and_then(|value| value.to_bytes().ok()).ok_or("the call has no head")?;
+    postcard::from_bytes(&head).map_err(|error| format!("the call's head is malformed: {error}"))
 }

@@ -25,6 +25,7 @@ pub mod starts;
 #[cfg(test)]
 mod tests;
 mod tls;
+pub mod turned_away;
 
 pub use self::{
     grpc::Grpc,

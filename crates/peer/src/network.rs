@@ -17,6 +17,7 @@ use super::{
     head::Token,
     message::{Ask, Told},
     tls::PeerTls,
+    turned_away::TurnedAway,
 };
 
 /// The identity and credentials that a node sends with its requests.
@@ -42,6 +43,8 @@ pub struct ServeOptions {
     pub cluster_id: Arc<OnceLock<Uuid>>,
     /// Mutual TLS, when configured.
     pub tls: Option<PeerTls>,
+    /// Gets the callers that fail these checks.
+    pub turned_away: Arc<TurnedAway>,
 }
 
 /// Carries messages between this node and the others: gRPC, or a simulated network.

@@ -3,6 +3,7 @@
 use std::{
     collections::HashMap,
     future::ready,
+    io,
     net::IpAddr,
     pin::Pin,
     sync::{Arc, Mutex, OnceLock, PoisonError},
@@ -20,7 +21,7 @@ use tonic::{
     service::interceptor::InterceptedService,
     transport::{
         Server,
-        server::{TcpIncoming, TlsConnectInfo},
+        server::{Connected, TcpIncoming, TlsConnectInfo},
     },
 };
 use uuid::Uuid;
@@ -35,6 +36,7 @@ use super::{
     incoming::{CONNECTIONS_MAX, OnRefusal, Slot, bounded},
     message::Ask,
     network::{Inbound, Sender, ServeOptions},
+    turned_away::{Caller, Stage, TurnedAway},
 };
 
 /// The most concurrent calls and streams on one connection.
@@ -67,8 +69,9 @@ pub(super) async fn serve(
         .max_concurrent_streams(STREAMS_MAX)
         .http2_keepalive_interval(Some(KEEP_ALIVE))
         .http2_keepalive_timeout(Some(KEEP_ALIVE));
+    let ServeOptions { token, cluster_id, tls, turned_away } = options;
     let authenticator =
-        Arc::new(Authenticator { token: options.token, cluster_id: options.cluster_id, logged: Mutex::default() });
+        Arc::new(Authenticator { token, cluster_id, logged: Mutex::default(), turned_away: turned_away.clone() });
     let mut told = stopping.clone();
     let stopped: Stopped = async move { drop(told.wait_for(|stop| *stop).await) }.boxed().shared();
     let peer = PeerServer::new(GrpcService { inbound, stopped: stopped.clone() })
@@ -79,14 +82,24 @@ pub(super) async fn serve(
     let on_refusal: OnRefusal = Arc::new(move |from, reason| logger.log(from, reason));
     let incoming = bounded(TcpIncoming::from(listener).with_nodelay(Some(true)), on_refusal);
     let router = server.add_service(service);
-    let serving = match options.tls {
+    let serving = match tls {
         None => router.serve_with_incoming_shutdown(incoming, stopped).boxed(),
         // tonic's own TLS cannot reload certificates, so the handshake happens here. Evicting an unauthenticated
         // connection also aborts its handshake.
         Some(tls) => {
             let handshakes = incoming.map(move |limited| {
-                let handshake = limited.map(|limited| tls.0.accept(limited));
-                async move { handshake?.await }
+                let handshake = limited.map(|limited| (limited.connect_info().address(), tls.0.accept(limited)));
+                let turned_away = turned_away.clone();
+                async move {
+                    let (from, handshake) = handshake?;
+                    // A health check that only connects ends with another kind of error.
+                    handshake.await.inspect_err(|error| {
+                        if error.kind() == io::ErrorKind::InvalidData {
+                            let caller = Caller { address: from.to_string(), node: None, stage: Stage::Tls };
+                            turned_away.note(caller, &error.to_string());
+                        }
+                    })
+                }
             });
             let secured = handshakes.buffer_unordered(2 * CONNECTIONS_MAX).filter(|secured| {
                 ready(secured.as_ref().inspect_err(|error| tracing::debug!(%error, "TLS handshake failed")).is_ok())
@@ -111,6 +124,7 @@ struct Authenticator {
     token: Token,
     cluster_id: Arc<OnceLock<Uuid>>,
     logged: Mutex<HashMap<IpAddr, Logged>>,
+    turned_away: Arc<TurnedAway>,
 }
 
 impl Authenticator {
@@ -119,6 +133,10 @@ impl Authenticator {
         let slot =
             request.extensions().get::<Slot>().or_else(secured).expect("every connection that comes in is placed");
         let read = head::read(request.metadata(), &self.token, self.cluster_id.get().copied());
+        if let Err(reason) = &read {
+            let node = head::claimed(request.metadata()).ok().map(|head| head.node);
+            self.turned_away.note(Caller { address: slot.address().to_string(), node, stage: Stage::Head }, reason);
+        }
         let crowded = || "it has too many connections, or all peers together have".to_owned();
         match read.and_then(|head| slot.authenticate().then_some(head).ok_or_else(crowded)) {
             Ok(head) => {

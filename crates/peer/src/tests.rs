@@ -103,7 +103,12 @@ async fn start_of(cluster: Uuid, address: &str, tls: Option<PeerTls>) -> Node {
     let echo = Arc::new(Echo::default());
     let frames = echo.frames.clone();
     let (stop, stopping) = watch::channel(false);
-    let options = ServeOptions { token: Token::new(b"secret"), cluster_id: cell(Some(cluster)), tls };
+    let options = ServeOptions {
+        token: Token::new(b"secret"),
+        cluster_id: cell(Some(cluster)),
+        tls,
+        turned_away: Arc::default(),
+    };
     let serving = tokio::spawn(Grpc::new(Some(listener)).serve(options, echo, stopping));
     Node { address, frames, serving, _stop: stop }
 }

@@ -6,11 +6,13 @@
 use std::path::PathBuf;
 
 use anyhow::Context;
+use base64::{Engine as _, engine::general_purpose::STANDARD};
 use peer::PeerTls;
 
 use crate::config::{Config, ConfigError};
 use host::tls::{
     acceptor::Acceptor,
+    fields::Fields,
     identity::{Files, Identity, Pems},
 };
 
@@ -73,6 +75,18 @@ impl Certificates {
     /// When each listener's certificate expires, in seconds since the Unix epoch.
     pub(crate) fn expiries(&self) -> impl Iterator<Item = (&'static str, i64)> {
         self.acceptors().filter_map(|(listener, acceptor)| Some((listener, acceptor?.identity().expires_unix_s?)))
+    }
+
+    /// The hosts for which the public certificate is valid, and its PEM if it is self-signed. The PEM is written anew, because the
+    /// file may hold the private key too.
+    pub(crate) fn describe_public(&self) -> Option<(Vec<String>, Option<String>)> {
+        /// So many bytes make a line of 64 characters (RFC 7468).
+        const LINE_BYTES: usize = 48;
+        let identity = self.public.as_ref()?.identity();
+        let fields = Fields::of(&identity.certificate)?;
+        let lines: String = identity.certificate.chunks(LINE_BYTES).map(|line| STANDARD.encode(line) + "\n").collect();
+        let pem = format!("-----BEGIN CERTIFICATE-----\n{lines}-----END CERTIFICATE-----\n");
+        Some((fields.hosts(), fields.is_self_signed().then_some(pem)))
     }
 
     fn acceptors(&self) -> impl Iterator<Item = (&'static str, Option<&Acceptor>)> {

@@ -68,6 +68,10 @@ impl Settings for Reloader {
         self.certificates.expiries().collect()
     }
 
+    fn public_certificate(&self) -> (Vec<String>, Option<String>) {
+        self.certificates.describe_public().unwrap_or_default()
+    }
+
     fn listeners(&self) -> Listeners {
         self.listeners
     }

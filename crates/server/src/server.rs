@@ -41,7 +41,7 @@ use tokio::{
     task::JoinSet,
 };
 
-pub(crate) use self::first_start::create_data_dir;
+pub(crate) use self::first_start::{create_data_dir, joiner_marker};
 use self::{
     addresses::{ADDRESSES_FILE, ListenAddresses, bind, note_addresses},
     attention::needs_attention,
@@ -184,6 +184,7 @@ async fn serve(
     let sentinel_socket = config.sentinel_address.map(|address| bind("sentinel_address", address)).transpose()?;
     let listeners = 2 + u64::from(resp.is_some()) + u64::from(sentinel_socket.is_some());
     let has_peers = config.peer_address.is_some();
+    platform::note_executable();
     let connections_max =
         open_files::connections_max(open_files::raise_limit(), has_peers, listeners, config.connections_max);
     let public_options = Arc::new(listen_options(&config, connections_max.tenants, certificates.public));

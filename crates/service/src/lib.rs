@@ -40,6 +40,7 @@ mod class;
 mod clear;
 mod commands;
 mod error;
+pub mod findings;
 pub mod journal;
 mod leader;
 pub mod ledger;
@@ -137,6 +138,7 @@ pub struct Service {
     reclaimer: reclaim::Reclaimer,
     streams: tokio::sync::watch::Sender<bool>,
     lost_touch: touch::LostTouch,
+    findings: ArcSwapOption<findings::Findings>,
     watches: watch::WatchCounts,
     executor: OnceLock<Weak<dyn CommandExecutor>>,
 }
@@ -166,6 +168,7 @@ impl Service {
             reclaimer: reclaim::Reclaimer::default(),
             streams: Default::default(),
             lost_touch: touch::LostTouch::default(),
+            findings: ArcSwapOption::empty(),
             watches: watch::WatchCounts::default(),
             executor: OnceLock::new(),
         }

@@ -4,7 +4,7 @@ use std::{path::Path, sync::Arc};
 
 use anyhow::{Context, ensure};
 use rustls::{RootCertStore, ServerConfig, server::WebPkiClientVerifier};
-use rustls_pki_types::UnixTime;
+use rustls_pki_types::{CertificateDer, UnixTime};
 
 use super::{
     pem,
@@ -45,6 +45,8 @@ impl Files<'_> {
 pub struct Identity {
     /// The contents of the files from which it was made.
     pub pems: Pems,
+    /// The listener's own certificate, which is the first of its chain.
+    pub certificate: CertificateDer<'static>,
     pub(super) config: Arc<ServerConfig>,
     /// When the certificate expires, in seconds since the Unix epoch.
     pub expires_unix_s: Option<i64>,
@@ -81,6 +83,7 @@ impl Identity {
         let refusal = period.and_then(|period| period.refusal(now)).or(peers_refusal);
         let refusal = refusal.map(|reason| format!("{} {reason}", files.certificate.display()));
         let expires_unix_s = period.map(|period| period.not_after);
+        let certificate = chain[0].clone();
         let mut config = ServerConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()?
             .with_client_cert_verifier(verifier)
@@ -89,6 +92,6 @@ impl Identity {
                 format!("{} and {} do not fit together", files.certificate.display(), files.key.display())
             })?;
         config.alpn_protocols = vec![protocol.into()];
-        Ok(Self { pems, config: Arc::new(config), expires_unix_s, refusal })
+        Ok(Self { pems, certificate, config: Arc::new(config), expires_unix_s, refusal })
     }
 }

@@ -10,7 +10,9 @@ use rustls::{
     server::{ParsedCertificate, danger::ClientCertVerifier},
 };
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
-use yasna::{ASN1Result, BERReader, Tag, tags::TAG_UTCTIME};
+use yasna::{ASN1Result, BERReader, tags::TAG_UTCTIME};
+
+use super::fields::{Fields, elements};
 
 /// When a certificate is valid, in seconds since the Unix epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,13 +22,8 @@ pub(super) struct Period {
 }
 
 impl Period {
-    /// Reads the validity field (RFC 5280, section 4.1), which rustls does not expose.
     pub(super) fn of(certificate: &[u8]) -> Option<Self> {
-        let fields = |der: &[u8]| yasna::parse_der(der, |it| it.collect_sequence_of(|field| field.read_der())).ok();
-        let signed = fields(fields(certificate)?.first()?)?;
-        let has_version = yasna::parse_der(signed.first()?, |it| it.read_tagged_der()).ok()?.tag() == Tag::context(0);
-        // The validity field follows the serial number, the signature algorithm and the issuer.
-        let validity = fields(signed.get(3 + usize::from(has_version))?)?;
+        let validity = elements(&Fields::of(certificate)?.validity)?;
         let time = |at: usize| yasna::parse_der(validity.get(at)?, unix_s).ok();
         Some(Self { not_before: time(0)?, not_after: time(1)? })
     }

@@ -26,6 +26,7 @@ use crate::{
 
 mod attention;
 mod listeners;
+mod turned_away;
 
 /// How long to wait for each node's status.
 const STATUS_WAIT_MAX: Duration = Duration::from_secs(1);
@@ -51,13 +52,14 @@ pub(crate) async fn status(call: KnownCall<'_>) -> Result<Response, Error> {
         }
     }));
     let (health, listeners) = (reports::health(call.call.app), reports::listeners(call.call.app));
-    let (asked, outdated, health, listeners, warnings, endpoints) = tokio::join!(
+    let (asked, outdated, health, listeners, warnings, endpoints, refused) = tokio::join!(
         asked,
         peer_service.outdated_nodes(STATUS_WAIT_MAX),
         health,
         listeners,
         reports::warnings(call.call.app),
-        reports::endpoints(call.call.app)
+        reports::endpoints(call.call.app),
+        reports::turned_away(call.call.app)
     );
     let told: BTreeMap<NodeId, Option<Status>> = asked.into_iter().collect();
     let cache = service.cache();
@@ -98,6 +100,7 @@ pub(crate) async fn status(call: KnownCall<'_>) -> Result<Response, Error> {
     status.attention = attention::find(&status, &health, (service.env.unix_ms() / 1_000).cast_signed());
     status.attention.extend(listeners::differences(&status, &listeners));
     status.attention.extend(listeners::own_warnings(warnings));
+    status.attention.extend(turned_away::warnings(&status.cluster, &service.cluster_id.to_string(), &refused));
     status.endpoints = endpoints;
     status.health = health.into_iter().map(describe_health).collect();
     Ok(json(&status))

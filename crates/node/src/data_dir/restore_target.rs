@@ -58,6 +58,12 @@ impl RestoreTarget {
         Ok(Self { path: path.to_owned(), existed, unfounded, lock })
     }
 
+    /// Whether the directory was to found a cluster of several nodes. `insid init` keeps a single node's configuration in its
+    /// data directory.
+    pub(crate) fn is_of_first_node(&self) -> bool {
+        self.unfounded.is_some() && !self.path.join(CONFIG_FILE).exists()
+    }
+
     /// Puts the directory back as it was, after a restore has failed.
     pub(crate) fn roll_back(self) -> anyhow::Result<()> {
         if !self.existed {

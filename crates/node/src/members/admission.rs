@@ -4,7 +4,10 @@ use consensus::{
     Member, MemberChange, Members,
     types::{MemberId, Peer},
 };
-use peer::message::{Ask, Condemned, Newcomer, Told};
+use peer::{
+    message::{Ask, Condemned, Newcomer, Told},
+    turned_away::{Caller, Stage, TurnedAway},
+};
 use state::{applied::FEATURE_LEVEL_FIRST, ids::NodeId, registry::RegistryState};
 
 use super::admin::{Admin, NoChange, UNDER_WAY};
@@ -15,12 +18,17 @@ use crate::{
 };
 
 /// Handles a node's own request to join. A node that was removed is told to shut down.
-pub(crate) async fn join(admin: &Admin, newcomer: Newcomer) -> Told {
+pub(crate) async fn join(admin: &Admin, newcomer: Newcomer, turned_away: &TurnedAway) -> Told {
     if admin.cluster().has_removed(newcomer.node) {
-        Told::Condemned(Condemned::Removed)
-    } else {
-        admit(admin, newcomer).await
+        return Told::Condemned(Condemned::Removed);
     }
+    let caller = Caller { address: newcomer.address.clone(), node: Some(newcomer.node), stage: Stage::Join };
+    let told = admit(admin, newcomer).await;
+    match &told {
+        Told::Refused(reason) if reason != UNDER_WAY => turned_away.note(caller, reason),
+        _ => {}
+    }
+    told
 }
 
 async fn admit(admin: &Admin, newcomer: Newcomer) -> Told {

@@ -2,7 +2,7 @@
 //!
 //! A single node's files go into `DIR` itself, and those of several nodes into `DIR/node1`, `DIR/node2` and so on. Each
 //! directory is self-contained and uses relative paths, so it can be moved to the node's machine. The first node's data
-//! directory is marked as the cluster's founder. Every configuration lists all peers in `join`.
+//! directory is marked as the cluster's founder, and the others as joiners. Every configuration lists all peers in `join`.
 //!
 //! If `insid restore` has already made the first node's data directory, that directory is kept.
 //!
@@ -222,6 +222,14 @@ fn init_cluster(dir: &Path, arguments: &InitArgs, members: &[Member]) -> Result<
         write_durably(path, CONFIG_FILE, config.to_toml().as_bytes())?;
     }
     if restored_cluster.is_none() {
+        for (path, _) in &nodes[1..] {
+            let marker = server::joiner_marker(Path::new(DATA_DIR));
+            write_durably(
+                path,
+                &marker.to_string_lossy(),
+                b"this node joins node1; its first start removes this file\n",
+            )?;
+        }
         server::create_data_dir(&first_data_dir, &env)?;
     }
     Ok(instructions(dir, members, &nodes, authority.is_some()))

@@ -4,7 +4,7 @@
 use std::{
     future::ready,
     net::SocketAddr,
-    path::Path,
+    path::{Path, PathBuf},
     sync::{Arc, OnceLock},
 };
 
@@ -29,6 +29,12 @@ use tokio::sync::watch;
 use super::{addresses::bind, attention::needs_attention};
 use crate::config::Config;
 
+/// `insid init` writes this file beside the future data directory of each node but the first, and that node's first start removes
+/// it. A backup that was restored there would lose against the empty cluster that the first node founds.
+pub(crate) fn joiner_marker(data_dir: &Path) -> PathBuf {
+    data_dir.with_added_extension("joins")
+}
+
 /// Makes the data directory of the first node of a new cluster.
 pub(crate) fn create_data_dir(path: &Path, env: &dyn Env) -> anyhow::Result<()> {
     let cluster_id = uuid::Builder::from_random_bytes(random_bytes(env)).into_uuid();
@@ -46,7 +52,12 @@ pub(crate) async fn create_joining_data_dir(
     let node = NodeId(env.random_u64());
     // If `cluster_id` is set, requests carry it, and nodes of any other cluster refuse them.
     let cluster_id = Arc::new(config.cluster_id.map_or_else(OnceLock::new, OnceLock::from));
-    let serve = ServeOptions { token: token.clone(), cluster_id: cluster_id.clone(), tls: tls.clone() };
+    let serve = ServeOptions {
+        token: token.clone(),
+        cluster_id: cluster_id.clone(),
+        tls: tls.clone(),
+        turned_away: Arc::default(),
+    };
     let peers = Grpc::new(None).way(PeerOptions { node, process: None, cluster_id, token: token.clone(), tls });
     let peers = Peers::new(peers, Arc::default());
     let found = match config.peer_address.filter(|_| !config.founder.is_empty() && config.cluster_id.is_none()) {
@@ -63,7 +74,10 @@ pub(crate) async fn create_joining_data_dir(
         Some(cluster_id) => DataDir::create(&config.data_dir, cluster_id, node, Role::Joiner),
         None => create_data_dir(&config.data_dir, env),
     };
-    made.map_err(|reason| needs_attention(config, reason))
+    made.map_err(|reason| needs_attention(config, reason))?;
+    // The marker may be missing or read-only. Only a restore reads it.
+    drop(std::fs::remove_file(joiner_marker(&config.data_dir)));
+    Ok(())
 }
 
 /// Responds to peers while the node has no data directory. It reports that it has no cluster, so that the founder can

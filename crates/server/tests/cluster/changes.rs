@@ -12,12 +12,20 @@ fn a_stranger_is_refused_and_both_sides_say_why() {
             cluster.log_text(number).lines().any(|line| line.contains(sentence) && line.contains(reason)).then_some(())
         });
     };
+    let is_named = |cluster: &Cluster, reason: &str| {
+        wait_for(&format!("the status to say {reason:?}"), || {
+            let status = cluster.status(0);
+            let mut messages = status["attention"].as_array().unwrap().iter().map(|it| it["message"].as_str().unwrap());
+            messages.find(|it| it.contains(&format!("at 127.0.0.1 is turned away: {reason}"))).map(str::to_owned)
+        })
+    };
     // Another secret.
     let stranger = cluster.reserve();
     cluster.configure(stranger);
     cluster.spawn_with_secret(stranger, "some-other-cluster's-secret");
     logs(&cluster, 0, "a peer is refused", "token");
     logs(&cluster, stranger, "the peer refuses this node's messages", "token");
+    assert!(is_named(&cluster, "the cluster's token is wrong").contains("`cluster_id = \""));
     assert!(!cluster.is_ready(stranger));
     cluster.kill(stranger);
     // A node with the same secret but the data directory of another cluster, whose other nodes are down and cannot
@@ -30,6 +38,7 @@ fn a_stranger_is_refused_and_both_sides_say_why() {
     cluster.spawn(stranger);
     logs(&cluster, 0, "a peer is refused", "is of cluster");
     logs(&cluster, stranger, "the peer refuses this node's messages", "is of cluster");
+    is_named(&cluster, "the sender, node");
     assert!(!cluster.is_ready(stranger));
     assert_eq!(cluster.status(0)["nodes"].as_array().unwrap().len(), 1, "none of them was taken in");
 }

@@ -2,7 +2,8 @@
 
 use std::{
     fs::File,
-    net::SocketAddr,
+    io::Write,
+    net::{SocketAddr, TcpListener, TcpStream},
     os::unix::fs::PermissionsExt,
     path::{Path, PathBuf},
     process::{Child, Command, Stdio},
@@ -11,10 +12,14 @@ use std::{
 
 use serde_json::{Value, json};
 
-use crate::harness::{
-    Client, Server,
-    names::{Names, name_of},
-    wait_for,
+use crate::{
+    backup::restore,
+    harness::{
+        Client, Server,
+        names::{Names, name_of},
+        wait_for,
+    },
+    restore::backup_in,
 };
 
 fn insid(arguments: &[&str]) -> Command {
@@ -259,6 +264,10 @@ fn one_node_and_several_do_not_share_a_directory() {
     refused(&["dev", "--data-dir", several.to_str().unwrap()], "start it with --nodes 3");
 }
 
+fn root_key(config: &str) -> String {
+    String::from_utf8(insid(&["root-key", "--config", config]).output().unwrap().stdout).unwrap().trim().to_owned()
+}
+
 /// A cluster created by `init --nodes 3` and started with `run`. Its nodes are killed on drop.
 struct Made {
     dir: PathBuf,
@@ -267,7 +276,11 @@ struct Made {
 
 impl Made {
     fn init(dir: &Path, flags: &[&str]) -> Self {
-        let mut command = insid(&["init", "--nodes", "3", "--public", "127.0.0.1:0", "--private", "127.0.0.1:0"]);
+        Self::init_as(dir, &[&["--nodes", "3"], flags].concat())
+    }
+
+    fn init_as(dir: &Path, flags: &[&str]) -> Self {
+        let mut command = insid(&["init", "--public", "127.0.0.1:0", "--private", "127.0.0.1:0"]);
         let output = command.args(flags).arg("--data-dir").arg(dir).output().unwrap();
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
         Self { dir: dir.to_owned(), children: Vec::new() }
@@ -285,15 +298,14 @@ impl Made {
     }
 
     fn await_voters(&mut self, count: usize) {
-        let key = insid(&["root-key", "--config", &self.config(2)]).output().unwrap().stdout;
-        let key = String::from_utf8(key).unwrap();
+        let key = root_key(&self.config(2));
         let log = self.dir.with_extension("log");
         wait_for("the nodes to vote", || {
             for child in &mut self.children {
                 assert_eq!(child.try_wait().unwrap(), None, "a node ended: {}", text(&log));
             }
             let node = addresses(&self.dir.join("node3/data"))?;
-            (voters(address(&node, "private"), key.trim()) == count).then_some(())
+            (voters(address(&node, "private"), &key) == count).then_some(())
         });
     }
 }
@@ -326,6 +338,44 @@ fn configurations_of_init_form_a_cluster_in_any_order_with_and_without_tls() {
         let again = insid(&["init", "--nodes", "3", "--data-dir", made.dir.to_str().unwrap()]).output().unwrap();
         let said = String::from_utf8(again.stderr).unwrap();
         assert!(again.status.code() == Some(1) && said.contains("nothing was changed"), "{said}");
+    }
+}
+
+#[test]
+fn a_restore_after_init_needs_no_further_step_and_the_status_names_a_node_without_tls() {
+    let home = tempfile::tempdir().unwrap();
+    let backup = backup_in(home.path());
+    let port = TcpListener::bind("127.0.0.11:0").unwrap().local_addr().unwrap().port().to_string();
+    let machines = ["--node", "127.0.0.11,127.0.0.12,127.0.0.13", "--peer-port", &port, "--peer-tls"];
+    for (name, flags) in [("local", &["--nodes", "3"][..]), ("machines", &machines)] {
+        let mut made = Made::init_as(&home.path().join(name), flags);
+        let [first, second, third] = [1, 2, 3].map(|number| made.dir.join(format!("node{number}/data")));
+        let (code, said) = restore(&backup, &second);
+        assert!(code == Some(1) && said.contains("Restore into node1/data") && !second.exists(), "{said}");
+        [3, 2].into_iter().for_each(|number| made.run(number));
+        // The first node's directory is restored on its machine, away from the others.
+        let (machine, unfounded) = (home.path().join("machine"), cluster_id(&first));
+        std::fs::rename(first.parent().unwrap(), &machine).unwrap();
+        assert_eq!(restore(&backup, &machine.join("data")).0, Some(0));
+        std::fs::rename(&machine, first.parent().unwrap()).unwrap();
+        // A copy of the directory may have founded a cluster with its former id.
+        assert_ne!(cluster_id(&first), unfounded);
+        made.run(1);
+        made.await_voters(3);
+        let (key, node) = (root_key(&made.config(3)), addresses(&third).unwrap());
+        assert_eq!(get(address(&node, "public"), &key, "k"), "v");
+        if flags.contains(&"--peer-tls") {
+            wait_for("the status to name a caller without TLS", || {
+                drop(TcpStream::connect(address(&node, "peer")).unwrap().write_all(b"PRI * HTTP/2.0\r\n\r\n"));
+                let status = Client::connect(address(&node, "private")).key(&key).get("/admin/cluster/status");
+                status.text().contains("Give it peer TLS").then_some(())
+            });
+        }
+        // Once the cluster has run, any node's place takes a restore, and the result shares no token with that cluster.
+        drop(made);
+        std::fs::remove_dir_all(&second).unwrap();
+        assert_eq!(restore(&backup, &second).0, Some(0));
+        assert_eq!(cluster_id(&second).as_bytes()[14], b'8');
     }
 }
 

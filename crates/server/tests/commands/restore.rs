@@ -16,7 +16,7 @@ use crate::{
 };
 
 /// Takes a backup of a node that holds the key `k`, in the directory `original`.
-fn backup_in(home: &Path) -> PathBuf {
+pub(crate) fn backup_in(home: &Path) -> PathBuf {
     let server = Server::start(&home.join("original"));
     assert_eq!(server.client(&server.root_key).post("/vs", json!({"key": "k", "value": "v"})).status, 200);
     let file = home.join("backup");

@@ -23,6 +23,10 @@ pub enum Question {
     Activity(Viewer, Task),
     /// Answered with the addresses at which clients reach the node.
     Endpoints,
+    /// Answered with the node's id and the callers that it turns away.
+    TurnedAway,
+    /// Answered by [`Service::answer_open_ports`].
+    OpenPorts,
 }
 
 impl Service {

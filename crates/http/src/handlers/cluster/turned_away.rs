@@ -1,0 +1,64 @@
+//! Names the nodes that keep calling the cluster and are refused. Nothing else in the status shows a node that cannot join.
+
+use std::collections::BTreeMap;
+
+use api::{
+    operating::{Attention, Level},
+    response::Cluster,
+};
+use peer::turned_away::{Caller, Stage};
+
+use crate::reports::TurnedAway;
+
+/// The most callers that are named.
+const NAMED_MAX: usize = 8;
+
+/// One warning for each caller. Its `node` is a member that refuses the caller.
+pub(super) fn warnings(cluster: &Cluster, cluster_id: &str, reports: &[TurnedAway]) -> Vec<Attention> {
+    let mut messages = BTreeMap::new();
+    for (by, callers) in reports {
+        for (caller @ Caller { address, node, stage }, reason) in callers {
+            let is_member = node.is_some_and(|id| cluster.nodes.iter().any(|member| member.node == id.to_string()));
+            let advice = match (stage, is_member) {
+                (Stage::Tls, _) => "Give it peer TLS with this cluster's CA, as `insid init --from` does".to_owned(),
+                (Stage::Head, true) => "Give it the instance secret of the other nodes".to_owned(),
+                (Stage::Head, false) => format!(
+                    "To let it join, start it with this cluster's instance secret, `cluster_id = \"{cluster_id}\"` and a new data \
+                     directory"
+                ),
+                // It has joined since.
+                (Stage::Join, true) => continue,
+                (Stage::Join, false) => "Correct that".to_owned(),
+            };
+            let who = node.map_or_else(|| "A node".to_owned(), |id| format!("Node {id}"));
+            let message =
+                format!("{who} at {address} is turned away: {reason}. {advice}. If it does not belong here, stop it.");
+            messages.entry(caller).or_insert_with(|| Attention::new(Level::Warning, message, Some(by.to_string())));
+        }
+    }
+    let mut found: Vec<_> = messages.into_values().collect();
+    if let [first, rest @ ..] = &found.split_off(NAMED_MAX.min(found.len()))[..] {
+        let message = format!("Further nodes are turned away, at least {}. Read the nodes' logs.", 1 + rest.len());
+        found.push(Attention::new(Level::Warning, message, first.node.clone()));
+    }
+    found
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+    use state::ids::NodeId;
+
+    use super::*;
+
+    #[test]
+    fn a_caller_is_named_once_and_a_crowd_is_counted() {
+        let cluster = serde_json::from_value(json!({"node": "", "cache_generation": 1, "nodes": []})).unwrap();
+        let caller = |id| Caller { address: "10.0.0.9".to_owned(), node: Some(NodeId(id)), stage: Stage::Head };
+        let report = |by| (NodeId(by), (10..30).map(|id| (caller(id), "why".to_owned())).collect());
+        let found = warnings(&cluster, "ID", &[report(1), report(2)]);
+        assert_eq!(found.len(), NAMED_MAX + 1);
+        assert!(found[1].message.starts_with("Node 000000000000000b at 10.0.0.9 is turned away: why. To let it join"));
+        assert!(found[NAMED_MAX].message.contains("at least 12"));
+    }
+}
