@@ -3,8 +3,10 @@
 #
 #   testing/upgrade.sh         builds that release from git, once, and keeps its insid in target/releases
 #   testing/upgrade.sh INSID   uses this program instead
+#
+# INSIDB_UPGRADE_FROM names the commit of another release, from 944e4c7 on.
 set -euo pipefail
-release_before=944e4c7
+release_before=${INSIDB_UPGRADE_FROM:-656d023}
 
 fail() {
     echo "upgrade.sh: $1" >&2
@@ -18,7 +20,7 @@ build() {
     # A failed build stays here, so that the next run continues it.
     local work=$1.build
     mkdir -p "$work"
-    git archive $release_before | tar -C "$work" -x
+    git archive "$release_before" | tar -C "$work" -x
     (cd "$work" && CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=0 cargo build --locked --bin insid --target-dir target)
     mv "$work/target/debug/insid" "$1"
     rm -rf "$work"

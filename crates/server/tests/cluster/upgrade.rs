@@ -6,13 +6,14 @@ mod evicting_load;
 mod hash_watch;
 mod leaderboard;
 mod messages;
+mod pending;
 mod scripts;
 
 use std::{path::PathBuf, process::Command};
 
 use serde_json::json;
 
-use self::{evicting_load::EvictingLoad, hash_watch::HashWatch, leaderboard::Leaderboard};
+use self::{evicting_load::EvictingLoad, hash_watch::HashWatch, leaderboard::Leaderboard, pending::Pending};
 use crate::harness::{
     RANKS_INDEXED,
     books::{check_books, check_hashes},
@@ -117,7 +118,7 @@ fn scripts_and_messages_pass_between_nodes_of_both_releases_whichever_leads() {
 
 #[test]
 #[ignore = "needs the insid of the release before, in EARLIER_INSID: run `just upgrade`"]
-fn sorted_sets_keep_their_ranks_under_writes_and_streams_wait_for_the_last_node() {
+fn sorted_sets_and_groups_stay_right_under_writes_and_streams_wait_for_their_level() {
     let mut upgrade = Upgrade::start();
     upgrade.cluster.has_resp = true;
     for node in 0..3 {
@@ -128,9 +129,16 @@ fn sorted_sets_keep_their_ranks_under_writes_and_streams_wait_for_the_last_node(
     let ((key, _), hashes) = (upgrade.cluster.create_key(0, "ranking"), HashWatch::start(&upgrade.cluster));
     let connect = |cluster: &Cluster, node: usize| [0, 1].map(|database| cluster.redis(node, &key, database));
     let mut boards = connect(&upgrade.cluster, 0).each_mut().map(Leaderboard::fill);
+    let mut groups = Vec::new();
+    if upgrade.level >= STREAMS_LEVEL {
+        groups.extend(connect(&upgrade.cluster, 0).each_mut().map(Pending::fill));
+    }
     for node in 0..3 {
         let mut clients = connect(&upgrade.cluster, (node + 1) % 3);
-        let write = || boards.iter_mut().zip(&mut clients).for_each(|(board, redis)| board.write_and_check(redis));
+        let write = || {
+            boards.iter_mut().zip(&mut clients).for_each(|(board, redis)| board.write_and_check(redis));
+            groups.iter_mut().zip(&mut clients).for_each(|(group, redis)| group.write_and_check(redis));
+        };
         meanwhile(write, || {
             upgrade.restart(node, This);
             if node == 2 {
@@ -147,6 +155,10 @@ fn sorted_sets_keep_their_ranks_under_writes_and_streams_wait_for_the_last_node(
             board.write_and_check(&mut redis);
             board.check_all(&mut redis);
         }
+        for (group, mut redis) in groups.iter_mut().zip(connect(&upgrade.cluster, node)) {
+            group.write_and_check(&mut redis);
+            group.check_all(&mut redis);
+        }
         upgrade.check_xadd(node, &key);
     }
     println!("ranks were checked after {} writes to each store", boards[0].writes);
@@ -156,7 +168,7 @@ fn sorted_sets_keep_their_ranks_under_writes_and_streams_wait_for_the_last_node(
 
 #[test]
 #[ignore = "needs the insid of the release before, in EARLIER_INSID: run `just upgrade`"]
-fn an_import_leaves_streams_out_and_goes_on_until_the_last_node_is_upgraded() {
+fn an_import_leaves_streams_out_only_below_their_level() {
     let mut upgrade = Upgrade::start();
     let file = tempfile::NamedTempFile::new().unwrap();
     let stream =
@@ -164,14 +176,20 @@ fn an_import_leaves_streams_out_and_goes_on_until_the_last_node_is_upgraded() {
     std::fs::write(&file, format!("{stream}\n{}\n", json!({"key": "later", "value": "1"}))).unwrap();
     let mut insic = Command::new(PathBuf::from(env!("CARGO_BIN_EXE_insid")).with_file_name("insic"));
     insic.env("INSIDB_URL", format!("http://{}", upgrade.cluster.nodes[0].public)).arg("import").arg(file.path());
+    let mut import = |cluster: &Cluster| {
+        let output = insic.env("INSIDB_API_KEY", cluster.create_key(0, "shop").0).output().unwrap();
+        let (code, printed) = if feature_level(cluster) < STREAMS_LEVEL {
+            (1, "1 keys imported; 1 of a type that InsiDB does not have were left out\n")
+        } else {
+            (0, "2 keys imported\n")
+        };
+        assert!(output.status.code() == Some(code) && output.stdout == printed.as_bytes(), "{output:?}");
+    };
+    import(&upgrade.cluster);
     for node in 0..3 {
-        let output = insic.env("INSIDB_API_KEY", upgrade.cluster.create_key(0, "shop").0).output().unwrap();
-        let expected = b"1 keys imported; 1 of a type that InsiDB does not have were left out\n";
-        assert!(output.status.code() == Some(1) && output.stdout == expected, "{output:?}");
         upgrade.restart(node, This);
+        import(&upgrade.cluster);
     }
-    let output = insic.output().unwrap();
-    assert!(output.status.success() && output.stdout.starts_with(b"2 keys imported"), "{output:?}");
 }
 
 /// Three nodes under traffic, which begin with the earlier release. Node 0 must be upgraded first.

@@ -1,4 +1,4 @@
-//! Moves between this release and 944e4c7, which has no streams. `just upgrade` runs this.
+//! Moves between this release and an earlier one. `just upgrade` runs this.
 
 use std::path::Path;
 
@@ -7,6 +7,9 @@ use serde_json::{Value, json};
 
 use super::{Fault, Pair, SOURCE, TARGET, large_sorted_set};
 use crate::harness::{cluster::Cluster, wait_for};
+
+const IDS_OF_CONSUMER: &str =
+    "local r = redis.call('XPENDING', 'jobs', 'g', '-', '+', 99, 'c7') for i = 1, #r do r[i] = r[i][1] end return r";
 
 impl Pair {
     /// Sends one step to the first node of a cluster.
@@ -18,6 +21,10 @@ impl Pair {
 
     fn status(&self, side: usize, field: &str) -> String {
         self.step(side, json!({"step": "status"})).1[field].as_str().unwrap().to_owned()
+    }
+
+    fn ask(&self, side: usize, key: &str, command: Value) -> Value {
+        self.client(side, key).post("/redis/0", command).json()["result"].take()
     }
 
     fn restart_first_target(&mut self, program: &str) {
@@ -37,21 +44,47 @@ impl Pair {
 
 #[test]
 #[ignore = "needs the insid of the release before, in EARLIER_INSID: run `just upgrade`"]
-fn a_tenant_moves_to_the_release_before_and_back_unless_it_has_a_stream() {
+fn a_tenant_moves_to_the_release_before_and_back_with_all_that_both_releases_know() {
     let earlier = std::env::var("EARLIER_INSID").unwrap();
     let mut pair = Pair::of([Cluster::start(1), Cluster::start_by(3, Path::new(&earlier))]);
     let (key, id) = pair.clusters[SOURCE].create_key(0, "shop");
-    let ask = |pair: &Pair, side, command| pair.client(side, &key).post("/redis/0", command).json()["result"].take();
-    wait_for("the feature level", || ask(&pair, SOURCE, large_sorted_set()).as_u64());
-    let scores = |pair: &Pair, side| ask(pair, side, json!(["ZRANGE", "top", 0, -1, "WITHSCORES"]));
-    let before = scores(&pair, SOURCE);
+    wait_for("the feature level", || pair.ask(SOURCE, &key, large_sorted_set()).as_u64());
+    let mut reads = vec![json!(["ZRANGE", "top", 0, -1, "WITHSCORES"])];
+    if pair.clusters[TARGET].root(0).get("/ping").json()["feature_level"] == 6 {
+        refuse_a_stream(&mut pair, &key, &earlier);
+    } else {
+        let mut commands = vec![json!(["XGROUP", "CREATE", "jobs", "g", 0, "MKSTREAM"])];
+        commands.extend((1..=600).map(|id| json!(["XADD", "jobs", id, "a", id])));
+        let deliver =
+            |n| json!(["XREADGROUP", "GROUP", "g", format!("c{}", n % 30), "COUNT", 5, "STREAMS", "jobs", ">"]);
+        commands.extend((0..120).map(deliver));
+        pair.client(SOURCE, &key).post("/redis/0/pipeline", commands.into());
+        assert_eq!(pair.ask(SOURCE, &key, json!(["XPENDING", "jobs", "g"]))[0], 600);
+        reads.extend([
+            json!(["XPENDING", "jobs", "g"]),
+            json!(["EVAL", IDS_OF_CONSUMER, 0]),
+            json!(["XRANGE", "jobs", "-", "+"]),
+        ]);
+    }
+    let contents = |pair: &Pair, side| Vec::from_iter(reads.iter().map(|read| pair.ask(side, &key, read.clone())));
+    let before = contents(&pair, SOURCE);
+    assert!(before.iter().all(|reply| reply.as_array().is_some_and(|items| !items.is_empty())), "{before:?}");
 
+    pair.succeed("shop", &[]);
+    assert!(before == contents(&pair, TARGET));
+    assert_eq!(pair.run(&["--profile", "source", "keys", "delete", "--if-moved", &id], None).0, Some(0));
+    let (exit, printed) = pair.run(&["--profile", "target", "keys", "move", "shop", "--to", "source"], None);
+    assert!(exit == Some(0) && before == contents(&pair, SOURCE), "{printed}");
+}
+
+/// A target with feature level 6 has no streams.
+fn refuse_a_stream(pair: &mut Pair, key: &str, earlier: &str) {
     // The first stream comes when the copy is current, just before the freeze.
     pair.carry("shop", &[], Some((&["write"], Fault::KillCommand)));
-    assert_eq!(ask(&pair, SOURCE, json!(["XADD", "jobs", "1-1", "a", 1])), "1-1");
+    assert_eq!(pair.ask(SOURCE, key, json!(["XADD", "jobs", "1-1", "a", 1])), "1-1");
     let (status, _) = pair.step(SOURCE, json!({"step": "freeze", "bookmark": pair.status(TARGET, "bookmark")}));
     assert_eq!((status, &*pair.status(SOURCE, "state")), (409, "leaving"));
-    pair.is_refused(&key);
+    pair.is_refused(key);
 
     // A half-upgraded target refuses the stream itself, if the source was told a wrong level.
     pair.restart_first_target(env!("CARGO_BIN_EXE_insid"));
@@ -60,13 +93,7 @@ fn a_tenant_moves_to_the_release_before_and_back_unless_it_has_a_stream() {
     assert_eq!(std::mem::replace(bookmark.last_mut().unwrap(), 7), 6);
     let (_, read) = pair.step(SOURCE, json!({"step": "read", "bookmark": STANDARD.encode(bookmark)}));
     assert_eq!(pair.step(TARGET, json!({"step": "write", "parcel": read["parcel"]})).0, 503);
-    pair.is_refused(&key);
-    pair.restart_first_target(&earlier);
-
-    ask(&pair, SOURCE, json!(["DEL", "jobs"]));
-    pair.succeed("shop", &[]);
-    assert!(before == scores(&pair, TARGET));
-    assert_eq!(pair.run(&["--profile", "source", "keys", "delete", "--if-moved", &id], None).0, Some(0));
-    let (exit, printed) = pair.run(&["--profile", "target", "keys", "move", "shop", "--to", "source"], None);
-    assert!(exit == Some(0) && before == scores(&pair, SOURCE), "{printed}");
+    pair.is_refused(key);
+    pair.restart_first_target(earlier);
+    pair.ask(SOURCE, key, json!(["DEL", "jobs"]));
 }

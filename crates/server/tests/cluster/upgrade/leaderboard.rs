@@ -56,7 +56,7 @@ fn original(number: u64) -> (u64, String) {
 }
 
 /// Repeats commands while a change of leader makes one of them fail.
-fn insist(redis: &mut Redis, commands: &[String]) -> Vec<String> {
+pub(super) fn insist(redis: &mut Redis, commands: &[String]) -> Vec<String> {
     let has_failed = |reply: &String| reply.contains("nothing was done") || reply.contains("outcome unknown");
     wait_for(&commands[0], || Some(redis.pipeline(commands)).filter(|replies| !replies.iter().any(has_failed)))
 }
