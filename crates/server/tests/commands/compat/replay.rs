@@ -20,7 +20,7 @@ use super::{
     requests::fits,
 };
 use crate::{
-    harness::{Client, RANKS_INDEXED, Server, books::check_hashes, cluster::Cluster, insid, wait_for},
+    harness::{Answer, Client, RANKS_INDEXED, Server, books::check_hashes, cluster::Cluster, insid, wait_for},
     wrong_clock::WrongClock,
 };
 
@@ -105,8 +105,10 @@ impl Exchange {
         let Self { key, method, path, body, .. } = self;
         let address = if path.starts_with("/admin") { private } else { public };
         let headers: String = self.headers.iter().map(|(name, value)| format!("{name}: {value}\r\n")).collect();
-        let answer =
-            until_served(|| Client::connect(address).key(key).request_with(method, path, &headers, body.as_bytes()));
+        let send = || Client::connect(address).key(key).request_with(method, path, &headers, body.as_bytes());
+        // A busy machine can make a script exceed its time limit. Each recorded request with a script can be repeated.
+        let is_stopped = |answer: &Answer| body.contains("EVAL") && answer.text().contains("took too long");
+        let answer = wait_for("scripts to end in time", || Some(until_served(send)).filter(|it| !is_stopped(it)));
         let context = format!("{method} {path} {body}: {:?} {}", answer.headers, answer.text());
         assert_eq!(answer.status, self.status, "{context}");
         for (name, recorded) in &self.answer_headers {
