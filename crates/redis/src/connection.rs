@@ -24,6 +24,7 @@ use service::{
     journal::WaitsFor,
     ledger::{Held, Resource},
 };
+use state::ids::Keyspace;
 use tokio::{
     sync::watch,
     time::{Instant, Sleep, sleep, timeout},
@@ -38,6 +39,8 @@ const READ_BYTES_MAX: usize = 64 * 1024;
 const IDLE_AFTER: Duration = Duration::from_secs(1);
 /// The read timeout of an idle, authenticated connection. Nothing happens when it expires.
 const IDLE_POLL_INTERVAL: Duration = Duration::from_secs(3_600);
+/// How long the refusal of an address waits to see whether the connection is only a probe.
+const PROBE_WAIT_MAX: Duration = Duration::from_millis(100);
 /// The bytes allowed for a command's name, options and framing, in addition to its keys and values.
 const SYNTAX_BYTES_MAX: usize = 64 * 1024;
 /// The most bytes and arguments of a delete or a script call. They suffice for all keys of the largest reply to `KEYS`.
@@ -67,6 +70,10 @@ pub(super) async fn serve(redis: &Arc<Redis>, stream: Box<dyn Stream>, connectio
     let mut moved = None;
     let serving = async {
         if let Err(refusal) = client.pipeline.check_address() {
+            // A probe of the port closes without a word, and needs no refusal.
+            if let Ok(Ok(0)) = timeout(PROBE_WAIT_MAX, client.pipeline.link.read(&mut client.input)).await {
+                return Ok(());
+            }
             client.pipeline.refuse(&refusal);
             return client.pipeline.send().await;
         }
@@ -82,7 +89,10 @@ pub(super) async fn serve(redis: &Arc<Redis>, stream: Box<dyn Stream>, connectio
     let caller = caller.map(|known| tracing::field::display(known.caller.id));
     let duration_ms = u64::try_from(session.began.elapsed().as_millis()).unwrap_or(u64::MAX);
     let reason = ended.as_ref().err().map(tracing::field::display);
-    tracing::info!(commands, errors, duration_ms, caller, reason, "redis connection ended");
+    // Load balancers and the other nodes' Sentinels probe the port every second.
+    if commands + errors > 0 || caller.is_some() || reason.is_some() {
+        tracing::info!(commands, errors, duration_ms, caller, reason, "redis connection ended");
+    }
     if let (Ok(()), Link::Socket { stream, .. }) = (ended, client.pipeline.link) {
         // Errors while closing do not matter.
         drop(timeout(LINGER_TIME_MAX, close(stream)).await);
@@ -119,6 +129,8 @@ struct Serving<'a> {
 impl Serving<'_> {
     async fn run(&mut self) -> io::Result<()> {
         let (mut has_read_ahead, mut farewell) = (false, None);
+        // The database whose signal `shutdown` is.
+        let mut database = Keyspace::Values;
         loop {
             if let Some(known) = &self.pipeline.session.caller {
                 fair::work_for(&known.meter.share).await;
@@ -159,7 +171,10 @@ impl Serving<'_> {
                 return self.pipeline.send().await;
             }
             if let Some(dismissal) = self.pipeline.dismissal.take().filter(|_| !*self.shutdown.borrow()) {
-                self.shutdown = dismissal;
+                (self.shutdown, database) = (dismissal, Keyspace::Values);
+            }
+            if std::mem::replace(&mut database, self.pipeline.session.database) != database {
+                self.redis.follow_database(&self.pipeline.session, &mut self.shutdown);
             }
             has_read_ahead = !self.pipeline.early_input.is_empty();
             if has_read_ahead {

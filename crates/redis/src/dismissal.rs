@@ -5,6 +5,7 @@
 //! | all | the node stops | goes to another node |
 //! | those of a tenant with a relay | the tenant has moved | is relayed |
 //! | all if Sentinel is on, and those from a relay | the node is out of touch with the Value Store | goes to another node |
+//! | those in database 1, if Sentinel is on | the node is out of touch with the Cache, and the master is not | goes to the master |
 //!
 //! A dismissed connection answers the commands that it has, as at a shutdown.
 
@@ -21,7 +22,7 @@ use state::{
 };
 use tokio::{sync::watch, time::timeout};
 
-use crate::Redis;
+use crate::{Redis, session::Session};
 
 /// How often the node checks whether it is in touch.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
@@ -34,20 +35,37 @@ struct Group {
     can_fail_over: bool,
 }
 
-/// The signal of each group.
+/// The signals of a group's connections, by their database.
 #[derive(Default)]
-pub(super) struct Dismissals(Mutex<HashMap<Group, watch::Sender<bool>>>);
+struct Signals {
+    values: watch::Sender<bool>,
+    cache: watch::Sender<bool>,
+}
+
+#[derive(Default)]
+pub(super) struct Dismissals(Mutex<HashMap<Group, Signals>>);
 
 impl Dismissals {
-    fn lock(&self) -> MutexGuard<'_, HashMap<Group, watch::Sender<bool>>> {
+    fn lock(&self) -> MutexGuard<'_, HashMap<Group, Signals>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn dismiss(&self, is_due: impl Fn(&Group) -> bool) {
         // Logins do not wait while the state is read.
         let groups: Vec<Group> = self.lock().keys().copied().collect();
-        for signal in groups.into_iter().filter(is_due).filter_map(|group| self.lock().remove(&group)) {
-            signal.send_replace(true);
+        for group in groups.into_iter().filter(is_due) {
+            // Under the lock, a connection that changes its database gets either the old signal or the new one.
+            let mut groups = self.lock();
+            if let Some(Signals { values, cache }) = groups.remove(&group) {
+                values.send_replace(true);
+                cache.send_replace(true);
+            }
+        }
+    }
+
+    fn dismiss_from_cache(&self) {
+        for signals in self.lock().values_mut().filter(|signals| signals.cache.receiver_count() > 0) {
+            std::mem::take(&mut signals.cache).send_replace(true);
         }
     }
 }
@@ -58,14 +76,31 @@ impl Redis {
         self.options.has_sentinel || is_from_relay
     }
 
-    /// A signal that becomes true when a connection of this tenant is dismissed.
+    /// A signal that becomes true when a connection of this tenant in database 0 is dismissed.
     pub(super) fn dismissal(&self, entity: &Entity, is_from_relay: bool) -> watch::Receiver<bool> {
+        self.dismissal_in(Keyspace::Values, entity, is_from_relay)
+    }
+
+    /// Replaces a connection's signal by that of its present database, unless the connection is dismissed already.
+    pub(super) fn follow_database(&self, session: &Session, signal: &mut watch::Receiver<bool>) {
+        let Some(known) = &session.caller else { return };
+        let new = self.dismissal_in(session.database, &known.caller.entity, session.relayed.is_some());
+        if !*signal.borrow() {
+            *signal = new;
+        }
+    }
+
+    fn dismissal_in(&self, database: Keyspace, entity: &Entity, is_from_relay: bool) -> watch::Receiver<bool> {
         let group = Group { tenant: (entity.id, entity.scope), can_fail_over: self.can_fail_over(is_from_relay) };
         let mut groups = self.dismissals.lock();
         if groups.len() == groups.capacity() {
-            groups.retain(|_, signal| signal.receiver_count() > 0);
+            groups.retain(|_, signals| signals.values.receiver_count() + signals.cache.receiver_count() > 0);
         }
-        groups.entry(group).or_default().subscribe()
+        let signals = groups.entry(group).or_default();
+        match database {
+            Keyspace::Values => signals.values.subscribe(),
+            Keyspace::Cache => signals.cache.subscribe(),
+        }
     }
 
     /// Dismisses connections whenever there is a reason. Never returns.
@@ -77,10 +112,13 @@ impl Redis {
             let version = Some(service.values().control_version());
             if *signal.borrow() {
                 self.dismissals.dismiss(|_| true);
-            } else if !service.is_in_touch(Keyspace::Values) {
+            } else if service.sends_clients_away(Keyspace::Values) {
                 self.dismissals.dismiss(|group| group.can_fail_over);
             } else if std::mem::replace(&mut checked_version, version) != version {
                 self.dismissals.dismiss(|group| matches!(service.relay_of(group.tenant), Some((_, Absence::Moved(_)))));
+            }
+            if service.sends_clients_away(Keyspace::Cache) && self.options.has_sentinel {
+                self.dismissals.dismiss_from_cache();
             }
         }
     }

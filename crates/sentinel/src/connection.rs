@@ -51,7 +51,7 @@ impl Addresses {
 pub(crate) async fn serve(sentinel: &Sentinel, mut stream: Box<dyn Stream>, connection: Connection) -> io::Result<()> {
     let Connection { peer, surplus, times, mut shutdown, .. } = connection;
     let client = sentinel.service.addresses.networks().client(peer.ip(), std::iter::empty);
-    let mut session = Session::new(sentinel.service.env.random_u64() >> 32);
+    let mut session = Session::new(sentinel.service.env.random_u64() >> 32, peer);
     let counted = sentinel.addresses.count(client).filter(|_| surplus.is_none_or(|surplus| surplus.decide(false)));
     if counted.is_none() {
         refuse(&mut session, "max number of clients reached");

@@ -12,8 +12,9 @@ use tokio::{
 };
 
 use crate::{
+    master::Node,
     replies::{run_id, split},
-    roster::{Node, Roster},
+    roster::Roster,
 };
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);

@@ -1,8 +1,10 @@
 //! Answers as a Redis Sentinel, so that Redis clients find another node when theirs is lost. It runs no election.
 //!
-//! 1. `roster` asks the other nodes where and whether they serve Redis clients, and derives the *master* from Raft's leader.
-//! 2. `events` announces each change of the master to the subscribers.
-//! 3. `connection` serves a client. `session` has the commands on its own state, and `replies` those on the cluster.
+//! 1. `roster` asks the other nodes where and whether they serve Redis clients, and `probe` connects to their Redis ports.
+//! 2. `master` derives the *master* from that and from Raft's leader.
+//! 3. `events` announces each change of the master to the subscribers.
+//! 4. `connection` serves a client, and `table` looks up its commands. `session` and `tracking` have those on its own state, and
+//!    `replies` those on the cluster.
 //!
 //! A Sentinel needs no password and tells only addresses. Every node serves every command, so a client that is told an outdated
 //! master still gets correct replies.
@@ -17,9 +19,13 @@ use self::{connection::Addresses, events::Events, roster::Roster};
 
 mod connection;
 mod events;
+mod master;
+mod probe;
 mod replies;
 mod roster;
 mod session;
+mod table;
+mod tracking;
 
 /// How long a stopping node waits to announce the next master.
 const ANNOUNCEMENT_WAIT_MAX: Duration = Duration::from_secs(1);
@@ -43,7 +49,8 @@ impl Sentinel {
 
     /// Follows the cluster, and announces its changes. Never returns.
     pub async fn run(self: Arc<Self>) {
-        tokio::join!(self.roster.poll_others(), self.events.announce(&self.service, &self.roster, &self.names));
+        let Self { service, names, roster, events, .. } = &*self;
+        tokio::join!(roster.poll_others(), roster.probe_others(), events.announce(service, roster, names));
     }
 
     /// Waits briefly until the master that was last announced is another node, if the cluster has one.

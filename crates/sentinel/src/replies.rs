@@ -6,20 +6,10 @@ use state::ids::NodeId;
 
 use crate::{
     Sentinel,
-    roster::{DOWN_AFTER, Node, View},
+    master::{DOWN_AFTER, Node},
+    roster::View,
+    table::Query,
 };
-
-const HELP: [&str; 9] = [
-    "SENTINEL <subcommand> [<arg> ...]. InsiDB elects its own leader, so nothing can be configured here. Subcommands are:",
-    "GET-MASTER-ADDR-BY-NAME <master-name>",
-    "MASTER <master-name>",
-    "MASTERS",
-    "SENTINELS <master-name>",
-    "REPLICAS <master-name>",
-    "CKQUORUM <master-name>",
-    "MYID",
-    "HELP",
-];
 
 /// The host and the port of an advertised address.
 pub(crate) fn split(address: &Option<String>) -> (&str, u16) {
@@ -33,17 +23,16 @@ pub(crate) fn run_id(node: NodeId) -> String {
 
 impl Sentinel {
     /// `SENTINEL`
-    pub(crate) async fn answer(&self, args: Args<'_>, reply: &mut Writer<'_>) -> Result<(), Error> {
-        let subcommand = String::from_utf8_lossy(args.get(1).ok_or_else(|| Error::arity("sentinel"))?).to_lowercase();
+    pub(crate) async fn answer(&self, query: Query, args: Args<'_>, reply: &mut Writer<'_>) -> Result<(), Error> {
         let name = args.get(2).and_then(|given| self.names.iter().find(|name| name.as_bytes() == *given));
         let known = || name.ok_or_else(|| Error::text("No such master with that name"));
-        match (subcommand.as_str(), args.len()) {
-            ("get-master-addr-by-name", 3) if name.is_none() => reply.null_array(),
-            ("get-master-addr-by-name" | "master", 3) => {
+        match query {
+            Query::Address if name.is_none() => reply.null_array(),
+            Query::Address | Query::Master => {
                 let (name, view) = (known()?, self.roster.confirmed_view().await);
                 match &view.master {
                     None => reply.error("IDONTKNOW", "this node knows no master now; ask another Sentinel"),
-                    Some(master) if subcommand == "master" => self.write_master(name, (&view, master), reply),
+                    Some(master) if query == Query::Master => self.write_master(name, (&view, master), reply),
                     Some(master) => {
                         let (host, port) = split(&master.presence.advertised.resp);
                         write_texts(&[host, &port.to_string()], reply);
@@ -51,34 +40,18 @@ impl Sentinel {
                 }
             }
             // redis-py asks no further Sentinel after an error.
-            ("masters", 2) => match &self.roster.confirmed_view().await {
+            Query::Masters => match &self.roster.confirmed_view().await {
                 view @ View { master: Some(master), .. } => {
                     reply.array(self.names.len());
                     self.names.iter().for_each(|name| self.write_master(name, (view, master), reply));
                 }
                 View { master: None, .. } => reply.array(0),
             },
-            ("sentinels", 3) => known().map(|_| write_sentinels(&self.roster.view(), reply))?,
-            ("replicas" | "slaves", 3) => known().map(|_| reply.array(0))?,
-            ("ckquorum", 3) => known().map(|_| write_quorum(&self.roster.view(), reply))?,
-            ("myid", 2) => reply.bytes(run_id(self.service.values().member().node).as_bytes()),
-            ("help", 2) => {
-                reply.array(HELP.len());
-                HELP.iter().for_each(|line| reply.simple(line));
-            }
-            (
-                "get-master-addr-by-name"
-                | "master"
-                | "masters"
-                | "sentinels"
-                | "replicas"
-                | "slaves"
-                | "ckquorum"
-                | "myid"
-                | "help",
-                _,
-            ) => return Err(Error::arity(&format!("sentinel|{subcommand}"))),
-            _ => return Err(Error::invalid(format!("unknown subcommand '{subcommand:.128}'. Try SENTINEL HELP."))),
+            Query::Sentinels => known().map(|_| write_sentinels(&self.roster.view(), reply))?,
+            Query::Replicas => known().map(|_| reply.array(0))?,
+            Query::Quorum => known().map(|_| write_quorum(&self.roster.view(), reply))?,
+            Query::Id => reply.bytes(run_id(self.service.values().member().node).as_bytes()),
+            Query::Scripts => reply.array(0),
         }
         Ok(())
     }
@@ -114,7 +87,11 @@ impl Sentinel {
             run_id(view.own),
             self.service.env.monotonic().as_secs()
         );
-        let mut masters = format!("sentinel_masters:{}\r\nsentinel_tilt:0\r\n", self.names.len());
+        let mut masters = format!(
+            "sentinel_masters:{}\r\nsentinel_tilt:0\r\nsentinel_tilt_since_seconds:-1\r\nsentinel_running_scripts:0\r\n\
+             sentinel_scripts_queue_length:0\r\nsentinel_simulate_failure_flags:0\r\n",
+            self.names.len()
+        );
         let (status, address) = match view.master.as_ref().and_then(|master| master.presence.advertised.resp.as_deref())
         {
             Some(address) => ("ok", address),
@@ -130,7 +107,9 @@ impl Sentinel {
             wanted.is_empty() || wanted.iter().any(|given| names.iter().any(|name| name.eq_ignore_ascii_case(given)))
         };
         let sections = [("Server", server), ("Sentinel", masters)].into_iter().filter(|(name, _)| is_wanted(name));
-        reply.verbatim(&Vec::from_iter(sections.map(|(name, lines)| format!("# {name}\r\n{lines}"))).join("\r\n"));
+        let text = Vec::from_iter(sections.map(|(name, lines)| format!("# {name}\r\n{lines}"))).join("\r\n");
+        // Unlike a server, a Sentinel sends no verbatim string.
+        reply.bytes(text.as_bytes());
     }
 }
 

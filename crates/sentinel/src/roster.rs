@@ -1,50 +1,34 @@
-//! What this node knows about the nodes of its cluster, and which of them is the master.
+//! What this node knows about the nodes of its cluster, and how it learns that.
 
 use std::{
     collections::BTreeMap,
+    mem,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
 
 use futures_util::future::join_all;
-use peer::message::{Ask, Presence, Told};
-use service::{Consistency, Service};
+use peer::{
+    message::{Ask, Presence, Told},
+    names::{Names, SystemLookup},
+};
+use service::{
+    Consistency, Service,
+    findings::{Findings, OpenPorts},
+};
 use state::ids::{Keyspace, NodeId};
 use tokio::time::{Instant, sleep};
+
+use crate::{
+    master::{DOWN_AFTER, Node, choose, pass_over},
+    probe::{self, Port},
+};
 
 /// The pause between two questions to a node, and the time that it has for its answer.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 const ANSWER_TIME_MAX: Duration = Duration::from_millis(500);
-/// A node that has not answered for this long is down, and a leader without a quorum for this long leads no more.
-pub(crate) const DOWN_AFTER: Duration = Duration::from_millis(1_500);
-/// The master is another node than the leader once the leader has been the worse choice for this long. When the whole Cache fails,
-/// the nodes' reports differ for less.
-const CACHE_LACK_MIN: Duration = Duration::from_secs(1);
 /// How long a question about the master waits for an election. Some clients give up after a second.
 const ELECTION_WAIT_MAX: Duration = Duration::from_millis(750);
-
-/// A node, as it last described itself. One that never has, such as one of an earlier release, advertises nothing.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Node {
-    pub(crate) presence: Presence,
-    /// How long ago it answered.
-    pub(crate) silence: Duration,
-}
-
-impl Node {
-    pub(crate) fn is_down(&self) -> bool {
-        self.silence >= DOWN_AFTER
-    }
-
-    fn serves_values(&self) -> bool {
-        let Presence { advertised, serves_values, is_stopping, .. } = &self.presence;
-        advertised.resp.is_some() && *serves_values && !is_stopping && !self.is_down()
-    }
-
-    fn serves_both(&self) -> bool {
-        self.serves_values() && self.presence.serves_cache
-    }
-}
 
 /// The cluster at one moment.
 pub(crate) struct View {
@@ -59,6 +43,24 @@ impl View {
     pub(crate) fn sentinels(&self) -> impl Iterator<Item = &Node> {
         self.nodes.iter().filter(|node| node.presence.node != self.own && node.presence.advertised.sentinel.is_some())
     }
+
+    fn findings(&self) -> Option<Findings> {
+        let own = self.nodes.iter().find(|node| node.presence.node == self.own)?;
+        let warning = |address| {
+            format!(
+                "the other nodes cannot connect to its Redis port at {address}, so Sentinel passes it over as the master. Check the \
+                 firewall and `resp_advertise`"
+            )
+        };
+        Some(Findings {
+            open_ports: own.open_ports.clone(),
+            is_master_elsewhere: self
+                .master
+                .as_ref()
+                .is_some_and(|it| it.presence.node != self.own && it.serves_both()),
+            warning: own.presence.advertised.resp.as_ref().filter(|_| own.is_passed_over).map(warning),
+        })
+    }
 }
 
 pub(crate) struct Roster {
@@ -68,10 +70,25 @@ pub(crate) struct Roster {
 
 #[derive(Default)]
 struct State {
-    /// Each other member's last answer, and its time.
-    others: BTreeMap<NodeId, (Presence, Instant)>,
+    others: BTreeMap<NodeId, Other>,
     /// Since when the leader cannot serve the Cache, while another node serves both stores.
     lacking_since: Option<Instant>,
+    unreachable_since: BTreeMap<NodeId, Instant>,
+}
+
+/// Another member's last answers, and what this node's probes of its Redis port have shown.
+struct Other {
+    presence: Presence,
+    answered_at: Instant,
+    open_ports: OpenPorts,
+    port: Port,
+}
+
+impl Other {
+    fn new(node: NodeId) -> Self {
+        let (open_ports, port) = Default::default();
+        Self { presence: Presence { node, ..Presence::default() }, answered_at: Instant::now(), open_ports, port }
+    }
 }
 
 impl Roster {
@@ -79,9 +96,10 @@ impl Roster {
         Self { service, state: Mutex::default() }
     }
 
-    /// Keeps asking the other members. Never returns.
+    /// Keeps asking the other members, and publishes the findings. Never returns.
     pub(crate) async fn poll_others(&self) {
         let (peers, values) = (self.service.peer_service(), self.service.values());
+        let mut was_unreachable = false;
         loop {
             let mut members = values.members().members;
             members.retain(|member| member.id.node != values.member().node);
@@ -89,17 +107,55 @@ impl Roster {
             let asked = members.iter().map(async |member| {
                 let told = peers.peers().ask(&peers.address_of(member), &Ask::Presence, ANSWER_TIME_MAX).await;
                 let (node, others) = (member.id.node, &mut self.lock().others);
-                match told {
-                    Ok(Told::Presence(presence)) if presence.node == node => {
-                        others.insert(node, (presence, Instant::now()));
+                let other = others.entry(node).or_insert_with(|| Other::new(node));
+                if let Ok(Told::Presence(presence)) = told
+                    && presence.node == node
+                {
+                    if presence.advertised.resp != other.presence.advertised.resp {
+                        other.port = Port::default();
                     }
-                    Ok(_) | Err(_) => {
-                        others.entry(node).or_insert((Presence { node, ..Presence::default() }, Instant::now()));
-                    }
+                    (other.presence, other.answered_at) = (presence, Instant::now());
                 }
             });
             join_all(asked).await;
+            let findings = self.view().findings().unwrap_or_default();
+            match (mem::replace(&mut was_unreachable, findings.warning.is_some()), &findings.warning) {
+                (false, Some(warning)) => tracing::warn!("this node: {warning}"),
+                (true, None) => tracing::info!("sentinel no longer passes this node over"),
+                (false, None) | (true, Some(_)) => {}
+            }
+            self.service.note_findings(findings);
             sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// Keeps probing the other members' Redis ports, and collects the results of their probes. Never returns.
+    ///
+    /// Only a node that has just answered is probed, so neither a restart nor a partition closes a port. A node of an earlier release
+    /// does not answer, and would log each probe.
+    pub(crate) async fn probe_others(&self) {
+        let (service, names) = (&self.service, Names::new(SystemLookup));
+        loop {
+            let pause = sleep(probe::INTERVAL);
+            let (answers, members) =
+                (service.ask_open_ports(ANSWER_TIME_MAX).await, service.values().members().members);
+            let probed = members.iter().map(async |member| {
+                let node = member.id.node;
+                let address = {
+                    let others = &mut self.lock().others;
+                    let other = others.get_mut(&node)?;
+                    other.open_ports.clone_from(answers.get(&node)?);
+                    other.presence.advertised.resp.clone().filter(|_| !other.presence.is_stopping)?
+                };
+                let has_connected = probe::connect(&names, &address).await?;
+                let peer_address = service.peer_service().address_of(member);
+                let [host, peer_host] =
+                    [&address, &peer_address].map(|it| host::address::split(it).map(|(host, _)| host));
+                self.lock().others.get_mut(&node)?.port.note(has_connected, host == peer_host);
+                Some(())
+            });
+            join_all(probed).await;
+            pause.await;
         }
     }
 
@@ -108,10 +164,18 @@ impl Roster {
         let (values, own) = (self.service.values(), self.service.peer_service().presence());
         let is_live = values.quorum_age().is_some_and(|age| age < DOWN_AFTER);
         let leader = values.status().leader.filter(|_| is_live).map(|leader| leader.node);
-        let State { others, lacking_since } = &mut *self.lock();
-        let others = others.values().map(|(presence, at)| Node { presence: presence.clone(), silence: at.elapsed() });
-        let mut nodes: Vec<_> = others.chain(own.map(|presence| Node { presence, silence: Duration::ZERO })).collect();
+        let State { others, lacking_since, unreachable_since } = &mut *self.lock();
+        let open_ports = others.iter().filter_map(|(node, other)| Some((*node, other.port.is_open?))).collect();
+        let others = others.values().map(|other| Node {
+            presence: other.presence.clone(),
+            open_ports: other.open_ports.clone(),
+            silence: other.answered_at.elapsed(),
+            is_passed_over: false,
+        });
+        let own = own.map(|presence| Node { presence, open_ports, ..Node::default() });
+        let mut nodes: Vec<_> = others.chain(own).collect();
         nodes.sort_by_key(|node| node.presence.node);
+        pass_over(&mut nodes, unreachable_since, Instant::now());
         let master = choose(&nodes, leader, lacking_since, Instant::now()).cloned();
         View { own: values.member().node, nodes, master }
     }
@@ -126,62 +190,5 @@ impl Roster {
 
     fn lock(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-/// The master is the leader, unless another node serves Redis clients better. Of several such nodes, all Sentinels take the first.
-fn choose<'a>(
-    nodes: &'a [Node],
-    leader: Option<NodeId>,
-    lacking_since: &mut Option<Instant>,
-    now: Instant,
-) -> Option<&'a Node> {
-    let leader = nodes.iter().find(|node| Some(node.presence.node) == leader)?;
-    let whole = nodes.iter().find(|node| node.serves_both());
-    *lacking_since = (whole.is_some() && !leader.presence.serves_cache).then(|| lacking_since.unwrap_or(now));
-    if leader.presence.advertised.resp.is_some() && lacking_since.is_none_or(|since| now < since + CACHE_LACK_MIN) {
-        return Some(leader);
-    }
-    whole.or_else(|| nodes.iter().find(|node| node.serves_values()))
-}
-
-#[cfg(test)]
-mod tests {
-    use peer::message::Advertised;
-
-    use super::*;
-
-    /// Each node has letters for its Redis port, the stores that it serves, and whether it is stopping or down.
-    fn master(nodes: [&str; 3], leader: Option<u64>, after: Duration) -> Option<u64> {
-        let node = |(id, letters): (u64, &str)| Node {
-            presence: Presence {
-                node: NodeId(id),
-                advertised: Advertised { resp: letters.contains('r').then(String::new), sentinel: None },
-                serves_values: letters.contains('v'),
-                serves_cache: letters.contains('c'),
-                is_stopping: letters.contains('s'),
-            },
-            silence: if letters.contains('d') { DOWN_AFTER } else { Duration::ZERO },
-        };
-        let (nodes, mut since, now) = (Vec::from_iter((0..).zip(nodes).map(node)), None, Instant::now());
-        choose(&nodes, leader.map(NodeId), &mut since, now);
-        choose(&nodes, leader.map(NodeId), &mut since, now + after).map(|node| node.presence.node.0)
-    }
-
-    #[test]
-    fn the_master_is_the_leader_unless_another_node_serves_more() {
-        for (nodes, leader, expected, why) in [
-            (["rvc", "rvc", "rvc"], Some(2), Some(2), "the usual case"),
-            (["rvc", "rvc", "rvc"], None, None, "an election"),
-            (["rvc", "rvc", "rvc"], Some(3), None, "the leader was not asked yet"),
-            (["rv", "rv", "rv"], Some(2), Some(2), "the Cache has no leader"),
-            (["rv", "rvc", "rv"], Some(2), Some(1), "the leader is cut off from the Cache"),
-            (["rvcd", "rvcs", "rv"], Some(2), Some(2), "the others are down or stopping"),
-            (["rv", "rvc", ""], Some(2), Some(1), "the leader runs an earlier release"),
-            (["vc", "rv", "vc"], Some(2), Some(1), "only one node has a Redis port"),
-        ] {
-            assert_eq!(master(nodes, leader, CACHE_LACK_MIN), expected, "{why}");
-        }
-        assert_eq!(master(["rv", "rvc", "rv"], Some(2), POLL_INTERVAL), Some(2), "a report is late");
     }
 }

@@ -1,6 +1,9 @@
 //! Executes a client's commands, and keeps its protocol version, name and subscriptions.
+//!
+//! A node that is out of touch closes the connection in place of a handshake or an answer about the master. Clients disagree on which
+//! reply sends them to the next Sentinel, but all go on after a connection error. Lettuce and fred do so only in the handshake.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, net::SocketAddr};
 
 use commands::{
     Args, Command, Error, Op,
@@ -15,7 +18,12 @@ use resp::{
 use state::ids::Keyspace;
 use tokio::sync::broadcast;
 
-use crate::{Sentinel, events::Messages};
+use crate::{
+    Sentinel,
+    events::Messages,
+    table::{self, Action, Query},
+    tracking::{self, Tracking},
+};
 
 /// The most subscriptions of a connection, and the longest channel or pattern. Lettuce and StackExchange.Redis use a few.
 const SUBSCRIPTIONS_MAX: usize = 64;
@@ -24,8 +32,12 @@ const NAME_BYTES_MAX: usize = 128;
 #[derive(Default)]
 pub(crate) struct Session {
     id: u64,
+    peer: String,
     version: Version,
     name: String,
+    library: String,
+    library_version: String,
+    tracking: Option<Tracking>,
     /// The channels, and the patterns.
     subscriptions: [BTreeSet<Vec<u8>>; 2],
     /// Set while there is a subscription.
@@ -37,8 +49,8 @@ pub(crate) struct Session {
 }
 
 impl Session {
-    pub(crate) fn new(id: u64) -> Self {
-        Self { id, ..Self::default() }
+    pub(crate) fn new(id: u64, peer: SocketAddr) -> Self {
+        Self { id, peer: peer.to_string(), ..Self::default() }
     }
 
     pub(crate) fn reply(&mut self) -> Writer<'_> {
@@ -46,28 +58,57 @@ impl Session {
     }
 
     pub(crate) async fn execute(&mut self, sentinel: &Sentinel, args: Args<'_>) -> Result<(), Error> {
-        let name = String::from_utf8_lossy(args[0]).to_lowercase();
-        let is_restricted = self.events.is_some() && self.version == Version::Resp2;
-        match name.as_str() {
-            "subscribe" | "psubscribe" | "unsubscribe" | "punsubscribe" | "ping" | "quit" => {}
-            _ if is_restricted => {
-                let allowed =
-                    "only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context";
-                return Err(Error::invalid(format!("Can't execute '{name:.128}': {allowed}")));
-            }
-            "sentinel" => return sentinel.answer(args, &mut self.reply()).await,
-            "auth" | "hello" | "client" | "info" | "role" => {}
-            _ => return Err(unknown(&name)),
+        let (name, _, action) = table::find(args)?;
+        if self.is_restricted() && !name.ends_with("subscribe") && !matches!(name, "ping" | "quit") {
+            let allowed = "only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context";
+            return Err(Error::invalid(format!("Can't execute '{name}': {allowed}")));
         }
+        if self.needs_touch(name, action) && !sentinel.service.is_in_touch(Keyspace::Values) {
+            self.is_over = true;
+            return Ok(());
+        }
+        let reply = &mut Writer::new(&mut self.out, self.version);
+        match action {
+            Action::Shared => self.execute_shared(sentinel, args)?,
+            Action::Container => return Err(Error::arity(name)),
+            Action::Help => table::write_help(name, reply),
+            Action::CommandCount => table::write_count(reply),
+            Action::CommandInfo => table::write_info(args.get(2..).unwrap_or_default(), reply),
+            Action::CommandList if args.len() > 2 => return Err(Error::SYNTAX),
+            Action::CommandList => table::write_list(reply),
+            // A Sentinel evicts no client.
+            Action::NoEvict => tracking::is_on(args[2]).map(|_| reply.simple("OK"))?,
+            Action::Tracking => tracking::switch(&mut self.tracking, &args[2..]).map(|()| reply.simple("OK"))?,
+            Action::TrackingInfo => tracking::write_info(self.tracking.as_ref(), reply),
+            Action::GetRedirect => reply.integer(tracking::redirect(self.tracking.as_ref())),
+            Action::Cluster(query) => sentinel.answer(query, args, reply).await?,
+        }
+        Ok(())
+    }
+
+    /// Whether the client can only subscribe and ping, because it could not tell a reply from a message.
+    fn is_restricted(&self) -> bool {
+        self.events.is_some() && self.version == Version::Resp2
+    }
+
+    /// Whether only a node that is in touch answers this command.
+    fn needs_touch(&self, name: &str, action: Action) -> bool {
+        match action {
+            // redis-py goes on at once after an empty list, but retries a closed connection for seconds.
+            Action::Cluster(Query::Masters) => !self.library.starts_with("redis-py"),
+            Action::Cluster(Query::Address | Query::Master) => true,
+            _ => matches!(name, "hello" | "auth"),
+        }
+    }
+
+    fn execute_shared(&mut self, sentinel: &Sentinel, args: Args<'_>) -> Result<(), Error> {
         match Command::parse(args)?.op {
             Op::Invalid(error) => return Err(error),
-            Op::Ping(message) if is_restricted => self.push(&[b"pong", message.unwrap_or_default()], 0),
+            Op::Ping(message) if self.is_restricted() => self.push(&[b"pong", message.unwrap_or_default()], 0),
             Op::Ping(Some(message)) => self.reply().bytes(message),
             Op::Ping(None) => self.reply().simple("PONG"),
             Op::Info(sections) => sentinel.write_info(sections, &mut self.reply()),
             Op::Server(_) => sentinel.write_role(&mut self.reply()),
-            // Lettuce tries another Sentinel only after a failed handshake, and redis-py only after a connection error.
-            Op::Control(Control::Hello(_)) if !sentinel.service.is_in_touch(Keyspace::Values) => self.is_over = true,
             Op::Control(Control::Hello(hello)) => self.hello(hello?),
             Op::Control(Control::Subscribe(kind, names)) => self.subscribe(sentinel, kind, names)?,
             Op::Control(Control::Unsubscribe(kind, names)) => self.unsubscribe(kind, names),
@@ -77,23 +118,45 @@ impl Session {
             }
             // A password in a client's old settings does no harm.
             Op::Control(Control::Auth(key)) => key.map(|_| self.reply().simple("OK"))?,
-            Op::Local(Local::SetLibraryName(_) | Local::SetLibraryVersion(_)) => self.reply().simple("OK"),
-            Op::Local(Local::SetName(name)) => {
-                name.clone_into(&mut self.name);
-                self.reply().simple("OK");
+            Op::Control(Control::Caching(is_yes)) => {
+                tracking::check_caching(self.tracking.as_ref(), is_yes).map(|()| self.reply().simple("OK"))?;
             }
+            Op::Local(Local::SetLibraryName(name)) => self.set(|it| &mut it.library, name),
+            Op::Local(Local::SetLibraryVersion(version)) => self.set(|it| &mut it.library_version, version),
+            Op::Local(Local::SetName(name)) => self.set(|it| &mut it.name, name),
+            Op::Local(Local::Info) => self.describe(),
             Op::Local(Local::GetName) if self.name.is_empty() => self.reply().null(),
             Op::Local(Local::GetName) => Writer::new(&mut self.out, self.version).bytes(self.name.as_bytes()),
             Op::Local(Local::Id) => Writer::new(&mut self.out, self.version).integer(self.id.cast_signed()),
-            _ => return Err(unknown(&format!("{name} {}", String::from_utf8_lossy(args[1])))),
+            _ => return Err(table::unknown(args[0])),
         }
         Ok(())
+    }
+
+    fn set(&mut self, field: fn(&mut Self) -> &mut String, text: &str) {
+        text.clone_into(field(self));
+        self.reply().simple("OK");
+    }
+
+    /// `CLIENT INFO`
+    fn describe(&mut self) {
+        let Self { id, peer, name, library, library_version, .. } = &*self;
+        let ([channels, patterns], protocol) = (self.subscriptions.each_ref().map(BTreeSet::len), self.protocol());
+        let line = format!(
+            "id={id} addr={peer} name={name} db=0 sub={channels} psub={patterns} resp={protocol} lib-name={library} \
+             lib-ver={library_version}\n"
+        );
+        self.reply().verbatim(&line);
+    }
+
+    fn protocol(&self) -> i64 {
+        if self.version == Version::Resp3 { 3 } else { 2 }
     }
 
     fn hello(&mut self, Hello { version, name, .. }: Hello<'_>) {
         self.version = version.unwrap_or(self.version);
         name.into_iter().for_each(|name| name.clone_into(&mut self.name));
-        let (protocol, id) = (if self.version == Version::Resp3 { 3 } else { 2 }, self.id.cast_signed());
+        let (protocol, id) = (self.protocol(), self.id.cast_signed());
         let mut reply = self.reply();
         reply.map(6);
         ["server", "redis", "version", REDIS_VERSION, "proto"].iter().for_each(|text| reply.bytes(text.as_bytes()));
@@ -166,10 +229,4 @@ impl Session {
     fn count(&self) -> usize {
         self.subscriptions.iter().map(BTreeSet::len).sum()
     }
-}
-
-fn unknown(name: &str) -> Error {
-    Error::invalid(format!(
-        "unknown command '{name:.128}': this is a Sentinel. Connect in Sentinel mode, or ask SENTINEL MASTERS for the Redis port"
-    ))
 }

@@ -69,6 +69,13 @@ impl Service {
         self.touch_age(store).is_some_and(|age| age < TOUCH_AGE_MAX) && self.callers.check_lease().is_ok()
     }
 
+    /// Whether the clients of a store are better off at another node. For the Cache that takes a master that serves it: when the whole
+    /// Cache has no leader, clients stay.
+    pub fn sends_clients_away(&self, store: Keyspace) -> bool {
+        let is_master_elsewhere = || self.findings().is_some_and(|findings| findings.is_master_elsewhere);
+        !self.is_in_touch(Keyspace::Values) || (!self.is_in_touch(store) && is_master_elsewhere())
+    }
+
     /// Whether this node leads a store and has just had a quorum. A commit that times out then was only slow.
     pub fn has_quorum(&self, store: Keyspace) -> bool {
         self.leads(store) && self.touch_age(store).is_some_and(|age| age < QUORUM_AGE_MAX)

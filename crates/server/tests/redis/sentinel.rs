@@ -16,6 +16,9 @@ use crate::{
     harness::{Client, Server, cluster::Cluster, skip, wait_for},
 };
 
+mod dead_ends;
+mod like_valkey;
+
 const SETTINGS: &str = "sentinel_address = \"127.0.0.1:0\"\nsentinel_names = [\"mymaster\", \"jobs\"]";
 const ASK: &str = "SENTINEL GET-MASTER-ADDR-BY-NAME mymaster";
 
@@ -58,12 +61,12 @@ fn hear_switch(redis: &mut Redis, old: &str) -> Vec<String> {
 pub(crate) struct Reference(pub(crate) Vec<Child>);
 
 impl Reference {
-    fn start(&mut self, dir: &Path, settings: &str, arguments: &[&str]) -> Option<SocketAddr> {
+    fn start(&mut self, program: &str, dir: &Path, settings: &str, arguments: &[&str]) -> Option<SocketAddr> {
         let address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
         let file = dir.join(format!("{}.conf", address.port()));
         std::fs::write(&file, format!("bind 127.0.0.1\nport {}\ndir {dir:?}\n{settings}", address.port())).unwrap();
-        self.0.push(Command::new("redis-server").arg(file).args(arguments).stdout(Stdio::null()).spawn().ok()?);
-        wait_for("redis-server", || std::net::TcpStream::connect(address).ok());
+        self.0.push(Command::new(program).arg(file).args(arguments).stdout(Stdio::null()).spawn().ok()?);
+        wait_for(program, || std::net::TcpStream::connect(address).ok());
         Some(address)
     }
 }
@@ -77,9 +80,11 @@ impl Drop for Reference {
 #[test]
 fn replies_have_the_fields_and_errors_of_redis_sentinel() {
     let (dir, mut reference) = (tempdir().unwrap(), Reference(Vec::new()));
-    let Some(master) = reference.start(dir.path(), "", &[]) else { return skip("redis-server is not installed") };
+    let Some(master) = reference.start("redis-server", dir.path(), "", &[]) else {
+        return skip("redis-server is not installed");
+    };
     let monitor = format!("sentinel monitor mymaster 127.0.0.1 {} 2", master.port());
-    let [first, ..] = [(); 3].map(|()| reference.start(dir.path(), &monitor, &["--sentinel"]).unwrap());
+    let [first, ..] = [(); 3].map(|()| reference.start("redis-server", dir.path(), &monitor, &["--sentinel"]).unwrap());
     let cluster = Cluster::start_with(3, "sentinel_address = \"127.0.0.1:0\"");
     for version in ["HELLO 2", "HELLO 3 SETNAME app"] {
         let mut both = [Redis::connect(first), sentinel(&cluster, 1)];
@@ -142,11 +147,38 @@ fn clients_hear_of_each_master_and_are_sent_away_from_a_node_without_a_majority(
     cluster.kill(1);
     assert_eq!(client.read(), None);
     while events.read().is_some() {}
-    wait_for("no master", || ask(&mut asking, ASK).starts_with("-IDONTKNOW").then_some(()));
-    assert_eq!(ask(&mut asking, "SENTINEL MASTERS"), "[]");
-    assert!(ask(&mut asking, "SENTINEL CKQUORUM jobs").starts_with("-NOQUORUM"));
-    asking.send(b"HELLO 3\r\n");
-    assert_eq!(asking.read(), None);
+    // Monitoring still gets answers, and so does redis-py, which goes on after an empty list.
+    wait_for("no master", || ask(&mut asking, "SENTINEL CKQUORUM jobs").starts_with("-NOQUORUM").then_some(()));
+    let commands = ["ROLE", "CLIENT SETINFO LIB-NAME redis-py", "SENTINEL MASTERS"];
+    assert_eq!(asking.pipeline(&commands), ["[sentinel [mymaster jobs]]", "OK", "[]"]);
+    // Lettuce, fred, redis-rs and redis-rb 4 would take any reply to these for the last word.
+    let address = asking.stream.peer_addr().unwrap();
+    for command in ["HELLO 3", "AUTH key", "SENTINEL MASTERS", ASK, "SENTINEL PRIMARY jobs"] {
+        let mut asking = Redis::connect(address);
+        asking.send(format!("{command}\r\n").as_bytes());
+        assert_eq!(asking.read(), None, "{command}");
+    }
+}
+
+/// A node is in touch for longer than it names a master.
+#[test]
+fn a_sentinel_says_that_it_knows_no_master_before_it_closes_connections() {
+    let cluster = Cluster::start_with(2, SETTINGS);
+    undisturbed(|| {
+        elect(&cluster, 1);
+        let mut asking = sentinel(&cluster, 0);
+        cluster.signal(1, "STOP");
+        wait_for("no master", || ask(&mut asking, "SENTINEL CKQUORUM jobs").starts_with("-NOQUORUM").then_some(()));
+        let replies = [ASK, "SENTINEL MASTERS"].map(|command| {
+            let mut asking = sentinel(&cluster, 0);
+            asking.send(format!("{command}\r\n").as_bytes());
+            asking
+        });
+        let replies = replies.map(|mut asking| asking.read().unwrap_or_default());
+        cluster.signal(1, "CONT");
+        wait_for("both nodes", || (cluster.is_ready(0) && cluster.is_ready(1)).then_some(()));
+        (replies[0].starts_with("-IDONTKNOW") && replies[1] == "[]").then_some(()).ok_or(replies.concat())
+    });
 }
 
 #[test]
@@ -213,6 +245,15 @@ fn a_cache_without_a_leader_does_not_take_the_value_store_away() {
     wait_for("a master", || masters.contains(&ask(&mut sentinel(&cluster, 0), ASK)).then_some(()));
     let mut client = cluster.redis(0, &cluster.root_key, 0);
     wait_for("a write", || (ask(&mut client, "SET a 1") == "OK").then_some(()));
+    // No other node would serve a client of the Cache better, so it keeps its connection.
+    undisturbed(|| {
+        let mut client = cluster.redis(2, &cluster.root_key, 1);
+        let replies = ["SET a 1", "SET a 1", "PING"].map(|command| {
+            client.stream.write_all(format!("{command}\r\n").as_bytes()).ok()?;
+            client.stream.peek(&mut [0]).ok().and_then(|_| client.read())
+        });
+        (replies[2].as_deref() == Some("PONG")).then_some(()).ok_or(format!("{replies:?}"))
+    });
 }
 
 #[test]
@@ -224,7 +265,7 @@ fn a_sentinel_needs_no_password_and_is_bounded() {
     assert_eq!(redis.pipeline(&["AUTH any", "AUTH user any", ASK]), ["OK", "OK", "[db.example 7000]"]);
     assert_eq!(ask(&mut second, "PING"), "PONG");
     assert_eq!(Redis::connect(address(dir.path())).read().unwrap(), "-ERR max number of clients reached");
-    for command in ["PUBLISH a b", "GET a", "CLIENT TRACKING ON"] {
+    for command in ["PUBLISH a b", "GET a"] {
         assert!(ask(&mut redis, command).contains("this is a Sentinel"), "{command}");
     }
     let many = format!("SUBSCRIBE {}", Vec::from_iter((0..65).map(|n| n.to_string())).join(" "));

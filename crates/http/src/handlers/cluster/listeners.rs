@@ -57,7 +57,7 @@ pub(super) fn differences(status: &ClusterStatus, reports: &[(NodeId, Listeners)
     found
 }
 
-/// The warnings that the nodes have about their own settings.
+/// The warnings that the nodes have about their own settings and ports.
 pub(super) fn own_warnings(reports: Vec<(NodeId, Vec<String>)>) -> impl Iterator<Item = Attention> {
     reports.into_iter().flat_map(|(node, warnings)| {
         let of_node =

@@ -47,6 +47,7 @@ class Node:
     resp: int = 0
     sentinel: int = 0
     public: int = 0
+    private: int = 0
     peer: int = 0
     group: int | None = None
     processes: list[subprocess.Popen[bytes]] = field(default_factory=list)
@@ -101,8 +102,9 @@ class InsiDB(Cluster):
             text = re.sub(r"(?m)^drain_ms =.*", "", file.read_text())
             file.write_text(f"drain_ms = {drain_ms}\n{text}")
             node = Node([[insid, "run", "--config", file]], file.parent.with_suffix(".log"))
-            addresses = (tomllib.loads(text)[f"{name}_address"] for name in ("resp", "sentinel", "public", "peer"))
-            node.resp, node.sentinel, node.public, node.peer = (int(address.split(":")[1]) for address in addresses)
+            settings = tomllib.loads(text)
+            for name in ("resp", "sentinel", "public", "private", "peer"):
+                setattr(node, name, int(settings[f"{name}_address"].split(":")[1]))
             self.nodes.append(node)
 
     def is_ready(self, node: Node) -> bool:
