@@ -49,7 +49,8 @@ impl Args {
 fn explain(root: &clap::Command, error: &clap::Error) -> Failure {
     let hint = mistakes::hint(root, error, &words().collect::<Vec<_>>());
     let secrets: Vec<String> = words().map(argument).filter(|word| keys::is_secret(word)).collect();
-    if !error.use_stderr() || (hint.is_none() && secrets.is_empty() && !asks_for_json()) {
+    let has_secret = !secrets.is_empty() || words().any(|word| text::secrets::redact(&word) != word);
+    if !error.use_stderr() || (hint.is_none() && !has_secret && !asks_for_json()) {
         error.exit();
     }
     // clap quotes the word that it refuses, which may be an API key.

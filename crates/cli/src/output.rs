@@ -154,11 +154,11 @@ pub(crate) fn say_notice(text: &str, json: bool) {
     }
 }
 
-/// Writes `text` to standard error in a single write. Standard error is unbuffered, so several writes could interleave
-/// with the output of other programs.
+/// Writes `text` to standard error without its secrets, and in a single write. Standard error is unbuffered, so several writes
+/// could interleave with the output of other programs.
 pub(crate) fn say(text: &str) {
     // If standard error is closed, the message cannot be reported anywhere. The exit code still is.
-    let _ = io::stderr().write_all(format!("{text}\n").as_bytes());
+    let _ = io::stderr().write_all(format!("{}\n", text::secrets::redact(text)).as_bytes());
 }
 
 #[cfg(test)]

@@ -106,6 +106,6 @@ impl Failure {
             Self::Usage(message) => message.clone(),
             Self::Other(error) => format!("{error:#}"),
         };
-        line.replace('\n', " ")
+        text::secrets::redact(&line).replace('\n', " ")
     }
 }

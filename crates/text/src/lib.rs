@@ -1,5 +1,6 @@
-//! Parsing of text files, sizes and durations, shared by `insid` and `insic`.
+//! Parsing of text files, sizes and durations, and the hiding of secrets, shared by `insid` and `insic`.
 
 pub mod duration;
 pub mod file;
+pub mod secrets;
 pub mod size;

@@ -118,6 +118,21 @@ fn failures_as_json() {
 }
 
 #[test]
+fn an_error_hides_a_secret_that_stands_in_place_of_any_argument() {
+    let insic = Insic::bare().with("INSIDB_URL", nowhere()).with("INSIDB_API_KEY", "insi_env");
+    let secrets = ["insi_7qO-GWithnWcKW899V6omtP-jSlwB5wz3Gs710gucHI".to_owned(), "MTg2".repeat(21) + "ZQ=="];
+    for line in
+        ["import @", "--profile @ get k", "--ca @ get k", "backup extract @", "ls --limit x@", "key=@", "--url @ ping"]
+    {
+        for secret in &secrets {
+            let run = insic.run(&Vec::from_iter(line.replace('@', secret).split(' ')));
+            assert!(run.exit != 0 && !run.stderr.contains(&secret[5..20]), "{line}: {}", run.stderr);
+        }
+    }
+    assert!(!insic.run(&["get", "k", "redis://:hunter2@db"]).stderr.contains("hunter2"));
+}
+
+#[test]
 fn a_key_is_never_printed_back() {
     let server = Server::start([Reply::problem(401, "unauthorized"), Reply::problem(404, "api_key_not_found")]);
     let insic = Insic::of(&server);

@@ -21,6 +21,8 @@ use crate::link::Link;
 pub(super) const UNKNOWN: &str = "unknown";
 /// The arguments of these commands may contain an API key, and so may their errors.
 const SECRET: [&str; 3] = ["auth", "hello", UNKNOWN];
+/// Parts of the names of the settings whose values Redis redacts, such as `requirepass` and `masterauth`.
+const SECRET_SETTINGS: [&str; 3] = ["pass", "auth", "user"];
 /// The most keys of one command that count towards the busiest keys.
 const SAMPLED_KEYS_MAX: usize = 16;
 const ERROR_BYTES_MAX: usize = 512;
@@ -212,6 +214,9 @@ impl Pipeline<'_> {
         // The name includes the subcommand.
         let hidden = if SECRET.contains(&name) { usize::MAX } else { name.contains('|').into() };
         arguments.drain(..hidden.min(arguments.len()));
+        if name.starts_with("config") {
+            hide_settings(&mut arguments);
+        }
         let address = match self.link {
             Link::Socket { .. } => self.session.peer.to_string(),
             Link::Collected(..) => self.client.to_string(),
@@ -256,6 +261,14 @@ impl Pipeline<'_> {
 
     fn subscribed(&self, kind: Kind) -> u64 {
         self.session.subscriptions.as_ref().map_or(0, |subscriptions| subscriptions.names(kind).len() as u64)
+    }
+}
+
+/// Hides all arguments of `CONFIG` after the name of a secret setting.
+fn hide_settings(arguments: &mut [String]) {
+    let is_secret = |name: &String| SECRET_SETTINGS.iter().any(|part| name.to_ascii_lowercase().contains(part));
+    if let Some(at) = arguments.iter().position(is_secret) {
+        arguments[at + 1..].fill(text::secrets::REDACTED.to_owned());
     }
 }
 

@@ -2,7 +2,7 @@
 //!
 //! 1. The logging thread formats an event and appends it to one bounded buffer. That costs a short lock and a copy,
 //!    instead of a system call for every request.
-//! 2. A writer thread writes the buffer every few milliseconds.
+//! 2. A writer thread writes the buffer every few milliseconds. It hides the secrets that clients have put into names and ids.
 //! 3. If standard error blocks, the buffer fills up and further events are dropped. If it is closed, all events are
 //!    dropped. They are counted, and reported once writing works again. Losing log events is better than stalling
 //!    requests.
@@ -17,6 +17,7 @@ use std::{
 
 use consensus::env::{Env, Signal};
 use prometheus_client::metrics::counter::Counter;
+use text::secrets::redact_bytes;
 use tracing_subscriber::fmt::MakeWriter;
 
 /// The size of the buffer, in bytes: half a second of a node's log at 60,000 requests a second.
@@ -109,7 +110,7 @@ impl Shared {
             self.filled.wait(None);
             ending = self.ending.wait(Some(GATHER_TIME));
             mem::swap(&mut taken, &mut *self.waiting());
-            let written = sink.write_all(&taken.lines).and_then(|()| sink.flush());
+            let written = sink.write_all(&redact_bytes(&taken.lines)).and_then(|()| sink.flush());
             if written.is_err() {
                 // Some of these events may have been written. Count all as lost, since the error does not say which.
                 self.dropped_events.inc_by(taken.events);

@@ -9,6 +9,7 @@ use std::{
 };
 
 use futures_util::future::{AbortHandle, AbortRegistration};
+use text::secrets::redact;
 use tokio::time::Instant;
 
 use super::{Journal, lock};
@@ -83,6 +84,9 @@ impl Connection {
     pub fn describe(&self) -> api::activity::Connection {
         let status = self.status();
         let mut described = status.details.clone();
+        for text in [&mut described.sender.name, &mut described.library, &mut described.library_version] {
+            *text = redact(text).into_owned();
+        }
         (described.id, described.sender.address) = (self.id, status.address.to_string());
         (described.protocol, described.command) = (status.protocol.to_owned(), status.command.to_owned());
         (described.age_s, described.idle_s) = (self.began.elapsed().as_secs(), status.active_at.elapsed().as_secs());

@@ -1,14 +1,17 @@
-//! Shortens requests, so that an entry of a journal has a bounded size.
+//! Shortens requests, so that an entry of a journal has a bounded size and no secret.
 
 use std::fmt::Write;
 
 use api::activity::Sender;
+use text::secrets::{redact, redact_bytes};
 
 /// The most arguments of an excerpt, and the most bytes of one.
 const ARGUMENTS_MAX: usize = 8;
 const TEXT_BYTES_MAX: usize = 128;
 /// A longer text keeps this many bytes, which leaves space for the note on the rest.
 const KEPT_BYTES: usize = 96;
+/// A secret that begins in the kept bytes ends within these.
+const SEARCHED_BYTES: usize = 256;
 const MESSAGE_BYTES_MAX: usize = 320;
 
 /// What a journal keeps of one request.
@@ -38,12 +41,15 @@ pub fn shorten_all(arguments: &[impl AsRef<[u8]>]) -> Vec<String> {
 
 /// The bytes as a short text. Those that are not UTF-8 are written as `\xNN`.
 pub fn shorten(bytes: &[u8]) -> String {
-    if bytes.len() <= TEXT_BYTES_MAX
-        && let Ok(text) = str::from_utf8(bytes)
+    let (head, tail) = bytes.split_at(bytes.len().min(SEARCHED_BYTES));
+    let head = redact_bytes(head);
+    if head.len() <= TEXT_BYTES_MAX
+        && tail.is_empty()
+        && let Ok(text) = str::from_utf8(&head)
     {
         return text.to_owned();
     }
-    let (mut text, mut rest) = (String::with_capacity(TEXT_BYTES_MAX), bytes);
+    let (mut text, mut rest) = (String::with_capacity(TEXT_BYTES_MAX), &*head);
     while text.len() < KEPT_BYTES
         && let Some(chunk) = rest[..rest.len().min(char::MAX_LEN_UTF8)].utf8_chunks().next()
     {
@@ -54,9 +60,13 @@ pub fn shorten(bytes: &[u8]) -> String {
         }
         rest = &rest[character.map_or(1, char::len_utf8)..];
     }
-    if rest.is_empty() { text } else { text + &format!("... ({} more bytes)", rest.len()) }
+    match rest.len() + tail.len() {
+        0 => text,
+        more => text + &format!("... ({more} more bytes)"),
+    }
 }
 
 pub(super) fn message(text: &str) -> String {
+    let text = redact(text);
     text[..text.floor_char_boundary(MESSAGE_BYTES_MAX)].to_owned()
 }
