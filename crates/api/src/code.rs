@@ -134,6 +134,8 @@ pub enum Reason {
     Moved,
     /// The request does not fit the state of the tenant's move; nothing was done.
     MoveConflict,
+    /// The request alone exceeds a limit, so a retry cannot succeed; nothing was done.
+    RequestTooLarge,
 }
 
 impl Reason {
@@ -150,6 +152,7 @@ impl Reason {
         Self::CommandFailed,
         Self::Moved,
         Self::MoveConflict,
+        Self::RequestTooLarge,
     ];
 
     /// The code's text.
@@ -167,6 +170,7 @@ impl Reason {
             Self::CommandFailed => "command_failed",
             Self::Moved => "moved",
             Self::MoveConflict => "move_conflict",
+            Self::RequestTooLarge => "request_too_large",
         }
     }
 
@@ -176,7 +180,7 @@ impl Reason {
             Self::Code(code) => code.status(),
             Self::RevisionDiffers | Self::WrongType | Self::MoveConflict => 409,
             Self::Moved => 421,
-            Self::AnswerTooLarge | Self::NotText | Self::CommandFailed => 400,
+            Self::AnswerTooLarge | Self::NotText | Self::CommandFailed | Self::RequestTooLarge => 400,
             Self::PreconditionFailed => 412,
             Self::IdempotencyKeyReused => 422,
             Self::TooManyWatches => 429,

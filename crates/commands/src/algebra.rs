@@ -240,9 +240,10 @@ fn merge(
             }
         }
         if bytes > tx.reply_bytes_max() {
-            return Err(
-                Error::text("the result would be over 16 MiB: page through the inputs with SSCAN or ZSCAN").into()
-            );
+            return Err(Error::too_large(
+                "the result would be over 16 MiB: page through the inputs with SSCAN or ZSCAN",
+            )
+            .into());
         }
     }
     Ok(result)

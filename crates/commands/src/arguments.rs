@@ -7,7 +7,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use smallvec::SmallVec;
 use state::ids::Keyspace;
 
-use crate::error::Error;
+use crate::error::{Error, ErrorKind};
 
 /// A command's arguments, its name first.
 pub type Args<'a> = &'a [&'a [u8]];
@@ -139,7 +139,9 @@ pub(crate) fn database(number: &[u8]) -> Result<Keyspace, Error> {
     match integer(number)? {
         0 => Ok(Keyspace::Values),
         1 => Ok(Keyspace::Cache),
-        _ => Err(Error::text(
+        // Redis has 16 databases.
+        number => Err(Error::new(
+            if (2..16).contains(&number) { ErrorKind::Unsupported } else { ErrorKind::Invalid },
             "DB index is out of range: the databases are 0 (the Value Store) and 1 (the Cache). \
              A further application takes a further API key",
         )),

@@ -83,7 +83,10 @@ impl<'a> BlockingPop<'a> {
     /// The same pop with a timeout. Zero waits for ever.
     pub(crate) fn waiting(self, timeout: Duration) -> Result<Self, Error> {
         if self.keys.len() > KEYS_MAX {
-            return Err(Error::invalid(format!("too many keys: a blocking pop waits for at most {KEYS_MAX}")));
+            return Err(Error::of(
+                ErrorKind::TooLarge,
+                format!("too many keys: a blocking pop waits for at most {KEYS_MAX}"),
+            ));
         }
         Ok(Self { timeout: Some(timeout).filter(|timeout| !timeout.is_zero()), ..self })
     }

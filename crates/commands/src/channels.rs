@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use state::rights::Rights;
 
 use crate::{
-    error::{Done, Error},
+    error::{Done, Error, ErrorKind},
     glob, notifications,
     transaction::Transaction,
 };
@@ -33,8 +33,10 @@ impl Kind {
             Self::Pattern => ("pattern", PATTERN_BYTES_MAX),
         };
         match name.len() {
-            0 => Err(Error::invalid(format!("the {what} is empty: it needs at least one byte"))),
-            bytes if bytes > bytes_max => Err(Error::invalid(format!("the {what} is over {bytes_max} bytes"))),
+            0 => Err(Error::of(ErrorKind::Unsupported, format!("the {what} is empty: it needs at least one byte"))),
+            bytes if bytes > bytes_max => {
+                Err(Error::of(ErrorKind::TooLarge, format!("the {what} is over {bytes_max} bytes")))
+            }
             _ => Ok(()),
         }
     }
@@ -86,9 +88,10 @@ impl Publish<'_> {
         Kind::Channel.check(self.channel, bytes_max)?;
         if notifications::is_channel(self.channel) {
             let text = "channels that begin with __keyspace@ or __keyevent@ are reserved for keyspace notifications";
-            return Err(Error::text(text).into());
+            return Err(Error::new(ErrorKind::Unsupported, text).into());
         }
-        let too_large = |_| Error::invalid(format!("the message is over {bytes_max} bytes (max_value_size)"));
+        let too_large =
+            |_| Error::of(ErrorKind::TooLarge, format!("the message is over {bytes_max} bytes (max_value_size)"));
         tx.publish(tx.key(self.channel)?, tx.value(self.payload).map_err(too_large)?)?;
         reply.count(receivers);
         Ok(())

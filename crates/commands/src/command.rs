@@ -190,7 +190,8 @@ impl<'a> Command<'a> {
     pub fn writes(&self, value_bytes_max: usize, writes: &mut Vec<Write>) -> Result<Answer, Error> {
         match &self.op {
             Op::String(op) => {
-                let (write, answer) = op.write(Key::new(self.args[1], value_bytes_max)?, value_bytes_max)?;
+                let key = Key::new(self.args[1], value_bytes_max).map_err(Error::within(value_bytes_max))?;
+                let (write, answer) = op.write(key, value_bytes_max)?;
                 writes.push(write);
                 Ok(answer)
             }

@@ -25,8 +25,10 @@ pub struct Error {
 pub enum ErrorKind {
     /// The command is invalid as sent, or for the data that it found.
     Invalid,
-    /// A key, a value or the command exceeds its bound.
+    /// A key, a value, the command or its reply exceeds a bound that Redis does not have.
     TooLarge,
+    /// Redis would execute the command, but InsiDB has no such key, channel or database.
+    Unsupported,
     /// An unknown command that clients send when they connect, to learn what the server supports.
     Probe,
     /// The key holds another type.
@@ -59,7 +61,13 @@ impl ErrorKind {
     /// The first word of the reply, by which Redis clients classify errors.
     pub fn code(self) -> &'static str {
         match self {
-            Self::Invalid | Self::TooLarge | Self::Probe | Self::Stopped | Self::Overloaded | Self::Fault => "ERR",
+            Self::Invalid
+            | Self::TooLarge
+            | Self::Unsupported
+            | Self::Probe
+            | Self::Stopped
+            | Self::Overloaded
+            | Self::Fault => "ERR",
             Self::NoAuth => "NOAUTH",
             Self::WrongType => "WRONGTYPE",
             Self::NotPermitted => "NOPERM",
@@ -81,9 +89,9 @@ impl Error {
     pub const NOT_FINITE: Self = Self::text("increment would produce NaN or Infinity");
     pub const OVERFLOW: Self = Self::text("increment or decrement would overflow");
     pub const NO_SUCH_KEY: Self = Self::text("no such key");
-    pub const REPLY_TOO_LARGE: Self = Self::text("the reply would be over 16 MiB: ask for less at a time");
+    pub const REPLY_TOO_LARGE: Self = Self::too_large("the reply would be over 16 MiB: ask for less at a time");
     pub const TOO_MUCH_AT_ONCE: Self =
-        Self::text("too many keys or bytes for one command or transaction: send several");
+        Self::too_large("too many keys or bytes for one command or transaction: send several");
     pub const TWO_DATABASES: Self =
         Self::text("a transaction writes to one database, and watches keys of that one only");
     pub const WRONG_TYPE: Self =
@@ -124,13 +132,33 @@ impl Error {
         Self::new(ErrorKind::Invalid, text)
     }
 
+    /// An [`ErrorKind::TooLarge`] with a fixed text.
+    pub const fn too_large(text: &'static str) -> Self {
+        Self::new(ErrorKind::TooLarge, text)
+    }
+
+    /// Converts the error of a key or value that may have `bytes_max` bytes.
+    pub fn within(bytes_max: usize) -> impl Fn(Invalid) -> Self {
+        move |invalid| match invalid {
+            Invalid::EmptyKey => invalid.into(),
+            Invalid::KeyTooLarge | Invalid::ValueTooLarge => {
+                Self::of(ErrorKind::TooLarge, format!("{invalid}: the limit is {bytes_max} bytes (max_value_size)"))
+            }
+        }
+    }
+
     const fn stopped(text: &'static str) -> Self {
         Self::new(ErrorKind::Stopped, text)
     }
 
+    /// An error with this text.
+    pub fn of(kind: ErrorKind, text: String) -> Self {
+        Self { kind, text: text.into() }
+    }
+
     /// An [`ErrorKind::Invalid`] with this text.
     pub fn invalid(text: String) -> Self {
-        Self { kind: ErrorKind::Invalid, text: text.into() }
+        Self::of(ErrorKind::Invalid, text)
     }
 
     /// The error for a wrong number of arguments. `name` is the command's full name.
@@ -144,9 +172,20 @@ impl Error {
         Self::invalid(format!("unknown subcommand or wrong number of arguments for '{subcommand}'. Try {name} HELP."))
     }
 
-    /// Whether only this command fails inside an `EXEC` or a script, and the others go on.
+    /// Whether the command has failed without a change, so that its transaction is intact and a script can catch the error.
     pub fn fails_alone(&self) -> bool {
         !matches!(self.kind, ErrorKind::Stopped | ErrorKind::Overloaded | ErrorKind::NoAuth | ErrorKind::Fault)
+    }
+
+    /// Whether Redis would have executed the command. No client expects such an error, so it undoes the whole `EXEC`, and a
+    /// script that does not catch it.
+    pub fn is_own_bound(&self) -> bool {
+        matches!(self.kind, ErrorKind::TooLarge | ErrorKind::Unsupported)
+    }
+
+    /// Whether the error becomes one of the replies of an `EXEC`, whose other commands take effect.
+    pub fn spares_transaction(&self) -> bool {
+        self.fails_alone() && !self.is_own_bound()
     }
 }
 
@@ -159,7 +198,7 @@ impl fmt::Display for Error {
 impl From<Invalid> for Error {
     fn from(error: Invalid) -> Self {
         let kind = match error {
-            Invalid::EmptyKey => ErrorKind::Invalid,
+            Invalid::EmptyKey => ErrorKind::Unsupported,
             Invalid::KeyTooLarge | Invalid::ValueTooLarge => ErrorKind::TooLarge,
         };
         Self { kind, text: error.to_string().into() }

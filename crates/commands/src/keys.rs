@@ -90,9 +90,10 @@ pub(crate) fn set_many(args: Args<'_>, if_absent: bool) -> Parsed<'_> {
 
 /// The writes of `DEL` and `UNLINK`.
 pub fn deletes(names: Args<'_>, key_bytes_max: usize) -> impl Iterator<Item = Result<Write, Error>> + Clone {
-    names
-        .iter()
-        .map(move |name| Ok(Write::Delete { key: Key::new(*name, key_bytes_max)?, condition: Condition::Always }))
+    names.iter().map(move |name| {
+        let key = Key::new(*name, key_bytes_max).map_err(Error::within(key_bytes_max))?;
+        Ok(Write::Delete { key, condition: Condition::Always })
+    })
 }
 
 impl Op<'_> {

@@ -5,8 +5,8 @@
 //! 2. The crate [`lua`] runs the script in a sandbox, with limits on its instructions, memory and time.
 //! 3. The script's commands share one transaction, like those of an `EXEC` (`step/script.rs`). So a script is atomic, and
 //!    only its writes are replicated. If the data that it read has changed by the time of the commit, the script runs again.
-//! 4. If the script raises an error, its earlier writes are committed, as in Redis. If it is stopped at a limit,
-//!    nothing is written.
+//! 4. If the script raises an error, its earlier writes are committed, as in Redis. If it is stopped at a limit, or fails at
+//!    a bound that only InsiDB has, nothing is written.
 
 use std::sync::Arc;
 
@@ -91,7 +91,7 @@ impl Source {
         let digest = match script {
             Named::Digest(digest) => digest,
             Named::Text(text) if text.len() <= SCRIPT_BYTES_MAX => Digest::of(text),
-            Named::Text(_) => return Err(Error::text("a script has at most 256 KiB")),
+            Named::Text(_) => return Err(Error::too_large("a script has at most 256 KiB")),
         };
         match (host.caches().script(scope, digest), script) {
             (Some(text), _) => Ok(Found::Cached(Self { digest: digest.0, text })),
@@ -175,6 +175,7 @@ pub(crate) fn refusal(error: lua::Error) -> Error {
         lua::Error::TooLong => Error::SCRIPT_TOO_LONG,
         lua::Error::TooLarge => Error::SCRIPT_TOO_LARGE,
         lua::Error::ReplyTooLarge => Error::SCRIPT_REPLY_TOO_LARGE,
+        lua::Error::Refused(text) => Error::too_large(text),
         lua::Error::Aborted => Error::new(ErrorKind::Fault, "a script was aborted without a reason"),
     }
 }

@@ -157,7 +157,7 @@ impl<'a> Sort<'a> {
             let weight = self.weigh(&element, tx)?;
             bytes += ELEMENT_BYTES + element.len() + if let Weight::Text(text) = &weight { text.len() } else { 0 };
             if bytes > tx.reply_bytes_max() {
-                return Err(Error::text("the elements to sort are over 16 MiB: keep them in a sorted set").into());
+                return Err(Error::too_large("the elements to sort are over 16 MiB: keep them in a sorted set").into());
             }
             elements.push((weight, element));
         }

@@ -145,7 +145,12 @@ impl Step {
         };
         match done {
             Ok(()) => {}
-            Err(Abort::Error(error)) if error.fails_alone() => return Ok((tx.checks()?, Some(error))),
+            Err(Abort::Error(mut error)) if error.fails_alone() => {
+                if error.is_own_bound() && matches!(self, Self::Exec { .. } | Self::Single(Part::Script(_))) {
+                    error.text.to_mut().push_str("; nothing was done");
+                }
+                return Ok((tx.checks()?, Some(error)));
+            }
             Err(abort) => return Err(abort),
         }
         // A listing can be a condition of the commit only from `FEATURE_LEVEL_ACCESS` on. Below that level, `EXEC`
@@ -220,7 +225,7 @@ fn exec(parts: &[Part], watched: &[Watched], tx: &mut Transaction<'_>, out: &mut
     for part in parts {
         let own_start = out.len();
         match part.run(tx, out, version) {
-            Err(Abort::Error(error)) if error.fails_alone() => {
+            Err(Abort::Error(error)) if error.spares_transaction() => {
                 out.truncate(own_start);
                 Writer::new(out, version).whole_error(error);
             }

@@ -166,7 +166,7 @@ pub(crate) fn replace(tx: &mut Transaction<'_>, key: Key, old: &Option<Entry>, v
 /// A copy of a key's value, padded with zeros to `length`.
 fn padded(tx: &Transaction<'_>, old: &Option<Entry>, length: usize) -> Result<Vec<u8>, Error> {
     if length > tx.value_bytes_max() {
-        return Err(Invalid::ValueTooLarge.into());
+        return Err(Error::within(tx.value_bytes_max())(Invalid::ValueTooLarge));
     }
     let mut value = value_of(old).to_vec();
     value.resize(value.len().max(length), 0);

@@ -77,6 +77,8 @@ pub struct Transaction<'a> {
     pub hits: u64,
     /// The lookups of read-only commands that did not.
     pub misses: u64,
+    /// The store that `FLUSHDB` has emptied, if any.
+    pub flushed: Option<Keyspace>,
     /// Whether the current command only reads, so that its lookups count as hits and misses.
     pub(crate) counts_lookups: bool,
     values: Rows,
@@ -104,6 +106,7 @@ impl<'a> Transaction<'a> {
             database,
             hits: 0,
             misses: 0,
+            flushed: None,
             counts_lookups: false,
             values: Rows::new(),
             cache: Rows::new(),

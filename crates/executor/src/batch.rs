@@ -5,7 +5,7 @@
 
 use std::{cell::RefCell, mem, sync::Arc, time::Duration};
 
-use commands::{Abort, Allowance, Context, Host, Step, Transaction, Views, WriteBatch, delete_time};
+use commands::{Abort, Allowance, Context, Host, Part, Step, Transaction, Views, WriteBatch, delete_time};
 use service::{
     admission::callers::KnownCaller,
     ledger::{Held, Pool, Reservation},
@@ -103,7 +103,8 @@ impl Batch {
     pub(crate) fn run_on(&self, executor: &Executor, ran: &mut Ran) -> Result<bool, Abort> {
         let held = RefCell::new(mem::take(&mut ran.held));
         let replies = &executor.service.in_flight.answer_bytes;
-        let is_open = self.run((executor, replies, &executor.allowance(&self.caller, &held)), ran);
+        let request_bytes = self.jobs.iter().map(|job| job.request.held_bytes).min().unwrap_or(0);
+        let is_open = self.run((executor, replies, &executor.allowance(&self.caller, &held, request_bytes)), ran);
         ran.held = held.into_inner();
         is_open
     }
@@ -257,7 +258,7 @@ impl Batch {
         };
         let mut transaction = Transaction::new(context, request.database);
         let (effects, error) = step.run(&mut transaction, &mut response.replies, request.version)?;
-        let Transaction { database: selected, hits, misses, .. } = transaction;
+        let Transaction { database: selected, hits, misses, flushed, .. } = transaction;
         if let Some(error) = error {
             ran.writes.add(effects);
             return Err(error.into());
@@ -278,7 +279,12 @@ impl Batch {
             }
         }
         ran.writes.add(effects);
+        if matches!(step, Step::Single(Part::Script(_))) && response.replies[start] == b'-' {
+            // A script's own error is no refusal.
+            response.errors.push(None);
+        }
         response.ends.push(response.replies.len());
+        response.flushed = flushed.or(response.flushed);
         response.selected = (selected != request.database).then_some(selected);
         response.hits += hits;
         response.misses += misses;

@@ -83,7 +83,9 @@ impl<'a> Blocked<'a> {
         pop: &'a BlockingPop<'a>,
     ) -> Result<Self, Error> {
         let (Executor { service, wait_queues, .. }, kind, now) = (executor, pop.kind(), Instant::now());
-        let keys = fair::paced(pop.keys).map(|key| Key::new(*key, service.bounds.value_bytes_max));
+        let bytes_max = service.bounds.value_bytes_max;
+        let keys =
+            fair::paced(pop.keys).map(|key| Key::new(*key, bytes_max).map_err(commands::Error::within(bytes_max)));
         let ticket = wait_queues.ticket(service.now_ms(store)?, service.values().member().node.0);
         // All plain readers of a stream get its entries, so each has queues of its own.
         let own = ticket.number.to_be_bytes();
@@ -93,7 +95,7 @@ impl<'a> Blocked<'a> {
             store,
             scope,
             pop,
-            keys: keys.collect::<Result<_, _>>().map_err(commands::Error::from)?,
+            keys: keys.collect::<Result<_, _>>()?,
             queues: fair::paced(pop.keys)
                 .map(|key| wait_queues.id(QueueName { scope, store, kind, key, group }))
                 .collect(),

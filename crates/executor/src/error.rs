@@ -44,6 +44,11 @@ impl Error {
         matches!(self, Self::Command(error) if error.fails_alone())
     }
 
+    /// As [`commands::Error::spares_transaction`].
+    pub fn spares_transaction(&self) -> bool {
+        matches!(self, Self::Command(error) if error.spares_transaction())
+    }
+
     /// Whether the command may have been applied.
     pub fn is_outcome_unknown(&self) -> bool {
         matches!(
@@ -67,6 +72,7 @@ impl Error {
                 ErrorKind::NotPermitted => Refusal::Forbidden,
                 ErrorKind::TooLarge | ErrorKind::Stopped => Refusal::TooLarge,
                 ErrorKind::Invalid
+                | ErrorKind::Unsupported
                 | ErrorKind::NoGroup
                 | ErrorKind::InvalidObject
                 | ErrorKind::WrongType
@@ -79,6 +85,7 @@ impl Error {
             // An expired API key is counted where it is checked.
             Self::NoAuth | Self::WrongPass => return None,
             Self::Service(Service::NotPermitted) => Refusal::Forbidden,
+            Self::Service(Service::TooLarge(_)) => Refusal::TooLarge,
             Self::RateLimited => Refusal::RateLimited,
             Self::DeleteUnfinished(cause) | Self::TrimUnfinished(cause) => return cause.refusal(),
             Self::Contended
@@ -226,6 +233,7 @@ pub(crate) fn describe_service(error: &service::Error) -> (&'static str, Cow<'st
         service::Error::Exhausted(resource) => {
             return ("ERR", format!("{OVERLOADED}. This API key has used its share of {}", resource.limit()).into());
         }
+        service::Error::TooLarge(text) => return ("ERR", text.clone().into()),
         service::Error::UpgradeUnfinished(laggard) => {
             return ("ERR", format!("{laggard}; nothing was done, try again when every node runs this release").into());
         }

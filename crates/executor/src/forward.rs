@@ -8,7 +8,7 @@ use commands::Step;
 use consensus::{stall, transport::wire::WireError};
 use peer::message::{Ask, Opaque, Told};
 use serde::{Deserialize, Serialize};
-use state::ids::ApiKeyHash;
+use state::ids::{ApiKeyHash, Keyspace};
 use tokio::time::Instant;
 
 use crate::{
@@ -104,14 +104,21 @@ pub fn encode(message: &impl Serialize) -> Vec<u8> {
     postcard::to_stdvec(message).expect("a message is plain data: encoding cannot fail")
 }
 
-/// Encodes the responses to a message, and then their timings.
+/// Encodes the responses to a message, their timings, and then the position and store of each that has flushed one.
 pub fn encode_responses(responses: &[Response]) -> Vec<u8> {
-    encode(&(responses, Vec::from_iter(responses.iter().map(|response| response.timing))))
+    let mut bytes = encode(&(responses, Vec::from_iter(responses.iter().map(|response| response.timing))));
+    bytes.extend(responses.iter().enumerate().filter_map(|(at, it)| Some(encode(&(at, it.flushed?)))).flatten());
+    bytes
 }
 
 fn decode_responses(bytes: &[u8]) -> postcard::Result<Vec<Response>> {
     let (mut responses, rest) = postcard::take_from_bytes::<Vec<Response>>(bytes)?;
-    let timings = postcard::from_bytes::<Vec<Timing>>(rest).unwrap_or_default();
+    let (timings, mut rest) = postcard::take_from_bytes::<Vec<Timing>>(rest).unwrap_or_default();
     responses.iter_mut().zip(timings).for_each(|(response, timing)| response.timing = timing);
+    while let Ok(((at, store), later)) = postcard::take_from_bytes::<(usize, Keyspace)>(rest)
+        && let Some(response) = responses.get_mut(at)
+    {
+        (response.flushed, rest) = (Some(store), later);
+    }
     Ok(responses)
 }

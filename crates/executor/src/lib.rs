@@ -86,11 +86,12 @@ impl Executor {
     }
 
     /// The [allowance](commands::Allowance) of a caller's transactions. It keeps their memory reserved in `held`, and stops them
-    /// when the API key ends.
+    /// when the API key ends. Their request holds `request_bytes` of the same pool.
     pub fn allowance<'a>(
         &'a self,
         caller: &'a Arc<KnownCaller>,
         held: &'a RefCell<Held>,
+        request_bytes: usize,
     ) -> impl Fn(usize) -> Result<(), commands::Error> {
         move |bytes| {
             if let Err(service::Error::Unauthorized) =
@@ -98,12 +99,13 @@ impl Executor {
             {
                 return Err(commands::Error::new(ErrorKind::NoAuth, "Authentication required."));
             }
-            let reserved =
-                held.borrow_mut().resize(&self.service.in_flight.work_bytes, caller.scope_in_flight(), bytes);
-            reserved.map_err(|error| commands::Error {
-                kind: ErrorKind::Overloaded,
-                text: error::describe_service(&error).1,
-            })
+            let (pool, scope) = (&self.service.in_flight.work_bytes, caller.scope_in_flight());
+            let Err(exhausted) = held.borrow_mut().resize(pool, scope, bytes) else { return Ok(()) };
+            let (kind, error) = match pool.check_fit(scope, request_bytes + bytes) {
+                Ok(()) => (ErrorKind::Overloaded, exhausted),
+                Err(too_large) => (ErrorKind::Stopped, too_large),
+            };
+            Err(commands::Error { kind, text: error::describe_service(&error).1 })
         }
     }
 

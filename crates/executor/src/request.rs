@@ -33,6 +33,9 @@ pub struct Request {
     /// Set if the request has an idempotency key. It travels in the trailer of the message.
     #[serde(skip)]
     pub progress: Option<Progress>,
+    /// The memory for computing that the client's request holds on this node.
+    #[serde(skip)]
+    pub held_bytes: usize,
 }
 
 /// Where a request with an idempotency key stands. The order of the fields is the peers' format.
@@ -58,6 +61,7 @@ impl Request {
             has_extra_time: false,
             published_before: 0,
             progress: None,
+            held_bytes: 0,
         }
     }
 
@@ -104,6 +108,9 @@ pub struct Response {
     /// Where the time has gone. It travels after the responses of a message, where releases up to feature level 6 omit and ignore it.
     #[serde(skip)]
     pub timing: Timing,
+    /// The store that a step has flushed. It travels after the timings, where releases up to feature level 7 omit and ignore it.
+    #[serde(skip)]
+    pub flushed: Option<Keyspace>,
 }
 
 /// The time of a request before its commit, in nanoseconds.

@@ -7,7 +7,10 @@ use std::net::IpAddr;
 
 use api::moves::MoveStep;
 use peer::message::Change;
-use service::admission::{addresses::Client, callers::KnownCaller};
+use service::{
+    admission::{addresses::Client, callers::KnownCaller},
+    audit::AUDIT,
+};
 use state::{
     command::{Admin, KeyRef},
     ids::ApiKeyId,
@@ -16,9 +19,6 @@ use state::{
 use storage::View;
 
 use super::{listener::Listener, timestamp};
-
-/// The target of the audit log's events, which no log level turns off.
-pub const AUDIT: &str = "audit";
 
 /// Which requests to a route the audit log records.
 #[derive(Clone, Copy)]

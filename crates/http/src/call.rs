@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::http::{HeaderMap, Uri};
 use serde::de::DeserializeOwned;
 use service::{
-    admission::callers::KnownCaller,
+    admission::{addresses::Client, callers::KnownCaller},
     ledger::{Held, ScopeInFlight},
     permit,
 };
@@ -20,6 +20,7 @@ use crate::{
     audit::Audit,
     error::Error,
     long_texts,
+    origin::Origin,
     request::{
         body::{BodyBounds, Payload},
         json,
@@ -35,6 +36,10 @@ pub(crate) struct Call<'a> {
     pub uri: &'a Uri,
     /// The headers.
     pub(crate) headers: &'a HeaderMap,
+    /// The connection on which the request has arrived.
+    pub(crate) origin: &'a Origin,
+    /// The client's address, which differs from the connection's behind a proxy.
+    pub(crate) client: &'a Client,
     /// The body, unread.
     pub(crate) payload: &'a mut Payload,
     /// The request's audit record, if the route is audited.

@@ -32,11 +32,7 @@ use axum::{
 use consensus::env::boottime_ns;
 use futures_util::{FutureExt, future::Either};
 use hyper::body::Body as _;
-use service::{
-    Class,
-    admission::{addresses::Client, callers::Kind},
-    ledger::Reservation,
-};
+use service::{Class, admission::callers::Kind, ledger::Reservation};
 use state::{api_keys::Role, moves::Absence};
 
 use crate::{
@@ -155,10 +151,14 @@ async fn admit_and_operate<'a>(
     event.audit = Audit::begin(route.audited, listener, client);
     let key = presented(&parts.headers)?;
     let known = if route.needs_lease {
-        app.service.callers.authenticate(key)?
+        app.service.callers.authenticate(key)
     } else {
-        app.service.callers.authenticate_without_lease(key)?
+        app.service.callers.authenticate_without_lease(key)
     };
+    if matches!(known, Err(service::Error::Unauthorized)) && listener == Listener::Public {
+        app.service.log_invalid_key(client, "http");
+    }
+    let known = known?;
     event.note_caller(&known, route, (origin, client));
     authorize(route.permission, known.kind)?;
     if let (Some(slot), Some(scope_in_flight)) = (&mut slot, known.scope_in_flight()) {
@@ -172,28 +172,35 @@ async fn admit_and_operate<'a>(
     if let Some(query) = parts.uri.query() {
         parameters::check(query, &route.query_names, route.unknown_parameters, payload)?;
     }
-    let call = Call { app, uri: &parts.uri, headers: &parts.headers, payload, audit: event.audit.as_deref_mut() };
-    operate_within_rate(route, client, KnownCall { call, known }).await
+    let call = Call {
+        app,
+        uri: &parts.uri,
+        headers: &parts.headers,
+        origin,
+        client: &client,
+        payload,
+        audit: event.audit.as_deref_mut(),
+    };
+    operate_within_rate(route, KnownCall { call, known }).await
 }
 
 /// Takes a rate limit token and runs the handler. This is not an `async fn`, since a second `await` would enlarge the
 /// future of every request.
 fn operate_within_rate<'a>(
     route: &'a Route,
-    client: Client,
     call: KnownCall<'a>,
 ) -> impl Future<Output = Result<Response, Error>> + use<'a> {
     let env = &*call.call.app.service.env;
     // The executor of Redis commands takes a token for each command.
     let needs_token = route.class != Class::System && !route.handler.takes_commands();
     if !needs_token || call.known.take_token(boottime_ns(env)).is_ok() {
-        return Either::Left(route.handler.call(call, client));
+        return Either::Left(route.handler.call(call));
     }
     Either::Right(Box::pin(async move {
         let taken = call.known.await_token(env).await;
         fair::edit_lap(|lap| lap.explain_idle(0, u64::MAX));
         taken?;
-        route.handler.call(call, client).await
+        route.handler.call(call).await
     }))
 }
 

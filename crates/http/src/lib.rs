@@ -36,5 +36,5 @@ pub mod routes;
 pub mod settings;
 mod timestamp;
 
+pub use self::app::App;
 pub(crate) use self::call::{Call, KnownCall};
-pub use self::{app::App, audit::AUDIT};

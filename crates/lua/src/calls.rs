@@ -68,7 +68,7 @@ impl<'a> Calls<'a> {
         let (mut commands, mut reply) = (self.commands.borrow_mut(), self.reply.borrow_mut());
         reply.reset(self.version.get());
         let done = commands.call(args, &mut *reply);
-        limits.extend(commands.extra_time());
+        limits.end_command(commands.extra_time(), matches!(done, Err(CallError::Refusal(_))));
         done
     }
 }
@@ -77,7 +77,7 @@ impl<'a> Calls<'a> {
 fn call(calls: &Calls<'_>, args: &Arguments<'_>) -> Result<Value> {
     args.limits.outside_lua(|| match with_command(args, |command| calls.execute(command, args.limits))? {
         Ok(()) => Ok(calls.reply.borrow().to_lua(args.lua, args.limits)?),
-        Err(CallError::Reply(text)) => Err(Failure::Redis(text.into())),
+        Err(CallError::Reply(text) | CallError::Refusal(text)) => Err(Failure::Redis(text.into())),
         Err(CallError::Abort) => Err(args.limits.halt(Error::Aborted).into()),
     })
 }

@@ -201,7 +201,10 @@ impl Interpreter {
         let mut replier = Replier { reply: Vec::with_capacity(64), bytes_max, limits, version, has_booleans };
         limits.outside_lua(|| match value {
             value if is_done => replier.write(&value, 0),
-            Value::Table(failure) => replier.write_failure(&failure.raw_get(1)?, script.digest, failure.raw_get(2)?),
+            Value::Table(failure) => {
+                limits.check_refusal()?;
+                replier.write_failure(&failure.raw_get(1)?, script.digest, failure.raw_get(2)?)
+            }
             // Lua calls no error handler when it is out of memory.
             _ => Err(limits.halt(crate::Error::TooLarge)),
         })?;

@@ -51,6 +51,9 @@ pub trait Commands {
 pub enum CallError {
     /// An error that the script can catch. The text begins with the error code.
     Reply(String),
+    /// As `Reply`, where Redis would have executed the command. If the script fails before its next command, it ends with
+    /// [`Error::Aborted`].
+    Refusal(String),
     /// The script must stop with [`Error::Aborted`].
     Abort,
 }
@@ -98,6 +101,8 @@ pub enum Error {
     TooLarge,
     /// The reply would exceed [`Script::reply_bytes_max`].
     ReplyTooLarge,
-    /// A command has returned [`CallError::Abort`].
+    /// The script has failed at a bound of a library function that Redis does not have. Holds the function's error.
+    Refused(&'static str),
+    /// A command has returned [`CallError::Abort`], or the script has failed at a [`CallError::Refusal`].
     Aborted,
 }

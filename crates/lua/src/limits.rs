@@ -50,6 +50,9 @@ struct Budget {
     heap_bytes_max: usize,
     has_stopped: bool,
     stop: Option<Error>,
+    /// Set from an error that Redis would not have raised until the next command. A script that fails meanwhile has not
+    /// handled that error, and ends with this one.
+    refusal: Option<Error>,
 }
 
 impl Bounds {
@@ -75,9 +78,22 @@ impl Limits {
         *self.budget() = Budget::new(bounds);
     }
 
-    /// Lets the run exceed its time limit and its deadline by `extra`. This replaces an earlier extension.
-    pub(super) fn extend(&self, extra: Duration) {
-        self.budget().extra = extra;
+    /// Notes the end of a command, after which the run may exceed its time limit and its deadline by `extra`.
+    pub(super) fn end_command(&self, extra: Duration, is_refused: bool) {
+        let budget = &mut *self.budget();
+        (budget.extra, budget.refusal) = (extra, is_refused.then_some(Error::Aborted));
+    }
+
+    /// Notes that a library function fails with this text, at a bound that Redis does not have.
+    pub(super) fn refuse(&self, text: &'static str) -> &'static str {
+        self.budget().refusal = Some(Error::Refused(text));
+        text
+    }
+
+    /// Stops a script that has failed, if a refusal is the cause.
+    pub(super) fn check_refusal(&self) -> mlua::Result<()> {
+        let budget = &mut *self.budget();
+        budget.refusal.take().map_or(Ok(()), |refusal| Err(budget.halt(refusal)))
     }
 
     fn budget(&self) -> MutexGuard<'_, Budget> {
@@ -166,6 +182,7 @@ impl Budget {
             heap_bytes_max: usize::MAX,
             has_stopped: false,
             stop: None,
+            refusal: None,
         }
     }
 

@@ -148,7 +148,9 @@ fn unpack(args: &Arguments<'_>) -> Result<MultiValue> {
         };
         let field = take(bytes)?;
         match letter {
-            _ if values.len() == RESULTS_MAX => return Err(Failure::library("stack overflow (too many results)")),
+            _ if values.len() == RESULTS_MAX => {
+                return Err(Failure::library(args.limits.refuse("stack overflow (too many results)")));
+            }
             b'x' => {}
             b'c' => {
                 if bytes == 0 {

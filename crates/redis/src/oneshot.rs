@@ -41,14 +41,15 @@ impl CommandExecutor for Redis {
 
 impl Redis {
     async fn collect_replies(self: &Arc<Self>, commands: Commands) -> Result<Replies, service::Error> {
-        let Commands { caller, client, database, commands, is_atomic, is_readonly, once } = commands;
-        let limited = Limited { per_second: caller.caller.entity.limits.rate_per_second_data_limit, retry_after_s: 1 };
+        let Commands { caller, client, database, commands, held, is_atomic, is_readonly, once } = commands;
+        let per_second = caller.caller.entity.limits.rate_per_second_data_limit;
+        let rate_limited = || over_rate_limit(per_second, if is_atomic { commands.len() } else { 1 });
         let peer = (Ipv4Addr::UNSPECIFIED, 0).into();
         let mut session = Session::new(self.service.open_connection(peer, "http").0, peer);
         session.meter.attach_request(&self.clients.statistics, &caller);
         session.meter.received_at = Some(Instant::now());
         session.meter.pending.input_bytes = commands.iter().flatten().flatten().map(|arg| arg.len() as u64).sum();
-        (session.caller, session.database) = (Some(caller), database);
+        (session.caller, session.database, session.request_bytes) = (Some(caller), database, held.bytes());
         let reserved = Reservation::new(&self.service.in_flight.answer_bytes, session.scope_in_flight().cloned());
         let mut pipeline = Pipeline::new(self, Link::Collected(Vec::new(), reserved), session);
         pipeline.client = client;
@@ -72,7 +73,7 @@ impl Redis {
                     _ if pipeline.is_over => {}
                     Ok(()) => {}
                     Err(Error::Service(error)) => return Err(error),
-                    Err(Error::RateLimited) => return Err(service::Error::RateLimited(limited)),
+                    Err(Error::RateLimited) => return Err(rate_limited()),
                     Err(Error::NoAuth) => return Err(service::Error::Unauthorized),
                     Err(_) => return Err(service::Error::Overloaded),
                 }
@@ -85,7 +86,7 @@ impl Redis {
         let lacks_memory = pipeline.send().await.is_err_and(|error| error.kind() == std::io::ErrorKind::OutOfMemory);
         let refusal = match pipeline.last_refusal {
             _ if pipeline.has_unknown_outcome || lacks_memory => Some(service::Error::OutcomeUnknown),
-            Some(Refusal::RateLimited) => Some(service::Error::RateLimited(limited)),
+            Some(Refusal::RateLimited) => Some(rate_limited()),
             Some(Refusal::Forbidden) => Some(service::Error::NotPermitted),
             Some(_) | None => None,
         };
@@ -144,6 +145,17 @@ impl Pipeline<'_> {
             }
         }
     }
+}
+
+/// The error of a request that has not got its `tokens`. A bucket never holds more than the tokens of one second.
+fn over_rate_limit(per_second: u64, tokens: usize) -> service::Error {
+    if !(1..tokens as u64).contains(&per_second) {
+        return service::Error::RateLimited(Limited { per_second, retry_after_s: 1 });
+    }
+    service::Error::TooLarge(format!(
+        "the transaction has {tokens} commands, and the API key's rate limit is {per_second} a second; nothing was done. Send \
+         fewer commands, or have the limit raised"
+    ))
 }
 
 /// Parses a command, and refuses one that needs a connection. The pipeline refuses `SELECT`.

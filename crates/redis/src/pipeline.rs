@@ -51,6 +51,9 @@ mod trim;
 
 /// Replies are sent once the buffer holds this many bytes. It also keeps this capacity between pipelines.
 const REPLIES_BYTES: usize = 64 * 1024;
+/// Parsing and copying more arguments may take a command's whole time, and an idle node would call itself overloaded. So the time
+/// of such a command begins afterwards.
+const QUICK_ARGS_MAX: usize = 100_000;
 
 /// The commands of one connection, and what they share.
 pub(super) struct Pipeline<'a> {
@@ -210,7 +213,7 @@ impl<'a> Pipeline<'a> {
             "the command is over {bytes_max} bytes: a value may have {value_bytes_max} bytes (max_value_size), \
              and a long list of keys must be split"
         );
-        self.refuse(&commands::Error { kind: ErrorKind::TooLarge, text: text.into() }.into());
+        self.refuse(&commands::Error::of(ErrorKind::TooLarge, text).into());
         self.flush_recording();
     }
 
@@ -267,6 +270,9 @@ impl<'a> Pipeline<'a> {
             Route::Executor => {
                 let step = Step::Single(self.part(command)?);
                 self.gathered.push(command.spec.name, step, command.load(), self.out.len());
+                if command.args.len() > QUICK_ARGS_MAX {
+                    self.budget.sent();
+                }
             }
         }
         self.settle_if_full().await;

@@ -40,6 +40,8 @@ pub(super) struct Session {
     pub(super) caches_next: Option<bool>,
     /// The position of the connection's last message in the log of each database, or 0.
     pub(super) published: [u64; 2],
+    /// The memory for computing that an HTTP request holds for its parsed commands.
+    pub(super) request_bytes: usize,
     pub(super) meter: Meter,
 }
 
@@ -87,6 +89,7 @@ impl Session {
             caches: false,
             caches_next: None,
             published: [0; 2],
+            request_bytes: 0,
             meter: Meter::default(),
         }
     }

@@ -44,24 +44,45 @@ const ITEM_BYTES: usize = 3 * 1024;
 pub struct Viewer {
     /// The tenant, or `None` for all.
     subject: Option<ScopeId>,
-    /// Set for an alias with fewer rights than its API key, which sees only itself.
+    /// Set for an alias that has fewer rights than its API key, or may not write. It sees only itself.
     alias: Option<ApiKeyId>,
     /// The caller's own scope, and its rights there.
     scope: ScopeId,
     rights: Rights,
+    /// The HTTP connection that asks, which is on the caller's node.
+    #[serde(skip)]
+    connection: Option<u64>,
 }
 
 impl Viewer {
     /// A tenant that asks about itself.
     pub fn own(known: &KnownCaller) -> Self {
         let caller = &known.caller;
-        let alias = (caller.rights != caller.entity.rights).then_some(caller.id);
+        let is_narrow = caller.rights != caller.entity.rights || is_read_only(&caller.rights);
+        let alias = (caller.id != caller.entity.id && is_narrow).then_some(caller.id);
         Self { alias, ..Self::operator(known, Some(known.scope())) }
+    }
+
+    /// The same viewer, who asks over this HTTP connection.
+    #[must_use]
+    pub fn over_http(self, connection: u64) -> Self {
+        Self { connection: Some(connection), ..self }
     }
 
     /// An operator that asks about one tenant, or about all.
     pub fn operator(known: &KnownCaller, subject: Option<ScopeId>) -> Self {
-        Self { subject, alias: None, scope: known.scope(), rights: known.caller.rights.clone() }
+        Self { subject, alias: None, scope: known.scope(), rights: known.caller.rights.clone(), connection: None }
+    }
+
+    /// Whether the viewer is an alias that may not write. Web pages publish such an alias, so its HTTP clients are strangers to
+    /// each other.
+    fn is_public(&self) -> bool {
+        self.alias.is_some() && is_read_only(&self.rights)
+    }
+
+    /// Whether the viewer may see and close a connection of a journal that it sees.
+    fn sees(&self, connection: &Connection) -> bool {
+        !self.is_public() || self.connection == Some(connection.id) || connection.status().protocol != "http"
     }
 
     /// Whether the viewer may read all that the requests of a journal could.
@@ -73,6 +94,10 @@ impl Viewer {
                 Rights::Prefixes { read, write } => read.iter().chain(write).all(|prefix| may_read(prefix)),
             }
     }
+}
+
+fn is_read_only(rights: &Rights) -> bool {
+    matches!(rights, Rights::Prefixes { write, .. } if write.is_empty())
 }
 
 /// The parts of an [`Activity`] that are wanted. The order of the variants is the peers' format.
@@ -171,8 +196,7 @@ impl Service {
             let meters = service.stats.meters(viewer.subject).into_iter();
             let journals = meters.flat_map(|(scope, it)| it.journals.all().into_iter().map(move |it| (scope, it)));
             let visible = journals.filter(|(_, journal)| viewer.alias.is_none_or(|id| id == journal.api_key));
-            let reports = visible
-                .map(|(scope, journal)| report::perform(&task, &journal, &node, viewer.may_read(scope, &journal)));
+            let reports = visible.map(|(scope, journal)| report::perform(&task, &viewer, (scope, &journal), &node));
             let mut sum = sum::sum(reports, task.limit());
             sum.nodes_answered = 1;
             share.charge(service.env.monotonic().saturating_sub(began));

@@ -8,6 +8,7 @@ use state::{command::Once, ids::Keyspace, moves::Relay};
 use crate::{
     Error, Service,
     admission::{addresses::Client, callers::KnownCaller},
+    ledger::Held,
 };
 
 /// Commands of an authenticated caller that has no connection.
@@ -20,6 +21,8 @@ pub struct Commands {
     pub database: Keyspace,
     /// Each command as its name and its arguments, or why it could not be read.
     pub commands: Vec<Result<Vec<Vec<u8>>, String>>,
+    /// The reservation of their memory, from [`InFlight::work_bytes`](crate::ledger::InFlight::work_bytes).
+    pub held: Held,
     /// Whether the commands are one transaction.
     pub is_atomic: bool,
     /// Whether commands that may write are refused.

@@ -55,6 +55,8 @@ pub enum Error {
     Overloaded,
     /// Nothing was done: the node, or the tenant's share of it, has no more of this resource.
     Exhausted(Resource),
+    /// Nothing was done: the request alone needs more of a resource than it can ever get. Holds a sentence that names the limit.
+    TooLarge(String),
     /// Nothing was done: the API key has as many connections to this node as its limit, which this holds.
     ConnectionLimit(u64),
     /// Nothing was done: the disk is full.

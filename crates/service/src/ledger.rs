@@ -77,6 +77,22 @@ impl Pool {
         (self.total / 2).max(self.least)
     }
 
+    /// Checks that one request could hold `amount` on an idle node.
+    ///
+    /// # Errors
+    /// [`Error::TooLarge`], which does not invite a retry.
+    pub fn check_fit(&self, scope: Option<&Arc<ScopeInFlight>>, amount: usize) -> Result<(), Error> {
+        let most = scope.map_or(self.total, |_| self.share_max().min(self.total));
+        if amount <= most || !Resource::MEMORY.contains(&self.resource) {
+            return Ok(());
+        }
+        Err(Error::TooLarge(format!(
+            "the request needs more memory than the {most} bytes that {} leaves to one API key; nothing was done. Send or \
+             ask for less at a time",
+            self.resource.limit()
+        )))
+    }
+
     /// The amount that is currently reserved.
     pub fn taken(&self) -> usize {
         self.total - self.left.load(Ordering::Relaxed).min(self.total)
@@ -139,7 +155,14 @@ impl Reservation {
     ///
     /// # Errors
     /// [`Error::Exhausted`] if the pool has too little free, or the scope would hold more than remains free.
+    /// [`Error::TooLarge`] if that would also be so on an idle node.
     pub fn add(&mut self, amount: usize) -> Result<(), Error> {
+        self.try_add(amount).map_err(|exhausted| {
+            self.pool.check_fit(self.scope(), self.amount.saturating_add(amount)).err().unwrap_or(exhausted)
+        })
+    }
+
+    fn try_add(&mut self, amount: usize) -> Result<(), Error> {
         self.pool.take(amount)?;
         if let Some(scope_in_flight) = &self.scope_in_flight
             && let Err(error) = scope_in_flight.add(&self.pool, amount)
@@ -318,6 +341,17 @@ mod tests {
         assert_eq!(pool.taken(), 10);
         drop((reservation, root));
         assert_eq!((pool.taken(), scope_in_flight.0[Resource::BodyBytes as usize].load(Ordering::Acquire)), (0, 0));
+    }
+
+    #[test]
+    fn only_a_request_that_fits_an_idle_node_may_try_again() {
+        for (least, scope, most) in [(0, Some(Arc::default()), 50), (70, Some(Arc::default()), 70), (0, None, 100)] {
+            let pool = Pool::new(Resource::WorkBytes, 100, least);
+            let mut reservation = Reservation::new(&pool, scope.clone());
+            reservation.add(most).unwrap();
+            assert!(matches!(reservation.add(1), Err(Error::TooLarge(_))));
+            assert!(matches!(Reservation::new(&pool, scope).add(most), Err(Error::Exhausted(_))));
+        }
     }
 
     #[test]

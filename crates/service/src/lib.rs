@@ -35,6 +35,7 @@ mod access_counts;
 pub mod activity;
 mod admin;
 pub mod admission;
+pub mod audit;
 pub mod backups;
 mod class;
 mod clear;
@@ -53,6 +54,7 @@ mod relays;
 mod resource;
 pub mod stats;
 mod streams;
+mod throttle;
 mod touch;
 mod ttl;
 pub mod watch;
@@ -135,6 +137,7 @@ pub struct Service {
     cluster: ClusterSide,
     stats: Arc<Stats>,
     accessed: AccessedKeys,
+    invalid_keys: throttle::Throttle,
     reclaimer: reclaim::Reclaimer,
     streams: tokio::sync::watch::Sender<bool>,
     lost_touch: touch::LostTouch,
@@ -165,6 +168,7 @@ impl Service {
             cache: node.cache(),
             cluster: ClusterSide { peer_service: node.peer_service(), leader_url: node.leader_url(), on_follower },
             accessed: AccessedKeys::default(),
+            invalid_keys: throttle::Throttle::default(),
             reclaimer: reclaim::Reclaimer::default(),
             streams: Default::default(),
             lost_touch: touch::LostTouch::default(),

@@ -46,7 +46,9 @@ fn for_each_page(
 
 /// Deletes all keys.
 pub(crate) fn flush(tx: &mut Transaction<'_>) -> Done {
-    for_each_page(b"", tx, |tx, keys| keys.into_iter().try_for_each(|key| tx.remove(Key::new(key, usize::MAX)?)))
+    for_each_page(b"", tx, |tx, keys| keys.into_iter().try_for_each(|key| tx.remove(Key::new(key, usize::MAX)?)))?;
+    tx.flushed = Some(tx.database);
+    Ok(())
 }
 
 /// Replies with all keys that match a pattern.

@@ -42,7 +42,7 @@ pub(super) fn check_size(kind: Kind, count: u64, bytes: u64, tx: &Transaction<'_
         Kind::SortedSet => "ZSCAN, or smaller ranges",
         Kind::List | Kind::Stream => "smaller ranges",
     };
-    Err(Error::invalid(format!("the reply would be over 16 MiB: use {instead}")))
+    Err(Error { text: format!("the reply would be over 16 MiB: use {instead}").into(), ..Error::REPLY_TOO_LARGE })
 }
 
 /// Reads the members for a reply of this shape, and fails as soon as they exceed its bound.

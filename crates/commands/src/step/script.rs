@@ -30,13 +30,13 @@ pub(super) fn run(invocation: &Invocation, tx: &mut Transaction<'_>, version: Ve
         reply_version: version,
         reply_bytes_max: tx.reply_bytes_max(),
     };
-    let mut calls = Calls { tx, is_readonly: is_readonly || invocation.is_readonly, abort: None };
+    let mut calls = Calls { tx, is_readonly: is_readonly || invocation.is_readonly, abort: None, refusal: None };
     let (interpreters, bounds) = (&host.caches().interpreters, bounds(host, work));
     let reply =
         work.in_script(bounds.memory_bytes(), || interpreters.run(scope.0.as_u128(), bounds, &script, &mut calls))?;
     // The script may have selected another database.
     calls.tx.database = database;
-    reply.map_err(|error| match (error, calls.abort) {
+    reply.map_err(|error| match (error, calls.abort.or(calls.refusal.map(Abort::Error))) {
         (lua::Error::Aborted, Some(abort)) => abort,
         (error, _) => refusal(error).into(),
     })
@@ -48,6 +48,8 @@ struct Calls<'c, 'a> {
     is_readonly: bool,
     /// Why a command has aborted the script, if one did.
     abort: Option<Abort>,
+    /// The last error at a bound that only InsiDB has.
+    refusal: Option<Error>,
 }
 
 impl Calls<'_, '_> {
@@ -63,6 +65,7 @@ impl Calls<'_, '_> {
 impl lua::Commands for Calls<'_, '_> {
     fn call(&mut self, args: &[&[u8]], reply: &mut dyn Sink) -> Result<(), CallError> {
         self.execute(args, reply).map_err(|abort| match abort {
+            Abort::Error(error) if error.is_own_bound() => CallError::Refusal(self.refusal.insert(error).to_string()),
             Abort::Error(error) if error.fails_alone() => CallError::Reply(error.to_string()),
             abort => {
                 self.abort.get_or_insert(abort);

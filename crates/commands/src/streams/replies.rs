@@ -63,7 +63,7 @@ pub(super) fn collect(
     let mut page = Page { entries: usize::MAX, bytes: tx.reply_bytes_max() };
     let entries = page.take(entries)?;
     if page.is_full() {
-        Err(Error::text("the reply would be over 16 MiB: ask for fewer entries").into())
+        Err(Error::too_large("the reply would be over 16 MiB: ask for fewer entries").into())
     } else {
         Ok(entries)
     }

@@ -89,7 +89,8 @@ impl Set<'_> {
             Expiry::Kept => Some(command::Expiry::Kept),
             Expiry::At(time) => time.ttl_ms().map(command::Expiry::After),
         };
-        let write = Write::Put { key, value: Value::new(self.value, value_bytes_max)?, condition, expiry };
+        let value = Value::new(self.value, value_bytes_max).map_err(Error::within(value_bytes_max))?;
+        let write = Write::Put { key, value, condition, expiry };
         Ok((write, self.answer.unwrap_or(Answer::Status)))
     }
 

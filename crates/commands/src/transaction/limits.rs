@@ -20,17 +20,23 @@ impl Transaction<'_> {
 
     pub(crate) fn key(&self, bytes: &[u8]) -> Result<Key, Error> {
         self.context.work.tick();
-        Ok(Key::new(bytes, self.value_bytes_max())?)
+        let bytes_max = self.value_bytes_max();
+        Key::new(bytes, bytes_max).map_err(Error::within(bytes_max))
     }
 
     pub(crate) fn value(&self, bytes: impl Into<Vec<u8>>) -> Result<Value, Error> {
-        Ok(Value::new(bytes, self.value_bytes_max())?)
+        let bytes_max = self.value_bytes_max();
+        Value::new(bytes, bytes_max).map_err(Error::within(bytes_max))
     }
 
     /// Refuses names and values of members that are larger than a value may be.
     pub(crate) fn check_members(&self, members: Args<'_>) -> Result<(), Error> {
         let bytes_max = self.value_bytes_max();
-        if members.iter().all(|member| member.len() <= bytes_max) { Ok(()) } else { Err(Invalid::ValueTooLarge.into()) }
+        if members.iter().all(|member| member.len() <= bytes_max) {
+            Ok(())
+        } else {
+            Err(Error::within(bytes_max)(Invalid::ValueTooLarge))
+        }
     }
 
     /// The maximum size of one reply, in bytes.

@@ -7,7 +7,6 @@ use std::future::ready;
 
 use axum::response::Response;
 use futures_util::future::{BoxFuture, Either};
-use service::admission::addresses::Client;
 use state::ids::Keyspace;
 
 use crate::{App, KnownCall, error::Error, handlers::kv};
@@ -15,7 +14,6 @@ use crate::{App, KnownCall, error::Error, handlers::kv};
 type Handling<'a> = BoxFuture<'a, Result<Response, Error>>;
 type OpenFn = dyn Fn(&App) -> Handling<'_> + Send + Sync;
 type BoxedFn = dyn Fn(KnownCall<'_>) -> Handling<'_> + Send + Sync;
-type CommandsFn = dyn Fn(KnownCall<'_>, Client) -> Handling<'_> + Send + Sync;
 
 /// The function that serves a route.
 pub(crate) enum Handler {
@@ -24,7 +22,7 @@ pub(crate) enum Handler {
     /// A function that awaits nothing.
     Immediate(fn(&KnownCall<'_>) -> Result<Response, Error>),
     Boxed(Box<BoxedFn>),
-    Commands(Box<CommandsFn>),
+    Commands(Box<BoxedFn>),
     Open(Box<OpenFn>),
 }
 
@@ -35,7 +33,7 @@ pub(crate) fn handler(serve: impl Fn(KnownCall<'_>) -> Handling<'_> + Send + Syn
 
 impl Handler {
     /// A handler of Redis commands. Their executor takes a rate token for each, and errors have the form of replies.
-    pub(crate) fn commands(serve: impl Fn(KnownCall<'_>, Client) -> Handling<'_> + Send + Sync + 'static) -> Self {
+    pub(crate) fn commands(serve: impl Fn(KnownCall<'_>) -> Handling<'_> + Send + Sync + 'static) -> Self {
         Self::Commands(Box::new(serve))
     }
 
@@ -54,16 +52,11 @@ impl Handler {
     }
 
     /// Serves an authorized request. This is not an `async fn`, which would store `call` twice.
-    pub(crate) fn call<'a>(
-        &self,
-        call: KnownCall<'a>,
-        client: Client,
-    ) -> impl Future<Output = Result<Response, Error>> + use<'a> {
+    pub(crate) fn call<'a>(&self, call: KnownCall<'a>) -> impl Future<Output = Result<Response, Error>> + use<'a> {
         let boxed = match self {
             Self::Get(store) => return Either::Left(kv::get(call, *store)),
             Self::Immediate(serve) => return Either::Right(Either::Left(ready(serve(&call)))),
-            Self::Boxed(serve) => serve(call),
-            Self::Commands(serve) => serve(call, client),
+            Self::Boxed(serve) | Self::Commands(serve) => serve(call),
             Self::Open(serve) => serve(call.call.app),
         };
         Either::Right(Either::Right(boxed))

@@ -108,6 +108,10 @@ fn describe_service(error: &service::Error) -> Described {
             Code::Overloaded,
             format!("{OVERLOADED}. The node, or this API key's share of it, has reached {}", resource.limit()),
         ),
+        service::Error::TooLarge(text) => {
+            let (first, rest) = text.split_at(1);
+            Described::new(Reason::RequestTooLarge, first.to_uppercase() + rest)
+        }
         service::Error::ConnectionLimit(max) => Described::new(
             Code::Overloaded,
             format!("This API key may have {max} connections on each node; close one, or have its limit raised"),

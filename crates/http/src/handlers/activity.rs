@@ -15,7 +15,7 @@ const ITEMS_DEFAULT: u64 = 100;
 
 /// `GET /activity`.
 pub(crate) async fn own(call: KnownCall<'_>) -> Result<Response, Error> {
-    report(Viewer::own(&call.known), call).await
+    report(own_viewer(&call), call).await
 }
 
 /// `GET /admin/insight/activity`.
@@ -31,13 +31,17 @@ pub(crate) async fn admin(call: KnownCall<'_>) -> Result<Response, Error> {
 /// `POST /connections/kill`.
 pub(crate) async fn kill_own(mut call: KnownCall<'_>) -> Result<Response, Error> {
     let ids = ids(&mut call).await?;
-    Ok(json(&call.call.app.service.kill(&call.known, Viewer::own(&call.known), ids).await?))
+    Ok(json(&call.call.app.service.kill(&call.known, own_viewer(&call), ids).await?))
 }
 
 /// `POST /admin/connections/kill`.
 pub(crate) async fn kill_any(mut call: KnownCall<'_>) -> Result<Response, Error> {
     let ids = ids(&mut call).await?;
     Ok(json(&call.call.app.service.kill(&call.known, Viewer::operator(&call.known, None), ids).await?))
+}
+
+fn own_viewer(call: &KnownCall<'_>) -> Viewer {
+    Viewer::own(&call.known).over_http(call.call.origin.connection.id)
 }
 
 async fn report(viewer: Viewer, call: KnownCall<'_>) -> Result<Response, Error> {

@@ -2,7 +2,7 @@
 
 use api::{many::Cleared, write::Clear};
 use axum::response::Response;
-use service::{Consistency, ledger::Held, permit};
+use service::{Consistency, audit::Delete, ledger::Held, permit};
 use state::ids::Keyspace;
 
 use super::{
@@ -39,6 +39,7 @@ pub(crate) async fn clear(mut call: KnownCall<'_>, keyspace: Keyspace) -> Result
     if step.writes.is_empty() {
         return Ok(json(&Cleared::new(0, true, revision)));
     }
+    app.service.log_delete(&call.known, *call.call.client, Delete::Clear, keyspace);
     let done = write_many(&mut call, keyspace, step.writes, false).await?;
     let deleted = done.results.iter().flatten().filter(|write| write.changed).count();
     let mut response = json(&Cleared::new(deleted as u64, step.is_last, revision));

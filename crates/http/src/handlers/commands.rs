@@ -8,7 +8,7 @@ use axum::{http::HeaderMap, response::Response};
 use base64::Engine as _;
 use percent_encoding::percent_decode_str;
 use serde_json::{from_str, value::RawValue};
-use service::{Commands, Replies, admission::addresses::Client, ledger::Held};
+use service::{Commands, Replies, ledger::Held};
 use sha2::{Digest, Sha256};
 use state::{
     command::Once,
@@ -28,11 +28,12 @@ use crate::{
 const ELEMENTS_MAX: usize = 4 << 20;
 const SEVERAL: &str = r#"[["SET","a",1],["GET","a"]]"#;
 const NOT_TEXT: &str = "ERR the command was executed, but its reply is not UTF-8: send Upstash-Encoding: base64";
+const TOO_LARGE: &str = "ERR the commands were executed, but their replies need more memory than work_bytes_in_flight_max or \
+                         answer_bytes_in_flight_max leaves to one API key: ask for less at a time";
 
 /// `POST /redis/{0,1}`, and `/pipeline` and `/multi-exec` below it.
 pub(crate) async fn execute(
     mut call: KnownCall<'_>,
-    client: Client,
     database: Keyspace,
     form: CommandsForm,
 ) -> Result<Response, Error> {
@@ -46,18 +47,20 @@ pub(crate) async fn execute(
     };
     let (commands, once) = long_texts::work(text.len(), move || read(&text))?;
     let (caller, is_atomic) = (call.known.clone(), form == CommandsForm::Transaction);
-    let commands = Commands { caller, client, database, commands, is_atomic, is_readonly: false, once };
+    let (client, held) = (*call.call.client, call.call.payload.take_parsed());
+    let commands = Commands { caller, client, database, commands, held, is_atomic, is_readonly: false, once };
     respond(call, commands, form, in_base64).await
 }
 
 /// `GET /redis/{0,1}/COMMAND/ARGUMENT/…`.
-pub(crate) async fn read(call: KnownCall<'_>, client: Client, database: Keyspace) -> Result<Response, Error> {
+pub(crate) async fn read(call: KnownCall<'_>, database: Keyspace) -> Result<Response, Error> {
     let (in_base64, (_, below)) =
         (wants_base64(call.call.headers)?, call.call.uri.path().split_once(path::REDIS).unwrap_or_default());
     // The path goes on with a slash and the number of the database.
     let commands = vec![Ok(below.split('/').skip(2).map(|argument| percent_decode_str(argument).collect()).collect())];
-    let caller = call.known.clone();
-    let commands = Commands { caller, client, database, commands, is_atomic: false, is_readonly: true, once: None };
+    let (caller, client, held) = (call.known.clone(), *call.call.client, Held::default());
+    let commands =
+        Commands { caller, client, database, commands, held, is_atomic: false, is_readonly: true, once: None };
     respond(call, commands, CommandsForm::Single, in_base64).await
 }
 
@@ -68,16 +71,21 @@ async fn respond(
     in_base64: bool,
 ) -> Result<Response, Error> {
     let app = call.call.app;
-    let replies = app.service.execute(commands).await.map_err(|error| match error {
+    let mut replies = app.service.execute(commands).await.map_err(|error| match error {
         // Clients send the request without the header after this status, which the earlier releases give too.
         service::Error::UpgradeUnfinished(laggard) => {
             Error::invalid(format!("Redis commands take no Idempotency-Key yet; nothing was done. {laggard}"))
         }
         error => error.into(),
     })?;
+    // These have the status that they have on other routes. Clients take a 400 to mean that nothing was done.
+    if let Some(refusal) = replies.refusal.take().filter(|_| form != CommandsForm::Pipeline) {
+        return Err(refusal.into());
+    }
     long_texts::work(replies.bytes, || encode(&call, replies, form, in_base64)).map_err(|error| match error {
         // The commands have run, so this must not fail as an overload, which says that nothing was done.
         Error::Service(service::Error::Exhausted(_)) => service::Error::OutcomeUnknown.into(),
+        Error::Service(service::Error::TooLarge(_)) => Error::Command(TOO_LARGE.to_owned()),
         error => error,
     })
 }
@@ -147,14 +155,12 @@ fn bytes(argument: Argument) -> Result<Vec<u8>, &'static str> {
 }
 
 fn encode(call: &KnownCall<'_>, replies: Replies, form: CommandsForm, in_base64: bool) -> Result<Response, Error> {
-    let (Replies { mut each, bytes, elements, refusal }, mut held) = (replies, Held::default());
+    let (Replies { mut each, bytes, elements, .. }, mut held) = (replies, Held::default());
     call.hold(&mut held, 2 * bytes + VALUE_BYTES * elements.min(ELEMENTS_MAX))?;
     let executed = |reply| executed(reply, in_base64);
-    let json = match (form, refusal) {
-        (CommandsForm::Pipeline, _) => return LongJson::array(call, each.map(executed)).respond(),
-        // These have the status that they have on other routes. Clients take a 400 to mean that nothing was done.
-        (_, Some(refusal)) => return Err(refusal.into()),
-        (CommandsForm::Single | CommandsForm::Transaction, None) => match each.next().expect("a command has a reply") {
+    let json = match form {
+        CommandsForm::Pipeline => return LongJson::array(call, each.map(executed)).respond(),
+        CommandsForm::Single | CommandsForm::Transaction => match each.next().expect("a command has a reply") {
             service::Reply::Array(replies) if form == CommandsForm::Transaction => {
                 LongJson::array(call, replies.into_iter().map(executed))
             }

@@ -230,7 +230,10 @@ impl Drop for RequestEvent<'_> {
 fn refusal(code: Reason) -> Option<Refusal> {
     Some(match (code, code.status()) {
         (Reason::Code(Code::DiskQuotaExceeded | Code::MemoryQuotaExceeded), _) => Refusal::QuotaExceeded,
-        (Reason::Code(Code::KeyTooLarge | Code::ValueTooLarge) | Reason::AnswerTooLarge, _) => Refusal::TooLarge,
+        (
+            Reason::Code(Code::KeyTooLarge | Code::ValueTooLarge) | Reason::AnswerTooLarge | Reason::RequestTooLarge,
+            _,
+        ) => Refusal::TooLarge,
         (Reason::Code(Code::Overloaded) | Reason::TooManyWatches, _) => Refusal::Overloaded,
         (Reason::Code(Code::DiskFull | Code::MemoryFull), _) => Refusal::NodeFull,
         (_, 307 | 401 | 404 | 409 | 412 | 421) => return None,

@@ -126,6 +126,11 @@ impl Payload {
         Ok(self.parsed.resize(pool, self.reservation.scope(), bytes)?)
     }
 
+    /// Hands that reservation to the owner of the parsed values.
+    pub(crate) fn take_parsed(&mut self) -> Held {
+        std::mem::take(&mut self.parsed)
+    }
+
     /// The names that the route has ignored, if any.
     pub(crate) fn ignored(&self) -> Option<&Ignored> {
         self.ignored.as_deref()

@@ -18,12 +18,12 @@ use crate::{
 pub(super) fn routes(store: Keyspace) -> Vec<Route> {
     let base = format!("{}/{}", path::REDIS, u8::from(store == Keyspace::Cache));
     let post = |path: &str, form, description: Description| {
-        let handler = Handler::commands(move |call, client| Box::pin(commands::execute(call, client, store, form)));
+        let handler = Handler::commands(move |call| Box::pin(commands::execute(call, store, form)));
         let route = Route::new(Method::POST, format!("{base}{path}"), Tenant, handler);
         route.headers(&[ENCODING, IDEMPOTENCY_KEY]).doc(description.fails(&[422]))
     };
     let several = |text| to(text).takes::<Vec<Vec<Argument>>>().gives::<Vec<Executed>>();
-    let read = Handler::commands(move |call, client| Box::pin(commands::read(call, client, store)));
+    let read = Handler::commands(move |call| Box::pin(commands::read(call, store)));
     vec![
         post("", CommandsForm::Single, to("Execute a Redis command").takes::<Vec<Argument>>().gives::<Executed>()),
         post(path::PIPELINE, CommandsForm::Pipeline, several("Execute Redis commands in order")),

@@ -8,11 +8,12 @@ use std::{sync::Arc, time::Duration};
 
 use commands::{Args, BULK_KEYS_MIN, delete_time, deletes};
 use executor::{Error, Retry};
-use service::{AnyReader, Consistency, ledger::Held};
+use service::{AnyReader, Consistency, audit::Delete, ledger::Held};
 use state::{
     applied::FEATURE_LEVEL_COLLECTIONS,
     bounds::{DELETE_KEY_BYTES_MAX, DELETE_KEYS_MAX},
     command::{Atomic, Mode, Write},
+    ids::Keyspace,
     kv::{Page, PageStart},
 };
 use tokio::time::Instant;
@@ -75,6 +76,7 @@ impl Pipeline<'_> {
     pub(super) async fn flush(&mut self) -> Result<(), Error> {
         self.await_earlier().await?;
         self.views.clear();
+        self.log_flush(self.session.database);
         match self.redis.service.await_level(FEATURE_LEVEL_COLLECTIONS, self.budget.deadline()).await {
             Ok(()) if self.flush_at_once().await.map_err(|error| unfinished(error, false))? => {}
             Ok(()) | Err(service::Error::UpgradeUnfinished(_)) => self.flush_in_steps().await?,
@@ -82,6 +84,12 @@ impl Pipeline<'_> {
         }
         self.reply().simple("OK");
         Ok(())
+    }
+
+    pub(super) fn log_flush(&self, store: Keyspace) {
+        if let Some(known) = &self.session.caller {
+            self.redis.service.log_delete(known, self.client, Delete::Flush, store);
+        }
     }
 
     /// Deletes all keys atomically. Returns false, with nothing done, if they are too many.

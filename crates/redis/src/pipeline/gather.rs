@@ -304,6 +304,7 @@ impl Pipeline<'_> {
     ) -> Result<(), Error> {
         self.views.clear();
         let mut all = Request::new(steps, self.session.database, self.session.version, load);
+        all.held_bytes = self.session.request_bytes;
         // Messages alone go through the Cache's log, which waits for no disk.
         if progress.is_none() && all.steps.iter().all(|step| matches!(step, Step::Single(Part::Publish(..)))) {
             all.store = Keyspace::Cache;
@@ -375,7 +376,8 @@ impl Pipeline<'_> {
 
     /// Takes over all of a response but its replies.
     pub(super) fn count_response(&mut self, response: Response) {
-        let Response { selected, errors, hits, misses, reserved, .. } = response;
+        let Response { selected, errors, hits, misses, reserved, flushed, .. } = response;
+        flushed.into_iter().for_each(|store| self.log_flush(store));
         errors.into_iter().for_each(|refusal| self.count_error(refusal));
         self.unread.extend(reserved);
         self.session.database = selected.unwrap_or(self.session.database);

@@ -45,11 +45,15 @@ impl Pipeline<'_> {
 
     pub(super) async fn log_in(&mut self, key: &[u8]) -> Result<Login, Error> {
         self.redis.service.addresses.take(self.client, Class::System)?;
-        let key = std::str::from_utf8(key).map_err(|_| Error::WrongPass)?;
-        let (caller, moved) = match self.authenticate(key).await {
-            Ok(caller) => (caller, None),
-            Err(error) => self.moved(key).map(|moved| (moved.caller.clone(), Some(Box::new(moved)))).ok_or(error)?,
+        let key = &String::from_utf8_lossy(key);
+        let found = match self.authenticate(key).await {
+            Ok(caller) => Ok((caller, None)),
+            Err(error) => self.moved(key).map(|moved| (moved.caller.clone(), Some(Box::new(moved)))).ok_or(error),
         };
+        if matches!(found, Err(Error::WrongPass)) {
+            self.redis.service.log_invalid_key(self.client, "redis");
+        }
+        let (caller, moved) = found?;
         if self.session.subscriptions.as_ref().is_some_and(|subscriptions| subscriptions.scope() != caller.scope()) {
             let text =
                 "this API key has another scope than the subscriptions: unsubscribe first, and turn tracking off";

@@ -165,7 +165,7 @@ impl Pipeline<'_> {
             let command = Command::parse(&args)?;
             self.track(&command);
             let part = match self.part_or_reply(&command).await {
-                Err(error) if error.fails_alone() => error.to_part(),
+                Err(error) if error.spares_transaction() => error.to_part(),
                 part => part?,
             };
             if let Part::Answered(reply) = &part {

@@ -93,7 +93,7 @@ impl Pipeline<'_> {
             Op::Delete(names) if !is_atomic && !fits_one_entry(names) => Planned::Bulk(Some(names)),
             Op::Flush if !is_atomic && !self.may_flush_in_transaction()? => Planned::Bulk(None),
             _ => Planned::Part(match self.part_or_reply(command).await {
-                Err(error) if error.fails_alone() => self.refused(&error),
+                Err(error) if error.spares_transaction() || (error.fails_alone() && !is_atomic) => self.refused(&error),
                 part => part?,
             }),
         })

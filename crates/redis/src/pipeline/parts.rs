@@ -43,7 +43,7 @@ impl Pipeline<'_> {
             Found::New(source) => source,
         };
         let (executor, held) = (&*self.redis.executor, RefCell::default());
-        let allowance = executor.allowance(self.caller()?, &held);
+        let allowance = executor.allowance(self.caller()?, &held, self.session.request_bytes);
         // The compiler has no checkpoints.
         fair::apart(|| source.compile(executor, scope, &deadlines::work(self.budget.deadline(), None, &allowance)))?;
         Ok(source)

@@ -98,7 +98,7 @@ impl Pipeline<'_> {
         let Self { redis, session, views, out, .. } = self;
         let (known, start) = (session.caller.as_ref().ok_or(Error::NoAuth)?, out.len());
         let held = RefCell::default();
-        let allowance = redis.executor.allowance(known, &held);
+        let allowance = redis.executor.allowance(known, &held, session.request_bytes);
         let work = deadlines::work(self.budget.deadline(), Some(deadlines::READ_OVERTIME), &allowance);
         let context = Context::for_reading(&*redis.executor, views, &known.caller, &work);
         let mut transaction = Transaction::new(context, session.database);

@@ -86,13 +86,18 @@ impl Pipeline<'_> {
     /// Tracks the keys that a command is about to read, and invalidates those that it is about to write.
     pub(super) fn track(&mut self, command: &Command<'_>) {
         let Some(tracked) = self.session.subscriptions.as_mut().and_then(|it| it.tracked.as_mut()) else { return };
+        // A script may name keys that its caller has no right to.
+        let may_read = |key| self.session.caller.as_ref().is_some_and(|known| known.caller.rights.may_read(key));
         if matches!(command.op, Op::Flush) {
             tracked.flush();
         }
         for (key, is_written) in fair::paced(command.keys()) {
             if is_written {
                 tracked.invalidate(key);
-            } else if self.session.caches && (command.spec.is_readonly() || matches!(command.op, Op::Eval(_))) {
+            } else if self.session.caches
+                && (command.spec.is_readonly() || matches!(command.op, Op::Eval(_)))
+                && may_read(key)
+            {
                 tracked.add(key);
                 // The relay may have passed a change that an earlier view does not show.
                 self.views.clear();

@@ -3,7 +3,7 @@
 //! The syntax is that of `tracing_subscriber`. Its parser treats any word that is not a level as a module name, so a
 //! misspelled level would silence the whole log, including errors. This parser refuses such a word.
 
-use http::AUDIT;
+use service::audit::AUDIT;
 use tracing_subscriber::{EnvFilter, filter::LevelFilter};
 
 /// openraft's log is off unless a directive names it. It reports harmless events as errors, such as a membership change

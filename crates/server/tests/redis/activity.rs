@@ -136,6 +136,68 @@ fn data_reaches_only_those_who_may_read_it_and_never_the_log() {
     assert!(!std::fs::read_to_string(log).unwrap().contains("Hushed"));
 }
 
+#[test]
+fn a_secret_is_recorded_nowhere_wherever_it_is_sent() {
+    let dir = tempdir().unwrap();
+    let log = dir.path().join("log");
+    let server = Server::start_with_log(&dir.path().join("data"), &log, &LOGS_ALL);
+    let key = server.create_key("shop");
+    let (mut redis, mut http) = (Redis::login(&server, &key), server.client(&key));
+    for secret in [&key, &server.root_key, "redis://:hunter2hunter2@db"] {
+        let late = "x ".repeat(40) + secret;
+        for command in ["GET @", "SET @ @ @", "CLIENT @", "CLIENT SETNAME @", "CLIENT SETINFO LIB-NAME @", "EVAL @ 0"] {
+            redis.pipeline(&[command.replace('@', secret)]);
+        }
+        redis.ask(&["SET", "k", &late.repeat(3)]);
+        redis.pipeline(&vec![format!("GET {secret}"); 1_000]);
+        http.get(&format!("/vs/iterate?limit={secret}"));
+        http.request_with("GET", "/vs?key=k", &format!("X-Request-Id: {secret}\r\n"), b"");
+        http.post("/redis/0", json!(["EXPIRE", "k", "1", secret]));
+        redis.pipeline(&["CONFIG SET requirepass hunter2hunter2", "CONFIG SET maxmemory 1 MasterAuth hunter2hunter2"]);
+
+        let seen = redis.pipeline(&["SLOWLOG GET -1", "CLIENT LIST"]).concat() + http.get("/activity").text();
+        assert!(
+            seen.contains("requirepass (redacted)") && seen.contains("name=") && !seen.contains("hunter2"),
+            "{seen}"
+        );
+        assert!(!seen.contains(&secret[5..15]), "{seen}");
+    }
+    http.request_with("GET", "/vs?key=k", "X-Request-Id: the-last\r\n", b"");
+    let logged = wait_for("the log", || std::fs::read_to_string(&log).ok().filter(|text| text.contains("the-last")));
+    assert!([&key[5..15], &server.root_key[5..15], "hunter2"].iter().all(|secret| !logged.contains(secret)));
+}
+
+#[test]
+fn visitors_with_a_public_alias_neither_see_nor_close_each_other() {
+    let cluster = start_with("slow_request_ms = 0\n");
+    let owner = cluster.create_key(0, "site").0;
+    for (rights, is_public) in [(json!({"read": ["flags/"]}), true), (json!({"write": ["flags/"]}), false)] {
+        let alias = cluster.client(0, &owner).post("/alias/grant", rights).json()["alias"].take();
+        let alias = alias.as_str().unwrap();
+        let _others = [0, 1].map(|node| {
+            let mut other = cluster.client(node, alias);
+            assert_eq!(other.get("/vs?key=secret").status, 403);
+            other
+        });
+        let (mut worker, mut visitor) = (cluster.redis(1, alias, 0), cluster.client(0, alias));
+        worker.ask(&["GET", "secret"]);
+        let seen =
+            wait_for("all nodes", || Some(visitor.get("/activity").json()).filter(|it| it["nodes_answered"] == 3));
+        let protocols = seen["connections"].as_array().unwrap().iter().map(|it| &it["protocol"]);
+        assert_eq!(protocols.filter(|it| *it == "http").count(), if is_public { 1 } else { 3 }, "{seen}");
+        assert_eq!(seen["connection_count"], if is_public { 2 } else { 4 });
+        for list in ["slow", "refusals"] {
+            assert_eq!(item(&seen, list, "GET /vs")["sender"]["address"] == "", is_public);
+            assert_ne!(item(&seen, list, "get")["sender"]["address"], "");
+        }
+        let all = cluster.client(0, &owner).get("/activity").json();
+        let others = all["connections"].as_array().unwrap().iter().filter(|it| it["command"] == "GET /vs");
+        let ids = Vec::from_iter(others.map(|it| &it["id"]));
+        assert!(ids.len() >= 2, "{all}");
+        assert_eq!(visitor.post("/connections/kill", json!({"ids": ids})).json()["killed"] == 0, is_public);
+    }
+}
+
 /// Opens connections in several states, and returns what generated filters list and close.
 fn filter_connections<S: Read + Write>(connect: impl Fn() -> Redis<S>) -> Vec<String> {
     const FILTERS: [&[&str]; 7] = [

@@ -133,5 +133,5 @@ fn a_delete_with_an_invalid_key_deletes_nothing_in_a_transaction() {
     let server = Server::start(dir.path());
     let mut redis = Redis::login(&server, &server.root_key);
     let replies = redis.pipeline(&["SET a 1", "MULTI", "DEL a ", "EXEC", "GET a"]);
-    assert_eq!(replies[3..], ["[-ERR Key is empty]", "1"]);
+    assert_eq!(replies[3..], ["-ERR Key is empty; nothing was done", "1"]);
 }

@@ -4,6 +4,7 @@
 #![allow(clippy::disallowed_methods, reason = "tests have real threads, and settings of their own")]
 
 mod activity;
+mod audit;
 mod batches;
 mod bounds;
 mod callers;
@@ -29,5 +30,6 @@ mod streams;
 mod tracking;
 mod transcripts;
 mod trimming;
+mod whole;
 
 use insidb_harness::{self as harness, redis as client};

@@ -1,11 +1,13 @@
 //! `CLIENT TRACKING`: which reads are tracked, and that a client is never left with a stale value in silence.
 
+use serde_json::json;
 use tempfile::tempdir;
 
 use crate::{
     batches::start,
     client::{Redis, meanwhile},
     harness::{Server, wait_for},
+    rights::grant,
 };
 
 fn tracking(mut redis: Redis, mode: &str) -> Redis {
@@ -38,6 +40,17 @@ fn the_mode_decides_which_reads_are_invalidated_once() {
     let mut client = tracking(Redis::login(&server, &key), "");
     assert_eq!(client.pipeline(&["GET a", "FLUSHDB"]), ["1", "OK"]);
     assert_eq!(client.read().unwrap(), "[invalidate nil]");
+}
+
+#[test]
+fn an_alias_hears_nothing_of_keys_that_it_only_names() {
+    let dir = tempdir().unwrap();
+    let server = Server::start(dir.path());
+    let key = server.create_key("tenant");
+    let mut client = tracking(Redis::login(&server, &grant(&server, &key, &json!({"read": ["open"]}))), "");
+    client.pipeline(&["GET a", "EVAL_RO return 1 b", "MULTI", "EVAL return 2 c open", "EXEC"]);
+    Redis::login(&server, &key).pipeline(&["SET a 1", "SET b 1", "SET c 1", "SET open 1"]);
+    assert_eq!(client.read().unwrap(), "[invalidate [open]]");
 }
 
 #[test]

@@ -1,11 +1,11 @@
 //! Does a task with one journal. This is the only place where keys and arguments leave a journal.
 
-use std::hash::BuildHasher;
+use std::{hash::BuildHasher, net::SocketAddr};
 
 use api::activity::{Activity, BusyKey, CommandStats, Connection, ConnectionGroup, Sender};
-use state::ids::Keyspace;
+use state::ids::{Keyspace, ScopeId};
 
-use super::{Task, Topic};
+use super::{Task, Topic, Viewer};
 use crate::journal::{Entries, Journal};
 
 /// A connection that has waited this long for a request counts as idle.
@@ -15,9 +15,10 @@ const IDLE_S: u64 = 10;
 /// which no shortened key has.
 const HIDDEN_BYTES: usize = 129;
 
-pub(super) fn perform(task: &Task, journal: &Journal, node: &str, may_read: bool) -> Activity {
+pub(super) fn perform(task: &Task, viewer: &Viewer, (scope, journal): (ScopeId, &Journal), node: &str) -> Activity {
     let mut report = Activity::default();
-    let open = || journal.connections().into_iter().filter(|connection| !connection.is_closed());
+    let open =
+        || journal.connections().into_iter().filter(|connection| !connection.is_closed() && viewer.sees(connection));
     match task {
         Task::ClearSlowLog => journal.entries().slow.clear(),
         Task::Kill(ids) => {
@@ -42,10 +43,19 @@ pub(super) fn perform(task: &Task, journal: &Journal, node: &str, may_read: bool
     }
     report.connection_count += report.connections.len() as u64;
     name_senders(&mut report, &journal.owner, node);
-    if !may_read {
+    if !viewer.may_read(scope, journal) {
         hide_data(&mut report);
     }
+    if viewer.is_public() {
+        hide_http_clients(&mut report);
+    }
     report
+}
+
+/// Only the requests of Redis connections are recorded with a port.
+fn hide_http_clients(Activity { slow, refusals, .. }: &mut Activity) {
+    let senders = slow.iter_mut().map(|it| &mut it.sender).chain(refusals.iter_mut().map(|it| &mut it.sender));
+    senders.filter(|sender| sender.address.parse::<SocketAddr>().is_err()).for_each(|sender| sender.address.clear());
 }
 
 fn hide_data(report: &mut Activity) {

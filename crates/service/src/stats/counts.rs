@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     journal::{Journals, Readers},
     ledger::{Resource, ScopeInFlight},
+    throttle::Throttle,
 };
 
 /// The positions of the counters. They are part of a message between nodes.
@@ -93,6 +94,8 @@ pub struct Meter {
     pub in_flight: Arc<ScopeInFlight>,
     pub(crate) journals: Journals,
     pub(crate) readers: Readers,
+    /// Bounds the audit events of its flushes and clears.
+    pub(crate) deletes: Throttle,
     counters: [AtomicU64; COUNTERS],
     /// One bit for each kind of refusal that has occurred in this minute.
     refused: AtomicU32,
@@ -100,8 +103,8 @@ pub struct Meter {
 
 impl Meter {
     pub(super) fn new(share: fair::Share) -> Self {
-        let (in_flight, journals, readers, counters, refused) = Default::default();
-        Self { share: Arc::new(share), in_flight, journals, readers, counters, refused }
+        let (in_flight, journals, readers, deletes, counters, refused) = Default::default();
+        Self { share: Arc::new(share), in_flight, journals, readers, deletes, counters, refused }
     }
 
     pub(crate) fn holdings(&self) -> Holdings {

@@ -1,5 +1,6 @@
 // The everyday jobs by name. Each gets a URL and a prefix for its keys, and throws when a result is wrong.
 
+import * as bullmq from "./bullmq.mjs";
 import * as express from "./express.mjs";
 import * as ioredis from "./ioredis.mjs";
 import * as nodeRedis from "./node-redis.mjs";
@@ -22,4 +23,5 @@ export const JOBS = {
   "redlock-5": redlock.version5,
   "rate-limiter-flexible-ioredis": rateLimiterFlexible.withIoredis,
   "rate-limiter-flexible-node-redis": rateLimiterFlexible.withNodeRedis,
+  "bullmq-large-result": bullmq.largeResult,
 };
