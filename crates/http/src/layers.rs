@@ -155,10 +155,11 @@ async fn admit_and_operate<'a>(
     } else {
         app.service.callers.authenticate_without_lease(key)
     };
-    if matches!(known, Err(service::Error::Unauthorized)) && listener == Listener::Public {
-        app.service.log_invalid_key(client, "http");
-    }
-    let known = known?;
+    let known = known.inspect_err(|error| {
+        if matches!(error, service::Error::Unauthorized) && listener == Listener::Public {
+            app.service.log_invalid_key(client, "http");
+        }
+    })?;
     event.note_caller(&known, route, (origin, client));
     authorize(route.permission, known.kind)?;
     if let (Some(slot), Some(scope_in_flight)) = (&mut slot, known.scope_in_flight()) {

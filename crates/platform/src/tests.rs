@@ -31,7 +31,7 @@ fn is_apart() -> bool {
 macro_rules! tests_of {
     ($side:ident) => {
         mod $side {
-            use super::*;
+            use crate::tests::*;
             use crate::$side::*;
 
             #[test]

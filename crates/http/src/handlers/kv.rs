@@ -34,16 +34,19 @@ static TTL_MS: HeaderName = HeaderName::from_static(header::TTL_MS);
 static STALENESS_MS: HeaderName = HeaderName::from_static(header::STALENESS_MS);
 
 /// Handles a get whose key is in the URL.
-pub(crate) async fn get(mut call: KnownCall<'_>, keyspace: Keyspace) -> Result<Response, Error> {
-    // The query is dropped before the `await`, which keeps the future of every request small.
-    let (key, consistency) = {
-        let query = call.call.query()?;
-        (call.call.key(query.bytes("key")?.ok_or_else(missing_key)?)?, consistency(&query)?)
-    };
-    let found = find(&mut call, keyspace, consistency, &key).await?;
-    match if_not_modified(&call, &found)? {
-        Some(response) => Ok(response),
-        None => respond(call.call.app, call.scope_in_flight(), found).await,
+#[expect(clippy::manual_async_fn, reason = "an `async fn` stores `call` twice, in the future of every request")]
+pub(crate) fn get(mut call: KnownCall<'_>, keyspace: Keyspace) -> impl Future<Output = Result<Response, Error>> {
+    async move {
+        // The query is dropped before the `await`, which keeps the future of every request small.
+        let (key, consistency) = {
+            let query = call.call.query()?;
+            (call.call.key(query.bytes("key")?.ok_or_else(missing_key)?)?, consistency(&query)?)
+        };
+        let found = find(&mut call, keyspace, consistency, &key).await?;
+        match if_not_modified(&call, &found)? {
+            Some(response) => Ok(response),
+            None => respond(call.call.app, call.scope_in_flight(), found).await,
+        }
     }
 }
 
