@@ -185,7 +185,10 @@ pub(crate) fn channels(args: Args<'_>) -> Result<Local<'_>, Error> {
 
 /// Accepts only printable ASCII without spaces, because `CLIENT INFO` separates its fields with spaces.
 fn plain_text<'a>(text: &'a [u8], what: &str) -> Result<&'a str, Error> {
-    let is_plain = text.len() <= NAME_BYTES_MAX && text.iter().all(u8::is_ascii_graphic);
+    if text.len() > NAME_BYTES_MAX {
+        return Err(Error::of(ErrorKind::TooLarge, format!("{what} may have at most {NAME_BYTES_MAX} bytes")));
+    }
+    let is_plain = text.iter().all(u8::is_ascii_graphic);
     let text = str::from_utf8(text).ok().filter(|_| is_plain);
     text.ok_or_else(|| Error::invalid(format!("{what} cannot contain spaces, newlines or special characters.")))
 }

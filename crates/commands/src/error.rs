@@ -27,7 +27,7 @@ pub enum ErrorKind {
     Invalid,
     /// A key, a value, the command or its reply exceeds a bound that Redis does not have.
     TooLarge,
-    /// Redis would execute the command, but InsiDB has no such key, channel or database.
+    /// Redis would execute the command, but InsiDB has no such key, channel or database, or no such command for scripts.
     Unsupported,
     /// An unknown command that clients send when they connect, to learn what the server supports.
     Probe,
@@ -81,6 +81,9 @@ impl ErrorKind {
     }
 }
 
+const TOO_MUCH: &str = "too many keys or bytes for one command or transaction: send several. The limits are 10000 keys and three \
+                        times max_value_size; nothing was done";
+
 #[expect(missing_docs, reason = "the texts say it")]
 impl Error {
     pub const SYNTAX: Self = Self::text("syntax error");
@@ -90,10 +93,9 @@ impl Error {
     pub const OVERFLOW: Self = Self::text("increment or decrement would overflow");
     pub const NO_SUCH_KEY: Self = Self::text("no such key");
     pub const REPLY_TOO_LARGE: Self = Self::too_large("the reply would be over 16 MiB: ask for less at a time");
-    pub const TOO_MUCH_AT_ONCE: Self =
-        Self::too_large("too many keys or bytes for one command or transaction: send several");
+    pub const TOO_MUCH_AT_ONCE: Self = Self::too_large(TOO_MUCH);
     pub const TWO_DATABASES: Self =
-        Self::text("a transaction writes to one database, and watches keys of that one only");
+        Self::text("a transaction writes to one database, and watches keys of that one only; nothing was done");
     pub const WRONG_TYPE: Self =
         Self::new(ErrorKind::WrongType, "Operation against a key holding the wrong kind of value");
     pub const NOT_PERMITTED: Self =
@@ -113,8 +115,7 @@ impl Error {
         "too many keys: a transaction or script deletes at most 100000, with 16 MiB of names; nothing was done. \
          DEL and FLUSHDB on their own delete more",
     );
-    pub const TRANSACTION_TOO_LARGE: Self =
-        Self::stopped("too many keys or bytes for one command or transaction: send several");
+    pub const TRANSACTION_TOO_LARGE: Self = Self::stopped(TOO_MUCH);
     pub const SCRIPT_TOO_LONG: Self = Self::stopped("the script took too long and was stopped; nothing was done");
     pub const SCRIPT_TOO_LARGE: Self =
         Self::stopped("the script took too much memory and was stopped; nothing was done");

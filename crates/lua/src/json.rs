@@ -5,7 +5,7 @@
 
 use mlua::{MultiValue, Value};
 
-use super::host::{Arguments, Function, Result, c_string};
+use super::host::{Arguments, Failure, Function, Result, c_string};
 
 mod decode;
 mod encode;
@@ -61,6 +61,12 @@ const SPARSE_CONVERT: Setting = Setting { index: 7, default: OFF, range: SWITCH 
 const SPARSE_RATIO: Setting = Setting { index: 8, default: 2, range: Range::Integers(0, i32::MAX) };
 const SPARSE_SAFE: Setting = Setting { index: 9, default: 10, range: Range::Integers(0, i32::MAX) };
 
+/// Refuses a depth that only a raised setting allows.
+fn check_depth(args: &Arguments<'_>, depth: usize) -> Result<()> {
+    const TOO_DEEP: &str = "excessive nesting: the limit of cjson is 1000 levels";
+    if depth <= DEPTH_MAX { Ok(()) } else { Err(Failure::library(args.limits.refuse(TOO_DEEP))) }
+}
+
 impl Setting {
     fn get(self, args: &Arguments<'_>) -> Result<i32> {
         let value: Option<i32> = args.state.as_ref().expect("cjson has a state").raw_get(self.index)?;
@@ -68,7 +74,7 @@ impl Setting {
     }
 
     fn get_depth(self, args: &Arguments<'_>) -> Result<usize> {
-        Ok(DEPTH_MAX.min(self.get(args)?.unsigned_abs() as usize))
+        Ok(self.get(args)?.unsigned_abs() as usize)
     }
 
     /// Sets the setting to the argument at `position`, unless that argument is nil.

@@ -123,7 +123,7 @@ fn unpack(args: &Arguments<'_>, limit: i64, offset: i64) -> Result<MultiValue> {
     let mut values = MultiValue::new();
     while !unpacker.rest.is_empty() && (is_all || values.len() < limit as usize) {
         if values.len() == RESULTS_MAX {
-            let text = "too many return values at once; use unpack_one or unpack_limit instead.";
+            let text = "too many return values at once; use unpack_one or unpack_limit instead. The limit is 5000";
             return Err(Failure::library(args.limits.refuse(text)));
         }
         values.push_back(unpacker.value(0)?);
@@ -153,7 +153,9 @@ impl<'a> Unpacker<'a> {
     fn value(&mut self, depth: usize) -> Result<Value> {
         self.args.limits.check()?;
         if depth > UNPACK_DEPTH_MAX {
-            return Err(Failure::library(self.args.limits.refuse("The input is nested too deeply.")));
+            return Err(Failure::library(
+                self.args.limits.refuse("The input is nested too deeply: the limit is 200 levels"),
+            ));
         }
         let tag = self.take(1)?[0];
         let length = match tag {

@@ -91,7 +91,9 @@ impl<'a> Matcher<'a> {
     /// Matches the pattern from its offset `at` against the text from its offset `start`. Returns the end of the match.
     fn matches(&mut self, start: usize, at: usize) -> Result<Option<usize>> {
         if self.depth == DEPTH_MAX {
-            return Err(Failure::library(self.limits.refuse("pattern too complex")));
+            return Err(Failure::library(
+                self.limits.refuse("pattern too complex: the limit is about 200 repetitions and parentheses"),
+            ));
         }
         self.depth += 1;
         let end = self.match_items(start, at);

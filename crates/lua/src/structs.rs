@@ -149,7 +149,9 @@ fn unpack(args: &Arguments<'_>) -> Result<MultiValue> {
         let field = take(bytes)?;
         match letter {
             _ if values.len() == RESULTS_MAX => {
-                return Err(Failure::library(args.limits.refuse("stack overflow (too many results)")));
+                return Err(Failure::library(
+                    args.limits.refuse("stack overflow (too many results): the limit is 5000"),
+                ));
             }
             b'x' => {}
             b'c' => {

@@ -30,6 +30,7 @@ pub fn redact(text: &str) -> Cow<'_, str> {
 pub fn redact_bytes(text: &[u8]) -> Cow<'_, [u8]> {
     let mut secrets = Vec::from_iter(long_words(text).filter_map(|word| key_in(text, word)));
     secrets.extend(memchr_iter(b'@', text).filter_map(|at| password_before(text, at)));
+    secrets.extend(memchr_iter(b'=', text).filter_map(|at| password_after(text, at)));
     if secrets.is_empty() {
         return text.into();
     }
@@ -72,7 +73,7 @@ fn key_in(text: &[u8], Range { start, end }: Range<usize>) -> Option<Range<usize
 /// The password in `scheme://user:password@` or `scheme://password@`, given the position of the `@`.
 fn password_before(text: &[u8], at: usize) -> Option<Range<usize>> {
     let before = &text[at.saturating_sub(CREDENTIALS_BYTES_MAX)..at];
-    let url = before.rsplit(|byte| byte.is_ascii_whitespace() || b"\"'`".contains(byte)).next()?;
+    let url = before.rsplit(ends_url).next()?;
     let credentials = &url[memmem::rfind(url, b"://")? + b"://".len()..];
     let mut segments = credentials.split(|byte| *byte == b'/');
     let first = segments.next()?;
@@ -83,6 +84,17 @@ fn password_before(text: &[u8], at: usize) -> Option<Range<usize>> {
     // Messages show the syntax as `redis://[[USER:]PASSWORD@]HOST`.
     let is_syntax = credentials.starts_with(b"[");
     Some(at - credentials.len() + password.unwrap_or(0)..at).filter(|it| !it.is_empty() && !is_in_path && !is_syntax)
+}
+
+/// The value of a URL's parameter `password`, given the position of the `=`.
+fn password_after(text: &[u8], at: usize) -> Option<Range<usize>> {
+    text[..at].strip_suffix(b"password").filter(|before| matches!(before.last(), Some(b'?' | b'&')))?;
+    let password = text[at + 1..].split(|byte| *byte == b'&' || ends_url(byte)).next()?;
+    (!password.is_empty()).then(|| at + 1..at + 1 + password.len())
+}
+
+fn ends_url(byte: &u8) -> bool {
+    byte.is_ascii_whitespace() || b"\"'`".contains(byte)
 }
 
 #[cfg(test)]
@@ -107,6 +119,7 @@ mod tests {
     fn a_url_loses_only_its_password() {
         for (url, expected) in [
             ("`redis://user:hünter2@host:1/0`", "`redis://user:(redacted)@host:1/0`"),
+            ("redis://host?db=1&password=a=b&c", "redis://host?db=1&password=(redacted)&c"),
             ("redis://hunter2@host", "redis://(redacted)@host"),
             ("rediss://:a/b@c@host, me@host", "rediss://:(redacted)@host, me@host"),
             ("http://a:1,http://b:c@d", "http://a:1,http://b:(redacted)@d"),

@@ -94,6 +94,15 @@ pub(super) async fn run(command: Command, source: Admin, session: &mut Session) 
     let target = Cluster { role: "target", admin, id: source.id.clone() };
     let standing = Standing::find(&target, &here, &there, command.abort).await?;
     let is_restored = standing == Standing::Restored;
+    if is_restored && relay.is_none() && !here.relay_urls.is_empty() {
+        let message =
+            format!("the target was restored, but Redis clients are relayed to {}", here.relay_urls.join(","));
+        return Err(stopped(
+            message,
+            "name the restored cluster's Redis ports with --to-redis-url. Nothing was changed",
+            Exit::Usage,
+        ));
+    }
     let admits = here.state != Some(MoveState::Moved) || relay.is_some() || is_restored;
     if admits {
         standing::check_no_later_move(&here, &there)?;

@@ -61,19 +61,21 @@ impl Spec {
     pub(super) fn find_for_script(args: Args<'_>) -> Result<&'static Self, Error> {
         let name = args.first().ok_or(Error::text("Please specify at least one argument for this redis lib call"))?;
         let command = Self::find(args).map_err(|error| match lookup(name) {
-            Some(_) if Self::named(args).is_err() => error,
+            Some(_) if Self::named(args).is_err() => Error { kind: ErrorKind::Unsupported, ..error },
             Some(_) => Error::text("Wrong number of args calling Redis command from script"),
-            None if is_left_out(name) => Error::invalid(format!(
-                "Unknown Redis command called from script: '{}' {ADVICE}",
-                String::from_utf8_lossy(name)
-            )),
+            None if is_left_out(name) => Error::of(
+                ErrorKind::Unsupported,
+                format!("Unknown Redis command called from script: '{}' {ADVICE}", String::from_utf8_lossy(name)),
+            ),
             None => Error::text("Unknown Redis command called from script"),
         })?;
-        if command.flags.contains("noscript") || command.access == Access::Node {
-            Err(Error::text("This Redis command is not allowed from script"))
-        } else {
-            Ok(command)
-        }
+        let kind = match command.access {
+            _ if command.flags.contains("noscript") => ErrorKind::Invalid,
+            // The script may run on another node.
+            Access::Node => ErrorKind::Unsupported,
+            _ => return Ok(command),
+        };
+        Err(Error::new(kind, "This Redis command is not allowed from script"))
     }
 
     fn has_subcommands(&self) -> bool {
@@ -126,12 +128,12 @@ fn not_found(name: &str, text: String) -> Error {
     Error { kind: if PROBES.contains(&name) { ErrorKind::Probe } else { ErrorKind::Invalid }, text: text.into() }
 }
 
-/// Whether Redis has this command for geo, functions, modules, dumps, its cluster, further databases, or the expiry of fields.
+/// Whether Redis has this command, which applications may use and InsiDB lacks.
 fn is_left_out(name: &[u8]) -> bool {
     const NAMES: &str = "module dump restore migrate cluster asking spublish ssubscribe sunsubscribe move swapdb \
         geoadd geodist geohash geopos georadius georadius_ro georadiusbymember \
         georadiusbymember_ro geosearch geosearchstore function fcall fcall_ro hexpire hexpireat hexpiretime hpexpire \
-        hpexpireat hpexpiretime httl hpttl hpersist hgetex hsetex";
+        hpexpireat hpexpiretime httl hpttl hpersist hgetex hgetdel hsetex flushall lcs";
     NAMES.split(' ').any(|known| known.as_bytes().eq_ignore_ascii_case(name))
 }
 

@@ -29,6 +29,7 @@ pub(crate) async fn clear(mut call: KnownCall<'_>, keyspace: Keyspace) -> Result
     let reader = app.service.reader(keyspace, Consistency::Linearizable, call.call.deadline()).await?;
     call.renew_caller()?;
     permit(call.known.caller.rights.may_write(&prefix))?;
+    app.service.log_delete(&call.known, *call.call.client, Delete::Clear, keyspace);
     let scope = call.known.scope();
     let now = reader.revision(scope)?;
     let revision = up_to_revision.map_or(now, |revision| revision.min(now));
@@ -39,7 +40,6 @@ pub(crate) async fn clear(mut call: KnownCall<'_>, keyspace: Keyspace) -> Result
     if step.writes.is_empty() {
         return Ok(json(&Cleared::new(0, true, revision)));
     }
-    app.service.log_delete(&call.known, *call.call.client, Delete::Clear, keyspace);
     let done = write_many(&mut call, keyspace, step.writes, false).await?;
     let deleted = done.results.iter().flatten().filter(|write| write.changed).count();
     let mut response = json(&Cleared::new(deleted as u64, step.is_last, revision));

@@ -3,7 +3,7 @@
 use mlua::{IntoLua, MultiValue, Table, Value};
 
 use super::{
-    DECODE_INVALID_NUMBERS, DECODE_MAX_DEPTH, ON, expect_one_argument,
+    DECODE_INVALID_NUMBERS, DECODE_MAX_DEPTH, ON, check_depth, expect_one_argument,
     tokens::{Token, Tokens},
 };
 use crate::host::{Arguments, Failure, Result};
@@ -77,6 +77,7 @@ impl Decoder<'_> {
                 "Found too many nested data structures ({depth}) at character {position}"
             )));
         }
+        check_depth(self.args, depth)?;
         self.advance()?;
         Ok(self.args.lua.create_table()?)
     }

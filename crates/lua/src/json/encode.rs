@@ -4,7 +4,7 @@ use mlua::{MultiValue, String as Text, Table, Value};
 
 use super::{
     ENCODE_INVALID_NUMBERS, ENCODE_MAX_DEPTH, ENCODE_NUMBER_PRECISION, OFF, ON, SPARSE_CONVERT, SPARSE_RATIO,
-    SPARSE_SAFE, expect_one_argument,
+    SPARSE_SAFE, check_depth, expect_one_argument,
 };
 use crate::{
     host::{Arguments, Failure, Result, type_name},
@@ -138,6 +138,7 @@ impl Encoder<'_> {
         if depth > self.depth_max {
             return Err(Failure::library(format!("Cannot serialise, excessive nesting ({depth})")));
         }
+        check_depth(self.args, depth)?;
         let (mut length, mut count) = (0, 0_i32);
         for pair in table.pairs::<Value, Value>() {
             let index = numbers::of(&pair?.0).filter(|index| *index >= 1.0 && index.floor() == *index);

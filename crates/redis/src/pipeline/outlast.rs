@@ -13,7 +13,6 @@ use std::sync::Arc;
 use commands::{Load, Part, Step};
 use executor::{Error, Progress, Retry};
 use service::OUTAGE_TIME_MAX;
-use state::ids::Keyspace;
 use tokio::time::{Instant, sleep};
 
 use super::{Pipeline, gather::Order, pop::OUTAGE_PAUSE};
@@ -73,7 +72,7 @@ impl Pipeline<'_> {
     /// Whether the connection is [dismissed](crate::dismissal), so that its client goes to another node.
     fn is_leaving(&self) -> bool {
         let service = &self.redis.service;
-        self.can_fail_over() && (*service.stream_signal().borrow() || !service.is_in_touch(Keyspace::Values))
+        self.can_fail_over() && (*service.stream_signal().borrow() || service.sends_clients_away(self.session.database))
     }
 
     /// The end of the attempts in an outage. A client that is leaving need not wait.

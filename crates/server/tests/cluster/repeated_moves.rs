@@ -114,6 +114,9 @@ fn the_relay_follows_a_restored_target_only_if_that_has_the_tenant() {
     }
     assert_eq!(redis.ask(&["GET", "a"]), "later");
     clusters.push(pair.replace_target(restored(&after)));
+    // HTTP clients would go to the copy, and Redis clients to the original.
+    let (exit, printed) = pair.carry("shop", &[], None);
+    assert!(exit == Some(2) && printed.contains("--to-redis-url"), "{printed}");
     assert!(pair.succeed("shop", &["--to-redis-url", &redis_url(&pair, TARGET)]).contains("was restored"));
     // The original still runs, and must lose its clients.
     assert_eq!(redis.read(), None);

@@ -188,9 +188,12 @@ fn visitors_with_a_public_alias_neither_see_nor_close_each_other() {
         assert_eq!(seen["connection_count"], if is_public { 2 } else { 4 });
         for list in ["slow", "refusals"] {
             assert_eq!(item(&seen, list, "GET /vs")["sender"]["address"] == "", is_public);
+            assert_eq!(item(&seen, list, "GET /vs")["arguments"].is_null(), is_public);
             assert_ne!(item(&seen, list, "get")["sender"]["address"], "");
         }
+        visitor.post("/redis/0", json!(["SLOWLOG", "RESET"]));
         let all = cluster.client(0, &owner).get("/activity").json();
+        assert!(!is_public || item(&all, "slow", "GET /vs")["arguments"] == json!(["secret"]));
         let others = all["connections"].as_array().unwrap().iter().filter(|it| it["command"] == "GET /vs");
         let ids = Vec::from_iter(others.map(|it| &it["id"]));
         assert!(ids.len() >= 2, "{all}");

@@ -120,13 +120,10 @@ fn the_heap_and_the_stack_are_bounded() {
         ("return {unpack({}, 1, 1e8)}", "-ERR user_script:1: too many results to unpack"),
         ("return {unpack({}, -2 ^ 31, 2 ^ 31 - 1)}", "-ERR user_script:1: too many results to unpack"),
         ("return select(2, loadstring('\\27Lua', '=code'))", "code:1: unexpected symbol near 'char(27)'"),
-        (
-            "return string.find(string.rep('a', 300), string.rep('a?', 300))",
-            "-ERR pattern too complex; nothing was done",
-        ),
+        ("return string.find(string.rep('a', 300), string.rep('a?', 300))", "-ERR pattern too complex"),
         (
             "cjson.encode_max_depth(1e9) local t = {} t.t = t return cjson.encode(t)",
-            "-ERR user_script:1: Cannot serialise, excessive nesting (1001)",
+            "-ERR excessive nesting: the limit of cjson is 1000 levels",
         ),
         (
             // The deepest JSON on top of the deepest C stack.

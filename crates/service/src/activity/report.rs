@@ -20,7 +20,7 @@ pub(super) fn perform(task: &Task, viewer: &Viewer, (scope, journal): (ScopeId, 
     let open =
         || journal.connections().into_iter().filter(|connection| !connection.is_closed() && viewer.sees(connection));
     match task {
-        Task::ClearSlowLog => journal.entries().slow.clear(),
+        Task::ClearSlowLog => journal.entries().slow.retain(|it| viewer.is_public() && is_http(&it.sender)),
         Task::Kill(ids) => {
             for connection in open().filter(|connection| ids.binary_search(&connection.id).is_ok()) {
                 connection.close();
@@ -53,9 +53,17 @@ pub(super) fn perform(task: &Task, viewer: &Viewer, (scope, journal): (ScopeId, 
 }
 
 /// Only the requests of Redis connections are recorded with a port.
-fn hide_http_clients(Activity { slow, refusals, .. }: &mut Activity) {
-    let senders = slow.iter_mut().map(|it| &mut it.sender).chain(refusals.iter_mut().map(|it| &mut it.sender));
-    senders.filter(|sender| sender.address.parse::<SocketAddr>().is_err()).for_each(|sender| sender.address.clear());
+fn is_http(sender: &Sender) -> bool {
+    sender.address.parse::<SocketAddr>().is_err()
+}
+
+fn hide_http_clients(report: &mut Activity) {
+    for slow in report.slow.iter_mut().filter(|it| is_http(&it.sender)) {
+        (slow.sender.address, slow.arguments) = Default::default();
+    }
+    for refused in report.refusals.iter_mut().filter(|it| is_http(&it.sender)) {
+        (refused.sender.address, refused.arguments, refused.message) = Default::default();
+    }
 }
 
 fn hide_data(report: &mut Activity) {
