@@ -3,7 +3,7 @@ use std::{io, sync::Arc};
 use state::{
     apply::{Payload, StateMachine},
     command::{Batch, Command, Condition, Mode, Write, Writes},
-    ids::{ApiKeyId, Keyspace, Position, ScopeId},
+    ids::{ApiKeyId, Position, ScopeId, Store},
     kv::{Key, Value},
 };
 use storage::MemoryEngine;
@@ -22,7 +22,7 @@ fn head() -> Head {
 type Machine = StateMachine<MemoryEngine>;
 
 fn empty() -> Machine {
-    StateMachine::open(Arc::new(MemoryEngine::new()), Keyspace::Values).unwrap()
+    StateMachine::open(Arc::new(MemoryEngine::new()), Store::Values).unwrap()
 }
 
 /// Returns a state that is larger than one snapshot frame.

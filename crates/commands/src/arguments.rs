@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 use bytes::{Bytes, BytesMut};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use smallvec::SmallVec;
-use state::ids::Keyspace;
+use state::ids::Store;
 
 use crate::error::{Error, ErrorKind};
 
@@ -135,10 +135,10 @@ pub(crate) fn is_flush_mode(args: Args<'_>) -> bool {
 }
 
 /// Parses the number of a database.
-pub(crate) fn database(number: &[u8]) -> Result<Keyspace, Error> {
+pub(crate) fn database(number: &[u8]) -> Result<Store, Error> {
     match integer(number)? {
-        0 => Ok(Keyspace::Values),
-        1 => Ok(Keyspace::Cache),
+        0 => Ok(Store::Values),
+        1 => Ok(Store::Cache),
         // Redis has 16 databases.
         number => Err(Error::new(
             if (2..16).contains(&number) { ErrorKind::Unsupported } else { ErrorKind::Invalid },
@@ -149,9 +149,9 @@ pub(crate) fn database(number: &[u8]) -> Result<Keyspace, Error> {
 }
 
 /// The number by which `SELECT` names a store.
-pub fn database_number(keyspace: Keyspace) -> u8 {
-    match keyspace {
-        Keyspace::Values => 0,
-        Keyspace::Cache => 1,
+pub fn database_number(store: Store) -> u8 {
+    match store {
+        Store::Values => 0,
+        Store::Cache => 1,
     }
 }

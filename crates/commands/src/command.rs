@@ -2,7 +2,7 @@
 
 use resp::reply::Sink;
 use serde::{Deserialize, Serialize};
-use state::{collection::Kind, command::Write, ids::Keyspace, kv::Key, rights::Rights};
+use state::{collection::Kind, command::Write, ids::Store, kv::Key, rights::Rights};
 
 use self::describe::Describe;
 pub use self::spec::Spec;
@@ -86,7 +86,7 @@ pub enum Op<'a> {
     /// `EVAL` and its variants.
     Eval(Eval<'a>),
     /// `SELECT`. A connection remembers that it was refused.
-    Select(Result<Keyspace, Error>),
+    Select(Result<Store, Error>),
     /// `PING`, with its message.
     Ping(Option<&'a [u8]>),
     /// `INFO`, with the names of its sections.

@@ -5,7 +5,7 @@
 //! each of which returns the same cursor and no keys. If the key has been deleted, the scan restarts: it may return
 //! keys twice, but misses none.
 
-use state::ids::{Keyspace, ScopeId};
+use state::ids::{ScopeId, Store};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::fair_cache::FairCache;
@@ -24,7 +24,7 @@ pub(crate) fn leading_to(key: &[u8]) -> u64 {
 
 /// The key of the cursor cache: scope, store and cursor. Two tenants may hold the same cursor number, and must not see
 /// or change each other's position.
-pub(crate) type CursorId = (ScopeId, Keyspace, u64);
+pub(crate) type CursorId = (ScopeId, Store, u64);
 
 /// The cached position of a cursor.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -43,7 +43,7 @@ impl AsRef<[u8]> for Resume {
 }
 
 /// The node's cache of recent cursors.
-pub(crate) struct Cursors(FairCache<(Keyspace, u64), Resume>);
+pub(crate) struct Cursors(FairCache<(Store, u64), Resume>);
 
 impl Default for Cursors {
     fn default() -> Self {

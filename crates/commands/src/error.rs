@@ -4,7 +4,7 @@ use std::{borrow::Cow, fmt};
 
 use state::{
     Fault,
-    ids::{Keyspace, Slot},
+    ids::{Slot, Store},
     kv::Invalid,
 };
 
@@ -218,11 +218,11 @@ pub enum Abort {
     /// The command fails with this error.
     Error(Error),
     /// It needs a view of this store first.
-    NeedsView(Keyspace),
+    NeedsView(Store),
     /// It needs both views to show one moment. The next try relies on this store being unchanged for that moment.
-    NeedsAlignment(Keyspace),
+    NeedsAlignment(Store),
     /// It has read a key that has expired by the leader's clock, but not yet by the time in the log.
-    HasExpired(Keyspace, Slot),
+    HasExpired(Store, Slot),
     /// It cannot commit together with earlier transactions.
     NeedsOwnBatch,
     /// It writes to another store than its batch does.

@@ -12,7 +12,7 @@ use lua::{Digest, Interpreters};
 use serde::{Deserialize, Serialize};
 use state::{
     collection::Kind,
-    ids::{Keyspace, ScopeId},
+    ids::{ScopeId, Store},
     kv::Key,
 };
 use xxhash_rust::xxh3::xxh3_64;
@@ -28,7 +28,7 @@ pub trait Host: Sync {
     /// The wall clock, in milliseconds since the Unix epoch.
     fn unix_ms(&self) -> u64;
     /// The offset that converts a store's time to the wall clock's, in milliseconds. `None` if the store is not running.
-    fn unix_offset_ms(&self, store: Keyspace) -> Option<i64>;
+    fn unix_offset_ms(&self, store: Store) -> Option<i64>;
     /// The state that commands keep on this node.
     fn caches(&self) -> &Caches;
     /// Records a read of a key of the Cache, for eviction.
@@ -88,7 +88,7 @@ pub struct QueueName<'a> {
     /// The key's scope.
     pub scope: ScopeId,
     /// The key's store.
-    pub store: Keyspace,
+    pub store: Store,
     /// The type that the clients pop from.
     pub kind: Kind,
     /// The key.

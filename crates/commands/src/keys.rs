@@ -4,7 +4,7 @@ use resp::reply::Sink;
 use state::{
     collection::Kind,
     command::{Condition, Write},
-    ids::Keyspace,
+    ids::Store,
     kv::{Key, Value},
 };
 
@@ -37,7 +37,7 @@ pub enum Op<'a> {
     Copy {
         from: &'a [u8],
         to: &'a [u8],
-        target: Option<Keyspace>,
+        target: Option<Store>,
         replaces: bool,
     },
     /// `EXISTS` and `TOUCH`. A key that is given several times is counted each time.
@@ -199,12 +199,7 @@ fn rename(from: Key, to: Key, replaces: bool, tx: &mut Transaction<'_>) -> Resul
 }
 
 /// Returns whether the key was copied.
-fn copy_key(
-    from: &Key,
-    (to, target): (Key, Keyspace),
-    replaces: bool,
-    tx: &mut Transaction<'_>,
-) -> Result<bool, Abort> {
+fn copy_key(from: &Key, (to, target): (Key, Store), replaces: bool, tx: &mut Transaction<'_>) -> Result<bool, Abort> {
     let home = tx.database;
     if *from == to && target == home {
         return Err(Error::text("source and destination objects are the same").into());

@@ -27,7 +27,7 @@ pub use self::{
     server::info::info,
     step::{Part, Step, Watched},
     transaction::{Answer, Context, Effects, Transaction, WriteBatch},
-    views::{Store, Views},
+    views::{StoreReader, Views},
     work::{Allowance, BULK_KEYS_MIN, Work, delete_time},
 };
 

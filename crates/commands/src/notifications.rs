@@ -2,7 +2,7 @@
 
 use state::{
     changes::{Change, Effect, Removal},
-    ids::Keyspace,
+    ids::Store,
 };
 
 use crate::arguments::database_number;
@@ -43,7 +43,7 @@ fn generic_events(effect: &Effect) -> &'static [&'static str] {
 }
 
 /// The two messages of one event, each as its channel and its payload.
-pub fn messages<'a>(store: Keyspace, key: &'a [u8], event: &'a str) -> [(Vec<u8>, &'a [u8]); 2] {
+pub fn messages<'a>(store: Store, key: &'a [u8], event: &'a str) -> [(Vec<u8>, &'a [u8]); 2] {
     let ([keyspace, keyevent], event) = (PREFIXES, event.as_bytes());
     let channel = |prefix: &[u8], name: &[u8]| [prefix, &[b'0' + database_number(store)], b"__:", name].concat();
     [(channel(keyspace, key), event), (channel(keyevent, event), key)]

@@ -7,7 +7,7 @@ use resp::reply::{Version, Writer};
 use serde::{Deserialize, Serialize};
 use state::{
     applied::{FEATURE_LEVEL_ACCESS, FEATURE_LEVEL_FIRST},
-    ids::Keyspace,
+    ids::Store,
     kv::Key,
 };
 
@@ -59,7 +59,7 @@ pub enum Part {
 /// A key under `WATCH`. `EXEC` runs only if the key still has the same version.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct Watched {
-    database: Keyspace,
+    database: Store,
     key: Key,
     seen: Seen,
 }

@@ -10,7 +10,7 @@ use state::{
     applied::FEATURE_LEVEL,
     apply::{Payload, StateMachine},
     command::{Batch, Command, Expire, Mode, RaiseLevel, Write, Writes},
-    ids::{Keyspace, Position, ScopeId, Slot},
+    ids::{Position, ScopeId, Slot, Store},
     kv::Key,
     outcome::{Outcome, WritesOutcome},
 };
@@ -43,7 +43,7 @@ impl Node {
     /// tests meet sorted sets with and without trees.
     pub fn new(seed: u64) -> Self {
         let open = |store| StateMachine::open(Arc::new(MemoryEngine::new()), store).expect("an empty store opens");
-        let stores = [Keyspace::Values, Keyspace::Cache].map(|store| Mutex::new(open(store)));
+        let stores = [Store::Values, Store::Cache].map(|store| Mutex::new(open(store)));
         let node = Self {
             caller: Caller::root(),
             has_waiters: false,
@@ -51,9 +51,9 @@ impl Node {
             caches: Caches::new(seed),
             began: Instant::now(),
         };
-        node.append(Keyspace::Cache, Payload::Membership(&[]));
+        node.append(Store::Cache, Payload::Membership(&[]));
         let raise = RaiseLevel { level: FEATURE_LEVEL, membership: Position { term: 1, index: 1 } };
-        node.apply(Keyspace::Cache, vec![Command::RaiseLevel(raise)]);
+        node.apply(Store::Cache, vec![Command::RaiseLevel(raise)]);
         node
     }
 
@@ -82,7 +82,7 @@ impl Node {
     }
 
     /// Removes the keys that have expired, as a leader does in the background.
-    pub fn remove_expired(&self, store: Keyspace) {
+    pub fn remove_expired(&self, store: Store) {
         let due = self.store(store).reader().expiries_due(Slot::FIRST, self.unix_ms()).expect("memory is sound");
         for (scope, slot) in due.scopes {
             self.apply(store, vec![Command::Expire(Expire { scope, slot, keys_max: 1_000 })]);
@@ -90,18 +90,18 @@ impl Node {
     }
 
     /// Applies writes to a store.
-    pub fn write(&self, store: Keyspace, writes: Arc<[Write]>, mode: Mode) -> WritesOutcome {
+    pub fn write(&self, store: Store, writes: Arc<[Write]>, mode: Mode) -> WritesOutcome {
         match self.apply(store, vec![Command::Writes(Writes::of_root(writes, mode))]).pop() {
             Some(Outcome::Writes(outcome)) => outcome,
             other => panic!("writes were answered with {other:?}"),
         }
     }
 
-    fn apply(&self, store: Keyspace, commands: Vec<Command>) -> Vec<Outcome> {
+    fn apply(&self, store: Store, commands: Vec<Command>) -> Vec<Outcome> {
         self.append(store, Payload::Batch(&Batch { time_unix_ms: self.unix_ms(), commands }))
     }
 
-    fn append(&self, store: Keyspace, payload: Payload<'_>) -> Vec<Outcome> {
+    fn append(&self, store: Store, payload: Payload<'_>) -> Vec<Outcome> {
         let mut machine = self.store(store);
         let index = machine.applied().position.map_or(0, |last| last.index) + 1;
         let mut applying = machine.begin();
@@ -110,7 +110,7 @@ impl Node {
         outcomes
     }
 
-    fn store(&self, store: Keyspace) -> MutexGuard<'_, StateMachine<MemoryEngine>> {
+    fn store(&self, store: Store) -> MutexGuard<'_, StateMachine<MemoryEngine>> {
         self.stores[usize::from(database_number(store))].lock().expect("no test has panicked")
     }
 }
@@ -128,7 +128,7 @@ impl Host for Node {
         START_MS + self.began.elapsed().as_millis() as u64
     }
 
-    fn unix_offset_ms(&self, _: Keyspace) -> Option<i64> {
+    fn unix_offset_ms(&self, _: Store) -> Option<i64> {
         Some(0)
     }
 

@@ -9,7 +9,7 @@ use std::collections::btree_map;
 use state::{
     api_keys::{Caller, WhenFull},
     command::Write,
-    ids::{Keyspace, ScopeId},
+    ids::{ScopeId, Store},
     kv::{Key, Value},
     listing::Listed,
 };
@@ -72,13 +72,13 @@ impl<'a> Context<'a> {
 pub struct Transaction<'a> {
     pub(crate) context: Context<'a>,
     /// The store that commands read and write now.
-    pub database: Keyspace,
+    pub database: Store,
     /// The lookups of read-only commands that found their key.
     pub hits: u64,
     /// The lookups of read-only commands that did not.
     pub misses: u64,
     /// The store that `FLUSHDB` has emptied, if any.
-    pub flushed: Option<Keyspace>,
+    pub flushed: Option<Store>,
     /// Whether the current command only reads, so that its lookups count as hits and misses.
     pub(crate) counts_lookups: bool,
     values: Rows,
@@ -90,7 +90,7 @@ pub struct Transaction<'a> {
     /// The messages to publish, each a [`Write::Publish`].
     messages: Vec<Write>,
     /// The stores of the watched keys.
-    watched: Vec<Keyspace>,
+    watched: Vec<Store>,
     /// The bytes added to the rows since they were last measured.
     added_bytes: usize,
     has_opened_collection: bool,
@@ -100,7 +100,7 @@ pub struct Transaction<'a> {
 
 impl<'a> Transaction<'a> {
     /// Begins a transaction with a selected database.
-    pub fn new(context: Context<'a>, database: Keyspace) -> Self {
+    pub fn new(context: Context<'a>, database: Store) -> Self {
         Self {
             context,
             database,
@@ -128,8 +128,8 @@ impl<'a> Transaction<'a> {
 
     fn rows(&mut self) -> &mut Rows {
         match self.database {
-            Keyspace::Values => &mut self.values,
-            Keyspace::Cache => &mut self.cache,
+            Store::Values => &mut self.values,
+            Store::Cache => &mut self.cache,
         }
     }
 
@@ -156,8 +156,8 @@ impl<'a> Transaction<'a> {
 
     fn listed(&mut self) -> &mut Listed {
         match self.database {
-            Keyspace::Values => &mut self.listed_values,
-            Keyspace::Cache => &mut self.listed_cache,
+            Store::Values => &mut self.listed_values,
+            Store::Cache => &mut self.listed_cache,
         }
     }
 
@@ -210,7 +210,7 @@ impl<'a> Transaction<'a> {
 
     /// Records a read of the Cache, if the scope allows eviction.
     fn record_access(&self, key: &Key) {
-        if self.database == Keyspace::Cache && self.context.caller.entity.cache_when_full == WhenFull::Evict {
+        if self.database == Store::Cache && self.context.caller.entity.cache_when_full == WhenFull::Evict {
             self.context.host.record_access(self.scope(), key);
         }
     }

@@ -10,7 +10,7 @@ use state::{
     Fault,
     collection::{Pace, RowSource, Source},
     command::Receipt,
-    ids::{Keyspace, RequestId, ScopeId},
+    ids::{RequestId, ScopeId, Store},
     kv::{Key, Page},
     listing::{Budget, Listed, Listing},
     query::{Reader, Stored},
@@ -29,7 +29,7 @@ const PAGE_BYTES_MAX: usize = 4 << 20;
 
 /// A [`Reader`] of either engine. Each method is the reader's method of that name.
 #[expect(missing_docs, reason = "see the reader")]
-pub trait Store: RowSource + Send {
+pub trait StoreReader: RowSource + Send {
     fn get(&self, scope: ScopeId, key: &Key) -> Result<Option<Stored>, Fault>;
     fn usage(&self, scope: ScopeId) -> Result<Usage, Fault>;
     fn receipt(&self, scope: ScopeId, request: RequestId) -> Result<Option<Receipt>, Fault>;
@@ -41,7 +41,7 @@ pub trait Store: RowSource + Send {
 
 type Visitor<'a> = dyn FnMut(&[u8], Stored) -> bool + 'a;
 
-impl<V: storage::View> Store for Reader<V> {
+impl<V: storage::View> StoreReader for Reader<V> {
     fn get(&self, scope: ScopeId, key: &Key) -> Result<Option<Stored>, Fault> {
         Reader::get(self, scope, key)
     }
@@ -69,7 +69,7 @@ impl<V: storage::View> Store for Reader<V> {
 
 /// A view of one store.
 struct View {
-    reader: Box<dyn Store>,
+    reader: Box<dyn StoreReader>,
     /// The store's time for this view, in milliseconds. Expiries are compared with it.
     now_ms: u64,
 }
@@ -83,40 +83,40 @@ pub struct Views {
     /// The views, by the number of their database.
     views: [Option<View>; 2],
     /// Which view was taken first, while there are two.
-    older: Option<Keyspace>,
+    older: Option<Store>,
     /// Set while the views are aligned: an earlier reader of the newer view's store, taken before the older view.
-    witness: Option<Box<dyn Store>>,
+    witness: Option<Box<dyn StoreReader>>,
 }
 
 impl Views {
     /// The store that is not `store`.
-    pub fn other(store: Keyspace) -> Keyspace {
+    pub fn other(store: Store) -> Store {
         match store {
-            Keyspace::Values => Keyspace::Cache,
-            Keyspace::Cache => Keyspace::Values,
+            Store::Values => Store::Cache,
+            Store::Cache => Store::Values,
         }
     }
 
     /// Adds the newest view. Expiries are compared with `now_ms`.
-    pub fn insert(&mut self, store: Keyspace, reader: Box<dyn Store>, now_ms: u64) {
+    pub fn insert(&mut self, store: Store, reader: Box<dyn StoreReader>, now_ms: u64) {
         self.views[index(store)] = Some(View { reader, now_ms });
         self.older = Some(Self::other(store)).filter(|other| self.has(*other));
         self.witness = None;
     }
 
     /// Moves the time of a store's view forward.
-    pub fn advance(&mut self, store: Keyspace, now_ms: u64) {
+    pub fn advance(&mut self, store: Store, now_ms: u64) {
         self.views[index(store)].iter_mut().for_each(|view| view.now_ms = view.now_ms.max(now_ms));
     }
 
     /// Adds a reader of the newer view's store that was taken before both views. A key that is the same in that reader and
     /// in the newer view was also so in between, so both stores can be read as of the moment of the older view.
-    pub fn align(&mut self, witness: Box<dyn Store>) {
+    pub fn align(&mut self, witness: Box<dyn StoreReader>) {
         self.witness = Some(witness);
     }
 
     /// Whether there is a view of this store.
-    pub fn has(&self, store: Keyspace) -> bool {
+    pub fn has(&self, store: Store) -> bool {
         self.views[index(store)].is_some()
     }
 
@@ -126,7 +126,7 @@ impl Views {
     }
 
     /// The store whose view was taken first, if there are two views.
-    pub fn older(&self) -> Option<Keyspace> {
+    pub fn older(&self) -> Option<Store> {
         self.older
     }
 
@@ -142,7 +142,7 @@ impl Views {
     ///
     /// # Errors
     /// If there is no view of the store, or it is damaged.
-    pub fn usage(&self, store: Keyspace, scope: ScopeId) -> Result<Usage, Abort> {
+    pub fn usage(&self, store: Store, scope: ScopeId) -> Result<Usage, Abort> {
         Ok(self.view(store)?.reader.usage(scope)?)
     }
 
@@ -150,7 +150,7 @@ impl Views {
     ///
     /// # Errors
     /// As [`Views::usage`].
-    pub fn receipt(&self, store: Keyspace, scope: ScopeId, request: RequestId) -> Result<Option<Receipt>, Abort> {
+    pub fn receipt(&self, store: Store, scope: ScopeId, request: RequestId) -> Result<Option<Receipt>, Abort> {
         Ok(self.view(store)?.reader.receipt(scope, request)?)
     }
 
@@ -159,7 +159,7 @@ impl Views {
     }
 
     /// Checks that a key, or without one the whole scope, did not change while the views were aligned.
-    pub(crate) fn check_alignment(&self, store: Keyspace, scope: ScopeId, key: Option<&Key>) -> Done {
+    pub(crate) fn check_alignment(&self, store: Store, scope: ScopeId, key: Option<&Key>) -> Done {
         let Some(witness) = self.witness.as_ref().filter(|_| self.older != Some(store)) else { return Ok(()) };
         let reader = &self.view(store)?.reader;
         let is_unchanged = match key {
@@ -170,19 +170,19 @@ impl Views {
         if is_unchanged { Ok(()) } else { Err(Abort::NeedsAlignment(Self::other(store))) }
     }
 
-    fn view(&self, store: Keyspace) -> Result<&View, Abort> {
+    fn view(&self, store: Store) -> Result<&View, Abort> {
         self.views[index(store)].as_ref().ok_or(Abort::NeedsView(store))
     }
 
     /// The store's time, in milliseconds.
-    pub(crate) fn now_ms(&self, store: Keyspace) -> Result<u64, Abort> {
+    pub(crate) fn now_ms(&self, store: Store) -> Result<u64, Abort> {
         Ok(self.view(store)?.now_ms)
     }
 
     /// The key's entry. Returns `None` if the key is absent, or has expired by the time in the log. If it has expired
     /// only by the leader's clock, this aborts with `Abort::HasExpired`. The current time is then committed and the
     /// command runs again, so that the key cannot reappear under a leader with a slower clock.
-    pub(crate) fn get(&self, store: Keyspace, scope: ScopeId, key: &Key) -> Result<Option<Stored>, Abort> {
+    pub(crate) fn get(&self, store: Store, scope: ScopeId, key: &Key) -> Result<Option<Stored>, Abort> {
         let View { reader, now_ms } = self.view(store)?;
         let Some(stored) = reader.get(scope, key)? else { return Ok(None) };
         match stored.slot().filter(|_| stored.has_expired(*now_ms)) {
@@ -193,19 +193,14 @@ impl Views {
     }
 
     /// Where the members of the scope's collections are read.
-    pub(crate) fn source<'a>(
-        &'a self,
-        store: Keyspace,
-        scope: ScopeId,
-        pace: &'a dyn Pace,
-    ) -> Result<Source<'a>, Abort> {
+    pub(crate) fn source<'a>(&'a self, store: Store, scope: ScopeId, pace: &'a dyn Pace) -> Result<Source<'a>, Abort> {
         Ok(Source { rows: &*self.view(store)?.reader, scope, pace })
     }
 
     /// The condition that the same keys would be listed again.
     pub(crate) fn listing(
         &self,
-        store: Keyspace,
+        store: Store,
         scope: ScopeId,
         listed: Listed,
         budget: Budget,
@@ -216,7 +211,7 @@ impl Views {
 
     /// The keys of a page that have not expired, and the last key that was scanned if there may be more. Unlike `get`,
     /// this hides a key as soon as it has expired by the view's clock, without committing that time to the log.
-    pub(crate) fn keys(&self, store: Keyspace, scope: ScopeId, page: &Page, work: &Work<'_>) -> Result<KeyPage, Abort> {
+    pub(crate) fn keys(&self, store: Store, scope: ScopeId, page: &Page, work: &Work<'_>) -> Result<KeyPage, Abort> {
         let View { reader, now_ms } = self.view(store)?;
         let (mut keys, mut count, mut bytes, mut last) = (Vec::new(), 0, 0, None);
         let mut counted = Ok(());
@@ -236,6 +231,6 @@ impl Views {
     }
 }
 
-fn index(store: Keyspace) -> usize {
+fn index(store: Store) -> usize {
     database_number(store).into()
 }

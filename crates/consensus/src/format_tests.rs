@@ -22,7 +22,7 @@ use state::{
     applied::{self, Applied, Totals},
     command::{Batch, Command, Condition, Mode, Write, Writes},
     hash::StateHash,
-    ids::{Keyspace, Position},
+    ids::{Position, Store},
     kv::Key,
     outcome::{Outcome, Rejection, WritesOutcome},
 };
@@ -116,7 +116,7 @@ fn a_membership_in_a_state() {
         let bytes = bytes(&written);
         assert_eq!(encode_membership(&membership), bytes, "{membership:?}");
         let applied = Applied {
-            keyspace: Keyspace::Values,
+            store: Store::Values,
             position: Some(AT),
             membership: Some(applied::Membership { position: AT, bytes: bytes.into() }),
             feature_level: 1,

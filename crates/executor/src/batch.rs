@@ -10,7 +10,7 @@ use service::{
     admission::callers::KnownCaller,
     ledger::{Held, Pool, Reservation},
 };
-use state::{api_keys::WhenFull, applied::FEATURE_LEVEL_RECEIPTS, bounds::DELETE_KEYS_MAX, ids::Keyspace};
+use state::{api_keys::WhenFull, applied::FEATURE_LEVEL_RECEIPTS, bounds::DELETE_KEYS_MAX, ids::Store};
 use tokio::time::Instant;
 
 use crate::{
@@ -42,7 +42,7 @@ type Node<'a> = (&'a dyn Host, &'a Arc<Pool>, Allowance<'a>);
 
 /// Jobs that run on one view, and commit together.
 pub(crate) struct Batch {
-    pub(crate) store: Keyspace,
+    pub(crate) store: Store,
     /// The caller of all jobs.
     pub(crate) caller: Arc<KnownCaller>,
     pub(crate) jobs: Vec<Job>,
@@ -85,7 +85,7 @@ impl Ran {
 }
 
 impl Batch {
-    pub(crate) fn new(store: Keyspace, caller: Arc<KnownCaller>, jobs: Vec<Job>) -> Self {
+    pub(crate) fn new(store: Store, caller: Arc<KnownCaller>, jobs: Vec<Job>) -> Self {
         Self { store, caller, jobs, views: Views::default(), steps_max: 0, has_conflicted: false }
     }
 
@@ -318,9 +318,9 @@ impl Batch {
         let entity = &self.caller.caller.entity;
         let quota_bytes = match self.store {
             _ if self.caller.is_root() => return None,
-            Keyspace::Cache if entity.cache_when_full == WhenFull::Evict => return None,
-            Keyspace::Cache => entity.limits.bytes_in_memory,
-            Keyspace::Values => entity.limits.bytes_on_disk,
+            Store::Cache if entity.cache_when_full == WhenFull::Evict => return None,
+            Store::Cache => entity.limits.bytes_in_memory,
+            Store::Values => entity.limits.bytes_on_disk,
         };
         Some(i64::try_from(quota_bytes).unwrap_or(i64::MAX).saturating_sub_unsigned(used_bytes))
     }

@@ -17,7 +17,7 @@ use futures_util::future::select_all;
 use service::{Consistency, OUTAGE_TIME_MAX, StreamSignal};
 use state::{
     collection::Source,
-    ids::{Keyspace, ScopeId},
+    ids::{ScopeId, Store},
     kv::Key,
 };
 use tokio::time::{Instant, sleep_until};
@@ -35,7 +35,7 @@ const CONFIRM_TIME_MAX: Duration = Duration::from_secs(1);
 /// A blocked client. Dropping it removes its entries from this node's wait queues.
 pub struct Blocked<'a> {
     executor: &'a Executor,
-    store: Keyspace,
+    store: Store,
     scope: ScopeId,
     pop: &'a BlockingPop<'a>,
     keys: Vec<Key>,
@@ -76,12 +76,7 @@ impl<'a> Blocked<'a> {
     ///
     /// # Errors
     /// If a key is invalid, or the store is not running.
-    pub fn new(
-        executor: &'a Executor,
-        store: Keyspace,
-        scope: ScopeId,
-        pop: &'a BlockingPop<'a>,
-    ) -> Result<Self, Error> {
+    pub fn new(executor: &'a Executor, store: Store, scope: ScopeId, pop: &'a BlockingPop<'a>) -> Result<Self, Error> {
         let (Executor { service, wait_queues, .. }, kind, now) = (executor, pop.kind(), Instant::now());
         let bytes_max = service.bounds.value_bytes_max;
         let keys =

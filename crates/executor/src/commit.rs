@@ -9,7 +9,7 @@ use service::{
 };
 use state::{
     command::{Mode, Write},
-    ids::Keyspace,
+    ids::Store,
 };
 use tokio::time::Instant;
 
@@ -18,7 +18,7 @@ use crate::{Executor, job::Job, request::Response};
 /// It owns all that it needs, so that it can go on in a task of its own while the next batch runs.
 pub(crate) struct Commit {
     pub(crate) executor: Arc<Executor>,
-    pub(crate) store: Keyspace,
+    pub(crate) store: Store,
     pub(crate) caller: Arc<KnownCaller>,
     pub(crate) deadline: Instant,
     pub(crate) hold: Option<Arc<WriteHold>>,
@@ -42,7 +42,7 @@ impl Commit {
     pub(crate) async fn submit(mut self, writes: Arc<[Write]>, mode: Mode) -> Outcome {
         let request = WriteRequest {
             caller: &mut self.caller,
-            keyspace: self.store,
+            store: self.store,
             deadline: self.deadline,
             follows_redirects: false,
             hold: self.hold.as_deref(),

@@ -8,7 +8,7 @@ use commands::Step;
 use consensus::{stall, transport::wire::WireError};
 use peer::message::{Ask, Opaque, Told};
 use serde::{Deserialize, Serialize};
-use state::ids::{ApiKeyHash, Keyspace};
+use state::ids::{ApiKeyHash, Store};
 use tokio::time::Instant;
 
 use crate::{
@@ -115,7 +115,7 @@ fn decode_responses(bytes: &[u8]) -> postcard::Result<Vec<Response>> {
     let (mut responses, rest) = postcard::take_from_bytes::<Vec<Response>>(bytes)?;
     let (timings, mut rest) = postcard::take_from_bytes::<Vec<Timing>>(rest).unwrap_or_default();
     responses.iter_mut().zip(timings).for_each(|(response, timing)| response.timing = timing);
-    while let Ok(((at, store), later)) = postcard::take_from_bytes::<(usize, Keyspace)>(rest)
+    while let Ok(((at, store), later)) = postcard::take_from_bytes::<(usize, Store)>(rest)
         && let Some(response) = responses.get_mut(at)
     {
         (response.flushed, rest) = (Some(store), later);

@@ -18,7 +18,7 @@ use consensus::stall;
 use service::{admission::callers::KnownCaller, ledger::Pool};
 use state::{
     bounds::DELETE_KEYS_MAX,
-    ids::{Keyspace, ScopeId},
+    ids::{ScopeId, Store},
 };
 use tokio::{
     sync::oneshot,
@@ -38,7 +38,7 @@ const CLAIMED: u8 = 1;
 const WITHDRAWN: u8 = 2;
 
 /// The scope and the store of a queue.
-pub(crate) type QueueId = (ScopeId, Keyspace);
+pub(crate) type QueueId = (ScopeId, Store);
 
 /// A request that waits for its batch.
 pub(crate) struct Job {
@@ -77,7 +77,7 @@ impl Origin {
 
 /// Waits for the response to a job.
 pub(crate) struct Submitter {
-    store: Keyspace,
+    store: Store,
     until: Instant,
     state: Arc<AtomicU8>,
     response: oneshot::Receiver<Response>,
@@ -146,7 +146,7 @@ impl Job {
 
 impl Submitter {
     /// `extend` moves a deadline past a stall of a store.
-    pub(crate) async fn response(self, extend: impl Fn(Keyspace, Instant) -> Instant) -> Response {
+    pub(crate) async fn response(self, extend: impl Fn(Store, Instant) -> Instant) -> Response {
         let Self { store, until, state, response } = self;
         let mut response = pin!(response);
         let failure =

@@ -2,7 +2,7 @@
 
 use commands::{Caches, ErrorKind, Figures, Host, QueueName, Ticket, Waiter};
 use state::{
-    ids::{Keyspace, ScopeId},
+    ids::{ScopeId, Store},
     kv::Key,
 };
 
@@ -21,7 +21,7 @@ impl Host for Executor {
         self.service.env.unix_ms()
     }
 
-    fn unix_offset_ms(&self, store: Keyspace) -> Option<i64> {
+    fn unix_offset_ms(&self, store: Store) -> Option<i64> {
         self.service.unix_offset_ms(store).ok()
     }
 

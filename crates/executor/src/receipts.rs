@@ -12,7 +12,7 @@ use serde_bytes::Bytes;
 use state::{
     applied::FEATURE_LEVEL_RECEIPTS,
     command::{Once, Receipt},
-    ids::{Keyspace, RequestId},
+    ids::{RequestId, Store},
     kv::Value,
 };
 
@@ -32,9 +32,9 @@ const BEGUN: &[u8] =
 impl Executor {
     /// A new name for a request of this node, under which it can be repeated after an unknown outcome. Requests to the
     /// Cache get none, because the receipts of a busy queue would take too much memory.
-    pub fn name_attempt(&self, store: Keyspace) -> Option<Progress> {
+    pub fn name_attempt(&self, store: Store) -> Option<Progress> {
         let service = &self.service;
-        (store == Keyspace::Values && service.peer_service().has_level(FEATURE_LEVEL_RECEIPTS)).then(|| {
+        (store == Store::Values && service.peer_service().has_level(FEATURE_LEVEL_RECEIPTS)).then(|| {
             let random = u128::from(service.env.random_u64()) << 64 | u128::from(service.env.random_u64());
             let once = Once { request: RequestId(random.to_le_bytes()), fingerprint: [0; 16] };
             Progress { once, position: 0, records_reads: false }

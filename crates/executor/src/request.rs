@@ -8,7 +8,7 @@ use commands::{Load, Step};
 use resp::reply::{Version, Writer};
 use serde::{Deserialize, Serialize};
 use service::{ledger::Reservation, stats::Refusal};
-use state::{command::Once, ids::Keyspace, outcome::Rejection};
+use state::{command::Once, ids::Store, outcome::Rejection};
 
 use crate::error::Error;
 
@@ -18,9 +18,9 @@ pub struct Request {
     /// The steps, at least one. They take effect in this order.
     pub steps: Arc<[Step]>,
     /// The database that is selected when each step begins.
-    pub database: Keyspace,
+    pub database: Store,
     /// The store that the steps may write. It differs from `database` only after [`Failure::OtherStore`].
-    pub store: Keyspace,
+    pub store: Store,
     #[serde(with = "VersionForm")]
     /// The protocol of the replies.
     pub version: Version,
@@ -51,7 +51,7 @@ pub struct Progress {
 
 impl Request {
     /// A request to execute steps in the selected database.
-    pub fn new(steps: Arc<[Step]>, database: Keyspace, version: Version, load: Load) -> Self {
+    pub fn new(steps: Arc<[Step]>, database: Store, version: Version, load: Load) -> Self {
         Self {
             steps,
             database,
@@ -90,7 +90,7 @@ pub struct Response {
     /// Why the other steps have no reply. Without a failure they were not executed, and can be submitted at once.
     pub failure: Option<Failure>,
     /// The database that an `EXEC` has selected.
-    pub selected: Option<Keyspace>,
+    pub selected: Option<Store>,
     /// The position in the store's log of the messages that the steps have published.
     pub published: Option<u64>,
     /// One item for each reply that is an error, with the reason if it counts as a refusal.
@@ -110,7 +110,7 @@ pub struct Response {
     pub timing: Timing,
     /// The store that a step has flushed. It travels after the timings, where releases up to feature level 7 omit and ignore it.
     #[serde(skip)]
-    pub flushed: Option<Keyspace>,
+    pub flushed: Option<Store>,
 }
 
 /// The time of a request before its commit, in nanoseconds.
@@ -218,12 +218,10 @@ impl From<Failure> for Error {
             Failure::Overloaded | Failure::NeedsTime => service::Error::Overloaded.into(),
             Failure::NoAuth => Self::NoAuth,
             Failure::DiskFull => service::Error::DiskFull.into(),
-            Failure::RequestReused => service::Error::Refused {
-                rejection: Rejection::RequestReused,
-                keyspace: Keyspace::Values,
-                revision: None,
+            Failure::RequestReused => {
+                service::Error::Refused { rejection: Rejection::RequestReused, store: Store::Values, revision: None }
+                    .into()
             }
-            .into(),
             Failure::OutcomeUnknown => service::Error::OutcomeUnknown.into(),
         }
     }

@@ -12,7 +12,7 @@ use service::{
 use state::{
     collection::Kind,
     command::Once,
-    ids::{ApiKeyHash, Keyspace, RequestId, ScopeId},
+    ids::{ApiKeyHash, RequestId, ScopeId, Store},
 };
 use tokio::time::{Instant, advance};
 
@@ -27,7 +27,7 @@ use crate::{
 };
 
 const BUDGET: Duration = Duration::from_millis(750);
-const STORE: Keyspace = Keyspace::Values;
+const STORE: Store = Store::Values;
 
 fn caller(number: u8) -> Arc<KnownCaller> {
     Arc::new(KnownCaller::root(ApiKeyHash([number; 32]), &service::stats::Stats::new(Duration::ZERO, 0)))
@@ -104,7 +104,7 @@ async fn a_batch_commits_only_if_what_it_has_read_is_unchanged() {
     commit(&node, &["SET b 1"]);
     let (writes, mode) = ran.writes.take_commit().unwrap();
     let rejection = node.write(STORE, writes, mode).result.unwrap_err().rejection;
-    assert!(is_failed_condition(&service::Error::Refused { rejection, keyspace: STORE, revision: None }));
+    assert!(is_failed_condition(&service::Error::Refused { rejection, store: STORE, revision: None }));
     assert!(run(&node, &mut batch_of(&["GET a", "GET b"])).writes.take_commit().is_none(), "reads need no commit");
 }
 
@@ -186,7 +186,7 @@ async fn only_one_of_two_concurrent_attempts_commits() {
     let [Ok(_), Err(refusal)] = results else { panic!("{results:?}") };
     assert!(is_failed_condition(&service::Error::Refused {
         rejection: refusal.rejection,
-        keyspace: STORE,
+        store: STORE,
         revision: None
     }));
 }

@@ -1,8 +1,8 @@
 //! Takes the views that an aborted command needs.
 
-use commands::{Abort, Store, Views};
+use commands::{Abort, StoreReader, Views};
 use service::{AnyReader, Consistency};
-use state::ids::{Keyspace, ScopeId};
+use state::ids::{ScopeId, Store};
 use tokio::time::Instant;
 
 use crate::{Executor, error::Error};
@@ -38,14 +38,14 @@ impl Executor {
         }
     }
 
-    async fn take(&self, views: &mut Views, store: Keyspace, scope: ScopeId, deadline: Instant) -> Result<(), Error> {
+    async fn take(&self, views: &mut Views, store: Store, scope: ScopeId, deadline: Instant) -> Result<(), Error> {
         let reader = self.reader(store, scope, deadline).await?;
         views.insert(store, reader, self.service.now_ms(store)?);
         Ok(())
     }
 
     /// Takes a view of the other store between two readers of `store`.
-    async fn align(&self, views: &mut Views, store: Keyspace, scope: ScopeId, deadline: Instant) -> Result<(), Error> {
+    async fn align(&self, views: &mut Views, store: Store, scope: ScopeId, deadline: Instant) -> Result<(), Error> {
         let witness = self.reader(store, scope, deadline).await?;
         self.take(views, Views::other(store), scope, deadline).await?;
         self.take(views, store, scope, deadline).await?;
@@ -54,7 +54,7 @@ impl Executor {
     }
 
     /// A reader that includes all of the scope's writes that were acknowledged before.
-    async fn reader(&self, store: Keyspace, scope: ScopeId, deadline: Instant) -> Result<Box<dyn Store>, Error> {
+    async fn reader(&self, store: Store, scope: ScopeId, deadline: Instant) -> Result<Box<dyn StoreReader>, Error> {
         Ok(match self.service.scope_reader(store, Some(scope), Consistency::Linearizable, deadline).await? {
             AnyReader::Values(reader) => Box::new(reader),
             AnyReader::Cache(reader) => Box::new(reader),

@@ -61,11 +61,7 @@ impl App {
             return Err(Error::Draining);
         }
         self.service.callers.check_shares()?;
-        if self.service.is_in_touch(state::ids::Keyspace::Values) {
-            Ok(())
-        } else {
-            Err(service::Error::NoLeader.into())
-        }
+        if self.service.is_in_touch(state::ids::Store::Values) { Ok(()) } else { Err(service::Error::NoLeader.into()) }
     }
 
     /// Whether the listener serves the console.

@@ -13,7 +13,7 @@ use std::{
 
 use axum::http::Method;
 use service::Class;
-use state::ids::Keyspace;
+use state::ids::Store;
 
 pub(crate) use self::{description::*, handler::*};
 use crate::{audit::Audited, listener::Listener, request::parameters::Unknown};
@@ -124,10 +124,10 @@ impl Route {
     }
 
     /// Limits and counts the route's requests in the rate class of a store.
-    pub(crate) fn rated_as(self, store: Keyspace) -> Self {
+    pub(crate) fn rated_as(self, store: Store) -> Self {
         match store {
-            Keyspace::Values => Self { class: Class::Values, ..self },
-            Keyspace::Cache => Self { class: Class::Cache, ..self },
+            Store::Values => Self { class: Class::Values, ..self },
+            Store::Cache => Self { class: Class::Cache, ..self },
         }
     }
 

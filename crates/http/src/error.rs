@@ -17,7 +17,7 @@ use axum::{
     response::Response,
 };
 use serde::Serialize;
-use state::{Fault, ids::Keyspace, kv, moves::Absence, outcome::Rejection};
+use state::{Fault, ids::Store, kv, moves::Absence, outcome::Rejection};
 
 /// The value of `WWW-Authenticate`. RFC 6750, section 3, requires a parameter after the scheme.
 const CHALLENGE: &str = "Bearer realm=\"insidb\"";
@@ -209,11 +209,11 @@ impl Error {
                 headers.insert(HeaderName::from_static(header::RATE_LIMIT), limited.per_second.into());
                 headers.insert(HeaderName::from_static(header::RATE_BURST), limited.per_second.into());
             }
-            Self::Service(service::Error::Refused { rejection, keyspace, revision }) => {
+            Self::Service(service::Error::Refused { rejection, store, revision }) => {
                 if let Some(revision) = *revision {
                     headers.insert(HeaderName::from_static(header::REVISION), revision.into());
                 }
-                add_quota(rejection, *keyspace, headers);
+                add_quota(rejection, *store, headers);
             }
             Self::Service(service::Error::Absent(Absence::Moved(urls))) => {
                 if let Ok(urls) = HeaderValue::from_str(&urls.join(",")) {
@@ -257,11 +257,11 @@ fn proves_nothing_done(code: Reason) -> bool {
     }
 }
 
-fn add_quota(rejection: &Rejection, keyspace: Keyspace, headers: &mut HeaderMap) {
+fn add_quota(rejection: &Rejection, store: Store, headers: &mut HeaderMap) {
     if let Rejection::QuotaExceeded { used_bytes, quota_bytes } = rejection {
-        let (used, quota) = match keyspace {
-            Keyspace::Values => (header::CURRENT_DISK_USAGE, header::DISK_USAGE_LIMIT),
-            Keyspace::Cache => (header::CURRENT_MEMORY_USAGE, header::MEMORY_USAGE_LIMIT),
+        let (used, quota) = match store {
+            Store::Values => (header::CURRENT_DISK_USAGE, header::DISK_USAGE_LIMIT),
+            Store::Cache => (header::CURRENT_MEMORY_USAGE, header::MEMORY_USAGE_LIMIT),
         };
         headers.insert(HeaderName::from_static(used), (*used_bytes).into());
         headers.insert(HeaderName::from_static(quota), (*quota_bytes).into());
@@ -311,8 +311,8 @@ fn wants_problem(request: &HeaderMap) -> bool {
 mod tests {
     use super::*;
 
-    fn refused(rejection: Rejection, keyspace: Keyspace) -> Error {
-        Error::Service(service::Error::Refused { rejection, keyspace, revision: Some(7) })
+    fn refused(rejection: Rejection, store: Store) -> Error {
+        Error::Service(service::Error::Refused { rejection, store, revision: Some(7) })
     }
 
     /// One line per error: status, code, text, and the headers that come with it.
@@ -329,16 +329,16 @@ mod tests {
             kv::Invalid::EmptyKey.into(),
             kv::Invalid::KeyTooLarge.into(),
             kv::Invalid::ValueTooLarge.into(),
-            refused(quota, Keyspace::Values),
-            refused(quota, Keyspace::Cache),
-            refused(Rejection::NotAnInteger, Keyspace::Values),
+            refused(quota, Store::Values),
+            refused(quota, Store::Cache),
+            refused(Rejection::NotAnInteger, Store::Values),
             Error::Unauthorized("Give an API key"),
             Error::Forbidden("No"),
             Error::RouteNotFound("There is no such route".to_owned()),
             Error::MethodNotAllowed("GET, HEAD".to_owned()),
             Error::MethodUnknown,
             Error::EncodedBody,
-            refused(Rejection::KeyExists, Keyspace::Cache),
+            refused(Rejection::KeyExists, Store::Cache),
             service::Error::RateLimited(limited).into(),
             service::Error::Redirect("http://127.0.0.1:9".to_owned()).into(),
             service::Error::NoLeader.into(),

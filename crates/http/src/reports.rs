@@ -19,7 +19,7 @@ use service::{
     metrics::disk_space,
     stats::{Report, Selection},
 };
-use state::ids::{Keyspace, NodeId};
+use state::ids::{NodeId, Store};
 
 use crate::{App, settings::Listeners};
 
@@ -160,8 +160,8 @@ impl Reporter for App {
         Presence {
             node: self.service.values().member().node,
             advertised: Advertised { resp: self.endpoints.redis.clone(), sentinel: self.endpoints.sentinel.clone() },
-            serves_values: self.service.is_in_touch(Keyspace::Values),
-            serves_cache: self.service.is_in_touch(Keyspace::Cache),
+            serves_values: self.service.is_in_touch(Store::Values),
+            serves_cache: self.service.is_in_touch(Store::Cache),
             is_stopping: self.is_draining.load(Ordering::Relaxed),
         }
     }

@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use api::path;
 use axum::http::Method;
-use state::ids::Keyspace;
+use state::ids::Store;
 
 pub use crate::listener::Listener;
 use crate::{
@@ -24,7 +24,7 @@ use crate::{
 fn routes() -> Vec<Route> {
     let mut routes = Vec::new();
     // Older clients address the Value Store without a path of its own.
-    for (store, base, legacy_base) in [(Keyspace::Values, path::VS, ""), (Keyspace::Cache, path::CACHE, path::CACHE)] {
+    for (store, base, legacy_base) in [(Store::Values, path::VS, ""), (Store::Cache, path::CACHE, path::CACHE)] {
         let data = [keys::routes(store, base, legacy_base), prefixes::routes(store, base, legacy_base)];
         routes.extend(data.into_iter().flatten().chain(commands::routes(store)).map(|route| route.rated_as(store)));
     }

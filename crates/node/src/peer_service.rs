@@ -205,7 +205,7 @@ impl PeerService {
                 None => Told::Unknown,
             },
             Ask::Presence => self.presence().map_or(Told::Unknown, Told::Presence),
-            Ask::Watched { keyspace, scopes } => watched::note(cluster, keyspace, scopes).await,
+            Ask::Watched { store, scopes } => watched::note(cluster, store, scopes).await,
             Ask::Shares(report) => shares.answer(leadership, report).await.unwrap_or_else(|| cluster.not_leader()),
         }
     }

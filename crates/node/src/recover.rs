@@ -19,7 +19,7 @@ use consensus::{
 };
 use state::{
     apply::StateMachine,
-    ids::{Keyspace, NodeId, Position},
+    ids::{NodeId, Position, Store},
 };
 use storage::{
     disk::DiskEngine,
@@ -61,7 +61,7 @@ impl Recovery {
         ensure!(store.exists(), "{} has no data: there is no store in it", path.display());
         let options = storage::disk::Options { cache_bytes: PAGE_CACHE_BYTES };
         let engine = DiskEngine::open(Arc::new(OsDisk), &store, options).map_err(unusable)?;
-        let machine = StateMachine::open(Arc::new(engine), Keyspace::Values).map_err(unusable)?;
+        let machine = StateMachine::open(Arc::new(engine), Store::Values).map_err(unusable)?;
         if let (Some(successor), Some(position)) = (handover.successor, machine.applied().position)
             && recover::was_handed_to(machine.applied(), member(successor)).map_err(anyhow::Error::msg)?
         {

@@ -20,7 +20,7 @@ use host::files::sync_dir;
 use state::{
     applied::Totals,
     apply::StateMachine,
-    ids::{Keyspace, NodeId},
+    ids::{NodeId, Store},
 };
 use storage::{disk::DiskEngine, fs::OsDisk};
 
@@ -65,7 +65,7 @@ async fn fill(source: impl Read, path: &Path, is_of_first_node: bool) -> anyhow:
     let Backup { head, mut pieces } = Backup::open(source).context("the backup cannot be used")?;
     let options = storage::disk::Options { cache_bytes: PAGE_CACHE_BYTES };
     let engine = DiskEngine::open(Arc::new(OsDisk), &path.join("store"), options)?;
-    let mut machine = StateMachine::open(Arc::new(engine), Keyspace::Values)?;
+    let mut machine = StateMachine::open(Arc::new(engine), Store::Values)?;
     match machine.install(&mut pieces) {
         Ok(()) => {}
         Err(state::snapshot::Error::Storage(error)) => return Err(error.into()),

@@ -19,7 +19,7 @@ use consensus::{
     types::{MemberId, Peer},
 };
 use peer::{PeerOptions, Peers, fence::Fence, starts::Starts};
-use state::{apply::StateMachine, ids::Keyspace};
+use state::{apply::StateMachine, ids::Store};
 use storage::disk::DiskEngine;
 
 use crate::{
@@ -110,7 +110,7 @@ async fn start_values(
     let identity = data_dir.identity();
     let page_cache = storage::disk::Options { cache_bytes: options.page_cache_bytes };
     let engine = DiskEngine::open(options.disk.clone(), &data_dir.store(), page_cache).map_err(damage::of_store)?;
-    let machine = StateMachine::open(Arc::new(engine), Keyspace::Values)?;
+    let machine = StateMachine::open(Arc::new(engine), Store::Values)?;
     let log = DiskLog::open(Setup {
         disk: options.disk.clone(),
         env: options.env.clone(),

@@ -11,7 +11,7 @@ use futures_util::future::join_all;
 use peer::message::{Ask, Told};
 use state::{
     Fault,
-    ids::{Keyspace, ScopeId},
+    ids::{ScopeId, Store},
 };
 use storage::Engine;
 use tokio::time::sleep;
@@ -28,9 +28,9 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
     loop {
         sleep(INTERVAL).await;
         let in_cache = cluster.cache.load_full().map(|cache| cache.group.feed().sweep()).unwrap_or_default();
-        for (keyspace, scopes) in [(Keyspace::Values, cluster.values.feed().sweep()), (Keyspace::Cache, in_cache)] {
+        for (store, scopes) in [(Store::Values, cluster.values.feed().sweep()), (Store::Cache, in_cache)] {
             if !scopes.is_empty() {
-                cluster.ask_others(&Ask::Watched { keyspace, scopes }, WAIT_MAX).await;
+                cluster.ask_others(&Ask::Watched { store, scopes }, WAIT_MAX).await;
             }
         }
     }
@@ -44,18 +44,18 @@ pub(crate) async fn begin<E: Engine>(
 ) -> Result<Arc<History>, Fault> {
     let history = keep(group, scope).await?;
     if !history.has_cursors() {
-        let keyspace = group.local().keyspace();
-        cluster.ask_others(&Ask::Watched { keyspace, scopes: vec![scope] }, WAIT_MAX).await;
+        let store = group.local().store();
+        cluster.ask_others(&Ask::Watched { store, scopes: vec![scope] }, WAIT_MAX).await;
     }
     Ok(history)
 }
 
 /// Answers another node's announcement.
-pub(crate) async fn note(cluster: &Cluster, keyspace: Keyspace, scopes: Vec<ScopeId>) -> Told {
-    match (keyspace, cluster.cache.load_full()) {
-        (Keyspace::Values, _) => keep_all(&cluster.values, scopes).await,
-        (Keyspace::Cache, Some(cache)) => keep_all(&cache.group, scopes).await,
-        (Keyspace::Cache, None) => {}
+pub(crate) async fn note(cluster: &Cluster, store: Store, scopes: Vec<ScopeId>) -> Told {
+    match (store, cluster.cache.load_full()) {
+        (Store::Values, _) => keep_all(&cluster.values, scopes).await,
+        (Store::Cache, Some(cache)) => keep_all(&cache.group, scopes).await,
+        (Store::Cache, None) => {}
     }
     Told::Done
 }

@@ -9,7 +9,7 @@ use consensus::types::MemberId;
 use serde::{Deserialize, Serialize};
 use state::{
     hash::StateHash,
-    ids::{Keyspace, NodeId, ScopeId},
+    ids::{NodeId, ScopeId, Store},
 };
 use uuid::Uuid;
 
@@ -73,7 +73,7 @@ pub enum Ask {
     /// Asks the node to keep the history of these scopes, because they have watchers.
     Watched {
         /// The store.
-        keyspace: Keyspace,
+        store: Store,
         /// The scopes.
         scopes: Vec<ScopeId>,
     },

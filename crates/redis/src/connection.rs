@@ -24,7 +24,7 @@ use service::{
     journal::WaitsFor,
     ledger::{Held, Resource},
 };
-use state::ids::Keyspace;
+use state::ids::Store;
 use tokio::{
     sync::watch,
     time::{Instant, Sleep, sleep, timeout},
@@ -130,7 +130,7 @@ impl Serving<'_> {
     async fn run(&mut self) -> io::Result<()> {
         let (mut has_read_ahead, mut farewell) = (false, None);
         // The database whose signal `shutdown` is.
-        let mut database = Keyspace::Values;
+        let mut database = Store::Values;
         loop {
             if let Some(known) = &self.pipeline.session.caller {
                 fair::work_for(&known.meter.share).await;
@@ -171,7 +171,7 @@ impl Serving<'_> {
                 return self.pipeline.send().await;
             }
             if let Some(dismissal) = self.pipeline.dismissal.take().filter(|_| !*self.shutdown.borrow()) {
-                (self.shutdown, database) = (dismissal, Keyspace::Values);
+                (self.shutdown, database) = (dismissal, Store::Values);
             }
             if std::mem::replace(&mut database, self.pipeline.session.database) != database {
                 self.redis.follow_database(&self.pipeline.session, &mut self.shutdown);

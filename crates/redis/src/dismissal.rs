@@ -17,7 +17,7 @@ use std::{
 
 use state::{
     api_keys::Entity,
-    ids::{ApiKeyId, Keyspace, ScopeId},
+    ids::{ApiKeyId, ScopeId, Store},
     moves::Absence,
 };
 use tokio::{sync::watch, time::timeout};
@@ -78,7 +78,7 @@ impl Redis {
 
     /// A signal that becomes true when a connection of this tenant in database 0 is dismissed.
     pub(super) fn dismissal(&self, entity: &Entity, is_from_relay: bool) -> watch::Receiver<bool> {
-        self.dismissal_in(Keyspace::Values, entity, is_from_relay)
+        self.dismissal_in(Store::Values, entity, is_from_relay)
     }
 
     /// Replaces a connection's signal by that of its present database, unless the connection is dismissed already.
@@ -90,7 +90,7 @@ impl Redis {
         }
     }
 
-    fn dismissal_in(&self, database: Keyspace, entity: &Entity, is_from_relay: bool) -> watch::Receiver<bool> {
+    fn dismissal_in(&self, database: Store, entity: &Entity, is_from_relay: bool) -> watch::Receiver<bool> {
         let group = Group { tenant: (entity.id, entity.scope), can_fail_over: self.can_fail_over(is_from_relay) };
         let mut groups = self.dismissals.lock();
         if groups.len() == groups.capacity() {
@@ -98,8 +98,8 @@ impl Redis {
         }
         let signals = groups.entry(group).or_default();
         match database {
-            Keyspace::Values => signals.values.subscribe(),
-            Keyspace::Cache => signals.cache.subscribe(),
+            Store::Values => signals.values.subscribe(),
+            Store::Cache => signals.cache.subscribe(),
         }
     }
 
@@ -112,12 +112,12 @@ impl Redis {
             let version = Some(service.values().control_version());
             if *signal.borrow() {
                 self.dismissals.dismiss(|_| true);
-            } else if service.sends_clients_away(Keyspace::Values) {
+            } else if service.sends_clients_away(Store::Values) {
                 self.dismissals.dismiss(|group| group.can_fail_over);
             } else if std::mem::replace(&mut checked_version, version) != version {
                 self.dismissals.dismiss(|group| matches!(service.relay_of(group.tenant), Some((_, Absence::Moved(_)))));
             }
-            if service.sends_clients_away(Keyspace::Cache) && self.options.has_sentinel {
+            if service.sends_clients_away(Store::Cache) && self.options.has_sentinel {
                 self.dismissals.dismiss_from_cache();
             }
         }

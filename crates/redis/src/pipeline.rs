@@ -21,7 +21,7 @@ use service::{
     ledger::{Held, Reservation},
     stats::Refusal,
 };
-use state::ids::Keyspace;
+use state::ids::Store;
 use tokio::{
     sync::watch,
     time::{Instant, sleep},
@@ -280,7 +280,7 @@ impl<'a> Pipeline<'a> {
     }
 
     /// The deadline of a further attempt, after one that a long entry in the store's log may have delayed.
-    fn retry_deadline(&mut self, store: Keyspace) -> Instant {
+    fn retry_deadline(&mut self, store: Store) -> Instant {
         self.budget.delay(|deadline| self.redis.service.extend(store, deadline))
     }
 
@@ -344,8 +344,8 @@ impl<'a> Pipeline<'a> {
 
     fn class(&self) -> Class {
         match self.session.database {
-            Keyspace::Values => Class::Values,
-            Keyspace::Cache => Class::Cache,
+            Store::Values => Class::Values,
+            Store::Cache => Class::Cache,
         }
     }
 

@@ -14,7 +14,7 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use commands::{channels::Kind, glob};
-use state::ids::Keyspace;
+use state::ids::Store;
 
 pub(super) use self::{
     census::Question,
@@ -36,7 +36,7 @@ const MATCH_STEPS_MAX: usize = 1 << 24;
 const STEPS_PER_YIELD: usize = 1 << 16;
 
 /// Both stores, in the order of their database numbers.
-const STORES: [Keyspace; 2] = [Keyspace::Values, Keyspace::Cache];
+const STORES: [Store; 2] = [Store::Values, Store::Cache];
 
 /// A channel or a pattern.
 type Name = Arc<[u8]>;

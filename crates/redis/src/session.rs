@@ -9,7 +9,7 @@ use service::{
     journal::Connection,
     ledger::{Held, ScopeInFlight},
 };
-use state::ids::{ApiKeyId, Keyspace};
+use state::ids::{ApiKeyId, Store};
 use tokio::time::Instant;
 
 use super::{pubsub::Subscriptions, statistics::Meter};
@@ -26,7 +26,7 @@ pub(super) struct Session {
     pub(super) caller: Option<Arc<KnownCaller>>,
     pub(super) version: Version,
     /// The selected database: 0 is the Value Store, and 1 is the Cache.
-    pub(super) database: Keyspace,
+    pub(super) database: Store,
     /// Whether the last `SELECT` was refused. Some clients then go on as if it had succeeded.
     pub(super) lacks_database: bool,
     pub(super) name: String,
@@ -78,7 +78,7 @@ impl Session {
             began: Instant::now(),
             caller: None,
             version: Version::default(),
-            database: Keyspace::Values,
+            database: Store::Values,
             lacks_database: false,
             name: String::new(),
             library: Library::default(),

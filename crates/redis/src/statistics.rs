@@ -13,7 +13,7 @@ use std::{
 use commands::{Figures, Traffic, database_number};
 use service::{AnyReader, Error, Service, admission::callers::KnownCaller, stats};
 use state::{
-    ids::{Keyspace, ScopeId},
+    ids::{ScopeId, Store},
     query::Usage,
 };
 use tokio::time::Instant;
@@ -83,7 +83,7 @@ impl Statistics {
         let Totals { connected, blocked, connections, traffic, .. } = *lock(&self.of(scope));
         let (uptime, run_id) = (service.env.monotonic(), *self.run_id.get_or_init(|| service.env.random_u64()));
         let mut figures = Figures { run_id, uptime, connected, blocked, connections, traffic, ..Figures::default() };
-        for (store, database) in [Keyspace::Values, Keyspace::Cache].into_iter().zip(&mut figures.databases) {
+        for (store, database) in [Store::Values, Store::Cache].into_iter().zip(&mut figures.databases) {
             let Some(reader) = service.local_reader(store) else { continue };
             Usage { bytes: database.bytes, keys: database.keys, .. } = reader.usage(scope)?;
             if let AnyReader::Cache(reader) = &reader {
@@ -100,16 +100,11 @@ impl Statistics {
 
     /// Counts the expiring keys of a database that has `keys` keys in total. The state machine does not maintain this
     /// count, so this scans the expiry index.
-    fn expiring(
-        &self,
-        reader: &AnyReader,
-        (keyspace, scope): (Keyspace, ScopeId),
-        keys: u64,
-    ) -> Result<Expiring, Error> {
+    fn expiring(&self, reader: &AnyReader, (store, scope): (Store, ScopeId), keys: u64) -> Result<Expiring, Error> {
         if keys <= SMALL_KEYS_MAX {
             return count_expiring(reader, scope, 1, None);
         }
-        let (totals, database, began) = (self.of(scope), usize::from(database_number(keyspace)), Instant::now());
+        let (totals, database, began) = (self.of(scope), usize::from(database_number(store)), Instant::now());
         {
             let (last, reuse_until) = &mut lock(&totals).expiring[database];
             if reuse_until.is_some_and(|until| began < until) {

@@ -5,7 +5,7 @@
 use std::{collections::BTreeSet, mem, sync::Arc, time::Duration};
 
 use service::Service;
-use state::ids::{Keyspace, NodeId};
+use state::ids::{NodeId, Store};
 use tokio::{
     sync::{broadcast, watch},
     time::sleep,
@@ -52,7 +52,7 @@ impl Events {
         let mut was_in_touch = false;
         loop {
             sleep(CHECK_INTERVAL).await;
-            if mem::replace(&mut was_in_touch, service.is_in_touch(Keyspace::Values)) && !was_in_touch {
+            if mem::replace(&mut was_in_touch, service.is_in_touch(Store::Values)) && !was_in_touch {
                 drop(self.messages.send(Messages::default()));
             }
             let view = roster.view();

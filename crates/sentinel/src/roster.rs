@@ -16,7 +16,7 @@ use service::{
     Consistency, Service,
     findings::{Findings, OpenPorts},
 };
-use state::ids::{Keyspace, NodeId};
+use state::ids::{NodeId, Store};
 use tokio::time::{Instant, sleep};
 
 use crate::{
@@ -184,7 +184,7 @@ impl Roster {
     pub(crate) async fn confirmed_view(&self) -> View {
         let deadline = Instant::now() + ELECTION_WAIT_MAX;
         // A read can also fail while the leader lives, so the view decides.
-        drop(self.service.reader(Keyspace::Values, Consistency::Linearizable, deadline).await);
+        drop(self.service.reader(Store::Values, Consistency::Linearizable, deadline).await);
         self.view()
     }
 

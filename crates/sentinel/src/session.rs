@@ -15,7 +15,7 @@ use resp::{
     REDIS_VERSION,
     reply::{Version, Writer},
 };
-use state::ids::Keyspace;
+use state::ids::Store;
 use tokio::sync::broadcast;
 
 use crate::{
@@ -63,7 +63,7 @@ impl Session {
             let allowed = "only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context";
             return Err(Error::invalid(format!("Can't execute '{name}': {allowed}")));
         }
-        if self.needs_touch(name, action) && !sentinel.service.is_in_touch(Keyspace::Values) {
+        if self.needs_touch(name, action) && !sentinel.service.is_in_touch(Store::Values) {
             self.is_over = true;
             return Ok(());
         }

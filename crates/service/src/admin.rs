@@ -18,7 +18,7 @@ use peer::message::{Ask, Told};
 use state::{
     api_keys::LimitsPatch,
     command::{Admin, AdminOnce, Cleanup, Command, Fence, KeyRef, Once, Seed},
-    ids::{Keyspace, ScopeId},
+    ids::{ScopeId, Store},
     outcome::{Done, Outcome},
 };
 use tokio::time::Instant;
@@ -92,9 +92,7 @@ impl Service {
     pub(super) async fn commit_admin(&self, command: Command, deadline: Instant) -> Result<Done, Error> {
         match self.values().submit(command, deadline).await? {
             Outcome::Done(done @ (Done::Accepted | Done::KeyDeleted { .. } | Done::Repeated(_))) => Ok(done),
-            Outcome::Refused(rejection) => {
-                Err(Error::Refused { rejection, keyspace: Keyspace::Values, revision: None })
-            }
+            Outcome::Refused(rejection) => Err(Error::Refused { rejection, store: Store::Values, revision: None }),
             Outcome::Done(
                 done @ (Done::Purged { .. }
                 | Done::Registered { .. }

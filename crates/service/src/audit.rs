@@ -2,7 +2,7 @@
 //!
 //! No log level turns them off, so their rate is bounded. Each tenant has a bound of its own, so that a noisy one hides no other.
 
-use state::ids::Keyspace;
+use state::ids::Store;
 
 use crate::{
     Service,
@@ -27,12 +27,11 @@ pub enum Delete {
 
 impl Service {
     /// Logs that a client deletes all keys of a store, or those with a prefix.
-    pub fn log_delete(&self, known: &KnownCaller, from: Client, delete: Delete, keyspace: Keyspace) {
-        if let Some(omitted) =
-            known.meter.deletes.admit((delete, keyspace as u8, from), DELETES_MAX, self.env.monotonic())
+    pub fn log_delete(&self, known: &KnownCaller, from: Client, delete: Delete, store: Store) {
+        if let Some(omitted) = known.meter.deletes.admit((delete, store as u8, from), DELETES_MAX, self.env.monotonic())
         {
             let (who, role, caller) = (&known.caller.entity.name, known.kind.name(), known.caller.id);
-            let store = if keyspace == Keyspace::Cache { "cache" } else { "vs" };
+            let store = if store == Store::Cache { "cache" } else { "vs" };
             let message = if delete == Delete::Flush { "flush" } else { "clear" };
             tracing::info!(target: AUDIT, who, role, %caller, %from, store, omitted, "{message}");
         }

@@ -3,7 +3,7 @@
 use std::sync::{Arc, Weak};
 
 use futures_util::future::BoxFuture;
-use state::{command::Once, ids::Keyspace, moves::Relay};
+use state::{command::Once, ids::Store, moves::Relay};
 
 use crate::{
     Error, Service,
@@ -18,7 +18,7 @@ pub struct Commands {
     /// The client's address, for its rate limit.
     pub client: Client,
     /// The database.
-    pub database: Keyspace,
+    pub database: Store,
     /// Each command as its name and its arguments, or why it could not be read.
     pub commands: Vec<Result<Vec<Vec<u8>>, String>>,
     /// The reservation of their memory, from [`InFlight::work_bytes`](crate::ledger::InFlight::work_bytes).

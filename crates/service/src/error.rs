@@ -2,7 +2,7 @@
 
 use node::rate_limit::Limited;
 use state::{
-    ids::Keyspace,
+    ids::Store,
     moves::Absence,
     outcome::{Fault, Rejection},
 };
@@ -17,7 +17,7 @@ pub enum Error {
         /// The reason for the rejection.
         rejection: Rejection,
         /// The store that rejected the command.
-        keyspace: Keyspace,
+        store: Store,
         /// The scope's revision (its count of accepted writes), if the command was a tenant's write.
         revision: Option<u64>,
     },

@@ -14,7 +14,7 @@ use fair::Lap;
 use state::{
     api_keys::Caller,
     bounds::ALIASES_MAX,
-    ids::{ApiKeyId, Keyspace},
+    ids::{ApiKeyId, Store},
     rights::Rights,
 };
 use tokio::sync::Semaphore;
@@ -177,7 +177,7 @@ impl Journal {
     }
 
     /// Counts a key of a request that [`is_sampled`].
-    pub fn count_key(&self, store: Keyspace, key: &[u8]) {
+    pub fn count_key(&self, store: Store, key: &[u8]) {
         let name = busy_keys::Name::of(store, key);
         self.entries().keys.count(name, key);
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use consensus::{Group, WriteHold};
 use state::{
     applied::FEATURE_LEVEL_COLLECTIONS,
-    ids::{Keyspace, ScopeId},
+    ids::{ScopeId, Store},
 };
 use storage::Engine;
 use tokio::time::Instant;
@@ -17,18 +17,18 @@ const SILENCE_MAX: Duration = Duration::from_millis(300);
 
 impl Service {
     /// Whether this node considers itself the store's leader. That is no proof that it still leads.
-    pub fn leads(&self, keyspace: Keyspace) -> bool {
-        match keyspace {
-            Keyspace::Values => self.values.status().is_leader,
-            Keyspace::Cache => self.cache.load().as_ref().is_some_and(|cache| cache.group.status().is_leader),
+    pub fn leads(&self, store: Store) -> bool {
+        match store {
+            Store::Values => self.values.status().is_leader,
+            Store::Cache => self.cache.load().as_ref().is_some_and(|cache| cache.group.status().is_leader),
         }
     }
 
     /// The peer address of the store's leader, if that is another node which can execute forwarded requests.
-    pub fn executing_leader(&self, keyspace: Keyspace) -> Option<String> {
-        let address = match keyspace {
-            Keyspace::Values => self.address_of_leader(&self.values),
-            Keyspace::Cache => self.address_of_leader(&self.cache()?.group),
+    pub fn executing_leader(&self, store: Store) -> Option<String> {
+        let address = match store {
+            Store::Values => self.address_of_leader(&self.values),
+            Store::Cache => self.address_of_leader(&self.cache()?.group),
         };
         address.filter(|_| self.peer_service().has_level(FEATURE_LEVEL_COLLECTIONS))
     }
@@ -40,18 +40,18 @@ impl Service {
     }
 
     /// As [`Group::extend`].
-    pub fn extend(&self, keyspace: Keyspace, deadline: Instant) -> Instant {
-        match keyspace {
-            Keyspace::Values => self.values.extend(deadline),
-            Keyspace::Cache => self.cache().map_or(deadline, |cache| cache.group.extend(deadline)),
+    pub fn extend(&self, store: Store, deadline: Instant) -> Instant {
+        match store {
+            Store::Values => self.values.extend(deadline),
+            Store::Cache => self.cache().map_or(deadline, |cache| cache.group.extend(deadline)),
         }
     }
 
     /// Holds back the scope's writes to a store, if this node leads that store.
-    pub fn hold_writes(&self, keyspace: Keyspace, scope: ScopeId) -> Option<WriteHold> {
-        match keyspace {
-            Keyspace::Values => self.values.hold_writes(scope),
-            Keyspace::Cache => self.cache()?.group.hold_writes(scope),
+    pub fn hold_writes(&self, store: Store, scope: ScopeId) -> Option<WriteHold> {
+        match store {
+            Store::Values => self.values.hold_writes(scope),
+            Store::Cache => self.cache()?.group.hold_writes(scope),
         }
     }
 }

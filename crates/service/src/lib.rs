@@ -1,7 +1,7 @@
 //! The operations of the service, and request admission. HTTP and Redis both use this crate, which depends on neither.
 //!
 //! 1. A protocol passes a request through [`admission`]. It then calls an operation with parsed types and a deadline.
-//! 2. A write becomes one [`Command`](state::command::Command) for the Raft group of its keyspace, and the
+//! 2. A write becomes one [`Command`](state::command::Command) for the Raft group of its store, and the
 //!    [`Outcome`](state::outcome::Outcome) becomes the response.
 //! 3. A read uses one view of the group's state. A linearizable read first waits until that state includes all
 //!    previously acknowledged writes.
@@ -16,7 +16,7 @@ use arc_swap::{ArcSwap, ArcSwapOption};
 use consensus::{Group, OnFollower, env::Env};
 use node::{Node, cache_group::Cache, peer_service::PeerService};
 use state::{
-    ids::Keyspace,
+    ids::Store,
     kv::Key,
     outcome::Done,
     query::{Reader, Stored},

@@ -8,7 +8,7 @@ use std::{sync::Arc, time::Duration};
 use feed::{Feed, Inbox, Reset};
 use state::{
     changes::Message,
-    ids::{Keyspace, ScopeId},
+    ids::{ScopeId, Store},
 };
 use tokio::{
     sync::Notify,
@@ -22,7 +22,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(1);
 /// How long a message waits for the other log.
 const WAIT_MAX: Duration = Duration::from_secs(5);
 
-const STORES: [Keyspace; 2] = [Keyspace::Values, Keyspace::Cache];
+const STORES: [Store; 2] = [Store::Values, Store::Cache];
 
 /// The messages of one scope that this node applies.
 pub struct Messages {
@@ -56,7 +56,7 @@ impl Messages {
     ///
     /// # Errors
     /// If a message may have been missed.
-    pub async fn next(&mut self) -> Result<(Keyspace, Message), Reset> {
+    pub async fn next(&mut self) -> Result<(Store, Message), Reset> {
         loop {
             if let Some(next) = self.try_next()? {
                 return Ok(next);
@@ -70,7 +70,7 @@ impl Messages {
     }
 
     /// As [`Messages::next`], without waiting.
-    pub fn try_next(&mut self) -> Result<Option<(Keyspace, Message)>, Reset> {
+    pub fn try_next(&mut self) -> Result<Option<(Store, Message)>, Reset> {
         let mut is_blocked = false;
         self.first ^= 1;
         for log in [self.first, self.first ^ 1] {

@@ -11,7 +11,7 @@ use state::{
     changes::{Change, Effect},
     collection::Kind,
     command::{Command, Expire, Fence, KeyRef},
-    ids::{ApiKeyId, Keyspace, ScopeId, Slot},
+    ids::{ApiKeyId, ScopeId, Slot, Store},
     moves::{Chunk, Move, MoveId, Progress, Residence},
     outcome::{Done, Outcome, Rejection},
 };
@@ -110,8 +110,8 @@ impl Service {
         while let Outcome::Done(Done::Expired { done: false, .. }) =
             self.values.submit(expire.clone(), deadline).await?
         {}
-        let revision = self.reader(Keyspace::Cache, Consistency::Linearizable, deadline).await?.usage(scope)?.revision;
-        Ok(self.feed(Keyspace::Cache).ok_or(Error::NoLeader)?.revision(revision))
+        let revision = self.reader(Store::Cache, Consistency::Linearizable, deadline).await?.usage(scope)?.revision;
+        Ok(self.feed(Store::Cache).ok_or(Error::NoLeader)?.revision(revision))
     }
 
     /// Stores a chunk of an arriving tenant. One with a handover makes this cluster serve the tenant.
@@ -144,5 +144,5 @@ fn is_of_stream(change: &Change) -> bool {
 }
 
 fn conflict() -> Error {
-    Error::Refused { rejection: Rejection::MoveConflict, keyspace: Keyspace::Values, revision: None }
+    Error::Refused { rejection: Rejection::MoveConflict, store: Store::Values, revision: None }
 }

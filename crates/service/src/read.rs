@@ -14,7 +14,7 @@ use state::{
 };
 use storage::View;
 
-use super::{Error, Instant, Key, Keyspace, Reader, Service, Stored};
+use super::{Error, Instant, Key, Reader, Service, Store, Stored};
 use state::Fault;
 
 type DiskView = <storage::disk::DiskEngine as storage::Engine>::View;
@@ -121,35 +121,30 @@ fn visit_keys<V: View>(
 impl Service {
     /// A consistent view of a store. A linearizable read waits at most until `deadline`, and not at all on a node that has
     /// lost touch with the store.
-    pub async fn reader(
-        &self,
-        keyspace: Keyspace,
-        consistency: Consistency,
-        deadline: Instant,
-    ) -> Result<AnyReader, Error> {
-        self.scope_reader(keyspace, None, consistency, deadline).await
+    pub async fn reader(&self, store: Store, consistency: Consistency, deadline: Instant) -> Result<AnyReader, Error> {
+        self.scope_reader(store, None, consistency, deadline).await
     }
 
     /// As [`Service::reader`]. With a scope, the view is valid only for that scope, and waits for no long write of another.
     pub async fn scope_reader(
         &self,
-        keyspace: Keyspace,
+        store: Store,
         scope: Option<ScopeId>,
         consistency: Consistency,
         deadline: Instant,
     ) -> Result<AnyReader, Error> {
         if consistency == Consistency::Linearizable {
-            self.check_may_wait(keyspace)?;
+            self.check_may_wait(store)?;
         }
-        match (keyspace, consistency) {
-            (Keyspace::Values, Consistency::Linearizable) => {
+        match (store, consistency) {
+            (Store::Values, Consistency::Linearizable) => {
                 Ok(AnyReader::Values(self.values().read_scope(scope, deadline).await?))
             }
-            (Keyspace::Values, Consistency::Stale) => {
+            (Store::Values, Consistency::Stale) => {
                 self.callers.check_lease()?;
                 Ok(AnyReader::Values(self.values().local()))
             }
-            (Keyspace::Cache, consistency) => {
+            (Store::Cache, consistency) => {
                 let cache = self.cache().ok_or(Error::NoLeader)?;
                 let reader = match consistency {
                     Consistency::Linearizable => cache.group.read_scope(scope, deadline).await?,
@@ -164,23 +159,23 @@ impl Service {
     }
 
     /// A reader of this node's replica, which may be stale. `None` for the Cache while no generation is running.
-    pub fn local_reader(&self, keyspace: Keyspace) -> Option<AnyReader> {
-        match keyspace {
-            Keyspace::Values => Some(AnyReader::Values(self.values().local())),
-            Keyspace::Cache => self.cache().map(|cache| AnyReader::Cache(cache.group.local())),
+    pub fn local_reader(&self, store: Store) -> Option<AnyReader> {
+        match store {
+            Store::Values => Some(AnyReader::Values(self.values().local())),
+            Store::Cache => self.cache().map(|cache| AnyReader::Cache(cache.group.local())),
         }
     }
 
     /// The scope's usage in this node's replica. It is zero for the Cache while no generation is running.
-    pub fn local_usage(&self, keyspace: Keyspace, scope: ScopeId) -> Result<Usage, Error> {
-        self.local_reader(keyspace).map_or(Ok(Usage::default()), |reader| reader.usage(scope))
+    pub fn local_usage(&self, store: Store, scope: ScopeId) -> Result<Usage, Error> {
+        self.local_reader(store).map_or(Ok(Usage::default()), |reader| reader.usage(scope))
     }
 
     /// An upper bound on the age of this node's replica, for a stale read.
-    pub fn staleness(&self, keyspace: Keyspace) -> Result<Duration, Error> {
-        let staleness = match keyspace {
-            Keyspace::Values => self.values().staleness(),
-            Keyspace::Cache => self.cache().and_then(|cache| cache.group.staleness()),
+    pub fn staleness(&self, store: Store) -> Result<Duration, Error> {
+        let staleness = match store {
+            Store::Values => self.values().staleness(),
+            Store::Cache => self.cache().and_then(|cache| cache.group.staleness()),
         };
         staleness.ok_or(Error::NoLeader)
     }

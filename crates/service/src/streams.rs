@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use feed::{Cursor, Feed, Filter};
-use state::ids::{Keyspace, ScopeId};
+use state::ids::{ScopeId, Store};
 use tokio::{
     sync::watch,
     time::{Instant, sleep},
@@ -56,27 +56,27 @@ impl Service {
     }
 
     /// The store's feed on this node. `None` while no generation of the Cache is running here.
-    pub fn feed(&self, keyspace: Keyspace) -> Option<Arc<Feed>> {
-        match keyspace {
-            Keyspace::Values => Some(self.values.feed().clone()),
-            Keyspace::Cache => self.cache().map(|cache| cache.group.feed().clone()),
+    pub fn feed(&self, store: Store) -> Option<Arc<Feed>> {
+        match store {
+            Store::Values => Some(self.values.feed().clone()),
+            Store::Cache => self.cache().map(|cache| cache.group.feed().clone()),
         }
     }
 
     /// Whether `feed` is still the feed of its store.
-    pub fn has_feed(&self, keyspace: Keyspace, feed: &Arc<Feed>) -> bool {
-        self.feed(keyspace).is_some_and(|now| Arc::ptr_eq(&now, feed))
+    pub fn has_feed(&self, store: Store, feed: &Arc<Feed>) -> bool {
+        self.feed(store).is_some_and(|now| Arc::ptr_eq(&now, feed))
     }
 
     /// Cursors for the changes that this node applies from now on, and the feed that they read. Unlike
     /// [`Service::follow`], this asks no other node. The caller checks the rights.
     pub async fn follow_locally(
         &self,
-        (keyspace, scope): (Keyspace, ScopeId),
+        (store, scope): (Store, ScopeId),
         filters: impl Iterator<Item = Filter>,
     ) -> Result<(Arc<Feed>, Vec<Cursor>), Error> {
-        let feed = self.feed(keyspace).ok_or(Error::NoLeader)?;
-        let revision = || match self.local_reader(keyspace) {
+        let feed = self.feed(store).ok_or(Error::NoLeader)?;
+        let revision = || match self.local_reader(store) {
             Some(AnyReader::Values(reader)) => Ok(reader.usage(scope)?.revision),
             Some(AnyReader::Cache(reader)) => Ok(reader.usage(scope)?.revision),
             None => Ok(0),
@@ -90,19 +90,19 @@ impl Service {
     /// checks the rights.
     pub async fn follow(
         &self,
-        (keyspace, scope): (Keyspace, ScopeId),
+        (store, scope): (Store, ScopeId),
         filter: Filter,
         after: Option<u64>,
         deadline: Instant,
     ) -> Result<Following, Error> {
         let peers = self.peer_service();
         // The view is taken last, so that it is not older than the history on any node.
-        let (feed, history, reader) = match keyspace {
-            Keyspace::Values => {
+        let (feed, history, reader) = match store {
+            Store::Values => {
                 let history = peers.watch(&self.values, scope).await?;
                 (self.values.feed().clone(), history, AnyReader::Values(self.values.read(deadline).await?))
             }
-            Keyspace::Cache => {
+            Store::Cache => {
                 let group = &self.cache().ok_or(Error::NoLeader)?.group;
                 let history = peers.watch(group, scope).await?;
                 (group.feed().clone(), history, AnyReader::Cache(group.read(deadline).await?))

@@ -12,7 +12,7 @@ use std::{
     time::Duration,
 };
 
-use state::ids::Keyspace;
+use state::ids::Store;
 use tokio::time::Instant;
 
 use super::{Error, Service};
@@ -25,7 +25,7 @@ const TOUCH_AGE_MAX: Duration = Duration::from_secs(3);
 /// Several heartbeats, and less than a command's deadline.
 const QUORUM_AGE_MAX: Duration = Duration::from_millis(250);
 
-const STORES: [(Keyspace, &str); 2] = [(Keyspace::Values, "Value Store"), (Keyspace::Cache, "Cache")];
+const STORES: [(Store, &str); 2] = [(Store::Values, "Value Store"), (Store::Cache, "Cache")];
 
 /// For each of [`STORES`], whether the node has lost touch with it.
 #[derive(Default)]
@@ -43,8 +43,8 @@ impl Service {
 
     /// Fails if clients must not wait for this store on this node. The [`StreamSignal`](crate::StreamSignal) changes when
     /// that begins.
-    pub fn check_may_wait(&self, store: Keyspace) -> Result<(), Error> {
-        let is_lost = self.lost_touch.0[usize::from(store == Keyspace::Cache)].load(Ordering::Relaxed);
+    pub fn check_may_wait(&self, store: Store) -> Result<(), Error> {
+        let is_lost = self.lost_touch.0[usize::from(store == Store::Cache)].load(Ordering::Relaxed);
         // The flag lags by one poll, which must not refuse the clients of a node that has just become ready.
         if is_lost && !self.is_in_touch(store) { Err(Error::NoLeader) } else { Ok(()) }
     }
@@ -65,26 +65,26 @@ impl Service {
     }
 
     /// Whether this node is in touch with a store now.
-    pub fn is_in_touch(&self, store: Keyspace) -> bool {
+    pub fn is_in_touch(&self, store: Store) -> bool {
         self.touch_age(store).is_some_and(|age| age < TOUCH_AGE_MAX) && self.callers.check_lease().is_ok()
     }
 
     /// Whether the clients of a store are better off at another node. For the Cache that takes a master that serves it: when the whole
     /// Cache has no leader, clients stay.
-    pub fn sends_clients_away(&self, store: Keyspace) -> bool {
+    pub fn sends_clients_away(&self, store: Store) -> bool {
         let is_master_elsewhere = || self.findings().is_some_and(|findings| findings.is_master_elsewhere);
-        !self.is_in_touch(Keyspace::Values) || (!self.is_in_touch(store) && is_master_elsewhere())
+        !self.is_in_touch(Store::Values) || (!self.is_in_touch(store) && is_master_elsewhere())
     }
 
     /// Whether this node leads a store and has just had a quorum. A commit that times out then was only slow.
-    pub fn has_quorum(&self, store: Keyspace) -> bool {
+    pub fn has_quorum(&self, store: Store) -> bool {
         self.leads(store) && self.touch_age(store).is_some_and(|age| age < QUORUM_AGE_MAX)
     }
 
-    fn touch_age(&self, store: Keyspace) -> Option<Duration> {
+    fn touch_age(&self, store: Store) -> Option<Duration> {
         match store {
-            Keyspace::Values => self.values.touch_age(),
-            Keyspace::Cache => self.cache.load().as_ref().and_then(|cache| cache.group.touch_age()),
+            Store::Values => self.values.touch_age(),
+            Store::Cache => self.cache.load().as_ref().and_then(|cache| cache.group.touch_age()),
         }
     }
 }

@@ -5,7 +5,7 @@ use node::timing::POLL_INTERVAL;
 use state::{
     bounds::EXPIRE_KEYS_MAX,
     command::{Command, Expire},
-    ids::{Keyspace, ScopeId, Slot},
+    ids::{ScopeId, Slot, Store},
     kv::Key,
     query::Stored,
 };
@@ -16,7 +16,7 @@ use super::{AnyReader, Consistency, Error, Service};
 /// Identifies the key that a read looked up.
 pub struct Location<'a> {
     /// The store.
-    pub keyspace: Keyspace,
+    pub store: Store,
     /// The tenant.
     pub scope: ScopeId,
     /// The key.
@@ -50,9 +50,9 @@ impl Service {
         found: (AnyReader, Stored, Slot),
         deadline: Instant,
     ) -> Result<(Stored, Option<u64>), Error> {
-        let Location { keyspace, scope, key } = location;
+        let Location { store, scope, key } = location;
         let (reader, stored, slot) = found;
-        let now_ms = self.now_ms(keyspace)?;
+        let now_ms = self.now_ms(store)?;
         if !stored.has_expired(now_ms) {
             let ttl_ms = stored.ttl_ms(now_ms);
             return Ok((stored, ttl_ms));
@@ -60,8 +60,8 @@ impl Service {
         if consistency == Consistency::Stale || stored.has_expired(reader.time_ms()?) {
             return Err(Error::KeyNotFound);
         }
-        self.log_time(keyspace, scope, slot, deadline).await?;
-        let reader = self.reader(keyspace, consistency, deadline).await?;
+        self.log_time(store, scope, slot, deadline).await?;
+        let reader = self.reader(store, consistency, deadline).await?;
         let time_ms = reader.time_ms()?;
         let stored = reader.get(scope, key)?.filter(|stored| !stored.has_expired(time_ms));
         let stored = stored.ok_or(Error::KeyNotFound)?;
@@ -70,39 +70,33 @@ impl Service {
     }
 
     /// The current time of the store's Raft group, in milliseconds. Keys expire by this clock.
-    pub fn now_ms(&self, keyspace: Keyspace) -> Result<u64, Error> {
-        match keyspace {
-            Keyspace::Values => Ok(self.values().now_ms()),
-            Keyspace::Cache => Ok(self.cache().ok_or(Error::NoLeader)?.group.now_ms()),
+    pub fn now_ms(&self, store: Store) -> Result<u64, Error> {
+        match store {
+            Store::Values => Ok(self.values().now_ms()),
+            Store::Cache => Ok(self.cache().ok_or(Error::NoLeader)?.group.now_ms()),
         }
     }
 
     /// The offset that converts the store's time to Unix time by this node's wall clock, in milliseconds. It is valid
     /// only after a linearizable read.
-    pub fn unix_offset_ms(&self, keyspace: Keyspace) -> Result<i64, Error> {
-        match keyspace {
-            Keyspace::Values => Ok(self.values().unix_offset_ms()),
-            Keyspace::Cache => Ok(self.cache().ok_or(Error::NoLeader)?.group.unix_offset_ms()),
+    pub fn unix_offset_ms(&self, store: Store) -> Result<i64, Error> {
+        match store {
+            Store::Values => Ok(self.values().unix_offset_ms()),
+            Store::Cache => Ok(self.cache().ok_or(Error::NoLeader)?.group.unix_offset_ms()),
         }
     }
 
     /// Commits the current time to the log, and deletes a batch of expired keys in one expiry slot of a scope.
-    pub async fn log_time(
-        &self,
-        keyspace: Keyspace,
-        scope: ScopeId,
-        slot: Slot,
-        deadline: Instant,
-    ) -> Result<(), Error> {
+    pub async fn log_time(&self, store: Store, scope: ScopeId, slot: Slot, deadline: Instant) -> Result<(), Error> {
         let command = Command::Expire(Expire { scope, slot, keys_max: EXPIRE_KEYS_MAX });
-        let done = match keyspace {
-            Keyspace::Values => self.values().submit(command, deadline).await,
-            Keyspace::Cache => self.cache().ok_or(Error::NoLeader)?.group.submit(command, deadline).await,
+        let done = match store {
+            Store::Values => self.values().submit(command, deadline).await,
+            Store::Cache => self.cache().ok_or(Error::NoLeader)?.group.submit(command, deadline).await,
         };
         match done {
             Ok(_) => Ok(()),
             // No write of the client has been submitted, so a retry is safe: do not report an unknown outcome.
-            Err(consensus::Error::OutcomeUnknown) if self.has_quorum(keyspace) => Err(Error::Overloaded),
+            Err(consensus::Error::OutcomeUnknown) if self.has_quorum(store) => Err(Error::Overloaded),
             Err(consensus::Error::OutcomeUnknown) => Err(Error::NoQuorum),
             Err(error) => Err(error.into()),
         }

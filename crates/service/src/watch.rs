@@ -15,7 +15,7 @@ use std::{
 use feed::{Cursor, Event, Feed, Filter, Reset};
 use state::{
     changes::Effect,
-    ids::{ApiKeyId, Keyspace},
+    ids::{ApiKeyId, Store},
     kv::{Key, Page, PageStart},
     query::Stored,
 };
@@ -45,7 +45,7 @@ pub struct WatchRequest {
     /// The caller.
     pub caller: Arc<KnownCaller>,
     /// The store.
-    pub keyspace: Keyspace,
+    pub store: Store,
     /// The keys.
     pub filter: Filter,
     /// Whether the stream includes collections, and keys that are not UTF-8.
@@ -143,7 +143,7 @@ impl Drop for Counted {
 pub struct Watch {
     counted: Counted,
     caller: Arc<KnownCaller>,
-    keyspace: Keyspace,
+    store: Store,
     filter: Filter,
     feed: Arc<Feed>,
     cursor: Cursor,
@@ -173,14 +173,14 @@ struct Snapshot {
 impl Service {
     /// Opens a stream. It has every write that begins after this returns.
     pub async fn watch(self: &Arc<Self>, request: WatchRequest) -> Result<Watch, WatchError> {
-        let WatchRequest { caller, keyspace, filter, has_all_types, start, watches_max, deadline } = request;
+        let WatchRequest { caller, store, filter, has_all_types, start, watches_max, deadline } = request;
         permit(caller.caller.rights.may_read(filter.as_bytes()))?;
-        self.check_may_wait(keyspace)?;
+        self.check_may_wait(store)?;
         let counted = Counted::new(self, caller.caller.id, watches_max).ok_or(WatchError::TooMany)?;
         let after = if let WatchStart::After(after) = start { Some(after) } else { None };
         let signal = self.stream_signal();
         let Following { feed, mut cursor, reader, revision } =
-            self.follow((keyspace, caller.scope()), filter.clone(), after, deadline).await?;
+            self.follow((store, caller.scope()), filter.clone(), after, deadline).await?;
         if !has_all_types {
             cursor.select_plain();
         }
@@ -194,7 +194,7 @@ impl Service {
                 Phase::Snapshot(Box::new(Snapshot { reader, has_all_types, revision, next, until }))
             }
         };
-        Ok(Watch { counted, caller, keyspace, filter, feed, cursor, phase, signal, alive_at: now + ALIVE_INTERVAL })
+        Ok(Watch { counted, caller, store, filter, feed, cursor, phase, signal, alive_at: now + ALIVE_INTERVAL })
     }
 
     /// The number of open streams on this node.
@@ -244,12 +244,12 @@ impl Watch {
         if matches!(self.phase, Phase::Ended) {
             return None;
         }
-        if !service.has_feed(self.keyspace, &self.feed) {
+        if !service.has_feed(self.store, &self.feed) {
             // Whether the changes are lost, or only this node has left the Cache's group, shows when the client resumes.
-            let is_replaced = service.feed(self.keyspace).is_some_and(|new| new.revision(0) != self.feed.revision(0));
+            let is_replaced = service.feed(self.store).is_some_and(|new| new.revision(0) != self.feed.revision(0));
             return is_replaced.then_some(Err(Reset));
         }
-        let now_ms = service.now_ms(self.keyspace).ok()?;
+        let now_ms = service.now_ms(self.store).ok()?;
         Some(match self.phase {
             Phase::Opening(revision) => {
                 self.phase = Phase::Changes;
@@ -311,7 +311,7 @@ impl Watch {
         !*self.signal.borrow()
             && service.callers.renew(&mut self.caller).is_ok()
             && self.caller.caller.rights.may_read(self.filter.as_bytes())
-            && service.check_may_wait(self.keyspace).is_ok()
+            && service.check_may_wait(self.store).is_ok()
     }
 }
 

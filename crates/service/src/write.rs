@@ -13,7 +13,7 @@ use state::{
     applied::{FEATURE_LEVEL_COLLECTIONS, FEATURE_LEVEL_FIRST, FEATURE_LEVEL_RECEIPTS},
     bounds::{DELETE_KEY_BYTES_MAX, DELETE_KEYS_MAX},
     command::{Command, Eviction, Flush, Mode, Write, Writes},
-    ids::Keyspace,
+    ids::Store,
     kv::{Page, PageStart},
     moves::Absence,
     outcome::{Accepted, Done, Outcome, Rejection, WriteOutcome, WritesOutcome},
@@ -39,7 +39,7 @@ pub struct WriteRequest<'a> {
     /// The caller. It is checked again, and replaced if its limits or rights have changed.
     pub caller: &'a mut Arc<KnownCaller>,
     /// The store.
-    pub keyspace: Keyspace,
+    pub store: Store,
     /// The deadline of the store operation.
     pub deadline: Instant,
     /// Whether the client's protocol can redirect it to the leader.
@@ -113,12 +113,12 @@ impl Service {
     /// # Errors
     /// Nothing was deleted, unless the error is [`Error::OutcomeUnknown`].
     pub async fn flush(&self, request: WriteRequest<'_>) -> Result<bool, Error> {
-        let (keyspace, admitted) = (request.keyspace, self.admit(request)?);
+        let (store, admitted) = (request.store, self.admit(request)?);
         let Admitted { caller, control_index, deadline, .. } = admitted;
         permit(caller.rights.may_write(b""))?;
         self.await_level(FEATURE_LEVEL_COLLECTIONS, deadline).await?;
         let flush = Flush { scope: caller.entity.scope, api_key: caller.id, control_index };
-        let Some(command) = self.choose_flush(keyspace, flush)? else { return Ok(false) };
+        let Some(command) = self.choose_flush(store, flush)? else { return Ok(false) };
         match admitted.submit(command).await? {
             Outcome::Done(Done::Accepted) => Ok(true),
             Outcome::Refused(Rejection::NotReady) => Ok(false),
@@ -128,8 +128,8 @@ impl Service {
     }
 
     /// The command for a flush, or `None` if the names of the keys are too long to announce in one step.
-    fn choose_flush(&self, keyspace: Keyspace, flush: Flush) -> Result<Option<Command>, Error> {
-        let reader = self.local_reader(keyspace).ok_or(Error::NoLeader)?;
+    fn choose_flush(&self, store: Store, flush: Flush) -> Result<Option<Command>, Error> {
+        let reader = self.local_reader(store).ok_or(Error::NoLeader)?;
         let (usage, mut key_bytes) = (reader.usage(flush.scope)?, 0);
         let is_small = usage.keys <= SMALL_FLUSH_KEYS && usage.bytes <= SMALL_FLUSH_BYTES;
         if is_small || !self.peer_service().has_level(FEATURE_LEVEL_RECEIPTS) {
@@ -160,10 +160,10 @@ impl Service {
     /// The index comes second, so that the check sees all changes up to that index. A later change that revokes
     /// anything commits a fence with a higher index before it is acknowledged, and the fence refuses the write.
     fn admit<'a>(&'a self, request: WriteRequest<'a>) -> Result<Admitted<'a>, Error> {
-        let WriteRequest { caller, keyspace, deadline, follows_redirects, hold, key_expiry } = request;
-        let (cache, control_index) = match keyspace {
-            Keyspace::Values => (None, 0),
-            Keyspace::Cache => {
+        let WriteRequest { caller, store, deadline, follows_redirects, hold, key_expiry } = request;
+        let (cache, control_index) = match store {
+            Store::Values => (None, 0),
+            Store::Cache => {
                 let cache = self.cache().ok_or(Error::NoLeader)?;
                 (Some(cache), self.control_index())
             }
@@ -305,14 +305,14 @@ impl Admitted<'_> {
 
     /// The error for a write that the state machine has refused.
     fn refused(&self, rejection: Rejection, revision: u64) -> Error {
-        let keyspace = if self.cache.is_some() { Keyspace::Cache } else { Keyspace::Values };
+        let store = if self.cache.is_some() { Store::Cache } else { Store::Values };
         match rejection {
             Rejection::ScopeGone | Rejection::KeyGone => Error::ApiKeyGone,
             Rejection::Fenced => Error::Fenced,
             Rejection::NotServed => Error::Absent(Absence::Frozen),
             // The client may retry, and each try removes more keys.
             Rejection::EvictionUnfinished => Error::Overloaded,
-            rejection => Error::Refused { rejection, keyspace, revision: Some(revision) },
+            rejection => Error::Refused { rejection, store, revision: Some(revision) },
         }
     }
 }

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize, Serializer};
 
 use crate::{
     hash::StateHash,
-    ids::{Keyspace, Position},
+    ids::{Position, Store},
 };
 
 /// The feature level of a new state: the commands of the first release.
@@ -33,7 +33,7 @@ pub const FEATURE_LEVEL: u32 = FEATURE_LEVEL_EIGHTH;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Applied {
     /// The store that this state belongs to, so that one store's files are not opened as the other's.
-    pub keyspace: Keyspace,
+    pub store: Store,
     /// The last applied entry, or `None` in a new state.
     pub position: Option<Position>,
     /// The last membership that was applied.
@@ -66,7 +66,7 @@ fn at_once<S: Serializer>(bytes: &storage::Bytes, serializer: S) -> Result<S::Ok
     serializer.serialize_bytes(bytes)
 }
 
-/// Sums over all scopes of one keyspace. They are updated with every change, so reading them costs one row.
+/// Sums over all scopes of one store. They are updated with every change, so reading them costs one row.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Totals {
     /// The sum of the sizes of the stored keys and values, in bytes. Expired keys count until they are removed. In the
@@ -74,15 +74,15 @@ pub struct Totals {
     pub bytes: u64,
     /// The number of stored keys, including expired ones that are not removed yet.
     pub keys: u64,
-    /// The number of entity keys (`values` keyspace; 0 in `cache`).
+    /// The number of entity keys (0 in the Cache).
     pub entities: u64,
 }
 
 impl Applied {
     /// The state of an empty engine.
-    pub(crate) fn new(keyspace: Keyspace) -> Self {
+    pub(crate) fn new(store: Store) -> Self {
         Self {
-            keyspace,
+            store,
             position: None,
             membership: None,
             feature_level: FEATURE_LEVEL_FIRST,

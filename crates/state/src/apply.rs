@@ -41,7 +41,7 @@ use crate::{
     changes::{IsWatched, Recorded},
     command::{Batch, Command, Writes},
     hash::StateHash,
-    ids::{Keyspace, Position},
+    ids::{Position, Store},
     layout::{self, Flushed, damaged},
     moves::{Chunk, Move},
     outcome::{Done, Fault, Outcome, Rejection},
@@ -65,24 +65,24 @@ pub struct Installed(Applied);
 /// A handle for reading the state from other threads. It is cheap to clone.
 pub struct Shared<E: Engine> {
     engine: Arc<E>,
-    keyspace: Keyspace,
+    store: Store,
     derived: Arc<Derived>,
 }
 
 impl<E: Engine> StateMachine<E> {
-    /// Opens the state in `engine`. An empty engine starts a new state of `keyspace`, and stays empty until the first
-    /// commit. Fails if the engine holds anything but a state of `keyspace`, or a format of a later version.
-    pub fn open(engine: Arc<E>, keyspace: Keyspace) -> Result<Self, Fault> {
+    /// Opens the state in `engine`. An empty engine starts a new state of `store`, and stays empty until the first
+    /// commit. Fails if the engine holds anything but a state of `store`, or a format of a later version.
+    pub fn open(engine: Arc<E>, store: Store) -> Result<Self, Fault> {
         let view = engine.view();
         let applied = match layout::load::<Applied>(&view, &layout::APPLIED_KEY)? {
-            Some(applied) if applied.keyspace == keyspace => applied,
+            Some(applied) if applied.store == store => applied,
             Some(_) => return Err(damaged("the applied row", "it is the other store's")),
             None if view.scan(KeyRange::prefix(&[])).next().is_some() => {
                 return Err(damaged("the applied row", "it is missing, and the engine is not empty"));
             }
-            None => Applied::new(keyspace),
+            None => Applied::new(store),
         };
-        let shared = Shared { engine, keyspace, derived: Arc::default() };
+        let shared = Shared { engine, store, derived: Arc::default() };
         shared.derived.set_may_have_flushed(true);
         shared.derived.measure(&view, &applied)?;
         Ok(Self { shared, applied, first_revision: 0 })
@@ -161,12 +161,12 @@ impl<E: Engine> Shared<E> {
     /// A reader of the newest commit. It waits for no transaction.
     pub fn reader(&self) -> Reader<E::View> {
         let (view, may_have_flushed) = self.derived.view(|| self.engine.view());
-        Reader::new(view, self.keyspace, may_have_flushed)
+        Reader::new(view, self.store, may_have_flushed)
     }
 
     /// A reader of a view of this state's engine.
     pub fn reader_of(&self, view: E::View) -> Reader<E::View> {
-        Reader::new(view, self.keyspace, true)
+        Reader::new(view, self.store, true)
     }
 
     /// Prefetches up to `bytes_max` of the rows that `batches` write, from the last checkpoint. It can run on another
@@ -176,7 +176,7 @@ impl<E: Engine> Shared<E> {
         batches: impl Iterator<Item = &'a Batch>,
         bytes_max: usize,
     ) -> Result<Prefetched<E::View>, Fault> {
-        Ok(Prefetched::look_up(self.engine.checkpointed(), written_rows(self.keyspace, batches), bytes_max)?)
+        Ok(Prefetched::look_up(self.engine.checkpointed(), written_rows(self.store, batches), bytes_max)?)
     }
 
     /// Runs the slow part of [`StateMachine::install`], on a thread that may block. It replaces the engine's content.
@@ -186,7 +186,7 @@ impl<E: Engine> Shared<E> {
         pieces: impl Iterator<Item = std::io::Result<Vec<u8>>>,
     ) -> Result<Installed, snapshot::Error> {
         self.derived.set_may_have_flushed(true);
-        let applied = snapshot::install(self.engine.as_ref(), self.keyspace, pieces)?;
+        let applied = snapshot::install(self.engine.as_ref(), self.store, pieces)?;
         self.derived.measure(&self.engine.view(), &applied)?;
         Ok(Installed(applied))
     }
@@ -212,7 +212,7 @@ impl<E: Engine> Shared<E> {
 // A derived `Clone` would require `E: Clone`.
 impl<E: Engine> Clone for Shared<E> {
     fn clone(&self) -> Self {
-        Self { engine: Arc::clone(&self.engine), keyspace: self.keyspace, derived: Arc::clone(&self.derived) }
+        Self { engine: Arc::clone(&self.engine), store: self.store, derived: Arc::clone(&self.derived) }
     }
 }
 
@@ -261,7 +261,7 @@ impl<'a, E: Engine> Applying<'a, E> {
 
     /// Prefetches up to `bytes_max` of the rows that `batches` write.
     pub fn prefetch<'b>(&mut self, batches: impl Iterator<Item = &'b Batch>, bytes_max: usize) -> Result<(), Fault> {
-        self.rows.prefetch(written_rows(self.next.keyspace, batches), bytes_max)
+        self.rows.prefetch(written_rows(self.next.store, batches), bytes_max)
     }
 
     /// Applies one entry, and returns the outcomes of its commands in order. After a fault, drop this and stop the
@@ -293,7 +293,7 @@ impl<'a, E: Engine> Applying<'a, E> {
         for command in commands {
             self.rows.plants_trees = self.next.feature_level >= FEATURE_LEVEL_RECEIPTS;
             self.rows.indexes_pending = self.next.feature_level >= FEATURE_LEVEL_EIGHTH;
-            let writes = command.writes().filter(|writes| data::is_for_group(writes, self.next.keyspace));
+            let writes = command.writes().filter(|writes| data::is_for_group(writes, self.next.store));
             if let Some(ended) = open.take_if(|open| writes.is_none_or(|writes| writes.scope != open.scope())) {
                 ended.close(&mut self.rows)?;
             }
@@ -316,26 +316,26 @@ impl<'a, E: Engine> Applying<'a, E> {
 
     /// Applies a command other than a tenant's writes to this group.
     fn command(&mut self, command: &Command) -> Result<Outcome, Fault> {
-        let (keyspace, rows) = (self.next.keyspace, &mut self.rows);
+        let (store, rows) = (self.next.store, &mut self.rows);
         let decided = match command {
             Command::Writes(_) => Err(Rejection::WrongGroup.into()),
-            Command::NoteBackup(_) if keyspace != Keyspace::Values => Err(Rejection::WrongGroup.into()),
+            Command::NoteBackup(_) if store != Store::Values => Err(Rejection::WrongGroup.into()),
             Command::NoteBackup(last) => {
                 rows.store(&layout::LAST_BACKUP_KEY, last).map(|()| Done::Accepted).map_err(Abort::from)
             }
-            Command::Accessed(accessed) => evict::count_accesses(rows, keyspace, accessed),
-            Command::Evict(evict) => evict::apply(rows, keyspace, self.next.time_unix_ms, evict),
-            Command::Reclaim(reclaim) => evict::reclaim(rows, keyspace, self.next.time_unix_ms, reclaim),
-            Command::Flush(flush) => flush::at_once(rows, keyspace, self.next.time_unix_ms, *flush),
-            Command::FlushLazily(flush) => flush::lazily(rows, keyspace, self.next.time_unix_ms, *flush),
-            Command::Fence(fence) => fence::apply(rows, keyspace, *fence),
+            Command::Accessed(accessed) => evict::count_accesses(rows, store, accessed),
+            Command::Evict(evict) => evict::apply(rows, store, self.next.time_unix_ms, evict),
+            Command::Reclaim(reclaim) => evict::reclaim(rows, store, self.next.time_unix_ms, reclaim),
+            Command::Flush(flush) => flush::at_once(rows, store, self.next.time_unix_ms, *flush),
+            Command::FlushLazily(flush) => flush::lazily(rows, store, self.next.time_unix_ms, *flush),
+            Command::Fence(fence) => fence::apply(rows, store, *fence),
             Command::Admin(admin) => {
-                let done = admin::apply(rows, keyspace, admin, self.next.time_unix_ms);
+                let done = admin::apply(rows, store, admin, self.next.time_unix_ms);
                 self.control_changed |= done.is_ok();
                 done
             }
             Command::AdminOnce(once) => {
-                let done = admin_once::apply(rows, keyspace, once, self.next.time_unix_ms);
+                let done = admin_once::apply(rows, store, once, self.next.time_unix_ms);
                 self.control_changed |= matches!(done, Ok(Done::Accepted));
                 done
             }
@@ -344,10 +344,10 @@ impl<'a, E: Engine> Applying<'a, E> {
                 self.control_changed |= done.is_ok() && !matches!(**step, Move::Receive(Chunk { handover: None, .. }));
                 done
             }
-            Command::Cleanup(cleanup) => cleanup::apply(rows, keyspace, cleanup),
+            Command::Cleanup(cleanup) => cleanup::apply(rows, store, cleanup),
             Command::Registry(change) => registry::apply(rows, &self.next, change),
             Command::RaiseLevel(raise) => level::apply(&mut self.next, *raise),
-            Command::Expire(step) => expire::apply(rows, keyspace, self.next.time_unix_ms, *step),
+            Command::Expire(step) => expire::apply(rows, store, self.next.time_unix_ms, *step),
         };
         outcome(decided)
     }
@@ -379,12 +379,12 @@ impl<'a, E: Engine> Applying<'a, E> {
 }
 
 /// The keys of the rows that tenants write in `batches`.
-fn written_rows<'a>(keyspace: Keyspace, batches: impl Iterator<Item = &'a Batch>) -> impl Iterator<Item = Vec<u8>> {
+fn written_rows<'a>(store: Store, batches: impl Iterator<Item = &'a Batch>) -> impl Iterator<Item = Vec<u8>> {
     batches
         .flat_map(|batch| &batch.commands)
         .filter_map(Command::writes)
         .flat_map(|Writes { scope, writes, .. }| writes.iter().map(|write| (*scope, write.key())))
-        .map(move |(scope, key)| layout::value_key(keyspace, scope, key.as_bytes()).into_vec())
+        .map(move |(scope, key)| layout::value_key(store, scope, key.as_bytes()).into_vec())
 }
 
 fn outcome(decided: Result<Done, Abort>) -> Result<Outcome, Fault> {

@@ -7,7 +7,7 @@ use storage::{Bytes, KeyRange, View};
 use crate::{
     applied::Totals,
     hash::StateHash,
-    ids::{Keyspace, ScopeId, Slot},
+    ids::{ScopeId, Slot, Store},
     layout::{self, Deadline, Flushed, RequestList},
     outcome::{Fault, RequestRecord},
     query::Reader,
@@ -35,8 +35,7 @@ impl<V: View> Reader<V> {
     pub fn recount(&self) -> Result<Recount, Fault> {
         let usage = self.recount_usage()?;
         let flushed_bytes: u64 = Flushed::all(self.view())?.iter().map(|(_, flushed)| flushed.bytes).sum();
-        let unreaped_bytes =
-            Some(self.check_collections()? + flushed_bytes).filter(|_| self.keyspace() == Keyspace::Cache);
+        let unreaped_bytes = Some(self.check_collections()? + flushed_bytes).filter(|_| self.store() == Store::Cache);
         let totals = Totals {
             bytes: usage.values().map(|usage| usage.bytes).chain(unreaped_bytes).sum(),
             keys: usage.values().map(|usage| usage.keys).sum(),
@@ -64,7 +63,7 @@ impl<V: View> Reader<V> {
         let mut flushed: BTreeMap<_, _> = Flushed::all(self.view())?.into_iter().collect();
         let deadlines = self.view().scan(KeyRange::prefix(&layout::DEADLINE_PREFIX)).map(|row| Ok(row?.0));
         let mut deadlines = deadlines.collect::<Result<BTreeSet<Bytes>, Fault>>()?;
-        for row in self.view().scan(KeyRange::prefix(&layout::values_prefix(self.keyspace()))) {
+        for row in self.view().scan(KeyRange::prefix(&layout::values_prefix(self.store()))) {
             let (key, row) = row?;
             let stored = layout::decode_value(&row)?;
             let (scope, key) = (ScopeId(layout::row_id(&key)?), layout::client_key(&key)?);
@@ -112,7 +111,7 @@ impl<V: View> Reader<V> {
         for row_key in self.view().keys(KeyRange::prefix(&layout::ACCESS_COUNT_PREFIX), 0) {
             let row_key = row_key?;
             let (scope, key) = (ScopeId(layout::row_id(&row_key)?), layout::client_key(&row_key)?);
-            if !layout::contains(self.view(), &layout::value_key(self.keyspace(), scope, key))? {
+            if !layout::contains(self.view(), &layout::value_key(self.store(), scope, key))? {
                 return Err(Fault::Unbalanced { scope });
             }
         }

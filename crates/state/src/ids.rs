@@ -61,7 +61,7 @@ impl fmt::Display for NodeId {
 
 /// One of the two stores.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub enum Keyspace {
+pub enum Store {
     /// The durable Value Store.
     Values,
     /// The in-memory Cache.

@@ -55,7 +55,7 @@ pub(crate) use self::{
 };
 use crate::{
     api_keys::Operator,
-    ids::{ApiKeyHash, ApiKeyId, Keyspace, RequestId, ScopeId, Slot},
+    ids::{ApiKeyHash, ApiKeyId, RequestId, ScopeId, Slot, Store},
     member::Summary,
     outcome::Fault,
 };
@@ -140,11 +140,11 @@ pub(crate) const REQUEST_RECORD_PREFIX: [u8; 1] = [TAG_REQUEST_RECORD];
 /// The key prefix of all [`RequestList`] rows.
 pub(crate) const REQUEST_LIST_PREFIX: [u8; 1] = [TAG_REQUEST_LIST];
 
-/// The key prefix of all values of a keyspace.
-pub(crate) fn values_prefix(keyspace: Keyspace) -> [u8; 1] {
-    match keyspace {
-        Keyspace::Values => [TAG_VALUES],
-        Keyspace::Cache => [TAG_CACHE],
+/// The key prefix of all values of a store.
+pub(crate) fn values_prefix(store: Store) -> [u8; 1] {
+    match store {
+        Store::Values => [TAG_VALUES],
+        Store::Cache => [TAG_CACHE],
     }
 }
 
@@ -226,8 +226,8 @@ fn hash_key(tag: u8, hash: &ApiKeyHash) -> [u8; 33] {
 }
 
 /// The key prefix of a scope's values.
-pub(crate) fn scope_prefix(keyspace: Keyspace, scope: ScopeId) -> IdKey {
-    let [tag] = values_prefix(keyspace);
+pub(crate) fn scope_prefix(store: Store, scope: ScopeId) -> IdKey {
+    let [tag] = values_prefix(store);
     id_key(tag, scope.0.as_bytes())
 }
 
@@ -235,8 +235,8 @@ pub(crate) fn scope_prefix(keyspace: Keyspace, scope: ScopeId) -> IdKey {
 pub(crate) type ValueKey = SmallVec<[u8; 72]>;
 
 /// The row key of a client's value. `key` may also be a prefix, to start a scan.
-pub(crate) fn value_key(keyspace: Keyspace, scope: ScopeId, key: &[u8]) -> ValueKey {
-    let mut row_key = ValueKey::from_slice(&scope_prefix(keyspace, scope));
+pub(crate) fn value_key(store: Store, scope: ScopeId, key: &[u8]) -> ValueKey {
+    let mut row_key = ValueKey::from_slice(&scope_prefix(store, scope));
     row_key.reserve_exact(key.len());
     row_key.extend_from_slice(key);
     row_key

@@ -13,7 +13,7 @@ use self::digest::keys_from;
 use crate::{
     api_keys::Entity,
     changes::{Change, Effect},
-    ids::{Keyspace, RequestId, ScopeId},
+    ids::{RequestId, ScopeId, Store},
     kv::{Key, Value},
     layout::{
         self, Head, RequestCursor, RequestList, StoredValue,
@@ -232,7 +232,7 @@ impl<V: View> Packer<'_, V> {
     }
 
     fn row(&self, key: &[u8]) -> Result<Option<storage::Bytes>, Fault> {
-        Ok(self.view.get(&layout::value_key(Keyspace::Values, self.scope, key))?.filter(|row| !self.horizon.hides(row)))
+        Ok(self.view.get(&layout::value_key(Store::Values, self.scope, key))?.filter(|row| !self.horizon.hides(row)))
     }
 
     fn large<'r>(&self, stored: StoredValue<'r>) -> Result<Option<Large<'r>>, Fault> {

@@ -12,7 +12,7 @@ use crate::{
     applied::{Applied, Totals},
     bounds::{ACCESS_COUNT_MAX, DELETIONS_PAGE_MAX, EXPIRIES_PAGE_MAX},
     command::LastBackup,
-    ids::{Keyspace, ScopeId, Slot},
+    ids::{ScopeId, Slot, Store},
     kv::{Key, Page, PageStart},
     layout::{
         self, CacheStart, EvictedKeys, Flushed, Horizon, StoredValue,
@@ -119,19 +119,19 @@ impl StoredKey {
     }
 }
 
-/// Reads one consistent view of one keyspace. The `cache` keyspace has no API keys, aliases or registry, so the methods
+/// Reads one consistent view of one store. The Cache has no API keys, aliases or registry, so the methods
 /// for those find nothing there.
 #[derive(Clone)]
 pub struct Reader<V: View> {
     view: V,
-    keyspace: Keyspace,
+    store: Store,
     /// False if no scope has [flushed](Flushed) rows, which saves a lookup for each read.
     may_have_flushed: bool,
 }
 
 impl<V: View> Reader<V> {
-    pub(crate) fn new(view: V, keyspace: Keyspace, may_have_flushed: bool) -> Self {
-        Self { view, keyspace, may_have_flushed }
+    pub(crate) fn new(view: V, store: Store, may_have_flushed: bool) -> Self {
+        Self { view, store, may_have_flushed }
     }
 
     #[inline]
@@ -144,13 +144,13 @@ impl<V: View> Reader<V> {
     }
 
     /// The store that this reader belongs to.
-    pub fn keyspace(&self) -> Keyspace {
-        self.keyspace
+    pub fn store(&self) -> Store {
+        self.store
     }
 
     /// The value at `key`, if there is one. It may have expired.
     pub fn get(&self, scope: ScopeId, key: &Key) -> Result<Option<Stored>, Fault> {
-        let Some(row) = self.view.get(&layout::value_key(self.keyspace, scope, key.as_bytes()))? else {
+        let Some(row) = self.view.get(&layout::value_key(self.store, scope, key.as_bytes()))? else {
             return Ok(None);
         };
         if self.horizon(scope)?.hides(&row) { Ok(None) } else { Stored::of(row).map(Some) }
@@ -192,15 +192,14 @@ impl<V: View> Reader<V> {
 
     /// Returns the key range of a page, and the number of keys to skip at its start.
     fn range_of(&self, scope: ScopeId, page: &Page) -> (KeyRange, u64) {
-        let prefix = layout::value_key(self.keyspace, scope, page.prefix());
+        let prefix = layout::value_key(self.store, scope, page.prefix());
         match page.start() {
             PageStart::Offset(offset) => (KeyRange::prefix(&prefix), *offset),
             PageStart::After(after) => {
-                (KeyRange::prefix_after(&prefix, &layout::value_key(self.keyspace, scope, after)), 0)
+                (KeyRange::prefix_after(&prefix, &layout::value_key(self.store, scope, after)), 0)
             }
             PageStart::AfterPrefix(skipped) => {
-                let (mut range, skipped) =
-                    (KeyRange::prefix(&prefix), layout::value_key(self.keyspace, scope, skipped));
+                let (mut range, skipped) = (KeyRange::prefix(&prefix), layout::value_key(self.store, scope, skipped));
                 let end = KeyRange::prefix(&skipped).end.expect("a row's key begins with a tag below 0xff");
                 range.start = range.start.max(end);
                 (range, 0)
@@ -244,7 +243,7 @@ impl<V: View> Reader<V> {
         step: u64,
     ) -> Result<impl Iterator<Item = Result<Option<u64>, Fault>>, Fault> {
         let row_of = move |row_key: &[u8]| -> Result<_, Fault> {
-            Ok(self.view.get(&layout::value_key(self.keyspace, scope, layout::deadline_of(row_key)?.key))?)
+            Ok(self.view.get(&layout::value_key(self.store, scope, layout::deadline_of(row_key)?.key))?)
         };
         let horizon = self.horizon(scope)?;
         let is_flushed = move |row_key: &Bytes| {
@@ -353,7 +352,7 @@ impl<V: View> Reader<V> {
         Ok(self.load(&layout::REGISTRY_KEY)?.unwrap_or_default())
     }
 
-    /// Returns the revision at which scopes start in this generation of the Cache. Only the `values` keyspace stores
+    /// Returns the revision at which scopes start in this generation of the Cache. Only the Value Store has
     /// it.
     pub fn first_revision(&self, generation: u64) -> Result<u64, Fault> {
         let start: Option<CacheStart> = self.load(&layout::CACHE_START_KEY)?;
@@ -362,7 +361,7 @@ impl<V: View> Reader<V> {
 
     /// Returns the applied row of this view.
     pub fn applied(&self) -> Result<Applied, Fault> {
-        Ok(self.load(&layout::APPLIED_KEY)?.unwrap_or_else(|| Applied::new(self.keyspace)))
+        Ok(self.load(&layout::APPLIED_KEY)?.unwrap_or_else(|| Applied::new(self.store)))
     }
 
     /// Sums over all scopes. Costs one row.

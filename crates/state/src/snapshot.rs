@@ -26,7 +26,7 @@ pub use self::{
 };
 use crate::{
     applied::Applied,
-    ids::Keyspace,
+    ids::Store,
     layout::{self, APPLIED_KEY},
     outcome::Fault,
 };
@@ -96,11 +96,11 @@ pub(crate) fn checksum(frame_number: u64, frame: &[u8]) -> [u8; CHECKSUM_BYTES] 
 /// Replaces the engine's content with the snapshot, and returns the snapshot's applied row.
 pub(crate) fn install<E: Engine>(
     engine: &E,
-    keyspace: Keyspace,
+    store: Store,
     pieces: impl Iterator<Item = std::io::Result<Vec<u8>>>,
 ) -> Result<Applied, Error> {
     let (applied, import) = Import::open(pieces)?;
-    if applied.keyspace != keyspace {
+    if applied.store != store {
         return Err(invalid("it is the other store's"));
     }
     let first: Row = (APPLIED_KEY.as_slice().into(), layout::encode(&applied).into());
@@ -108,13 +108,13 @@ pub(crate) fn install<E: Engine>(
     Ok(applied)
 }
 
-/// Reads and verifies a whole snapshot of `keyspace` without installing it, and returns its applied row.
+/// Reads and verifies a whole snapshot of `store` without installing it, and returns its applied row.
 ///
 /// # Errors
 /// [`Error::Source`] or [`Error::Invalid`], as for an installation.
-pub fn check(keyspace: Keyspace, pieces: impl Iterator<Item = std::io::Result<Vec<u8>>>) -> Result<Applied, Error> {
+pub fn check(store: Store, pieces: impl Iterator<Item = std::io::Result<Vec<u8>>>) -> Result<Applied, Error> {
     let (applied, mut import) = Import::open(pieces)?;
-    if applied.keyspace != keyspace {
+    if applied.store != store {
         return Err(invalid("it is the other store's"));
     }
     import.try_for_each(|row| row.map(drop))?;

@@ -2,9 +2,9 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{api_keys::Limits, ids::Keyspace};
+use crate::{api_keys::Limits, ids::Store};
 
-/// A scope's usage in one keyspace.
+/// A scope's usage in one store.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Usage {
     /// The sum of the sizes of the stored keys and values, in bytes. Expired keys count until they are removed.
@@ -27,12 +27,12 @@ pub(crate) struct Account {
 }
 
 impl Account {
-    /// Returns the quota for writes to `keyspace`. `stamped` is the quota that the command carries, which the Cache
+    /// Returns the quota for writes to `store`. `stamped` is the quota that the command carries, which the Cache
     /// uses.
-    pub(crate) fn quota_bytes(&self, keyspace: Keyspace, stamped: Option<u64>) -> Option<u64> {
-        match keyspace {
-            Keyspace::Values => self.limits.map(|limits| limits.bytes_on_disk),
-            Keyspace::Cache => stamped,
+    pub(crate) fn quota_bytes(&self, store: Store, stamped: Option<u64>) -> Option<u64> {
+        match store {
+            Store::Values => self.limits.map(|limits| limits.bytes_on_disk),
+            Store::Cache => stamped,
         }
     }
 }

@@ -16,7 +16,7 @@ use std::{
 
 use state::{
     command::{Atomic, Mode, Receipt, Write},
-    ids::{Keyspace, RequestId, ScopeId},
+    ids::{RequestId, ScopeId, Store},
     kv::Key,
     listing::Listing,
 };
@@ -34,7 +34,7 @@ const BYTES_MAX: usize = 512 * 1024;
 
 /// The effects of the transactions that commit together. Later transactions read them on top of their views.
 pub struct WriteBatch {
-    pub(super) store: Keyspace,
+    pub(super) store: Store,
     /// The entry of each changed key after the writes so far, and the number of the last commit that writes or checks it.
     changed: HashMap<Key, (Option<Entry>, Cell<u32>)>,
     /// The number of commits that were taken, and their receipts.
@@ -77,7 +77,7 @@ impl Effects {
 impl WriteBatch {
     /// An empty batch, with capacity for one write of each of `steps` transactions. `free_bytes` is what the quota has left,
     /// or `None` if it refuses no write.
-    pub fn new(store: Keyspace, free_bytes: Option<i64>, steps: usize) -> Self {
+    pub fn new(store: Store, free_bytes: Option<i64>, steps: usize) -> Self {
         let (changed, writes) = (HashMap::with_capacity(steps), Vec::with_capacity(steps));
         Self {
             store,
@@ -115,7 +115,7 @@ impl WriteBatch {
     }
 
     /// The key's entry, if an earlier transaction has changed the key.
-    pub(super) fn get(&self, store: Keyspace, key: &Key) -> Option<&Option<Entry>> {
+    pub(super) fn get(&self, store: Store, key: &Key) -> Option<&Option<Entry>> {
         let (entry, commit) = if store == self.store { self.changed.get(key)? } else { return None };
         if commit.replace(self.commits) != self.commits {
             self.inherited.borrow_mut().push(key.clone());

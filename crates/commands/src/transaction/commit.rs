@@ -4,7 +4,7 @@ use std::mem;
 
 use state::{
     applied::{FEATURE_LEVEL_ACCESS, FEATURE_LEVEL_COLLECTIONS},
-    ids::Keyspace,
+    ids::Store,
     listing::{Budget, Listing},
 };
 
@@ -30,8 +30,8 @@ impl Transaction<'_> {
                 self.watched.first().copied().or(self.context.batch.map(|batch| batch.store)).unwrap_or(self.database)
             }
             (true, true) => return Err(Error::TWO_DATABASES.into()),
-            (true, false) => Keyspace::Values,
-            (false, true) => Keyspace::Cache,
+            (true, false) => Store::Values,
+            (false, true) => Store::Cache,
         };
         if self.watched.iter().any(|watched| *watched != database) {
             return Err(Error::TWO_DATABASES.into());

@@ -5,7 +5,7 @@ use std::{borrow::Cow, collections::BTreeMap};
 use state::{
     collection::{Edit, Kind},
     command::{Condition, Expiry, Write},
-    ids::{Keyspace, ScopeId},
+    ids::{ScopeId, Store},
     kv::Key,
 };
 
@@ -78,7 +78,7 @@ impl Row {
     pub(super) fn find(
         views: &Views,
         batch: Option<&WriteBatch>,
-        (store, scope): (Keyspace, ScopeId),
+        (store, scope): (Store, ScopeId),
         key: &Key,
     ) -> Result<Self, Abort> {
         let (base, entry) = match batch.and_then(|batch| batch.get(store, key)) {

@@ -17,7 +17,7 @@ use commands::{
 use resp::reply::{Sink, Version, Writer};
 use state::{
     command::{Atomic, Mode},
-    ids::{Keyspace, ScopeId},
+    ids::{ScopeId, Store},
     outcome::Rejection,
 };
 
@@ -25,7 +25,7 @@ pub(crate) struct Client<'n> {
     node: &'n Node,
     /// Whether the commands on [`Route::Write`] take it. Otherwise they run in a transaction, as in a script.
     writes_blind: bool,
-    database: Keyspace,
+    database: Store,
     version: Version,
     /// The commands since `MULTI`. A command that could not be queued is `None`.
     queued: Option<Vec<Option<Part>>>,
@@ -41,14 +41,7 @@ fn stopped_clock() -> Instant {
 
 impl<'n> Client<'n> {
     pub(crate) fn new(node: &'n Node, writes_blind: bool) -> Self {
-        Self {
-            node,
-            writes_blind,
-            database: Keyspace::Values,
-            version: Version::Resp2,
-            queued: None,
-            reserved_bytes: 0,
-        }
+        Self { node, writes_blind, database: Store::Values, version: Version::Resp2, queued: None, reserved_bytes: 0 }
     }
 
     /// The encoded reply to a command.

@@ -376,7 +376,7 @@ pub(crate) mod tests {
         StorageError,
         testing::log::{StoreBuilder, Suite},
     };
-    use state::ids::{Keyspace, Position};
+    use state::ids::{Position, Store};
     use storage::memory::MemoryEngine;
 
     use super::*;
@@ -393,7 +393,7 @@ pub(crate) mod tests {
     pub(crate) fn machine<E: Engine>(engine: E) -> Machine<E> {
         let never = CheckpointPolicy { applied_bytes: u64::MAX, interval: Duration::MAX, dirty_bytes_max: u64::MAX };
         let backpressure = Arc::new(Backpressure::new(never, Arc::new(|| false)));
-        let machine = StateMachine::open(Arc::new(engine), Keyspace::Cache).unwrap();
+        let machine = StateMachine::open(Arc::new(engine), Store::Cache).unwrap();
         Machine::new(machine, backpressure, Arc::new(MemoryLog::default()), LogPins::default(), Arc::new(System::new()))
     }
 

@@ -131,11 +131,11 @@ impl<E: Engine> Group<E> {
     /// Verifies the whole snapshot before passing it to openraft, which would treat a failed installation as a disk
     /// failure.
     async fn check_and_install(&self, opening: SnapshotOpening, spool: Spool) -> SnapshotAnswer {
-        let keyspace = self.local().keyspace();
+        let store = self.local().store();
         let check = move || {
             let spool = Arc::new(spool);
             let pieces = spool.pieces().map_err(|error| error.to_string())?;
-            state::snapshot::check(keyspace, pieces).map_err(|error| error.to_string())?;
+            state::snapshot::check(store, pieces).map_err(|error| error.to_string())?;
             Ok(spool)
         };
         let checked: Result<_, String> = env::blocking(self.env(), check).await;

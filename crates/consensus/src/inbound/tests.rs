@@ -7,7 +7,7 @@ use std::sync::Arc;
 use openraft::{raft, storage::RaftLogStorage as _, vote::leader_id_std::LeaderId};
 use state::{
     apply::StateMachine,
-    ids::{Keyspace, Position},
+    ids::{Position, Store},
 };
 use storage::memory::MemoryEngine;
 
@@ -36,7 +36,7 @@ async fn start(stored: Option<Vote>) -> Member {
     if let Some(vote) = stored {
         log.save_vote(&vote).await.unwrap();
     }
-    let machine = StateMachine::open(Arc::new(MemoryEngine::new()), Keyspace::Values).unwrap();
+    let machine = StateMachine::open(Arc::new(MemoryEngine::new()), Store::Values).unwrap();
     Group::start(options, log, Solitary, machine, Arc::new(System::new())).await.unwrap()
 }
 

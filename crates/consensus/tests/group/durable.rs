@@ -12,7 +12,7 @@ use consensus::{
     transport::wire::{GroupId, Wire},
     types::{MemberId, Peer},
 };
-use state::{apply::StateMachine, hash::StateHash, ids::Keyspace};
+use state::{apply::StateMachine, hash::StateHash, ids::Store};
 use storage::{
     disk::DiskEngine,
     fs::{Disk, faulty::FaultyDisk},
@@ -51,7 +51,7 @@ pub async fn start(disk: &FaultyDisk, options: Options, tail_bytes: u64, wire: i
     disk.create_dir(Path::new("/data")).unwrap();
     let engine = DiskEngine::open(Arc::new(session.beside()), Path::new("/data/store"), engine_options);
     let engine = engine.map_err(|error| error.to_string())?;
-    let machine = StateMachine::open(Arc::new(engine), Keyspace::Values).map_err(|error| error.to_string())?;
+    let machine = StateMachine::open(Arc::new(engine), Store::Values).map_err(|error| error.to_string())?;
     let setup = Setup {
         segment_bytes: 1 << 20,
         cache_bytes_max: 1 << 20,

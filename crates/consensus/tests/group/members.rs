@@ -17,7 +17,7 @@ use state::{
     apply::StateMachine,
     command::{Command, Condition, Mode, Write, Writes},
     hash::StateHash,
-    ids::{Keyspace, ScopeId},
+    ids::{ScopeId, Store},
     kv::{Key, Value},
 };
 use storage::{Engine, memory::MemoryEngine};
@@ -52,7 +52,7 @@ pub async fn start_over(hub: &Hub, wire: impl Wire, options: Options) -> Group<M
 
 /// Like [`start_over`], with a custom environment.
 pub async fn start_in(env: Arc<dyn Env>, hub: &Hub, wire: impl Wire, options: Options) -> Group<MemoryEngine> {
-    let machine = StateMachine::open(Arc::new(MemoryEngine::new()), Keyspace::Cache).unwrap();
+    let machine = StateMachine::open(Arc::new(MemoryEngine::new()), Store::Cache).unwrap();
     let group = Group::start_in_memory(options, MemoryLog::default(), wire, machine, env).await.unwrap();
     hub.join(&group);
     group

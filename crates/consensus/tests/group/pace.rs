@@ -13,7 +13,7 @@ use consensus::{
 use state::{
     apply::StateMachine,
     command::{Command, Mode, Registry, Write, Writes},
-    ids::{Keyspace, NodeId, ScopeId},
+    ids::{NodeId, ScopeId, Store},
     kv::Key,
 };
 use storage::{Backlog, Engine, MemoryEngine, Pause, Row};
@@ -98,7 +98,7 @@ async fn start(
     let (go_on, goes_on) = mpsc::channel();
     let backlog = Arc::new(Mutex::new(backlog));
     let engine = Slow { rows: MemoryEngine::new(), backlog: backlog.clone(), began, goes_on: Mutex::new(goes_on) };
-    let machine = StateMachine::open(Arc::new(engine), Keyspace::Values).unwrap();
+    let machine = StateMachine::open(Arc::new(engine), Store::Values).unwrap();
     let checkpoints =
         CheckpointPolicy { applied_bytes, interval: Duration::from_secs(3_600), dirty_bytes_max: 1_000_000 };
     let options = Options { checkpoints, ..Options::for_tests(1) };

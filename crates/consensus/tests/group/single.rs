@@ -15,7 +15,7 @@ use consensus::{
 use state::{
     apply::StateMachine,
     command::{Command, Condition, Mode, Write, Writes},
-    ids::{Keyspace, ScopeId},
+    ids::{ScopeId, Store},
     kv::{Key, Value},
     outcome::{Accepted, Outcome, Rejection, WritesOutcome},
 };
@@ -31,7 +31,7 @@ fn rarely() -> CheckpointPolicy {
 }
 
 async fn start(options: Options, log: MemoryLog) -> Group<MemoryEngine> {
-    let machine = StateMachine::open(Arc::new(MemoryEngine::new()), Keyspace::Values).unwrap();
+    let machine = StateMachine::open(Arc::new(MemoryEngine::new()), Store::Values).unwrap();
     let group = Group::start_in_memory(options, log, Solitary, machine, Arc::new(System::new())).await.unwrap();
     if !group.is_founded().await.unwrap() {
         group.found([(group.member(), Peer::default())].into()).await.unwrap();

@@ -24,7 +24,7 @@ use futures_util::{
     stream::{self, BoxStream},
 };
 use openraft::{RaftLogReader as _, storage::RaftLogStorage as _};
-use state::{apply::StateMachine, ids::Keyspace};
+use state::{apply::StateMachine, ids::Store};
 use storage::{fs::faulty::FaultyDisk, memory::MemoryEngine};
 use tokio::time::Instant;
 
@@ -48,7 +48,7 @@ struct Tailed {
 }
 
 async fn start_on(hub: &Hub, id: u64, log: MemoryLog, wire: impl Wire) -> Group<MemoryEngine> {
-    let machine = StateMachine::open(Arc::new(MemoryEngine::new()), Keyspace::Cache).unwrap();
+    let machine = StateMachine::open(Arc::new(MemoryEngine::new()), Store::Cache).unwrap();
     let group =
         Group::start_in_memory(members::options(id), log, wire, machine, Arc::new(System::new())).await.unwrap();
     hub.join(&group);

@@ -7,7 +7,7 @@ use std::future::ready;
 
 use axum::response::Response;
 use futures_util::future::{BoxFuture, Either};
-use state::ids::Keyspace;
+use state::ids::Store;
 
 use crate::{App, KnownCall, error::Error, handlers::kv};
 
@@ -18,7 +18,7 @@ type BoxedFn = dyn Fn(KnownCall<'_>) -> Handling<'_> + Send + Sync;
 /// The function that serves a route.
 pub(crate) enum Handler {
     /// [`kv::get`], whose future is part of the request's future and needs no allocation.
-    Get(Keyspace),
+    Get(Store),
     /// A function that awaits nothing.
     Immediate(fn(&KnownCall<'_>) -> Result<Response, Error>),
     Boxed(Box<BoxedFn>),

@@ -2,7 +2,7 @@
 
 use api::code::{Code, Reason};
 use service::ledger::Resource;
-use state::{ids::Keyspace, kv, moves::Absence, outcome::Rejection};
+use state::{ids::Store, kv, moves::Absence, outcome::Rejection};
 
 use super::{ConnectionRefusal, Described, Error};
 
@@ -69,7 +69,7 @@ fn describe_connection(refusal: ConnectionRefusal) -> Described {
 
 fn describe_service(error: &service::Error) -> Described {
     match error {
-        service::Error::Refused { rejection, keyspace, .. } => describe_rejection(rejection, *keyspace),
+        service::Error::Refused { rejection, store, .. } => describe_rejection(rejection, *store),
         service::Error::Unauthorized => {
             Described::new(Code::Unauthorized, "The API key is unknown, deleted or expired")
         }
@@ -152,13 +152,13 @@ fn describe_service(error: &service::Error) -> Described {
     }
 }
 
-fn describe_rejection(rejection: &Rejection, keyspace: Keyspace) -> Described {
+fn describe_rejection(rejection: &Rejection, store: Store) -> Described {
     match rejection {
         Rejection::KeyExists => Described::new(Code::KeyExists, "Key already exists"),
         Rejection::ValueDiffers => Described::new(Code::ValueDiffers, "The stored value differs, or the key is absent"),
-        Rejection::QuotaExceeded { .. } => match keyspace {
-            Keyspace::Values => Described::new(Code::DiskQuotaExceeded, "Disk usage limit exceeded"),
-            Keyspace::Cache => Described::new(Code::MemoryQuotaExceeded, "Memory usage limit exceeded"),
+        Rejection::QuotaExceeded { .. } => match store {
+            Store::Values => Described::new(Code::DiskQuotaExceeded, "Disk usage limit exceeded"),
+            Store::Cache => Described::new(Code::MemoryQuotaExceeded, "Memory usage limit exceeded"),
         },
         Rejection::NotAnInteger => Described::new(Code::NotAnInteger, "The stored value is not an integer"),
         Rejection::SumOutOfRange => {

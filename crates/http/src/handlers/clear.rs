@@ -3,7 +3,7 @@
 use api::{many::Cleared, write::Clear};
 use axum::response::Response;
 use service::{Consistency, audit::Delete, ledger::Held, permit};
-use state::ids::Keyspace;
+use state::ids::Store;
 
 use super::{
     fields::required,
@@ -18,7 +18,7 @@ use crate::{
 };
 
 /// Runs one step. The client passes the returned revision to the next steps, so that keys written since the first step stay.
-pub(crate) async fn clear(mut call: KnownCall<'_>, keyspace: Keyspace) -> Result<Response, Error> {
+pub(crate) async fn clear(mut call: KnownCall<'_>, store: Store) -> Result<Response, Error> {
     let body: Clear = call.call.json().await?;
     let prefix = required("prefix", bytes("prefix", body.prefix, body.prefix_base64)?)?;
     if prefix.is_empty() {
@@ -26,10 +26,10 @@ pub(crate) async fn clear(mut call: KnownCall<'_>, keyspace: Keyspace) -> Result
     }
     let up_to_revision = agree("up_to_revision", call.call.query()?.number("up_to_revision")?, body.up_to_revision)?;
     let app = call.call.app;
-    let reader = app.service.reader(keyspace, Consistency::Linearizable, call.call.deadline()).await?;
+    let reader = app.service.reader(store, Consistency::Linearizable, call.call.deadline()).await?;
     call.renew_caller()?;
     permit(call.known.caller.rights.may_write(&prefix))?;
-    app.service.log_delete(&call.known, *call.call.client, Delete::Clear, keyspace);
+    app.service.log_delete(&call.known, *call.call.client, Delete::Clear, store);
     let scope = call.known.scope();
     let now = reader.revision(scope)?;
     let revision = up_to_revision.map_or(now, |revision| revision.min(now));
@@ -40,7 +40,7 @@ pub(crate) async fn clear(mut call: KnownCall<'_>, keyspace: Keyspace) -> Result
     if step.writes.is_empty() {
         return Ok(json(&Cleared::new(0, true, revision)));
     }
-    let done = write_many(&mut call, keyspace, step.writes, false).await?;
+    let done = write_many(&mut call, store, step.writes, false).await?;
     let deleted = done.results.iter().flatten().filter(|write| write.changed).count();
     let mut response = json(&Cleared::new(deleted as u64, step.is_last, revision));
     add_revision(&mut response, done.revision);

@@ -12,7 +12,7 @@ use service::{Commands, Replies, ledger::Held};
 use sha2::{Digest, Sha256};
 use state::{
     command::Once,
-    ids::{Keyspace, RequestId},
+    ids::{RequestId, Store},
 };
 
 use crate::{
@@ -32,11 +32,7 @@ const TOO_LARGE: &str = "ERR the commands were executed, but their replies need 
                          answer_bytes_in_flight_max leaves to one API key: ask for less at a time";
 
 /// `POST /redis/{0,1}`, and `/pipeline` and `/multi-exec` below it.
-pub(crate) async fn execute(
-    mut call: KnownCall<'_>,
-    database: Keyspace,
-    form: CommandsForm,
-) -> Result<Response, Error> {
+pub(crate) async fn execute(mut call: KnownCall<'_>, database: Store, form: CommandsForm) -> Result<Response, Error> {
     let (headers, in_base64) = (call.call.headers, wants_base64(call.call.headers)?);
     let key = idempotency::key(headers)?;
     let text = call.call.text().await?;
@@ -53,7 +49,7 @@ pub(crate) async fn execute(
 }
 
 /// `GET /redis/{0,1}/COMMAND/ARGUMENT/…`.
-pub(crate) async fn read(call: KnownCall<'_>, database: Keyspace) -> Result<Response, Error> {
+pub(crate) async fn read(call: KnownCall<'_>, database: Store) -> Result<Response, Error> {
     let (in_base64, (_, below)) =
         (wants_base64(call.call.headers)?, call.call.uri.path().split_once(path::REDIS).unwrap_or_default());
     // The path goes on with a slash and the number of the database.

@@ -5,7 +5,7 @@ use std::str::FromStr;
 use api::write::{BatchWrite, Op, TTL_MS_MAX};
 use state::{
     command::{Condition, Counter, Expiry, Write},
-    ids::Keyspace,
+    ids::Store,
 };
 
 use crate::{
@@ -23,7 +23,7 @@ use crate::{
 /// 400, naming the field that is missing, invalid or not allowed.
 pub(super) fn parse(
     call: &Call<'_>,
-    keyspace: Keyspace,
+    store: Store,
     op: Op,
     fields: BatchWrite,
     precondition: Option<Condition>,
@@ -59,7 +59,7 @@ pub(super) fn parse(
             Ok(Write::Put { key, value: new, condition: Condition::ValueIs(old), expiry: expiry(ttl_ms, keep_ttl)? })
         }
         Op::Delete => Ok(Write::Delete { key: call.key(key)?, condition: conditions.of(call)? }),
-        Op::Bump if keyspace == Keyspace::Cache => Err(Error::invalid("Only the Value Store has bump")),
+        Op::Bump if store == Store::Cache => Err(Error::invalid("Only the Value Store has bump")),
         Op::Bump => {
             let value = required("value", fields.value)?;
             let key = call.key(key)?;

@@ -4,7 +4,7 @@ use api::many::Iterate;
 use axum::response::Response;
 use state::{
     bounds,
-    ids::Keyspace,
+    ids::Store,
     kv::{Page, PageStart},
 };
 
@@ -23,25 +23,25 @@ use crate::{
 };
 
 /// Handles iterate with its parameters in the URL.
-pub(crate) async fn iterate(call: KnownCall<'_>, keyspace: Keyspace, form: IterateForm) -> Result<Response, Error> {
+pub(crate) async fn iterate(call: KnownCall<'_>, store: Store, form: IterateForm) -> Result<Response, Error> {
     let query = call.call.query()?;
-    respond_page(call, keyspace, form, &query, Iterate::default()).await
+    respond_page(call, store, form, &query, Iterate::default()).await
 }
 
 /// Handles iterate with its parameters in the body, for prefixes that are too long for a URL.
 pub(crate) async fn iterate_by_body(
     mut call: KnownCall<'_>,
-    keyspace: Keyspace,
+    store: Store,
     form: IterateForm,
 ) -> Result<Response, Error> {
     let in_body = call.call.json_or_default().await?;
     let query = call.call.query()?;
-    respond_page(call, keyspace, form, &query, in_body).await
+    respond_page(call, store, form, &query, in_body).await
 }
 
 async fn respond_page(
     mut call: KnownCall<'_>,
-    keyspace: Keyspace,
+    store: Store,
     form: IterateForm,
     query: &Query<'_>,
     mut in_body: Iterate,
@@ -60,17 +60,13 @@ async fn respond_page(
     if shape.as_ref().is_some_and(|shape| shape.delimiter.is_some()) && matches!(page.start(), PageStart::Offset(1..)) {
         return Err(Error::invalid("With `delimiter`, page by `after` instead of `offset`"));
     }
-    let staleness = staleness(&call, keyspace, consistency)?;
-    let reader = call
-        .call
-        .app
-        .service
-        .scope_reader(keyspace, Some(call.known.scope()), consistency, call.call.deadline())
-        .await?;
+    let staleness = staleness(&call, store, consistency)?;
+    let reader =
+        call.call.app.service.scope_reader(store, Some(call.known.scope()), consistency, call.call.deadline()).await?;
     call.renew_caller()?;
     call.permit_read(page.prefix())?;
     if let Some(shape) = shape {
-        let mut response = entries::respond(call, reader, keyspace, page, shape)?;
+        let mut response = entries::respond(call, reader, store, page, shape)?;
         add_staleness(&mut response, staleness);
         return Ok(response);
     }

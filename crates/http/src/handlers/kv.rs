@@ -1,4 +1,4 @@
-//! Handles reads of a single key. Both stores share the handlers, with the [`Keyspace`] as a parameter.
+//! Handles reads of a single key. Both stores share the handlers, with the [`Store`] as a parameter.
 
 use std::{sync::Arc, time::Duration};
 
@@ -15,7 +15,7 @@ use service::{
     Consistency, Location,
     ledger::{ScopeInFlight, count_answer},
 };
-use state::{api_keys::WhenFull, ids::Keyspace, kv::Key, outcome::Rejection, query::Stored};
+use state::{api_keys::WhenFull, ids::Store, kv::Key, outcome::Rejection, query::Stored};
 
 use super::many;
 use crate::{
@@ -35,14 +35,14 @@ static STALENESS_MS: HeaderName = HeaderName::from_static(header::STALENESS_MS);
 
 /// Handles a get whose key is in the URL.
 #[expect(clippy::manual_async_fn, reason = "an `async fn` stores `call` twice, in the future of every request")]
-pub(crate) fn get(mut call: KnownCall<'_>, keyspace: Keyspace) -> impl Future<Output = Result<Response, Error>> {
+pub(crate) fn get(mut call: KnownCall<'_>, store: Store) -> impl Future<Output = Result<Response, Error>> {
     async move {
         // The query is dropped before the `await`, which keeps the future of every request small.
         let (key, consistency) = {
             let query = call.call.query()?;
             (call.call.key(query.bytes("key")?.ok_or_else(missing_key)?)?, consistency(&query)?)
         };
-        let found = find(&mut call, keyspace, consistency, &key).await?;
+        let found = find(&mut call, store, consistency, &key).await?;
         match if_not_modified(&call, &found)? {
             Some(response) => Ok(response),
             None => respond(call.call.app, call.scope_in_flight(), found).await,
@@ -51,7 +51,7 @@ pub(crate) fn get(mut call: KnownCall<'_>, keyspace: Keyspace) -> impl Future<Ou
 }
 
 /// Handles a get whose key is in the body, for keys that do not fit in a URL.
-pub(crate) async fn get_by_body(mut call: KnownCall<'_>, keyspace: Keyspace) -> Result<Response, Error> {
+pub(crate) async fn get_by_body(mut call: KnownCall<'_>, store: Store) -> Result<Response, Error> {
     let consistency = consistency(&call.call.query()?)?;
     let text = call.call.text().await?;
     let has_body = !text.is_empty();
@@ -69,13 +69,13 @@ pub(crate) async fn get_by_body(mut call: KnownCall<'_>, keyspace: Keyspace) -> 
     };
     match (keys, in_body.is_some() || in_query.is_some()) {
         (Some(_), true) => Err(Error::invalid("Give `key` or `keys`, not both")),
-        (Some(keys), false) => many::get(call, keyspace, consistency, keys, has_all_types).await,
+        (Some(keys), false) => many::get(call, store, consistency, keys, has_all_types).await,
         (None, _) => {
             let missing = || if has_body { Error::missing_field("key") } else { missing_key() };
             let is_in_url = in_query.is_some();
             let key = agree("key", in_query, in_body)?.ok_or_else(missing)?;
             let key = call.call.key(key)?;
-            let found = find(&mut call, keyspace, consistency, &key).await?;
+            let found = find(&mut call, store, consistency, &key).await?;
             let unmodified = if is_in_url { if_not_modified(&call, &found)? } else { None };
             match unmodified {
                 Some(response) => Ok(response),
@@ -86,10 +86,10 @@ pub(crate) async fn get_by_body(mut call: KnownCall<'_>, keyspace: Keyspace) -> 
 }
 
 /// `GET /{store}/raw`: returns the value's bytes without a JSON wrapper.
-pub(crate) async fn get_raw(mut call: KnownCall<'_>, keyspace: Keyspace) -> Result<Response, Error> {
+pub(crate) async fn get_raw(mut call: KnownCall<'_>, store: Store) -> Result<Response, Error> {
     let query = call.call.query()?;
     let key = call.call.key(query.bytes("key")?.ok_or_else(missing_key)?)?;
-    let found = find(&mut call, keyspace, consistency(&query)?, &key).await?;
+    let found = find(&mut call, store, consistency(&query)?, &key).await?;
     // Parsed after the read, so that the future need not hold it.
     let headers = call.call.headers;
     let precondition = Precondition::parse(headers)?.filter(|it| !it.may_come_from_browser_cache(headers));
@@ -132,19 +132,10 @@ impl Found {
     }
 }
 
-async fn find(
-    call: &mut KnownCall<'_>,
-    keyspace: Keyspace,
-    consistency: Consistency,
-    key: &Key,
-) -> Result<Found, Error> {
-    let staleness = staleness(call, keyspace, consistency)?;
-    let reader = call
-        .call
-        .app
-        .service
-        .scope_reader(keyspace, Some(call.known.scope()), consistency, call.call.deadline())
-        .await?;
+async fn find(call: &mut KnownCall<'_>, store: Store, consistency: Consistency, key: &Key) -> Result<Found, Error> {
+    let staleness = staleness(call, store, consistency)?;
+    let reader =
+        call.call.app.service.scope_reader(store, Some(call.known.scope()), consistency, call.call.deadline()).await?;
     // The caller is checked after the view was taken, so it cannot see anything that was written after its API key was deleted.
     call.renew_caller()?;
     call.permit_read(key.as_bytes())?;
@@ -153,19 +144,19 @@ async fn find(
     let mut ttl_ms = None;
     if let Some(slot) = stored.slot() {
         let (service, deadline) = (&call.call.app.service, call.call.deadline());
-        let (location, found) = (Location { keyspace, scope, key }, (reader, stored, slot));
+        let (location, found) = (Location { store, scope, key }, (reader, stored, slot));
         let live = service.unless_expired(location, consistency, found, deadline).await;
         (stored, ttl_ms) = live.map_err(|error| count_miss(call, error))?;
         // The read may have used a newer view, so check the caller and its rights again.
         call.renew_caller()?;
         call.permit_read(key.as_bytes())?;
     }
-    if keyspace == Keyspace::Cache && call.known.caller.entity.cache_when_full == WhenFull::Evict {
+    if store == Store::Cache && call.known.caller.entity.cache_when_full == WhenFull::Evict {
         call.call.app.service.record_access(scope, key);
     }
     call.known.meter.count_lookups(1, 0);
     if stored.is_collection() {
-        return Err(service::Error::Refused { rejection: Rejection::WrongType, keyspace, revision: None }.into());
+        return Err(service::Error::Refused { rejection: Rejection::WrongType, store, revision: None }.into());
     }
     Ok(Found { stored, ttl_ms, staleness })
 }
@@ -249,12 +240,12 @@ pub(super) fn add_revision(response: &mut Response, revision: u64) {
 /// lags.
 pub(crate) fn staleness(
     call: &KnownCall<'_>,
-    keyspace: Keyspace,
+    store: Store,
     consistency: Consistency,
 ) -> Result<Option<Duration>, Error> {
     match consistency {
         Consistency::Linearizable => Ok(None),
-        Consistency::Stale => Ok(Some(call.call.app.service.staleness(keyspace)?)),
+        Consistency::Stale => Ok(Some(call.call.app.service.staleness(store)?)),
     }
 }
 

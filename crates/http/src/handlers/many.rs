@@ -11,7 +11,7 @@ use service::{Consistency, ledger::Held};
 use state::{
     api_keys::WhenFull,
     command::Write,
-    ids::{Keyspace, Slot},
+    ids::{Slot, Store},
     kv::{self, Key},
     query::Stored,
 };
@@ -37,7 +37,7 @@ use crate::{
 const SYNTAX_BYTES_MAX: usize = 512;
 
 /// Handles an atomic batch of writes.
-pub(crate) async fn batch(mut call: KnownCall<'_>, keyspace: Keyspace) -> Result<Response, Error> {
+pub(crate) async fn batch(mut call: KnownCall<'_>, store: Store) -> Result<Response, Error> {
     let bounds = call.call.app.body_bounds;
     let bytes_max = bounds.bytes_max + KEYS_MAX * SYNTAX_BYTES_MAX;
     let text = call.call.text_within(BodyBounds { bytes_max, ..bounds }).await?;
@@ -48,12 +48,12 @@ pub(crate) async fn batch(mut call: KnownCall<'_>, keyspace: Keyspace) -> Result
     }
     let is_check: Vec<bool> = given.iter().map(|write| write.op == Some(Op::Check)).collect();
     let writes =
-        (0..).zip(given).map(|(at, write)| parse(&call.call, keyspace, write).map_err(|error| error.of_write(at)));
+        (0..).zip(given).map(|(at, write)| parse(&call.call, store, write).map_err(|error| error.of_write(at)));
     let writes = writes.collect::<Result<Vec<_>, _>>()?;
     if writes.iter().map(Write::weight_bytes).sum::<usize>() > 3 * call.call.app.service.bounds.value_bytes_max {
         return Err(kv::Invalid::ValueTooLarge.into());
     }
-    let done = write_many(&mut call, keyspace, writes, true).await?;
+    let done = write_many(&mut call, store, writes, true).await?;
     let results = is_check.into_iter().zip(done.results.iter().flatten()).map(|(is_check, write)| {
         WriteResult::new(write.sum.map(|sum| sum.to_string()), (!is_check).then_some(write.revision))
     });
@@ -63,10 +63,10 @@ pub(crate) async fn batch(mut call: KnownCall<'_>, keyspace: Keyspace) -> Result
     Ok(response)
 }
 
-fn parse(call: &Call<'_>, keyspace: Keyspace, write: BatchWrite) -> Result<Write, Error> {
+fn parse(call: &Call<'_>, store: Store, write: BatchWrite) -> Result<Write, Error> {
     let op = required("op", write.op)?;
     only_its_fields(op, &write)?;
-    fields::parse(call, keyspace, op, write, None)
+    fields::parse(call, store, op, write, None)
 }
 
 /// Refuses fields that do not apply to the operation, because ignoring them would hide a client's mistake.
@@ -90,7 +90,7 @@ fn only_its_fields(op: Op, write: &BatchWrite) -> Result<(), Error> {
 /// Handles a get of several keys, all read from one consistent view.
 pub(super) async fn get(
     mut call: KnownCall<'_>,
-    keyspace: Keyspace,
+    store: Store,
     consistency: Consistency,
     keys: Vec<Vec<u8>>,
     has_all_types: bool,
@@ -99,20 +99,20 @@ pub(super) async fn get(
         return Err(Error::invalid(format!("Field `keys` must hold 1 to {KEYS_MAX} keys")));
     }
     let keys = keys.into_iter().map(|key| call.call.key(key)).collect::<Result<Arc<[Key]>, _>>()?;
-    let staleness = staleness(&call, keyspace, consistency)?;
+    let staleness = staleness(&call, store, consistency)?;
     let app = call.call.app;
-    let mut found = look_up(&mut call, keyspace, consistency, &keys).await?;
-    let mut now_ms = app.service.now_ms(keyspace)?;
+    let mut found = look_up(&mut call, store, consistency, &keys).await?;
+    let mut now_ms = app.service.now_ms(store)?;
     if consistency == Consistency::Linearizable
         && let Some(slot) = found.passed_since(now_ms)
     {
         // A key expired after the view was taken. As for a single key, commit the current time to the log before
         // reporting the key as missing (`Service::unless_expired`).
-        app.service.log_time(keyspace, call.known.scope(), slot, call.call.deadline()).await?;
-        found = look_up(&mut call, keyspace, consistency, &keys).await?;
+        app.service.log_time(store, call.known.scope(), slot, call.call.deadline()).await?;
+        found = look_up(&mut call, store, consistency, &keys).await?;
         now_ms = found.time_ms;
     }
-    if keyspace == Keyspace::Cache && call.known.caller.entity.cache_when_full == WhenFull::Evict {
+    if store == Store::Cache && call.known.caller.entity.cache_when_full == WhenFull::Evict {
         let read = keys.iter().zip(&found.stored).filter(|(_, stored)| stored.is_some());
         read.for_each(|(key, _)| app.service.record_access(call.known.scope(), key));
     }
@@ -153,13 +153,12 @@ impl Found {
 
 async fn look_up(
     call: &mut KnownCall<'_>,
-    keyspace: Keyspace,
+    store: Store,
     consistency: Consistency,
     keys: &Arc<[Key]>,
 ) -> Result<Found, Error> {
     let app = call.call.app;
-    let reader =
-        app.service.scope_reader(keyspace, Some(call.known.scope()), consistency, call.call.deadline()).await?;
+    let reader = app.service.scope_reader(store, Some(call.known.scope()), consistency, call.call.deadline()).await?;
     call.renew_caller()?;
     keys.iter().try_for_each(|key| call.permit_read(key.as_bytes()))?;
     let (mut all, mut bytes, mut held) = (Vec::with_capacity(keys.len()), 0, Held::default());

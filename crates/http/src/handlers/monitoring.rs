@@ -8,7 +8,7 @@ use axum::{
     response::Response,
 };
 use service::{Consistency, metrics::Upkeep};
-use state::ids::Keyspace;
+use state::ids::Store;
 use tokio::time::Instant;
 
 use crate::{App, KnownCall, error::Error, response::json::json};
@@ -30,7 +30,7 @@ pub(crate) async fn ready(app: &App) -> Result<Response, Error> {
 
 /// `GET /readyz/vs`.
 pub(crate) async fn values_ready(app: &App) -> Result<Response, Error> {
-    app.service.reader(Keyspace::Values, Consistency::Linearizable, Instant::now() + READY_TIME_MAX).await?;
+    app.service.reader(Store::Values, Consistency::Linearizable, Instant::now() + READY_TIME_MAX).await?;
     app.check_values_readiness()?;
     Ok(text("ok", "text/plain; charset=utf-8"))
 }

@@ -4,7 +4,7 @@ use api::header;
 use axum::{http::HeaderMap, response::Response};
 use feed::Filter;
 use service::watch::{WatchError, WatchRequest, WatchStart};
-use state::ids::Keyspace;
+use state::ids::Store;
 
 use crate::{
     KnownCall,
@@ -14,12 +14,12 @@ use crate::{
 };
 
 /// `GET /{store}/watch`.
-pub(crate) async fn watch(call: KnownCall<'_>, keyspace: Keyspace) -> Result<Response, Error> {
+pub(crate) async fn watch(call: KnownCall<'_>, store: Store) -> Result<Response, Error> {
     let (app, query) = (call.call.app, call.call.query()?);
     let has_all_types = query.has_all_types(None)?;
     let request = WatchRequest {
         caller: call.known.clone(),
-        keyspace,
+        store,
         filter: filter(&query)?,
         has_all_types,
         start: start(&query, call.call.headers)?,

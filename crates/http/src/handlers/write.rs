@@ -1,5 +1,5 @@
 //! Handles writes of single keys, and submits the writes of `batch` and `clear`. Both stores have the same handlers,
-//! with the [`Keyspace`] as a parameter.
+//! with the [`Store`] as a parameter.
 
 use std::sync::Arc;
 
@@ -20,7 +20,7 @@ use serde::de::DeserializeOwned;
 use service::{WriteError, WriteRequest, Written, admission::callers::KeyExpiry};
 use state::{
     command::{Atomic, Condition, Mode, Write},
-    ids::Keyspace,
+    ids::Store,
     outcome::Rejection,
 };
 
@@ -43,44 +43,44 @@ use crate::{
 
 static IDEMPOTENT_REPLAYED: HeaderName = HeaderName::from_static(header::IDEMPOTENT_REPLAYED);
 
-pub(crate) async fn set(call: KnownCall<'_>, keyspace: Keyspace) -> Result<Response, Error> {
-    by_body::<Set>(call, keyspace, Op::Set).await
+pub(crate) async fn set(call: KnownCall<'_>, store: Store) -> Result<Response, Error> {
+    by_body::<Set>(call, store, Op::Set).await
 }
 
 /// Handles `setnx`.
-pub(crate) async fn set_if_absent(call: KnownCall<'_>, keyspace: Keyspace) -> Result<Response, Error> {
-    by_body::<Set>(call, keyspace, Op::SetNx).await
+pub(crate) async fn set_if_absent(call: KnownCall<'_>, store: Store) -> Result<Response, Error> {
+    by_body::<Set>(call, store, Op::SetNx).await
 }
 
 /// Handles `cas`.
-pub(crate) async fn compare_and_swap(call: KnownCall<'_>, keyspace: Keyspace) -> Result<Response, Error> {
-    by_body::<CompareAndSwap>(call, keyspace, Op::Cas).await
+pub(crate) async fn compare_and_swap(call: KnownCall<'_>, store: Store) -> Result<Response, Error> {
+    by_body::<CompareAndSwap>(call, store, Op::Cas).await
 }
 
 /// Handles `touch`, which changes a key's expiry.
-pub(crate) async fn touch(call: KnownCall<'_>, keyspace: Keyspace) -> Result<Response, Error> {
-    by_body::<Touch>(call, keyspace, Op::Touch).await
+pub(crate) async fn touch(call: KnownCall<'_>, store: Store) -> Result<Response, Error> {
+    by_body::<Touch>(call, store, Op::Touch).await
 }
 
 /// Handles `bump`, which adds to a counter.
 pub(crate) async fn bump(call: KnownCall<'_>) -> Result<Response, Error> {
-    by_body::<Bump>(call, Keyspace::Values, Op::Bump).await
+    by_body::<Bump>(call, Store::Values, Op::Bump).await
 }
 
 /// A write whose body names the key.
-async fn by_body<B>(mut call: KnownCall<'_>, keyspace: Keyspace, op: Op) -> Result<Response, Error>
+async fn by_body<B>(mut call: KnownCall<'_>, store: Store, op: Op) -> Result<Response, Error>
 where
     B: DeserializeOwned + Into<BatchWrite> + Send + 'static,
 {
     let mut fields: BatchWrite = call.call.json::<B>().await?.into();
     let precondition = read_url(&mut call.call, &mut fields)?;
-    let write = fields::parse(&call.call, keyspace, op, fields, precondition.clone())?;
-    let written = write_one(&mut call, keyspace, write, false).await;
+    let write = fields::parse(&call.call, store, op, fields, precondition.clone())?;
+    let written = write_one(&mut call, store, write, false).await;
     respond(&call, op, written, precondition.is_some())
 }
 
 /// Handles a delete, with the key in the URL or in the body.
-pub(crate) async fn delete(mut call: KnownCall<'_>, keyspace: Keyspace) -> Result<Response, Error> {
+pub(crate) async fn delete(mut call: KnownCall<'_>, store: Store) -> Result<Response, Error> {
     let text = call.call.text().await?;
     let has_body = !text.is_empty();
     // The body is optional if the URL has the key. A body that is present must still be valid.
@@ -92,13 +92,13 @@ pub(crate) async fn delete(mut call: KnownCall<'_>, keyspace: Keyspace) -> Resul
         let key = in_query.ok_or_else(|| if has_body { Error::missing_field("key") } else { missing_key() })?;
         fields.key_base64 = Some(BASE64.encode(key));
     }
-    let write = fields::parse(&call.call, keyspace, Op::Delete, fields, precondition.clone())?;
-    let written = write_one(&mut call, keyspace, write, false).await;
+    let write = fields::parse(&call.call, store, Op::Delete, fields, precondition.clone())?;
+    let written = write_one(&mut call, store, write, false).await;
     respond(&call, Op::Delete, written, precondition.is_some())
 }
 
 /// `PUT /{store}/raw`: stores the request body as the value.
-pub(crate) async fn put_raw(mut call: KnownCall<'_>, keyspace: Keyspace) -> Result<Response, Error> {
+pub(crate) async fn put_raw(mut call: KnownCall<'_>, store: Store) -> Result<Response, Error> {
     if call.call.headers.contains_key(CONTENT_RANGE) {
         return Err(Error::invalid("A value is replaced as a whole: send it without Content-Range"));
     }
@@ -110,7 +110,7 @@ pub(crate) async fn put_raw(mut call: KnownCall<'_>, keyspace: Keyspace) -> Resu
     let body = call.call.payload.read_bytes(bounds).await?;
     let condition = precondition.clone().unwrap_or(Condition::Always);
     let write = Write::Put { key, value: call.call.value(body)?, condition, expiry };
-    let written = write_one(&mut call, keyspace, write, true).await;
+    let written = write_one(&mut call, store, write, true).await;
     let written = written.map_err(|error| of_precondition(error, precondition.is_some()))?;
     let mut response = done(&written);
     *response.status_mut() = if written.was_absent { StatusCode::CREATED } else { StatusCode::NO_CONTENT };
@@ -119,12 +119,12 @@ pub(crate) async fn put_raw(mut call: KnownCall<'_>, keyspace: Keyspace) -> Resu
 }
 
 /// `DELETE /{store}/raw`.
-pub(crate) async fn delete_raw(mut call: KnownCall<'_>, keyspace: Keyspace) -> Result<Response, Error> {
+pub(crate) async fn delete_raw(mut call: KnownCall<'_>, store: Store) -> Result<Response, Error> {
     let query = call.call.query()?;
     let key = call.call.key(query.bytes("key")?.ok_or_else(missing_key)?)?;
     let precondition = Precondition::parse(call.call.headers)?.map(Precondition::into_condition);
     let write = Write::Delete { key, condition: precondition.clone().unwrap_or(Condition::Always) };
-    let written = write_one(&mut call, keyspace, write, false).await;
+    let written = write_one(&mut call, store, write, false).await;
     let mut response = done(&written.map_err(|error| of_precondition(error, precondition.is_some()))?);
     *response.status_mut() = StatusCode::NO_CONTENT;
     Ok(response)
@@ -160,7 +160,7 @@ fn ignore_preconditions(call: &mut Call<'_>) {
 /// Applies one write. With `reports_absence`, the result says whether the write created its key.
 async fn write_one(
     call: &mut KnownCall<'_>,
-    keyspace: Keyspace,
+    store: Store,
     write: Write,
     reports_absence: bool,
 ) -> Result<Written, Error> {
@@ -170,31 +170,31 @@ async fn write_one(
         once => Mode::Atomic(Atomic { once, reports_absence, ..Atomic::default() }),
     };
     let service = &call.call.app.service;
-    service.write(request(call, keyspace), writes, mode).await.map_err(|failed| failed.error.into())
+    service.write(request(call, store), writes, mode).await.map_err(|failed| failed.error.into())
 }
 
 /// Applies several writes atomically. The header `Idempotency-Key` is used only with `is_idempotent`.
 pub(super) async fn write_many(
     call: &mut KnownCall<'_>,
-    keyspace: Keyspace,
+    store: Store,
     writes: Vec<Write>,
     is_idempotent: bool,
 ) -> Result<Written, Error> {
     ignore_preconditions(&mut call.call);
     let once = if is_idempotent { idempotency::once(call.call.headers, &writes)? } else { None };
     let (service, mode) = (&call.call.app.service, Mode::Atomic(Atomic { once, ..Atomic::default() }));
-    let written = service.write(request(call, keyspace), writes.into(), mode).await;
+    let written = service.write(request(call, store), writes.into(), mode).await;
     written.map_err(|WriteError { write, error }| match write {
         Some(at) => Error::from(error).of_write(at),
         None => error.into(),
     })
 }
 
-fn request<'a>(call: &'a mut KnownCall<'_>, keyspace: Keyspace) -> WriteRequest<'a> {
+fn request<'a>(call: &'a mut KnownCall<'_>, store: Store) -> WriteRequest<'a> {
     WriteRequest {
         deadline: call.call.deadline(),
         caller: &mut call.known,
-        keyspace,
+        store,
         // The console's policy forbids requests to another node.
         follows_redirects: !call.call.uri.path().starts_with(crate::console::API_BASE),
         hold: None,

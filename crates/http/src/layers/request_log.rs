@@ -14,7 +14,7 @@ use service::{
     journal::{self, Calls, Excerpt},
     stats::Refusal,
 };
-use state::ids::{ApiKeyId, Keyspace};
+use state::ids::{ApiKeyId, Store};
 
 use crate::{
     App,
@@ -123,7 +123,7 @@ impl<'a> RequestEvent<'a> {
         if journal::is_sampled()
             && let Some(key) = self.key(payload)
         {
-            known.journal.count_key(if self.class == Class::Cache { Keyspace::Cache } else { Keyspace::Values }, &key);
+            known.journal.count_key(if self.class == Class::Cache { Store::Cache } else { Store::Values }, &key);
         }
     }
 

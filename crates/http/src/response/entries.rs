@@ -9,7 +9,7 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use service::{AnyReader, ledger::Held};
 use state::{
     collection::Summary,
-    ids::Keyspace,
+    ids::Store,
     kv::{self, PageStart},
     query::Stored,
 };
@@ -78,11 +78,11 @@ impl Shape {
 pub(crate) fn respond(
     call: KnownCall<'_>,
     reader: AnyReader,
-    keyspace: Keyspace,
+    store: Store,
     page: kv::Page,
     shape: Shape,
 ) -> Result<Response, Error> {
-    let (now_ms, mut held) = (call.call.app.service.now_ms(keyspace)?, Held::default());
+    let (now_ms, mut held) = (call.call.app.service.now_ms(store)?, Held::default());
     let mut read = || read_page(&reader, (&call, &mut held), &page, &shape, now_ms);
     // The store skips an offset without checkpoints.
     let (page, left_out) = if matches!(page.start(), PageStart::Offset(1..)) { fair::apart(read) } else { read() }?;

@@ -5,7 +5,7 @@ use api::{
     redis::{Argument, Executed},
 };
 use axum::http::Method;
-use state::ids::Keyspace;
+use state::ids::Store;
 
 use super::keys::IDEMPOTENCY_KEY;
 use crate::{
@@ -15,8 +15,8 @@ use crate::{
 };
 
 /// The routes of the Redis database that is `store`.
-pub(super) fn routes(store: Keyspace) -> Vec<Route> {
-    let base = format!("{}/{}", path::REDIS, u8::from(store == Keyspace::Cache));
+pub(super) fn routes(store: Store) -> Vec<Route> {
+    let base = format!("{}/{}", path::REDIS, u8::from(store == Store::Cache));
     let post = |path: &str, form, description: Description| {
         let handler = Handler::commands(move |call| Box::pin(commands::execute(call, store, form)));
         let route = Route::new(Method::POST, format!("{base}{path}"), Tenant, handler);

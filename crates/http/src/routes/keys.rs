@@ -8,7 +8,7 @@ use api::{
     write::{Batch, Bump, CompareAndSwap, Delete, Set, TTL_MS_MAX, Touch},
 };
 use axum::http::Method;
-use state::ids::Keyspace;
+use state::ids::Store;
 
 use crate::{
     declaration::{Permission::Tenant, Values::*, *},
@@ -17,7 +17,7 @@ use crate::{
 };
 
 /// The routes of `store`, whose paths begin with `base`, or for older clients with `legacy_base`.
-pub(super) fn routes(store: Keyspace, base: &str, legacy_base: &str) -> Vec<Route> {
+pub(super) fn routes(store: Store, base: &str, legacy_base: &str) -> Vec<Route> {
     let route = |method, path: &str, handler| Route::new(method, format!("{base}{path}"), Tenant, handler);
     let raw = |method, handler| route(method, path::RAW, handler).unknown_parameters(Unknown::RefuseWithNearest);
     let legacy = |path: &str| format!("{legacy_base}{path}");
@@ -85,7 +85,7 @@ pub(super) fn routes(store: Keyspace, base: &str, legacy_base: &str) -> Vec<Rout
             .headers(WRITE_HEADERS)
             .doc(to("Delete a key").writes().status(204, "Success")),
     ];
-    if store == Keyspace::Values {
+    if store == Store::Values {
         routes.push(
             route(Method::POST, path::BUMP, handler(|call| Box::pin(write::bump(call))))
                 .legacy(Method::POST, legacy("/bump"))

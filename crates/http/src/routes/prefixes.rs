@@ -2,7 +2,7 @@
 
 use api::{header, many, path, response, watch::Change, write::Clear};
 use axum::http::Method;
-use state::{bounds::PAGE_KEYS_MAX, ids::Keyspace};
+use state::{bounds::PAGE_KEYS_MAX, ids::Store};
 
 use super::keys::{CONSISTENCY, TYPES};
 use crate::{
@@ -13,14 +13,14 @@ use crate::{
 };
 
 /// The routes of `store`, whose paths begin with `base`, or for older clients with `legacy_base`.
-pub(super) fn routes(store: Keyspace, base: &str, legacy_base: &str) -> Vec<Route> {
+pub(super) fn routes(store: Store, base: &str, legacy_base: &str) -> Vec<Route> {
     let route = |method, path: &str, handler| Route::new(method, format!("{base}{path}"), Tenant, handler);
     let legacy = |method, handler| Route::new(method, format!("{legacy_base}/iterate/prefix"), Tenant, handler);
     let by_url = |form| handler(move |call| Box::pin(iterate::iterate(call, store, form)));
     let by_body = |form| handler(move |call| Box::pin(iterate::iterate_by_body(call, store, form)));
     let legacy_form = match store {
-        Keyspace::Values => IterateForm::LegacyData,
-        Keyspace::Cache => IterateForm::LegacyArray,
+        Store::Values => IterateForm::LegacyData,
+        Store::Cache => IterateForm::LegacyArray,
     };
     vec![
         route(Method::GET, path::ITERATE, by_url(IterateForm::Plain))

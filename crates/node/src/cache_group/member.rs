@@ -9,7 +9,7 @@ use consensus::{
     transport::wire::{GroupId, Wire},
     types::{MemberId, Peer},
 };
-use state::{apply::StateMachine, ids::Keyspace};
+use state::{apply::StateMachine, ids::Store};
 use storage::memory::MemoryEngine;
 
 use super::Cache;
@@ -57,7 +57,7 @@ pub(super) async fn start<W: Wire>(
     wire: W,
     env: Arc<dyn Env>,
 ) -> anyhow::Result<Cache> {
-    let machine = StateMachine::open(Arc::new(MemoryEngine::new()), Keyspace::Cache)?;
+    let machine = StateMachine::open(Arc::new(MemoryEngine::new()), Store::Cache)?;
     let machine = machine.with_first_revision(limits.first_revision);
     let options = Options {
         group: GroupId::Cache { generation: start.generation },

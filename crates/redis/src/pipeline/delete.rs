@@ -13,7 +13,7 @@ use state::{
     applied::FEATURE_LEVEL_COLLECTIONS,
     bounds::{DELETE_KEY_BYTES_MAX, DELETE_KEYS_MAX},
     command::{Atomic, Mode, Write},
-    ids::Keyspace,
+    ids::Store,
     kv::{Page, PageStart},
 };
 use tokio::time::Instant;
@@ -86,7 +86,7 @@ impl Pipeline<'_> {
         Ok(())
     }
 
-    pub(super) fn log_flush(&self, store: Keyspace) {
+    pub(super) fn log_flush(&self, store: Store) {
         if let Some(known) = &self.session.caller {
             self.redis.service.log_delete(known, self.client, Delete::Flush, store);
         }

@@ -16,7 +16,7 @@ use executor::{
 use service::journal::shorten_all;
 use state::{
     command::{Eviction, Mode, Write},
-    ids::Keyspace,
+    ids::Store,
 };
 use tokio::time::Instant;
 
@@ -307,7 +307,7 @@ impl Pipeline<'_> {
         all.held_bytes = self.session.request_bytes;
         // Messages alone go through the Cache's log, which waits for no disk.
         if progress.is_none() && all.steps.iter().all(|step| matches!(step, Step::Single(Part::Publish(..)))) {
-            all.store = Keyspace::Cache;
+            all.store = Store::Cache;
         }
         let (mut request, mut retry) = (all.clone(), Retry::default());
         if order.answered > 0 {

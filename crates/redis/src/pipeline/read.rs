@@ -6,7 +6,7 @@ use commands::{Abort, Command, Context, Done, Op, Transaction};
 use executor::{Error, Retry, deadlines};
 use resp::reply::{Sink, Writer};
 use service::Consistency;
-use state::ids::Keyspace;
+use state::ids::Store;
 use tokio::time::Instant;
 
 use super::{Pipeline, REPLIES_BYTES};
@@ -63,9 +63,9 @@ impl Pipeline<'_> {
         // The replicas may be ahead of the views, and the next read must not be older.
         self.views.clear();
         let deadline = Instant::now() + CATCH_UP_TIME_MAX;
-        for keyspace in [Keyspace::Values, Keyspace::Cache] {
+        for store in [Store::Values, Store::Cache] {
             // Without a leader the command reports what the node has.
-            drop(self.redis.service.reader(keyspace, Consistency::Linearizable, deadline).await);
+            drop(self.redis.service.reader(store, Consistency::Linearizable, deadline).await);
         }
         self.session.meter.publish();
     }

@@ -11,7 +11,7 @@ use service::{
 };
 use state::{
     applied::FEATURE_LEVEL_RECEIPTS,
-    ids::{ApiKeyId, Keyspace},
+    ids::{ApiKeyId, Store},
     moves::Absence,
 };
 
@@ -80,7 +80,7 @@ impl Pipeline<'_> {
             }
             _ => return Err(commands::Error::SYNTAX.into()),
         };
-        if !service.is_in_touch(Keyspace::Values) {
+        if !service.is_in_touch(Store::Values) {
             return Err(service::Error::NoLeader.into());
         } else if !service.admits_relay(tenant, &token)? {
             let text = "this cluster has not admitted that relay: the tenant was deleted here, has not arrived, or has come \

@@ -34,7 +34,7 @@ impl Pipeline<'_> {
     pub(super) fn request(&mut self, deadline: Instant) -> Result<WriteRequest<'_>, Error> {
         Ok(WriteRequest {
             caller: self.session.caller.as_mut().ok_or(Error::NoAuth)?,
-            keyspace: self.session.database,
+            store: self.session.database,
             deadline,
             follows_redirects: false,
             hold: None,

@@ -15,7 +15,7 @@ use service::{
 };
 use state::{
     changes::Message,
-    ids::{Keyspace, ScopeId},
+    ids::{ScopeId, Store},
     kv::Key,
 };
 use tokio::{
@@ -75,7 +75,7 @@ type Receiver = (Arc<Mailbox>, Cause);
 
 /// What has woken the relay.
 enum Work {
-    Message(Result<(Keyspace, Message), Reset>),
+    Message(Result<(Store, Message), Reset>),
     /// The store with this database number may have changes.
     Changes(usize),
     CatchUp(CatchUp),

@@ -3,7 +3,7 @@
 use std::{hash::BuildHasher, net::SocketAddr};
 
 use api::activity::{Activity, BusyKey, CommandStats, Connection, ConnectionGroup, Sender};
-use state::ids::{Keyspace, ScopeId};
+use state::ids::{ScopeId, Store};
 
 use super::{Task, Topic, Viewer};
 use crate::journal::{Entries, Journal};
@@ -97,10 +97,10 @@ fn add_commands(report: &mut Activity, entries: &Entries) {
     }
 }
 
-fn busy_key((store, key, requests): (Keyspace, &str, u64), owner: &Sender) -> BusyKey {
+fn busy_key((store, key, requests): (Store, &str, u64), owner: &Sender) -> BusyKey {
     let mut busy = BusyKey::default();
     (busy.key_name, busy.key_uuid) = (owner.key_name.clone(), owner.key_uuid.clone());
-    busy.store = if store == Keyspace::Cache { "cache" } else { "vs" }.to_owned();
+    busy.store = if store == Store::Cache { "cache" } else { "vs" }.to_owned();
     (busy.key, busy.requests) = (Some(key.to_owned()), requests);
     busy
 }

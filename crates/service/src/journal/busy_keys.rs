@@ -5,7 +5,7 @@
 use std::{cell::Cell, hash::BuildHasher, mem};
 
 use rustc_hash::FxBuildHasher;
-use state::ids::Keyspace;
+use state::ids::Store;
 
 use super::shorten;
 
@@ -23,10 +23,10 @@ pub fn is_sampled() -> bool {
 
 /// Identifies a key by its store and its hash.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) struct Name(u64, Keyspace);
+pub(super) struct Name(u64, Store);
 
 impl Name {
-    pub(super) fn of(store: Keyspace, key: &[u8]) -> Self {
+    pub(super) fn of(store: Store, key: &[u8]) -> Self {
         Self(FxBuildHasher.hash_one(key), store)
     }
 }
@@ -65,7 +65,7 @@ impl BusyKeys {
     }
 
     /// The keys with their estimated requests, once for each minute.
-    pub(crate) fn estimates(&self) -> impl Iterator<Item = (Keyspace, &str, u64)> {
+    pub(crate) fn estimates(&self) -> impl Iterator<Item = (Store, &str, u64)> {
         self.current.iter().chain(&self.previous).filter_map(|Counter { name, text, samples, inherited }| {
             Some((name.1, text.as_deref()?, (samples - inherited) * u64::from(SAMPLE_STEP)))
         })

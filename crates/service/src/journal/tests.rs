@@ -57,13 +57,13 @@ fn a_busy_key_is_found_in_a_fixed_sequence_and_forgotten_after_two_minutes() {
     let journal = scope.of(&alias(0), &Census::default());
     for number in (0..320_000).filter(|_| is_sampled()) {
         let key = if number % 16 == 3 { "hot".to_owned() } else { number.to_string() };
-        journal.count_key(Keyspace::Cache, key.as_bytes());
+        journal.count_key(Store::Cache, key.as_bytes());
     }
     scope.end_minute();
     {
         let entries = journal.entries();
         let found = Vec::from_iter(entries.keys.estimates());
-        assert!(matches!(found[..], [(Keyspace::Cache, "hot", 17_000..23_000)]), "{found:?}");
+        assert!(matches!(found[..], [(Store::Cache, "hot", 17_000..23_000)]), "{found:?}");
     }
     scope.end_minute();
     assert_eq!(journal.entries().keys.estimates().count(), 0);

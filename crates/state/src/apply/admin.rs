@@ -12,7 +12,7 @@ use crate::{
     api_keys::{LimitsPatch, WhenFull},
     bounds::ALIASES_MAX,
     command::{Admin, KeyRef},
-    ids::{ApiKeyHash, ApiKeyId, Keyspace, ScopeId},
+    ids::{ApiKeyHash, ApiKeyId, ScopeId, Store},
     layout::{self, AliasRow, CachePolicy, Credential, Deletion, EntityRow, FormerSecret},
     moves::{Alias, Identity, Residence},
     outcome::{Done, Fault, Rejection},
@@ -24,11 +24,11 @@ use crate::{
 
 pub(super) fn apply<T: Transaction>(
     rows: &mut Rows<T>,
-    keyspace: Keyspace,
+    store: Store,
     admin: &Admin,
     now_unix_ms: u64,
 ) -> Result<Done, Abort> {
-    if keyspace != Keyspace::Values {
+    if store != Store::Values {
         return Err(Rejection::WrongGroup.into());
     }
     match admin {
@@ -74,7 +74,7 @@ pub(super) fn apply<T: Transaction>(
                 return Err(Rejection::NameInUse.into());
             }
             let grant = Admin::GrantAlias { asked_by: *asked_by, id: *id, hash: *hash, rights: rights.clone() };
-            apply(rows, keyspace, &grant, now_unix_ms)?;
+            apply(rows, store, &grant, now_unix_ms)?;
             rows.store(&layout::alias_name_key(*id), &layout::AliasName(name.clone()))?;
             Ok(Done::Accepted)
         }

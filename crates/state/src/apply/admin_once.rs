@@ -9,7 +9,7 @@ use super::admin;
 use crate::{
     bounds::REQUEST_KEPT_MS,
     command::AdminOnce,
-    ids::Keyspace,
+    ids::Store,
     layout::{self, AdminRecord},
     outcome::{Done, Fault, Rejection},
     rows::{Abort, Rows},
@@ -21,7 +21,7 @@ const DELETED_MAX: usize = 16;
 
 pub(super) fn apply<T: Transaction>(
     rows: &mut Rows<T>,
-    keyspace: Keyspace,
+    store: Store,
     command: &AdminOnce,
     now_ms: u64,
 ) -> Result<Done, Abort> {
@@ -36,7 +36,7 @@ pub(super) fn apply<T: Transaction>(
             None => {}
         }
     }
-    let done = admin::apply(rows, keyspace, admin, now_ms)?;
+    let done = admin::apply(rows, store, admin, now_ms)?;
     delete_before(rows, previous)?;
     let record = AdminRecord { fingerprint: once.fingerprint, at_ms: now_ms, seed: *seed };
     rows.store(&layout::admin_record_key(period, once.request), &record)?;

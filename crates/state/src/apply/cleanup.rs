@@ -12,34 +12,32 @@ use super::{accounts::Opened, edit, flush, reap, requests};
 use crate::{
     bounds::PURGE_BYTES_MAX,
     command::Cleanup,
-    ids::{Keyspace, ScopeId},
+    ids::{ScopeId, Store},
     layout::{self, Deletion},
     member::Kind,
     outcome::{Done, Fault, Rejection},
     rows::{Abort, Rows},
 };
 
-pub(super) fn apply<T: Transaction>(rows: &mut Rows<T>, keyspace: Keyspace, cleanup: &Cleanup) -> Result<Done, Abort> {
-    match (cleanup, keyspace) {
-        (Cleanup::CloseScope(scope), Keyspace::Cache) => close(rows, *scope),
-        (Cleanup::Purge { scope, rows_max }, Keyspace::Values | Keyspace::Cache) => {
-            purge(rows, keyspace, *scope, *rows_max)
-        }
-        (Cleanup::Reap { scope, rows_max }, Keyspace::Values | Keyspace::Cache) => {
-            let (rows, done) = match flush::reap_step(rows, keyspace, *scope, *rows_max)? {
+pub(super) fn apply<T: Transaction>(rows: &mut Rows<T>, store: Store, cleanup: &Cleanup) -> Result<Done, Abort> {
+    match (cleanup, store) {
+        (Cleanup::CloseScope(scope), Store::Cache) => close(rows, *scope),
+        (Cleanup::Purge { scope, rows_max }, Store::Values | Store::Cache) => purge(rows, store, *scope, *rows_max),
+        (Cleanup::Reap { scope, rows_max }, Store::Values | Store::Cache) => {
+            let (rows, done) = match flush::reap_step(rows, store, *scope, *rows_max)? {
                 Some(removed) => (removed, false),
-                None => reap::step(rows, keyspace, *scope, *rows_max)?,
+                None => reap::step(rows, store, *scope, *rows_max)?,
             };
             Ok(Done::Purged { rows, done })
         }
-        (&Cleanup::Rank { scope, id, rows_max }, Keyspace::Values | Keyspace::Cache) => {
+        (&Cleanup::Rank { scope, id, rows_max }, Store::Values | Store::Cache) => {
             edit::rank(rows, layout::members::Collection { scope, id, kind: Kind::SortedSet }, rows_max)
         }
-        (&Cleanup::IndexPending { scope, id, rows_max }, Keyspace::Values | Keyspace::Cache) => {
+        (&Cleanup::IndexPending { scope, id, rows_max }, Store::Values | Store::Cache) => {
             edit::index_pending(rows, layout::members::Collection { scope, id, kind: Kind::Stream }, rows_max)
         }
-        (Cleanup::Finish(scope), Keyspace::Values) => finish(rows, *scope),
-        (Cleanup::CloseScope(_), Keyspace::Values) | (Cleanup::Finish(_), Keyspace::Cache) => {
+        (Cleanup::Finish(scope), Store::Values) => finish(rows, *scope),
+        (Cleanup::CloseScope(_), Store::Values) | (Cleanup::Finish(_), Store::Cache) => {
             Err(Rejection::WrongGroup.into())
         }
     }
@@ -61,12 +59,12 @@ fn close<T: Transaction>(rows: &mut Rows<T>, scope: ScopeId) -> Result<Done, Abo
     Ok(Done::Accepted)
 }
 
-fn purge<T: Transaction>(rows: &mut Rows<T>, keyspace: Keyspace, scope: ScopeId, rows_max: u32) -> Result<Done, Abort> {
+fn purge<T: Transaction>(rows: &mut Rows<T>, store: Store, scope: ScopeId, rows_max: u32) -> Result<Done, Abort> {
     let mut deletion: Deletion = rows.load(&layout::deletion_key(scope))?.ok_or(Rejection::NotReady)?;
     if deletion.purged {
         return Ok(Done::Purged { rows: 0, done: true });
     }
-    let Step { taken, done } = next_step(rows, keyspace, scope, &deletion.cursor, rows_max)?;
+    let Step { taken, done } = next_step(rows, store, scope, &deletion.cursor, rows_max)?;
     let mut done = done && requests::delete_all(rows, scope, rows_max)?;
     let removed = u32::try_from(taken.len()).expect("a step takes at most rows_max rows, which is a u32");
     let (opened, horizon) = (Opened::find(rows, scope)?, rows.horizon(scope)?);
@@ -76,16 +74,16 @@ fn purge<T: Transaction>(rows: &mut Rows<T>, keyspace: Keyspace, scope: ScopeId,
                 let client_key = layout::client_key(key)?;
                 let stored = layout::decode_value(value)?;
                 if horizon.hides(value) {
-                    flush::count_removed(rows, keyspace, scope, 1, stored.size_bytes(client_key))?;
+                    flush::count_removed(rows, store, scope, 1, stored.size_bytes(client_key))?;
                 } else {
                     opened.account.usage.replace(scope, Some(stored.size_bytes(client_key)), None, None)?;
                 }
-                flush::remove_references(rows, keyspace, scope, client_key, stored)?;
+                flush::remove_references(rows, store, scope, client_key, stored)?;
                 deletion.cursor = client_key[..client_key.len().min(Deletion::CURSOR_BYTES_MAX)].to_vec();
             }
             let (keys, values): (Vec<_>, Vec<_>) = taken.into_iter().unzip();
             rows.remove_sorted(&keys, values.iter().map(|value| &**value));
-            done = done && reap::step(rows, keyspace, scope, rows_max)?.1;
+            done = done && reap::step(rows, store, scope, rows_max)?.1;
             if done { opened.remove(rows)? } else { opened.store(rows)? }
         }
         None if taken.is_empty() => {} // a scope that the cache never saw
@@ -109,13 +107,13 @@ struct Step {
 
 fn next_step<T: Transaction>(
     rows: &Rows<T>,
-    keyspace: Keyspace,
+    store: Store,
     scope: ScopeId,
     cursor: &[u8],
     rows_max: u32,
 ) -> Result<Step, Fault> {
-    let mut range = KeyRange::prefix(&layout::scope_prefix(keyspace, scope));
-    range.start = layout::value_key(keyspace, scope, cursor)[..].into();
+    let mut range = KeyRange::prefix(&layout::scope_prefix(store, scope));
+    range.start = layout::value_key(store, scope, cursor)[..].into();
     let mut taken = Vec::new();
     let mut taken_bytes = 0;
     for row in rows.scan(range) {

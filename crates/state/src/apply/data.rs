@@ -23,23 +23,23 @@ use crate::{
     applied::{Applied, FEATURE_LEVEL_COLLECTIONS},
     bounds::EXPIRE_KEYS_MAX,
     command::{Atomic, Eviction, Mode, Write, Writes},
-    ids::{ApiKeyId, Keyspace, RequestId, ScopeId},
+    ids::{ApiKeyId, RequestId, ScopeId, Store},
     layout,
     outcome::{Accepted, Fault, Rejection, WriteOutcome, WritesOutcome},
     rows::{Abort, Rows},
     usage::{Account, Usage},
 };
 
-/// Whether the group of `keyspace` applies the command. In every release the Value Store refuses plain writes that have
+/// Whether the group of `store` applies the command. In every release the Value Store refuses plain writes that have
 /// a control index.
-pub(super) fn is_for_group(command: &Writes, keyspace: Keyspace) -> bool {
-    command.control_index == 0 || keyspace == Keyspace::Cache || !matches!(command.mode, Mode::Plain)
+pub(super) fn is_for_group(command: &Writes, store: Store) -> bool {
+    command.control_index == 0 || store == Store::Cache || !matches!(command.mode, Mode::Plain)
 }
 
 /// A scope whose account is held in memory while its consecutive commands are applied.
 #[must_use = "the changes to the account are lost unless it is closed"]
 pub(super) struct OpenScope {
-    keyspace: Keyspace,
+    store: Store,
     scope: ScopeId,
     /// The log index of the entry.
     index: u64,
@@ -65,7 +65,7 @@ impl OpenScope {
         first_revision: u64,
     ) -> Result<Self, Fault> {
         Ok(Self {
-            keyspace: next.keyspace,
+            store: next.store,
             scope,
             index: next.position.map_or(0, |position| position.index),
             now_ms: next.time_unix_ms,
@@ -131,7 +131,7 @@ impl OpenScope {
             return Ok(first);
         }
         if let Some(listing) = &options.listing
-            && !listing.holds(rows.read(), self.keyspace, self.scope, writer.usage, self.now_ms).map_err(Abort::from)?
+            && !listing.holds(rows.read(), self.store, self.scope, writer.usage, self.now_ms).map_err(Abort::from)?
         {
             return Err(Abort::from(Rejection::RevisionDiffers).into());
         }
@@ -199,16 +199,16 @@ impl OpenScope {
 
     /// Checks the scope and the caller, and returns the command's writer.
     fn writer<T: Transaction>(&mut self, rows: &Rows<T>, command: &Writes) -> Result<Writer, Abort> {
-        let (keyspace, scope) = (self.keyspace, self.scope);
-        let account = writable_account(rows, keyspace, scope, self.first_revision, &mut self.opened)?.account;
+        let (store, scope) = (self.store, self.scope);
+        let account = writable_account(rows, store, scope, self.first_revision, &mut self.opened)?.account;
         // One lookup is enough, because a command that deletes an API key or raises a fence closes this `OpenScope` first.
         if self.checked != Some((command.api_key, command.control_index)) {
-            check_caller(rows.read(), keyspace, scope, command.api_key, command.control_index)?;
+            check_caller(rows.read(), store, scope, command.api_key, command.control_index)?;
             self.checked = Some((command.api_key, command.control_index));
         }
-        let quota_bytes = account.quota_bytes(keyspace, command.quota_bytes);
+        let quota_bytes = account.quota_bytes(store, command.quota_bytes);
         Ok(Writer {
-            keyspace,
+            store,
             scope,
             now_ms: self.now_ms,
             position: self.first_revision + self.index,
@@ -219,7 +219,7 @@ impl OpenScope {
             settled: account.usage,
             excess_bytes: 0,
             extends_lazily: self.extends_lazily,
-            eviction: if keyspace == Keyspace::Cache { command.mode.eviction() } else { Eviction::Off },
+            eviction: if store == Store::Cache { command.mode.eviction() } else { Eviction::Off },
         })
     }
 
@@ -270,12 +270,12 @@ fn is_for_quota(aborted: &WriteAbort) -> bool {
 /// Returns the scope's account. Refuses a scope that is closed or was never created.
 fn writable_account<'a, T: Transaction>(
     rows: &Rows<T>,
-    keyspace: Keyspace,
+    store: Store,
     scope: ScopeId,
     first_revision: u64,
     opened: &'a mut Option<Opened>,
 ) -> Result<&'a mut Opened, Abort> {
-    if opened.is_none() && takes_first_write(rows, keyspace, scope)? {
+    if opened.is_none() && takes_first_write(rows, store, scope)? {
         let usage = Usage { revision: first_revision, ..Usage::default() };
         *opened = Some(Opened::new(scope, Account { usage, ..Account::default() }));
     }
@@ -289,19 +289,19 @@ fn writable_account<'a, T: Transaction>(
 /// key or alias still exists. The Cache refuses a `control_index` below the scope's fence.
 pub(super) fn check_caller(
     read: &impl Read,
-    keyspace: Keyspace,
+    store: Store,
     scope: ScopeId,
     id: ApiKeyId,
     control_index: u64,
 ) -> Result<(), Abort> {
-    let is_valid = match keyspace {
-        Keyspace::Values => {
+    let is_valid = match store {
+        Store::Values => {
             id == ApiKeyId::ROOT
                 || layout::contains(read, &layout::entity_key(id))?
                 || layout::contains(read, &layout::alias_key(id))?
         }
-        Keyspace::Cache if super::fence::admits(read, scope, control_index)? => true,
-        Keyspace::Cache => return Err(Rejection::Fenced.into()),
+        Store::Cache if super::fence::admits(read, scope, control_index)? => true,
+        Store::Cache => return Err(Rejection::Fenced.into()),
     };
     if is_valid { Ok(()) } else { Err(Rejection::KeyGone.into()) }
 }
@@ -309,10 +309,10 @@ pub(super) fn check_caller(
 /// Whether a scope without an account gets one by its first write. In the Value Store only the root scope does, because
 /// every other account is created with its API key. The Cache has no API keys, so there any scope gets an account
 /// unless it was closed.
-fn takes_first_write<T: Transaction>(rows: &Rows<T>, keyspace: Keyspace, scope: ScopeId) -> Result<bool, Fault> {
-    match keyspace {
-        Keyspace::Values => Ok(scope == ScopeId::ROOT),
-        Keyspace::Cache => Ok(!rows.contains(&layout::deletion_key(scope))?),
+fn takes_first_write<T: Transaction>(rows: &Rows<T>, store: Store, scope: ScopeId) -> Result<bool, Fault> {
+    match store {
+        Store::Values => Ok(scope == ScopeId::ROOT),
+        Store::Cache => Ok(!rows.contains(&layout::deletion_key(scope))?),
     }
 }
 

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 
 use storage::{KeyRange, Read};
 
-use crate::{applied::Applied, ids::Keyspace, layout, outcome::Fault, rows::real_bytes};
+use crate::{applied::Applied, ids::Store, layout, outcome::Fault, rows::real_bytes};
 
 #[derive(Debug, Default)]
 pub(super) struct Derived {
@@ -39,7 +39,7 @@ impl Derived {
     /// Measures a whole state.
     pub(super) fn measure(&self, read: &impl Read, applied: &Applied) -> Result<(), Fault> {
         self.held_bytes.store(applied.totals.bytes, SeqCst);
-        if applied.keyspace == Keyspace::Cache {
+        if applied.store == Store::Cache {
             let rows = read.scan(KeyRange::prefix_after(&[], &layout::APPLIED_KEY));
             let bytes = rows.map(|row| row.map(|(key, value)| real_bytes(&key, &value))).sum::<Result<_, _>>()?;
             self.real_bytes.store(bytes, SeqCst);

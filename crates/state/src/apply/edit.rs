@@ -201,7 +201,7 @@ impl Writer {
         if edit.is_new {
             self.release(rows, row.stored()?)?;
         }
-        Ok(reap::count(rows, self.keyspace, self.scope, added_members, 0)?)
+        Ok(reap::count(rows, self.store, self.scope, added_members, 0)?)
     }
 
     /// Bounds the rows, which cost more memory and disk than their bytes count against the quota.
@@ -268,6 +268,6 @@ impl Writer {
         rows: &mut Rows<T>,
         old: Option<StoredValue<'_>>,
     ) -> Result<(), Fault> {
-        old.map_or(Ok(()), |old| reap::release(rows, self.keyspace, self.scope, old))
+        old.map_or(Ok(()), |old| reap::release(rows, self.store, self.scope, old))
     }
 }

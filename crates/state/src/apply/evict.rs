@@ -27,7 +27,7 @@ use crate::{
     bounds::{ACCESS_COUNT_MAX, EVICT_CANDIDATES_MAX, EVICT_KEYS_MAX, EVICT_SCANNED_MAX, EXPIRE_BYTES_MAX},
     changes::Removal,
     command::{Accessed, Evict, Eviction, Reclaim},
-    ids::{Keyspace, ScopeId},
+    ids::{ScopeId, Store},
     kv::Key,
     layout::{self, EvictedKeys, EvictionCursor},
     outcome::{Done, Fault, Rejection},
@@ -82,11 +82,11 @@ impl Candidates {
 /// Applies [`Evict`]: evicts from a scope regardless of its quota, because the node's cache memory is full.
 pub(super) fn apply<T: Transaction>(
     rows: &mut Rows<T>,
-    keyspace: Keyspace,
+    store: Store,
     now_ms: u64,
     step: &Evict,
 ) -> Result<Done, Abort> {
-    if keyspace != Keyspace::Cache {
+    if store != Store::Cache {
         return Err(Rejection::WrongGroup.into());
     }
     evict_for_node(rows, now_ms, step, Eviction::ByUse)
@@ -95,11 +95,11 @@ pub(super) fn apply<T: Transaction>(
 /// Applies [`Reclaim`], unless the scope's limits have changed since it was proposed.
 pub(super) fn reclaim<T: Transaction>(
     rows: &mut Rows<T>,
-    keyspace: Keyspace,
+    store: Store,
     now_ms: u64,
     reclaim: &Reclaim,
 ) -> Result<Done, Abort> {
-    if keyspace != Keyspace::Cache {
+    if store != Store::Cache {
         return Err(Rejection::WrongGroup.into());
     }
     if !fence::admits(rows.read(), reclaim.step.scope, reclaim.control_index)? {
@@ -118,7 +118,7 @@ fn evict_for_node<T: Transaction>(
         return Ok(Done::Evicted { bytes: 0 });
     };
     let before = opened.account.usage;
-    let mut writer = Writer { eviction, ..Writer::unlimited(Keyspace::Cache, step.scope, now_ms, before) };
+    let mut writer = Writer { eviction, ..Writer::unlimited(Store::Cache, step.scope, now_ms, before) };
     let mut bytes = step.bytes;
     if eviction == Eviction::ByUseAndAge {
         // The proposer may have seen an older state, in which the scope held more.
@@ -133,14 +133,14 @@ fn evict_for_node<T: Transaction>(
 /// Increments the access count of each key that was read. Keys that no longer exist are skipped.
 pub(super) fn count_accesses<T: Transaction>(
     rows: &mut Rows<T>,
-    keyspace: Keyspace,
+    store: Store,
     accessed: &Accessed,
 ) -> Result<Done, Abort> {
-    if keyspace != Keyspace::Cache {
+    if store != Store::Cache {
         return Err(Rejection::WrongGroup.into());
     }
     for key in &accessed.keys {
-        if rows.contains(&layout::value_key(keyspace, accessed.scope, key.as_bytes()))? {
+        if rows.contains(&layout::value_key(store, accessed.scope, key.as_bytes()))? {
             count_access(rows, accessed.scope, key)?;
         }
     }
@@ -199,7 +199,7 @@ impl Writer {
                 let key = layout::client_key(&row_key)?.to_vec();
                 passed.clone_from(&key);
                 if horizon.hides(&row) {
-                    flush::remove(rows, self.keyspace, self.scope, &[(row_key, row)])?;
+                    flush::remove(rows, self.store, self.scope, &[(row_key, row)])?;
                     continue;
                 }
                 let access_count =
@@ -238,7 +238,7 @@ impl Writer {
     fn evictable_bytes<T: Transaction>(&self, rows: &Rows<T>, spared: &BTreeSet<&[u8]>) -> Result<u64, Fault> {
         let (mut bytes, horizon) = (self.usage.bytes, rows.horizon(self.scope)?);
         for key in spared {
-            if let Some(row) = rows.get(&layout::value_key(self.keyspace, self.scope, key))?
+            if let Some(row) = rows.get(&layout::value_key(self.store, self.scope, key))?
                 && !horizon.hides(&row)
             {
                 bytes -= layout::decode_value(&row)?.size_bytes(key);
@@ -265,10 +265,10 @@ impl Writer {
     }
 
     fn next_keys<T: Transaction>(&self, rows: &Rows<T>, passed: &[u8]) -> Result<Vec<Row>, Fault> {
-        let prefix = layout::scope_prefix(self.keyspace, self.scope);
+        let prefix = layout::scope_prefix(self.store, self.scope);
         let range = match passed {
             [] => KeyRange::prefix(&prefix),
-            passed => KeyRange::prefix_after(&prefix, &layout::value_key(self.keyspace, self.scope, passed)),
+            passed => KeyRange::prefix_after(&prefix, &layout::value_key(self.store, self.scope, passed)),
         };
         Ok(rows.scan(range).take(READ_KEYS).collect::<Result<_, _>>()?)
     }
@@ -307,7 +307,7 @@ mod tests {
         let engine = MemoryEngine::new();
         let mut rows = Rows::new(engine.begin(), StateHash::default(), Totals::default());
         let usage = Usage { bytes: 10, keys: 1, revision: 1 };
-        let freed = Writer::unlimited(Keyspace::Cache, ScopeId::ROOT, 0, usage).evict(&mut rows, 5, [].into_iter());
+        let freed = Writer::unlimited(Store::Cache, ScopeId::ROOT, 0, usage).evict(&mut rows, 5, [].into_iter());
         assert!(matches!(freed, Err(Abort::Failed(Fault::Unbalanced { .. }))));
     }
 }

@@ -17,7 +17,7 @@ use crate::{
     bounds::{EXPIRE_BYTES_MAX, REQUEST_KEPT_MS},
     changes::Removal,
     command::Expire,
-    ids::{Keyspace, ScopeId, Slot},
+    ids::{ScopeId, Slot, Store},
     kv::Key,
     layout::{self, Deadline, ExpiryCursor, StoredValue},
     outcome::{Done, Fault},
@@ -27,7 +27,7 @@ use crate::{
 
 pub(super) fn apply<T: Transaction>(
     rows: &mut Rows<T>,
-    keyspace: Keyspace,
+    store: Store,
     now_ms: u64,
     step: Expire,
 ) -> Result<Done, Abort> {
@@ -39,7 +39,7 @@ pub(super) fn apply<T: Transaction>(
     // A scope without an account was deleted. It has no keys, but may still have rows in the slot index.
     if let Some(mut opened) = Opened::find(rows, scope)? {
         let usage = opened.account.usage;
-        let mut writer = Writer::unlimited(keyspace, scope, now_ms, usage);
+        let mut writer = Writer::unlimited(store, scope, now_ms, usage);
         (keys, done) = writer.remove_overdue(rows, keys_max)?;
         let records = IdempotencyRecords { scope, now_ms, revision: writer.usage.revision };
         done &= records.delete_expired(rows, keys_max)?;
@@ -82,7 +82,7 @@ impl Writer {
             }
             let deadline = layout::deadline_of(row_key)?;
             let key = Key::new(deadline.key, usize::MAX).map_err(|error| layout::damaged("a deadline's key", error))?;
-            let row = Target::read(rows.read(), self.keyspace, self.scope, &key)?;
+            let row = Target::read(rows.read(), self.store, self.scope, &key)?;
             let stored = row.stored()?.ok_or_else(|| layout::damaged("a deadline", "its key is gone"))?;
             handled += 1;
             if let Some(at_ms) = stored.expires_at_ms.filter(|at_ms| !layout::has_passed(*at_ms, self.now_ms)) {
@@ -93,7 +93,7 @@ impl Writer {
             }
             bytes += stored.size_bytes(deadline.key);
             if horizon.hides_revision(stored.revision) {
-                flush::count_removed(rows, self.keyspace, self.scope, 1, stored.size_bytes(deadline.key))?;
+                flush::count_removed(rows, self.store, self.scope, 1, stored.size_bytes(deadline.key))?;
             } else {
                 self.count_end(rows, &key, stored, Removal::Expired)?;
             }
@@ -117,7 +117,7 @@ impl Writer {
     /// Whether any key of the scope has an access count.
     fn has_access_counts<T: Transaction>(&self, rows: &Rows<T>) -> Result<bool, Fault> {
         let range = KeyRange::prefix(&layout::access_count_key(self.scope, b""));
-        Ok(self.keyspace == Keyspace::Cache && rows.scan(range).next().transpose()?.is_some())
+        Ok(self.store == Store::Cache && rows.scan(range).next().transpose()?.is_some())
     }
 
     /// Returns the row keys of up to `keys_max` deadlines that have passed, and whether there are no more.

@@ -10,15 +10,15 @@ use storage::{Read, Transaction};
 
 use crate::{
     command::Fence,
-    ids::{Keyspace, ScopeId},
+    ids::{ScopeId, Store},
     layout::{self, FenceRow},
     outcome::{Done, Fault, Rejection},
     rows::{Abort, Rows},
 };
 
 /// Raises the scope's fence. A lower index changes nothing, and a closed scope needs no fence.
-pub(super) fn apply<T: Transaction>(rows: &mut Rows<T>, keyspace: Keyspace, fence: Fence) -> Result<Done, Abort> {
-    if keyspace != Keyspace::Cache {
+pub(super) fn apply<T: Transaction>(rows: &mut Rows<T>, store: Store, fence: Fence) -> Result<Done, Abort> {
+    if store != Store::Cache {
         return Err(Rejection::WrongGroup.into());
     }
     let Fence { scope, control_index } = fence;

@@ -18,7 +18,7 @@ use crate::{
     bounds::{DELETE_KEY_BYTES_MAX, DELETE_KEYS_MAX, PURGE_BYTES_MAX},
     changes::Removal,
     command::Flush,
-    ids::{Keyspace, ScopeId},
+    ids::{ScopeId, Store},
     kv::Key,
     layout::{self, Deadline, Flushed},
     outcome::{Done, Fault, Rejection},
@@ -33,14 +33,14 @@ const ROWS_PER_KEY: u32 = 4;
 
 pub(super) fn at_once<T: Transaction>(
     rows: &mut Rows<T>,
-    keyspace: Keyspace,
+    store: Store,
     now_ms: u64,
     flush: Flush,
 ) -> Result<Done, Abort> {
-    let Some(mut opened) = open(rows, keyspace, flush)? else { return Ok(Done::Accepted) };
-    let mut writer = Writer::unlimited(keyspace, flush.scope, now_ms, opened.account.usage);
+    let Some(mut opened) = open(rows, store, flush)? else { return Ok(Done::Accepted) };
+    let mut writer = Writer::unlimited(store, flush.scope, now_ms, opened.account.usage);
     let (savepoint, mut key_bytes) = (rows.savepoint(), 0);
-    let deleted = for_each_key(rows, keyspace, flush.scope, |rows, key, (row_key, row)| {
+    let deleted = for_each_key(rows, store, flush.scope, |rows, key, (row_key, row)| {
         key_bytes += key.as_bytes().len();
         if key_bytes > DELETE_KEY_BYTES_MAX {
             return Err(Rejection::NotReady.into());
@@ -55,11 +55,11 @@ pub(super) fn at_once<T: Transaction>(
 
 pub(super) fn lazily<T: Transaction>(
     rows: &mut Rows<T>,
-    keyspace: Keyspace,
+    store: Store,
     now_ms: u64,
     flush: Flush,
 ) -> Result<Done, Abort> {
-    let opened = open(rows, keyspace, flush)?.filter(|opened| opened.account.usage.keys > 0);
+    let opened = open(rows, store, flush)?.filter(|opened| opened.account.usage.keys > 0);
     let Some(mut opened) = opened else { return Ok(Done::Accepted) };
     let (scope, usage) = (flush.scope, opened.account.usage);
     let earlier: Flushed = rows.load(&Flushed::key(scope))?.unwrap_or_default();
@@ -68,8 +68,8 @@ pub(super) fn lazily<T: Transaction>(
         return Err(Rejection::EvictionUnfinished.into());
     }
     if rows.recorder.watches(scope) {
-        let mut writer = Writer::unlimited(keyspace, scope, now_ms, usage);
-        for_each_key(rows, keyspace, scope, |rows, key, (_, row)| {
+        let mut writer = Writer::unlimited(store, scope, now_ms, usage);
+        for_each_key(rows, store, scope, |rows, key, (_, row)| {
             writer.count_end(rows, key, layout::decode_value(&row)?, Removal::Requested)
         })?;
     }
@@ -78,7 +78,7 @@ pub(super) fn lazily<T: Transaction>(
     rows.may_have_flushed = true;
     opened.account.usage = Usage { bytes: 0, keys: 0, revision: usage.revision + usage.keys };
     opened.store(rows)?;
-    if keyspace == Keyspace::Cache {
+    if store == Store::Cache {
         rows.count_unreaped(scope, usage.bytes.cast_signed())?;
     }
     Ok(Done::Accepted)
@@ -87,58 +87,58 @@ pub(super) fn lazily<T: Transaction>(
 /// Removes the flushed rows among the scope's next keys. Returns their number, or `None` if it has no flushed row.
 pub(super) fn reap_step<T: Transaction>(
     rows: &mut Rows<T>,
-    keyspace: Keyspace,
+    store: Store,
     scope: ScopeId,
     rows_max: u32,
 ) -> Result<Option<u32>, Fault> {
     let Some(mut flushed) = rows.load::<Flushed>(&Flushed::key(scope))? else { return Ok(None) };
-    let prefix = layout::scope_prefix(keyspace, scope);
-    let range = KeyRange::prefix_after(&prefix, &layout::value_key(keyspace, scope, &flushed.cursor));
+    let prefix = layout::scope_prefix(store, scope);
+    let range = KeyRange::prefix_after(&prefix, &layout::value_key(store, scope, &flushed.cursor));
     let mut page = read_page(rows.scan(range).take(rows_max.div_ceil(ROWS_PER_KEY).max(1) as usize), PURGE_BYTES_MAX)?;
     flushed.cursor = layout::client_key(&page.last().ok_or(Fault::Unbalanced { scope })?.0)?.to_vec();
     rows.store(&Flushed::key(scope), &flushed)?;
     page.retain(|(_, row)| flushed.horizon().hides(row));
-    remove(rows, keyspace, scope, &page)?;
+    remove(rows, store, scope, &page)?;
     Ok(Some(page.len() as u32))
 }
 
 /// Removes flushed rows, which are in order, with their deadlines and access counts.
 pub(super) fn remove<T: Transaction>(
     rows: &mut Rows<T>,
-    keyspace: Keyspace,
+    store: Store,
     scope: ScopeId,
     flushed: &[Row],
 ) -> Result<(), Fault> {
     let (mut row_keys, mut bytes) = (Vec::with_capacity(flushed.len()), 0);
     for (row_key, row) in flushed {
         let (key, stored) = (layout::client_key(row_key)?, layout::decode_value(row)?);
-        remove_references(rows, keyspace, scope, key, stored)?;
+        remove_references(rows, store, scope, key, stored)?;
         bytes += stored.size_bytes(key);
         row_keys.push(&**row_key);
     }
     rows.remove_sorted(&row_keys, flushed.iter().map(|(_, row)| &**row));
-    count_removed(rows, keyspace, scope, flushed.len() as u64, bytes)
+    count_removed(rows, store, scope, flushed.len() as u64, bytes)
 }
 
 /// Removes a key's deadline and access count, and leaves its members to the reaper.
 pub(super) fn remove_references<T: Transaction>(
     rows: &mut Rows<T>,
-    keyspace: Keyspace,
+    store: Store,
     scope: ScopeId,
     key: &[u8],
     stored: layout::StoredValue<'_>,
 ) -> Result<(), Fault> {
-    reap::release(rows, keyspace, scope, stored)?;
+    reap::release(rows, store, scope, stored)?;
     if let Some(at_ms) = stored.indexed_at_ms() {
         rows.remove_deadline(Deadline { scope, at_ms, key });
     }
-    if keyspace == Keyspace::Cache { rows.discard(&layout::access_count_key(scope, key)) } else { Ok(()) }
+    if store == Store::Cache { rows.discard(&layout::access_count_key(scope, key)) } else { Ok(()) }
 }
 
 /// Subtracts removed rows from the scope's [`Flushed`].
 pub(super) fn count_removed<T: Transaction>(
     rows: &mut Rows<T>,
-    keyspace: Keyspace,
+    store: Store,
     scope: ScopeId,
     keys: u64,
     bytes: u64,
@@ -148,13 +148,13 @@ pub(super) fn count_removed<T: Transaction>(
         (0, 0) => rows.discard(&Flushed::key(scope))?,
         (keys, bytes) => rows.store(&Flushed::key(scope), &Flushed { keys, bytes, ..before })?,
     }
-    if keyspace == Keyspace::Cache { rows.count_unreaped(scope, -bytes.cast_signed()) } else { Ok(()) }
+    if store == Store::Cache { rows.count_unreaped(scope, -bytes.cast_signed()) } else { Ok(()) }
 }
 
 /// Checks the caller and the number of keys, and returns the scope's account if it has one.
-fn open<T: Transaction>(rows: &Rows<T>, keyspace: Keyspace, flush: Flush) -> Result<Option<Opened>, Abort> {
+fn open<T: Transaction>(rows: &Rows<T>, store: Store, flush: Flush) -> Result<Option<Opened>, Abort> {
     let Flush { scope, api_key, control_index } = flush;
-    check_caller(rows.read(), keyspace, scope, api_key, control_index)?;
+    check_caller(rows.read(), store, scope, api_key, control_index)?;
     match Opened::find(rows, scope)? {
         Some(opened) if opened.account.closed => Err(super::moves::why_closed(rows.read(), scope)),
         Some(opened) if opened.account.usage.keys > DELETE_KEYS_MAX as u64 => Err(Rejection::NotReady.into()),
@@ -165,11 +165,11 @@ fn open<T: Transaction>(rows: &Rows<T>, keyspace: Keyspace, flush: Flush) -> Res
 /// Visits each key of the scope, and makes one batch of the changes that are recorded meanwhile.
 fn for_each_key<T: Transaction>(
     rows: &mut Rows<T>,
-    keyspace: Keyspace,
+    store: Store,
     scope: ScopeId,
     mut visit: impl FnMut(&mut Rows<T>, &Key, Row) -> Result<(), Abort>,
 ) -> Result<(), Abort> {
-    let (prefix, horizon, mark) = (layout::scope_prefix(keyspace, scope), rows.horizon(scope)?, rows.recorder.mark());
+    let (prefix, horizon, mark) = (layout::scope_prefix(store, scope), rows.horizon(scope)?, rows.recorder.mark());
     let mut range = KeyRange::prefix(&prefix);
     loop {
         let page = read_page(rows.scan(range), PAGE_BYTES)?;

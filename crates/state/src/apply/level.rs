@@ -7,7 +7,7 @@
 use crate::{
     applied::{Applied, FEATURE_LEVEL_COLLECTIONS},
     command::RaiseLevel,
-    ids::Keyspace,
+    ids::Store,
     outcome::{Done, Rejection},
     rows::Abort,
 };
@@ -15,7 +15,7 @@ use crate::{
 /// Raises the feature level, and never lowers it. Refused if the membership has changed since the command was proposed.
 pub(super) fn apply(next: &mut Applied, raise: RaiseLevel) -> Result<Done, Abort> {
     // The Cache's state needs a level of its own only from level 6 on.
-    if next.keyspace != Keyspace::Values && raise.level < FEATURE_LEVEL_COLLECTIONS {
+    if next.store != Store::Values && raise.level < FEATURE_LEVEL_COLLECTIONS {
         return Err(Rejection::WrongGroup.into());
     }
     if next.membership.as_ref().map(|membership| membership.position) != Some(raise.membership) {

@@ -8,7 +8,7 @@ use super::{accounts::Opened, admin, receive};
 use crate::{
     applied::Applied,
     command::KeyRef,
-    ids::{ApiKeyHash, ApiKeyId, Keyspace, ScopeId},
+    ids::{ApiKeyHash, ApiKeyId, ScopeId, Store},
     layout::{self, EntityRow},
     moves::{Arrival, Chunk, Identity, Move, MoveId, Relay, Residence},
     outcome::{Done, Fault, Rejection},
@@ -23,7 +23,7 @@ pub(super) fn apply<T: Transaction>(
     first_revision: u64,
     step: &Move,
 ) -> Result<Done, Abort> {
-    if matches!(step, Move::StartCache(..)) != (next.keyspace == Keyspace::Cache) {
+    if matches!(step, Move::StartCache(..)) != (next.store == Store::Cache) {
         return Err(Rejection::WrongGroup.into());
     }
     let (index, savepoint) = (next.position.map_or(0, |position| position.index), rows.savepoint());

@@ -7,7 +7,7 @@ use storage::{KeyRange, Transaction};
 
 use crate::{
     bounds::PURGE_BYTES_MAX,
-    ids::{Keyspace, ScopeId},
+    ids::{ScopeId, Store},
     layout::{
         self, Deletion, Head, StoredValue,
         members::{self, Collection, MemberCounts, PREFIX_BYTES, Unreaped},
@@ -20,7 +20,7 @@ use crate::{
 #[inline]
 pub(super) fn release<T: Transaction>(
     rows: &mut Rows<T>,
-    keyspace: Keyspace,
+    store: Store,
     scope: ScopeId,
     old: StoredValue<'_>,
 ) -> Result<(), Fault> {
@@ -28,7 +28,7 @@ pub(super) fn release<T: Transaction>(
         && let (Head { id: Some(id), summary, .. }, _) = Head::split(old.value)?
     {
         rows.store(&members::unreaped_key(scope, id), &Unreaped { kind: summary.kind, cursor: Vec::new() })?;
-        count(rows, keyspace, scope, 0, summary.bytes.cast_signed())?;
+        count(rows, store, scope, 0, summary.bytes.cast_signed())?;
     }
     Ok(())
 }
@@ -36,7 +36,7 @@ pub(super) fn release<T: Transaction>(
 /// Removes up to `rows_max` of the scope's unreaped rows. Returns their number, and whether none is left.
 pub(super) fn step<T: Transaction>(
     rows: &mut Rows<T>,
-    keyspace: Keyspace,
+    store: Store,
     scope: ScopeId,
     rows_max: u32,
 ) -> Result<(u32, bool), Fault> {
@@ -65,7 +65,7 @@ pub(super) fn step<T: Transaction>(
                 (members, bytes) = (members + 1, bytes + kind.member_bytes(name, value).cast_signed());
             }
         }
-        count(rows, keyspace, scope, -members, -bytes)?;
+        count(rows, store, scope, -members, -bytes)?;
         if !is_done {
             if let Some(last) = keys.last() {
                 let cursor = last[PREFIX_BYTES..].iter().take(Deletion::CURSOR_BYTES_MAX).copied().collect();
@@ -86,7 +86,7 @@ pub(super) fn counts<T: Transaction>(rows: &Rows<T>, scope: ScopeId) -> Result<M
 /// Adds to the scope's [`MemberCounts`].
 pub(super) fn count<T: Transaction>(
     rows: &mut Rows<T>,
-    keyspace: Keyspace,
+    store: Store,
     scope: ScopeId,
     members: i64,
     unreaped_bytes: i64,
@@ -104,5 +104,5 @@ pub(super) fn count<T: Transaction>(
             rows.replace(&key, row.as_deref(), &layout::encode(&MemberCounts { members, unreaped_bytes }));
         }
     }
-    if keyspace == Keyspace::Cache { rows.count_unreaped(scope, unreaped_bytes) } else { Ok(()) }
+    if store == Store::Cache { rows.count_unreaped(scope, unreaped_bytes) } else { Ok(()) }
 }

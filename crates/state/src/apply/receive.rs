@@ -15,7 +15,7 @@ use super::{
 use crate::{
     bounds::PURGE_BYTES_MAX,
     changes::{Effect, Removal},
-    ids::{Keyspace, ScopeId},
+    ids::{ScopeId, Store},
     layout::{self, Head, StoredValue, pending},
     member::Edit,
     moves::{Arrival, Chunk, Content, Item},
@@ -37,7 +37,7 @@ pub(super) fn store<T: Transaction>(
     now_ms: u64,
 ) -> Result<Usage, Abort> {
     let mut opened = account_of(rows, scope)?;
-    let mut writer = Writer::unlimited(Keyspace::Values, scope, now_ms, opened.account.usage);
+    let mut writer = Writer::unlimited(Store::Values, scope, now_ms, opened.account.usage);
     let revision = chunk.revision.max(writer.usage.revision);
     check_revision(revision)?;
     for item in &chunk.items {
@@ -72,7 +72,7 @@ pub(super) fn check_revision(revision: u64) -> Result<(), Rejection> {
 
 impl Writer {
     fn receive<T: Transaction>(&mut self, rows: &mut Rows<T>, item: &Item, arrival: &mut Arrival) -> Result<(), Abort> {
-        let (key, row) = (&item.key, Target::read(rows.read(), self.keyspace, self.scope, &item.key)?);
+        let (key, row) = (&item.key, Target::read(rows.read(), self.store, self.scope, &item.key)?);
         let expires_at_ms = item.ttl_ms.map(|ttl_ms| self.now_ms.saturating_add(ttl_ms));
         // The writer gives a key the next revision.
         self.usage.revision = item.revision.saturating_sub(1);
@@ -107,7 +107,7 @@ impl Writer {
             Some(stream) if is_new => guarded.index_new(stream)?,
             Some(_) | None => {}
         }
-        reap::count(rows, self.keyspace, self.scope, head.row_members().wrapping_sub(members_before).cast_signed(), 0)?;
+        reap::count(rows, self.store, self.scope, head.row_members().wrapping_sub(members_before).cast_signed(), 0)?;
         // The members that are copied so far may all be removed. Later ones then begin a new collection.
         if head.summary.length == 0 {
             return self.unlink(rows, key, &row, Removal::Requested);

@@ -5,7 +5,7 @@ use storage::Transaction;
 use crate::{
     applied::{Applied, FEATURE_LEVEL_FIRST},
     command::Registry,
-    ids::Keyspace,
+    ids::Store,
     layout::{self, CacheStart},
     outcome::{Done, Fault, Rejection},
     registry::RegistryState,
@@ -17,7 +17,7 @@ use crate::{
 const REVISIONS_BETWEEN_STARTS: u64 = 1 << 32;
 
 pub(super) fn apply<T: Transaction>(rows: &mut Rows<T>, next: &Applied, change: &Registry) -> Result<Done, Abort> {
-    if next.keyspace != Keyspace::Values {
+    if next.store != Store::Values {
         return Err(Rejection::WrongGroup.into());
     }
     let mut state: RegistryState = rows.load(&layout::REGISTRY_KEY)?.unwrap_or_default();

@@ -11,7 +11,7 @@ use super::{evict, flush};
 use crate::{
     changes::{Effect, Message, Removal},
     command::{Condition, Counter, Eviction, Expiry, Write},
-    ids::{Keyspace, ScopeId},
+    ids::{ScopeId, Store},
     kv::{Key, Value},
     layout::{self, Deadline, StoredValue, ValueKey},
     outcome::{Fault, Rejection},
@@ -21,7 +21,7 @@ use crate::{
 
 /// Applies the writes of one command to one scope.
 pub(super) struct Writer {
-    pub(super) keyspace: Keyspace,
+    pub(super) store: Store,
     pub(super) scope: ScopeId,
     /// The state machine's time.
     pub(super) now_ms: u64,
@@ -46,9 +46,9 @@ pub(super) struct Writer {
 
 impl Writer {
     /// Creates a writer without a quota or eviction.
-    pub(super) fn unlimited(keyspace: Keyspace, scope: ScopeId, now_ms: u64, usage: Usage) -> Self {
+    pub(super) fn unlimited(store: Store, scope: ScopeId, now_ms: u64, usage: Usage) -> Self {
         Self {
-            keyspace,
+            store,
             scope,
             now_ms,
             position: 0,
@@ -118,11 +118,11 @@ impl Writer {
 
     /// Reads the key's row. An expired or flushed key is removed and reported as absent.
     pub(super) fn target<T: Transaction>(&mut self, rows: &mut Rows<T>, key: &Key) -> Result<Target, Abort> {
-        let row = Target::read(rows.read(), self.keyspace, self.scope, key)?;
+        let row = Target::read(rows.read(), self.store, self.scope, key)?;
         if let Some(stored) = &row.stored
             && rows.horizon(self.scope)?.hides(stored)
         {
-            flush::remove(rows, self.keyspace, self.scope, &[(row.key.as_slice().into(), stored.clone())])?;
+            flush::remove(rows, self.store, self.scope, &[(row.key.as_slice().into(), stored.clone())])?;
             return Ok(Target { stored: None, ..row });
         }
         if row.expires_at_ms()?.is_none_or(|at_ms| !layout::has_passed(at_ms, self.now_ms)) {
@@ -301,7 +301,7 @@ impl Writer {
 
     /// Removes the access count of a deleted key.
     pub(super) fn remove_access_count<T: Transaction>(&self, rows: &mut Rows<T>, key: &Key) -> Result<(), Abort> {
-        if self.keyspace == Keyspace::Cache {
+        if self.store == Store::Cache {
             rows.discard(&layout::access_count_key(self.scope, key.as_bytes()))?;
         }
         Ok(())
@@ -348,8 +348,8 @@ impl Target {
         Self { key: ValueKey::from_slice(key), stored: Some(row) }
     }
 
-    pub(super) fn read(read: &impl Read, keyspace: Keyspace, scope: ScopeId, key: &Key) -> Result<Self, Fault> {
-        let key = layout::value_key(keyspace, scope, key.as_bytes());
+    pub(super) fn read(read: &impl Read, store: Store, scope: ScopeId, key: &Key) -> Result<Self, Fault> {
+        let key = layout::value_key(store, scope, key.as_bytes());
         let stored = read.get(&key)?;
         Ok(Self { key, stored })
     }

@@ -22,7 +22,7 @@ impl<V: View> Reader<V> {
     /// that the scopes' counts are right. Returns the unreaped bytes.
     pub(super) fn check_collections(&self) -> Result<u64, Fault> {
         let (mut counts, mut owned_rows) = (BTreeMap::<ScopeId, MemberCounts>::new(), 0);
-        for row in self.view().scan(KeyRange::prefix(&layout::values_prefix(self.keyspace()))) {
+        for row in self.view().scan(KeyRange::prefix(&layout::values_prefix(self.store()))) {
             let (key, row) = row?;
             let (scope, stored) = (ScopeId(layout::row_id(&key)?), layout::decode_value(&row)?);
             if !stored.is_collection {

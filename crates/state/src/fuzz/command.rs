@@ -17,7 +17,7 @@ use crate::{
         Expiry, Fence, Flush, KeyRef, LastBackup, Mode, Once, RaiseLevel, Reclaim, Registry, Write, Writes,
     },
     hash::StateHash,
-    ids::{ApiKeyHash, ApiKeyId, Keyspace, NodeId, Position, ScopeId, Slot},
+    ids::{ApiKeyHash, ApiKeyId, NodeId, Position, ScopeId, Slot, Store},
     kv::{Key, Value},
     listing::{Listing, Range},
     member::{Edit, Kind, position},
@@ -35,14 +35,14 @@ fn check(input: &[u8]) {
     assert!(encoded.len() <= taken, "the encoding is longer than what was decoded");
     let again: Batch = postcard::from_bytes(&encoded).expect("what was encoded is decoded");
     assert_eq!(again, batch);
-    for keyspace in [Keyspace::Values, Keyspace::Cache] {
-        apply(keyspace, &batch);
+    for store in [Store::Values, Store::Cache] {
+        apply(store, &batch);
     }
 }
 
 /// Applies the batch twice, so that the second run meets the state that the first left.
-fn apply(keyspace: Keyspace, batch: &Batch) {
-    let mut machine = StateMachine::open(Arc::new(MemoryEngine::new()), keyspace).expect("an empty engine is taken");
+fn apply(store: Store, batch: &Batch) {
+    let mut machine = StateMachine::open(Arc::new(MemoryEngine::new()), store).expect("an empty engine is taken");
     for index in 0..2 {
         let mut applying = machine.begin();
         let outcomes = applying.apply(Position { term: 1, index }, Payload::Batch(batch)).expect("it is no fault");

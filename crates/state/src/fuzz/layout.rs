@@ -9,7 +9,7 @@ use super::{Taker, Target};
 use crate::{
     api_keys::WhenFull,
     applied::Applied,
-    ids::{Keyspace, RequestId, ScopeId},
+    ids::{RequestId, ScopeId, Store},
     layout::{
         self, AliasRow, CachePolicy, CacheStart, Credential, Deletion, EntityRow, EvictedKeys, EvictionCursor,
         ExpiryCursor, FenceRow, Record, RequestCursor, RequestList, StoredValue,
@@ -45,13 +45,13 @@ fn check(input: &[u8]) {
 }
 
 fn keys(taker: &mut Taker<'_>) {
-    let mut row = |keyspace| {
+    let mut row = |store| {
         let scope = ScopeId(Uuid::from_bytes([taker.byte() % 4; 16]));
         let count = usize::from(taker.byte() % 32);
-        (keyspace, scope, taker.bytes(count).to_vec())
+        (store, scope, taker.bytes(count).to_vec())
     };
-    let (one, other) = (row(Keyspace::Values), row(Keyspace::Values));
-    let built = |(keyspace, scope, key): &(Keyspace, ScopeId, Vec<u8>)| layout::value_key(*keyspace, *scope, key);
+    let (one, other) = (row(Store::Values), row(Store::Values));
+    let built = |(store, scope, key): &(Store, ScopeId, Vec<u8>)| layout::value_key(*store, *scope, key);
     assert_eq!(
         built(&one).cmp(&built(&other)),
         (one.1, &one.2).cmp(&(other.1, &other.2)),
@@ -60,7 +60,7 @@ fn keys(taker: &mut Taker<'_>) {
     // A scope's key prefix must not match the rows of another scope or another store.
     let prefix = layout::scope_prefix(one.0, one.1);
     assert_eq!(built(&other).starts_with(&prefix), one.1 == other.1);
-    assert!(!built(&(Keyspace::Cache, one.1, one.2.clone())).starts_with(&prefix));
+    assert!(!built(&(Store::Cache, one.1, one.2.clone())).starts_with(&prefix));
     assert_eq!(layout::client_key(&built(&one)).expect("it has one"), one.2);
     assert_eq!(layout::row_id(&built(&one)).expect("it has one"), one.1.0);
 }
@@ -101,7 +101,7 @@ fn seeds() -> Vec<Vec<u8>> {
     let request =
         RequestRecord { fingerprint: [7; 16], index: 8, at_ms: 9, revision: 10, was_absent: true, writes: Vec::new() };
     let rows = [
-        layout::encode(&Applied::new(Keyspace::Values)),
+        layout::encode(&Applied::new(Store::Values)),
         layout::encode(&entity),
         layout::encode(&Credential { id: owner, alias_of: Some(owner) }),
         layout::encode(&AliasRow { hash, owner }),

@@ -15,7 +15,7 @@ use crate::{
     api_keys::Limits,
     apply::{Payload, StateMachine},
     command::{Admin, Batch, Command, Condition, Mode, Write, Writes},
-    ids::{ApiKeyHash, ApiKeyId, Keyspace, Position, ScopeId},
+    ids::{ApiKeyHash, ApiKeyId, Position, ScopeId, Store},
     kv::{Key, Value},
     snapshot::{self, CHECKSUM_BYTES, KIND_BYTES, LENGTH_BYTES, checksum},
 };
@@ -50,9 +50,9 @@ fn framed(input: &[u8]) -> Vec<u8> {
 }
 
 fn receive(bytes: &[u8]) {
-    for keyspace in [Keyspace::Values, Keyspace::Cache] {
-        let whole = snapshot::check(keyspace, std::iter::once(Ok(bytes.to_vec())));
-        let mut machine = filled(keyspace);
+    for store in [Store::Values, Store::Cache] {
+        let whole = snapshot::check(store, std::iter::once(Ok(bytes.to_vec())));
+        let mut machine = filled(store);
         let before = machine.applied().clone();
         let installed = machine.install(bytes.chunks(7).map(|piece| Ok(piece.to_vec())));
         assert_eq!(whole.is_ok(), installed.is_ok(), "{whole:?}, but in pieces {installed:?}");
@@ -62,14 +62,14 @@ fn receive(bytes: &[u8]) {
             assert_eq!(recount.state_hash, before.state_hash);
             continue;
         }
-        let mut again = filled(keyspace);
+        let mut again = filled(store);
         again.install(machine.reader().export().map(|frame| frame.map_err(std::io::Error::other))).expect("it is one");
         assert_eq!(again.applied(), machine.applied());
     }
 }
 
-fn filled(keyspace: Keyspace) -> Machine {
-    let mut machine = StateMachine::open(Arc::new(MemoryEngine::new()), keyspace).expect("an empty engine is taken");
+fn filled(store: Store) -> Machine {
+    let mut machine = StateMachine::open(Arc::new(MemoryEngine::new()), store).expect("an empty engine is taken");
     let put = |name: &str| {
         Write::put(
             Key::new(name, 64).expect("it is short"),
@@ -120,9 +120,9 @@ fn unframed(frames: impl Iterator<Item = Vec<u8>>) -> Vec<u8> {
 
 fn seeds() -> Vec<Vec<u8>> {
     let mut seeds = Vec::new();
-    for keyspace in [Keyspace::Values, Keyspace::Cache] {
-        let export = || filled(keyspace).reader().export().map(|frame| frame.expect("memory is read"));
-        let empty = StateMachine::open(Arc::new(MemoryEngine::new()), keyspace).expect("an empty engine is taken");
+    for store in [Store::Values, Store::Cache] {
+        let export = || filled(store).reader().export().map(|frame| frame.expect("memory is read"));
+        let empty = StateMachine::open(Arc::new(MemoryEngine::new()), store).expect("an empty engine is taken");
         seeds.push(unframed(export()));
         seeds.push(unframed(empty.reader().export().map(|frame| frame.expect("memory is read"))));
         seeds.push(export().collect::<Vec<_>>().concat());
@@ -130,7 +130,7 @@ fn seeds() -> Vec<Vec<u8>> {
     // A frame that claims 4 GiB.
     seeds.push(vec![0xff, 0xff, 0xff, 0xff, 2, 0, 0, 0]);
     for seed in &seeds[..2] {
-        assert!(snapshot::check(Keyspace::Values, std::iter::once(Ok(framed(seed)))).is_ok(), "a seed is no snapshot");
+        assert!(snapshot::check(Store::Values, std::iter::once(Ok(framed(seed)))).is_ok(), "a seed is no snapshot");
     }
     seeds
 }

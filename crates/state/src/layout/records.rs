@@ -79,7 +79,7 @@ pub(crate) struct Deletion {
     /// The key at which the next purge step resumes, so that it need not scan the tombstones of earlier steps. No
     /// smaller key of the scope is left. At most [`Deletion::CURSOR_BYTES_MAX`] bytes.
     pub(crate) cursor: Vec<u8>,
-    /// Whether no row of the scope is left in this keyspace.
+    /// Whether no row of the scope is left in this store.
     pub(crate) purged: bool,
 }
 

@@ -43,7 +43,7 @@ fn applied() -> Applied {
         time_unix_ms: 1,
         state_hash,
         totals: Totals { bytes: 1, keys: 2, entities: 3 },
-        ..Applied::new(Keyspace::Cache)
+        ..Applied::new(Store::Cache)
     }
 }
 
@@ -73,7 +73,7 @@ fn round_trip<R: Record + PartialEq + Debug>(record: R) {
 #[test]
 fn records_come_back_and_nothing_else_passes_for_them() {
     round_trip(applied());
-    round_trip(Applied::new(Keyspace::Values));
+    round_trip(Applied::new(Store::Values));
     let usage = Usage { bytes: 1 << 40, keys: 2, revision: 3 };
     round_trip(Account { usage, limits: Some(Limits::default()), closed: true });
     round_trip(entity());
@@ -103,8 +103,8 @@ fn formats_stand_as_they_are() {
     assert_eq!(deletion_key(ScopeId(id(7)))[..], [[5].as_slice(), &[7; 16]].concat());
     assert_eq!(fence_key(ScopeId(id(7)))[..], [[7].as_slice(), &[7; 16]].concat());
     assert_eq!(encode(&FenceRow { control_index: 300 })[..], [1, 0xac, 2]);
-    assert_eq!(value_key(Keyspace::Values, ScopeId(id(7)), b"k")[..], [[0x10].as_slice(), &[7; 16], b"k"].concat());
-    assert_eq!(value_key(Keyspace::Cache, ScopeId(id(7)), b"k")[..], [[0x11].as_slice(), &[7; 16], b"k"].concat());
+    assert_eq!(value_key(Store::Values, ScopeId(id(7)), b"k")[..], [[0x10].as_slice(), &[7; 16], b"k"].concat());
+    assert_eq!(value_key(Store::Cache, ScopeId(id(7)), b"k")[..], [[0x11].as_slice(), &[7; 16], b"k"].concat());
     let stored = StoredValue {
         revision: 0x0102,
         expires_at_ms: None,
@@ -166,7 +166,7 @@ proptest! {
 
     #[test]
     fn keys_come_back(scope in any::<u128>(), key in vec(any::<u8>(), 0..64)) {
-        let row_key = value_key(Keyspace::Values, ScopeId(Uuid::from_u128(scope)), &key);
+        let row_key = value_key(Store::Values, ScopeId(Uuid::from_u128(scope)), &key);
         prop_assert_eq!(client_key(&row_key).unwrap(), key.as_slice());
         prop_assert_eq!(row_id(&row_key).unwrap(), Uuid::from_u128(scope));
     }

@@ -9,7 +9,7 @@ use xxhash_rust::xxh3::xxh3_128;
 use super::OVERHEAD_BYTES;
 use crate::{
     hash::StateHash,
-    ids::{Keyspace, ScopeId},
+    ids::{ScopeId, Store},
     layout::{
         self, Head,
         members::{Collection, PREFIX_BYTES},
@@ -62,6 +62,6 @@ pub(crate) fn digest(
 
 /// The rows of a scope's keys in the Value Store, from `key` on.
 pub(super) fn keys_from(scope: ScopeId, key: &[u8]) -> KeyRange {
-    let start = layout::value_key(Keyspace::Values, scope, key)[..].into();
-    KeyRange { start, ..KeyRange::prefix(&layout::scope_prefix(Keyspace::Values, scope)) }
+    let start = layout::value_key(Store::Values, scope, key)[..].into();
+    KeyRange { start, ..KeyRange::prefix(&layout::scope_prefix(Store::Values, scope)) }
 }

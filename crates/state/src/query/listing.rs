@@ -6,7 +6,7 @@ use super::Reader;
 use crate::{
     bounds::{BULK_LISTING_BYTES_MAX, BULK_LISTING_ROWS_MAX, LISTING_BYTES_MAX, LISTING_ROWS_MAX},
     hash::StateHash,
-    ids::{Keyspace, ScopeId},
+    ids::{ScopeId, Store},
     layout::{self, Horizon},
     listing::{Budget, Listed, Listing, Range},
     outcome::Fault,
@@ -21,7 +21,7 @@ impl<V: View> Reader<V> {
         let Listed { ranges, has_counted, is_too_much } = listed;
         let usage = self.usage(scope)?;
         let hash =
-            if is_too_much { None } else { hash_keys(self.view(), self.keyspace(), scope, &ranges, now_ms, budget)? };
+            if is_too_much { None } else { hash_keys(self.view(), self.store(), scope, &ranges, now_ms, budget)? };
         let count = has_counted.then_some(usage.keys);
         Ok(match hash {
             Some(hash) if budget == Budget::Bulk => Listing::BulkKeys { ranges, hash, count },
@@ -38,7 +38,7 @@ impl Listing {
     pub(crate) fn holds(
         &self,
         read: &impl Read,
-        keyspace: Keyspace,
+        store: Store,
         scope: ScopeId,
         usage: Usage,
         now_ms: u64,
@@ -49,14 +49,14 @@ impl Listing {
             Self::Revision(revision) => return Ok(*revision == usage.revision),
         };
         Ok(count.is_none_or(|count| count == usage.keys)
-            && hash_keys(read, keyspace, scope, ranges, now_ms, budget)? == Some(*hash))
+            && hash_keys(read, store, scope, ranges, now_ms, budget)? == Some(*hash))
     }
 }
 
 /// Hashes the unexpired keys in `ranges`. Returns `None` if the scan exceeds `budget`.
 fn hash_keys(
     read: &impl Read,
-    keyspace: Keyspace,
+    store: Store,
     scope: ScopeId,
     ranges: &[Range],
     now_ms: u64,
@@ -66,7 +66,7 @@ fn hash_keys(
         Budget::Normal => (LISTING_ROWS_MAX, LISTING_BYTES_MAX),
         Budget::Bulk => (BULK_LISTING_ROWS_MAX, BULK_LISTING_BYTES_MAX),
     };
-    let row_key = |key| layout::value_key(keyspace, scope, key);
+    let row_key = |key| layout::value_key(store, scope, key);
     let (mut hash, mut rows, mut bytes) = (StateHash::default(), 0, 0);
     let horizon = Horizon::of(read, scope)?;
     for range in ranges {

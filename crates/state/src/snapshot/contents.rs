@@ -10,7 +10,7 @@ use super::{
 use crate::{
     applied::Totals,
     hash::StateHash,
-    ids::{Keyspace, ScopeId},
+    ids::{ScopeId, Store},
     layout::{self, Head, members},
 };
 
@@ -31,7 +31,7 @@ pub struct Contents {
 /// As [`super::check`].
 pub fn contents(pieces: impl Iterator<Item = io::Result<Vec<u8>>>) -> Result<Contents, Error> {
     let (applied, import) = Import::open(pieces)?;
-    if applied.keyspace != Keyspace::Values {
+    if applied.store != Store::Values {
         return Err(invalid("it is the other store's"));
     }
     let mut contents = Contents { totals: applied.totals, expiring_keys: 0, data_hash: StateHash::default() };
@@ -39,7 +39,7 @@ pub fn contents(pieces: impl Iterator<Item = io::Result<Vec<u8>>>) -> Result<Con
     let mut lasting = BTreeMap::new();
     for row in without_flushed(import) {
         let (key, row) = row?;
-        if key.starts_with(&layout::values_prefix(Keyspace::Values)) {
+        if key.starts_with(&layout::values_prefix(Store::Values)) {
             let stored = layout::decode_value(&row)?;
             match stored.expires_at_ms {
                 Some(_) => contents.expiring_keys += 1,

@@ -8,7 +8,7 @@ use super::{
     invalid,
 };
 use crate::{
-    ids::{ApiKeyId, Keyspace, ScopeId},
+    ids::{ApiKeyId, ScopeId, Store},
     layout::{self, EntityRow, Head, members},
     member::{Kind, Member},
 };
@@ -121,7 +121,7 @@ pub fn visit_entries<E: From<Error>>(
     mut visit: impl FnMut(Entry<'_>) -> Result<(), E>,
 ) -> Result<Vec<ApiKeyId>, E> {
     let (applied, import) = Import::open(pieces)?;
-    if applied.keyspace != Keyspace::Values {
+    if applied.store != Store::Values {
         return Err(invalid("it is the other store's").into());
     }
     let mut wanted: Vec<(ApiKeyId, ScopeId)> = Vec::new();
@@ -138,9 +138,9 @@ pub fn visit_entries<E: From<Error>>(
             if is_wanted(id, &entity.name) {
                 wanted.push((id, entity.scope));
             }
-        } else if key.starts_with(&layout::values_prefix(Keyspace::Values)) {
+        } else if key.starts_with(&layout::values_prefix(Store::Values)) {
             let [(_, scope)] = wanted[..] else { break };
-            if key.starts_with(&layout::scope_prefix(Keyspace::Values, scope)) {
+            if key.starts_with(&layout::scope_prefix(Store::Values, scope)) {
                 collections.read_key((&key, &row), &mut visit)?;
             }
         } else if key.starts_with(&members::MEMBER_PREFIX)

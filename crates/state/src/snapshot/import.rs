@@ -10,7 +10,7 @@ use super::{
 use crate::{
     applied::Applied,
     hash::StateHash,
-    ids::Keyspace,
+    ids::Store,
     layout::{self, APPLIED_KEY},
 };
 
@@ -167,7 +167,7 @@ pub(super) fn without_flushed(
     let mut horizons = BTreeMap::new();
     let mut keep = move |(key, row): Row| -> Result<_, Error> {
         horizons.extend(layout::Flushed::of_row(&key, &row)?.map(|(scope, flushed)| (scope.0, flushed.horizon())));
-        let is_flushed = key.starts_with(&layout::values_prefix(Keyspace::Values))
+        let is_flushed = key.starts_with(&layout::values_prefix(Store::Values))
             && horizons.get(&layout::row_id(&key)?).is_some_and(|horizon| horizon.hides(&row));
         Ok((!is_flushed).then_some((key, row)))
     };

@@ -4,7 +4,7 @@ use state::{
     apply::{Payload, StateMachine},
     bounds::{PURGE_BYTES_MAX, PURGE_ROWS_MAX},
     command::{Batch, Cleanup, Command, Condition, Mode, Write, Writes},
-    ids::{ApiKeyId, Keyspace, Position, ScopeId},
+    ids::{ApiKeyId, Position, ScopeId, Store},
     kv::{Key, Value},
     outcome::{Done, Outcome},
 };
@@ -60,7 +60,7 @@ fn purge<E: Engine>(machine: &mut StateMachine<E>, rows_max: u32) -> Vec<u32> {
 
 #[test]
 fn a_step_takes_no_further_row_past_its_bytes() {
-    let mut machine = MemoryHost::new().open(Keyspace::Cache);
+    let mut machine = MemoryHost::new().open(Store::Cache);
     write_and_close(&mut machine, 10, MIB);
     assert_eq!(PURGE_BYTES_MAX, 4 * MIB);
     assert_eq!(purge(&mut machine, PURGE_ROWS_MAX), [4, 4, 2]);
@@ -69,7 +69,7 @@ fn a_step_takes_no_further_row_past_its_bytes() {
 #[test]
 fn keys_longer_than_the_cursor_all_go() {
     let host = DiskHost::new();
-    let mut machine = host.open(Keyspace::Cache);
+    let mut machine = host.open(Store::Cache);
     write_and_close(&mut machine, 50, 1);
     machine.engine().checkpoint().unwrap();
     assert_eq!(purge(&mut machine, 20), [20, 20, 10]);

@@ -7,7 +7,7 @@ use state::{
     apply::{Payload, StateMachine},
     changes::{Change, Effect, Message, Recorded, Removal},
     command::{Batch, Cleanup, Command, Flush, Mode, Write, Writes},
-    ids::{ApiKeyId, Keyspace, ScopeId},
+    ids::{ApiKeyId, ScopeId, Store},
     kv::{Key, Page, PageStart},
     outcome::Outcome,
 };
@@ -132,8 +132,8 @@ fn check_command(index: usize, command: &Command, outcome: &Outcome, recorded: &
     assert_eq!(recorded.messages, Vec::from_iter(expected));
 }
 
-fn follow(keyspace: Keyspace, commands: &[Command]) {
-    let (mut machine, mut all) = (MemoryHost::new().open(keyspace), Recorded::default());
+fn follow(store: Store, commands: &[Command]) {
+    let (mut machine, mut all) = (MemoryHost::new().open(store), Recorded::default());
     let mut mirrors: BTreeMap<_, _> = scopes().map(|scope| (scope, contents(&machine, scope))).collect();
     for (index, command) in commands.iter().enumerate() {
         let (outcome, recorded) = apply(&mut machine, index, std::slice::from_ref(command), |_| true);
@@ -154,13 +154,13 @@ fn follow(keyspace: Keyspace, commands: &[Command]) {
         all.messages.extend(recorded.messages);
     }
     // Another replica groups the entries differently, and watches fewer scopes.
-    let mut replica = MemoryHost::new().open(keyspace);
+    let mut replica = MemoryHost::new().open(store);
     let (_, recorded) = apply(&mut replica, 0, commands, |scope| scope != ScopeId::ROOT);
     all.changes.retain(|(scope, _)| *scope != ScopeId::ROOT);
     assert_eq!((recorded.changes, recorded.messages), (all.changes, all.messages));
     assert_eq!(replica.applied(), machine.applied());
-    if keyspace == Keyspace::Cache {
-        let reopened = StateMachine::open(machine.engine().clone(), keyspace).unwrap();
+    if store == Store::Cache {
+        let reopened = StateMachine::open(machine.engine().clone(), store).unwrap();
         assert_eq!(machine.shared().real_bytes(), reopened.shared().real_bytes());
     }
 }
@@ -170,13 +170,13 @@ proptest! {
 
     #[test]
     fn replaying_the_record_reproduces_the_store(commands in commands(batch())) {
-        follow(Keyspace::Values, &commands);
-        follow(Keyspace::Cache, &commands);
+        follow(Store::Values, &commands);
+        follow(Store::Cache, &commands);
     }
 
     #[test]
     fn replaying_the_record_reproduces_a_crowded_cache(commands in commands(crowding_batch())) {
-        follow(Keyspace::Cache, &commands);
+        follow(Store::Cache, &commands);
     }
 }
 

@@ -9,7 +9,7 @@ use state::{
         stream::{self, Id},
     },
     command::{Cleanup, Command, Condition, Expiry, Flush, Mode, Write, Writes},
-    ids::{ApiKeyId, Keyspace, ScopeId},
+    ids::{ApiKeyId, ScopeId, Store},
     kv::Key,
     outcome::{Done, Outcome},
     snapshot,
@@ -17,7 +17,7 @@ use state::{
 use storage::{Engine, KeyRange, Read};
 
 use crate::{
-    deadlines::{self, Store},
+    deadlines::{self, Timed},
     host::{DiskHost, Host, MemoryHost},
     words::parse_key,
 };
@@ -84,7 +84,7 @@ fn usage(kind: Kind, name: &[u8], value: &[u8]) -> usize {
 }
 
 struct Model<E: Engine> {
-    store: Store<E>,
+    store: Timed<E>,
     /// Each key's collection, or `None` for a value of one byte.
     keys: BTreeMap<char, Option<(Kind, Contents)>>,
 }
@@ -189,7 +189,7 @@ impl<E: Engine> Model<E> {
 
     fn check(&self) {
         let reader = self.store.machine.reader();
-        if reader.keyspace() == Keyspace::Values {
+        if reader.store() == Store::Values {
             // A backup shows the same keys.
             let (pieces, mut names) =
                 (reader.export().map(|piece| Ok(piece.unwrap())), std::collections::BTreeSet::new());
@@ -265,9 +265,9 @@ fn compare(members: &Members, source: Source<'_>, kind: Kind, contents: &Content
     }
 }
 
-fn run<H: Host>(keyspace: Keyspace, steps: &[Step]) {
+fn run<H: Host>(store: Store, steps: &[Step]) {
     let host = H::new();
-    let mut model = Model { store: Store::new(host.open(keyspace)), keys: BTreeMap::new() };
+    let mut model = Model { store: Timed::new(host.open(store)), keys: BTreeMap::new() };
     model.store.step(&deadlines::Step::RaiseLevel);
     for step in steps.iter().cloned().chain(('a'..='c').map(Step::Delete)) {
         model.step(&step);
@@ -316,7 +316,7 @@ fn steps_of_upgrade(kind: Kind) -> impl Strategy<Value = Vec<Step>> {
 #[test]
 fn a_sorted_set_of_level_6_gets_its_tree_and_keeps_its_hash_in_backups() {
     let host = DiskHost::new();
-    let mut model = Model { store: Store::new(host.open(Keyspace::Values)), keys: BTreeMap::new() };
+    let mut model = Model { store: Timed::new(host.open(Store::Values)), keys: BTreeMap::new() };
     model.edit('a', Kind::SortedSet, &Vec::from_iter((0..128).map(|name| (name, Some(name / 7)))));
     let look = |model: &Model<_>| {
         let reader = model.store.machine.reader();
@@ -339,7 +339,7 @@ fn a_sorted_set_of_level_6_gets_its_tree_and_keeps_its_hash_in_backups() {
 #[test]
 fn a_stream_of_level_7_gets_in_steps_the_rows_that_a_new_one_has_at_once() {
     let start = |host: &DiskHost, level| {
-        let mut model = Model { store: Store::new(host.open(Keyspace::Values)), keys: BTreeMap::new() };
+        let mut model = Model { store: Timed::new(host.open(Store::Values)), keys: BTreeMap::new() };
         model.store.raise(level);
         model.edit('a', Kind::Stream, &Vec::from_iter((0..205).map(|name| (name, Some(name % 12)))));
         model
@@ -369,7 +369,7 @@ fn a_set_that_comes_in_the_order_of_its_rows_has_the_same_state() {
     sorted.sort_by_key(|name| state::collection::cursor(name));
     let state = |names: &[Vec<u8>]| {
         let host = DiskHost::new();
-        let mut model = Model { store: Store::new(host.open(Keyspace::Values)), keys: BTreeMap::new() };
+        let mut model = Model { store: Timed::new(host.open(Store::Values)), keys: BTreeMap::new() };
         let mut edit = Edit::new(Kind::Set, true);
         names.iter().for_each(|name| edit.push(name, Some(&[])));
         edit.push(&sorted[2_000], None);
@@ -383,7 +383,7 @@ fn a_set_that_comes_in_the_order_of_its_rows_has_the_same_state() {
 #[test]
 fn a_short_member_rewrites_no_long_name_of_its_sorted_set() {
     let host = MemoryHost::new();
-    let mut model = Model { store: Store::new(host.open(Keyspace::Cache)), keys: BTreeMap::new() };
+    let mut model = Model { store: Timed::new(host.open(Store::Cache)), keys: BTreeMap::new() };
     model.store.raise(state::applied::FEATURE_LEVEL);
     model.edit('a', Kind::SortedSet, &Vec::from_iter((192..=255).map(|name| (name, Some(0)))));
     let rows = || {
@@ -401,17 +401,17 @@ proptest! {
 
     #[test]
     fn collections_equal_their_model_and_leave_nothing_behind(steps in steps()) {
-        run::<MemoryHost>(Keyspace::Cache, &steps);
-        run::<DiskHost>(Keyspace::Values, &steps);
+        run::<MemoryHost>(Store::Cache, &steps);
+        run::<DiskHost>(Store::Values, &steps);
     }
 
     #[test]
     fn ranks_are_right_before_while_and_after_a_tree_is_built(steps in steps_of_upgrade(Kind::SortedSet)) {
-        run::<MemoryHost>(Keyspace::Cache, &steps);
+        run::<MemoryHost>(Store::Cache, &steps);
     }
 
     #[test]
     fn pending_entries_are_right_before_while_and_after_their_index_is_built(steps in steps_of_upgrade(Kind::Stream)) {
-        run::<MemoryHost>(Keyspace::Cache, &steps);
+        run::<MemoryHost>(Store::Cache, &steps);
     }
 }

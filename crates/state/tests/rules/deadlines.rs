@@ -7,7 +7,7 @@ use state::{
     applied::FEATURE_LEVEL_COLLECTIONS,
     apply::{Payload, StateMachine},
     command::{Batch, Command, Condition, Expire, Expiry, Mode, RaiseLevel, Write, Writes},
-    ids::{Keyspace, Position, ScopeId, Slot},
+    ids::{Position, ScopeId, Slot, Store},
     outcome::{Done, Outcome},
 };
 use storage::Engine;
@@ -31,13 +31,13 @@ pub(crate) enum Step {
     RaiseLevel,
 }
 
-pub(crate) struct Store<E: Engine> {
+pub(crate) struct Timed<E: Engine> {
     pub(crate) machine: StateMachine<E>,
     index: u64,
     pub(crate) now_ms: u64,
 }
 
-impl<E: Engine> Store<E> {
+impl<E: Engine> Timed<E> {
     pub(crate) fn new(mut machine: StateMachine<E>) -> Self {
         let mut transaction = machine.begin();
         transaction.apply(MEMBERSHIP, Payload::Membership(b"members")).unwrap();
@@ -105,8 +105,8 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
 }
 
 /// Applies the steps with and without the rises of the level, and compares what clients can see.
-fn compare<H: Host>(keyspace: Keyspace, steps: &[Step]) {
-    let [mut raised, mut old] = [(); 2].map(|()| Store::new(H::new().open(keyspace)));
+fn compare<H: Host>(store: Store, steps: &[Step]) {
+    let [mut raised, mut old] = [(); 2].map(|()| Timed::new(H::new().open(store)));
     for step in steps {
         raised.step(step);
         if !matches!(step, Step::RaiseLevel) {
@@ -124,15 +124,15 @@ proptest! {
 
     #[test]
     fn keys_expire_as_if_the_index_had_followed_each_change(steps in steps()) {
-        compare::<MemoryHost>(Keyspace::Cache, &steps);
-        compare::<DiskHost>(Keyspace::Values, &steps);
+        compare::<MemoryHost>(Store::Cache, &steps);
+        compare::<DiskHost>(Store::Values, &steps);
     }
 }
 
 #[test]
 fn an_extended_key_moves_in_the_index_only_when_its_old_deadline_is_due() {
     for has_level in [false, true] {
-        let mut store = Store::new(MemoryHost::new().open(Keyspace::Cache));
+        let mut store = Timed::new(MemoryHost::new().open(Store::Cache));
         if has_level {
             store.step(&Step::RaiseLevel);
         }
@@ -141,7 +141,7 @@ fn an_extended_key_moves_in_the_index_only_when_its_old_deadline_is_due() {
             .for_each(|step| store.step(step));
         assert_eq!(store.is_due(), has_level);
         let expiries =
-            |store: &Store<_>| -> Vec<_> { store.machine.reader().expiries(SCOPE, 1).unwrap().flatten().collect() };
+            |store: &Timed<_>| -> Vec<_> { store.machine.reader().expiries(SCOPE, 1).unwrap().flatten().collect() };
         assert_eq!(expiries(&store), [Some(101)]);
         store.step(&Step::Sweep(1));
         assert!(!store.is_due());

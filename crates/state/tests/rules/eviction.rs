@@ -4,7 +4,7 @@ use state::{
     apply::{Payload, StateMachine},
     bounds::{EVICT_KEYS_MAX, EXPIRE_KEYS_MAX},
     command::{Accessed, Batch, Command, Condition, Eviction, Expiry, Mode, Write, Writes},
-    ids::{Keyspace, ScopeId},
+    ids::{ScopeId, Store},
     kv::Value,
     outcome::{Outcome, Rejection},
 };
@@ -27,7 +27,7 @@ struct Cache<E: Engine> {
 }
 
 fn cache(quota_bytes: usize, eviction: Eviction) -> Cache<impl Engine> {
-    Cache { machine: MemoryHost::new().open(Keyspace::Cache), entries: 0, quota_bytes: quota_bytes as u64, eviction }
+    Cache { machine: MemoryHost::new().open(Store::Cache), entries: 0, quota_bytes: quota_bytes as u64, eviction }
 }
 
 fn set(key: &str, value_bytes: usize) -> Write {

@@ -2,7 +2,7 @@
 
 use std::{path::Path, sync::Arc};
 
-use state::{apply::StateMachine, ids::Keyspace};
+use state::{apply::StateMachine, ids::Store};
 use storage::{
     DiskEngine, Engine, MemoryEngine,
     disk::Options,
@@ -23,8 +23,8 @@ pub(crate) trait Host {
     /// Loses all data that was not durable. All handles to the engine must have been dropped.
     fn crash(&mut self);
 
-    fn open(&self, keyspace: Keyspace) -> StateMachine<Self::Engine> {
-        StateMachine::open(self.engine(), keyspace).unwrap()
+    fn open(&self, store: Store) -> StateMachine<Self::Engine> {
+        StateMachine::open(self.engine(), store).unwrap()
     }
 }
 

@@ -1,5 +1,5 @@
 //! Tests of the state machine's public interface: transcripts, a reference model, and snapshots, on every engine and
-//! both keyspaces.
+//! both stores.
 
 #![allow(clippy::unwrap_used)]
 

@@ -11,7 +11,7 @@ use state::{
         Accessed, Admin, Atomic, Cleanup, Command, Condition, Counter, Evict, Eviction, Expiry, Fence, KeyRef, Mode,
         Reclaim, Write, Writes,
     },
-    ids::{ApiKeyId, Keyspace, RequestId, ScopeId},
+    ids::{ApiKeyId, RequestId, ScopeId, Store},
     listing::Listing,
     outcome::{Accepted, Done, Outcome, Refusal, Rejection, WriteOutcome, WritesOutcome},
     usage::Usage,
@@ -243,7 +243,7 @@ fn check_quota(before: u64, after: u64, quota_bytes: Option<u64>) -> Result<(), 
 /// One group's state.
 #[derive(Clone, Debug)]
 pub(crate) struct Model {
-    keyspace: Keyspace,
+    store: Store,
     pub(crate) tenants: BTreeMap<ScopeId, Tenant>,
     /// The entity keys, which the random commands name by their ids only.
     pub(crate) entities: BTreeMap<ApiKeyId, ScopeId>,
@@ -253,8 +253,8 @@ pub(crate) struct Model {
 }
 
 impl Model {
-    pub(crate) fn new(keyspace: Keyspace) -> Self {
-        Self { keyspace, tenants: BTreeMap::new(), entities: BTreeMap::new(), fences: BTreeMap::new(), now_ms: 0 }
+    pub(crate) fn new(store: Store) -> Self {
+        Self { store, tenants: BTreeMap::new(), entities: BTreeMap::new(), fences: BTreeMap::new(), now_ms: 0 }
     }
 
     /// Whether the command's first write is to an expired key.
@@ -266,8 +266,8 @@ impl Model {
     /// Applies a command, and returns the expected outcome. The model does not predict when an expiry or a purge of
     /// idempotency records is done, and takes that from the real outcome `found`.
     pub(crate) fn apply(&mut self, command: &Command, found: &Outcome) -> Outcome {
-        let decided = match (command, self.keyspace) {
-            (Command::Writes(Writes { mode: Mode::Plain, control_index: 1.., .. }), Keyspace::Values) => {
+        let decided = match (command, self.store) {
+            (Command::Writes(Writes { mode: Mode::Plain, control_index: 1.., .. }), Store::Values) => {
                 Err(Rejection::WrongGroup)
             }
             (Command::Writes(data), _) => {
@@ -277,14 +277,14 @@ impl Model {
                     Mode::Independent(_) => self.independent(data),
                 });
             }
-            (Command::Accessed(Accessed { scope, keys }), Keyspace::Cache) => {
+            (Command::Accessed(Accessed { scope, keys }), Store::Cache) => {
                 if let Some(tenant) = self.tenants.get_mut(scope) {
                     keys.iter().for_each(|key| tenant.count_access(key.as_bytes()));
                 }
                 Ok(Done::Accepted)
             }
-            (Command::Evict(step), Keyspace::Cache) => Ok(self.evict(step, Eviction::ByUse)),
-            (Command::Reclaim(Reclaim { step, control_index }), Keyspace::Cache) => {
+            (Command::Evict(step), Store::Cache) => Ok(self.evict(step, Eviction::ByUse)),
+            (Command::Reclaim(Reclaim { step, control_index }), Store::Cache) => {
                 let is_open = self.tenants.get(&step.scope).is_none_or(|tenant| tenant.standing == Standing::Open);
                 match self.fences.get(&step.scope) {
                     Some(fence) if is_open && fence > control_index => Err(Rejection::Fenced),
@@ -297,11 +297,11 @@ impl Model {
                 let done = !matches!(found, Outcome::Done(Done::Expired { done: false, .. }));
                 Ok(Done::Expired { keys, done })
             }
-            (Command::Fence(fence), Keyspace::Cache) => self.fence(*fence),
-            (Command::Admin(admin), Keyspace::Values) => self.admin(admin),
-            (Command::Cleanup(Cleanup::CloseScope(scope)), Keyspace::Cache) => self.close(*scope),
+            (Command::Fence(fence), Store::Cache) => self.fence(*fence),
+            (Command::Admin(admin), Store::Values) => self.admin(admin),
+            (Command::Cleanup(Cleanup::CloseScope(scope)), Store::Cache) => self.close(*scope),
             (Command::Cleanup(Cleanup::Purge { scope, rows_max }), _) => self.purge(*scope, *rows_max, found),
-            (Command::Cleanup(Cleanup::Finish(scope)), Keyspace::Values) => self.finish(*scope),
+            (Command::Cleanup(Cleanup::Finish(scope)), Store::Values) => self.finish(*scope),
             _ => Err(Rejection::WrongGroup),
         };
         decided.map_or_else(Outcome::Refused, Outcome::Done)
@@ -384,7 +384,7 @@ impl Model {
     fn write_each(&mut self, data: &Writes) -> Result<Vec<Result<WriteOutcome, Rejection>>, Refusal> {
         let now_ms = self.now_ms;
         let mut refused = None;
-        let eviction = if self.keyspace == Keyspace::Cache { data.mode.eviction() } else { Eviction::Off };
+        let eviction = if self.store == Store::Cache { data.mode.eviction() } else { Eviction::Off };
         let result = self.write(data, eviction, |tenant, quota_bytes| {
             refused = None;
             let before = tenant.usage().bytes;
@@ -418,9 +418,9 @@ impl Model {
     ) -> Result<A, Rejection> {
         let mut settled = self.admit(data)?;
         let is_new = !self.tenants.contains_key(&data.scope);
-        let quota_bytes = match self.keyspace {
-            Keyspace::Values => settled.quota_bytes,
-            Keyspace::Cache => data.quota_bytes,
+        let quota_bytes = match self.store {
+            Store::Values => settled.quota_bytes,
+            Store::Cache => data.quota_bytes,
         };
         settled.end_past(data.writes.iter().map(|write| write.key().as_bytes()), self.now_ms);
         let mut attempt = |settled: &Tenant| {
@@ -457,10 +457,10 @@ impl Model {
 
     /// The tenant that the writes belong to, or the reason to reject them.
     fn admit(&self, data: &Writes) -> Result<Tenant, Rejection> {
-        let tenant = match (self.tenants.get(&data.scope), self.keyspace) {
+        let tenant = match (self.tenants.get(&data.scope), self.store) {
             (Some(tenant), _) if tenant.standing != Standing::Open => return Err(Rejection::ScopeGone),
             (Some(tenant), _) => tenant.clone(),
-            (None, Keyspace::Values) if data.scope != ScopeId::ROOT => return Err(Rejection::ScopeGone),
+            (None, Store::Values) if data.scope != ScopeId::ROOT => return Err(Rejection::ScopeGone),
             (None, _) => Tenant::new(Standing::Open, None),
         };
         let is_fenced = self.fences.get(&data.scope).is_some_and(|fence| data.control_index < *fence);

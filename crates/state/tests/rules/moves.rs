@@ -12,7 +12,7 @@ use state::{
         Admin, Atomic, Batch, Cleanup, Command, Condition, Expire, Expiry, Flush, KeyRef, Mode, Once, RaiseLevel,
         Write, Writes,
     },
-    ids::{ApiKeyHash, ApiKeyId, Keyspace, Position, ScopeId, Slot},
+    ids::{ApiKeyHash, ApiKeyId, Position, ScopeId, Slot, Store},
     moves::{Chunk, Move, MoveId, Residence},
     outcome::{Done, Outcome, Rejection, WritesOutcome},
 };
@@ -34,7 +34,7 @@ struct Side {
 
 impl Side {
     fn new(now_ms: u64) -> Self {
-        let machine = StateMachine::open(Arc::default(), Keyspace::Values).unwrap();
+        let machine = StateMachine::open(Arc::default(), Store::Values).unwrap();
         Self { machine, index: 0, now_ms, changes: Vec::new() }
     }
 

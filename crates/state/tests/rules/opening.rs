@@ -2,15 +2,15 @@
 
 use state::{
     apply::{Payload, Shared, StateMachine},
-    ids::{Keyspace, Position},
+    ids::{Position, Store},
     outcome::Fault,
 };
 use storage::{Engine, MemoryEngine, Transaction};
 
 use crate::host::{DiskHost, Host, MemoryHost};
 
-fn refused(host: &MemoryHost, keyspace: Keyspace) -> String {
-    match StateMachine::open(host.engine(), keyspace).map(|_| ()) {
+fn refused(host: &MemoryHost, store: Store) -> String {
+    match StateMachine::open(host.engine(), store).map(|_| ()) {
         Err(fault @ Fault::Decode { .. }) => fault.to_string(),
         other => panic!("{other:?}"),
     }
@@ -26,32 +26,32 @@ fn put(host: &MemoryHost, key: &[u8], value: &[u8]) {
 #[test]
 fn the_other_stores_engine_is_refused() {
     let host = MemoryHost::new();
-    let mut machine = host.open(Keyspace::Values);
+    let mut machine = host.open(Store::Values);
     let mut applying = machine.begin();
     applying.apply(Position { term: 1, index: 1 }, Payload::Blank).unwrap();
     applying.commit().unwrap();
-    assert!(refused(&host, Keyspace::Cache).contains("other store"));
-    assert_eq!(host.open(Keyspace::Values).applied(), machine.applied());
+    assert!(refused(&host, Store::Cache).contains("other store"));
+    assert_eq!(host.open(Store::Values).applied(), machine.applied());
 }
 
 #[test]
 fn rows_without_an_applied_row_are_refused() {
     let host = MemoryHost::new();
     put(&host, b"stray", b"row");
-    assert!(refused(&host, Keyspace::Values).contains("not empty"));
+    assert!(refused(&host, Store::Values).contains("not empty"));
 }
 
 #[test]
 fn a_later_format_is_refused_by_its_number() {
     let host = MemoryHost::new();
     put(&host, &[0], &[9, 1, 2, 3]);
-    assert!(refused(&host, Keyspace::Values).contains("version 9"));
+    assert!(refused(&host, Store::Values).contains("version 9"));
 }
 
 #[test]
 fn an_empty_engine_holds_nothing_before_the_first_commit() {
     let mut host = DiskHost::new();
-    let mut machine = host.open(Keyspace::Values);
+    let mut machine = host.open(Store::Values);
     assert_eq!(&machine.reader().applied().unwrap(), machine.applied());
     assert_eq!(machine.applied().position, None);
     let mut applying = machine.begin();
@@ -60,13 +60,13 @@ fn an_empty_engine_holds_nothing_before_the_first_commit() {
     assert_eq!(machine.checkpointed().applied().unwrap().position, None);
     drop(machine);
     host.crash();
-    assert_eq!(host.open(Keyspace::Values).applied().position, None);
+    assert_eq!(host.open(Store::Values).applied().position, None);
 }
 
 #[test]
 fn readers_work_from_any_thread() {
     fn assert_shareable<T: Clone + Send + Sync + 'static>(_: &T) {}
-    let mut machine = MemoryHost::new().open(Keyspace::Cache);
+    let mut machine = MemoryHost::new().open(Store::Cache);
     let shared: Shared<MemoryEngine> = machine.shared();
     assert_shareable(&shared);
     assert_shareable(&shared.reader());

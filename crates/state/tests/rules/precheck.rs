@@ -5,7 +5,7 @@ use state::{
     api_keys::Limits,
     apply::{Payload, StateMachine},
     command::{Admin, Atomic, Batch, Cleanup, Command, Condition, Eviction, Fence, KeyRef, Mode, Once, Write, Writes},
-    ids::{ApiKeyHash, ApiKeyId, Keyspace, ScopeId},
+    ids::{ApiKeyHash, ApiKeyId, ScopeId, Store},
     kv::{Key, Value},
     listing::Listing,
     outcome::{Outcome, Rejection, WritesOutcome},
@@ -46,7 +46,7 @@ fn apply(machine: &mut StateMachine<MemoryEngine>, command: Command) -> Outcome 
 
 #[test]
 fn in_the_value_store_the_log_decides_for_a_deleted_caller() {
-    let mut machine = MemoryHost::new().open(Keyspace::Values);
+    let mut machine = MemoryHost::new().open(Store::Values);
     let limits = Limits { bytes_on_disk: 100, ..Limits::default() };
     let (name, hash) = (String::new(), ApiKeyHash([1; 32]));
     let create = Admin::CreateKey { id: OWNER, scope: SCOPE, hash, name, limits, expires_at_unix_ms: None };
@@ -68,7 +68,7 @@ fn in_the_value_store_the_log_decides_for_a_deleted_caller() {
 
 #[test]
 fn in_the_cache_the_log_decides_for_a_fenced_caller() {
-    let mut machine = MemoryHost::new().open(Keyspace::Cache);
+    let mut machine = MemoryHost::new().open(Store::Cache);
     let at = |control_index, condition| Writes { control_index, ..lock(OWNER, condition) };
     apply(&mut machine, Command::Writes(at(3, Condition::Always)));
     apply(&mut machine, Command::Fence(Fence { scope: SCOPE, control_index: 5 }));
@@ -81,7 +81,7 @@ fn in_the_cache_the_log_decides_for_a_fenced_caller() {
 
 #[test]
 fn every_mode_is_refused_early_unless_something_else_could_happen() {
-    let mut machine = MemoryHost::new().open(Keyspace::Cache);
+    let mut machine = MemoryHost::new().open(Store::Cache);
     apply(&mut machine, Command::Writes(lock(OWNER, Condition::Always)));
     let (held, free) = (put("lock", "mine", Condition::Absent), put("other", "mine", Condition::Absent));
     let independent = Mode::Independent(Eviction::Off);

@@ -15,7 +15,7 @@ use state::{
         Accessed, Admin, Atomic, Batch, Cleanup, Command, Condition, Counter, Evict, Eviction, Expire, Expiry, Fence,
         KeyRef, Mode, Once, Reclaim, Write, Writes,
     },
-    ids::{ApiKeyHash, ApiKeyId, Keyspace, Position, RequestId, ScopeId, Slot},
+    ids::{ApiKeyHash, ApiKeyId, Position, RequestId, ScopeId, Slot, Store},
     kv::{Key, Page, PageStart, Value},
     listing::Listing,
     outcome::{Outcome, Rejection, WritesOutcome},
@@ -30,47 +30,47 @@ use crate::{
 
 #[test]
 fn values_on_the_plain_engine() {
-    follow_random::<PlainHost>(Keyspace::Values, 512);
+    follow_random::<PlainHost>(Store::Values, 512);
 }
 
 #[test]
 fn cache_on_the_plain_engine() {
-    follow_random::<PlainHost>(Keyspace::Cache, 512);
+    follow_random::<PlainHost>(Store::Cache, 512);
 }
 
 #[test]
 fn values_on_the_memory_engine() {
-    follow_random::<MemoryHost>(Keyspace::Values, 128);
+    follow_random::<MemoryHost>(Store::Values, 128);
 }
 
 #[test]
 fn cache_on_the_memory_engine() {
-    follow_random::<MemoryHost>(Keyspace::Cache, 128);
+    follow_random::<MemoryHost>(Store::Cache, 128);
 }
 
 #[test]
 fn values_on_the_disk_engine() {
-    follow_random::<DiskHost>(Keyspace::Values, 128);
+    follow_random::<DiskHost>(Store::Values, 128);
 }
 
 #[test]
 fn cache_on_the_disk_engine() {
-    follow_random::<DiskHost>(Keyspace::Cache, 64);
+    follow_random::<DiskHost>(Store::Cache, 64);
 }
 
 #[test]
 fn a_crowded_cache() {
-    follow_batches::<MemoryHost>(Keyspace::Cache, 128, crowding_batch());
-    follow_batches::<DiskHost>(Keyspace::Cache, 32, crowding_batch());
+    follow_batches::<MemoryHost>(Store::Cache, 128, crowding_batch());
+    follow_batches::<DiskHost>(Store::Cache, 32, crowding_batch());
 }
 
-fn follow_random<H: Host>(keyspace: Keyspace, cases: u32) {
-    follow_batches::<H>(keyspace, cases, batch());
+fn follow_random<H: Host>(store: Store, cases: u32) {
+    follow_batches::<H>(store, cases, batch());
 }
 
-fn follow_batches<H: Host>(keyspace: Keyspace, cases: u32, batch: impl Strategy<Value = Vec<Command>>) {
+fn follow_batches<H: Host>(store: Store, cases: u32, batch: impl Strategy<Value = Vec<Command>>) {
     let config = Config { cases, failure_persistence: None, ..Config::default() };
-    TestRunner::new(config).run(&vec(step(batch), 1..40), |steps| follow::<H>(keyspace, &steps)).unwrap();
+    TestRunner::new(config).run(&vec(step(batch), 1..40), |steps| follow::<H>(store, &steps)).unwrap();
 }
 
 /// The time between entries. About three entries fall in one expiry slot.
@@ -87,10 +87,10 @@ enum Step {
     Snapshot,
 }
 
-fn follow<H: Host>(keyspace: Keyspace, steps: &[Step]) -> Result<(), TestCaseError> {
+fn follow<H: Host>(store: Store, steps: &[Step]) -> Result<(), TestCaseError> {
     let mut host = H::new();
-    let mut machine = host.open(keyspace);
-    let mut model = Model::new(keyspace);
+    let mut machine = host.open(store);
+    let mut model = Model::new(store);
     let mut log: Vec<Batch> = Vec::new();
     for step in steps {
         match step {
@@ -128,7 +128,7 @@ fn follow<H: Host>(keyspace: Keyspace, steps: &[Step]) -> Result<(), TestCaseErr
                 let before = machine.applied().clone();
                 drop(machine);
                 host.crash();
-                machine = host.open(keyspace);
+                machine = host.open(store);
                 apply_rest(&mut machine, &log);
                 prop_assert_eq!(machine.applied(), &before);
             }
@@ -136,7 +136,7 @@ fn follow<H: Host>(keyspace: Keyspace, steps: &[Step]) -> Result<(), TestCaseErr
                 let pieces: Vec<Vec<u8>> = machine.reader().export().map(Result::unwrap).collect();
                 let before = machine.applied().clone();
                 host = H::new();
-                machine = host.open(keyspace);
+                machine = host.open(store);
                 machine.install(pieces.into_iter().map(Ok)).unwrap();
                 prop_assert_eq!(machine.applied(), &before);
             }

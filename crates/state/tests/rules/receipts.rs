@@ -4,14 +4,14 @@ use state::{
     applied::FEATURE_LEVEL_RECEIPTS,
     bounds::{REPLIES_KEPT_BYTES, REQUEST_KEPT_MS},
     command::{Atomic, Command, Condition, Mode, Once, Receipt, Write, Writes},
-    ids::{Keyspace, RequestId, ScopeId},
+    ids::{RequestId, ScopeId, Store},
     kv::Value,
     outcome::Outcome,
 };
 use storage::{Engine, KeyRange, Read};
 
 use crate::{
-    deadlines::{Step, Store},
+    deadlines::{Step, Timed},
     host::{DiskHost, Host, MemoryHost},
     words::{parse_key, parse_value},
 };
@@ -31,17 +31,17 @@ fn command(value: &str, receipts: &[Receipt]) -> Command {
     Command::Writes(Writes::of_root([put], Mode::Atomic(atomic)))
 }
 
-fn is_accepted<E: Engine>(store: &mut Store<E>, value: &str, receipts: &[Receipt]) -> bool {
+fn is_accepted<E: Engine>(store: &mut Timed<E>, value: &str, receipts: &[Receipt]) -> bool {
     matches!(store.apply(command(value, receipts)), Outcome::Writes(outcome) if outcome.result.is_ok())
 }
 
-fn stored<E: Engine>(store: &Store<E>, number: u8) -> Option<Receipt> {
+fn stored<E: Engine>(store: &Timed<E>, number: u8) -> Option<Receipt> {
     store.machine.reader().receipt(ScopeId::ROOT, RequestId([number; 16])).unwrap()
 }
 
 #[test]
 fn writes_are_refused_whole_if_one_of_their_receipts_exists() {
-    let mut store = Store::new(MemoryHost::new().open(Keyspace::Cache));
+    let mut store = Timed::new(MemoryHost::new().open(Store::Cache));
     assert!(is_accepted(&mut store, "first", &[receipt(1, 5)]));
     assert!(!is_accepted(&mut store, "second", &[receipt(2, 5), receipt(1, 6)]));
     assert!(!is_accepted(&mut store, "third", &[receipt(3, 5), receipt(3, 5)]));
@@ -52,7 +52,7 @@ fn writes_are_refused_whole_if_one_of_their_receipts_exists() {
 #[test]
 fn the_oldest_replies_make_room_and_all_rows_expire() {
     let host = DiskHost::new();
-    let (mut store, reply_bytes) = (Store::new(host.open(Keyspace::Values)), REPLIES_KEPT_BYTES as usize / 16);
+    let (mut store, reply_bytes) = (Timed::new(host.open(Store::Values)), REPLIES_KEPT_BYTES as usize / 16);
     for number in 0..20 {
         assert!(is_accepted(&mut store, "v", &[receipt(number, reply_bytes)]));
     }

@@ -12,7 +12,7 @@ use state::{
     apply::{Payload, StateMachine},
     command::{Batch, Command, Condition, Expire, Fence, Once},
     hash::StateHash,
-    ids::{ApiKeyId, Keyspace, Position, RequestId, ScopeId, Slot},
+    ids::{ApiKeyId, Position, RequestId, ScopeId, Slot, Store},
     listing::{Listing, Range},
     outcome::Outcome,
 };
@@ -54,7 +54,7 @@ const TRANSCRIPT: &[(&str, &str, &str)] = &[
 
 #[test]
 fn every_form_of_a_write_has_its_bytes_and_its_outcome() {
-    let mut machine = MemoryHost::new().open(Keyspace::Cache);
+    let mut machine = MemoryHost::new().open(Store::Cache);
     for (name, command, outcome) in TRANSCRIPT {
         let command = hex(&command.replace("HEAD", HEAD).replace("ONCE", ONCE));
         assert_eq!(apply(&mut machine, 0, &[command])[0].1, hex(outcome), "{name}");
@@ -63,7 +63,7 @@ fn every_form_of_a_write_has_its_bytes_and_its_outcome() {
 
 #[test]
 fn a_long_history_has_the_same_outcomes_and_states() {
-    let (values, cache) = (history(Keyspace::Values), history(Keyspace::Cache));
+    let (values, cache) = (history(Store::Values), history(Store::Cache));
     let outcomes = values.1 + &cache.1;
     let cases = "KeyExists ValueDiffers RevisionDiffers KeyAbsent QuotaExceeded NotAnInteger SumOutOfRange KeyGone Fenced \
         EvictionUnfinished RequestReused WrongGroup is_replay:true was_absent:true";
@@ -85,8 +85,8 @@ fn the_fingerprint_of_writes_is_the_hash_of_their_bytes() {
 }
 
 /// Applies 3,000 entries. Returns a hash of all outcomes and states, and the distinct outcomes as text.
-fn history(keyspace: Keyspace) -> (u64, String) {
-    let mut machine = MemoryHost::new().open(keyspace);
+fn history(store: Store) -> (u64, String) {
+    let mut machine = MemoryHost::new().open(store);
     let limits = Limits { bytes_in_memory: 262_144_000, bytes_on_disk: 30, rate_per_second_data_limit: 25 };
     apply(&mut machine, 0, &[encode(create_key("a", "a", limits, None))]);
     let (mut dice, mut digest, mut seen, mut now_ms) = (Dice(0), Xxh3::new(), BTreeSet::new(), 0);

@@ -1,8 +1,8 @@
-//! Runs the transcripts. Those in `tests/scripts/both` apply to both keyspaces, and the others to one. Each command is
+//! Runs the transcripts. Those in `tests/scripts/both` apply to both stores, and the others to one. Each command is
 //! its own log entry and transaction. After each, the usage accounting is checked against a scan of all rows.
 //!
 //! Scope ids, API key ids and secret hashes are derived from names. `scope`, `quota` and `end` issue the commands that
-//! each keyspace needs for the same effect, so that transcripts can be shared.
+//! each store needs for the same effect, so that transcripts can be shared.
 
 use std::{collections::BTreeMap, error::Error, fmt::Write as _, fs, path::Path};
 
@@ -14,7 +14,7 @@ use state::{
         Accessed, Admin, AdminOnce, Atomic, Batch, Cleanup, Command, Condition, Counter, Evict, Eviction, Expire,
         Fence, Flush, KeyRef, Mode, Once, Reclaim, Registry, Seed, Write, Writes,
     },
-    ids::{ApiKeyId, Keyspace, NodeId, Position, ScopeId, Slot},
+    ids::{ApiKeyId, NodeId, Position, ScopeId, Slot, Store},
     kv::{Page, PageStart},
     listing::{Budget, Listed, Listing, Range},
 };
@@ -29,38 +29,38 @@ type Answer = Result<String, Box<dyn Error>>;
 
 #[test]
 fn values_on_the_plain_engine() {
-    run_all::<PlainHost>(Keyspace::Values);
+    run_all::<PlainHost>(Store::Values);
 }
 
 #[test]
 fn cache_on_the_plain_engine() {
-    run_all::<PlainHost>(Keyspace::Cache);
+    run_all::<PlainHost>(Store::Cache);
 }
 
 #[test]
 fn values_on_the_memory_engine() {
-    run_all::<MemoryHost>(Keyspace::Values);
+    run_all::<MemoryHost>(Store::Values);
 }
 
 #[test]
 fn cache_on_the_memory_engine() {
-    run_all::<MemoryHost>(Keyspace::Cache);
+    run_all::<MemoryHost>(Store::Cache);
 }
 
 #[test]
 fn values_on_the_disk_engine() {
-    run_all::<DiskHost>(Keyspace::Values);
+    run_all::<DiskHost>(Store::Values);
 }
 
 #[test]
 fn cache_on_the_disk_engine() {
-    run_all::<DiskHost>(Keyspace::Cache);
+    run_all::<DiskHost>(Store::Cache);
 }
 
-fn run_all<H: Host>(keyspace: Keyspace) {
-    let own = match keyspace {
-        Keyspace::Values => "values",
-        Keyspace::Cache => "cache",
+fn run_all<H: Host>(store: Store) {
+    let own = match store {
+        Store::Values => "values",
+        Store::Cache => "cache",
     };
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/scripts");
     for dir in ["both", own] {
@@ -68,7 +68,7 @@ fn run_all<H: Host>(keyspace: Keyspace) {
         scripts.sort();
         assert!(!scripts.is_empty());
         for script in scripts {
-            goldenscript::run(&mut Runner::<H>::new(keyspace), script).unwrap();
+            goldenscript::run(&mut Runner::<H>::new(store), script).unwrap();
         }
     }
 }
@@ -76,7 +76,7 @@ fn run_all<H: Host>(keyspace: Keyspace) {
 struct Runner<H: Host> {
     host: H,
     machine: StateMachine<H::Engine>,
-    keyspace: Keyspace,
+    store: Store,
     /// The cache's quotas, which its leader would stamp into the commands.
     quotas: BTreeMap<ScopeId, u64>,
     position: Position,
@@ -148,11 +148,11 @@ impl<H: Host> goldenscript::Runner for Runner<H> {
 }
 
 impl<H: Host> Runner<H> {
-    fn new(keyspace: Keyspace) -> Self {
+    fn new(store: Store) -> Self {
         let host = H::new();
-        let machine = host.open(keyspace);
+        let machine = host.open(store);
         let position = Position { term: 1, index: 0 };
-        Self { host, machine, keyspace, quotas: BTreeMap::new(), position, time_unix_ms: 0, listing: None }
+        Self { host, machine, store, quotas: BTreeMap::new(), position, time_unix_ms: 0, listing: None }
     }
 
     fn data(&mut self, name: &str, args: &mut ArgumentConsumer<'_>) -> Answer {
@@ -309,22 +309,22 @@ impl<H: Host> Runner<H> {
     fn tenant(&mut self, name: &str, args: &mut ArgumentConsumer<'_>) -> Answer {
         let tenant = positional(args)?;
         let quota: Option<u64> = args.take_key("quota").map(str::parse).transpose()?;
-        match (self.keyspace, name) {
-            (Keyspace::Values, "scope") => self.apply(create_key(tenant, tenant, limits(quota), None)),
-            (Keyspace::Values, "quota") => {
+        match (self.store, name) {
+            (Store::Values, "scope") => self.apply(create_key(tenant, tenant, limits(quota), None)),
+            (Store::Values, "quota") => {
                 let patch = LimitsPatch { bytes_on_disk: quota, ..LimitsPatch::default() };
                 self.apply(Command::Admin(Admin::SetLimits(KeyRef::Id(api_key(tenant)), patch)))
             }
-            (Keyspace::Values, _) => {
+            (Store::Values, _) => {
                 self.apply(Command::Admin(Admin::DeleteKey(KeyRef::Id(api_key(tenant)))))?;
                 Ok("ended".into())
             }
-            (Keyspace::Cache, "scope" | "quota") => {
+            (Store::Cache, "scope" | "quota") => {
                 self.quotas.insert(scope(tenant), limits(quota).bytes_on_disk);
                 self.entry(Payload::Blank)?; // so that positions are the same too
                 Ok("Accepted".into())
             }
-            (Keyspace::Cache, _) => {
+            (Store::Cache, _) => {
                 self.apply(Command::Cleanup(Cleanup::CloseScope(scope(tenant))))?;
                 Ok("ended".into())
             }
@@ -478,11 +478,11 @@ impl<H: Host> Runner<H> {
         if name == "snapshot" {
             let pieces: Vec<Vec<u8>> = self.machine.reader().export().collect::<Result<_, _>>()?;
             let host = H::new();
-            self.machine = host.open(self.keyspace);
+            self.machine = host.open(self.store);
             self.machine.install(pieces.into_iter().map(Ok))?;
             self.host = host;
         } else {
-            self.machine = self.host.open(self.keyspace);
+            self.machine = self.host.open(self.store);
         }
         assert_eq!(&applied, self.machine.applied());
         Ok("same".into())

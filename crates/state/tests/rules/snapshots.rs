@@ -4,7 +4,7 @@ use proptest::prelude::*;
 use state::{
     apply::{Payload, StateMachine},
     command::{Batch, Command, Condition, Mode, Write, Writes},
-    ids::{Keyspace, ScopeId},
+    ids::{ScopeId, Store},
     kv::{Key, Page, PageStart, Value},
     snapshot::{Error, FRAME_BYTES},
 };
@@ -16,8 +16,8 @@ use crate::{
 };
 
 /// A machine with `keys` values of `value_bytes` each.
-fn filled(keyspace: Keyspace, keys: u32, value_bytes: usize) -> StateMachine<PlainEngine> {
-    let mut machine = PlainHost::new().open(keyspace);
+fn filled(store: Store, keys: u32, value_bytes: usize) -> StateMachine<PlainEngine> {
+    let mut machine = PlainHost::new().open(store);
     let put = |n: u32| {
         Write::put(
             Key::new(n.to_be_bytes(), 8).unwrap(),
@@ -44,7 +44,7 @@ fn install(machine: &mut StateMachine<PlainEngine>, bytes: &[u8], piece_bytes: u
 
 /// Installing fails, and leaves the machine as it was.
 fn refused(bytes: &[u8]) -> String {
-    let mut machine = filled(Keyspace::Values, 3, 5);
+    let mut machine = filled(Store::Values, 3, 5);
     let before = machine.applied().clone();
     let version = machine.shared().control_version();
     let error = install(&mut machine, bytes, 1_000).unwrap_err();
@@ -56,12 +56,12 @@ fn refused(bytes: &[u8]) -> String {
 
 #[test]
 fn a_large_state_arrives_in_bounded_frames() {
-    let source = filled(Keyspace::Values, 300, 10_000);
+    let source = filled(Store::Values, 300, 10_000);
     let frames = export(&source);
     assert!(frames.len() > 10);
     assert!(frames.iter().all(|frame| frame.len() < FRAME_BYTES + 11_000));
     for piece_bytes in [100, 4_096, 10_000_000] {
-        let mut target = filled(Keyspace::Values, 3, 5);
+        let mut target = filled(Store::Values, 3, 5);
         install(&mut target, &frames.concat(), piece_bytes).unwrap();
         assert_eq!(target.applied(), source.applied());
         assert_eq!(target.reader().recount().unwrap().state_hash, source.applied().state_hash);
@@ -71,8 +71,8 @@ fn a_large_state_arrives_in_bounded_frames() {
 
 #[test]
 fn an_empty_state_arrives_too() {
-    let source = PlainHost::new().open(Keyspace::Cache);
-    let mut target = filled(Keyspace::Cache, 3, 5);
+    let source = PlainHost::new().open(Store::Cache);
+    let mut target = filled(Store::Cache, 3, 5);
     install(&mut target, &export(&source).concat(), 7).unwrap();
     assert_eq!(target.applied(), source.applied());
     assert_eq!(target.reader().totals().unwrap().keys, 0);
@@ -80,11 +80,11 @@ fn an_empty_state_arrives_too() {
 
 #[test]
 fn an_export_shows_one_view_while_the_state_goes_on() {
-    let mut source = filled(Keyspace::Values, 300, 10_000);
+    let mut source = filled(Store::Values, 300, 10_000);
     let before = source.applied().clone();
     let mut frames = source.reader().export();
     let mut bytes = frames.next().unwrap().unwrap();
-    install(&mut source, &export(&filled(Keyspace::Values, 1, 1)).concat(), 100).unwrap();
+    install(&mut source, &export(&filled(Store::Values, 1, 1)).concat(), 100).unwrap();
     for frame in frames {
         bytes.extend(frame.unwrap());
     }
@@ -94,7 +94,7 @@ fn an_export_shows_one_view_while_the_state_goes_on() {
 
 #[test]
 fn frames_that_are_lost_doubled_or_swapped_are_noticed() {
-    let frames = export(&filled(Keyspace::Values, 300, 10_000));
+    let frames = export(&filled(Store::Values, 300, 10_000));
     let last = frames.len() - 1;
     for index in 0..=last {
         let mut lost = frames.clone();
@@ -113,15 +113,15 @@ fn frames_that_are_lost_doubled_or_swapped_are_noticed() {
 
 #[test]
 fn good_frames_of_different_states_are_no_snapshot() {
-    let ours = export(&filled(Keyspace::Values, 300, 10_000));
-    let others = export(&filled(Keyspace::Values, 300, 10_001));
+    let ours = export(&filled(Store::Values, 300, 10_000));
+    let others = export(&filled(Store::Values, 300, 10_001));
     assert_eq!(ours.len(), others.len());
     for index in 0..ours.len() - 1 {
         let mut mixed = ours.clone();
         mixed[index] = others[index].clone();
         assert!(refused(&mixed.concat()).contains("hash to"));
     }
-    let mut short = export(&filled(Keyspace::Values, 299, 10_000));
+    let mut short = export(&filled(Store::Values, 299, 10_000));
     *short.last_mut().unwrap() = ours.last().unwrap().clone();
     assert!(refused(&short.concat()).contains("trailer says otherwise"));
 }
@@ -129,15 +129,15 @@ fn good_frames_of_different_states_are_no_snapshot() {
 #[test]
 fn what_is_no_snapshot_of_this_store_is_refused() {
     assert!(refused(&[]).contains("empty"));
-    assert!(refused(&export(&filled(Keyspace::Cache, 3, 5)).concat()).contains("other store"));
+    assert!(refused(&export(&filled(Store::Cache, 3, 5)).concat()).contains("other store"));
     assert!(refused(&[0xff; 64]).contains("claims"));
 }
 
 #[test]
 fn a_source_that_fails_is_reported_as_such() {
-    let mut machine = filled(Keyspace::Values, 3, 5);
+    let mut machine = filled(Store::Values, 3, 5);
     let before = machine.applied().clone();
-    let frames = export(&filled(Keyspace::Values, 300, 10_000)).into_iter().take(4).map(Ok);
+    let frames = export(&filled(Store::Values, 300, 10_000)).into_iter().take(4).map(Ok);
     let broken = frames.chain([Err(std::io::Error::other("the peer is gone"))]);
     assert!(matches!(machine.install(broken), Err(Error::Source(_))));
     assert_eq!(machine.applied(), &before);
@@ -145,7 +145,7 @@ fn a_source_that_fails_is_reported_as_such() {
 
 #[test]
 fn a_page_is_the_same_however_far_it_reads_ahead() {
-    let mut machine = filled(Keyspace::Cache, 1_500, 1);
+    let mut machine = filled(Store::Cache, 1_500, 1);
     let page = |offset, limit| Page::new("", PageStart::Offset(offset), limit).unwrap();
     let reader = machine.reader();
     let numbers = |page: &Page| -> Vec<u32> {
@@ -161,7 +161,7 @@ fn a_page_is_the_same_however_far_it_reads_ahead() {
     // A page is read from one view, so concurrent changes do not affect it.
     let mut keys = reader.keys(ScopeId::ROOT, &page(0, 1_000));
     let first = keys.next().unwrap().unwrap();
-    install(&mut machine, &export(&filled(Keyspace::Cache, 1, 1)).concat(), 100).unwrap();
+    install(&mut machine, &export(&filled(Store::Cache, 1, 1)).concat(), 100).unwrap();
     assert_eq!(first.as_bytes(), 0_u32.to_be_bytes());
     assert_eq!(keys.count(), 999);
 }
@@ -171,7 +171,7 @@ proptest! {
 
     #[test]
     fn every_damaged_bit_and_every_cut_is_noticed(at in any::<prop::sample::Index>(), bit in 0..8_u8, cut in any::<bool>()) {
-        let mut bytes = export(&filled(Keyspace::Values, 20, 50)).concat();
+        let mut bytes = export(&filled(Store::Values, 20, 50)).concat();
         let at = at.index(bytes.len());
         if cut {
             bytes.truncate(at);

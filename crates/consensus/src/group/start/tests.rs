@@ -12,7 +12,7 @@ use openraft::{
 };
 use state::{
     apply::StateMachine,
-    ids::{Keyspace, Position},
+    ids::{Position, Store},
 };
 use storage::memory::MemoryEngine;
 
@@ -40,7 +40,7 @@ async fn waits(memberships: &[&[u64]], voted_for: Option<u64>) -> bool {
     }
     let entries = memberships.iter().zip(0..).map(|(voters, index)| membership(voters, index));
     log.append(entries.collect::<Vec<_>>(), IOFlushed::noop()).await.unwrap();
-    let machine = StateMachine::open(Arc::new(MemoryEngine::new()), Keyspace::Values).unwrap();
+    let machine = StateMachine::open(Arc::new(MemoryEngine::new()), Store::Values).unwrap();
     let group = Group::start(Options::for_tests(1), log, Solitary, machine, Arc::new(System::new())).await.unwrap();
     let waits = group.vote_hold().until().is_some();
     group.shutdown().await;

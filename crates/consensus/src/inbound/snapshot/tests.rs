@@ -8,7 +8,7 @@ use openraft::{async_runtime::watch::WatchReceiver as _, vote::leader_id_std::Le
 use state::{
     apply::StateMachine,
     command::{Command, Condition, Mode, Write, Writes},
-    ids::Keyspace,
+    ids::Store,
     kv::{Key, Value},
 };
 use storage::memory::MemoryEngine;
@@ -29,7 +29,7 @@ const WAIT_MAX: Duration = Duration::from_secs(30);
 
 async fn start(id: u64, spool: Option<PathBuf>) -> Member {
     let options = Options { spool, ..Options::for_tests(id) };
-    let machine = StateMachine::open(Arc::new(MemoryEngine::new()), Keyspace::Values).unwrap();
+    let machine = StateMachine::open(Arc::new(MemoryEngine::new()), Store::Values).unwrap();
     Group::start(options, MemoryLog::default(), Solitary, machine, Arc::new(System::new())).await.unwrap()
 }
 
