@@ -32,6 +32,7 @@ use openraft::{
 };
 use state::{apply::Shared, hash::StateHash, ids::ScopeId, query::Reader};
 use storage::Engine;
+use timing::{LAST_CHECKPOINT_MAX, PURGE_WAIT_MAX};
 use tokio::{sync::watch, task::AbortHandle, time::timeout};
 
 use self::fault::FirstFault;
@@ -56,12 +57,6 @@ use crate::{
     transport::{contact::Contact, snapshot_streams::SnapshotStreams, wire::GroupId},
     types::{LogId, MemberId, Peer, TypeConfig, Vote},
 };
-
-/// The time limit for the final checkpoint of a graceful shutdown.
-const LAST_CHECKPOINT_MAX: Duration = Duration::from_secs(1);
-
-/// How long a graceful shutdown waits for the log to be purged.
-const PURGE_WAIT_MAX: Duration = Duration::from_secs(2);
 
 /// A member's view of its group's Raft state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -6,14 +6,12 @@ use std::{
     time::Duration,
 };
 
+pub use timing::STALL_DELAY_MAX as DELAY_MAX;
+use timing::{REQUEST_TIME_MAX, STALL_DELAY_MAX};
 use tokio::time::{Instant, timeout_at};
 
-/// The longest time by which a deadline moves.
-pub const DELAY_MAX: Duration = Duration::from_secs(10);
 /// Applying counts as a stall once it has taken this long.
 const STALL_MIN: Duration = Duration::from_millis(50);
-/// The time that a delayed request has after the stall.
-const GRACE: Duration = Duration::from_millis(750);
 
 /// The last time that a member has kept writes waiting.
 #[derive(Clone, Default)]
@@ -46,7 +44,7 @@ impl Stall {
 
     /// The deadline as the stall has moved it so far.
     pub(crate) fn extend(&self, deadline: Instant) -> Instant {
-        self.state().end().map_or(deadline, |end| (end + GRACE).clamp(deadline, deadline + DELAY_MAX))
+        self.state().end().map_or(deadline, |end| (end + REQUEST_TIME_MAX).clamp(deadline, deadline + STALL_DELAY_MAX))
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -83,12 +81,12 @@ mod tests {
         };
         assert_eq!(waited().await, second);
         stall.begin();
-        assert_eq!(waited().await, second + DELAY_MAX);
+        assert_eq!(waited().await, second + STALL_DELAY_MAX);
         let end = async {
             sleep(3 * second).await;
             stall.end();
         };
-        assert_eq!(tokio::join!(waited(), end).0, 3 * second + GRACE);
+        assert_eq!(tokio::join!(waited(), end).0, 3 * second + REQUEST_TIME_MAX);
         assert_eq!(waited().await, second);
     }
 }

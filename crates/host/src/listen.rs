@@ -9,6 +9,7 @@
 use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 
 use socket2::{SockRef, TcpKeepalive};
+pub use timing::{FAREWELL_TIME_MAX, LINGER_TIME_MAX};
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
     net::{TcpListener, TcpStream},
@@ -26,10 +27,6 @@ use crate::tls::acceptor::Acceptor;
 mod plaintext;
 mod surplus;
 
-/// How long to keep reading from a closing connection, so that the client receives the last reply (see [`close`]).
-pub const LINGER_TIME_MAX: Duration = Duration::from_secs(2);
-/// At shutdown, how long an idle connection stays open for one more request.
-pub const FAREWELL_TIME_MAX: Duration = Duration::from_secs(1);
 /// The idle time before the first TCP keepalive probe, and the interval between probes.
 const KEEPALIVE_AFTER: Duration = Duration::from_secs(60);
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);

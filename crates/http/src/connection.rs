@@ -29,10 +29,11 @@ use futures_util::{
     future::{Abortable, FusedFuture},
     stream::pending,
 };
-use host::listen::{Connection, FAREWELL_TIME_MAX, LINGER_TIME_MAX, Protocol, Stream, close, told_to_stop};
+use host::listen::{Connection, Protocol, Stream, close, told_to_stop};
 use hyper::{body::Incoming, server::conn::http1, service::service_fn};
 use hyper_util::rt::TokioIo;
 use service::journal::WaitsFor;
+use timing::{FAREWELL_TIME_MAX, LINGER_TIME_MAX};
 use tokio::{
     io::AsyncWriteExt,
     sync::watch,

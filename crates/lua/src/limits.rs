@@ -11,11 +11,10 @@ use std::{
 };
 
 use mlua::Lua;
+use timing::LUA_TIME_MAX;
 
 use crate::{Bounds, Clock, Error};
 
-/// The time that one run of a script may spend in Lua.
-const TIME_MAX: Duration = Duration::from_millis(250);
 /// The maximum number of Lua instructions in one run.
 const INSTRUCTIONS_MAX: u64 = 50_000_000;
 /// The hook reads the clock after this many instructions. The number is small, because one instruction can copy or compare
@@ -171,7 +170,7 @@ impl Limits {
 impl Budget {
     fn new(Bounds { deadline, clock, .. }: Bounds) -> Self {
         let now = clock();
-        let until = deadline.min(now + TIME_MAX);
+        let until = deadline.min(now + LUA_TIME_MAX);
         Self {
             clock,
             now,

@@ -1,23 +1,12 @@
-//! The node's timeouts and intervals. Short timeouts speed up failover. Long ones keep a busy machine from being taken
-//! for dead.
+//! The node's timeouts and intervals. Those that depend on limits of other crates come from the crate `timing`.
 
 use std::time::Duration;
 
-/// The interval between a Raft leader's heartbeats.
-pub(crate) const HEARTBEAT: Duration = Duration::from_millis(50);
-/// The minimum time without a heartbeat before an election. The maximum is twice this, which is also the length of the
-/// Raft leader's lease.
-pub(crate) const ELECTION_TIMEOUT: Duration = Duration::from_millis(175);
-/// The Raft leader's lease plus a margin for clock drift.
-pub(crate) const RAFT_LEASE_AND_MARGIN: Duration = Duration::from_millis(2 * 175 + 50);
-/// How long a node may serve clients, counted from the moment it sent its lease renewal.
-pub(crate) const NODE_LEASE: Duration = Duration::from_secs(3);
-/// The margin for clock drift that the leader adds to each lease it grants.
-pub(crate) const NODE_LEASE_MARGIN: Duration = Duration::from_millis(150);
-/// The interval between a node's lease renewals.
-pub(crate) const RENEWAL_INTERVAL: Duration = Duration::from_millis(250);
-/// The timeout of a lease renewal, and of other short requests to a peer.
-pub(crate) const RENEWAL_WAIT_MAX: Duration = Duration::from_secs(1);
+pub(crate) use timing::{
+    ELECTION_TIMEOUT, HAND_OVER_WAIT_MAX, HEARTBEAT, NODE_LEASE, NODE_LEASE_MARGIN, RAFT_LEASE_AND_MARGIN,
+    RENEWAL_INTERVAL, RENEWAL_WAIT_MAX,
+};
+
 /// The timeout for asking a voter for its state hash.
 pub(crate) const HASH_WAIT_MAX: Duration = Duration::from_millis(300);
 /// How long a node's report that it suspects the cache group stays valid.
@@ -37,8 +26,6 @@ pub(crate) const BAN_WAIT_MAX: Duration = Duration::from_secs(2);
 pub(crate) const CACHE_WAIT_MAX: Duration = Duration::from_secs(5);
 /// The timeout of one read, proposal or peer request of a background task.
 pub(crate) const STEP_WAIT_MAX: Duration = Duration::from_secs(5);
-/// The timeout of a leadership transfer.
-pub(crate) const HAND_OVER_WAIT_MAX: Duration = Duration::from_secs(2);
 /// A cache leader that has lost contact with the `values` group transfers its leadership. If it is elected again within
 /// this time, it stays the leader.
 pub(crate) const HAND_OVER_PAUSE: Duration = Duration::from_secs(10);

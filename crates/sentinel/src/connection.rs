@@ -9,9 +9,10 @@ use std::{
     sync::{Arc, Mutex, PoisonError, Weak},
 };
 
-use host::listen::{Connection, LINGER_TIME_MAX, Stream, close, told_to_stop};
+use host::listen::{Connection, Stream, close, told_to_stop};
 use resp::request::{Bounds, Next, Parser};
 use service::{Class, admission::addresses::Client};
+use timing::LINGER_TIME_MAX;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     task::yield_now,

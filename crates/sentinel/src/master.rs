@@ -5,10 +5,9 @@ use std::{collections::BTreeMap, time::Duration};
 use peer::message::Presence;
 use service::findings::OpenPorts;
 use state::ids::NodeId;
+use timing::DOWN_AFTER;
 use tokio::time::Instant;
 
-/// A node that has not answered for this long is down, and a leader without a quorum for this long leads no more.
-pub(crate) const DOWN_AFTER: Duration = Duration::from_millis(1_500);
 /// The master is another node than the leader once the leader has been the worse choice for this long. When the whole Cache fails,
 /// the nodes' reports differ for less.
 const CACHE_LACK_MIN: Duration = Duration::from_secs(1);

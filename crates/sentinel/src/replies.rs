@@ -3,13 +3,9 @@
 use commands::{Args, Error};
 use resp::{REDIS_VERSION, reply::Writer};
 use state::ids::NodeId;
+use timing::DOWN_AFTER;
 
-use crate::{
-    Sentinel,
-    master::{DOWN_AFTER, Node},
-    roster::View,
-    table::Query,
-};
+use crate::{Sentinel, master::Node, roster::View, table::Query};
 
 /// The host and the port of an advertised address.
 pub(crate) fn split(address: &Option<String>) -> (&str, u16) {

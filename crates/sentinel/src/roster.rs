@@ -17,18 +17,17 @@ use service::{
     findings::{Findings, OpenPorts},
 };
 use state::ids::{NodeId, Store};
+use timing::{DOWN_AFTER, REQUEST_TIME_MAX};
 use tokio::time::{Instant, sleep};
 
 use crate::{
-    master::{DOWN_AFTER, Node, choose, pass_over},
+    master::{Node, choose, pass_over},
     probe::{self, Port},
 };
 
 /// The pause between two questions to a node, and the time that it has for its answer.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 const ANSWER_TIME_MAX: Duration = Duration::from_millis(500);
-/// How long a question about the master waits for an election. Some clients give up after a second.
-const ELECTION_WAIT_MAX: Duration = Duration::from_millis(750);
 
 /// The cluster at one moment.
 pub(crate) struct View {
@@ -182,7 +181,7 @@ impl Roster {
 
     /// The cluster once its leader has answered. A client asks just after its master has died, and so waits for the next one.
     pub(crate) async fn confirmed_view(&self) -> View {
-        let deadline = Instant::now() + ELECTION_WAIT_MAX;
+        let deadline = Instant::now() + REQUEST_TIME_MAX;
         // A read can also fail while the leader lives, so the view decides.
         drop(self.service.reader(Store::Values, Consistency::Linearizable, deadline).await);
         self.view()

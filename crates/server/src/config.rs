@@ -218,7 +218,7 @@ settings! {
     /// The time limit for a TLS handshake.
     tls_handshake_timeout_ms: u64 = 10_000;
     /// At a shutdown, requests in flight have this long to finish.
-    shutdown_timeout_ms: u64 = 10_000;
+    shutdown_timeout_ms: u64 = timing::SHUTDOWN_TIMEOUT_DEFAULT.as_millis() as u64;
     /// At a shutdown, /readyz fails for this long while the node still serves, so that load balancers switch to other
     /// nodes.
     drain_ms: u64 = 0;

@@ -1,19 +1,15 @@
 //! Finds a store's leader, for work that runs there instead of on the node that received it.
 
-use std::time::Duration;
-
 use consensus::{Group, WriteHold};
 use state::{
     applied::FEATURE_LEVEL_COLLECTIONS,
     ids::{ScopeId, Store},
 };
 use storage::Engine;
+use timing::LEADER_SILENCE_MAX;
 use tokio::time::Instant;
 
 use super::Service;
-
-/// A leader that has been silent for this long gets no requests. They would end with an unknown outcome.
-const SILENCE_MAX: Duration = Duration::from_millis(300);
 
 impl Service {
     /// Whether this node considers itself the store's leader. That is no proof that it still leads.
@@ -35,7 +31,7 @@ impl Service {
 
     fn address_of_leader<E: Engine>(&self, group: &Group<E>) -> Option<String> {
         let (leader, peer) = group.other_leader()?;
-        let is_responsive = group.staleness().is_some_and(|silence| silence < SILENCE_MAX);
+        let is_responsive = group.staleness().is_some_and(|silence| silence < LEADER_SILENCE_MAX);
         is_responsive.then(|| self.peer_service().peers().address_of(leader.node, &peer.address))
     }
 

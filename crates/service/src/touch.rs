@@ -13,17 +13,10 @@ use std::{
 };
 
 use state::ids::Store;
+use timing::{OUTAGE_TIME_MAX, QUORUM_AGE_MAX, TOUCH_AGE_MAX};
 use tokio::time::Instant;
 
 use super::{Error, Service};
-
-/// How long waiting clients outlast an outage of their node or store.
-pub const OUTAGE_TIME_MAX: Duration = Duration::from_secs(5);
-/// A member that was last in touch this long ago is in an outage. An idle follower checks only once a second, and may
-/// then have to wait for an election.
-const TOUCH_AGE_MAX: Duration = Duration::from_secs(3);
-/// Several heartbeats, and less than a command's deadline.
-const QUORUM_AGE_MAX: Duration = Duration::from_millis(250);
 
 const STORES: [(Store, &str); 2] = [(Store::Values, "Value Store"), (Store::Cache, "Cache")];
 

@@ -21,6 +21,7 @@ use openraft::{
     raft::{AppendEntriesRequest, VoteRequest, VoteResponse},
 };
 use storage::Engine;
+use timing::REQUEST_AGE_MAX;
 use tokio::time::{Instant, sleep};
 
 use crate::{
@@ -32,8 +33,6 @@ use crate::{
     types::{MemberId, Peer, TypeConfig, is_quorum},
 };
 
-/// A member that has sent no request for this long does not reach the leader.
-const REQUEST_AGE_MAX: Duration = Duration::from_millis(2_500);
 /// A voter that has not answered a heartbeat for this long is down, or cut off.
 const CONTACT_AGE_MAX: Duration = Duration::from_secs(1);
 /// How often the leader checks, and how many checks in a row must fail. The first requests for a new leader, or for one

@@ -8,6 +8,7 @@ use openraft::{
 };
 use state::{ids::ScopeId, query::Reader};
 use storage::Engine;
+use timing::LEADER_WAIT_MAX;
 use tokio::time::{Instant, timeout_at};
 
 use super::Group;
@@ -19,8 +20,6 @@ use crate::{
     types::{TypeConfig, position},
 };
 
-/// How long a read waits for a leader to be elected.
-const LEADER_WAIT_MAX: Duration = Duration::from_secs(2);
 /// If a follower knows of a quorum within this time, its group has a working leader, and its reads time out only
 /// because it lags.
 const QUORUM_AGE_MAX: Duration = Duration::from_secs(1);

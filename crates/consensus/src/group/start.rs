@@ -11,6 +11,7 @@ use std::{marker::PhantomData, sync::Arc, time::Duration};
 use openraft::{Config, Raft, SnapshotPolicy, storage::RaftLogStorage};
 use state::apply::StateMachine;
 use storage::Engine;
+use timing::LEASE_MARGIN;
 use tokio::{sync::watch, time::Instant};
 
 use super::{
@@ -47,9 +48,6 @@ use crate::{
     transport::{contact::Contact, peer_client::PeerClient, snapshot_streams::SnapshotStreams, wire::Wire},
     types::TypeConfig,
 };
-
-/// The safety margin that is added to a lease to allow for clock drift between members.
-const LEASE_MARGIN: Duration = Duration::from_millis(50);
 
 /// The clients for calls and streams to the other members, with the [`Wire`] type erased.
 pub(super) struct PeerClients {

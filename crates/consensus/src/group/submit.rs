@@ -16,6 +16,7 @@ use state::{
     outcome::{Fault, Outcome},
 };
 use storage::Engine;
+use timing::LEADER_WAIT_MAX;
 use tokio::time::{Instant, timeout_at};
 
 use super::Group;
@@ -32,8 +33,6 @@ use crate::{
     types::{MemberId, Peer},
 };
 
-/// How long a command waits for a leader to be known.
-const LEADER_WAIT_MAX: Duration = Duration::from_secs(2);
 /// How long a forwarded command waits for a hold. The other commands of its message, of any scope, wait as long.
 const FORWARDED_HOLD_MAX: Duration = Duration::from_millis(10);
 

@@ -18,6 +18,7 @@ use openraft::{
     async_runtime::watch::WatchReceiver as _, metrics::RaftServerMetrics, type_config::alias::WatchReceiverOf,
 };
 use state::{command::Command, outcome::Outcome};
+use timing::{PROPOSAL_WAY_BACK, STALL_DELAY_MAX};
 use tokio::{
     sync::{Semaphore, mpsc},
     time::Instant,
@@ -47,8 +48,6 @@ const SMALL_IN_FLIGHT_MAX: usize = 16;
 const LARGE_IN_FLIGHT_MAX: usize = 8;
 /// The capacity of each forwarding queue, in commands.
 const QUEUED_COMMANDS_MAX: usize = 16_384;
-/// The time allowed for the leader's response to travel back, in addition to the commands' own timeout.
-const WAY_BACK: Duration = Duration::from_millis(200);
 
 /// Forwards commands to the current leader.
 pub(crate) struct Forwarder {
@@ -143,7 +142,7 @@ impl Sender {
         if answers.is_empty() {
             return;
         }
-        let results = self.ask(forwarded, wait_max + WAY_BACK).await;
+        let results = self.ask(forwarded, wait_max + PROPOSAL_WAY_BACK).await;
         for (answer, result) in answers.into_iter().zip(results) {
             // Sending fails only if the caller has stopped waiting.
             drop(answer.send(result));
@@ -155,7 +154,7 @@ impl Sender {
         let expected = forwarded.commands.len();
         let unknown = || std::iter::repeat_with(|| Err(Error::OutcomeUnknown.into())).take(expected).collect();
         let question = Question::Propose(forwarded);
-        let answer = self.peers.ask(self.leader, &self.peer, &question, wait_max + stall::DELAY_MAX);
+        let answer = self.peers.ask(self.leader, &self.peer, &question, wait_max + STALL_DELAY_MAX);
         let answer = tokio::select! {
             answer = stall::within(Instant::now() + wait_max, |at| self.stall.extend(at), answer) => answer,
             () = deposed(&mut self.metrics, self.leader) => None,
@@ -177,13 +176,13 @@ impl Sender {
     }
 }
 
-/// Returns `WAY_BACK` after this member learns that another member has replaced `leader`. The delay lets a response
+/// Returns `PROPOSAL_WAY_BACK` after this member learns that another member has replaced `leader`. The delay lets a response
 /// that is already in transit arrive.
 async fn deposed(metrics: &mut Metrics, leader: MemberId) {
     loop {
         let current = metrics.borrow_watched().current_leader;
         if current.is_some_and(|current| current != leader) {
-            return tokio::time::sleep(WAY_BACK).await;
+            return tokio::time::sleep(PROPOSAL_WAY_BACK).await;
         }
         if metrics.changed().await.is_err() {
             // The group has stopped, but the leader's response may still arrive.

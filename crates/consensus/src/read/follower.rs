@@ -5,6 +5,7 @@ use std::{sync::Arc, time::Duration};
 use openraft::{Raft, async_runtime::watch::WatchReceiver as _, metrics::WaitError};
 use state::ids::{Position, ScopeId};
 use storage::Engine;
+use timing::FOLLOWER_IDLE_MAX;
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot},
     time::timeout,
@@ -27,9 +28,6 @@ use crate::{
 
 /// The timeout for a read index request to the leader.
 const INDEX_WAIT_MAX: Duration = Duration::from_secs(1);
-/// A follower asks the leader at least this often, even without a read. The requests show the leader that the follower
-/// reaches it, and the responses show the follower that it is up to date.
-const IDLE_MAX: Duration = Duration::from_millis(1_100);
 /// How long a read waits for a member with a full disk to apply the read index. A member that keeps up with its leader
 /// needs less.
 const FULL_DISK_WAIT_MAX: Duration = Duration::from_millis(100);
@@ -95,7 +93,7 @@ impl<E: Engine> Follower<E> {
         loop {
             let permit = answers.clone().acquire_owned().await.expect("the semaphore is never closed");
             let mut reads = Vec::new();
-            if timeout(IDLE_MAX, arriving.recv_many(&mut reads, usize::MAX)).await == Ok(0) {
+            if timeout(FOLLOWER_IDLE_MAX, arriving.recv_many(&mut reads, usize::MAX)).await == Ok(0) {
                 return;
             }
             // A read that arrives from now on may begin after the leader has responded, so it must wait for the next

@@ -2,9 +2,10 @@
 
 use std::io;
 
+use timing::LINGER_TIME_MAX;
 use tokio::{io::AsyncWriteExt, net::TcpStream, time::timeout};
 
-use super::{LINGER_TIME_MAX, close};
+use super::close;
 
 /// The response to an HTTP client. Its body ends when the connection is closed.
 ///

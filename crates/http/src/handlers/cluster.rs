@@ -14,6 +14,7 @@ use consensus::{Member, Members, types::MemberId};
 use futures_util::future::join_all;
 use peer::message::{Ask, Change, GroupStatus, Status, Told};
 use state::ids::NodeId;
+use timing::MEMBERSHIP_WAIT_MAX;
 use tokio::time::Instant;
 
 use crate::{
@@ -30,8 +31,6 @@ mod turned_away;
 
 /// How long to wait for each node's status.
 const STATUS_WAIT_MAX: Duration = Duration::from_secs(1);
-/// The timeout of a membership change. It exceeds a node lease, since a removal waits for the lease to expire.
-const CHANGE_WAIT_MAX: Duration = Duration::from_secs(12);
 
 /// `GET /admin/cluster/status`.
 pub(crate) async fn status(call: KnownCall<'_>) -> Result<Response, Error> {
@@ -202,7 +201,7 @@ async fn change(mut call: KnownCall<'_>, change: Change) -> Result<Response, Err
     }
     call.renew_caller()?;
     let service = &call.call.app.service;
-    let deadline = Instant::now() + CHANGE_WAIT_MAX;
+    let deadline = Instant::now() + MEMBERSHIP_WAIT_MAX;
     while Instant::now() < deadline {
         let wait = deadline.saturating_duration_since(Instant::now());
         match service.peer_service().ask_leader(Ask::Change(change.clone()), wait).await {

@@ -32,13 +32,12 @@ use futures_util::{
 use peer::Peers;
 use state::ids::NodeId;
 use storage::disk::DiskEngine;
+use timing::DETOUR_AFTER;
 use tokio::time::{Instant, sleep};
 
 use super::Cache;
 use crate::timing::RENEWAL_WAIT_MAX;
 
-/// A member takes detours once its group's last quorum is this old. An ordinary election takes less.
-const QUORUM_AGE_MAX: Duration = Duration::from_millis(800);
 /// How long detours continue after the quorum is back, and how long a stream keeps one. A membership change takes less.
 const DETOUR_TIME: Duration = Duration::from_secs(5);
 /// The timeout of the probe before a stream. It leaves time to open the stream within the sender's own timeout.
@@ -99,7 +98,7 @@ impl Relay {
     fn takes_detours(&self) -> bool {
         let quorum_age = self.cache.upgrade().and_then(|cache| cache.load().as_ref()?.group.quorum_age());
         let (mut until, now) = (self.detours_until.lock().unwrap_or_else(PoisonError::into_inner), Instant::now());
-        if quorum_age.is_some_and(|age| age > QUORUM_AGE_MAX) {
+        if quorum_age.is_some_and(|age| age > DETOUR_AFTER) {
             *until = now + DETOUR_TIME;
         }
         now < *until

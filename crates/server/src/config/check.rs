@@ -73,7 +73,8 @@ impl Config {
     fn check_times(&self) -> Result<(), Fault> {
         check_range("checkpoint_interval_ms", self.checkpoint_interval_ms, 100, 86_400_000)?;
         check_range("drain_ms", self.drain_ms, 0, 600_000)?;
-        check_range("cache_reset_after_ms", self.cache_reset_after_ms, 1_000, 600_000)?;
+        let reset_after_ms_min = timing::CACHE_RESET_AFTER_MIN.as_millis() as u64;
+        check_range("cache_reset_after_ms", self.cache_reset_after_ms, reset_after_ms_min, 600_000)?;
         for (name, value) in [
             ("header_timeout_ms", self.header_timeout_ms),
             ("idle_timeout_ms", self.idle_timeout_ms),

@@ -6,6 +6,7 @@ use anyhow::{Context, bail, ensure};
 use consensus::env::{Env, System};
 use host::files;
 use node::data_dir::restore_target::CONFIG_FILE;
+use timing::STOP_TIME_MAX;
 use tokio::{
     signal::unix::{SignalKind, signal},
     time::{Instant, MissedTickBehavior, interval, sleep, timeout},
@@ -28,8 +29,6 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// For this long after SIGUSR1, nodes that exit are restarted too. After `kill -9 PID; kill -USR1 …`, the signal may
 /// arrive before the exit is visible.
 const RESTART_WINDOW: Duration = Duration::from_secs(2);
-/// How long a node may take to stop. This exceeds the default `shutdown_timeout_ms`.
-const STOP_TIME_MAX: Duration = Duration::from_secs(20);
 /// How long to wait for a node to exit whose previous supervisor was killed.
 const LEFTOVER_TIME_MAX: Duration = Duration::from_secs(20);
 /// How long to wait for the last log lines of a node that has exited.
