@@ -43,6 +43,9 @@ pub struct LimitsPatch {
     /// The most connections on each node. 0 removes the limit.
     #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
     pub connections: Option<i64>,
+    /// How long a Redis command waits through a failover or a slow commit, up to 30,000 milliseconds. 0 removes the patience.
+    #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
+    pub patience_ms: Option<i64>,
 }
 
 /// Changes an API key's limits.
@@ -75,6 +78,9 @@ pub struct MaxLimits {
     /// The most connections on each node. Absent if there is no limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub connections: Option<u64>,
+    /// How long a Redis command waits through a failover or a slow commit, in milliseconds. Absent without patience.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub patience_ms: Option<u64>,
 }
 
 answer! {
@@ -162,6 +168,6 @@ impl MaxLimits {
     /// The limits of an API key.
     #[must_use]
     pub fn new(numbers: response::MaxLimits, cache_when_full: CacheWhenFull) -> Self {
-        Self { numbers, cache_when_full: Some(cache_when_full), connections: None }
+        Self { numbers, cache_when_full: Some(cache_when_full), connections: None, patience_ms: None }
     }
 }

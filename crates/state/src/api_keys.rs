@@ -76,6 +76,9 @@ pub struct Entity {
     pub cache_when_full: WhenFull,
     /// The most connections on each node, those of aliases included.
     pub connections_max: Option<u64>,
+    /// How long its Redis commands wait through a failover or a slow commit; 0 for no patience, and at most
+    /// [`crate::bounds::PATIENCE_MS_MAX`].
+    pub patience_ms: u32,
     /// When the API key expires, in milliseconds since the Unix epoch.
     pub expires_at_unix_ms: Option<u64>,
     /// When the API key was created, in milliseconds of the group's time. That time starts at the Unix time of the
@@ -132,6 +135,7 @@ impl Caller {
                 limits: Limits::default(), // unused: the root key has no limits
                 cache_when_full: WhenFull::default(),
                 connections_max: None,
+                patience_ms: 0,
                 expires_at_unix_ms: None,
                 created_at_unix_ms: 0,
                 aliases: Vec::new(),

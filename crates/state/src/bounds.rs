@@ -6,6 +6,8 @@ pub const VALUE_BYTES_MAX_DEFAULT: usize = 1_048_576;
 pub const VALUE_BYTES_MAX_LIMIT: usize = 16 * 1_048_576;
 /// The most aliases of one entity key.
 pub const ALIASES_MAX: usize = 16;
+/// The longest patience of an entity key.
+pub const PATIENCE_MS_MAX: u32 = timing::PATIENCE_MAX.as_millis() as u32;
 /// The most operators of a cluster.
 pub const OPERATORS_MAX: usize = 256;
 /// The most prefixes in an API key's rights, for reading and for writing each.
@@ -65,7 +67,7 @@ pub const MEMBERS_MAX_LEAST: u64 = 100_000;
 /// A scope's collections cannot grow while its unreaped bytes exceed both its quota and this.
 pub const UNREAPED_BYTES_MAX_LEAST: u64 = 64 * 1_048_576;
 /// How long an idempotency record is kept.
-pub const REQUEST_KEPT_MS: u64 = 600_000;
+pub const REQUEST_KEPT_MS: u64 = timing::RECEIPT_KEPT.as_millis() as u64;
 /// An idempotency record is dropped early once its scope's revision has grown by more than this.
 pub const REQUEST_KEPT_WRITES: u64 = 1_000_000;
 /// The most bytes of replies that a scope's receipts keep in one store. Changing it requires a new feature level.

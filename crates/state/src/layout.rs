@@ -38,9 +38,10 @@
 //! | `26` | entity key's id, log index (8 bytes, big-endian) | empty; this cluster has taken the tenant over by that move |
 //! | `27` | scope, log index (8 bytes, big-endian), request's id (16 bytes) | the replies of a [`Receipt`](crate::command::Receipt) |
 //! | `28` | scope | [`KeptReplies`] |
-//! | `29` | entity key's id | [`ConnectionLimit`], if it has one |
+//! | `29` | entity key's id | the [`Limit`] on its connections, if it has one |
 //! | `2a` | entity key's id | [`Relay`](crate::moves::Relay), at the source of a move |
 //! | `2b` | entity key's id | [`AdmittedRelay`], at the target of a move |
+//! | `2c` | entity key's id | the [`Limit`] that is its patience in milliseconds, if it has one |
 //!
 //! Ids, scopes and hashes are raw bytes of fixed length, so that no key of one tenant can look like another's. The
 //! value of a record is a version byte, then postcard. [`encode_value_into`] describes the encoding of a client's value.
@@ -101,6 +102,7 @@ const TAG_KEPT_REPLIES: u8 = 0x28;
 const TAG_CONNECTION_LIMIT: u8 = 0x29;
 const TAG_RELAY: u8 = 0x2a;
 const TAG_ADMITTED_RELAY: u8 = 0x2b;
+const TAG_PATIENCE: u8 = 0x2c;
 
 /// A tag and an id.
 pub(crate) type IdKey = [u8; 17];
@@ -390,9 +392,14 @@ pub(crate) fn cache_policy_key(id: ApiKeyId) -> IdKey {
     id_key(TAG_CACHE_POLICY, id.0.as_bytes())
 }
 
-/// The key of an entity's [`ConnectionLimit`].
+/// The key of the [`Limit`] on an entity's connections.
 pub(crate) fn connection_limit_key(id: ApiKeyId) -> IdKey {
     id_key(TAG_CONNECTION_LIMIT, id.0.as_bytes())
+}
+
+/// The key of the [`Limit`] that is an entity's patience.
+pub(crate) fn patience_key(id: ApiKeyId) -> IdKey {
+    id_key(TAG_PATIENCE, id.0.as_bytes())
 }
 
 /// The key of an entity's [`Relay`](crate::moves::Relay).

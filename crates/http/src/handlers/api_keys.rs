@@ -13,7 +13,7 @@ use service::{
 };
 use state::{
     api_keys::{Entity, LimitsPatch, WhenFull},
-    bounds,
+    bounds::{self, PATIENCE_MS_MAX},
     command::{Admin, KeyRef},
     ids::ApiKeyId,
     moves::Residence,
@@ -130,11 +130,16 @@ pub(crate) async fn admin_limits_set(mut call: KnownCall<'_>) -> Result<Response
         Some(CacheWhenFull::Evict) => Some(WhenFull::Evict),
         Some(_) => return Err(Error::invalid("Field `limits.cache_when_full` must be refuse or evict")),
     };
+    let connections = limit("connections", limits.connections)?;
     // The oldest command that has all given limits also works during an upgrade.
-    let admin = match (when_full, limit("connections", limits.connections)?) {
-        (None, None) => Admin::SetLimits(which, patch),
-        (Some(when_full), None) => Admin::SetCachePolicy(which, patch, when_full),
-        (_, Some(connections)) => Admin::SetConnections(which, patch, when_full, connections),
+    let admin = match (when_full, connections, limits.patience_ms.map(u32::try_from)) {
+        (None, None, None) => Admin::SetLimits(which, patch),
+        (Some(when_full), None, None) => Admin::SetCachePolicy(which, patch, when_full),
+        (_, Some(connections), None) => Admin::SetConnections(which, patch, when_full, connections),
+        (.., Some(Ok(ms @ ..=PATIENCE_MS_MAX))) => Admin::SetPatience(which, patch, when_full, connections, ms),
+        (.., Some(_)) => {
+            return Err(Error::invalid(format!("Field `limits.patience_ms` must be 0 to {PATIENCE_MS_MAX}")));
+        }
     };
     call.administer(admin).await?;
     Ok(Response::new(Body::empty()))
@@ -263,6 +268,7 @@ pub(crate) fn max_limits(entity: &Entity) -> MaxLimits {
     };
     let mut max_limits = MaxLimits::new(numbers, when_full);
     max_limits.connections = entity.connections_max;
+    max_limits.patience_ms = Some(entity.patience_ms.into()).filter(|ms| *ms > 0);
     max_limits
 }
 

@@ -9,7 +9,7 @@ use api::{
     write::{KEYS_MAX, TTL_MS_MAX},
 };
 use serde_json::{Map, Value, json};
-use state::bounds::{KEY_NAME_BYTES_MAX, PAGE_KEYS_MAX};
+use state::bounds::{KEY_NAME_BYTES_MAX, PAGE_KEYS_MAX, PATIENCE_MS_MAX};
 
 /// Standard base64, with its padding.
 pub(super) const BASE64: &str = "^([A-Za-z0-9+/]{4})*([A-Za-z0-9+/][AQgw]==|[A-Za-z0-9+/]{2}[AEIMQUYcgkosw048]=)?$";
@@ -135,6 +135,7 @@ fn range(body: &str, field: &str) -> Value {
         ("LimitsPatch", "bytes_on_disk" | "bytes_in_memory" | "rate_per_second_data_limit" | "connections") => {
             json!({"minimum": 0})
         }
+        ("LimitsPatch", "patience_ms") => json!({"minimum": 0, "maximum": PATIENCE_MS_MAX}),
         _ if field.ends_with("_base64") => json!({"contentEncoding": "base64", "pattern": BASE64}),
         _ => Value::Null,
     }

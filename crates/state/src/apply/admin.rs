@@ -44,19 +44,13 @@ pub(super) fn apply<T: Transaction>(
             create_key(rows, *id, &entity, Account { limits: Some(*limits), ..Account::default() })
         }
         Admin::DeleteKey(key) => delete_key(rows, key),
-        Admin::SetLimits(key, patch) => set_limits(rows, key, *patch),
-        Admin::SetCachePolicy(key, patch, when_full) => {
-            set_cache_policy(rows, find_entity(rows, key)?.0, *when_full)?;
-            set_limits(rows, key, *patch)
+        Admin::SetLimits(key, patch) => set_limits(rows, key, *patch, None, None, None),
+        Admin::SetCachePolicy(key, patch, when_full) => set_limits(rows, key, *patch, Some(*when_full), None, None),
+        Admin::SetConnections(key, patch, when_full, max) => {
+            set_limits(rows, key, *patch, *when_full, Some(*max), None)
         }
-        Admin::SetConnections(key, patch, when_full, connections) => {
-            let (id, _) = find_entity(rows, key)?;
-            when_full.map_or(Ok(()), |when_full| set_cache_policy(rows, id, when_full))?;
-            match connections {
-                0 => rows.discard(&layout::connection_limit_key(id))?,
-                _ => rows.store(&layout::connection_limit_key(id), &layout::ConnectionLimit(*connections))?,
-            }
-            set_limits(rows, key, *patch)
+        Admin::SetPatience(key, patch, when_full, max, ms) => {
+            set_limits(rows, key, *patch, *when_full, *max, Some(*ms))
         }
         Admin::CreateAlias { owner, id, hash } => create_alias(rows, *owner, *id, *hash),
         Admin::DeleteAlias { owner, alias } => delete_alias(rows, *owner, alias),
@@ -164,6 +158,7 @@ pub(super) fn forget_identity<T: Transaction>(rows: &mut Rows<T>, id: ApiKeyId) 
     rows.discard(&layout::entity_key(id))?;
     rows.discard(&layout::cache_policy_key(id))?;
     rows.discard(&layout::connection_limit_key(id))?;
+    rows.discard(&layout::patience_key(id))?;
     rows.discard(&layout::rights_key(id))?;
     Ok(forget_former_secret(rows, id)?)
 }
@@ -237,8 +232,26 @@ fn set_rights<T: Transaction>(rows: &mut Rows<T>, id: ApiKeyId, rights: &Rights)
     Ok(Done::Accepted)
 }
 
-fn set_limits<T: Transaction>(rows: &mut Rows<T>, key: &KeyRef, patch: LimitsPatch) -> Result<Done, Abort> {
-    let (_, entity) = find_entity(rows, key)?;
+/// Changes the limits that are given.
+fn set_limits<T: Transaction>(
+    rows: &mut Rows<T>,
+    key: &KeyRef,
+    patch: LimitsPatch,
+    when_full: Option<WhenFull>,
+    connections: Option<u64>,
+    patience_ms: Option<u32>,
+) -> Result<Done, Abort> {
+    let (id, entity) = find_entity(rows, key)?;
+    when_full.map_or(Ok(()), |when_full| set_cache_policy(rows, id, when_full))?;
+    let optional =
+        [(layout::connection_limit_key(id), connections), (layout::patience_key(id), patience_ms.map(u64::from))];
+    for (row_key, limit) in optional {
+        match limit {
+            None => {}
+            Some(0) => rows.discard(&row_key)?,
+            Some(limit) => rows.store(&row_key, &layout::Limit(limit))?,
+        }
+    }
     let mut opened = account_of(rows, entity.scope)?;
     opened.account.limits = opened.account.limits.map(|limits| patch.apply(limits));
     opened.store(rows)?;

@@ -6,7 +6,7 @@ use super::Once;
 use crate::{
     api_keys::{Limits, LimitsPatch, Operator, Seed, WhenFull},
     applied::{
-        FEATURE_LEVEL_ACCESS, FEATURE_LEVEL_COLLECTIONS, FEATURE_LEVEL_FIRST, FEATURE_LEVEL_ONCE,
+        FEATURE_LEVEL_ACCESS, FEATURE_LEVEL_COLLECTIONS, FEATURE_LEVEL_EIGHTH, FEATURE_LEVEL_FIRST, FEATURE_LEVEL_ONCE,
         FEATURE_LEVEL_RECEIPTS,
     },
     ids::{ApiKeyHash, ApiKeyId, ScopeId},
@@ -110,6 +110,8 @@ pub enum Admin {
     },
     /// As [`Admin::SetCachePolicy`], whose policy is optional here, and sets the most connections on each node. 0 means no limit.
     SetConnections(KeyRef, LimitsPatch, Option<WhenFull>, u64),
+    /// As [`Admin::SetConnections`], whose limit is optional here, and sets the patience in milliseconds. 0 means none.
+    SetPatience(KeyRef, LimitsPatch, Option<WhenFull>, Option<u64>, u32),
 }
 
 /// A change that issues a secret, with the idempotency key of its request. Needs [`FEATURE_LEVEL_COLLECTIONS`].
@@ -140,6 +142,7 @@ impl Admin {
             | Self::DeleteOperator(_) => FEATURE_LEVEL_ACCESS,
             Self::SetExpiry(..) | Self::GrantNamedAlias { .. } => FEATURE_LEVEL_COLLECTIONS,
             Self::SetConnections(..) => FEATURE_LEVEL_RECEIPTS,
+            Self::SetPatience(..) => FEATURE_LEVEL_EIGHTH,
         }
     }
 
@@ -157,6 +160,7 @@ impl Admin {
             | Self::DeleteAlias { .. }
             | Self::SetCachePolicy(..)
             | Self::SetConnections(..)
+            | Self::SetPatience(..)
             | Self::RotateKey { .. }
             | Self::SetExpiry(..) => 0,
         }

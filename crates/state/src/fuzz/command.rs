@@ -167,6 +167,8 @@ fn seeds() -> Vec<Vec<u8>> {
             Command::Admin(Admin::CreateAlias { owner: entity, id: alias, hash: ApiKeyHash([5; 32]) }),
             Command::Writes(data(scope, alias, &writes[..1])),
             Command::Admin(Admin::SetLimits(KeyRef::Id(entity), LimitsPatch::default())),
+            Command::Admin(Admin::SetConnections(KeyRef::Id(entity), LimitsPatch::default(), None, 9)),
+            Command::Admin(Admin::SetPatience(KeyRef::Id(entity), LimitsPatch::default(), None, Some(0), 5_000)),
             Command::Admin(Admin::DeleteAlias { owner: entity, alias: KeyRef::Hash(ApiKeyHash([5; 32])) }),
         ],
         vec![

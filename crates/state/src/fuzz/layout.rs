@@ -41,6 +41,7 @@ fn check(input: &[u8]) {
     record::<RequestList>(input);
     record::<RequestCursor>(input);
     record::<CachePolicy>(input);
+    record::<layout::Limit>(input);
     record::<crate::moves::Relay>(input);
 }
 
@@ -114,6 +115,7 @@ fn seeds() -> Vec<Vec<u8>> {
         layout::encode(&RequestList { at_ms: 9, revision: 10, ids: vec![RequestId([11; 16])] }),
         layout::encode(&RequestCursor { index: 8 }),
         layout::encode(&CachePolicy { when_full: WhenFull::Evict }),
+        layout::encode(&layout::Limit(5_000)),
         layout::encode(&RegistryState::default()),
         layout::encode_value(StoredValue {
             revision: 9,

@@ -54,9 +54,9 @@ pub(crate) struct AdminRecord {
     pub(crate) seed: Seed,
 }
 
-/// The most connections of an entity key and its aliases on each node.
+/// A limit that an entity key need not have. It is never 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct ConnectionLimit(pub(crate) u64);
+pub(crate) struct Limit(pub(crate) u64);
 
 /// The hash of the token of the relay that may pass an entity's connections on to this cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -250,8 +250,8 @@ impl Record for RequestCursor {
 impl Record for CachePolicy {
     const WHAT: &'static str = "what an API key wants of the Cache";
 }
-impl Record for ConnectionLimit {
-    const WHAT: &'static str = "an API key's limit on connections";
+impl Record for Limit {
+    const WHAT: &'static str = "a limit of an API key";
 }
 impl Record for crate::moves::Relay {
     const WHAT: &'static str = "the relay of a tenant";

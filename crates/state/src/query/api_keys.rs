@@ -139,7 +139,8 @@ impl<V: View> Reader<V> {
         let policy: Option<CachePolicy> = self.load(&layout::cache_policy_key(id))?;
         let cache_when_full = policy.map(|policy| policy.when_full).unwrap_or_default();
         let rights = self.rights(id)?;
-        let connections_max = self.load(&layout::connection_limit_key(id))?.map(|layout::ConnectionLimit(max)| max);
+        let connections_max = self.load(&layout::connection_limit_key(id))?.map(|layout::Limit(max)| max);
+        let patience_ms = self.load(&layout::patience_key(id))?.map_or(0, |layout::Limit(ms)| ms as u32);
         Ok(Entity {
             id,
             scope,
@@ -147,6 +148,7 @@ impl<V: View> Reader<V> {
             limits,
             cache_when_full,
             connections_max,
+            patience_ms,
             expires_at_unix_ms,
             created_at_unix_ms,
             aliases,

@@ -370,10 +370,14 @@ impl<H: Host> Runner<H> {
                     bytes_in_memory: number("memory")?,
                     rate_per_second_data_limit: number("rate")?,
                 };
-                match args.take_key("when-full") {
-                    None => Admin::SetLimits(key_ref(first), patch),
-                    Some("evict") => Admin::SetCachePolicy(key_ref(first), patch, WhenFull::Evict),
-                    Some(_) => Admin::SetCachePolicy(key_ref(first), patch, WhenFull::Refuse),
+                let connections = number("connections")?;
+                let when_full = args.take_key("when-full");
+                let when_full = when_full.map(|word| if word == "evict" { WhenFull::Evict } else { WhenFull::Refuse });
+                match (when_full, connections, args.take_key("patience").map(str::parse).transpose()?) {
+                    (None, None, None) => Admin::SetLimits(key_ref(first), patch),
+                    (Some(when_full), None, None) => Admin::SetCachePolicy(key_ref(first), patch, when_full),
+                    (_, Some(max), None) => Admin::SetConnections(key_ref(first), patch, when_full, max),
+                    (.., Some(ms)) => Admin::SetPatience(key_ref(first), patch, when_full, connections, ms),
                 }
             }
             "create-alias" => {

@@ -56,7 +56,7 @@ fn show_answer(WriteOutcome { revision, sum, .. }: WriteOutcome) -> String {
 pub(crate) fn show_entity(entity: &Entity) -> String {
     let aliases: Vec<String> = entity.aliases.iter().map(|alias| name_of(alias.0)).collect();
     format!(
-        "{} scope={} name={} {:?} expires={:?} created={} aliases={aliases:?}{}",
+        "{} scope={} name={} {:?} expires={:?} created={} aliases={aliases:?}{}{}{}",
         name_of(entity.id.0),
         name_of(entity.scope.0),
         entity.name,
@@ -64,6 +64,8 @@ pub(crate) fn show_entity(entity: &Entity) -> String {
         entity.expires_at_unix_ms,
         entity.created_at_unix_ms,
         if entity.cache_when_full == WhenFull::Evict { " evicts" } else { "" },
+        entity.connections_max.map(|max| format!(" connections={max}")).unwrap_or_default(),
+        if entity.patience_ms > 0 { format!(" patience={}", entity.patience_ms) } else { String::new() },
     )
 }
 
