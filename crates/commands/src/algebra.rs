@@ -6,10 +6,11 @@ use resp::reply::Sink;
 use state::collection::{Kind, Member, Score, cursor};
 
 use crate::{
-    arguments::{Args, bounded, choice, double, integer, is},
+    arguments::{Args, bounded, choice, double, integer},
     collection::Collection,
     error::{Abort, Done, Error},
     members::{Shape, reply_members},
+    options::Options,
     transaction::Transaction,
 };
 
@@ -23,7 +24,7 @@ pub struct Op<'a> {
     kind: Kind,
     inputs: Args<'a>,
     /// Redis reports invalid options only if the inputs have the right types.
-    options: Result<Options<'a>, Error>,
+    options: Result<Settings<'a>, Error>,
 }
 
 /// What becomes of the result.
@@ -44,7 +45,7 @@ pub(crate) enum Operation {
 }
 
 #[derive(Clone)]
-struct Options<'a> {
+struct Settings<'a> {
     output: Output<'a>,
     /// The factors of the inputs' scores. Empty if all are 1.
     weights: Vec<f64>,
@@ -68,41 +69,38 @@ impl Input<'_> {
     }
 }
 
-/// `SUNION`, `SINTER` and `SDIFF`.
+/// `<SUNION | SINTER | SDIFF> key [key ...]`
 pub(crate) fn of_sets(args: Args<'_>, operation: Operation) -> Result<Op<'_>, Error> {
-    Ok(Op {
-        operation,
-        kind: Kind::Set,
-        inputs: &args[1..],
-        options: Options::parse(&[], None, Output::Reply(Shape::Set)),
-    })
+    let options = Settings::parse(&[], None, Output::Reply(Shape::Set));
+    Ok(Op { operation, kind: Kind::Set, inputs: &args[1..], options })
 }
 
-/// `SUNIONSTORE`, `SINTERSTORE` and `SDIFFSTORE`.
+/// `<SUNIONSTORE | SINTERSTORE | SDIFFSTORE> destination key [key ...]`
 pub(crate) fn store_sets<'a>(args: Args<'a>, operation: Operation, name: &'static str) -> Result<Op<'a>, Error> {
-    Ok(Op { options: Options::parse(&[], None, Output::Store(args[1], name)), ..of_sets(&args[1..], operation)? })
+    Ok(Op { options: Settings::parse(&[], None, Output::Store(args[1], name)), ..of_sets(&args[1..], operation)? })
 }
 
-/// `SINTERCARD`
+/// `SINTERCARD numkeys key [key ...] [LIMIT limit]`
 pub(crate) fn count_sets(args: Args<'_>) -> Result<Op<'_>, Error> {
     let count = bounded(args[1], 1..=i64::MAX, "numkeys should be greater than 0")? as usize;
     let (inputs, options) =
         args[2..].split_at_checked(count).ok_or(Error::text("Number of keys can't be greater than number of args"))?;
-    let options = Ok(Options::parse(options, None, Output::Count(u64::MAX))?);
+    let options = Ok(Settings::parse(options, None, Output::Count(u64::MAX))?);
     Ok(Op { operation: Operation::Intersection, kind: Kind::Set, inputs, options })
 }
 
-/// `ZUNION`, `ZINTER` and `ZDIFF`.
+/// `<ZUNION | ZINTER> numkeys key [key ...] [WEIGHTS weight [weight ...]] [AGGREGATE <SUM | MIN | MAX>] [WITHSCORES]`
+/// and `ZDIFF numkeys key [key ...] [WITHSCORES]`
 pub(crate) fn of_sorted_sets<'a>(args: Args<'a>, operation: Operation, name: &str) -> Result<Op<'a>, Error> {
     sorted(&args[1..], operation, name, Output::Reply(Shape::Names))
 }
 
-/// `ZUNIONSTORE`, `ZINTERSTORE` and `ZDIFFSTORE`.
+/// `<ZUNIONSTORE | ZINTERSTORE | ZDIFFSTORE> destination numkeys ...`, as [`of_sorted_sets`] without `WITHSCORES`
 pub(crate) fn store_sorted_sets<'a>(args: Args<'a>, operation: Operation, name: &'static str) -> Result<Op<'a>, Error> {
     sorted(&args[2..], operation, name, Output::Store(args[1], name))
 }
 
-/// `ZINTERCARD`
+/// `ZINTERCARD numkeys key [key ...] [LIMIT limit]`
 pub(crate) fn count_sorted_sets(args: Args<'_>) -> Result<Op<'_>, Error> {
     sorted(&args[1..], Operation::Intersection, "zintercard", Output::Count(u64::MAX))
 }
@@ -113,38 +111,32 @@ fn sorted<'a>(args: Args<'a>, operation: Operation, name: &str, output: Output<'
     let count = count.ok_or_else(|| Error::invalid(format!("at least 1 input key is needed for '{name}' command")))?;
     let (inputs, options) = args[1..].split_at_checked(count).ok_or(Error::SYNTAX)?;
     let weights = (operation != Operation::Difference && !matches!(output, Output::Count(_))).then_some(count);
-    Ok(Op { operation, kind: Kind::SortedSet, inputs, options: Options::parse(options, weights, output) })
+    Ok(Op { operation, kind: Kind::SortedSet, inputs, options: Settings::parse(options, weights, output) })
 }
 
-impl<'a> Options<'a> {
+impl<'a> Settings<'a> {
     /// `weights` is the number of inputs, if their scores are combined.
-    fn parse(mut args: Args<'_>, weights: Option<usize>, output: Output<'a>) -> Result<Self, Error> {
-        let mut options = Self { output, weights: Vec::new(), aggregate: sum };
-        while let [option, rest @ ..] = args {
-            args = match (rest, weights, output) {
-                (_, Some(count), _) if is(option, "WEIGHTS") && rest.len() >= count => {
-                    let weights = rest[..count].iter().map(|weight| double(weight)).collect::<Option<_>>();
-                    options.weights = weights.ok_or(Error::text("weight value is not a float"))?;
-                    &rest[count..]
+    fn parse(args: Args<'_>, weights: Option<usize>, output: Output<'a>) -> Result<Self, Error> {
+        let (mut settings, mut options) = (Self { output, weights: Vec::new(), aggregate: sum }, Options::new(args));
+        while options.advance() {
+            match (options.name(), weights, output) {
+                (b"WEIGHTS", Some(count), _) => {
+                    let weights = options.values(count)?.iter().map(|weight| double(weight)).collect::<Option<_>>();
+                    settings.weights = weights.ok_or(Error::text("weight value is not a float"))?;
                 }
-                ([name, rest @ ..], Some(_), _) if is(option, "AGGREGATE") => {
+                (b"AGGREGATE", Some(_), _) => {
                     let named = [("SUM", sum as Aggregate), ("MIN", f64::min), ("MAX", f64::max)];
-                    options.aggregate = choice(name, named).ok_or(Error::SYNTAX)?;
-                    rest
+                    settings.aggregate = choice(options.value()?, named).ok_or(Error::SYNTAX)?;
                 }
-                (_, _, Output::Reply(_)) if is(option, "WITHSCORES") => {
-                    options.output = Output::Reply(Shape::Pairs);
-                    rest
-                }
-                ([limit, rest @ ..], _, Output::Count(_)) if is(option, "LIMIT") => {
-                    let limit = bounded(limit, 0..=i64::MAX, "LIMIT can't be negative")?.cast_unsigned();
-                    options.output = Output::Count(if limit == 0 { u64::MAX } else { limit });
-                    rest
+                (b"WITHSCORES", _, Output::Reply(_)) => settings.output = Output::Reply(Shape::Pairs),
+                (b"LIMIT", _, Output::Count(_)) => {
+                    let limit = bounded(options.value()?, 0..=i64::MAX, "LIMIT can't be negative")?.cast_unsigned();
+                    settings.output = Output::Count(if limit == 0 { u64::MAX } else { limit });
                 }
                 _ => return Err(Error::SYNTAX),
-            };
+            }
         }
-        Ok(options)
+        Ok(settings)
     }
 }
 
@@ -158,7 +150,7 @@ impl Op<'_> {
             }
             inputs.push(Input { collection, weight: 1.0 });
         }
-        let Options { output, weights, aggregate } = self.options.clone()?;
+        let Settings { output, weights, aggregate } = self.options.clone()?;
         inputs.iter_mut().zip(weights).for_each(|(input, weight)| input.weight = weight);
         if self.operation != Operation::Difference {
             // Redis adds the scores in this order too, which matters for rounding.

@@ -48,13 +48,14 @@ pub(crate) enum Take<'a> {
 }
 
 impl<'a> BlockingPop<'a> {
+    /// `<BLPOP | BRPOP | BZPOPMIN | BZPOPMAX> key [key ...] timeout`, or a [`Move`] and its timeout
     pub(crate) fn parse(args: Args<'a>, take: Take<'a>) -> Result<Self, Error> {
         let last = args.len() - 1;
         let keys = &args[1..if matches!(take, Take::Move(_)) { 2 } else { last }];
         Self { keys, timeout: None, take }.waiting(seconds(args[last])?)
     }
 
-    /// `LMPOP` and `ZMPOP`. `args` begins with the number of keys.
+    /// `numkeys key [key ...] side [COUNT count]`, after `LMPOP` with `LEFT` or `RIGHT`, or `ZMPOP` with `MIN` or `MAX`
     pub(crate) fn several(args: Args<'a>, kind: Kind) -> Result<Self, Error> {
         let keys = bounded(args[0], 1..=i64::MAX, "numkeys should be greater than 0")? as usize;
         let Some((keys, [side, options @ ..])) = args[1..].split_at_checked(keys) else { return Err(Error::SYNTAX) };
@@ -71,7 +72,7 @@ impl<'a> BlockingPop<'a> {
         if rest.is_empty() { Ok(Self { keys, timeout: None, take }) } else { Err(Error::SYNTAX) }
     }
 
-    /// `BLMPOP` and `BZMPOP`.
+    /// `<BLMPOP | BZMPOP> timeout numkeys key [key ...] side [COUNT count]`
     pub(crate) fn await_several(args: Args<'a>, kind: Kind) -> Result<Self, Error> {
         Self::several(&args[2..], kind)?.waiting(seconds(args[1])?)
     }

@@ -7,6 +7,7 @@ use crate::{
     channels::{Kind, Topic},
     error::{Error, ErrorKind},
     inspect::Inspect,
+    options::Options,
 };
 
 /// The maximum length of a connection's name and of a library's name or version, in bytes.
@@ -93,12 +94,13 @@ pub struct Hello<'a> {
     pub name: Option<&'a str>,
 }
 
-/// `AUTH`
+/// `AUTH [username] key`
 pub(crate) fn auth(args: Args<'_>) -> Control<'_> {
     Control::Auth(if let [_, key] | [_, _, key] = args { Ok(key) } else { Err(Error::SYNTAX) })
 }
 
 impl<'a> Hello<'a> {
+    /// `HELLO [version [AUTH username key] [SETNAME name]]`
     pub(crate) fn parse(args: Args<'a>) -> Result<Self, Error> {
         let Some(version) = args.get(1) else { return Ok(Self::default()) };
         let version = match integer(version) {
@@ -107,59 +109,50 @@ impl<'a> Hello<'a> {
             Ok(_) => return Err(Error::new(ErrorKind::NoProtocol, "unsupported protocol version")),
             Err(_) => return Err(Error::text("Protocol version is not an integer or out of range")),
         };
-        let (mut hello, mut options) = (Self { version: Some(version), ..Self::default() }, &args[2..]);
-        while let [option, rest @ ..] = options {
-            options = match rest {
-                [_user, key, rest @ ..] if is(option, "AUTH") => {
-                    hello.key = Some(key);
-                    rest
-                }
-                [name, rest @ ..] if is(option, "SETNAME") => {
-                    hello.name = Some(plain_text(name, "Client names")?);
-                    rest
-                }
+        let (mut hello, mut options) = (Self { version: Some(version), ..Self::default() }, Options::new(&args[2..]));
+        while options.advance() {
+            match options.name() {
+                b"AUTH" if options.has(2) => hello.key = Some(options.values(2)?[1]),
+                b"SETNAME" if options.has(1) => hello.name = Some(plain_text(options.value()?, "Client names")?),
                 _ => {
-                    let option = String::from_utf8_lossy(option);
+                    let option = String::from_utf8_lossy(options.given);
                     return Err(Error::invalid(format!("Syntax error in HELLO option '{option}'")));
                 }
-            };
+            }
         }
         Ok(hello)
     }
 }
 
-/// `CLIENT TRACKING`
+/// `CLIENT TRACKING <ON | OFF> [OPTIN | OPTOUT]`
 pub(crate) fn tracking(args: Args<'_>) -> Result<Control<'_>, Error> {
-    let mut tracking = Tracking::All;
-    for option in &args[3..] {
-        match choice(option, [("OPTIN", Tracking::OptIn), ("OPTOUT", Tracking::OptOut)]) {
-            Some(chosen) if tracking == Tracking::All || tracking == chosen => tracking = chosen,
-            Some(_) => return Err(Error::text("You can't use both OPTIN and OPTOUT")),
-            None => {
-                let name = ["BCAST", "PREFIX", "REDIRECT", "NOLOOP"]
-                    .into_iter()
-                    .find(|name| is(option, name))
-                    .ok_or(Error::SYNTAX)?;
-                return Err(Error::invalid(format!(
-                    "CLIENT TRACKING does not support {name}: use RESP3, plain or with OPTIN or OPTOUT"
-                )));
+    let (mut tracking, mut options) = (Tracking::All, Options::new(&args[3..]));
+    while options.advance() {
+        tracking = match options.name() {
+            b"OPTIN" if tracking != Tracking::OptOut => Tracking::OptIn,
+            b"OPTOUT" if tracking != Tracking::OptIn => Tracking::OptOut,
+            b"OPTIN" | b"OPTOUT" => return Err(Error::text("You can't use both OPTIN and OPTOUT")),
+            name @ (b"BCAST" | b"PREFIX" | b"REDIRECT" | b"NOLOOP") => {
+                let (name, hint) = (name.escape_ascii(), "use RESP3, plain or with OPTIN or OPTOUT");
+                return Err(Error::invalid(format!("CLIENT TRACKING does not support {name}: {hint}")));
             }
-        }
+            _ => return Err(Error::SYNTAX),
+        };
     }
     choice(args[2], [("ON", Some(tracking)), ("OFF", None)]).map(Control::Track).ok_or(Error::SYNTAX)
 }
 
-/// `CLIENT CACHING`
+/// `CLIENT CACHING <YES | NO>`
 pub(crate) fn caching(args: Args<'_>) -> Control<'_> {
     Control::Caching(choice(args[2], [("YES", true), ("NO", false)]))
 }
 
-/// `CLIENT SETNAME`
+/// `CLIENT SETNAME name`
 pub(crate) fn set_name(args: Args<'_>) -> Result<Local<'_>, Error> {
     plain_text(args[2], "Client names").map(Local::SetName)
 }
 
-/// `CLIENT SETINFO`
+/// `CLIENT SETINFO <LIB-NAME name | LIB-VER version>`
 pub(crate) fn set_info(args: Args<'_>) -> Result<Local<'_>, Error> {
     match args[2] {
         option if is(option, "LIB-NAME") => plain_text(args[3], "LIB-NAME").map(Local::SetLibraryName),
@@ -168,13 +161,13 @@ pub(crate) fn set_info(args: Args<'_>) -> Result<Local<'_>, Error> {
     }
 }
 
-/// `SCRIPT FLUSH`
+/// `SCRIPT FLUSH [ASYNC | SYNC]`
 pub(crate) fn flush_scripts(args: Args<'_>) -> Result<Local<'_>, Error> {
     let error = Error::text("SCRIPT FLUSH only support SYNC|ASYNC option");
     is_flush_mode(&args[2..]).then_some(Local::FlushScripts).ok_or(error)
 }
 
-/// `PUBSUB CHANNELS`
+/// `PUBSUB CHANNELS [pattern]`
 pub(crate) fn channels(args: Args<'_>) -> Result<Local<'_>, Error> {
     if args.len() > 3 {
         return Err(Error::subcommand(args));

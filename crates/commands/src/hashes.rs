@@ -22,13 +22,13 @@ pub enum Op<'a> {
     AddFraction(&'a [u8], Decimal),
 }
 
-/// `HSET` and `HMSET`.
+/// `<HSET | HMSET> key field value [field value ...]`
 pub(crate) fn set<'a>(args: Args<'a>, name: &str, answer: Answer) -> Result<Op<'a>, Error> {
     let (pairs, []) = args[2..].as_chunks() else { return Err(Error::arity(name)) };
     Ok(Op::Set(pairs, answer))
 }
 
-/// `HINCRBYFLOAT`
+/// `HINCRBYFLOAT key field increment`
 pub(crate) fn add_fraction(args: Args<'_>) -> Result<Op<'_>, Error> {
     match Decimal::parse(args[3]).ok_or(Error::NOT_A_FLOAT)? {
         Decimal::Double(delta) if delta.is_infinite() => Err(Error::text("value is NaN or Infinity")),

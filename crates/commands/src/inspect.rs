@@ -3,6 +3,7 @@
 use crate::{
     arguments::{Args, bounded, choice, integer, is},
     error::Error,
+    options::Options,
 };
 
 /// A command on the tenant's slow log or connections.
@@ -55,23 +56,24 @@ pub struct Filter<'a> {
 }
 
 impl<'a> Filter<'a> {
-    /// Parses the arguments after the subcommand.
+    /// Parses what follows `CLIENT LIST` or `CLIENT KILL`: `[ID id [id ...]] [TYPE type] [ADDR address] [NAME name]
+    /// [LIB-NAME name] [MAXAGE s] [IDLE s] [USER default] [SKIPME <YES | NO>]`
     ///
     /// # Errors
     /// If a condition is malformed or not supported.
-    pub fn parse(mut args: Args<'a>) -> Result<Self, Error> {
-        let mut filter = Self::default();
+    pub fn parse(args: Args<'a>) -> Result<Self, Error> {
+        const UNKNOWN: &str =
+            "syntax error. The filters are ID, TYPE, ADDR, NAME, LIB-NAME, MAXAGE, IDLE, USER and SKIPME";
+        const ANSWERS: [(&str, bool); 2] = [("YES", true), ("NO", false)];
+        let (mut filter, mut options) = (Self::default(), Options::new(args));
         let positive = |text, error| integer(text).and(bounded(text, 1..=i64::MAX, error)).map(i64::unsigned_abs);
-        while let [option, value, rest @ ..] = args {
-            args = rest;
-            match &option[..option.len().min(16)].to_ascii_uppercase()[..] {
+        while options.advance() {
+            let value = options.value()?;
+            match options.name() {
                 b"ID" => {
-                    let more;
-                    (more, args) = rest.split_at(rest.iter().take_while(|id| integer(id).is_ok()).count());
-                    for id in [value].into_iter().chain(more) {
-                        filter
-                            .ids
-                            .push(bounded(id, 1..=i64::MAX, "client-id should be greater than 0")?.unsigned_abs());
+                    let more = options.rest.iter().take_while(|id| integer(id).is_ok()).count();
+                    for id in [value].iter().chain(options.values(more)?) {
+                        filter.ids.push(bounded(id, 1..=i64::MAX, "client-id should be greater than 0")? as u64);
                     }
                 }
                 b"TYPE" => filter.kind = Some(client_type(value)?),
@@ -80,20 +82,14 @@ impl<'a> Filter<'a> {
                 b"LIB-NAME" => filter.library = Some(value),
                 b"MAXAGE" => filter.age_min_s = positive(value, "maxage should be greater than 0")?,
                 b"IDLE" => filter.idle_min_s = positive(value, "idle should be greater than 0")?,
-                b"SKIPME" => {
-                    filter.skips_caller = Some(choice(value, [("YES", true), ("NO", false)]).ok_or(Error::SYNTAX)?)
-                }
-                b"USER" if *value == b"default" => {}
+                b"SKIPME" => filter.skips_caller = Some(choice(value, ANSWERS).ok_or(Error::SYNTAX)?),
+                b"USER" if value == b"default" => {}
                 b"USER" => return Err(Error::invalid(format!("No such user '{}'", quoted(value)))),
-                _ => {
-                    return Err(Error::text(
-                        "syntax error. The filters are ID, TYPE, ADDR, NAME, LIB-NAME, MAXAGE, IDLE, USER and SKIPME",
-                    ));
-                }
+                _ => return Err(Error::text(UNKNOWN)),
             }
         }
         filter.ids.sort_unstable();
-        if args.is_empty() { Ok(filter) } else { Err(Error::SYNTAX) }
+        Ok(filter)
     }
 }
 
@@ -108,7 +104,7 @@ fn quoted(argument: &[u8]) -> std::borrow::Cow<'_, str> {
     String::from_utf8_lossy(&argument[..argument.len().min(128)])
 }
 
-/// `SLOWLOG GET`
+/// `SLOWLOG GET [count]`
 pub(crate) fn slow_log(args: Args<'_>) -> Result<Inspect<'_>, Error> {
     let count = match args {
         [_, _] => 10,
@@ -118,7 +114,7 @@ pub(crate) fn slow_log(args: Args<'_>) -> Result<Inspect<'_>, Error> {
     Ok(Inspect::SlowLog(count.try_into().unwrap_or(usize::MAX)))
 }
 
-/// `CLIENT KILL`
+/// `CLIENT KILL <address | filter [filter ...]>`
 pub(crate) fn kill(args: Args<'_>) -> Inspect<'_> {
     if let [_, _, address] = args { Inspect::KillAt(address) } else { Inspect::Kill(&args[2..]) }
 }

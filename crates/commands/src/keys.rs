@@ -13,6 +13,7 @@ use crate::{
     arguments::{Args, database, integer, is},
     collection::Collection,
     error::{Abort, Done, Error},
+    options::Options,
     time::Unit,
     transaction::{Entry, Transaction},
 };
@@ -56,7 +57,7 @@ pub enum Op<'a> {
 
 type Parsed<'a> = Result<Op<'a>, Error>;
 
-/// `MEMORY USAGE`
+/// `MEMORY USAGE key [SAMPLES count]`
 pub(crate) fn memory_usage(args: Args<'_>) -> Parsed<'_> {
     match &args[3..] {
         [] => Ok(Op::MemoryUsage(args[2])),
@@ -65,22 +66,20 @@ pub(crate) fn memory_usage(args: Args<'_>) -> Parsed<'_> {
     }
 }
 
-/// `COPY`
+/// `COPY source destination [DB database] [REPLACE]`
 pub(crate) fn copy(args: Args<'_>) -> Parsed<'_> {
-    let (mut target, mut replaces, mut options) = (None, false, args[3..].iter());
-    while let Some(option) = options.next() {
-        if is(option, "REPLACE") {
-            replaces = true;
-        } else if is(option, "DB") {
-            target = Some(database(options.next().ok_or(Error::SYNTAX)?)?);
-        } else {
-            return Err(Error::SYNTAX);
+    let (mut target, mut replaces, mut options) = (None, false, Options::new(&args[3..]));
+    while options.advance() {
+        match options.name() {
+            b"REPLACE" => replaces = true,
+            b"DB" => target = Some(database(options.value()?)?),
+            _ => return Err(Error::SYNTAX),
         }
     }
     Ok(Op::Copy { from: args[1], to: args[2], target, replaces })
 }
 
-/// `MSET` and `MSETNX`.
+/// `<MSET | MSETNX> key value [key value ...]`
 pub(crate) fn set_many(args: Args<'_>, if_absent: bool) -> Parsed<'_> {
     match args[1..].as_chunks() {
         (pairs, []) => Ok(Op::SetMany { pairs, if_absent }),

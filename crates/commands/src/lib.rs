@@ -12,6 +12,7 @@
 //! A command that lacks something, such as a view, ends with an [`Abort`], and its caller runs it again. So a command
 //! changes state only through its transaction. All else that it needs from its node is in the trait [`Host`].
 //!
+//! A parser has its syntax above it, and reads options with the cursor in `options.rs`.
 //! To add a command, give the `Op` of its type's module a variant, a parser and an arm in `run`, and add a row to the
 //! table. To add a type, write such a module, and add its variants to `command.rs`.
 
@@ -51,6 +52,7 @@ mod keys;
 mod lists;
 mod members;
 pub mod notifications;
+mod options;
 mod portion;
 pub mod script;
 mod seen;

@@ -5,10 +5,11 @@ use state::{collection::Kind::List, kv::Key};
 
 pub(crate) use self::elements::End;
 use crate::{
-    arguments::{Args, bounded, choice, integer, is, pop_count},
+    arguments::{Args, bounded, choice, integer, pop_count},
     collection::{Collection, index_range},
     error::{Abort, Done, Error},
     members::{Shape, collect, reply_members, write_members},
+    options::Options,
     transaction::Transaction,
 };
 
@@ -57,38 +58,35 @@ pub struct Position<'a> {
 
 type Parsed<'a> = Result<Op<'a>, Error>;
 
-/// `LPUSH` and `RPUSH`, which create the list, and `LPUSHX` and `RPUSHX`.
+/// `<LPUSH | RPUSH | LPUSHX | RPUSHX> key element [element ...]`. The first two create the list.
 pub(crate) fn push(args: Args<'_>, end: End, creates: bool) -> Parsed<'_> {
     Ok(Op::Push { end, elements: &args[2..], creates })
 }
 
-/// `LPOP` and `RPOP`.
+/// `<LPOP | RPOP> key [count]`
 pub(crate) fn pop<'a>(args: Args<'a>, end: End, name: &str) -> Parsed<'a> {
     Ok(Op::Pop(end, pop_count(&args[2..], || Error::arity(name))?))
 }
 
-/// `LINSERT`
+/// `LINSERT key <BEFORE | AFTER> pivot element`
 pub(crate) fn insert(args: Args<'_>) -> Parsed<'_> {
     let is_after = choice(args[2], [("AFTER", true), ("BEFORE", false)]).ok_or(Error::SYNTAX)?;
     Ok(Op::Insert { pivot: args[3], element: args[4], is_after })
 }
 
-/// `LPOS`
+/// `LPOS key element [RANK rank] [COUNT count] [MAXLEN length]`
 pub(crate) fn position(args: Args<'_>) -> Parsed<'_> {
     const RANK_ZERO: &str = "RANK can't be zero: use 1 to start from the first match, 2 from the second ... or use \
         negative to start from the end of the list";
     let mut position = Position { element: args[2], rank: 1, count: None, examined_max: 0 };
-    for option in args[3..].chunks(2) {
-        match option {
-            [name, value] if is(name, "RANK") => {
-                position.rank = Some(integer(value)?).filter(|rank| *rank != 0).ok_or(Error::text(RANK_ZERO))?;
-            }
-            [name, value] if is(name, "COUNT") => {
-                position.count = Some(bounded(value, 0..=i64::MAX, "COUNT can't be negative")?);
-            }
-            [name, value] if is(name, "MAXLEN") => {
-                position.examined_max = bounded(value, 0..=i64::MAX, "MAXLEN can't be negative")?;
-            }
+    let mut options = Options::new(&args[3..]);
+    while options.advance() {
+        let value = options.value()?;
+        match options.name() {
+            b"RANK" if integer(value)? == 0 => return Err(Error::text(RANK_ZERO)),
+            b"RANK" => position.rank = integer(value)?,
+            b"COUNT" => position.count = Some(bounded(value, 0..=i64::MAX, "COUNT can't be negative")?),
+            b"MAXLEN" => position.examined_max = bounded(value, 0..=i64::MAX, "MAXLEN can't be negative")?,
             _ => return Err(Error::SYNTAX),
         }
     }
@@ -159,13 +157,13 @@ impl Op<'_> {
 }
 
 impl<'a> Move<'a> {
-    /// The move of `LMOVE` and `BLMOVE`.
+    /// `LMOVE source destination <LEFT | RIGHT> <LEFT | RIGHT>`, and the same part of `BLMOVE`
     pub(crate) fn parse(args: Args<'a>) -> Result<Self, Error> {
         let end = |name| choice(name, [("LEFT", End::Left), ("RIGHT", End::Right)]).ok_or(Error::SYNTAX);
         Ok(Self { from_end: end(args[3])?, to: args[2], to_end: end(args[4])? })
     }
 
-    /// The move of `RPOPLPUSH` and `BRPOPLPUSH`.
+    /// `RPOPLPUSH source destination`, and the same part of `BRPOPLPUSH`
     pub(crate) fn right_to_left(args: Args<'a>) -> Self {
         Self { from_end: End::Right, to: args[2], to_end: End::Left }
     }

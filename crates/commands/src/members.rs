@@ -11,6 +11,7 @@ use crate::{
     arguments::{Args, integer, is},
     collection::Collection,
     error::{Abort, Done, Error},
+    options::Options,
     transaction::Transaction,
 };
 
@@ -46,15 +47,15 @@ pub struct ScanOptions<'a> {
 }
 
 impl<'a> ScanOptions<'a> {
-    pub(crate) fn parse(options: Args<'a>) -> Result<Self, Error> {
-        let mut scan = Self { pattern: b"*", count: COUNT_DEFAULT, type_name: None };
-        for option in options.chunks(2) {
-            match option {
-                [name, pattern] if is(name, "MATCH") => scan.pattern = pattern,
-                [name, type_name] if is(name, "TYPE") => scan.type_name = Some(type_name),
-                [name, count] if is(name, "COUNT") => {
-                    scan.count = integer(count)?.try_into().ok().filter(|count| *count > 0).ok_or(Error::SYNTAX)?;
-                }
+    pub(crate) fn parse(args: Args<'a>) -> Result<Self, Error> {
+        let (mut scan, mut options) =
+            (Self { pattern: b"*", count: COUNT_DEFAULT, type_name: None }, Options::new(args));
+        while options.advance() {
+            let value = options.value()?;
+            match options.name() {
+                b"MATCH" => scan.pattern = value,
+                b"TYPE" => scan.type_name = Some(value),
+                b"COUNT" if let count @ 1.. = integer(value)? => scan.count = count as usize,
                 _ => return Err(Error::SYNTAX),
             }
         }
@@ -68,13 +69,13 @@ pub(crate) fn cursor(text: &[u8]) -> Result<u64, Error> {
     text.iter().try_fold(0, digit).ok_or(Error::text("invalid cursor"))
 }
 
-/// `HSCAN`, `SSCAN` and `ZSCAN`.
+/// `<HSCAN | SSCAN | ZSCAN> key cursor [MATCH pattern] [COUNT count]`
 pub(crate) fn scan(args: Args<'_>) -> Result<Op<'_>, Error> {
     let options = ScanOptions::parse(&args[3..]);
     Ok(Op::Scan(cursor(args[2])?, options.and_then(|it| it.type_name.is_none().then_some(it).ok_or(Error::SYNTAX))))
 }
 
-/// `HRANDFIELD`, `SRANDMEMBER` and `ZRANDMEMBER`. `with_values` is the option that asks for values or scores.
+/// `HRANDFIELD key [count [WITHVALUES]]`, `ZRANDMEMBER key [count [WITHSCORES]]` and `SRANDMEMBER key [count]`
 pub(crate) fn random<'a>(args: Args<'a>, with_values: Option<&str>) -> Result<Op<'a>, Error> {
     let count = match args[2..] {
         [] => return Ok(Op::Random(None, Shape::Names)),

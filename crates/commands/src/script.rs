@@ -45,7 +45,7 @@ pub enum Named<'a> {
     Digest(Digest),
 }
 
-/// `EVAL` and `EVAL_RO`.
+/// `<EVAL | EVAL_RO> script numkeys [key ...] [argument ...]`
 pub(crate) fn by_text(args: Args<'_>, is_readonly: bool) -> Result<Eval<'_>, Error> {
     let keys = usize::try_from(integer(args[2])?).map_err(|_| Error::text("Number of keys can't be negative"))?;
     if keys > args.len() - 3 {
@@ -54,7 +54,7 @@ pub(crate) fn by_text(args: Args<'_>, is_readonly: bool) -> Result<Eval<'_>, Err
     Ok(Eval { script: Named::Text(args[1]), args: &args[3..], keys, is_readonly })
 }
 
-/// `EVALSHA` and `EVALSHA_RO`.
+/// `<EVALSHA | EVALSHA_RO> sha1 numkeys [key ...] [argument ...]`
 pub(crate) fn by_digest(args: Args<'_>, is_readonly: bool) -> Result<Eval<'_>, Error> {
     let eval = by_text(args, is_readonly)?;
     Ok(Eval { script: Named::Digest(Digest::parse(args[1]).ok_or(Error::NO_SCRIPT)?), ..eval })

@@ -10,6 +10,7 @@ use crate::{
     arguments::{Args, is},
     error::Error,
     glob, notifications,
+    options::Options,
     transaction::Transaction,
 };
 
@@ -28,13 +29,14 @@ pub enum Op<'a> {
     Settings(Args<'a>),
 }
 
-/// `CONFIG SET` accepts `notify-keyspace-events`, which libraries set before they subscribe. It changes nothing, because
+/// `CONFIG SET notify-keyspace-events classes`, which libraries send before they subscribe. It changes nothing, because
 /// notifications are always on.
 pub(crate) fn config_set(args: Args<'_>) -> Result<Op<'_>, Error> {
     const CLASSES: &str = "Ag$lshzxeKEtmdn";
-    for setting in args[2..].chunks(2) {
-        let [name, value] = setting else { return Err(Error::SYNTAX) };
-        if !is(name, NOTIFICATIONS) {
+    let mut options = Options::new(&args[2..]);
+    while options.advance() {
+        let value = options.value()?;
+        if !is(options.given, NOTIFICATIONS) {
             let text =
                 format!("CONFIG SET accepts only {NOTIFICATIONS}: the operator sets all else in the node's settings");
             return Err(Error::invalid(text));

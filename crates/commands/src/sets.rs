@@ -24,7 +24,7 @@ pub enum Op<'a> {
     },
 }
 
-/// `SPOP`
+/// `SPOP key [count]`
 pub(crate) fn pop(args: Args<'_>) -> Result<Op<'_>, Error> {
     pop_count(&args[2..], || Error::SYNTAX).map(Op::Pop)
 }

@@ -9,10 +9,11 @@ use state::{
 };
 
 use crate::{
-    arguments::{Args, double, integer, is},
+    arguments::{Args, double, integer},
     collection::{Collection, Walk, skip},
     error::{Abort, Done, Error, ErrorKind},
     lists::End,
+    options::Options,
     sorted_sets::spans::Span,
     transaction::Transaction,
 };
@@ -43,29 +44,21 @@ enum Weight {
 }
 
 impl<'a> Sort<'a> {
+    /// `SORT key [BY pattern] [LIMIT offset count] [GET pattern ...] [ASC | DESC] [ALPHA] [STORE destination]`, and `SORT_RO`
     pub(crate) fn parse(args: Args<'a>, may_store: bool) -> Result<Self, Error> {
-        let (mut sort, mut options) = (Self::default(), &args[2..]);
-        while let [option, rest @ ..] = options {
-            match *rest {
-                _ if is(option, "ASC") || is(option, "DESC") => {
-                    (sort.is_descending, options) = (is(option, "DESC"), rest)
+        let (mut sort, mut options) = (Self::default(), Options::new(&args[2..]));
+        while options.advance() {
+            match options.name() {
+                b"ASC" => sort.is_descending = false,
+                b"DESC" => sort.is_descending = true,
+                b"ALPHA" => sort.is_alphabetic = true,
+                b"LIMIT" if options.has(2) => {
+                    sort.offset = integer(options.value()?)?.max(0) as usize;
+                    sort.count = integer(options.value()?)?.try_into().ok();
                 }
-                _ if is(option, "ALPHA") => (sort.is_alphabetic, options) = (true, rest),
-                [offset, count, ..] if is(option, "LIMIT") => {
-                    (sort.offset, sort.count, options) =
-                        (integer(offset)?.max(0) as usize, integer(count)?.try_into().ok(), &rest[2..]);
-                }
-                [key, ..] if may_store && is(option, "STORE") => {
-                    (sort.target, options) = (Some((key, args.len() - rest.len())), &rest[1..])
-                }
-                [pattern, ..] if is(option, "BY") => {
-                    sort.keeps_order |= !pattern.contains(&b'*');
-                    (sort.by, options) = (Some(pattern), &rest[1..]);
-                }
-                [pattern, ..] if is(option, "GET") => {
-                    sort.gets.push(pattern);
-                    options = &rest[1..];
-                }
+                b"STORE" if may_store => sort.target = Some((options.value()?, args.len() - options.rest.len() - 1)),
+                b"BY" => sort.keeps_order |= !sort.by.insert(options.value()?).contains(&b'*'),
+                b"GET" => sort.gets.push(options.value()?),
                 _ => return Err(Error::SYNTAX),
             }
         }

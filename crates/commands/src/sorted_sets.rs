@@ -8,10 +8,11 @@ use state::{
 
 use self::{ranges::Query, spans::Span};
 use crate::{
-    arguments::{Args, choice, double, is, pop_count},
+    arguments::{Args, double, is, pop_count},
     collection::Collection,
     error::{Abort, Done, Error},
     members::{Shape, collect, remove_all, write_members},
+    options::Options,
     transaction::Transaction,
 };
 
@@ -66,18 +67,18 @@ pub struct Add {
 impl Add {
     /// Returns the options, and the arguments after them.
     fn parse(mut args: Args<'_>) -> Result<(Self, Args<'_>), Error> {
-        let mut add = Self::default();
-        while let [option, rest @ ..] = args {
-            let flags = [
-                ("NX", &mut add.if_absent),
-                ("XX", &mut add.if_present),
-                ("GT", &mut add.if_greater),
-                ("LT", &mut add.if_less),
-                ("CH", &mut add.counts_changes),
-                ("INCR", &mut add.increments),
-            ];
-            let Some(flag) = choice(option, flags) else { break };
-            (*flag, args) = (true, rest);
+        let (mut add, mut options) = (Self::default(), Options::new(args));
+        while options.advance() {
+            match options.name() {
+                b"NX" => add.if_absent = true,
+                b"XX" => add.if_present = true,
+                b"GT" => add.if_greater = true,
+                b"LT" => add.if_less = true,
+                b"CH" => add.counts_changes = true,
+                b"INCR" => add.increments = true,
+                _ => break,
+            }
+            args = options.rest;
         }
         if args.is_empty() || args.len() % 2 == 1 {
             Err(Error::SYNTAX)
@@ -113,14 +114,14 @@ impl Add {
     }
 }
 
-/// `ZADD`, and `ZINCRBY`, which `increments`.
+/// `ZADD key [NX | XX] [GT | LT] [CH] [INCR] score member [score member ...]` and `ZINCRBY key increment member`
 pub(crate) fn add(args: Args<'_>, increments: bool) -> Parsed<'_> {
     let (add, pairs) = Add::parse(&args[2..])?;
     let pairs = pairs.chunks(2).map(|pair| Some((double(pair[0])?, pair[1]))).collect::<Option<_>>();
     Ok(Op::Add(Add { increments: add.increments || increments, ..add }, pairs.ok_or(Error::NOT_A_FLOAT)?))
 }
 
-/// `ZRANK` and `ZREVRANK`.
+/// `<ZRANK | ZREVRANK> key member [WITHSCORE]`
 pub(crate) fn rank<'a>(args: Args<'a>, order: Order, name: &str) -> Parsed<'a> {
     let with_score = match &args[3..] {
         [] => false,
@@ -131,7 +132,7 @@ pub(crate) fn rank<'a>(args: Args<'a>, order: Order, name: &str) -> Parsed<'a> {
     Ok(Op::Rank { member: args[2], order, with_score })
 }
 
-/// `ZPOPMIN` and `ZPOPMAX`.
+/// `<ZPOPMIN | ZPOPMAX> key [count]`
 pub(crate) fn pop(args: Args<'_>, order: Order) -> Parsed<'_> {
     Ok(Op::Pop(order, pop_count(&args[2..], || Error::SYNTAX)?))
 }

@@ -14,8 +14,9 @@ use self::{
     stream::Stream,
 };
 use crate::{
-    arguments::{Args, integer, is},
+    arguments::{Args, integer},
     error::{Abort, Done, Error},
+    options::Options,
     portion::Portion,
     transaction::Transaction,
 };
@@ -54,13 +55,14 @@ pub enum Op<'a> {
 
 type Parsed<'a> = Result<Op<'a>, Error>;
 
-/// `XRANGE` and `XREVRANGE`.
+/// `XRANGE key start end [COUNT count]` and `XREVRANGE key end start [COUNT count]`
 pub(crate) fn range(args: Args<'_>, is_reverse: bool) -> Parsed<'_> {
     let ids = if is_reverse { Interval::parse(args[3], args[2]) } else { Interval::parse(args[2], args[3]) }?;
-    let count = args[4..].chunks(2).try_fold(None, |_, option| match option {
-        [name, count] if is(name, "COUNT") => at_least_zero(count).map(Some),
-        _ => Err(Error::SYNTAX),
-    })?;
+    let (mut count, mut options) = (None, Options::new(&args[4..]));
+    while options.advance() {
+        let b"COUNT" = options.name() else { return Err(Error::SYNTAX) };
+        count = Some(at_least_zero(options.value()?)?);
+    }
     Ok(Op::Range { ids, count, is_reverse })
 }
 

@@ -6,7 +6,7 @@ use state::{
     kv::{Invalid, Key},
 };
 
-use self::set::{Condition, Expiry, Options, Set};
+use self::set::{Condition, Expiry, Set, SetOptions};
 use crate::{
     arguments::{Args, choice, integer},
     decimal::Decimal,
@@ -46,23 +46,23 @@ pub enum Op<'a> {
 
 type Parsed<'a> = Result<Op<'a>, Error>;
 
-/// `GETEX`
+/// `GETEX key [EX s | PX ms | EXAT unix-s | PXAT unix-ms | PERSIST]`
 pub(crate) fn get_and_expire(args: Args<'_>) -> Parsed<'_> {
-    Ok(Op::GetAndExpire(Options::of_getex(&args[2..])?.expiry("getex")))
+    Ok(Op::GetAndExpire(SetOptions::parse(&args[2..], false)?.expiry("getex")))
 }
 
-/// `GETRANGE`
+/// `GETRANGE key start end`
 pub(crate) fn get_range(args: Args<'_>) -> Parsed<'_> {
     Ok(Op::GetRange { start: integer(args[2])?, end: integer(args[3])? })
 }
 
-/// `SETRANGE`
+/// `SETRANGE key offset value`
 pub(crate) fn set_range(args: Args<'_>) -> Parsed<'_> {
     let offset = usize::try_from(integer(args[2])?).map_err(|_| Error::text("offset is out of range"))?;
     Ok(Op::SetRange { offset, part: args[3] })
 }
 
-/// `DELEX`
+/// `DELEX key [IFEQ value | IFNE value]`
 pub(crate) fn delete_if(args: Args<'_>) -> Parsed<'_> {
     Ok(Op::DeleteIf(match args[2..] {
         [] => Ok(Condition::Always),
@@ -72,12 +72,12 @@ pub(crate) fn delete_if(args: Args<'_>) -> Parsed<'_> {
     }))
 }
 
-/// `DECRBY`
+/// `DECRBY key decrement`
 pub(crate) fn subtract(args: Args<'_>) -> Parsed<'_> {
     integer(args[2])?.checked_neg().map(Op::Add).ok_or(Error::text("decrement would overflow"))
 }
 
-/// `INCRBYFLOAT`
+/// `INCRBYFLOAT key increment`
 pub(crate) fn add_fraction(args: Args<'_>) -> Parsed<'_> {
     Decimal::parse(args[2]).map(Op::AddFraction).ok_or(Error::NOT_A_FLOAT)
 }

@@ -83,10 +83,12 @@ fn no_subcommand(_: Args<'_>) -> Result<Op<'_>, Error> {
     Err(Error::SYNTAX)
 }
 
+/// `PING [message]`
 fn ping(args: Args<'_>) -> Result<Op<'_>, Error> {
     if args.len() <= 2 { Ok(Ping(args.get(1).copied())) } else { Err(Error::arity("ping")) }
 }
 
+/// `FLUSHDB [ASYNC | SYNC]`
 fn flush(args: Args<'_>) -> Result<Op<'_>, Error> {
     if is_flush_mode(&args[1..]) { Ok(Flush) } else { Err(Error::SYNTAX) }
 }

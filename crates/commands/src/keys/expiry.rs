@@ -6,6 +6,7 @@ use super::{Op, Parsed};
 use crate::{
     arguments::{Args, choice},
     error::{Abort, Error},
+    options::Options,
     time::{Time, Unit},
     transaction::Transaction,
 };
@@ -24,13 +25,13 @@ pub struct Expire {
     if_earlier: bool,
 }
 
-/// `EXPIRE`, `PEXPIRE`, `EXPIREAT` and `PEXPIREAT`.
+/// `<EXPIRE | PEXPIRE | EXPIREAT | PEXPIREAT> key time [NX | XX] [GT | LT]`
 pub(crate) fn expire<'a>(args: Args<'a>, unit: Unit, name: &'static str) -> Parsed<'a> {
-    let [mut if_none, mut if_any, mut if_later, mut if_earlier] = [false; 4];
-    for option in &args[3..] {
+    let ([mut if_none, mut if_any, mut if_later, mut if_earlier], mut options) = ([false; 4], Options::new(&args[3..]));
+    while options.advance() {
         let flags = [("NX", &mut if_none), ("XX", &mut if_any), ("GT", &mut if_later), ("LT", &mut if_earlier)];
-        let unsupported = || Error::invalid(format!("Unsupported option {}", String::from_utf8_lossy(option)));
-        *choice(option, flags).ok_or_else(unsupported)? = true;
+        let unsupported = || Error::invalid(format!("Unsupported option {}", String::from_utf8_lossy(options.given)));
+        *choice(options.name(), flags).ok_or_else(unsupported)? = true;
     }
     if if_none && (if_any || if_later || if_earlier) {
         return Err(Error::text("NX and XX, GT or LT options at the same time are not compatible"));

@@ -24,7 +24,7 @@ const RANDOM_OFFSET_MAX: u64 = 10_000;
 #[derive(Clone, Copy)]
 pub struct Scan<'a>(ScanOptions<'a>);
 
-/// `SCAN`
+/// `SCAN cursor [MATCH pattern] [COUNT count] [TYPE type]`
 pub(crate) fn scan(args: Args<'_>) -> Parsed<'_> {
     Ok(Op::Scan(cursor(args[1])?, Scan(ScanOptions::parse(&args[2..])?)))
 }

@@ -10,29 +10,34 @@ use state::{
 
 use super::{Op, Order, Parsed, spans::Span};
 use crate::{
-    arguments::{Args, integer, is},
+    arguments::{Args, integer},
     collection::{Collection, Walk},
     error::{Abort, Done, Error},
     members::{Shape, reply_members},
+    options::Options,
     transaction::Transaction,
 };
 
-/// `ZRANGE`, and its older forms, whose names have `fixed` the kind of range and the order.
+const LIMIT_BY_RANK: &str = "syntax error, LIMIT is only supported in combination with either BYSCORE or BYLEX";
+const SCORES_BY_NAME: &str = "syntax error, WITHSCORES not supported in combination with BYLEX";
+
+/// `ZRANGE key start stop [BYSCORE | BYLEX] [REV] [LIMIT offset count] [WITHSCORES]`, and its older forms, whose names have
+/// `fixed` the kind of range and the order.
 pub(crate) fn range(args: Args<'_>, fixed: Option<(By, Order)>) -> Parsed<'_> {
     Query::parse(&args[2..], fixed, false).map(Op::Range)
 }
 
-/// `ZRANGESTORE`
+/// `ZRANGESTORE destination source start stop [BYSCORE | BYLEX] [REV] [LIMIT offset count]`
 pub(crate) fn store(args: Args<'_>) -> Parsed<'_> {
     Ok(Op::Store(args[2], Query::parse(&args[3..], None, true)?))
 }
 
-/// `ZCOUNT` and `ZLEXCOUNT`.
+/// `<ZCOUNT | ZLEXCOUNT> key min max`
 pub(crate) fn count(args: Args<'_>, by: By) -> Parsed<'_> {
     by.span(args[2], args[3]).map(Op::Count)
 }
 
-/// `ZREMRANGEBYRANK`, `ZREMRANGEBYSCORE` and `ZREMRANGEBYLEX`.
+/// `<ZREMRANGEBYRANK | ZREMRANGEBYSCORE | ZREMRANGEBYLEX> key min max`
 pub(crate) fn remove(args: Args<'_>, by: By) -> Parsed<'_> {
     by.span(args[2], args[3]).map(Op::Remove)
 }
@@ -94,29 +99,22 @@ impl<'a> Query<'a> {
     fn parse(args: Args<'a>, fixed: Option<(By, Order)>, is_store: bool) -> Result<Self, Error> {
         let (is_general, mut by) = (fixed.is_none(), fixed.map(|(by, _)| by).filter(|by| *by != By::Rank));
         let mut is_reverse = fixed.is_some_and(|(_, order)| order == Order::Descending);
-        let (mut with_scores, mut offset, mut count, mut options) = (false, 0, -1, &args[2..]);
-        while let [option, rest @ ..] = options {
-            options = rest;
-            match rest {
-                [first, second, rest @ ..] if is(option, "LIMIT") => {
-                    (offset, count, options) = (integer(first)?, integer(second)?, rest);
+        let (mut with_scores, mut offset, mut count, mut options) = (false, 0, -1, Options::new(&args[2..]));
+        while options.advance() {
+            match options.name() {
+                b"LIMIT" if options.has(2) => {
+                    (offset, count) = (integer(options.value()?)?, integer(options.value()?)?)
                 }
-                _ if is(option, "WITHSCORES") && !is_store => with_scores = true,
-                _ if is(option, "REV") && is_general && !is_reverse => is_reverse = true,
-                _ if is(option, "BYSCORE") && is_general && by.is_none() => by = Some(By::Score),
-                _ if is(option, "BYLEX") && is_general && by.is_none() => by = Some(By::Name),
+                b"WITHSCORES" if !is_store => with_scores = true,
+                b"REV" if is_general && !is_reverse => is_reverse = true,
+                b"BYSCORE" if is_general && by.is_none() => by = Some(By::Score),
+                b"BYLEX" if is_general && by.is_none() => by = Some(By::Name),
                 _ => return Err(Error::SYNTAX),
             }
         }
         let span = match by {
-            None if count != -1 => {
-                return Err(Error::text(
-                    "syntax error, LIMIT is only supported in combination with either BYSCORE or BYLEX",
-                ));
-            }
-            Some(By::Name) if with_scores => {
-                return Err(Error::text("syntax error, WITHSCORES not supported in combination with BYLEX"));
-            }
+            None if count != -1 => return Err(Error::text(LIMIT_BY_RANK)),
+            Some(By::Name) if with_scores => return Err(Error::text(SCORES_BY_NAME)),
             None => By::Rank.span(args[0], args[1])?,
             Some(by) if is_reverse => by.span(args[1], args[0])?,
             Some(by) => by.span(args[0], args[1])?,

@@ -10,8 +10,9 @@ use super::{
     stream::Stream,
 };
 use crate::{
-    arguments::{Args, integer, is},
+    arguments::{Args, integer},
     error::{Abort, Done, Error, ErrorKind},
+    options::Options,
     portion::Portion,
     transaction::Transaction,
 };
@@ -54,28 +55,26 @@ struct TrimOptions {
 }
 
 impl TrimOptions {
-    /// Takes one option, and returns the arguments after it. `None` if they begin with no such option.
-    fn take<'a>(&mut self, args: Args<'a>) -> Result<Option<Args<'a>>, Error> {
+    /// Takes the present option, and returns whether it is one of these.
+    fn take(&mut self, options: &mut Options<'_>) -> Result<bool, Error> {
+        const TWICE: &str = "syntax error, MAXLEN and MINID options at the same time are not compatible";
         let positive = |text, error| u64::try_from(integer(text)?).map_err(|_| Error::text(error));
-        let (name, is_approximate, value, rest) = match args {
-            [name, limit, rest @ ..] if is(name, "LIMIT") => {
-                self.limit = Some(positive(limit, "The LIMIT argument must be >= 0.")?);
-                return Ok(Some(rest));
+        match options.name() {
+            _ if !options.has(1) => return Ok(false),
+            b"LIMIT" => self.limit = Some(positive(options.value()?, "The LIMIT argument must be >= 0.")?),
+            b"MAXLEN" | b"MINID" if self.trim.is_some() => return Err(Error::text(TWICE)),
+            b"MAXLEN" | b"MINID" => {
+                let is_approximate = matches!(options.rest, [b"~" | b"=", _, ..]) && options.value()? == b"~";
+                let (value, limit) = (options.value()?, is_approximate.then_some(LIMIT_DEFAULT));
+                self.trim = Some(if options.name() == b"MAXLEN" {
+                    Trim { length_max: positive(value, "The MAXLEN argument must be >= 0.")?, min_id: Id::ZERO, limit }
+                } else {
+                    Trim { length_max: u64::MAX, min_id: ids::exact(value)?, limit }
+                });
             }
-            [name, ..] if !is(name, "MAXLEN") && !is(name, "MINID") => return Ok(None),
-            [name, sign @ (b"~" | b"="), value, rest @ ..] => (name, *sign == b"~", value, rest),
-            [name, value, rest @ ..] => (name, false, value, rest),
-            _ => return Ok(None),
-        };
-        let none = Trim { length_max: u64::MAX, min_id: Id::ZERO, limit: is_approximate.then_some(LIMIT_DEFAULT) };
-        self.trim = Some(if self.trim.is_some() {
-            return Err(Error::text("syntax error, MAXLEN and MINID options at the same time are not compatible"));
-        } else if is(name, "MAXLEN") {
-            Trim { length_max: positive(value, "The MAXLEN argument must be >= 0.")?, ..none }
-        } else {
-            Trim { min_id: ids::exact(value)?, ..none }
-        });
-        Ok(Some(rest))
+            _ => return Ok(false),
+        }
+        Ok(true)
     }
 
     fn finish(self) -> Result<Option<Trim>, Error> {
@@ -92,19 +91,20 @@ impl TrimOptions {
     }
 }
 
-/// `XADD`
+/// `XADD key [NOMKSTREAM] [<MAXLEN | MINID> [= | ~] threshold [LIMIT count]] <* | ms-* | id> field value [field value ...]`
 pub(crate) fn add(args: Args<'_>) -> Parsed<'_> {
-    let (mut options, mut creates, mut args) = (TrimOptions::default(), true, &args[2..]);
-    let (id, fields) = loop {
-        match (options.take(args)?, args) {
-            (Some(rest), _) => args = rest,
-            (None, [name, rest @ ..]) if is(name, "NOMKSTREAM") => (creates, args) = (false, rest),
-            (None, [b"*", fields @ ..] | fields @ []) => break (NewId::Now, fields),
-            (None, [[ms @ .., b'-', b'*'], fields @ ..]) => break (NewId::At(ids::half(ms)?), fields),
-            (None, [id, fields @ ..]) => break (NewId::Exactly(ids::exact(id)?), fields),
+    let (mut trim, mut creates, mut options) = (TrimOptions::default(), true, Options::new(&args[2..]));
+    let mut id = None;
+    while id.is_none() && options.advance() {
+        match (trim.take(&mut options)?, options.given) {
+            (true, _) => {}
+            _ if options.name() == b"NOMKSTREAM" => creates = false,
+            (_, b"*") => id = Some(NewId::Now),
+            (_, [ms @ .., b'-', b'*']) => id = Some(NewId::At(ids::half(ms)?)),
+            (_, text) => id = Some(NewId::Exactly(ids::exact(text)?)),
         }
-    };
-    let trim = options.finish()?;
+    }
+    let (id, fields, trim) = (id.unwrap_or(NewId::Now), options.rest, trim.finish()?);
     if fields.is_empty() || fields.len() % 2 == 1 {
         Err(Error::arity("xadd"))
     } else if id == NewId::Exactly(Id::ZERO) {
@@ -114,14 +114,14 @@ pub(crate) fn add(args: Args<'_>) -> Parsed<'_> {
     }
 }
 
-/// `XTRIM`
+/// `XTRIM key <MAXLEN | MINID> [= | ~] threshold [LIMIT count]`
 pub(crate) fn trim(args: Args<'_>) -> Parsed<'_> {
-    let (mut options, mut args) = (TrimOptions::default(), &args[2..]);
-    while !args.is_empty() {
-        args = options.take(args)?.ok_or(Error::SYNTAX)?;
+    let (mut trim, mut options) = (TrimOptions::default(), Options::new(&args[2..]));
+    while options.advance() {
+        trim.take(&mut options)?.then_some(()).ok_or(Error::SYNTAX)?;
     }
-    options.limit.take_if(|limit| *limit == 0 && options.trim.is_none());
-    options.finish()?.map(Op::Trim).ok_or(Error::text("syntax error, XTRIM must be called with a trimming strategy"))
+    trim.limit.take_if(|limit| *limit == 0 && trim.trim.is_none());
+    trim.finish()?.map(Op::Trim).ok_or(Error::text("syntax error, XTRIM must be called with a trimming strategy"))
 }
 
 impl Add<'_> {
@@ -202,16 +202,16 @@ pub struct SetId {
     max_deleted_id: Id,
 }
 
-/// `XSETID`
+/// `XSETID key last-id [ENTRIESADDED count] [MAXDELETEDID id]`
 pub(crate) fn set_id(args: Args<'_>) -> Parsed<'_> {
     let mut set = SetId { last_id: ids::exact(args[2])?, entries_added: None, max_deleted_id: Id::ZERO };
-    for option in args[3..].chunks(2) {
-        match option {
-            [name, count] if is(name, "ENTRIESADDED") => {
-                set.entries_added =
-                    Some(integer(count)?.try_into().map_err(|_| Error::text("entries_added must be positive"))?);
-            }
-            [name, id] if is(name, "MAXDELETEDID") => set.max_deleted_id = ids::exact(id)?,
+    let mut options = Options::new(&args[3..]);
+    while options.advance() {
+        let value = options.value()?;
+        match options.name() {
+            b"ENTRIESADDED" if integer(value)? < 0 => return Err(Error::text("entries_added must be positive")),
+            b"ENTRIESADDED" => set.entries_added = Some(integer(value)?.cast_unsigned()),
+            b"MAXDELETEDID" => set.max_deleted_id = ids::exact(value)?,
             _ => return Err(Error::SYNTAX),
         }
         if set.last_id < set.max_deleted_id {

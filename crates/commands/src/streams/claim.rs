@@ -11,8 +11,9 @@ use super::{
     stream::{Entry, Stream},
 };
 use crate::{
-    arguments::{Args, bounded, integer, is},
+    arguments::{Args, bounded, integer},
     error::{Abort, Done, Error},
+    options::Options,
     time::Unit,
     transaction::Transaction,
 };
@@ -93,38 +94,27 @@ pub struct Claim<'a> {
 }
 
 impl<'a> Claim<'a> {
+    /// `XCLAIM key group consumer min-idle-ms id [id ...] [IDLE ms] [TIME unix-ms] [RETRYCOUNT count] [FORCE] [JUSTID] [LASTID id]`
     pub(crate) fn parse(args: Args<'a>) -> Result<Self, Error> {
         let (mut rule, mut last_id) = (Rule::parse(args, "Invalid min-idle-time argument for XCLAIM")?, Id::ZERO);
-        let (ids, options) = args[5..].split_at(args[5..].iter().take_while(|id| ids::exact(id).is_ok()).count());
-        let number = |text, name| {
-            integer(text).map_err(|_| Error::invalid(format!("Invalid {name} option argument for XCLAIM")))
+        let mut options = Options::new(&args[5..]);
+        let ids = options.values(options.rest.iter().take_while(|id| ids::exact(id).is_ok()).count())?;
+        let number = |options: &mut Options<'_>| {
+            integer(options.value()?).map_err(|_| {
+                Error::invalid(format!("Invalid {} option argument for XCLAIM", options.name().escape_ascii()))
+            })
         };
-        let mut options = options.iter();
-        while let Some(option) = options.next() {
-            if is(option, "FORCE") {
-                rule.forces = true;
-                continue;
-            } else if is(option, "JUSTID") {
-                rule.only_ids = true;
-                continue;
-            }
-            match options.next() {
-                Some(ms) if is(option, "IDLE") => {
-                    rule.delivered = Some((number(ms, "IDLE")?.saturating_neg(), Unit::Millis))
-                }
-                Some(ms) if is(option, "TIME") => {
-                    rule.delivered = Some((number(ms, "TIME")?, Unit::UnixMillis)).filter(|(ms, _)| *ms >= 0)
-                }
-                Some(count) if is(option, "RETRYCOUNT") => {
-                    rule.deliveries = number(count, "RETRYCOUNT")?.try_into().ok()
-                }
-                Some(id) if is(option, "LASTID") => last_id = ids::exact(id)?,
-                _ => {
-                    return Err(Error::invalid(format!(
-                        "Unrecognized XCLAIM option '{}'",
-                        String::from_utf8_lossy(option)
-                    )));
-                }
+        let unknown = |name| Error::invalid(format!("Unrecognized XCLAIM option '{}'", String::from_utf8_lossy(name)));
+        while options.advance() {
+            match options.name() {
+                b"FORCE" => rule.forces = true,
+                b"JUSTID" => rule.only_ids = true,
+                _ if !options.has(1) => return Err(unknown(options.given)),
+                b"IDLE" => rule.delivered = Some((number(&mut options)?.saturating_neg(), Unit::Millis)),
+                b"TIME" => rule.delivered = Some((number(&mut options)?, Unit::UnixMillis)).filter(|(ms, _)| *ms >= 0),
+                b"RETRYCOUNT" => rule.deliveries = number(&mut options)?.try_into().ok(),
+                b"LASTID" => last_id = ids::exact(options.value()?)?,
+                _ => return Err(unknown(options.given)),
             }
         }
         Ok(Self { rule, ids, last_id })
@@ -156,17 +146,15 @@ pub struct AutoClaim<'a> {
     count: usize,
 }
 
-/// `XAUTOCLAIM`
+/// `XAUTOCLAIM key group consumer min-idle-ms start [COUNT count] [JUSTID]`
 pub(crate) fn auto(args: Args<'_>) -> Parsed<'_> {
     let rule = Rule::parse(args, "Invalid min-idle-time argument for XAUTOCLAIM")?;
-    let (mut claim, mut options) =
-        (AutoClaim { rule, ids: Interval::parse(args[5], b"+")?, count: COUNT_DEFAULT }, &args[6..]);
-    while let [option, rest @ ..] = options {
-        match rest {
-            _ if is(option, "JUSTID") => (claim.rule.only_ids, options) = (true, rest),
-            [count, rest @ ..] if is(option, "COUNT") => {
-                (claim.count, options) = (bounded(count, 1..=i64::MAX / 16, "COUNT must be > 0")? as usize, rest);
-            }
+    let mut claim = AutoClaim { rule, ids: Interval::parse(args[5], b"+")?, count: COUNT_DEFAULT };
+    let mut options = Options::new(&args[6..]);
+    while options.advance() {
+        match options.name() {
+            b"JUSTID" => claim.rule.only_ids = true,
+            b"COUNT" => claim.count = bounded(options.value()?, 1..=i64::MAX / 16, "COUNT must be > 0")? as usize,
             _ => return Err(Error::SYNTAX),
         }
     }

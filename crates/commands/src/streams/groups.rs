@@ -5,8 +5,9 @@ use state::collection::stream::Id;
 
 use super::{Parsed, group::Group, ids, stream::Stream};
 use crate::{
-    arguments::{Args, integer, is},
+    arguments::{Args, integer},
     error::{Done, Error, ErrorKind},
+    options::Options,
     portion::Portion,
     transaction::Transaction,
 };
@@ -27,15 +28,15 @@ pub struct Place {
     entries_read: Option<u64>,
 }
 
-/// `XGROUP CREATE`, which `creates`, and `XGROUP SETID`.
+/// `XGROUP CREATE key group <id | $> [MKSTREAM] [ENTRIESREAD count]`, and `XGROUP SETID` without `MKSTREAM`
 pub(crate) fn place(args: Args<'_>, creates: bool) -> Parsed<'_> {
-    let (mut creates_stream, mut entries_read, mut options) = (false, None, &args[5..]);
-    while let [option, rest @ ..] = options {
-        match rest {
-            _ if creates && is(option, "MKSTREAM") => (creates_stream, options) = (true, rest),
-            [count, rest @ ..] if is(option, "ENTRIESREAD") => match integer(count)? {
+    let (mut creates_stream, mut entries_read, mut options) = (false, None, Options::new(&args[5..]));
+    while options.advance() {
+        match options.name() {
+            b"MKSTREAM" if creates => creates_stream = true,
+            b"ENTRIESREAD" if options.has(1) => match integer(options.value()?)? {
                 ..-1 => return Err(Error::text("value for ENTRIESREAD must be positive or -1")),
-                count => (entries_read, options) = (count.try_into().ok(), rest),
+                count => entries_read = count.try_into().ok(),
             },
             _ => return Err(Error::subcommand(args)),
         }

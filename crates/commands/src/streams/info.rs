@@ -37,13 +37,13 @@ pub struct Names<'a> {
 impl<'a> Names<'a> {
     pub(crate) const ALL: Self = Self { from: b"", count: usize::MAX };
 
-    /// The last two arguments of `XINFO GROUPRANGE` and `XINFO CONSUMERRANGE`, which only InsiDB has.
+    /// `XINFO GROUPRANGE key from count` and `XINFO CONSUMERRANGE key group from count`, which only InsiDB has.
     pub(crate) fn parse(from: &'a [u8], count: &[u8]) -> Result<Self, Error> {
         Ok(Self { from, count: bounded(count, 1..=i64::MAX, "count must be > 0")? as usize })
     }
 }
 
-/// `XINFO STREAM`
+/// `XINFO STREAM key [FULL [COUNT count]]`
 pub(crate) fn stream(args: Args<'_>) -> Op<'_> {
     let all_if_zero = |count: i64| if count == 0 { usize::MAX } else { count.try_into().unwrap_or(COUNT_DEFAULT) };
     Op::Stream(match args[3..] {

@@ -20,7 +20,7 @@ pub struct Query<'a> {
     consumer: Option<&'a [u8]>,
 }
 
-/// `XPENDING`
+/// `XPENDING key group [[IDLE ms] start end count [consumer]]`
 pub(crate) fn parse(args: Args<'_>) -> Parsed<'_> {
     let (idle_ms_min, rest) = match &args[3..] {
         [] => return Ok(Op::Pending(args[2], None)),

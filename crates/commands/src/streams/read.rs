@@ -13,14 +13,15 @@ use super::{
     stream::{Entry, Stream},
 };
 use crate::{
-    arguments::{Args, Arguments, integer, is},
+    arguments::{Args, Arguments, integer},
     collection::Collection,
     error::{Abort, Done, Error},
+    options::Options,
     transaction::Transaction,
 };
 
 /// A read of several streams.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Default)]
 pub(crate) struct Read<'a> {
     pub(crate) keys: Args<'a>,
     /// Where each stream is read from. Redis checks each after its key.
@@ -34,34 +35,26 @@ pub(crate) struct Read<'a> {
 }
 
 impl<'a> Read<'a> {
+    /// `XREAD [COUNT count] [BLOCK ms] STREAMS key [key ...] id [id ...]`. `XREADGROUP` adds `GROUP group consumer [NOACK]`.
     pub(crate) fn parse(args: Args<'a>, has_group: bool) -> Result<Self, Error> {
-        let mut read =
-            Self { keys: &[], starts: &[], block: None, count: usize::MAX, reader: None, needs_acknowledgement: true };
-        let in_group = |option| {
-            has_group.then_some(()).ok_or_else(|| {
-                Error::invalid(format!(
-                    "The {option} option is only supported by XREADGROUP. You called XREAD instead."
-                ))
-            })
-        };
-        let mut options = &args[1..];
-        let streams = loop {
-            match options {
-                [name, streams @ ..] if is(name, "STREAMS") && !streams.is_empty() => break streams,
-                [name, ms, rest @ ..] if is(name, "BLOCK") => (read.block, options) = (Some(timeout(ms)?), rest),
-                [name, count, rest @ ..] if is(name, "COUNT") => {
-                    let count = Some(at_least_zero(count)? as usize).filter(|count| *count > 0);
-                    (read.count, options) = (count.unwrap_or(usize::MAX), rest);
-                }
-                [name, group, consumer, rest @ ..] if is(name, "GROUP") => {
-                    (read.reader, options) = in_group("GROUP").map(|()| (Some((*group, *consumer)), rest))?;
-                }
-                [name, rest @ ..] if is(name, "NOACK") => {
-                    (read.needs_acknowledgement, options) = in_group("NOACK").map(|()| (false, rest))?
+        let (mut read, mut options) =
+            (Self { needs_acknowledgement: true, ..Self::default() }, Options::new(&args[1..]));
+        while options.advance() && options.name() != b"STREAMS" {
+            match options.name() {
+                b"BLOCK" => read.block = Some(timeout(options.value()?)?),
+                b"COUNT" => read.count = at_least_zero(options.value()?)? as usize,
+                b"GROUP" if !options.has(2) => return Err(Error::SYNTAX),
+                b"GROUP" if has_group => read.reader = Some((options.value()?, options.value()?)),
+                b"NOACK" if has_group => read.needs_acknowledgement = false,
+                name @ (b"GROUP" | b"NOACK") => {
+                    let hint = "option is only supported by XREADGROUP. You called XREAD instead.";
+                    return Err(Error::invalid(format!("The {} {hint}", name.escape_ascii())));
                 }
                 _ => return Err(Error::SYNTAX),
             }
-        };
+        }
+        read.count = if read.count == 0 { usize::MAX } else { read.count };
+        let streams @ [_, ..] = options.rest else { return Err(Error::SYNTAX) };
         if streams.len() % 2 == 1 {
             let (name, sign) = if has_group { ("xreadgroup", '>') } else { ("xread", '$') };
             let text = format!(

@@ -33,7 +33,7 @@ pub enum Operation {
     Not,
 }
 
-/// `BITOP`
+/// `BITOP <AND | OR | XOR | NOT> destination key [key ...]`
 pub(crate) fn combine(args: Args<'_>) -> Result<Op<'_>, Error> {
     let named = [("AND", Operation::And), ("OR", Operation::Or), ("XOR", Operation::Xor), ("NOT", Operation::Not)];
     if is(args[1], "NOT") && args.len() > 4 {
@@ -42,7 +42,7 @@ pub(crate) fn combine(args: Args<'_>) -> Result<Op<'_>, Error> {
     Ok(Op::Combine { operation: choice(args[1], named).ok_or(Error::SYNTAX)?, target: args[2], sources: &args[3..] })
 }
 
-/// `BITPOS`
+/// `BITPOS key bit [start [end [BYTE | BIT]]]`
 pub(crate) fn position(args: Args<'_>) -> Result<Op<'_>, Error> {
     let bit = match integer(args[2])? {
         0 | 1 if args.len() > 6 => return Err(Error::SYNTAX),

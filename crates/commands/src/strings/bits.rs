@@ -5,8 +5,9 @@ use state::kv::Key;
 
 use super::{padded, replace, value_of};
 use crate::{
-    arguments::{Args, bounded, choice, integer, is},
+    arguments::{Args, bounded, choice, integer},
     error::{Done, Error},
+    options::Options,
     transaction::Transaction,
 };
 
@@ -114,23 +115,23 @@ impl Field {
     }
 }
 
-/// `GETBIT`
+/// `GETBIT key offset`
 pub(crate) fn get(args: Args<'_>) -> Result<Op, Error> {
     Ok(Op::One(Field::bit(args[2])?, Action::Get))
 }
 
-/// `SETBIT`
+/// `SETBIT key offset bit`
 pub(crate) fn set(args: Args<'_>) -> Result<Op, Error> {
     let field = Field::bit(args[2])?;
     Ok(Op::One(field, Action::Set(bounded(args[3], 0..=1, "bit is not an integer or out of range")?)))
 }
 
-/// `BITFIELD`
+/// `BITFIELD key [GET type offset | SET type offset n | INCRBY type offset n | OVERFLOW <WRAP | SAT | FAIL> ...]`
 pub(crate) fn fields(args: Args<'_>) -> Result<Op, Error> {
     steps(&args[2..]).map(Op::Several)
 }
 
-/// `BITFIELD_RO`
+/// `BITFIELD_RO key [GET type offset ...]`
 pub(crate) fn read_fields(args: Args<'_>) -> Result<Op, Error> {
     let steps = steps(&args[2..])?;
     if written_bytes(&steps).is_some() {
@@ -139,7 +140,7 @@ pub(crate) fn read_fields(args: Args<'_>) -> Result<Op, Error> {
     Ok(Op::Several(steps))
 }
 
-/// `BITCOUNT`
+/// `BITCOUNT key [start end [BYTE | BIT]]`
 pub(crate) fn count(args: Args<'_>) -> Result<Op, Error> {
     Ok(Op::Count(Range::parse(&args[2..])))
 }
@@ -213,28 +214,24 @@ fn written_bytes(steps: &[(Field, Action, Overflow)]) -> Option<usize> {
     steps.iter().filter(|(_, action, _)| !matches!(action, Action::Get)).map(|(field, ..)| field.end()).max()
 }
 
-fn steps(mut args: Args<'_>) -> Result<Vec<(Field, Action, Overflow)>, Error> {
-    let (mut steps, mut overflow) = (Vec::new(), Overflow::Wrap);
-    loop {
-        args = match args {
-            [] => return Ok(steps),
-            [name, kind, offset, rest @ ..] if is(name, "GET") => {
-                steps.push((Field::parse(kind, offset)?, Action::Get, overflow));
-                rest
+fn steps(args: Args<'_>) -> Result<Vec<(Field, Action, Overflow)>, Error> {
+    let (mut steps, mut overflow, mut options) = (Vec::new(), Overflow::Wrap, Options::new(args));
+    while options.advance() {
+        let field = |options: &mut Options<'_>| Field::parse(options.value()?, options.value()?);
+        match options.name() {
+            b"GET" => steps.push((field(&mut options)?, Action::Get, overflow)),
+            b"SET" | b"INCRBY" if options.has(3) => {
+                let action = if options.name() == b"SET" { Action::Set } else { Action::Add };
+                steps.push((field(&mut options)?, action(integer(options.value()?)?), overflow));
             }
-            [name, kind, offset, number, rest @ ..] if is(name, "SET") || is(name, "INCRBY") => {
-                let (field, number) = (Field::parse(kind, offset)?, integer(number)?);
-                steps.push((field, if is(name, "SET") { Action::Set(number) } else { Action::Add(number) }, overflow));
-                rest
-            }
-            [name, kind, rest @ ..] if is(name, "OVERFLOW") => {
+            b"OVERFLOW" => {
                 let kinds = [("WRAP", Overflow::Wrap), ("SAT", Overflow::Saturate), ("FAIL", Overflow::Fail)];
-                overflow = choice(kind, kinds).ok_or(Error::text("Invalid OVERFLOW type specified"))?;
-                rest
+                overflow = choice(options.value()?, kinds).ok_or(Error::text("Invalid OVERFLOW type specified"))?;
             }
             _ => return Err(Error::SYNTAX),
-        };
+        }
     }
+    Ok(steps)
 }
 
 /// Takes one step, and returns its reply.

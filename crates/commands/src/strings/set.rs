@@ -8,8 +8,9 @@ use state::{
 
 use super::{Op, Parsed};
 use crate::{
-    arguments::{Args, choice, is},
+    arguments::Args,
     error::{Done, Error},
+    options::Options,
     seen,
     time::{Time, Unit},
     transaction::{Answer, Entry, Transaction},
@@ -43,26 +44,26 @@ pub enum Expiry {
     At(Time),
 }
 
-/// `SET`
+/// `SET key value [NX | XX | IFEQ value | IFNE value] [GET] [EX s | PX ms | EXAT unix-s | PXAT unix-ms | KEEPTTL]`
 pub(crate) fn set(args: Args<'_>) -> Parsed<'_> {
-    let options = Options::of_set(&args[3..])?;
+    let options = SetOptions::parse(&args[3..], true)?;
     let answer = (!options.returns_old).then_some(Answer::Status);
     Ok(Op::Set(Set { value: args[2], condition: options.condition, expiry: options.expiry("set")?, answer }))
 }
 
-/// `SETNX`
+/// `SETNX key value`
 pub(crate) fn if_absent(args: Args<'_>) -> Parsed<'_> {
     let answer = Some(Answer::Integer);
     Ok(Op::Set(Set { value: args[2], condition: Condition::Absent, expiry: Expiry::Never, answer }))
 }
 
-/// `SETEX` and `PSETEX`.
+/// `SETEX key s value` and `PSETEX key ms value`
 pub(crate) fn expiring<'a>(args: Args<'a>, unit: Unit, name: &'static str) -> Parsed<'a> {
     let expiry = Expiry::At(Time::positive(args[2], unit, name)?);
     Ok(Op::Set(Set { value: args[3], condition: Condition::Always, expiry, answer: Some(Answer::Status) }))
 }
 
-/// `GETSET`
+/// `GETSET key value`
 pub(crate) fn returning_old(args: Args<'_>) -> Parsed<'_> {
     Ok(Op::Set(Set { value: args[2], condition: Condition::Always, expiry: Expiry::Never, answer: None }))
 }
@@ -125,7 +126,7 @@ impl Condition<'_> {
 }
 
 /// The options that follow the value of `SET`, or the key of `GETEX`.
-pub(super) struct Options<'a> {
+pub(super) struct SetOptions<'a> {
     /// `EX`, `PX`, `EXAT` or `PXAT`.
     time: Option<(Unit, &'a [u8])>,
     /// Whether the key keeps its expiry if there is no time.
@@ -135,47 +136,37 @@ pub(super) struct Options<'a> {
     returns_old: bool,
 }
 
-impl<'a> Options<'a> {
-    fn of_set(args: Args<'a>) -> Result<Self, Error> {
-        Self::parse(args, true)
-    }
-
-    pub(super) fn of_getex(args: Args<'a>) -> Result<Self, Error> {
-        Self::parse(args, false)
-    }
-
+impl<'a> SetOptions<'a> {
     /// An option may be repeated, and its last time wins. Two different expiries or conditions are a syntax error.
-    fn parse(args: Args<'a>, is_set: bool) -> Result<Self, Error> {
-        const UNITS: [(&str, Unit); 4] =
-            [("EX", Unit::Seconds), ("PX", Unit::Millis), ("EXAT", Unit::UnixSeconds), ("PXAT", Unit::UnixMillis)];
-        let mut options = Self { time: None, keeps_expiry: !is_set, condition: Condition::Always, returns_old: false };
-        let mut args = args.iter().copied();
-        while let Some(option) = args.next() {
-            let mut argument = || args.next().ok_or(Error::SYNTAX);
-            let is_consistent = if let Some(unit) = choice(option, UNITS) {
-                options.time.replace((unit, argument()?)).is_none_or(|(before, _)| before == unit)
-            } else if is(option, if is_set { "KEEPTTL" } else { "PERSIST" }) {
-                options.keeps_expiry = is_set;
-                true
-            } else if is_set && is(option, "GET") {
-                options.returns_old = true;
-                true
-            } else {
-                let condition = match () {
-                    () if is(option, "NX") => Condition::Absent,
-                    () if is(option, "XX") => Condition::Exists,
-                    () if is(option, "IFEQ") => Condition::Equals(argument()?),
-                    () if is(option, "IFNE") => Condition::Differs(argument()?),
-                    () => return Err(Error::SYNTAX),
-                };
-                let before = std::mem::replace(&mut options.condition, condition);
-                is_set && (before == Condition::Always || before == condition)
-            };
-            if !is_consistent || (options.time.is_some() && options.keeps_expiry == is_set) {
-                return Err(Error::SYNTAX);
+    pub(super) fn parse(args: Args<'a>, is_set: bool) -> Result<Self, Error> {
+        let mut set = Self { time: None, keeps_expiry: !is_set, condition: Condition::Always, returns_old: false };
+        let mut options = Options::new(args);
+        while options.advance() {
+            match options.name() {
+                b"EX" => set.expire(Unit::Seconds, options.value()?)?,
+                b"PX" => set.expire(Unit::Millis, options.value()?)?,
+                b"EXAT" => set.expire(Unit::UnixSeconds, options.value()?)?,
+                b"PXAT" => set.expire(Unit::UnixMillis, options.value()?)?,
+                b"PERSIST" if !is_set => set.keeps_expiry = false,
+                b"KEEPTTL" if is_set => set.keeps_expiry = true,
+                b"GET" if is_set => set.returns_old = true,
+                b"NX" if is_set => set.require(Condition::Absent)?,
+                b"XX" if is_set => set.require(Condition::Exists)?,
+                b"IFEQ" if is_set => set.require(Condition::Equals(options.value()?))?,
+                b"IFNE" if is_set => set.require(Condition::Differs(options.value()?))?,
+                _ => return Err(Error::SYNTAX),
             }
         }
-        Ok(options)
+        if set.time.is_some() && set.keeps_expiry == is_set { Err(Error::SYNTAX) } else { Ok(set) }
+    }
+
+    fn expire(&mut self, unit: Unit, time: &'a [u8]) -> Result<(), Error> {
+        if self.time.replace((unit, time)).is_none_or(|(old, _)| old == unit) { Ok(()) } else { Err(Error::SYNTAX) }
+    }
+
+    fn require(&mut self, condition: Condition<'a>) -> Result<(), Error> {
+        let old = std::mem::replace(&mut self.condition, condition);
+        if old == Condition::Always || old == condition { Ok(()) } else { Err(Error::SYNTAX) }
     }
 
     pub(super) fn expiry(&self, command: &'static str) -> Result<Expiry, Error> {
