@@ -56,7 +56,7 @@ pub struct Embedded {
     service: Arc<Service>,
     /// The timeouts of Redis connections.
     times: Times,
-    /// The task that proposes the Cache's access counts, which eviction uses.
+    /// The task that proposes the Cache's access counts, ends streams and dismisses connections.
     _telling: Task,
 }
 
@@ -145,7 +145,10 @@ impl Embedded {
             Redis::new(app.service.clone(), Threads::new([Handle::current()]), server::options::redis_options(&config));
         let times = server::options::listen_options(&config, 0, None).times;
         let service = app.service.clone();
-        let periodic = async move { tokio::join!(app.service.report_accesses(), app.service.signal_streams()) };
+        let dismissing = redis.clone();
+        let periodic = async move {
+            tokio::join!(app.service.report_accesses(), app.service.signal_streams(), dismissing.dismiss_connections())
+        };
         let telling = Task(tokio::spawn(periodic).abort_handle());
         Ok(Self { node, public, private, redis, service, times, _telling: telling })
     }

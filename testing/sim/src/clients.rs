@@ -141,7 +141,12 @@ enum Pending {
 
 impl Pending {
     fn timeout_ns(&self) -> u64 {
-        if matches!(self, Self::Redis(_) | Self::Queue(_)) { redis::TIMEOUT_NS } else { TIMEOUT_NS }
+        match self {
+            Self::Redis(redis::Sent { waits: false, .. }) | Self::Queue(queues::Sent { waits: false, .. }) => {
+                redis::TIMEOUT_NS
+            }
+            _ => TIMEOUT_NS,
+        }
     }
 }
 
@@ -167,6 +172,8 @@ pub(crate) struct Clients {
     next_value: i64,
     /// The factor by which value lengths and quotas are scaled.
     pub(crate) scale: u64,
+    /// The patience of these clients' tenants.
+    pub(crate) patience_ms: Option<u64>,
     pub(crate) history: History,
     /// The writes that had an expiry.
     expiring: Vec<Expiring>,
@@ -235,6 +242,7 @@ impl Clients {
             waited: BTreeMap::new(),
             next_value: 0,
             scale,
+            patience_ms: None,
             history: History::default(),
             expiring: Vec::new(),
             findings: Vec::new(),

@@ -34,10 +34,12 @@ const LOOK: Duration = Duration::from_millis(5);
 /// The instance secret of all nodes.
 pub(crate) const SECRET: &str = "a simulated cluster's secret, of no use anywhere else";
 /// Small thresholds, so that checkpoints, backpressure, snapshots and log segment rotation all happen within a run.
-const SETTINGS: &str = "log_level = \"off\"\ncheckpoint_bytes = 65536\ncheckpoint_interval_ms = 1500\n\
+const SMALL: &str = "checkpoint_bytes = 65536\ncheckpoint_interval_ms = 1500\n\
     values_dirty_bytes_max = 1048576\n\
     log_segment_bytes = 1048576\nlog_tail_bytes = 16384\nmax_value_size = 16384\nbody_bytes_in_flight_max = 4194304\n\
     request_timeout_ms = 3000\n";
+/// The settings with which a node assumes that its Redis clients can find another node. It opens neither port.
+pub(crate) const SENTINEL: &str = "resp_address = \"127.0.0.1:2\"\nsentinel_address = \"127.0.0.1:3\"\n";
 
 /// The status of a process.
 #[derive(Default)]
@@ -61,6 +63,8 @@ struct Process {
 /// A machine.
 pub(crate) struct Host {
     pub(crate) place: Place,
+    /// The node's configuration file, apart from its directory and its peers.
+    pub(crate) settings: String,
     /// The address at which the other nodes reach it.
     address: String,
     /// How often its address has changed.
@@ -94,6 +98,7 @@ impl Host {
     pub(crate) fn new(place: Place, home: &Path, random: Random, drift_ppm: i64) -> Self {
         Self {
             place,
+            settings: SMALL.to_owned(),
             address: format!("node{place}:8082"),
             moves: 0,
             disk: FaultyDisk::new(),
@@ -164,8 +169,9 @@ impl Host {
         let fate = Arc::<Mutex<Fate>>::default();
         let has_served = Arc::<AtomicBool>::default();
         let (stop, stopped) = oneshot::channel();
+        let (dir, rest) = (self.data_dir(), &self.settings);
         let settings =
-            format!("data_dir = {:?}\npeer_address = \"127.0.0.1:1\"\njoin = {join:?}\n{SETTINGS}", self.data_dir());
+            format!("data_dir = {dir:?}\npeer_address = \"127.0.0.1:1\"\njoin = {join:?}\nlog_level = \"off\"\n{rest}");
         let world = World {
             disk: Arc::new(life.clone()),
             env: Arc::new(threads.clone()),

@@ -2,6 +2,7 @@
 
 use std::{
     collections::BTreeMap,
+    path::PathBuf,
     process::{Command, ExitCode},
     sync::{
         Mutex, PoisonError,
@@ -12,7 +13,7 @@ use std::{
 };
 
 use clap::{Parser, ValueEnum};
-use sim::{Fault, Options, Trace, run};
+use sim::{Fault, Options, Trace, run, run_transcript};
 
 /// Runs seeds until one shows a fault.
 #[derive(Clone, Parser)]
@@ -36,6 +37,12 @@ struct Arguments {
     /// Only faults of these kinds, separated by commas; a few that are drawn from the seed without it.
     #[arg(long, value_delimiter = ',')]
     faults: Vec<Fault>,
+    /// The patience of the tenants, in milliseconds.
+    #[arg(long)]
+    patience_ms: Option<u64>,
+    /// Runs this transcript instead of random clients and faults. UPDATE_GOLDENFILES=1 rewrites its expected output.
+    #[arg(long, conflicts_with_all = ["duration_ms", "nodes", "faults", "patience_ms"])]
+    transcript: Option<PathBuf>,
     /// Continues after a seed that fails.
     #[arg(long)]
     keep_going: bool,
@@ -59,9 +66,14 @@ fn print_counts(counts: &BTreeMap<String, u64>) {
 
 #[expect(clippy::print_stdout, reason = "a program's output")]
 fn run_one(arguments: &Arguments) -> ExitCode {
-    let Arguments { seed, duration_ms, nodes, trace, .. } = *arguments;
+    let Arguments { seed, duration_ms, nodes, patience_ms, trace, .. } = *arguments;
     let (trace, faults) = (if trace { Trace::shown() } else { Trace::default() }, arguments.faults.clone());
-    match run(Options { seed, duration: Duration::from_millis(duration_ms), nodes, faults, trace }) {
+    let options = Options { seed, duration: Duration::from_millis(duration_ms), nodes, faults, patience_ms, trace };
+    let report = match arguments.transcript.clone() {
+        Some(path) => run_transcript(options, path),
+        None => run(options),
+    };
+    match report {
         Ok(report) => {
             let (events, hash) = report.digest;
             println!("seed {seed}: {} nodes, {events} events, which hash to {hash:016x}", report.nodes);
@@ -122,9 +134,16 @@ fn run_many(arguments: &Arguments) -> ExitCode {
 fn run_in_a_process(arguments: &Arguments, seed: u64) -> Result<BTreeMap<String, u64>, String> {
     let own = std::env::current_exe().map_err(|error| format!("this program cannot be found: {error}"))?;
     let mut command = Command::new(own);
-    command.args(["--seed", &seed.to_string(), "--duration-ms", &arguments.duration_ms.to_string()]);
+    command.args(["--seed", &seed.to_string()]);
+    match &arguments.transcript {
+        Some(path) => command.arg("--transcript").arg(path),
+        None => command.args(["--duration-ms", &arguments.duration_ms.to_string()]),
+    };
     if let Some(nodes) = arguments.nodes {
         command.args(["--nodes", &nodes.to_string()]);
+    }
+    if let Some(patience_ms) = arguments.patience_ms {
+        command.args(["--patience-ms", &patience_ms.to_string()]);
     }
     for fault in arguments.faults.iter().filter_map(Fault::to_possible_value) {
         command.args(["--faults", fault.get_name()]);

@@ -32,6 +32,7 @@ use tokio::{
 use crate::trace::Trace;
 
 mod delays;
+mod holds;
 mod names;
 mod packet;
 mod redis;
@@ -39,9 +40,11 @@ mod sockets;
 mod way;
 
 use delays::DelayedVotes;
+use holds::Holds;
 use names::{Directory, NameServer};
 use packet::{Asked, Packet, Replied, Reply};
 
+pub(crate) use holds::Kind;
 pub(crate) use names::NameService;
 pub(crate) use redis::Pipeline;
 pub(crate) use sockets::Socket;
@@ -118,6 +121,7 @@ struct State {
     due: BTreeMap<(Place, u64, u64), (Place, Packet)>,
     links: BTreeMap<(Place, Place), Link>,
     delayed_votes: DelayedVotes,
+    holds: Holds,
     lanes: BTreeMap<(u64, bool), u64>,
     streams: BTreeMap<u64, Ends>,
     /// The requests being served, with the two hosts involved.
@@ -145,6 +149,7 @@ impl State {
 
     fn send(&mut self, from: Place, to: Place, packet: Packet) {
         let Some(packet) = self.delayed_votes.intercept(from, to, packet) else { return };
+        let Some(packet) = self.holds.intercept(from, to, packet) else { return };
         let is_stream = packet.lane().is_some() || matches!(packet, Packet::Broken { .. });
         let link = self.links.entry((from, to)).or_default();
         if link.is_cut || (link.is_closed && packet.is_for_listener()) {
@@ -211,6 +216,7 @@ impl Net {
             due: BTreeMap::new(),
             links: BTreeMap::new(),
             delayed_votes: DelayedVotes::default(),
+            holds: Holds::default(),
             lanes: BTreeMap::new(),
             streams: BTreeMap::new(),
             serving: BTreeMap::new(),

@@ -15,7 +15,7 @@ use self::{
 use crate::{
     clients::Clients,
     entropy::Simulated,
-    host::{Host, SECRET},
+    host::{Host, SECRET, SENTINEL},
     invariants::{
         Invariant, Violation, holds,
         leaders::Leaders,
@@ -36,6 +36,7 @@ mod lasting;
 mod names;
 mod newcomer;
 mod reboot;
+pub(crate) mod transcript;
 
 const MS_NS: u64 = 1_000_000;
 /// The simulation's time step: the minimum interval between two external events at a node.
@@ -70,6 +71,8 @@ pub struct Options {
     pub nodes: Option<usize>,
     /// Kinds of faults; drawn from the seed when none is given.
     pub faults: Vec<Fault>,
+    /// The patience of the tenants, in milliseconds.
+    pub patience_ms: Option<u64>,
     /// Receives the run's events.
     pub trace: Trace,
 }
@@ -100,9 +103,20 @@ pub struct Report {
 /// # Panics
 /// If a thread or a temporary directory cannot be created.
 pub fn run(options: Options) -> Result<Report, Violation> {
+    simulate(options, World::play)
+}
+
+fn simulate(
+    options: Options,
+    play: impl FnOnce(&mut World, &Options) -> Result<(), Violation> + Send + 'static,
+) -> Result<Report, Violation> {
     let random = Random::new(options.seed);
     let _simulated = Simulated::begin(random.fork("entropy"));
-    let body = move || World::new(&options, &random).run(&options);
+    let body = move || {
+        let mut world = World::new(&options, &random);
+        let done = play(&mut world, &options);
+        world.finish(done)
+    };
     let thread = thread::Builder::new().name("sim".to_owned()).spawn(body).expect("a thread can be started");
     thread.join().unwrap_or_else(|reason| {
         let said = reason.downcast_ref::<String>().cloned();
@@ -197,8 +211,7 @@ impl World {
         }
     }
 
-    fn run(mut self, options: &Options) -> Result<Report, Violation> {
-        let done = self.play(options);
+    fn finish(mut self, done: Result<(), Violation>) -> Result<Report, Violation> {
         let newcomer = self.newcomer.as_mut().map(|newcomer| &mut newcomer.host);
         for host in self.hosts.iter_mut().chain(&mut self.copies.hosts).chain(newcomer) {
             host.end(&self.net, None);
@@ -215,15 +228,19 @@ impl World {
         })
     }
 
-    fn play(&mut self, options: &Options) -> Result<(), Violation> {
-        let nodes = self.hosts.len();
-        for place in 0..nodes {
+    fn form_cluster(&mut self, has_sentinel: bool) -> Result<(), Violation> {
+        for place in 0..self.hosts.len() {
+            self.hosts[place].settings += if has_sentinel { SENTINEL } else { "" };
             self.hosts[place].format(place == 0);
-        }
-        for place in 0..nodes {
             self.start(place);
         }
-        self.await_all_serving("the cluster to form")?;
+        self.await_all_serving("the cluster to form")
+    }
+
+    fn play(&mut self, options: &Options) -> Result<(), Violation> {
+        let nodes = self.hosts.len();
+        self.form_cluster(self.random.fork("sentinel").chance(500))?;
+        self.clients.patience_ms = options.patience_ms;
         for _ in 0..3 {
             self.make_tenant()?;
         }

@@ -3,6 +3,7 @@
 //! - They push numbered elements to two lists, move them from one to the other, and pop them, blocking or not. In the end
 //!   each acknowledged element is still there, was delivered once, or is explained by a pop of unknown outcome.
 //! - Some pushes go over HTTP, and are [repeated](once).
+//! - Some requests name their library, so that the node repeats their scripts, transactions and pops through a failover.
 //! - They replace a set that is too large for its key's row. It must never show the members of an earlier set.
 
 use std::collections::BTreeSet;
@@ -11,7 +12,10 @@ use insidb_testkit::Random;
 use resp::answer::{Answer as Reply, Parser};
 use serde_json::Value;
 
-use super::{MS_NS, Pending, redis::UNKNOWN};
+use super::{
+    MS_NS, Pending,
+    redis::{IOREDIS, OUTLASTED_NS, REDIS_PY, UNKNOWN},
+};
 use crate::network::{Answer, Pipeline};
 
 pub(super) mod once;
@@ -42,6 +46,9 @@ pub(crate) struct Queues {
 /// A request in flight.
 pub(super) struct Sent {
     client: usize,
+    called_ns: u64,
+    /// Whether the node may wait through a failover.
+    pub(super) waits: bool,
     act: Act,
 }
 
@@ -102,6 +109,18 @@ impl Queues {
         }
     }
 
+    /// Lets some requests come from a library for which the node waits. Returns `None` for the others.
+    fn through_library(&mut self, request: &str) -> Option<String> {
+        let library = (*self.random.pick(&[None, None, Some(IOREDIS), Some(REDIS_PY)]))?;
+        let is_plain = !request.starts_with(['B', 'M', 'S']);
+        let request = match library {
+            IOREDIS if is_plain => format!("EVAL return(redis.call(unpack(ARGV))) 0 {request}"),
+            REDIS_PY if is_plain => format!("MULTI;{request};EXEC"),
+            _ => request.to_owned(),
+        };
+        Some(format!("CLIENT SETINFO LIB-NAME {library};{request}"))
+    }
+
     /// The transaction whose replies [`Queues::check`] takes.
     pub(crate) fn final_read() -> Value {
         serde_json::json!([["LRANGE", LISTS[0], 0, -1], ["LRANGE", LISTS[1], 0, -1], ["SMEMBERS", SET]])
@@ -155,6 +174,8 @@ impl super::Clients {
                 continue;
             }
             let (act, request) = queues.request();
+            let named = queues.through_library(&request);
+            let (waits, request) = (named.is_some() || self.patience_ms.is_some(), named.unwrap_or(request));
             request
                 .split(';')
                 .for_each(|command| resp::request::write(&mut bytes, &Vec::from_iter(command.split(' '))));
@@ -166,16 +187,23 @@ impl super::Clients {
                 Pipeline { connection, opens: true, closes: true, bytes, commands },
             );
             self.trace.note(now, &format!("request {id} to the queues: {act:?}"));
-            self.pending.insert(id, (now, Pending::Queue(Sent { client, act })));
+            self.pending.insert(id, (now, Pending::Queue(Sent { client, called_ns: now, waits, act })));
         }
     }
 
-    pub(super) fn finish_queue_request(&mut self, now: u64, Sent { client, act }: Sent, answer: Option<Answer>) {
+    pub(super) fn finish_queue_request(&mut self, now: u64, sent: Sent, answer: Option<Answer>) {
+        let Sent { client, called_ns, act, .. } = sent;
         let queues = &mut self.queues;
         queues.free_at[client] = now + queues.random.between(1, 200) * MS_NS;
         let (mut received, mut parser) = (answer.as_ref().map_or(&[][..], |answer| &answer.body), Parser::default());
         let is_known = |reply: &Reply<'_>| !matches!(reply, Reply::Error(error) if UNKNOWN.iter().any(|start| error.starts_with(start.as_bytes())));
-        let reply = std::iter::from_fn(|| parser.next(&mut received).ok()?).last().filter(is_known);
+        let reply = std::iter::from_fn(|| parser.next(&mut received).ok()?).last();
+        let reply = reply.map(|reply| match reply {
+            // A transaction of one push or pop.
+            Reply::Aggregate(mut replies) if replies.len() == 1 && !matches!(act, Act::Set) => replies.remove(0),
+            reply => reply,
+        });
+        let reply = reply.filter(is_known);
         let read = |reply: &Reply<'_>| if let Reply::Bytes(member) = reply { number(member) } else { None };
         let popped = match &reply {
             Some(Reply::Aggregate(pair)) => pair.last().and_then(read),
@@ -191,6 +219,8 @@ impl super::Clients {
             (Act::Pop, _, Some(element)) => {
                 queues.delivered.push(element);
                 *self.counts.entry("elements delivered").or_default() += 1;
+                *self.counts.entry("pops that outlasted an outage").or_default() +=
+                    u64::from(now - called_ns > OUTLASTED_NS);
             }
             (Act::Set, Some(Reply::Aggregate(members)), _) => {
                 let numbers: Vec<_> = members.iter().filter_map(read).collect();

@@ -6,6 +6,9 @@
 //!
 //! The clients send in bursts, and prefer the same key. So their commands meet in the leader's batches. A burst also
 //! precedes each fault. Some clients only read, and so would reveal a reply that shows an uncommitted write.
+//!
+//! Two clients name their library, so that the node repeats their scripts or transactions through a failover. The history shows
+//! a repeat that takes effect twice, or that gets another reply than its own.
 
 use std::collections::BTreeMap;
 
@@ -23,7 +26,13 @@ mod replies;
 pub(super) const TIMEOUT_NS: u64 = 1_500 * MS_NS;
 /// How the errors begin after which a command may have been applied. An internal error is a disk failure.
 pub(super) const UNKNOWN: [&str; 2] = ["ERR outcome unknown", "ERR internal error"];
-const CLIENTS: usize = 6;
+/// A reply that takes longer than this has waited beyond the usual deadline.
+pub(super) const OUTLASTED_NS: u64 = 1_000 * MS_NS;
+pub(super) const IOREDIS: &str = "ioredis";
+pub(super) const REDIS_PY: &str = "redis-py";
+const CLIENTS: usize = 8;
+/// The library that each client names.
+const LIBRARIES: [Option<&str>; CLIENTS] = [None, None, None, None, None, None, Some(IOREDIS), Some(REDIS_PY)];
 /// How many of the clients only read.
 const READERS: usize = 2;
 /// The time between two bursts.
@@ -76,6 +85,8 @@ pub(super) struct Sent {
     client: usize,
     connection: Connection,
     called_ns: u64,
+    /// Whether the node may wait through a failover.
+    pub(super) waits: bool,
     items: Vec<Item>,
 }
 
@@ -84,6 +95,8 @@ pub(super) struct Sent {
 enum Item {
     /// `AUTH`, `SELECT`, and `SCRIPT LOAD` of this script.
     Handshake(&'static str),
+    /// `CLIENT SETINFO` with the name of this library.
+    Library(&'static str),
     Single(Command),
     /// `MULTI`, these commands, and `EXEC`.
     Transaction(Vec<Command>),
@@ -152,6 +165,18 @@ impl Clients {
         items
     }
 
+    /// Draws a pipeline that the node repeats for this library.
+    fn repeatable(&mut self, library: &str, focus: &Focus) -> Vec<Item> {
+        let mut commands: Vec<_> = (0..self.random.between(1, 3)).map(|_| self.command(focus)).collect();
+        if library == REDIS_PY {
+            return vec![Item::Transaction(commands)];
+        }
+        while commands[0].script().is_none() {
+            commands[0] = self.command(focus);
+        }
+        commands.into_iter().map(Item::Single).collect()
+    }
+
     /// Draws the next pipeline of a client that only reads.
     fn read(&mut self, focus: &Focus) -> Item {
         Item::Single(Command {
@@ -205,6 +230,7 @@ impl Clients {
                 let database = if store == Store::Values { "0" } else { "1" };
                 vec![words(&["AUTH", api_key]), words(&["SELECT", database]), words(&["SCRIPT", "LOAD", script])]
             }
+            Item::Library(name) => vec![words(&["CLIENT", "SETINFO", "LIB-NAME", name])],
             Item::Single(command) => vec![encode(command)],
             Item::Transaction(commands) => atomic(commands.iter().map(encode).collect()),
             Item::Watch(get) => vec![words(&["WATCH", &get.key]), encode(get)],
@@ -216,6 +242,11 @@ impl Clients {
     /// Lets a client send again: at once, or in the next burst.
     fn release(&mut self, now: u64, client: usize, connection: Option<Connection>) {
         let goes_on = connection.is_some() && self.random.chance(if client < READERS { 880 } else { 750 });
+        if LIBRARIES[client].is_some() {
+            // These clients keep sending, so that they meet every outage.
+            self.idle[client] = (now + self.random.below(100) * MS_NS, connection);
+            return;
+        }
         let next_burst = (now + 1).next_multiple_of(BURST_INTERVAL_NS);
         self.idle[client] = (if goes_on { now } else { next_burst + self.random.below(3) * MS_NS }, connection);
     }
@@ -237,7 +268,10 @@ impl super::Clients {
         let mut connection = connection.unwrap_or_else(|| redis.connect(now, self.nodes, self.tenants.len()));
         let (tenant, store) = (&self.tenants[connection.focus.tenant], connection.focus.store);
         let items = if opens {
-            vec![Item::Handshake(redis.random.pick::<&str>(&SCRIPTS))]
+            let handshake = Item::Handshake(redis.random.pick::<&str>(&SCRIPTS));
+            [handshake].into_iter().chain(LIBRARIES[client].map(Item::Library)).collect()
+        } else if let Some(library) = LIBRARIES[client] {
+            redis.repeatable(library, &connection.focus)
         } else if client < READERS {
             vec![redis.read(&connection.focus)]
         } else {
@@ -252,6 +286,7 @@ impl super::Clients {
         let pipeline = Pipeline { connection: connection.number, opens, closes, bytes, commands: commands.len() };
         let id = self.net.pipeline(self.place, connection.node, pipeline);
         self.trace.note(now, &format!("pipeline {id} of {} in {store:?}: {items:?}", tenant.name));
-        self.pending.insert(id, (now, Pending::Redis(Sent { client, connection, called_ns: now, items })));
+        let waits = LIBRARIES[client].is_some() || self.patience_ms.is_some();
+        self.pending.insert(id, (now, Pending::Redis(Sent { client, connection, called_ns: now, waits, items })));
     }
 }

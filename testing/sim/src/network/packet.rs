@@ -114,6 +114,12 @@ impl Packet {
         })
     }
 
+    /// Whether the packet asks for a vote or a pre-vote. Those are the first two kinds of a group's questions, and the kind
+    /// follows the format's version.
+    pub(super) fn asks_for_vote(&self) -> bool {
+        matches!(self, Self::Call { asked: Asked::Group(_, question), .. } if matches!(question[..], [_, 0 | 1, ..]))
+    }
+
     /// Whether the packet travels to a node's peer port, on a connection that its sender has opened.
     pub(super) fn is_for_listener(&self) -> bool {
         matches!(self, Self::Call { .. }) || self.lane().is_some_and(|(_, to_opener)| !to_opener)

@@ -117,10 +117,19 @@ impl World {
         }
     }
 
-    pub(super) fn make_tenant(&mut self) -> Result<(), Violation> {
-        let name = format!("tenant {}", self.clients.tenants.len());
+    pub(super) fn make_api_key(&mut self, name: &str, patience_ms: Option<u64>) -> Result<String, Violation> {
         let made = self.insist(0, None, (Method::POST, path::ADMIN_CREATE, Some(json!({"key_name": name}))))?;
         let key = made["key"].as_str().unwrap_or_default().to_owned();
+        if let Some(patience_ms) = patience_ms {
+            let limits = json!({"api_key": key, "limits": {"patience_ms": patience_ms}});
+            self.insist(0, None, (Method::POST, path::ADMIN_LIMITS_SET, Some(limits)))?;
+        }
+        Ok(key)
+    }
+
+    pub(super) fn make_tenant(&mut self) -> Result<(), Violation> {
+        let name = format!("tenant {}", self.clients.tenants.len());
+        let key = self.make_api_key(&name, self.clients.patience_ms)?;
         let scale = self.clients.scale;
         let mut quota = || self.random.between(150, QUOTA_BYTES_MAX) * scale;
         let quota = (quota(), quota());
@@ -166,11 +175,8 @@ impl World {
     }
 
     pub(super) fn make_further_tenants(&mut self) -> Result<(), Violation> {
-        let mut create = |name| {
-            let made = self.insist(0, None, (Method::POST, path::ADMIN_CREATE, Some(json!({"key_name": name}))))?;
-            Ok(made["key"].as_str().map(str::to_owned))
-        };
-        (self.clients.queues.key, self.clients.careless.key) = (create("queues")?, create("careless")?);
+        self.clients.queues.key = Some(self.make_api_key("queues", self.clients.patience_ms)?);
+        self.clients.careless.key = Some(self.make_api_key("careless", self.clients.patience_ms)?);
         Ok(())
     }
 
@@ -194,7 +200,7 @@ impl World {
         Ok(())
     }
 
-    fn pass(&mut self, ticks: u64) -> Result<(), Violation> {
+    pub(super) fn pass(&mut self, ticks: u64) -> Result<(), Violation> {
         (0..ticks).try_for_each(|_| self.tick(false))
     }
 

@@ -5,3 +5,4 @@
 mod half_cut;
 mod mutations;
 mod seeds;
+mod transcripts;

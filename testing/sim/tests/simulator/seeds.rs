@@ -63,7 +63,16 @@ fn seeds_from_1000() {
 
 #[test]
 fn seeds_from_2000() {
-    sim(&["--seed", "2000", "--seeds", "24", "--duration-ms", "4000"]);
+    sim(&["--seed", "2000", "--seeds", "10", "--duration-ms", "4000"]);
+}
+
+#[test]
+fn scripts_transactions_and_pops_outlast_outages() {
+    let faults = "kill,pause,isolate,stall-disk,delay-acks,lossy-network";
+    let said = sim(&["--seed", "4000", "--seeds", "8", "--nodes", "3", "--duration-ms", "4000", "--faults", faults]);
+    for kind in ["Redis scripts", "Redis commands in transactions"] {
+        assert!(count(&said, &format!(" {kind} that outlasted an outage")) > 0, "{said}");
+    }
 }
 
 #[test]

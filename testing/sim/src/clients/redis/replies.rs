@@ -8,7 +8,7 @@ use insidb_oracle::{Operation, Outcome, Request, Store};
 use resp::answer::{Answer as Reply, Parser};
 
 use super::{
-    Item, Sent, UNKNOWN,
+    Item, OUTLASTED_NS, Sent, UNKNOWN,
     command::{Command, Verb, content},
 };
 use crate::{clients::Clients, network::Answer};
@@ -67,6 +67,7 @@ impl<'a> Judge<'a> {
                     self.clients.redis.digests.insert(script, digest.escape_ascii().to_string());
                 }
             }
+            Item::Library(_) => self.is_usable &= self.expect("OK"),
             Item::Single(command) => {
                 let reply = self.replies.next();
                 self.command(command, reply.as_ref(), false);
@@ -179,6 +180,13 @@ impl<'a> Judge<'a> {
         };
         let leads = self.clients.redis.leads.get(&(self.sent.connection.node, self.sent.connection.focus.store));
         self.count(if leads == Some(&true) { at_leaders } else { at_followers });
+        if self.sent.waits && self.now - self.sent.called_ns > OUTLASTED_NS {
+            self.count(match command.script() {
+                _ if is_in_transaction => "Redis commands in transactions that outlasted an outage",
+                Some(_) => "Redis scripts that outlasted an outage",
+                None => "Redis commands that outlasted an outage",
+            });
+        }
     }
 
     fn count(&mut self, what: &'static str) {

@@ -1,0 +1,255 @@
+//! Runs a transcript: a [`goldenscript`] of Redis commands and faults, with the replies that they must get.
+//!
+//! 1. `cluster` starts three nodes, named `leader`, `follower` and `third`. The first leads both stores. No other node wins an
+//!    election until `elect` names it, so the transcript decides how long an outage lasts.
+//! 2. Each client has a tenant of its own, so that no client's commands wait for another's.
+//! 3. Time passes in `wait`, which prints the replies that arrive, as RESP on one line. Their time is rounded to the start and
+//!    the end of that wait, and counts from the last command that a client has sent.
+//!
+//! The seed decides only the delays and the timeouts of elections. A transcript must pass with every seed.
+
+use std::{collections::BTreeMap, error::Error, fmt::Write as _, path::PathBuf};
+
+use api::path;
+use axum::http::Method;
+use clap::ValueEnum;
+use goldenscript::Context;
+use insidb_testkit::streams::Listener;
+use resp::answer::Parser;
+use serde_json::json;
+use server::embed::Embedded;
+
+use super::{MS_NS, Options, RECOVERY_MS, Report, World, faults::End, simulate};
+use crate::{
+    invariants::{Invariant, Violation},
+    network::{Kind, Place, Socket},
+};
+
+/// The machine of the clients.
+const PLACE: Place = 1_002;
+const NODES: [&str; 3] = ["leader", "follower", "third"];
+/// The prefix that stands for every client with an open connection.
+const ALL: &str = "all";
+
+type Outcome<T = ()> = Result<T, Box<dyn Error>>;
+
+#[derive(goldenscript::Command)]
+enum Command {
+    /// Starts the nodes.
+    Cluster {
+        #[arg(key, optional)]
+        sentinel: bool,
+    },
+    /// Connects clients to a node, and logs them in. Without names, it moves all clients there.
+    Connect {
+        node: String,
+        #[arg(optional)]
+        clients: Vec<String>,
+        /// The name of the clients' library.
+        #[arg(key)]
+        library: Option<String>,
+        /// The `patience_ms` of their tenants.
+        #[arg(key)]
+        patience: Option<u64>,
+    },
+    /// Closes the connections of clients.
+    Close(Vec<String>),
+    /// Lets so many milliseconds pass.
+    Wait(u64),
+    /// Holds the messages of a [`Kind`], `after` so many have passed.
+    Hold(String, #[arg(key = "after", optional)] u64),
+    /// Sends the held messages of a kind.
+    Release(String),
+    /// Loses all held messages, by breaking their connections.
+    Lose,
+    /// Kills a node's process, and loses all held messages.
+    Kill(String),
+    /// Pauses a node's process. Its connections stay open.
+    Pause(String),
+    /// Cuts a node off from the other nodes. Clients still reach it.
+    Cut(String),
+    /// Ends the pauses and the cuts.
+    Heal,
+    /// Lets a node win elections.
+    Elect(String),
+    /// Ends all faults, and waits until the cluster is as `cluster` left it.
+    Restore,
+    /// `CLIENT: > COMMAND; COMMAND` sends a pipeline. `$key` is the client's API key, and `1..3` is `1 2 3`.
+    #[command(other)]
+    Send(goldenscript::Command),
+}
+
+struct Client {
+    name: String,
+    key: String,
+    library: Option<String>,
+    socket: Option<Socket>,
+    received: Vec<u8>,
+}
+
+struct Runner<'a> {
+    world: &'a mut World,
+    clients: Vec<Client>,
+    sent_ns: u64,
+}
+
+/// Runs the transcript in a file on three nodes, and compares its output. With `UPDATE_GOLDENFILES=1`, it rewrites the file.
+///
+/// # Errors
+/// The first difference, invalid command or violated invariant.
+pub fn run_transcript(options: Options, path: PathBuf) -> Result<Report, Violation> {
+    simulate(Options { nodes: Some(NODES.len()), ..options }, move |world, _| {
+        let done = goldenscript::run(&mut Runner { world, clients: Vec::new(), sent_ns: 0 }, path);
+        done.map_err(|error| Violation { invariant: Invariant::Answers, detail: error.to_string() })
+    })
+}
+
+fn place(node: &str) -> Outcome<Place> {
+    Ok(NODES.iter().position(|name| *name == node).ok_or_else(|| format!("{node} is none of {NODES:?}"))?)
+}
+
+impl goldenscript::Runner for Runner<'_> {
+    type Command = Command;
+
+    fn run(&mut self, command: &Command, context: &Context) -> Outcome<String> {
+        let net = self.world.net.clone();
+        match command {
+            Command::Cluster { sentinel } => self.form_cluster(*sentinel)?,
+            Command::Connect { node, clients, library, patience } => {
+                self.connect(place(node)?, clients, library.as_deref(), *patience)?;
+            }
+            Command::Close(names) => {
+                for name in names {
+                    self.named(name)?.for_each(|client| client.socket = None);
+                }
+            }
+            Command::Wait(time_ms) => return self.wait(*time_ms),
+            Command::Hold(kind, passes) => net.hold(Kind::from_str(kind, false)?, *passes),
+            Command::Release(kind) => net.release(Kind::from_str(kind, false)?),
+            Command::Lose => net.lose_held(),
+            Command::Kill(node) => {
+                self.world.hosts[place(node)?].end(&net, None);
+                net.lose_held();
+            }
+            Command::Pause(node) => self.world.hosts[place(node)?].is_paused = true,
+            Command::Cut(node) => {
+                let node = place(node)?;
+                for other in (0..NODES.len()).filter(|other| *other != node) {
+                    net.cut(node, other);
+                    net.cut(other, node);
+                }
+            }
+            Command::Heal => (0..NODES.len()).map(End::Wake).chain([End::Heal]).for_each(|end| self.world.end(end)),
+            Command::Elect(node) => net.admit_candidates(vec![place(node)?]),
+            Command::Restore => self.restore()?,
+            Command::Send(line) => {
+                let name = context.prefix.as_ref().filter(|_| line.args.is_empty()).ok_or("unknown command")?;
+                self.named(name)?.for_each(|client| client.send(&line.name));
+                self.sent_ns = self.world.now_ns;
+            }
+        }
+        Ok(String::new())
+    }
+}
+
+impl Runner<'_> {
+    fn form_cluster(&mut self, has_sentinel: bool) -> Outcome {
+        let world = &mut *self.world;
+        world.hosts.iter_mut().for_each(|host| host.settings = "log_segment_bytes = 4194304\n".to_owned());
+        world.net.admit_candidates(vec![0]);
+        world.form_cluster(has_sentinel)?;
+        self.restore()?;
+        // The nodes agree on the feature level meanwhile.
+        Ok(self.world.pass(1_500)?)
+    }
+
+    fn restore(&mut self) -> Outcome {
+        let world = &mut *self.world;
+        world.net.admit_candidates((0..NODES.len()).collect());
+        world.end_faults();
+        world.await_all_serving("the cluster to serve again")?;
+        let leads =
+            |app: &Embedded| matches!(app.group_states(), (values, Some(cache)) if values.is_leader && cache.is_leader);
+        let transfer = json!({"node": format!("{:016x}", world.hosts[0].node())});
+        for _ in 0..RECOVERY_MS / 500 {
+            if world.hosts[0].look(leads) != Some(true) {
+                world.clients.administer(
+                    world.now_ns,
+                    0,
+                    (Method::POST, path::CLUSTER_TRANSFER, Some(transfer.clone())),
+                );
+            } else if world.all_vote() {
+                world.net.admit_candidates(vec![0]);
+                return Ok(());
+            }
+            world.pass(500)?;
+        }
+        Err("the first node does not lead both stores".into())
+    }
+
+    fn connect(&mut self, node: Place, names: &[String], library: Option<&str>, patience_ms: Option<u64>) -> Outcome {
+        for name in names {
+            let (key, library) = (self.world.make_api_key(name, patience_ms)?, library.map(str::to_owned));
+            self.clients.push(Client { name: name.clone(), key, library, socket: None, received: Vec::new() });
+        }
+        for client in self.clients.iter_mut().filter(|client| names.is_empty() || names.contains(&client.name)) {
+            client.socket = Some(self.world.net.connect(PLACE, node, Listener::Redis));
+            let naming = client.library.as_ref().map(|library| format!("; CLIENT SETINFO LIB-NAME {library}"));
+            client.send(&format!("AUTH $key{}", naming.unwrap_or_default()));
+        }
+        self.sent_ns = self.world.now_ns;
+        let replies = self.wait(100)?;
+        if replies.lines().all(|line| line.ends_with("+OK")) { Ok(()) } else { Err(replies.into()) }
+    }
+
+    fn named(&mut self, name: &str) -> Outcome<impl Iterator<Item = &mut Client>> {
+        let is_meant = move |client: &&mut Client| client.socket.is_some() && (name == ALL || client.name == name);
+        let clients: Vec<_> = self.clients.iter_mut().filter(is_meant).collect();
+        if clients.is_empty() { Err(format!("{name} has no connection").into()) } else { Ok(clients.into_iter()) }
+    }
+
+    fn wait(&mut self, time_ms: u64) -> Outcome<String> {
+        let from_ms = (self.world.now_ns - self.sent_ns) / MS_NS;
+        self.world.pass(time_ms)?;
+        let mut segments = BTreeMap::<_, Vec<_>>::new();
+        self.world.net.segments(PLACE).for_each(|(id, bytes)| segments.entry(id).or_default().push(bytes));
+        let mut output = String::new();
+        for client in &mut self.clients {
+            let Some(segments) = client.socket.as_ref().and_then(|socket| segments.remove(&socket.id)) else {
+                continue;
+            };
+            client.received.extend(segments.iter().flatten().flatten());
+            let mut replies = client.take_replies()?;
+            if segments.contains(&None) {
+                client.socket = None;
+                replies.push("closed".to_owned());
+            }
+            writeln!(output, "{from_ms}-{} ms {}: {}", from_ms + time_ms, client.name, replies.join(" | "))?;
+        }
+        Ok(output)
+    }
+}
+
+impl Client {
+    fn send(&self, pipeline: &str) {
+        let expand = |word: &str| match word.split_once("..").map(|(first, last)| (first.parse::<u32>(), last.parse()))
+        {
+            Some((Ok(first), Ok(last))) => (first..=last).map(|number| number.to_string()).collect(),
+            _ => vec![word.replace("$key", &self.key)],
+        };
+        let mut bytes = Vec::new();
+        for command in pipeline.split("; ") {
+            resp::request::write(&mut bytes, &Vec::from_iter(command.split(' ').flat_map(expand)));
+        }
+        self.socket.as_ref().expect("the client is connected").send(bytes);
+    }
+
+    fn take_replies(&mut self) -> Outcome<Vec<String>> {
+        let (mut rest, mut replies) = (&self.received[..], Vec::new());
+        while let Some(reply) = Parser::default().skip(&mut rest)? {
+            replies.push(String::from_utf8_lossy(reply).trim_end().replace("\r\n", " "));
+        }
+        self.received = rest.to_vec();
+        Ok(replies)
+    }
+}
