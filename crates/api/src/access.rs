@@ -3,26 +3,22 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{
-    answer::answer,
-    request::{object, present},
-};
+use crate::macros::{answer, request};
 
 /// The default grace period of a rotated secret, in milliseconds: one hour.
 pub const GRACE_MS_DEFAULT: u64 = 3_600_000;
 /// The longest grace period, in milliseconds: a year.
 pub const GRACE_MS_MAX: u64 = 365 * 86_400_000;
 
-/// Which keys of its scope an API key may use, in both stores. The empty prefix covers all keys. The default allows nothing.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-#[serde(default, deny_unknown_fields)]
-#[non_exhaustive]
-pub struct Rights {
-    /// Prefixes of the keys that it may read.
-    pub read: Vec<String>,
-    /// Prefixes of the keys that it may read and write.
-    pub write: Vec<String>,
+request! {
+    /// Which keys of its scope an API key may use, in both stores. The empty prefix covers all keys. The default allows nothing.
+    #[serde(default, deny_unknown_fields)]
+    Rights {
+        /// Prefixes of the keys that it may read.
+        read: Vec<String>,
+        /// Prefixes of the keys that it may read and write.
+        write: Vec<String>,
+    }
 }
 
 impl Rights {
@@ -66,23 +62,12 @@ pub enum Role {
     Admin,
 }
 
-macro_rules! request {
-    ($(#[$doc:meta])* $name:ident { $($(#[$field_doc:meta])* $field:ident: $type:ty,)* }) => {
-        $(#[$doc])*
-        #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-        #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-        #[serde(deny_unknown_fields)]
-        #[non_exhaustive]
-        pub struct $name { $($(#[$field_doc])* pub $field: $type,)* }
-    };
-}
-
 request! {
     /// Creates an alias with the given [`Rights`].
+    #[serde(deny_unknown_fields)]
     GrantAlias {
         /// A name that no other alias of the API key has, of 1 to 64 bytes. Needs feature level 6.
-        #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
-        name: Option<String>,
+        name?: String,
         /// Prefixes of the keys that it may read.
         #[serde(default)]
         read: Vec<String>,
@@ -93,31 +78,28 @@ request! {
 }
 request! {
     /// Changes an API key's rights.
+    #[serde(deny_unknown_fields)]
     SetRights {
         /// The API key's secret.
-        #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
-        key: Option<String>,
+        key?: String,
         /// The key's public id, or its name.
-        #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
-        key_uuid: Option<String>,
+        key_uuid?: String,
         /// The API key's new rights.
-        #[serde(deserialize_with = "object")]
+        #[serde(deserialize_with = "crate::request::object")]
         rights: Rights,
     }
 }
 request! {
     /// Gives an API key a new secret.
+    #[serde(deny_unknown_fields)]
     Rotate {
         /// The API key's secret.
-        #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
-        key: Option<String>,
+        key?: String,
         /// The key's public id, or its name.
-        #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
-        key_uuid: Option<String>,
+        key_uuid?: String,
         /// How long the current secret stays valid, in milliseconds: 0 to [`GRACE_MS_MAX`]. The default is
         /// [`GRACE_MS_DEFAULT`].
-        #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
-        grace_ms: Option<u64>,
+        grace_ms?: u64,
         /// Whether to delete all of the key's aliases at once.
         #[serde(default)]
         delete_aliases: bool,
@@ -125,13 +107,12 @@ request! {
 }
 request! {
     /// Changes when an API key expires.
+    #[serde(deny_unknown_fields)]
     SetExpiry {
         /// The API key's secret.
-        #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
-        key: Option<String>,
+        key?: String,
         /// The key's public id, or its name.
-        #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
-        key_uuid: Option<String>,
+        key_uuid?: String,
         /// The new expiry, as RFC 3339; `null` for never. The field is required.
         #[serde(deserialize_with = "Option::deserialize")]
         expires_at: Option<String>,
@@ -139,18 +120,19 @@ request! {
 }
 request! {
     /// Creates an operator's key.
+    #[serde(deny_unknown_fields)]
     CreateOperator {
         /// A name that no other operator has.
         name: String,
         /// What the operator may do.
         role: Role,
         /// When the key stops being valid, as RFC 3339.
-        #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
-        expires_at: Option<String>,
+        expires_at?: String,
     }
 }
 request! {
     /// Names an operator.
+    #[serde(deny_unknown_fields)]
     WhichOperator {
         /// The operator's name.
         name: String,

@@ -4,9 +4,8 @@
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    answer::answer,
+    macros::{answer, request, response},
     moves::MoveState,
-    request::{object, present},
     response,
 };
 
@@ -23,64 +22,53 @@ pub enum CacheWhenFull {
     Evict,
 }
 
-/// New limits. An absent field leaves its limit unchanged.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-#[non_exhaustive]
-pub struct LimitsPatch {
-    /// Quota in the Value Store, in bytes.
-    #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
-    pub bytes_on_disk: Option<i64>,
-    /// Quota in the Cache, in bytes.
-    #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
-    pub bytes_in_memory: Option<i64>,
-    /// Data operations per second.
-    #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
-    pub rate_per_second_data_limit: Option<i64>,
-    /// Whether a write refuses or evicts when the Cache quota is used up.
-    #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
-    pub cache_when_full: Option<CacheWhenFull>,
-    /// The most connections on each node. 0 removes the limit.
-    #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
-    pub connections: Option<i64>,
-    /// How long a Redis command waits through a failover or a slow commit, up to 30,000 milliseconds. 0 removes the patience.
-    #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
-    pub patience_ms: Option<i64>,
+request! {
+    /// New limits. An absent field leaves its limit unchanged.
+    #[derive(Copy)]
+    LimitsPatch {
+        /// Quota in the Value Store, in bytes.
+        bytes_on_disk?: i64,
+        /// Quota in the Cache, in bytes.
+        bytes_in_memory?: i64,
+        /// Data operations per second.
+        rate_per_second_data_limit?: i64,
+        /// Whether a write refuses or evicts when the Cache quota is used up.
+        cache_when_full?: CacheWhenFull,
+        /// The most connections on each node. 0 removes the limit.
+        connections?: i64,
+        /// How long a Redis command waits through a failover or a slow commit, up to 30,000 milliseconds. 0 removes the patience.
+        patience_ms?: i64,
+    }
 }
 
-/// Changes an API key's limits.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-#[non_exhaustive]
-pub struct SetLimits {
-    /// The API key's secret.
-    #[serde(default, deserialize_with = "present", alias = "key", skip_serializing_if = "Option::is_none")]
-    pub api_key: Option<String>,
-    /// The key's public id, or its name if no other key has that name.
-    #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
-    pub key_uuid: Option<String>,
-    /// The new limits.
-    #[serde(deserialize_with = "object")]
-    pub limits: LimitsPatch,
+request! {
+    /// Changes an API key's limits.
+    SetLimits {
+        /// The API key's secret.
+        #[serde(default, deserialize_with = "crate::request::present", alias = "key", skip_serializing_if = "Option::is_none")]
+        api_key: Option<String>,
+        /// The key's public id, or its name if no other key has that name.
+        key_uuid?: String,
+        /// The new limits.
+        #[serde(deserialize_with = "crate::request::object")]
+        limits: LimitsPatch,
+    }
 }
 
-/// Limits; all absent for the root key, which has none.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-#[non_exhaustive]
-pub struct MaxLimits {
-    /// Quotas and rate.
-    #[serde(flatten)]
-    pub numbers: response::MaxLimits,
-    /// Whether a write refuses or evicts when the Cache quota is used up.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub cache_when_full: Option<CacheWhenFull>,
-    /// The most connections on each node. Absent if there is no limit.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub connections: Option<u64>,
-    /// How long a Redis command waits through a failover or a slow commit, in milliseconds. Absent without patience.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub patience_ms: Option<u64>,
+response! {
+    /// Limits; all absent for the root key, which has none.
+    #[derive(Copy)]
+    MaxLimits {
+        /// Quotas and rate.
+        #[serde(flatten)]
+        numbers: response::MaxLimits,
+        /// Whether a write refuses or evicts when the Cache quota is used up.
+        cache_when_full?: CacheWhenFull,
+        /// The most connections on each node. Absent if there is no limit.
+        connections?: u64,
+        /// How long a Redis command waits through a failover or a slow commit, in milliseconds. Absent without patience.
+        patience_ms?: u64,
+    }
 }
 
 answer! {
@@ -93,40 +81,25 @@ answer! {
     }
 }
 
-/// One API key, as operators see it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-#[non_exhaustive]
-pub struct Entity {
-    /// The API key's name.
-    pub key_name: String,
-    /// The API key's public id.
-    pub key_uuid: String,
-    /// The id of the scope that holds its data.
-    pub data_scope_uuid: String,
-    /// The public ids of its aliases.
-    pub aliases: Vec<String>,
-    /// When it stops being valid, as RFC 3339; `null` for never.
-    pub expires_at: Option<String>,
-    /// Its usage and limits.
-    pub usage: Limits,
-    /// Its part in a move between clusters, if it has one.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub move_state: Option<MoveState>,
-}
-
-impl Entity {
-    /// An API key that is not moving.
-    #[must_use]
-    pub fn new(
+answer! {
+    /// One API key, as operators see it.
+    Entity {
+        /// The API key's name.
         key_name: String,
+        /// The API key's public id.
         key_uuid: String,
+        /// The id of the scope that holds its data.
         data_scope_uuid: String,
+        /// The public ids of its aliases.
         aliases: Vec<String>,
+        /// When it stops being valid, as RFC 3339; `null` for never.
         expires_at: Option<String>,
+        /// Its usage and limits.
         usage: Limits,
-    ) -> Self {
-        Self { key_name, key_uuid, data_scope_uuid, aliases, expires_at, usage, move_state: None }
+    } added {
+        /// Its part in a move between clusters, if it has one.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        move_state: Option<MoveState>,
     }
 }
 

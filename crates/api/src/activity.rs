@@ -6,22 +6,12 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use crate::macros::{request, response};
+
 /// The most items of each list in one response, and the most connections that one request closes.
 pub const ITEMS_MAX: usize = 10_000;
 
-macro_rules! record {
-    ($(#[$doc:meta])* $name:ident { $($(#[$field_doc:meta])* $field:ident: $type:ty,)* }) => {
-        $(#[$doc])*
-        #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-        #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-        #[non_exhaustive]
-        pub struct $name {
-            $($(#[$field_doc])* pub $field: $type,)*
-        }
-    };
-}
-
-record! {
+response! {
     /// The activity of one tenant or of all, summed over the nodes.
     Activity {
         /// The slow log, newest first.
@@ -48,7 +38,7 @@ record! {
         nodes_answered: u64,
     }
 }
-record! {
+response! {
     /// The sender of a request, or the owner of a connection.
     Sender {
         /// The name of the tenant's API key.
@@ -78,7 +68,7 @@ impl Sender {
     }
 }
 
-record! {
+response! {
     /// An entry of the slow log. Its three times add up to `total_us`.
     SlowRequest {
         /// A number that grows with the entry's time.
@@ -103,7 +93,7 @@ record! {
         commit_us: u64,
     }
 }
-record! {
+response! {
     /// The calls of one Redis command or data route.
     CommandStats {
         /// Its name, as in the slow log.
@@ -118,7 +108,7 @@ record! {
         total_us: u64,
     }
 }
-record! {
+response! {
     /// A key that many requests name.
     BusyKey {
         /// The name of the tenant's API key.
@@ -133,7 +123,7 @@ record! {
         requests: u64,
     }
 }
-record! {
+response! {
     /// The last of the refused requests that had the same command and error.
     RefusedRequest {
         /// When it was refused, in milliseconds since the Unix epoch.
@@ -152,7 +142,7 @@ record! {
         count: u64,
     }
 }
-record! {
+response! {
     /// An authenticated connection.
     Connection {
         /// Its id in the cluster, as `CLIENT ID` reports it.
@@ -188,7 +178,7 @@ record! {
         is_tracking: bool,
     }
 }
-record! {
+response! {
     /// The connections that have the same tenant, IP address, name and library.
     ConnectionGroup {
         /// The name of the tenant's API key.
@@ -207,14 +197,14 @@ record! {
         idle: u64,
     }
 }
-record! {
+request! {
     /// Names connections to close.
     KillConnections {
         /// Their ids. Ids that are unknown, or that the caller may not see, are skipped.
         ids: Vec<u64>,
     }
 }
-record! {
+response! {
     /// The result of closing connections.
     Killed {
         /// The number of connections that were closed.

@@ -4,9 +4,9 @@
 pub mod access;
 pub mod account;
 pub mod activity;
-mod answer;
 pub mod code;
 pub mod header;
+mod macros;
 pub mod many;
 pub mod moves;
 pub mod operating;

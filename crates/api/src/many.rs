@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::request::present;
+use crate::macros::{answer, request, response};
 
 /// A key with its value, revision and time to live.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -37,108 +37,94 @@ pub struct Entry {
     pub ttl_ms: Option<u64>,
 }
 
-/// The response to a get of several keys: one entry for each requested key, in order, from one consistent snapshot.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-#[non_exhaustive]
-pub struct Entries {
-    /// `None` for a key that is absent.
-    pub entries: Vec<Option<Entry>>,
+answer! {
+    /// The response to a get of several keys: one entry for each requested key, in order, from one consistent snapshot.
+    #[derive(Default)]
+    Entries {
+        /// `None` for a key that is absent.
+        entries: Vec<Option<Entry>>,
+    }
 }
 
-/// One page of the entries whose keys have a prefix.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-#[non_exhaustive]
-pub struct Page {
-    /// The entries, in the byte order of their keys.
-    pub entries: Vec<Entry>,
-    /// With a `delimiter`: the prefixes under which further keys lie, in byte order. Each ends with the delimiter.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub folders: Vec<String>,
-    /// With `types=all`: the folders that are not UTF-8, in base64.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub folders_base64: Vec<String>,
-    /// Present if more entries or folders follow. Pass it as `after` to get the next page.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub next: Option<String>,
-    /// Replaces `next` if that is not UTF-8. Pass it as `after_base64`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub next_base64: Option<String>,
+response! {
+    /// One page of the entries whose keys have a prefix.
+    Page {
+        /// The entries, in the byte order of their keys.
+        entries: Vec<Entry>,
+        /// With a `delimiter`: the prefixes under which further keys lie, in byte order. Each ends with the delimiter.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        folders: Vec<String>,
+        /// With `types=all`: the folders that are not UTF-8, in base64.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        folders_base64: Vec<String>,
+        /// Present if more entries or folders follow. Pass it as `after` to get the next page.
+        next?: String,
+        /// Replaces `next` if that is not UTF-8. Pass it as `after_base64`.
+        next_base64?: String,
+    }
 }
 
-/// The body of an iterate request.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-#[non_exhaustive]
-pub struct Iterate {
-    /// The prefix of the keys to list.
-    #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
-    pub prefix: Option<String>,
-    /// `prefix` in base64, for any bytes.
-    #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
-    pub prefix_base64: Option<String>,
-    /// How many keys to skip.
-    #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
-    pub offset: Option<u64>,
-    /// The most keys to return: 1 to 1,000.
-    #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
-    pub limit: Option<u64>,
-    /// Start after this key.
-    #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
-    pub after: Option<String>,
-    /// `after` in base64, for any bytes.
-    #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
-    pub after_base64: Option<String>,
-    /// Whether to return a [`Page`] of entries instead of only the keys.
-    #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
-    pub entries: Option<bool>,
-    /// With `entries`: lists keys that have this text after the prefix as folders, and skips their contents.
-    #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
-    pub delimiter: Option<String>,
-    /// With `entries`: `false` returns the size of each value instead of the value.
-    #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
-    pub values: Option<bool>,
-    /// With `entries`: `all` includes collections, and keys that are not UTF-8.
-    #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
-    pub types: Option<String>,
+request! {
+    /// The body of an iterate request.
+    Iterate {
+        /// The prefix of the keys to list.
+        prefix?: String,
+        /// `prefix` in base64, for any bytes.
+        prefix_base64?: String,
+        /// How many keys to skip.
+        offset?: u64,
+        /// The most keys to return: 1 to 1,000.
+        limit?: u64,
+        /// Start after this key.
+        after?: String,
+        /// `after` in base64, for any bytes.
+        after_base64?: String,
+        /// Whether to return a [`Page`] of entries instead of only the keys.
+        entries?: bool,
+        /// With `entries`: lists keys that have this text after the prefix as folders, and skips their contents.
+        delimiter?: String,
+        /// With `entries`: `false` returns the size of each value instead of the value.
+        values?: bool,
+        /// With `entries`: `all` includes collections, and keys that are not UTF-8.
+        types?: String,
+    }
 }
 
-/// The result of one step of a clear.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-#[non_exhaustive]
-pub struct Cleared {
-    /// How many keys it deleted.
-    pub deleted: u64,
-    /// Whether all matching keys have been deleted.
-    pub done: bool,
-    /// Pass this value in the next step, so that keys written since the first step are kept.
-    pub up_to_revision: u64,
+answer! {
+    /// The result of one step of a clear.
+    #[derive(Copy, Default)]
+    Cleared {
+        /// How many keys it deleted.
+        deleted: u64,
+        /// Whether all matching keys have been deleted.
+        done: bool,
+        /// Pass this value in the next step, so that keys written since the first step are kept.
+        up_to_revision: u64,
+    }
 }
 
-/// The response to a successful batch.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-#[non_exhaustive]
-pub struct Written {
-    /// The store's counter of accepted writes in the caller's scope.
-    pub revision: u64,
-    /// One result for each write, in order.
-    pub results: Vec<WriteResult>,
+answer! {
+    /// The response to a successful batch.
+    #[derive(Default)]
+    Written {
+        /// The store's counter of accepted writes in the caller's scope.
+        revision: u64,
+        /// One result for each write, in order.
+        results: Vec<WriteResult>,
+    }
 }
 
-/// The result of one write of a batch.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-#[non_exhaustive]
-pub struct WriteResult {
-    /// bump: the new value.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub data: Option<String>,
-    /// The scope's revision after this write. Absent for a check.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub revision: Option<u64>,
+answer! {
+    /// The result of one write of a batch.
+    #[derive(Default)]
+    WriteResult {
+        /// bump: the new value.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        data: Option<String>,
+        /// The scope's revision after this write. Absent for a check.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        revision: Option<u64>,
+    }
 }
 
 impl Entry {
@@ -159,42 +145,10 @@ impl Entry {
     }
 }
 
-impl Entries {
-    /// Builds the response from its entries.
-    #[must_use]
-    pub fn new(entries: Vec<Option<Entry>>) -> Self {
-        Self { entries }
-    }
-}
-
 impl Page {
     /// Builds the response from its entries.
     #[must_use]
     pub fn new(entries: Vec<Entry>, next: Option<String>) -> Self {
         Self { entries, next, ..Self::default() }
-    }
-}
-
-impl Cleared {
-    /// Builds the result of one step.
-    #[must_use]
-    pub fn new(deleted: u64, done: bool, up_to_revision: u64) -> Self {
-        Self { deleted, done, up_to_revision }
-    }
-}
-
-impl Written {
-    /// Builds the response from the results of the writes.
-    #[must_use]
-    pub fn new(revision: u64, results: Vec<WriteResult>) -> Self {
-        Self { revision, results }
-    }
-}
-
-impl WriteResult {
-    /// Builds the result of a successful write.
-    #[must_use]
-    pub fn new(data: Option<String>, revision: Option<u64>) -> Self {
-        Self { data, revision }
     }
 }

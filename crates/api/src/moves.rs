@@ -4,7 +4,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::request::present;
+use crate::macros::{request, response};
 
 /// The most bytes of [`Move::urls`], which the source sends in a header.
 pub const URLS_BYTES_MAX: usize = 2_048;
@@ -48,43 +48,33 @@ pub enum MoveStep {
     Follow,
 }
 
-/// Asks for one step.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-#[non_exhaustive]
-pub struct Move {
-    /// The API key's secret.
-    #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
-    pub key: Option<String>,
-    /// The key's public id, or its name if no other key has that name.
-    #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
-    pub key_uuid: Option<String>,
-    /// The step.
-    pub step: MoveStep,
-    /// From the source's status.
-    #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
-    pub identity: Option<String>,
-    /// From the status of either cluster.
-    #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
-    pub move_id: Option<String>,
-    /// From the target's status.
-    #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
-    pub bookmark: Option<String>,
-    /// From the source's answer to `read` or `freeze`.
-    #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
-    pub parcel: Option<String>,
-    /// The URLs at which the tenant's clients reach the target. For `probe`, `relay` and `follow`, those of its Redis ports.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub urls: Vec<String>,
-    /// From the target's status.
-    #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
-    pub cluster_id: Option<String>,
-    /// The certificates that the relay trusts, in PEM. Absent: those that the source's nodes trust.
-    #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
-    pub ca_pem: Option<String>,
-    /// From the source's status.
-    #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
-    pub relay_proof: Option<String>,
+request! {
+    /// Asks for one step.
+    Move {
+        /// The API key's secret.
+        key?: String,
+        /// The key's public id, or its name if no other key has that name.
+        key_uuid?: String,
+        /// The step.
+        step: MoveStep,
+        /// From the source's status.
+        identity?: String,
+        /// From the status of either cluster.
+        move_id?: String,
+        /// From the target's status.
+        bookmark?: String,
+        /// From the source's answer to `read` or `freeze`.
+        parcel?: String,
+        /// The URLs at which the tenant's clients reach the target. For `probe`, `relay` and `follow`, those of its Redis ports.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        urls: Vec<String>,
+        /// From the target's status.
+        cluster_id?: String,
+        /// The certificates that the relay trusts, in PEM. Absent: those that the source's nodes trust.
+        ca_pem?: String,
+        /// From the source's status.
+        relay_proof?: String,
+    }
 }
 
 /// A tenant's part in a move.
@@ -103,47 +93,38 @@ pub enum MoveState {
     Arriving,
 }
 
-/// A cluster's status after a step.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-#[non_exhaustive]
-pub struct MoveStatus {
-    /// The cluster's id.
-    pub cluster_id: String,
-    /// The answering node's `max_value_size`.
-    pub max_value_size: u64,
-    /// The API key's public id. Absent if this cluster does not have the API key.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub key_uuid: Option<String>,
-    /// The tenant's keys in the Value Store.
-    pub keys: u64,
-    /// Absent if the tenant is served and is not moving.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub state: Option<MoveState>,
-    /// The running or completed move: the target's `cluster_id`, a colon, and a number.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub move_id: Option<String>,
-    /// After `status`: the API key with the hashes of its secrets, its aliases, rights and limits.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub identity: Option<String>,
-    /// How far an arriving copy has got.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub bookmark: Option<String>,
-    /// After `read` and `freeze`. Absent if the source no longer has the changes since the bookmark: the copy must then
-    /// begin again.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub parcel: Option<String>,
-    /// Whether all keys are copied and compared with this parcel, and no change is outstanding.
-    pub is_current: bool,
-    /// After `write`, `cancel` and `discard`: whether this cluster has taken over.
-    pub has_taken_over: bool,
-    /// After `status`: the number in the id of the last move by which this cluster has taken the API key over.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub last_takeover: Option<u64>,
-    /// After `relay`: the URLs of the target's Redis ports.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub relay_urls: Vec<String>,
-    /// After `relay`: what the target recognizes the relay by.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub relay_proof: Option<String>,
+response! {
+    /// A cluster's status after a step.
+    MoveStatus {
+        /// The cluster's id.
+        cluster_id: String,
+        /// The answering node's `max_value_size`.
+        max_value_size: u64,
+        /// The API key's public id. Absent if this cluster does not have the API key.
+        key_uuid?: String,
+        /// The tenant's keys in the Value Store.
+        keys: u64,
+        /// Absent if the tenant is served and is not moving.
+        state?: MoveState,
+        /// The running or completed move: the target's `cluster_id`, a colon, and a number.
+        move_id?: String,
+        /// After `status`: the API key with the hashes of its secrets, its aliases, rights and limits.
+        identity?: String,
+        /// How far an arriving copy has got.
+        bookmark?: String,
+        /// After `read` and `freeze`. Absent if the source no longer has the changes since the bookmark: the copy must then
+        /// begin again.
+        parcel?: String,
+        /// Whether all keys are copied and compared with this parcel, and no change is outstanding.
+        is_current: bool,
+        /// After `write`, `cancel` and `discard`: whether this cluster has taken over.
+        has_taken_over: bool,
+        /// After `status`: the number in the id of the last move by which this cluster has taken the API key over.
+        last_takeover?: u64,
+        /// After `relay`: the URLs of the target's Redis ports.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        relay_urls: Vec<String>,
+        /// After `relay`: what the target recognizes the relay by.
+        relay_proof?: String,
+    }
 }

@@ -2,7 +2,10 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{answer::answer, response};
+use crate::{
+    macros::{answer, response},
+    response,
+};
 
 answer! {
     /// The result of a reload on one node.
@@ -57,30 +60,28 @@ answer! {
     }
 }
 
-/// The addresses at which clients reach one node. The host is `0.0.0.0` or `[::]` if the node listens on all addresses and
-/// advertises none.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-#[non_exhaustive]
-pub struct Endpoints {
-    /// The node's id.
-    pub node: String,
-    /// The URL of its public listener.
-    pub url: String,
-    /// Its Redis port as `host:port`; `null` if it has none.
-    pub redis: Option<String>,
-    /// Its Sentinel port as `host:port`; `null` if it has none.
-    pub sentinel: Option<String>,
-    /// The service names of its Sentinel.
-    pub sentinel_names: Vec<String>,
-    /// Whether the Redis and Sentinel ports use TLS.
-    pub has_tls: bool,
-    /// The host names and IP addresses for which the certificate of these listeners is valid. A name may begin with `*.`.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub certificate_hosts: Vec<String>,
-    /// That certificate in PEM, if it is self-signed, so that clients must be told to trust it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub certificate_pem: Option<String>,
+response! {
+    /// The addresses at which clients reach one node. The host is `0.0.0.0` or `[::]` if the node listens on all addresses and
+    /// advertises none.
+    Endpoints {
+        /// The node's id.
+        node: String,
+        /// The URL of its public listener.
+        url: String,
+        /// Its Redis port as `host:port`; `null` if it has none.
+        redis: Option<String>,
+        /// Its Sentinel port as `host:port`; `null` if it has none.
+        sentinel: Option<String>,
+        /// The service names of its Sentinel.
+        sentinel_names: Vec<String>,
+        /// Whether the Redis and Sentinel ports use TLS.
+        has_tls: bool,
+        /// The host names and IP addresses for which the certificate of these listeners is valid. A name may begin with `*.`.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        certificate_hosts: Vec<String>,
+        /// That certificate in PEM, if it is self-signed, so that clients must be told to trust it.
+        certificate_pem?: String,
+    }
 }
 
 /// How urgent a problem is.
@@ -108,43 +109,26 @@ answer! {
     }
 }
 
-/// The cluster as one node sees it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-#[non_exhaustive]
-pub struct ClusterStatus {
-    /// The cluster's nodes and leaders.
-    #[serde(flatten)]
-    pub cluster: response::Cluster,
-    /// The nodes that need a restart or an upgrade: a different binary is installed on them, or another node runs a
-    /// later release.
-    #[serde(default)]
-    pub outdated_nodes: Vec<String>,
-    /// The time between scheduled backups, in milliseconds; `null` if the node that answers has no schedule.
-    pub backup_every_ms: Option<u64>,
-    /// The newest scheduled backup; `null` before the first.
-    pub last_backup: Option<LastBackup>,
-    /// The health of each node that has reported it.
-    #[serde(default)]
-    pub health: Vec<NodeHealth>,
-    /// The problems that need an operator, errors first.
-    #[serde(default)]
-    pub attention: Vec<Attention>,
-    /// The addresses of each node that has reported them.
-    #[serde(default)]
-    pub endpoints: Vec<Endpoints>,
-}
-
-impl ClusterStatus {
-    /// Builds the response without `health`, `attention` and `endpoints`.
-    #[must_use]
-    pub fn new(
+answer! {
+    /// The cluster as one node sees it.
+    ClusterStatus {
+        /// The cluster's nodes and leaders.
+        #[serde(flatten)]
         cluster: response::Cluster,
+        /// The nodes that need a restart or an upgrade: a different binary is installed on them, or another node runs a
+        /// later release.
+        #[serde(default)]
         outdated_nodes: Vec<String>,
+        /// The time between scheduled backups, in milliseconds; `null` if the node that answers has no schedule.
         backup_every_ms: Option<u64>,
+        /// The newest scheduled backup; `null` before the first.
         last_backup: Option<LastBackup>,
-    ) -> Self {
-        let (health, attention, endpoints) = Default::default();
-        Self { cluster, outdated_nodes, backup_every_ms, last_backup, health, attention, endpoints }
+    } added {
+        /// The health of each node that has reported it.
+        health: Vec<NodeHealth>,
+        /// The problems that need an operator, errors first.
+        attention: Vec<Attention>,
+        /// The addresses of each node that has reported them.
+        endpoints: Vec<Endpoints>,
     }
 }

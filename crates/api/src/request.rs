@@ -39,57 +39,52 @@ pub fn present<'de, D: Deserializer<'de>, T: Deserialize<'de>>(deserializer: D) 
     T::deserialize(deserializer).map(Some)
 }
 
-macro_rules! body {
-    ($(#[$doc:meta])* $name:ident { $($(#[$field_doc:meta])* $field:ident: $type:ty,)* }) => {
-        $(#[$doc])*
-        #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-        #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-        pub struct $name { $($(#[$field_doc])* pub $field: $type,)* }
-    };
+/// The body of set and setnx.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct Set {
+    /// The key.
+    pub key: String,
+    /// Its value.
+    pub value: String,
 }
 
-body! {
-    /// The body of set and setnx.
-    Set {
-        /// The key.
-        key: String,
-        /// Its value.
-        value: String,
-    }
+/// The body of cas (compare-and-swap).
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct CompareAndSwap {
+    /// The key.
+    pub key: String,
+    /// The value that the key must currently have.
+    pub old_value: String,
+    /// The value to store.
+    pub new_value: String,
 }
-body! {
-    /// The body of cas (compare-and-swap).
-    CompareAndSwap {
-        /// The key.
-        key: String,
-        /// The value that the key must currently have.
-        old_value: String,
-        /// The value to store.
-        new_value: String,
-    }
+
+/// The body of delete, and of `POST /{store}/get`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct KeyOnly {
+    /// The key.
+    pub key: String,
 }
-body! {
-    /// The body of delete, and of `POST /{store}/get`.
-    KeyOnly {
-        /// The key.
-        key: String,
-    }
+
+/// The body of bump, which adds to an integer.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct Bump {
+    /// The key.
+    pub key: String,
+    /// The amount to add, as a decimal integer in a string.
+    pub value: String,
 }
-body! {
-    /// The body of bump, which adds to an integer.
-    Bump {
-        /// The key.
-        key: String,
-        /// The amount to add, as a decimal integer in a string.
-        value: String,
-    }
-}
-body! {
-    /// Identifies an alias.
-    Alias {
-        /// The alias's secret or its public id. To delete an alias, its name works too.
-        alias: String,
-    }
+
+/// Identifies an alias.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct Alias {
+    /// The alias's secret or its public id. To delete an alias, its name works too.
+    pub alias: String,
 }
 
 /// The body of an iterate request.

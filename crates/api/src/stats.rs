@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::answer::answer;
+use crate::macros::{answer, response};
 
 /// The most minutes that the statistics reach back.
 pub const MINUTES_MAX: u32 = 60;
@@ -13,37 +13,34 @@ pub const TENANTS_MAX: usize = 20_000;
 /// The most tenants whose single minutes one response has.
 pub const DETAILED_TENANTS_MAX: usize = 100;
 
-/// The counts of one tenant over some time.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-#[non_exhaustive]
-pub struct Counts {
-    /// HTTP data requests and Redis commands, refused ones included.
-    pub requests: u64,
-    /// The bytes of the requests, without HTTP headers.
-    pub bytes_in: u64,
-    /// The bytes of the responses, without HTTP headers and streamed bodies.
-    pub bytes_out: u64,
-    /// Reads of a key that existed.
-    pub hits: u64,
-    /// Reads of a key that did not exist.
-    pub misses: u64,
-    /// Keys that the Cache has evicted.
-    pub evictions: u64,
-    /// The processor time that the nodes have used for the tenant, in microseconds.
-    #[serde(default)]
-    pub processor_us: u64,
-    /// The time that its connections have waited for its share of the processors, all added up, in microseconds.
-    #[serde(default)]
-    pub waiting_us: u64,
-    /// Refused requests by reason. Reasons that did not occur are absent, and later releases may add reasons.
-    pub refusals: BTreeMap<String, u64>,
-    /// The median latency in microseconds, rounded up to a power of two. Absent without requests.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub latency_p50_us: Option<u64>,
-    /// The 99th percentile of the latency in microseconds, rounded up to a power of two. Absent without requests.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub latency_p99_us: Option<u64>,
+response! {
+    /// The counts of one tenant over some time.
+    Counts {
+        /// HTTP data requests and Redis commands, refused ones included.
+        requests: u64,
+        /// The bytes of the requests, without HTTP headers.
+        bytes_in: u64,
+        /// The bytes of the responses, without HTTP headers and streamed bodies.
+        bytes_out: u64,
+        /// Reads of a key that existed.
+        hits: u64,
+        /// Reads of a key that did not exist.
+        misses: u64,
+        /// Keys that the Cache has evicted.
+        evictions: u64,
+        /// The processor time that the nodes have used for the tenant, in microseconds.
+        #[serde(default)]
+        processor_us: u64,
+        /// The time that its connections have waited for its share of the processors, all added up, in microseconds.
+        #[serde(default)]
+        waiting_us: u64,
+        /// Refused requests by reason. Reasons that did not occur are absent, and later releases may add reasons.
+        refusals: BTreeMap<String, u64>,
+        /// The median latency in microseconds, rounded up to a power of two. Absent without requests.
+        latency_p50_us?: u64,
+        /// The 99th percentile of the latency in microseconds, rounded up to a power of two. Absent without requests.
+        latency_p99_us?: u64,
+    }
 }
 
 answer! {

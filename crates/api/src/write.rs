@@ -5,21 +5,12 @@
 
 use serde::{Deserialize, Deserializer, Serialize};
 
-use crate::request::present;
+use crate::macros::request;
 
+/// The body of a single write, which converts to a write of a batch.
 macro_rules! body {
-    ($(#[$doc:meta])* $name:ident { $($(#[$field_doc:meta])* $field:ident: $type:ty,)* }) => {
-        $(#[$doc])*
-        #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-        #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-        #[non_exhaustive]
-        pub struct $name {
-            $(
-                $(#[$field_doc])*
-                #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
-                pub $field: Option<$type>,
-            )*
-        }
+    ($(#[$doc:meta])* $name:ident { $($(#[$field_doc:meta])* $field:ident?: $type:ty,)* }) => {
+        request! { $(#[$doc])* $name { $($(#[$field_doc])* $field?: $type,)* } }
 
         impl From<$name> for BatchWrite {
             fn from(body: $name) -> Self {
@@ -36,111 +27,105 @@ body! {
     /// The body of set and setnx. setnx refuses the `if_` fields, since it has its own condition.
     Set {
         /// The key.
-        key: String,
+        key?: String,
         /// The key in base64, in place of `key`.
-        key_base64: String,
+        key_base64?: String,
         /// Its value.
-        value: String,
+        value?: String,
         /// Its value in base64 (RFC 4648, section 4), in place of `value`.
-        value_base64: String,
+        value_base64?: String,
         /// How long the key lives, in milliseconds: 1 to [`TTL_MS_MAX`]. Without it the key never expires.
-        ttl_ms: u64,
+        ttl_ms?: u64,
         /// Whether an existing key keeps its current expiry.
-        keep_ttl: bool,
+        keep_ttl?: bool,
         /// Write only if the key was last written at this revision. 0 means that the key must not exist.
-        if_revision: u64,
+        if_revision?: u64,
         /// Write only if the key has this value.
-        if_value: String,
+        if_value?: String,
         /// `if_value` in base64, for a value that is not UTF-8.
-        if_value_base64: String,
+        if_value_base64?: String,
     }
 }
 body! {
     /// The body of cas (compare-and-swap). It refuses the `if_` fields, since it has its own condition.
     CompareAndSwap {
         /// The key.
-        key: String,
+        key?: String,
         /// The key in base64, in place of `key`.
-        key_base64: String,
+        key_base64?: String,
         /// The value that the key must currently have.
-        old_value: String,
+        old_value?: String,
         /// `old_value` in base64, for a value that is not UTF-8.
-        old_value_base64: String,
+        old_value_base64?: String,
         /// The value to store.
-        new_value: String,
+        new_value?: String,
         /// `new_value` in base64, for a value that is not UTF-8.
-        new_value_base64: String,
+        new_value_base64?: String,
         /// As in [`Set`].
-        ttl_ms: u64,
+        ttl_ms?: u64,
         /// As in [`Set`].
-        keep_ttl: bool,
+        keep_ttl?: bool,
         /// Not allowed with cas. The field exists so that the server refuses it instead of ignoring it.
-        if_revision: u64,
+        if_revision?: u64,
         /// Not allowed with cas. The field exists so that the server refuses it instead of ignoring it.
-        if_value: String,
+        if_value?: String,
         /// Not allowed with cas. The field exists so that the server refuses it instead of ignoring it.
-        if_value_base64: String,
+        if_value_base64?: String,
     }
 }
 body! {
     /// The body of delete.
     Delete {
         /// The key.
-        key: String,
+        key?: String,
         /// The key in base64, in place of `key`.
-        key_base64: String,
+        key_base64?: String,
         /// As in [`Set`].
-        if_revision: u64,
+        if_revision?: u64,
         /// As in [`Set`].
-        if_value: String,
+        if_value?: String,
         /// As in [`Set`].
-        if_value_base64: String,
+        if_value_base64?: String,
     }
 }
 body! {
     /// The body of bump, which adds to an integer.
     Bump {
         /// The key.
-        key: String,
+        key?: String,
         /// The key in base64, in place of `key`.
-        key_base64: String,
+        key_base64?: String,
         /// The amount to add, as a decimal integer in a string.
-        value: String,
+        value?: String,
         /// The time to live in milliseconds, if this bump creates the key. An existing key keeps its expiry.
-        ttl_ms: u64,
+        ttl_ms?: u64,
         /// As in [`Set`].
-        if_revision: u64,
+        if_revision?: u64,
         /// As in [`Set`].
-        if_value: String,
+        if_value?: String,
         /// As in [`Set`].
-        if_value_base64: String,
+        if_value_base64?: String,
     }
 }
 
-/// The body of touch, which changes a key's expiry and keeps its value.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-#[serde(deny_unknown_fields)]
-#[non_exhaustive]
-pub struct Touch {
-    /// The key.
-    #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
-    pub key: Option<String>,
-    /// The key in base64, in place of `key`.
-    #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
-    pub key_base64: Option<String>,
-    /// The new time to live, in milliseconds. `Some(None)`, which is JSON `null`, removes the expiry.
-    #[serde(default, deserialize_with = "nullable", skip_serializing_if = "Option::is_none")]
-    pub ttl_ms: Option<Option<u64>>,
-    /// As in [`Set`].
-    #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
-    pub if_revision: Option<u64>,
-    /// As in [`Set`].
-    #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
-    pub if_value: Option<String>,
-    /// As in [`Set`].
-    #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
-    pub if_value_base64: Option<String>,
+request! {
+    /// The body of touch, which changes a key's expiry and keeps its value.
+    #[serde(deny_unknown_fields)]
+    Touch {
+        /// The key.
+        key?: String,
+        /// The key in base64, in place of `key`.
+        key_base64?: String,
+        /// The new time to live, in milliseconds. `Some(None)`, which is JSON `null`, removes the expiry.
+        #[serde(default, deserialize_with = "nullable", skip_serializing_if = "Option::is_none")]
+        ttl_ms: Option<Option<u64>>,
+        /// As in [`Set`].
+        if_revision?: u64,
+        /// As in [`Set`].
+        if_value?: String,
+        /// As in [`Set`].
+        if_value_base64?: String,
+    }
 }
 
 impl From<Touch> for BatchWrite {
@@ -166,69 +151,49 @@ pub enum Op {
     Check,
 }
 
-/// One write of a [`Batch`]: an operation, with the same fields as its own route has.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-#[serde(deny_unknown_fields)]
-#[non_exhaustive]
-#[allow(missing_docs, reason = "named as in the single operations")]
-pub struct BatchWrite {
-    #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
-    pub op: Option<Op>,
-    #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
-    pub key: Option<String>,
-    #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
-    pub key_base64: Option<String>,
-    #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
-    pub value: Option<String>,
-    #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
-    pub value_base64: Option<String>,
-    #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
-    pub old_value: Option<String>,
-    #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
-    pub old_value_base64: Option<String>,
-    #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
-    pub new_value: Option<String>,
-    #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
-    pub new_value_base64: Option<String>,
-    #[serde(default, deserialize_with = "nullable", skip_serializing_if = "Option::is_none")]
-    pub ttl_ms: Option<Option<u64>>,
-    #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
-    pub keep_ttl: Option<bool>,
-    #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
-    pub if_revision: Option<u64>,
-    #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
-    pub if_value: Option<String>,
-    #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
-    pub if_value_base64: Option<String>,
+request! {
+    /// One write of a [`Batch`]: an operation, with the same fields as its own route has.
+    #[serde(deny_unknown_fields)]
+    #[allow(missing_docs, reason = "named as in the single operations")]
+    BatchWrite {
+        op?: Op,
+        key?: String,
+        key_base64?: String,
+        value?: String,
+        value_base64?: String,
+        old_value?: String,
+        old_value_base64?: String,
+        new_value?: String,
+        new_value_base64?: String,
+        #[serde(default, deserialize_with = "nullable", skip_serializing_if = "Option::is_none")]
+        ttl_ms: Option<Option<u64>>,
+        keep_ttl?: bool,
+        if_revision?: u64,
+        if_value?: String,
+        if_value_base64?: String,
+    }
 }
 
-/// Writes to one store that are applied atomically: all or none.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-#[serde(deny_unknown_fields)]
-#[non_exhaustive]
-pub struct Batch {
-    /// The writes, in the order in which they are applied: 1 to [`KEYS_MAX`].
-    #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
-    pub writes: Option<Vec<BatchWrite>>,
+request! {
+    /// Writes to one store that are applied atomically: all or none.
+    #[serde(deny_unknown_fields)]
+    Batch {
+        /// The writes, in the order in which they are applied: 1 to [`KEYS_MAX`].
+        writes?: Vec<BatchWrite>,
+    }
 }
 
-/// The body of clear, which deletes the keys with a prefix in bounded steps.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-#[serde(deny_unknown_fields)]
-#[non_exhaustive]
-pub struct Clear {
-    /// The prefix of the keys to delete. It must not be empty.
-    #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
-    pub prefix: Option<String>,
-    /// The prefix in base64, in place of `prefix`.
-    #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
-    pub prefix_base64: Option<String>,
-    /// Keys written after this revision are kept. The default is the current revision.
-    #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
-    pub up_to_revision: Option<u64>,
+request! {
+    /// The body of clear, which deletes the keys with a prefix in bounded steps.
+    #[serde(deny_unknown_fields)]
+    Clear {
+        /// The prefix of the keys to delete. It must not be empty.
+        prefix?: String,
+        /// The prefix in base64, in place of `prefix`.
+        prefix_base64?: String,
+        /// Keys written after this revision are kept. The default is the current revision.
+        up_to_revision?: u64,
+    }
 }
 
 /// The most keys that one request reads or writes.
