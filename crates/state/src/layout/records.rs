@@ -184,86 +184,40 @@ pub(crate) trait Record: Serialize + DeserializeOwned {
     const VERSION: u8 = 1;
 }
 
-impl Record for Applied {
-    const WHAT: &'static str = "the applied row";
+macro_rules! records {
+    ($($record:ty => $what:literal,)*) => {
+        $(impl Record for $record { const WHAT: &'static str = $what; })*
+    };
 }
-impl Record for Account {
-    const WHAT: &'static str = "a scope's account";
-}
-impl Record for EntityRow {
-    const WHAT: &'static str = "an entity key";
-}
-impl Record for Credential {
-    const WHAT: &'static str = "a credential";
-}
-impl Record for AliasName {
-    const WHAT: &'static str = "an alias's name";
-}
-impl Record for AliasRow {
-    const WHAT: &'static str = "an alias";
-}
-impl Record for AdminRecord {
-    const WHAT: &'static str = "the idempotency record of an admin request";
-}
-impl Record for FormerSecret {
-    const WHAT: &'static str = "a former secret";
-}
-impl Record for Rights {
-    const WHAT: &'static str = "an API key's rights";
-}
-impl Record for Operator {
-    const WHAT: &'static str = "an operator";
-}
-impl Record for LastBackup {
-    const WHAT: &'static str = "the note of the last backup";
-}
-impl Record for Residence {
-    const WHAT: &'static str = "the record of a tenant's move";
-}
-impl Record for Deletion {
-    const WHAT: &'static str = "a deletion";
-}
-impl Record for FenceRow {
-    const WHAT: &'static str = "a fence";
-}
-impl Record for ExpiryCursor {
-    const WHAT: &'static str = "the cursor of a scope's expired keys";
-}
-impl Record for EvictionCursor {
-    const WHAT: &'static str = "the cursor of a scope's eviction";
-}
-impl Record for EvictedKeys {
-    const WHAT: &'static str = "a count of evicted keys";
-}
-impl Record for KeptReplies {
-    const WHAT: &'static str = "the size of a scope's kept replies";
-}
-impl Record for RequestRecord {
-    const WHAT: &'static str = "the answer to a request";
-}
-impl Record for RequestList {
-    const WHAT: &'static str = "the requests of an entry";
-}
-impl Record for RequestCursor {
-    const WHAT: &'static str = "the cursor of a scope's requests";
-}
-impl Record for CachePolicy {
-    const WHAT: &'static str = "what an API key wants of the Cache";
-}
-impl Record for Limit {
-    const WHAT: &'static str = "a limit of an API key";
-}
-impl Record for crate::moves::Relay {
-    const WHAT: &'static str = "the relay of a tenant";
-}
-impl Record for AdmittedRelay {
-    const WHAT: &'static str = "the relay that a tenant may come through";
-}
-impl Record for CacheStart {
-    const WHAT: &'static str = "the start of the Cache's generation";
-}
-impl Record for RegistryState {
-    const WHAT: &'static str = "the cache registry";
+
+records! {
+    Applied => "the applied row",
+    Account => "a scope's account",
+    EntityRow => "an entity key",
+    Credential => "a credential",
+    AliasName => "an alias's name",
+    AliasRow => "an alias",
+    AdminRecord => "the idempotency record of an admin request",
+    FormerSecret => "a former secret",
+    Rights => "an API key's rights",
+    Operator => "an operator",
+    LastBackup => "the note of the last backup",
+    Residence => "the record of a tenant's move",
+    Deletion => "a deletion",
+    FenceRow => "a fence",
+    ExpiryCursor => "the cursor of a scope's expired keys",
+    EvictionCursor => "the cursor of a scope's eviction",
+    EvictedKeys => "a count of evicted keys",
+    KeptReplies => "the size of a scope's kept replies",
+    RequestRecord => "the answer to a request",
+    RequestList => "the requests of an entry",
+    RequestCursor => "the cursor of a scope's requests",
+    CachePolicy => "what an API key wants of the Cache",
+    Limit => "a limit of an API key",
+    crate::moves::Relay => "the relay of a tenant",
+    AdmittedRelay => "the relay that a tenant may come through",
+    CacheStart => "the start of the Cache's generation",
+    RegistryState => "the cache registry",
 }
 
 /// Encodes a record.
