@@ -20,12 +20,13 @@ pub(crate) mod reading;
 
 use std::{
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicI64, AtomicU64, Ordering},
     },
     time::Duration,
 };
 
+use parking_lot::Mutex;
 use tokio::{sync::watch, time::timeout};
 
 pub use self::file::TimeFile;
@@ -117,7 +118,7 @@ impl GroupTime {
 
     /// Records the state's timestamp after entries of `term` were applied.
     pub(crate) fn note_stamp(&self, term: u64, time_ms: u64) {
-        let mut known = self.known();
+        let mut known = self.known.lock();
         known.stamp = Stamp { term, time_ms };
         known.stamp_offset_us = to_us(time_ms) - self.clock_us();
         self.publish(&known);
@@ -126,7 +127,7 @@ impl GroupTime {
     /// Records the time that the leader of `term` reported, in response to a request sent at `asked_at` by
     /// [`GroupTime::clock`].
     pub(crate) fn measure(&self, term: u64, time_ms: u64, asked_at: Duration) {
-        let mut known = self.known();
+        let mut known = self.known.lock();
         let now = self.env.boottime();
         let (at_us, is_slow) = (micros(now), now.saturating_sub(asked_at) > ANSWER_WAIT_MAX);
         let mut offset_us = to_us(time_ms) - at_us;
@@ -150,7 +151,7 @@ impl GroupTime {
 
     /// Returns the group's time if this member has measured it. The result never depends on a wall clock.
     pub(crate) fn measured_ms(&self) -> Option<u64> {
-        self.known().measured.map(|_| self.now_ms())
+        self.known.lock().measured.map(|_| self.now_ms())
     }
 
     pub(crate) fn leading_term(&self) -> u64 {
@@ -180,7 +181,7 @@ impl GroupTime {
     }
 
     pub(crate) fn reading(&self) -> Option<Reading> {
-        let known = self.known();
+        let known = self.known.lock();
         let Some(Measurement { term, offset_us, at_us }) = known.measured else {
             // Convert as late as possible, because a wall clock is often corrected shortly after a boot.
             return known.before_reboot.map(|record| record.by_wall_clock(self.env.unix_ms()));
@@ -196,7 +197,7 @@ impl GroupTime {
         match file.load() {
             // A recovered directory continues from its last entry, whose term may be older than the record's.
             Ok(Some(record)) => self.resume(record.at_most(term)),
-            Ok(None) if self.known().stamp.time_ms > 0 => self.resume(Record::of_earlier_release()),
+            Ok(None) if self.known.lock().stamp.time_ms > 0 => self.resume(Record::of_earlier_release()),
             Ok(None) => {}
             Err(error) => {
                 let file = file.path().display();
@@ -207,7 +208,7 @@ impl GroupTime {
 
     /// Resumes from the record that an earlier process saved.
     fn resume(&self, record: Record) {
-        let mut known = self.known();
+        let mut known = self.known.lock();
         match self.env.boot().and_then(|boot| record.since(boot)) {
             Some(downtime) => {
                 let offset_us = to_us(record.time_ms) + micros(downtime) - self.clock_us();
@@ -221,7 +222,7 @@ impl GroupTime {
 
     /// Starts the time of `term` at `time_ms`, or at the last stamp if that is later.
     pub(crate) fn lead(&self, term: u64, time_ms: u64) {
-        let mut known = self.known();
+        let mut known = self.known.lock();
         if known.measured.is_some_and(|measured| measured.term > term) {
             return;
         }
@@ -235,7 +236,7 @@ impl GroupTime {
 
     /// The timestamp of the newest applied entry.
     pub(crate) fn stamp(&self) -> Stamp {
-        self.known().stamp
+        self.known.lock().stamp
     }
 
     /// Whether this member has measured the time of `term`, or of a later one.
@@ -270,10 +271,6 @@ impl GroupTime {
     async fn await_progress(&self, wait_max: Duration, is_reached: impl FnMut(&Progress) -> bool) -> bool {
         // This path is rare. Boxing it keeps the timer out of the future of every read and every entry.
         Box::pin(async { timeout(wait_max, self.progress.subscribe().wait_for(is_reached)).await.is_ok() }).await
-    }
-
-    fn known(&self) -> MutexGuard<'_, Known> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// This member's boot clock.

@@ -6,7 +6,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     time::Duration,
 };
 
@@ -16,6 +16,7 @@ use futures_util::{
     future::BoxFuture,
     stream::{self, BoxStream},
 };
+use parking_lot::Mutex;
 use storage::Engine;
 use tokio::{sync::watch, time::Instant};
 
@@ -78,12 +79,8 @@ impl Default for Hub {
 }
 
 impl Hub {
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn change(&self, change: impl FnOnce(&mut State)) {
-        change(&mut self.state());
+        change(&mut self.state.lock());
         self.changed.send_replace(());
     }
 
@@ -145,12 +142,12 @@ impl Hub {
 
     /// How many streams were opened so far.
     pub fn streams(&self) -> u64 {
-        self.state().streams
+        self.state.lock().streams
     }
 
     /// How many bytes of frames were delivered so far.
     pub fn stream_bytes(&self) -> u64 {
-        self.state().stream_bytes
+        self.state.lock().stream_bytes
     }
 
     /// Waits while the direction is cut. Returns false if the stream `number` is broken.
@@ -158,7 +155,7 @@ impl Hub {
         let mut changed = self.changed.subscribe();
         loop {
             {
-                let state = self.state();
+                let state = self.state.lock();
                 if number < state.broken {
                     return false;
                 }
@@ -175,14 +172,14 @@ impl Hub {
     /// it breaks.
     fn carry(&self, from: MemberId, to: MemberId, number: u64, items: BoxStream<'static, Bytes>) -> Frames {
         let hub = self.clone();
-        let items = delayed(items, self.state().delay);
+        let items = delayed(items, self.state.lock().delay);
         stream::unfold(Some(items), move |items| {
             let hub = hub.clone();
             async move {
                 let mut items = items?;
                 let mut changed = hub.changed.subscribe();
                 loop {
-                    if number < hub.state().broken {
+                    if number < hub.state.lock().broken {
                         return Some((Err(WireError::Broken("the stream was broken".to_owned())), None));
                     }
                     let item = tokio::select! {
@@ -192,7 +189,7 @@ impl Hub {
                     if !hub.passes(from, to, number).await {
                         return Some((Err(WireError::Broken("the stream was broken".to_owned())), None));
                     }
-                    hub.state().stream_bytes += item.len() as u64;
+                    hub.state.lock().stream_bytes += item.len() as u64;
                     hub.transmit(item.len()).await;
                     return Some((Ok(item), Some(items)));
                 }
@@ -203,19 +200,19 @@ impl Hub {
 
     /// Sleeps for as long as `bytes` take at the configured bandwidth.
     async fn transmit(&self, bytes: usize) {
-        let bytes_per_s = self.state().stream_bytes_per_s;
+        let bytes_per_s = self.state.lock().stream_bytes_per_s;
         if let Some(bytes_per_s) = bytes_per_s {
             tokio::time::sleep(Duration::from_millis(bytes as u64 * 1_000 / bytes_per_s)).await;
         }
     }
 
     fn member(&self, id: MemberId) -> Result<Arc<dyn Member>, WireError> {
-        self.state().members.get(&id).cloned().ok_or_else(|| WireError::Unreachable(format!("{id} is not there")))
+        self.state.lock().members.get(&id).cloned().ok_or_else(|| WireError::Unreachable(format!("{id} is not there")))
     }
 
     async fn question(&self, route: Route, message: Bytes) -> Result<Bytes, WireError> {
         let Route { from, to, .. } = route;
-        let delay = self.state().delay;
+        let delay = self.state.lock().delay;
         self.passes(from, to, u64::MAX).await;
         tokio::time::sleep(delay).await;
         let member = self.member(to)?;
@@ -252,7 +249,7 @@ impl Wire for Hub {
     async fn stream(&self, _: &str, route: Route, frames: BoxStream<'static, Bytes>) -> Result<Frames, WireError> {
         let Route { from, to, .. } = route;
         let number = {
-            let mut state = self.state();
+            let mut state = self.state.lock();
             state.streams += 1;
             state.streams
         };

@@ -1,10 +1,8 @@
 //! Moves deadlines while a member applies a long entry, so that one tenant's large write delays other writes without failing them.
 
-use std::{
-    pin::pin,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{pin::pin, sync::Arc, time::Duration};
+
+use parking_lot::Mutex;
 
 pub use timing::STALL_DELAY_MAX as DELAY_MAX;
 use timing::{REQUEST_TIME_MAX, STALL_DELAY_MAX};
@@ -34,21 +32,17 @@ impl State {
 impl Stall {
     /// The member begins to apply entries.
     pub(crate) fn begin(&self) {
-        self.state().applying_since = Some(Instant::now());
+        self.0.lock().applying_since = Some(Instant::now());
     }
 
     pub(crate) fn end(&self) {
-        let mut state = self.state();
+        let mut state = self.0.lock();
         *state = State { applying_since: None, ended_at: state.end() };
     }
 
     /// The deadline as the stall has moved it so far.
     pub(crate) fn extend(&self, deadline: Instant) -> Instant {
-        self.state().end().map_or(deadline, |end| (end + REQUEST_TIME_MAX).clamp(deadline, deadline + STALL_DELAY_MAX))
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().end().map_or(deadline, |end| (end + REQUEST_TIME_MAX).clamp(deadline, deadline + STALL_DELAY_MAX))
     }
 }
 

@@ -31,10 +31,6 @@ pub use self::{
     },
 };
 
-fn lock<T>(mutex: &std::sync::Mutex<T>) -> std::sync::MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
-}
-
 /// Times are nanoseconds in this crate, so that they fit atomics.
 fn nanos(time: std::time::Duration) -> u64 {
     time.as_secs() * 1_000_000_000 + u64::from(time.subsec_nanos())

@@ -2,19 +2,20 @@
 
 use std::{
     sync::{
-        Arc, Mutex,
+        Arc,
         atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed},
     },
     time::Duration,
 };
 
+use parking_lot::Mutex;
 use tokio::{
     runtime::{Handle, Id},
     sync::Notify,
     time::{Instant, sleep},
 };
 
-use crate::{MILLISECOND, debts::Debts, lane::Lane, lock, nanos};
+use crate::{MILLISECOND, debts::Debts, lane::Lane, nanos};
 
 /// A tenant is alone once no other has used the node for this long.
 const ALONE_AFTER_NS: u64 = 10_000 * MILLISECOND;
@@ -159,7 +160,7 @@ impl Share {
     }
 
     fn settle(&self, now_ns: u64) {
-        let mut books = lock(&self.processors.books);
+        let mut books = self.processors.books.lock();
         if let Some((other, at_ns)) = books.last.replace((self.id, now_ns))
             && other != self.id
         {
@@ -174,7 +175,7 @@ impl Share {
 
     /// The tenant's lane on the current runtime.
     pub(crate) fn lane(&self) -> Arc<Lane> {
-        let (runtime, mut lanes) = (Handle::current().id(), lock(&self.lanes));
+        let (runtime, mut lanes) = (Handle::current().id(), self.lanes.lock());
         if let Some((_, lane)) = lanes.iter().find(|(id, _)| *id == runtime) {
             return lane.clone();
         }

@@ -3,16 +3,17 @@
 use std::{
     collections::VecDeque,
     sync::{
-        Arc, Mutex, MutexGuard,
+        Arc,
         atomic::{AtomicUsize, Ordering::Relaxed},
     },
 };
 
+use parking_lot::{Mutex, MutexGuard};
 use state::changes::{Change, Effect};
 use tokio::time::Instant;
 
 use crate::{
-    SCOPE_BYTES_MAX, lock,
+    SCOPE_BYTES_MAX,
     waiters::{Waiter, Waiters, wake},
 };
 
@@ -54,7 +55,7 @@ impl History {
     }
 
     pub(crate) fn ring(&self) -> MutexGuard<'_, Ring> {
-        lock(&self.ring)
+        self.ring.lock()
     }
 
     pub(crate) fn bytes(&self) -> usize {

@@ -1,14 +1,12 @@
 //! The messages of one scope in one store's log that this node has not passed on yet.
 
-use std::{
-    collections::VecDeque,
-    sync::{Arc, Mutex},
-};
+use std::{collections::VecDeque, sync::Arc};
 
+use parking_lot::Mutex;
 use state::changes::Message;
 use tokio::sync::Notify;
 
-use crate::{Reset, SCOPE_BYTES_MAX, lock};
+use crate::{Reset, SCOPE_BYTES_MAX};
 
 /// The memory of a message beside its channel and its payload.
 const MESSAGE_OVERHEAD_BYTES: usize = 2 * size_of::<Message>() + 64;
@@ -36,18 +34,18 @@ impl Inbox {
     /// # Errors
     /// If a message may have been missed: the inbox was full, or the replica has skipped log entries.
     pub fn peek(&self) -> Result<Option<(u64, u64)>, Reset> {
-        Ok(lock(&self.queue).as_ref().ok_or(Reset)?.messages.front().map(|oldest| (oldest.position, oldest.after)))
+        Ok(self.queue.lock().as_ref().ok_or(Reset)?.messages.front().map(|oldest| (oldest.position, oldest.after)))
     }
 
     /// Removes the oldest message.
     pub fn pop(&self) -> Option<Message> {
-        let mut queue = lock(&self.queue);
+        let mut queue = self.queue.lock();
         let Queue { messages, bytes } = queue.as_mut()?;
         messages.pop_front().inspect(|oldest| *bytes -= bytes_of(oldest))
     }
 
     pub(crate) fn deliver(&self, message: &Message) {
-        match &mut *lock(&self.queue) {
+        match &mut *self.queue.lock() {
             Some(Queue { messages, bytes }) if *bytes < SCOPE_BYTES_MAX => {
                 *bytes += bytes_of(message);
                 messages.push_back(message.clone());
@@ -58,7 +56,7 @@ impl Inbox {
     }
 
     pub(crate) fn miss(&self) {
-        *lock(&self.queue) = None;
+        *self.queue.lock() = None;
         self.arrivals.notify_one();
     }
 }

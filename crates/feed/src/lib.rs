@@ -10,12 +10,13 @@
 use std::{
     collections::BTreeMap,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, Weak,
+        Arc, Weak,
         atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::SeqCst},
     },
     time::Duration,
 };
 
+use parking_lot::{Mutex, RwLock};
 use state::{
     Fault,
     changes::{IsWatched, Recorded},
@@ -106,7 +107,7 @@ impl Feed {
         revision: impl FnOnce() -> Result<u64, Fault>,
     ) -> Result<Arc<History>, Fault> {
         let history = {
-            let mut histories = self.histories.write().unwrap_or_else(PoisonError::into_inner);
+            let mut histories = self.histories.write();
             self.is_any_watched.store(true, SeqCst);
             histories.entry(scope).or_default().clone()
         };
@@ -127,7 +128,7 @@ impl Feed {
             return Vec::new();
         }
         let (now, mut watched) = (Instant::now(), Vec::new());
-        let mut histories = self.histories.write().unwrap_or_else(PoisonError::into_inner);
+        let mut histories = self.histories.write();
         let is_unused = |scope: &ScopeId, history: &mut Arc<History>| {
             if history.has_cursors() {
                 history.renew();
@@ -144,7 +145,7 @@ impl Feed {
 
     /// Collects the scope's messages from now on, until the inbox is dropped. Each delivery notifies `arrivals`.
     pub fn listen(&self, scope: ScopeId, arrivals: Arc<Notify>) -> Arc<Inbox> {
-        let (inbox, mut inboxes) = (Arc::new(Inbox::new(arrivals)), lock(&self.inboxes));
+        let (inbox, mut inboxes) = (Arc::new(Inbox::new(arrivals)), self.inboxes.lock());
         inboxes.retain(|_, of_scope| {
             of_scope.retain(|inbox| inbox.strong_count() > 0);
             !of_scope.is_empty()
@@ -156,10 +157,6 @@ impl Feed {
     /// The bytes of all histories.
     pub fn history_bytes(&self) -> usize {
         self.bytes.load(SeqCst)
-    }
-
-    fn histories(&self) -> RwLockReadGuard<'_, BTreeMap<ScopeId, Arc<History>>> {
-        self.histories.read().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Runs `change` on a history, and counts the bytes that it adds or frees.
@@ -186,7 +183,7 @@ impl Applying<'_> {
     pub fn is_watched(&self) -> Option<IsWatched> {
         self.0.is_any_watched.load(SeqCst).then(|| {
             let feed = self.0.clone();
-            Arc::new(move |scope| feed.histories().contains_key(&scope)) as IsWatched
+            Arc::new(move |scope| feed.histories.read().contains_key(&scope)) as IsWatched
         })
     }
 
@@ -194,7 +191,7 @@ impl Applying<'_> {
     pub fn publish(self, Recorded { mut changes, messages }: Recorded, position: u64) {
         let feed = self.0;
         if !changes.is_empty() {
-            let histories = feed.histories();
+            let histories = feed.histories.read();
             // The sort is stable, and costs one pass if there is one scope.
             changes.sort_by_key(|(scope, _)| *scope);
             let mut changes = changes.into_iter().peekable();
@@ -208,7 +205,7 @@ impl Applying<'_> {
             feed.trim(&histories);
         }
         if !messages.is_empty() {
-            let inboxes = lock(&feed.inboxes);
+            let inboxes = feed.inboxes.lock();
             for (scope, message) in messages {
                 let of_scope = inboxes.get(&scope).into_iter().flatten().filter_map(Weak::upgrade);
                 of_scope.for_each(|inbox| inbox.deliver(&message));
@@ -224,11 +221,11 @@ impl Applying<'_> {
     /// When the state cannot be read.
     pub fn skip_to(self, position: u64, revision: impl Fn(ScopeId) -> Result<u64, Fault>) -> Result<(), Fault> {
         let feed = self.0;
-        for (scope, history) in &*feed.histories() {
+        for (scope, history) in &*feed.histories.read() {
             let revision = feed.revision(revision(*scope)?);
             feed.resize(history, |history| history.skip_to(revision));
         }
-        lock(&feed.inboxes).values().flatten().filter_map(Weak::upgrade).for_each(|inbox| inbox.miss());
+        feed.inboxes.lock().values().flatten().filter_map(Weak::upgrade).for_each(|inbox| inbox.miss());
         feed.position.store(position, SeqCst);
         Ok(())
     }
@@ -238,8 +235,4 @@ impl Drop for Applying<'_> {
     fn drop(&mut self) {
         self.0.transactions.fetch_add(1, SeqCst);
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -3,7 +3,7 @@
 //! The API key travels in `Authorization`, which a page sets itself. So cookies are never allowed.
 
 use std::sync::{
-    LazyLock, PoisonError, RwLock,
+    LazyLock,
     atomic::{AtomicBool, Ordering::Relaxed},
 };
 
@@ -20,6 +20,7 @@ use axum::{
     },
     response::Response,
 };
+use parking_lot::RwLock;
 
 use crate::{error::Error, listener::Listener};
 
@@ -43,7 +44,7 @@ pub struct Origins {
 impl Origins {
     /// Replaces the list. Each origin must have passed [`check`].
     pub fn set(&self, origins: &[String]) {
-        let mut listed = self.listed.write().unwrap_or_else(PoisonError::into_inner);
+        let mut listed = self.listed.write();
         origins.clone_into(&mut listed);
         self.is_any.store(!origins.is_empty(), Relaxed);
     }
@@ -87,7 +88,7 @@ impl Origins {
     }
 
     fn has(&self, origin: &HeaderValue) -> bool {
-        self.listed.read().unwrap_or_else(PoisonError::into_inner).iter().any(|listed| origin == listed)
+        self.listed.read().iter().any(|listed| origin == listed)
     }
 }
 

@@ -6,12 +6,10 @@
 mod description;
 mod handler;
 
-use std::{
-    collections::BTreeSet,
-    sync::{Mutex, PoisonError},
-};
+use std::collections::BTreeSet;
 
 use axum::http::Method;
+use parking_lot::Mutex;
 use service::Class;
 use state::ids::Store;
 
@@ -187,7 +185,7 @@ impl Route {
 /// Keeps one copy of a name for the life of the process, however often the routes are declared.
 fn intern(name: String) -> &'static str {
     static NAMES: Mutex<BTreeSet<&str>> = Mutex::new(BTreeSet::new());
-    let mut names = NAMES.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut names = NAMES.lock();
     let interned = names.get(&*name).copied().unwrap_or_else(|| name.leak());
     names.insert(interned);
     interned

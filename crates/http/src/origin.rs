@@ -3,7 +3,7 @@
 use std::{
     net::{IpAddr, SocketAddr},
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc,
         atomic::{AtomicBool, Ordering},
     },
 };
@@ -11,6 +11,7 @@ use std::{
 use axum::http::{HeaderMap, header::USER_AGENT};
 use futures_util::future::AbortRegistration;
 use host::listen::Surplus;
+use parking_lot::Mutex;
 use service::{
     Service,
     admission::{callers::KnownCaller, seat::Seat},
@@ -40,7 +41,7 @@ impl Origin {
         caller: &KnownCaller,
         (route, headers): (&'static str, &HeaderMap),
     ) -> Result<(), service::Error> {
-        let mut seat = self.seat.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut seat = self.seat.lock();
         if seat.is_of(caller) {
             return Ok(());
         }

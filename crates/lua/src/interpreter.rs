@@ -8,13 +8,14 @@
 
 use std::{
     collections::HashMap,
-    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError},
+    sync::{Arc, OnceLock},
 };
 
 use mlua::{
     ChunkMode, DebugEvent, Error, Function, HookTriggers, Lua, LuaOptions, Result, StdLib, String as Text, Table,
     Value, VmState,
 };
+use parking_lot::Mutex;
 use resp::{REDIS_VERSION, reply::Version};
 
 use super::{
@@ -99,7 +100,7 @@ impl Interpreters {
 
     /// Removes an idle interpreter of this tenant from the cache, if there is one.
     fn take(&self, tenant: u128) -> Option<Interpreter> {
-        let mut kept = self.kept();
+        let mut kept = self.0.lock();
         let index = kept.iter().rposition(|(owner, _)| *owner == tenant)?;
         Some(kept.remove(index).1)
     }
@@ -109,16 +110,12 @@ impl Interpreters {
         if interpreter.lua.used_memory() > KEPT_BYTES_MAX {
             return;
         }
-        let mut kept = self.kept();
+        let mut kept = self.0.lock();
         let oldest = (kept.len() == KEPT_MAX).then(|| kept.remove(0));
         kept.push((tenant, interpreter));
         // Freeing an interpreter is slow, so the lock is released first.
         drop(kept);
         drop(oldest);
-    }
-
-    fn kept(&self) -> MutexGuard<'_, Vec<(u128, Interpreter)>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -6,11 +6,11 @@
 
 use std::{
     mem,
-    sync::{Mutex, MutexGuard, PoisonError},
     time::{Duration, Instant},
 };
 
 use mlua::Lua;
+use parking_lot::Mutex;
 use timing::LUA_TIME_MAX;
 
 use crate::{Bounds, Clock, Error};
@@ -74,29 +74,25 @@ impl Limits {
 
     /// Resets the limits for the interpreter's next run.
     pub(super) fn renew(&self, bounds: Bounds) {
-        *self.budget() = Budget::new(bounds);
+        *self.budget.lock() = Budget::new(bounds);
     }
 
     /// Notes the end of a command, after which the run may exceed its time limit and its deadline by `extra`.
     pub(super) fn end_command(&self, extra: Duration, is_refused: bool) {
-        let budget = &mut *self.budget();
+        let budget = &mut *self.budget.lock();
         (budget.extra, budget.refusal) = (extra, is_refused.then_some(Error::Aborted));
     }
 
     /// Notes that a library function fails with this text, at a bound that Redis does not have.
     pub(super) fn refuse(&self, text: &'static str) -> &'static str {
-        self.budget().refusal = Some(Error::Refused(text));
+        self.budget.lock().refusal = Some(Error::Refused(text));
         text
     }
 
     /// Stops a script that has failed, if a refusal is the cause.
     pub(super) fn check_refusal(&self) -> mlua::Result<()> {
-        let budget = &mut *self.budget();
+        let budget = &mut *self.budget.lock();
         budget.refusal.take().map_or(Ok(()), |refusal| Err(budget.halt(refusal)))
-    }
-
-    fn budget(&self) -> MutexGuard<'_, Budget> {
-        self.budget.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Limits the Lua heap to the script's memory plus `extra_bytes`.
@@ -105,7 +101,7 @@ impl Limits {
     /// a stack. Lua would exit the process if a coroutine's stack, or mlua's stack of references, failed to grow.
     pub(super) fn limit_heap(&self, lua: &Lua, extra_bytes: usize) -> mlua::Result<()> {
         let bytes_max = self.memory_bytes_max + extra_bytes;
-        self.budget().heap_bytes_max = bytes_max;
+        self.budget.lock().heap_bytes_max = bytes_max;
         lua.set_memory_limit(2 * bytes_max + STACK_RESERVE_BYTES).map(drop)
     }
 
@@ -123,12 +119,12 @@ impl Limits {
     /// # Errors
     /// When the script was stopped, now or before.
     pub(super) fn check(&self) -> mlua::Result<()> {
-        self.budget().check()
+        self.budget.lock().check()
     }
 
     /// The hook's check: counts executed instructions, and checks the heap and the time.
     pub(super) fn check_in_hook(&self, lua: &Lua, instructions: u32) -> mlua::Result<()> {
-        let mut budget = self.budget();
+        let mut budget = self.budget.lock();
         budget.instructions += u64::from(instructions);
         if lua.used_memory() > budget.heap_bytes_max {
             return Err(budget.halt(Error::TooLarge));
@@ -145,11 +141,11 @@ impl Limits {
     /// so that a script can handle as many keys as a transaction.
     pub(super) fn outside_lua<T>(&self, work: impl FnOnce() -> T) -> T {
         let (until, began) = {
-            let budget = &mut *self.budget();
+            let budget = &mut *self.budget.lock();
             (mem::replace(&mut budget.until, budget.deadline), budget.now)
         };
         let result = work();
-        let mut budget = self.budget();
+        let mut budget = self.budget.lock();
         budget.now = (budget.clock)();
         budget.until = budget.deadline.min(until + (budget.now - began));
         result
@@ -158,12 +154,12 @@ impl Limits {
     /// Stops the script, and returns the error to raise in Lua. If it is stopped more than once, the first reason is
     /// kept.
     pub(super) fn halt(&self, stop: Error) -> mlua::Error {
-        self.budget().halt(stop)
+        self.budget.lock().halt(stop)
     }
 
     /// The reason why the script was stopped, if it was.
     pub(super) fn take_stop(&self) -> Option<Error> {
-        self.budget().stop.take()
+        self.budget.lock().stop.take()
     }
 }
 

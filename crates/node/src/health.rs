@@ -11,10 +11,9 @@ pub(crate) mod disk_full_watch;
 pub(crate) mod divergence;
 pub(crate) mod duplicate_identity;
 
-use std::{
-    sync::{Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::time::Duration;
+
+use parking_lot::{Mutex, MutexGuard};
 
 use self::{
     disk_full::DiskReports,
@@ -33,10 +32,10 @@ impl HealthReports {
     /// Records one renewal, and returns what the leader knows about the process that sent it.
     pub(crate) fn record(&self, process: NodeProcess, is_disk_full: bool, now: Duration) -> ProcessSeen {
         self.disks().report(process.node, is_disk_full, now);
-        self.processes.lock().unwrap_or_else(PoisonError::into_inner).report(process, now)
+        self.processes.lock().report(process, now)
     }
 
     pub(crate) fn disks(&self) -> MutexGuard<'_, DiskReports> {
-        self.disks.lock().unwrap_or_else(PoisonError::into_inner)
+        self.disks.lock()
     }
 }

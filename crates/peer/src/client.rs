@@ -16,7 +16,7 @@ use std::{
     error::Error as _,
     net::SocketAddr,
     pin::Pin,
-    sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
+    sync::{Arc, Weak},
     task::{Context, Poll},
     time::Duration,
 };
@@ -26,6 +26,7 @@ use consensus::transport::wire::{Frames, Route, WireError};
 use futures_util::{FutureExt, Stream, StreamExt, future::BoxFuture, stream::BoxStream};
 use host::tls::identity::Identity;
 use hyper_util::client::legacy::connect::HttpConnector;
+use parking_lot::Mutex;
 use tokio::{
     sync::oneshot,
     time::{Instant, timeout_at},
@@ -145,8 +146,8 @@ impl Channels {
         let endpoint = self.endpoint(address)?;
         let sockets = self.names.resolve(address).await.map_err(|error| WireError::Unreachable(error.to_string()))?;
         let now = Instant::now();
-        let mut all = self.all();
-        all.retain(|_, connections| now.duration_since(connections.activity().last) < IDLE_MAX);
+        let mut all = self.connections.lock();
+        all.retain(|_, connections| now.duration_since(connections.activity.lock().last) < IDLE_MAX);
         let connections = all.entry(address.to_owned()).or_insert_with(|| {
             let client = || self.client(&endpoint, address);
             let activity = Activity { last: now, silent_since: None, is_doubted: false, refusals: Refusals::default() };
@@ -173,24 +174,20 @@ impl Channels {
     /// Returns the cached connections to an address. Discards them if the certificates were reloaded, or if the peer is
     /// in doubt and its name now resolves to other addresses.
     fn cached_connections(&self, address: &str) -> Option<Arc<Connections>> {
-        let mut all = self.all();
+        let mut all = self.connections.lock();
         let connections = all.get(address)?.clone();
         if connections.identity.as_ref().is_some_and(|identity| identity.strong_count() == 0) {
             // These connections would reconnect with the old certificates. Requests in flight on them still complete.
             all.remove(address);
             return None;
         }
-        if connections.activity().is_doubted && self.names.leads_elsewhere(address, &connections.sockets) {
+        if connections.activity.lock().is_doubted && self.names.leads_elsewhere(address, &connections.sockets) {
             tracing::info!(address, "the peer's name leads elsewhere: connecting anew");
             all.remove(address);
             return None;
         }
-        connections.activity().last = Instant::now();
+        connections.activity.lock().last = Instant::now();
         Some(connections)
-    }
-
-    fn all(&self) -> MutexGuard<'_, HashMap<String, Arc<Connections>>> {
-        self.connections.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Awaits a reply until the deadline, and records whether the peer responded.
@@ -203,7 +200,7 @@ impl Channels {
         let asked_at = Instant::now();
         match timeout_at(until, answer).await {
             Ok(answer) => {
-                connections.activity().silent_since = None;
+                connections.activity.lock().silent_since = None;
                 self.note(connections, answer.map_err(|status| wire_error(&status)))
             }
             Err(_) => {
@@ -215,11 +212,11 @@ impl Channels {
 
     /// Records that a request sent at `asked_at` has timed out. After [`SILENCE_MAX`], discards the connections.
     fn note_silence(&self, connections: &Arc<Connections>, asked_at: Instant) {
-        let silent_since = *connections.activity().silent_since.get_or_insert(asked_at);
+        let silent_since = *connections.activity.lock().silent_since.get_or_insert(asked_at);
         if silent_since.elapsed() < SILENCE_MAX {
             return;
         }
-        let mut all = self.all();
+        let mut all = self.connections.lock();
         if all.get(&connections.address).is_some_and(|current| Arc::ptr_eq(current, connections)) {
             tracing::info!(address = connections.address, "the peer does not answer: connecting anew");
             all.remove(&connections.address);
@@ -230,7 +227,7 @@ impl Channels {
     fn note<T>(&self, connections: &Connections, result: Result<T, WireError>) -> Result<T, WireError> {
         if let Err(WireError::Refused(reason)) = &result {
             self.doubt(&connections.address);
-            if connections.activity().refusals.note(Instant::now()) {
+            if connections.activity.lock().refusals.note(Instant::now()) {
                 tracing::warn!(address = connections.address, reason, "the peer refuses this node's messages");
             }
         }
@@ -281,12 +278,6 @@ fn wire_error(status: &Status) -> WireError {
         cause = error.source();
     }
     WireError::Broken(status.message().to_owned())
-}
-
-impl Connections {
-    fn activity(&self) -> MutexGuard<'_, Activity> {
-        self.activity.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 /// The request side of a stream. It ends when the caller drops the response side. It is a named type because the
@@ -368,8 +359,8 @@ impl Way for Channels {
     }
 
     fn doubt(&self, address: &str) {
-        if let Some(connections) = self.all().get(address) {
-            connections.activity().is_doubted = true;
+        if let Some(connections) = self.connections.lock().get(address) {
+            connections.activity.lock().is_doubted = true;
         }
         self.names.refresh(address);
     }

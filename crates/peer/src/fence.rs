@@ -11,12 +11,10 @@
 //! 4. An accepted process announces its address, which takes precedence over the address in the Raft membership. Only a
 //!    leader can update the membership, and there is no leader after all nodes have moved.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::{Mutex, MutexGuard, PoisonError},
-};
+use std::collections::{BTreeMap, BTreeSet};
 
 use consensus::transport::wire::Refusal;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use state::ids::NodeId;
 use tokio::sync::Notify;
@@ -63,21 +61,17 @@ impl Fence {
         Self { state: Mutex::new(State { accepted, ..State::default() }), changed: Notify::new() }
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Refuses a request unless it comes from the accepted process of its node.
     pub fn check(&self, sender: Sender) -> Result<(), Refusal> {
         let Some(process) = sender.process else { return Ok(()) };
-        let is_accepted = self.state().accepted.get(&sender.node).is_some_and(|accepted| accepted.id == process);
+        let is_accepted = self.state.lock().accepted.get(&sender.node).is_some_and(|accepted| accepted.id == process);
         if is_accepted { Ok(()) } else { Err(Refusal(UNKNOWN.to_owned())) }
     }
 
     /// Refuses a Raft message unless the sender and this process have accepted each other.
     pub fn check_member(&self, sender: Sender) -> Result<(), Refusal> {
         self.check(sender)?;
-        if sender.process.is_none() || self.state().accepted_by.contains(&sender.node) {
+        if sender.process.is_none() || self.state.lock().accepted_by.contains(&sender.node) {
             return Ok(());
         }
         self.changed.notify_one();
@@ -86,38 +80,38 @@ impl Fence {
 
     /// The accepted process of a node.
     pub fn accepted(&self, node: NodeId) -> Option<AcceptedProcess> {
-        self.state().accepted.get(&node).cloned()
+        self.state.lock().accepted.get(&node).cloned()
     }
 
     /// All accepted processes.
     pub fn all_accepted(&self) -> Accepted {
-        self.state().accepted.clone()
+        self.state.lock().accepted.clone()
     }
 
     /// Accepts this process as the only valid one of its node.
     pub fn accept(&self, node: NodeId, process: AcceptedProcess) {
-        self.state().accepted.insert(node, process);
+        self.state.lock().accepted.insert(node, process);
     }
 
     /// Forgets a node's accepted process and address. The leader calls this when the node was admitted at an address
     /// that differs from the announced one, as happens when a release without handshakes now runs that node.
     pub fn forget(&self, node: NodeId) {
-        self.state().accepted.remove(&node);
+        self.state.lock().accepted.remove(&node);
     }
 
     /// The address that the node's accepted process has announced.
     pub fn address(&self, node: NodeId) -> Option<String> {
-        self.state().accepted.get(&node).map(|process| process.address.clone())
+        self.state.lock().accepted.get(&node).map(|process| process.address.clone())
     }
 
     /// Whether a peer has accepted this process.
     pub fn is_accepted_by(&self, node: NodeId) -> bool {
-        self.state().accepted_by.contains(&node)
+        self.state.lock().accepted_by.contains(&node)
     }
 
     /// Records that a peer has accepted this process.
     pub fn note_acceptance(&self, node: NodeId) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.accepted_by.insert(node);
         state.heard_of.remove(&node);
     }
@@ -125,14 +119,14 @@ impl Fence {
     /// Handles a peer's refusal. If the peer no longer knows this process, triggers a new handshake.
     pub(super) fn note_refusal(&self, node: NodeId, reason: &str) {
         if reason == UNKNOWN {
-            self.state().accepted_by.remove(&node);
+            self.state.lock().accepted_by.remove(&node);
             self.changed.notify_one();
         }
     }
 
     /// Records an address for a peer, and triggers a handshake, unless that peer has already accepted this process.
     pub fn hear_of(&self, node: NodeId, address: String) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if !state.accepted_by.contains(&node) && state.heard_of.insert(node, address.clone()) != Some(address) {
             self.changed.notify_one();
         }
@@ -140,13 +134,13 @@ impl Fence {
 
     /// The addresses recorded by [`Self::hear_of`] that still need a handshake.
     pub fn heard_of(&self) -> Vec<String> {
-        self.state().heard_of.values().cloned().collect()
+        self.state.lock().heard_of.values().cloned().collect()
     }
 
     /// Forgets a heard-of address that does not answer. A live peer will introduce itself again, and members' addresses
     /// are still tried.
     pub fn note_silence(&self, address: &str) {
-        self.state().heard_of.retain(|_, known| known != address);
+        self.state.lock().heard_of.retain(|_, known| known != address);
     }
 
     /// Waits until a new handshake may be needed.

@@ -1,9 +1,10 @@
 //! The real network: gRPC over the node's own listener.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use anyhow::Context;
 use futures_util::{FutureExt, future::BoxFuture};
+use parking_lot::Mutex;
 use tokio::{net::TcpListener, sync::watch};
 
 use super::{
@@ -49,7 +50,7 @@ impl Network for Grpc {
         inbound: Arc<dyn Inbound>,
         stopping: watch::Receiver<bool>,
     ) -> BoxFuture<'static, anyhow::Result<()>> {
-        let listener = self.listener.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let listener = self.listener.lock().take();
         async move {
             let listener = listener.context("the peers' listener is served already")?;
             serve(listener, options, inbound, stopping).await

@@ -15,7 +15,7 @@ use std::{
     net::{IpAddr, Ipv6Addr},
     pin::Pin,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicBool, Ordering},
     },
     task::{Context, Poll},
@@ -23,6 +23,7 @@ use std::{
 };
 
 use futures_util::{FutureExt, Stream, StreamExt, future::BoxFuture};
+use parking_lot::Mutex;
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
     net::TcpStream,
@@ -118,7 +119,7 @@ impl LimitedStream {
 
 impl Drop for LimitedStream {
     fn drop(&mut self) {
-        self.slot.slots.lock().connections.remove(&self.slot.ticket);
+        self.slot.slots.0.lock().connections.remove(&self.slot.ticket);
     }
 }
 
@@ -145,7 +146,7 @@ impl Slot {
         if self.authenticated.load(Ordering::Relaxed) {
             return true;
         }
-        let mut table = self.slots.lock();
+        let mut table = self.slots.0.lock();
         let authenticated = || table.connections.values().filter(|connection| connection.evict.is_none());
         let of_all = authenticated().count();
         let of_address = authenticated().filter(|connection| connection.address == self.address).count();
@@ -182,17 +183,13 @@ impl Slots {
     /// Assigns a slot to a new connection. The receiver gets a message on eviction, and is closed on authentication.
     fn enter(&self, address: IpAddr) -> (Slot, oneshot::Receiver<()>) {
         let (evict, evicted) = oneshot::channel();
-        let mut table = self.lock();
+        let mut table = self.0.lock();
         table.evict_if_full(address);
         let ticket = table.next_ticket;
         table.next_ticket += 1;
         table.connections.insert(ticket, Connection { address, evict: Some(evict) });
         drop(table);
         (Slot { slots: self.clone(), ticket, address, authenticated: Arc::default() }, evicted)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Table> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -285,7 +282,7 @@ mod tests {
     }
 
     fn leave(slot: &Slot) {
-        slot.slots.lock().connections.remove(&slot.ticket);
+        slot.slots.0.lock().connections.remove(&slot.ticket);
     }
 
     #[test]
@@ -306,7 +303,8 @@ mod tests {
             held.extend((0..AUTHENTICATED_PER_ADDRESS_MAX).map(|_| authenticated(n).unwrap()));
         }
         authenticated(99).map(|_| ()).expect_err("all places are taken");
-        let unauthenticated = slots.lock().connections.values().filter(|connection| connection.evict.is_some()).count();
+        let unauthenticated =
+            slots.0.lock().connections.values().filter(|connection| connection.evict.is_some()).count();
         assert_eq!(unauthenticated, 2, "those who were refused are strangers still");
     }
 
@@ -330,7 +328,7 @@ mod tests {
         lone.try_recv().expect_err("however long the only one of an address has been there");
         of_others[0].try_recv().expect_err("these are not the most");
         assert_eq!(of_peer.try_recv(), Err(oneshot::error::TryRecvError::Closed), "who is known stays");
-        assert_eq!(slots.lock().connections.len(), 1 + UNAUTHENTICATED_MAX);
+        assert_eq!(slots.0.lock().connections.len(), 1 + UNAUTHENTICATED_MAX);
     }
 
     #[test]
@@ -362,7 +360,7 @@ mod tests {
         let error = stranger.read_u8().await.expect_err("nothing was sent");
         assert_eq!(error.kind(), io::ErrorKind::TimedOut);
         drop(stranger);
-        assert!(slots.lock().connections.is_empty(), "nothing is kept of one that is gone");
+        assert!(slots.0.lock().connections.is_empty(), "nothing is kept of one that is gone");
 
         let (mut peer, _open) = limited(&slots).await;
         assert!(peer.slot.authenticate());

@@ -12,16 +12,10 @@ mod saved;
 #[cfg(test)]
 pub(super) mod tests;
 
-use std::{
-    collections::BTreeMap,
-    fmt, io,
-    net::SocketAddr,
-    path::Path,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{collections::BTreeMap, fmt, io, net::SocketAddr, path::Path, sync::Arc, time::Duration};
 
 use futures_util::{FutureExt, future::BoxFuture};
+use parking_lot::Mutex;
 use tokio::{
     sync::{Semaphore, watch},
     time::timeout,
@@ -90,7 +84,7 @@ impl Names {
     /// Creates a cache that falls back to `earlier`, the addresses that an earlier process of the node found.
     pub fn found_before(lookup: impl Lookup, earlier: BTreeMap<String, Vec<SocketAddr>>) -> Self {
         let names = Self::new(lookup);
-        names.names().extend(earlier.into_iter().map(|(address, saved)| (address, Name::saved(saved))));
+        names.0.names.lock().extend(earlier.into_iter().map(|(address, saved)| (address, Name::saved(saved))));
         names
     }
 
@@ -120,7 +114,7 @@ impl Names {
         let mut news = self.0.news.subscribe();
         self.refresh(address);
         let answer = loop {
-            let answer = self.names().get(address).map_or_else(|| Some(Err(CROWDED.to_owned())), Name::answer);
+            let answer = self.0.names.lock().get(address).map_or_else(|| Some(Err(CROWDED.to_owned())), Name::answer);
             match answer {
                 Some(answer) => break answer,
                 None => news.changed().await.expect("the sender lives as long as the names"),
@@ -137,7 +131,7 @@ impl Names {
     pub async fn resolve_anew(&self, address: &str, wait_max: Duration) -> io::Result<Vec<SocketAddr>> {
         let mut news = self.0.news.subscribe();
         self.refresh(address);
-        let is_looked_up = || self.names().get(address).is_some_and(Name::is_looked_up);
+        let is_looked_up = || self.0.names.lock().get(address).is_some_and(Name::is_looked_up);
         let _ = timeout(wait_max, async { while is_looked_up() && news.changed().await.is_ok() {} }).await;
         self.resolve(address).await
     }
@@ -147,7 +141,7 @@ impl Names {
         if address.parse::<SocketAddr>().is_ok() {
             return;
         }
-        let mut names = self.names();
+        let mut names = self.0.names.lock();
         if names.len() >= NAMES_MAX && !names.contains_key(address) {
             forget_oldest(&mut names);
         }
@@ -158,7 +152,7 @@ impl Names {
 
     /// Whether the name now resolves only to addresses that are not in `former`.
     pub(super) fn leads_elsewhere(&self, address: &str, former: &[SocketAddr]) -> bool {
-        let names = self.names();
+        let names = self.0.names.lock();
         let now = names.get(address).map_or(&[][..], Name::addresses);
         !now.is_empty() && !now.iter().any(|address| former.contains(address))
     }
@@ -183,19 +177,15 @@ impl Names {
 
     /// Updates a name's cache entry, and wakes the waiting callers.
     fn change<T>(&self, address: &str, change: impl FnOnce(&mut Name) -> T) -> Option<T> {
-        let changed = self.names().get_mut(address).map(change);
+        let changed = self.0.names.lock().get_mut(address).map(change);
         self.0.news.send_replace(());
         changed
     }
 
     fn good_addresses(&self) -> saved::Addresses {
-        let names = self.names();
+        let names = self.0.names.lock();
         let good = names.iter().map(|(address, name)| (address.clone(), name.good_addresses().to_vec()));
         good.filter(|(_, addresses)| !addresses.is_empty()).collect()
-    }
-
-    fn names(&self) -> MutexGuard<'_, BTreeMap<String, Name>> {
-        self.0.names.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -6,7 +6,7 @@ use std::{
     io,
     net::IpAddr,
     pin::Pin,
-    sync::{Arc, Mutex, OnceLock, PoisonError},
+    sync::{Arc, OnceLock},
     time::Duration,
 };
 
@@ -14,6 +14,7 @@ use anyhow::Context;
 use bytes::Bytes;
 use consensus::transport::wire::{Refusal, Route, WireError};
 use futures_util::{FutureExt, Stream, StreamExt, future::Shared};
+use parking_lot::Mutex;
 use tokio::{net::TcpListener, sync::watch, time::Instant};
 use tonic::{
     Code, Request, Response, Status, Streaming,
@@ -151,7 +152,7 @@ impl Authenticator {
     }
 
     fn log(&self, from: IpAddr, reason: &str) {
-        let mut logged = self.logged.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut logged = self.logged.lock();
         let now = Instant::now();
         if logged.len() >= LOGGED_MAX && !logged.contains_key(&from) {
             logged.retain(|_, reasons| reasons.iter().any(|(_, at)| now.duration_since(*at) < LOG_PAUSE));

@@ -3,12 +3,9 @@
 //! Anybody who reaches the peer port can add an entry. So the list is bounded, also for each address, and a reason is cut short
 //! and keeps only printable ASCII.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{collections::BTreeMap, time::Duration};
 
+use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 use state::ids::NodeId;
 use tokio::time::Instant;
@@ -76,7 +73,7 @@ impl TurnedAway {
     }
 
     fn recent(&self) -> MutexGuard<'_, BTreeMap<Caller, Refusals>> {
-        let mut callers = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut callers = self.0.lock();
         callers.retain(|_, refusals| refusals.last.elapsed() < GAP_MAX);
         callers
     }

@@ -6,10 +6,11 @@ use std::{
     collections::HashMap,
     future::pending,
     io,
-    sync::{Arc, Mutex, PoisonError, Weak},
+    sync::{Arc, Weak},
 };
 
 use host::listen::{Connection, Stream, close, told_to_stop};
+use parking_lot::Mutex;
 use resp::request::{Bounds, Next, Parser};
 use service::{Class, admission::addresses::Client};
 use timing::LINGER_TIME_MAX;
@@ -37,7 +38,7 @@ impl Addresses {
 
     /// Counts a connection until the result is dropped. `None` if the address may have no more.
     fn count(&self, client: Client) -> Option<Arc<()>> {
-        let mut counters = self.counters.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut counters = self.counters.lock();
         if counters.len() == counters.capacity() {
             counters.retain(|_, counter| counter.strong_count() > 0);
         }

@@ -1,13 +1,9 @@
 //! What this node knows about the nodes of its cluster, and how it learns that.
 
-use std::{
-    collections::BTreeMap,
-    mem,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{collections::BTreeMap, mem, sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
+use parking_lot::Mutex;
 use peer::{
     message::{Ask, Presence, Told},
     names::{Names, SystemLookup},
@@ -102,10 +98,10 @@ impl Roster {
         loop {
             let mut members = values.members().members;
             members.retain(|member| member.id.node != values.member().node);
-            self.lock().others.retain(|node, _| members.iter().any(|member| member.id.node == *node));
+            self.state.lock().others.retain(|node, _| members.iter().any(|member| member.id.node == *node));
             let asked = members.iter().map(async |member| {
                 let told = peers.peers().ask(&peers.address_of(member), &Ask::Presence, ANSWER_TIME_MAX).await;
-                let (node, others) = (member.id.node, &mut self.lock().others);
+                let (node, others) = (member.id.node, &mut self.state.lock().others);
                 let other = others.entry(node).or_insert_with(|| Other::new(node));
                 if let Ok(Told::Presence(presence)) = told
                     && presence.node == node
@@ -141,7 +137,7 @@ impl Roster {
             let probed = members.iter().map(async |member| {
                 let node = member.id.node;
                 let address = {
-                    let others = &mut self.lock().others;
+                    let others = &mut self.state.lock().others;
                     let other = others.get_mut(&node)?;
                     other.open_ports.clone_from(answers.get(&node)?);
                     other.presence.advertised.resp.clone().filter(|_| !other.presence.is_stopping)?
@@ -150,7 +146,7 @@ impl Roster {
                 let peer_address = service.peer_service().address_of(member);
                 let [host, peer_host] =
                     [&address, &peer_address].map(|it| host::address::split(it).map(|(host, _)| host));
-                self.lock().others.get_mut(&node)?.port.note(has_connected, host == peer_host);
+                self.state.lock().others.get_mut(&node)?.port.note(has_connected, host == peer_host);
                 Some(())
             });
             join_all(probed).await;
@@ -163,7 +159,7 @@ impl Roster {
         let (values, own) = (self.service.values(), self.service.peer_service().presence());
         let is_live = values.quorum_age().is_some_and(|age| age < DOWN_AFTER);
         let leader = values.status().leader.filter(|_| is_live).map(|leader| leader.node);
-        let State { others, lacking_since, unreachable_since } = &mut *self.lock();
+        let State { others, lacking_since, unreachable_since } = &mut *self.state.lock();
         let open_ports = others.iter().filter_map(|(node, other)| Some((*node, other.port.is_open?))).collect();
         let others = others.values().map(|other| Node {
             presence: other.presence.clone(),
@@ -185,9 +181,5 @@ impl Roster {
         // A read can also fail while the leader lives, so the view decides.
         drop(self.service.reader(Store::Values, Consistency::Linearizable, deadline).await);
         self.view()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -8,7 +8,7 @@
 
 use std::{
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicBool, Ordering},
     },
     time::Duration,
@@ -20,6 +20,7 @@ use http::{
     cors::Origins,
     settings::{Changes, Listeners, Settings},
 };
+use parking_lot::Mutex;
 use service::admission::addresses::Networks;
 use tokio::{signal::unix::Signal, time::sleep};
 
@@ -132,7 +133,7 @@ impl Reloader {
     }
 
     fn apply(&self) -> Result<Changes, ConfigError> {
-        let mut in_force = self.in_force();
+        let mut in_force = self.in_force.lock();
         let wanted = self.source.as_ref().map_or_else(|| Ok(in_force.clone()), |source| source())?;
         let next = with_reloadable(&in_force, &wanted);
         let renewed = self.certificates.renew(&next)?;
@@ -172,7 +173,7 @@ impl Reloader {
             sleep(POLL_INTERVAL).await;
             let reloader = self.clone();
             let poll = move || {
-                let config = reloader.in_force();
+                let config = reloader.in_force.lock();
                 let found = certificates::contents(&config);
                 let due_in = match due_in {
                     _ if found != seen => Some(0),
@@ -190,10 +191,6 @@ impl Reloader {
             tracing::info!(listener, "a new certificate is in force");
         }
         Ok(())
-    }
-
-    fn in_force(&self) -> MutexGuard<'_, Config> {
-        self.in_force.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

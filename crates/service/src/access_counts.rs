@@ -6,10 +6,10 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     mem,
-    sync::Mutex,
     time::Duration,
 };
 
+use parking_lot::Mutex;
 use state::{
     command::{Accessed, Command},
     ids::ScopeId,
@@ -47,7 +47,7 @@ impl AccessedKeys {
         if key.as_bytes().len() > KEY_BYTES_MAX {
             return;
         }
-        let mut scopes = self.scopes.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+        let mut scopes = self.scopes.lock();
         if scopes.len() >= SCOPES_MAX && !scopes.contains_key(&scope) {
             return;
         }
@@ -59,7 +59,7 @@ impl AccessedKeys {
     }
 
     fn take(&self) -> BTreeMap<ScopeId, BTreeSet<Key>> {
-        mem::take(&mut *self.scopes.lock().unwrap_or_else(std::sync::PoisonError::into_inner))
+        mem::take(&mut *self.scopes.lock())
     }
 }
 

@@ -6,11 +6,12 @@
 use std::{
     collections::{BTreeMap, VecDeque},
     ptr,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
 };
 
 use api::activity::{RefusedRequest, Sender, SlowRequest};
 use fair::Lap;
+use parking_lot::{Mutex, MutexGuard};
 use state::{
     api_keys::Caller,
     bounds::ALIASES_MAX,
@@ -68,7 +69,7 @@ pub(crate) type Census = Arc<()>;
 
 impl Journals {
     pub(crate) fn of(&self, caller: &Caller, census: &Census) -> Arc<Journal> {
-        let mut journals = lock(&self.0);
+        let mut journals = self.0.lock();
         if let Some(journal) = journals.iter().find(|it| it.api_key == caller.id && it.rights == caller.rights) {
             return journal.clone();
         }
@@ -85,11 +86,11 @@ impl Journals {
     }
 
     pub(crate) fn all(&self) -> Vec<Arc<Journal>> {
-        lock(&self.0).clone()
+        self.0.lock().clone()
     }
 
     pub(crate) fn end_minute(&self) {
-        for journal in &*lock(&self.0) {
+        for journal in &*self.0.lock() {
             let mut entries = journal.entries();
             entries.keys.end_minute();
             entries.trim(journal.entries_max());
@@ -223,11 +224,11 @@ impl Journal {
 
     #[inline]
     pub(crate) fn entries(&self) -> MutexGuard<'_, Entries> {
-        lock(&self.entries)
+        self.entries.lock()
     }
 
     pub(crate) fn connections(&self) -> Vec<Arc<Connection>> {
-        lock(&self.connections).values().cloned().collect()
+        self.connections.lock().values().cloned().collect()
     }
 
     fn entries_max(&self) -> usize {
@@ -240,9 +241,4 @@ impl std::fmt::Debug for Journal {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         formatter.debug_tuple("Journal").field(&self.api_key).finish()
     }
-}
-
-#[inline]
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -5,7 +5,7 @@ use std::{
     collections::VecDeque,
     fmt,
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc,
         atomic::{AtomicU64, Ordering},
     },
     time::Duration,
@@ -19,6 +19,7 @@ use consensus::{
     env::{Env, boottime_ns},
     log::disk::Observer,
 };
+use parking_lot::Mutex;
 use prometheus_client::{
     encoding::{EncodeLabelSet, text},
     metrics::{
@@ -219,7 +220,7 @@ impl Metrics {
     /// Records the current operation counts, from which [`Metrics::ops`] computes rates. Called every second.
     pub fn sample(&self) {
         let sample = self.now();
-        let mut samples = self.samples.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut samples = self.samples.lock();
         samples.push_back(sample);
         while samples.front().is_some_and(|oldest| sample.at_ns - oldest.at_ns > OPS_WINDOW.as_nanos() as u64) {
             samples.pop_front();
@@ -230,7 +231,7 @@ impl Metrics {
     pub fn ops(&self) -> Ops {
         let now = self.now();
         let start = Sample { at_ns: 0, operations: [0; Class::ALL.len()] };
-        let oldest = self.samples.lock().unwrap_or_else(PoisonError::into_inner).front().copied().unwrap_or(start);
+        let oldest = self.samples.lock().front().copied().unwrap_or(start);
         let seconds = (now.at_ns - oldest.at_ns).max(1) as f64 / 1e9;
         let rate = |class: Class| (now.operations[class.index()] - oldest.operations[class.index()]) as f64 / seconds;
         Ops { op_vs: rate(Class::Values), op_cache: rate(Class::Cache), op_system: rate(Class::System) }

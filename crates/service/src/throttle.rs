@@ -3,9 +3,10 @@
 use std::{
     hash::{BuildHasher, Hash},
     mem,
-    sync::{Mutex, PoisonError},
     time::Duration,
 };
+
+use parking_lot::Mutex;
 
 /// How often the same event is logged within a minute.
 const REPEATS_MAX: u8 = 3;
@@ -27,7 +28,7 @@ impl Throttle {
     /// Admits up to `events_max` different events in a minute. If this one is admitted, returns how many were omitted before it.
     pub(crate) fn admit(&self, event: impl Hash, events_max: usize, now: Duration) -> Option<u64> {
         let event = rustc_hash::FxBuildHasher.hash_one(event);
-        let Minute { number, counts, omitted } = &mut *self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let Minute { number, counts, omitted } = &mut *self.0.lock();
         if mem::replace(number, now.as_secs() / 60) != *number {
             counts.clear();
         }

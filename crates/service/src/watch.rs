@@ -6,13 +6,10 @@
 //! 4. It ends with [`WatchEvent::Reset`] if it may have missed a change. It ends without one if the caller or the node
 //!    may no longer serve it, and the client then resumes.
 
-use std::{
-    collections::HashMap,
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use feed::{Cursor, Event, Feed, Filter, Reset};
+use parking_lot::Mutex;
 use state::{
     changes::Effect,
     ids::{ApiKeyId, Store},
@@ -121,7 +118,7 @@ struct Counted(Arc<Service>, ApiKeyId);
 
 impl Counted {
     fn new(service: &Arc<Service>, id: ApiKeyId, count_max: usize) -> Option<Self> {
-        let mut counts = service.watches.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut counts = service.watches.0.lock();
         let count = counts.get(&id).copied().unwrap_or(0);
         (count < count_max).then(|| {
             counts.insert(id, count + 1);
@@ -132,7 +129,7 @@ impl Counted {
 
 impl Drop for Counted {
     fn drop(&mut self) {
-        let mut counts = self.0.watches.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut counts = self.0.watches.0.lock();
         if let Some(count @ 2..) = counts.remove(&self.1) {
             counts.insert(self.1, count - 1);
         }
@@ -199,7 +196,7 @@ impl Service {
 
     /// The number of open streams on this node.
     pub fn open_watches(&self) -> usize {
-        self.watches.0.lock().unwrap_or_else(PoisonError::into_inner).values().sum()
+        self.watches.0.lock().values().sum()
     }
 }
 

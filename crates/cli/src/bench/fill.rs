@@ -1,11 +1,12 @@
 //! Writes every key once before reads are measured. A write that is temporarily refused or lost with its connection is
 //! retried, which is safe because it sets the same value.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use bytes::BytesMut;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::answer::Answer;
@@ -64,7 +65,7 @@ impl Fill {
 
     /// The most recent failure.
     pub(crate) fn trouble(&self) -> Option<Trouble> {
-        self.trouble.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.trouble.lock().clone()
     }
 
     /// The failure, if it is permanent.
@@ -73,7 +74,7 @@ impl Fill {
     }
 
     fn note(&self, trouble: Trouble) {
-        let mut noted = self.trouble.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut noted = self.trouble.lock();
         // A permanent failure takes precedence in the report.
         if noted.as_ref().is_none_or(Trouble::passes) {
             *noted = Some(trouble);

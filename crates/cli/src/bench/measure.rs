@@ -1,9 +1,10 @@
 //! The measurement phase: sends random requests on a schedule and counts the results.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::BytesMut;
+use parking_lot::Mutex;
 use rand::rngs::SmallRng;
 
 use super::answer::Answer;
@@ -23,15 +24,6 @@ impl Desk {
     pub(crate) fn new(schedule: Schedule) -> Self {
         Self { schedule, tally: Mutex::default() }
     }
-
-    fn tally(&self) -> MutexGuard<'_, Tally> {
-        locked(&self.tally)
-    }
-}
-
-/// Ignores poisoning, because a tally is consistent between any two calls.
-pub(crate) fn locked(tally: &Mutex<Tally>) -> MutexGuard<'_, Tally> {
-    tally.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// The request templates that all connections to one node share.
@@ -76,7 +68,7 @@ impl Work for Measured {
             template.write(choice.key, &self.stock.api_keys[choice.tenant], out);
             let is_measured = due >= self.desk.schedule.measured_from;
             if is_measured {
-                let mut tally = self.desk.tally();
+                let mut tally = self.desk.tally.lock();
                 tally.sent += 1;
                 tally.bytes_sent += (out.len() - before) as u64;
             }
@@ -92,7 +84,7 @@ impl Work for Measured {
     fn answered(&mut self, ticket: Ticket, answer: Answer, now: Instant) {
         if ticket.is_measured {
             let latency = now.saturating_duration_since(ticket.due);
-            let mut tally = self.desk.tally();
+            let mut tally = self.desk.tally.lock();
             tally.answered(ticket.operation, answer, latency);
             tally.last_answer = Some(now);
         }
@@ -103,11 +95,11 @@ impl Work for Measured {
     }
 
     fn opened(&mut self) {
-        self.desk.tally().connections.opened += 1;
+        self.desk.tally.lock().connections.opened += 1;
     }
 
     fn broken(&mut self, reason: String) {
-        let mut tally = self.desk.tally();
+        let mut tally = self.desk.tally.lock();
         tally.connections.broken += 1;
         tally.connections.last_reason = Some(reason);
     }

@@ -17,7 +17,7 @@ use super::connection::Connection;
 use super::crew::{Crew, Job, Shift};
 use super::fill::{Fill, Filling, Trouble};
 use super::keys::Chooser;
-use super::measure::{Desk, Measured, Stock, locked};
+use super::measure::{Desk, Measured, Stock};
 use super::progress::{Progress, millis};
 use super::report::{Findings, Page, Second, Settings};
 use super::request::Template;
@@ -278,7 +278,7 @@ impl<'a> Watch<'a> {
     fn take_second(&mut self, now: Instant) {
         let mut sum = Tally::default();
         for desk in self.desks {
-            sum.add_interval(&locked(&desk.tally).take_interval());
+            sum.add_interval(&desk.tally.lock().take_interval());
         }
         let second = Second::new(now.saturating_duration_since(self.measured_from), &sum.take_interval());
         self.message = second.to_string();
@@ -289,7 +289,7 @@ impl<'a> Watch<'a> {
 
     fn show(&self) {
         let position = match self.requests {
-            Some(_) => self.desks.iter().map(|desk| locked(&desk.tally).sent).sum(),
+            Some(_) => self.desks.iter().map(|desk| desk.tally.lock().sent).sum(),
             None => millis(self.measured_from.elapsed()),
         };
         self.progress.set(position, self.message.clone());
@@ -299,7 +299,7 @@ impl<'a> Watch<'a> {
     fn sum(&self) -> Tally {
         let mut sum = Tally::default();
         for desk in self.desks {
-            sum.add(&locked(&desk.tally));
+            sum.add(&desk.tally.lock());
         }
         sum
     }

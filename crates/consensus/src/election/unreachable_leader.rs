@@ -11,7 +11,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     time::Duration,
 };
 
@@ -20,6 +20,7 @@ use openraft::{
     async_runtime::watch::WatchReceiver as _,
     raft::{AppendEntriesRequest, VoteRequest, VoteResponse},
 };
+use parking_lot::Mutex;
 use storage::Engine;
 use timing::REQUEST_AGE_MAX;
 use tokio::time::{Instant, sleep};
@@ -48,18 +49,14 @@ pub(crate) struct LastRequests(Mutex<BTreeMap<MemberId, Instant>>);
 
 impl LastRequests {
     pub(crate) fn note(&self, from: MemberId) {
-        self.lock().insert(from, Instant::now());
+        self.0.lock().insert(from, Instant::now());
     }
 
     /// Returns the members that reach this one, and forgets the others.
     fn recent(&self) -> BTreeSet<MemberId> {
-        let mut requests = self.lock();
+        let mut requests = self.0.lock();
         requests.retain(|_, at| at.elapsed() < REQUEST_AGE_MAX);
         requests.keys().copied().collect()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<MemberId, Instant>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

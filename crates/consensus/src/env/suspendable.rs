@@ -1,10 +1,8 @@
 //! A real environment in which a test can simulate suspending the machine, or a slow one.
 
-use std::{
-    io,
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::{io, sync::Arc, time::Duration};
+
+use parking_lot::Mutex;
 
 use super::{Body, Env, Join, Signal, System};
 
@@ -24,7 +22,7 @@ impl Suspendable {
 
     /// Simulates a suspension of length `time`, and returns immediately.
     pub fn suspend(&self, time: Duration) {
-        *self.suspended.lock().unwrap_or_else(PoisonError::into_inner) += time;
+        *self.suspended.lock() += time;
     }
 }
 
@@ -50,7 +48,7 @@ impl Env for Suspendable {
     }
 
     fn boottime(&self) -> Duration {
-        self.system.boottime() + *self.suspended.lock().unwrap_or_else(PoisonError::into_inner)
+        self.system.boottime() + *self.suspended.lock()
     }
 
     fn unix_ms(&self) -> u64 {

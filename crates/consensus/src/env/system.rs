@@ -2,11 +2,12 @@
 
 use std::{
     io,
-    sync::{Arc, Condvar, Mutex, PoisonError, mpsc},
+    sync::{Arc, mpsc},
     thread,
     time::{Duration, Instant, SystemTime, UNIX_EPOCH},
 };
 
+use parking_lot::{Condvar, Mutex};
 use platform::{boot_id, since_boot};
 
 use super::{Body, Boot, Env, Join, Signal};
@@ -109,7 +110,7 @@ struct Flag {
 
 impl Signal for Flag {
     fn raise(&self) {
-        let mut raised = self.raised.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut raised = self.raised.lock();
         // A notification costs a system call, so skip it if the flag is already raised.
         if !std::mem::replace(&mut *raised, true) {
             self.wake.notify_one();
@@ -117,14 +118,11 @@ impl Signal for Flag {
     }
 
     fn wait(&self, timeout: Option<Duration>) -> bool {
-        let raised = self.raised.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut raised = match timeout {
-            None => self.wake.wait_while(raised, |raised| !*raised).unwrap_or_else(PoisonError::into_inner),
-            Some(timeout) => {
-                let waited = self.wake.wait_timeout_while(raised, timeout, |raised| !*raised);
-                waited.unwrap_or_else(PoisonError::into_inner).0
-            }
-        };
+        let mut raised = self.raised.lock();
+        match timeout {
+            None => self.wake.wait_while(&mut raised, |raised| !*raised),
+            Some(timeout) => _ = self.wake.wait_while_for(&mut raised, |raised| !*raised, timeout),
+        }
         std::mem::take(&mut *raised)
     }
 }

@@ -33,10 +33,11 @@ use std::{
     collections::BTreeMap,
     fmt, io,
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
     time::Duration,
 };
 
+use parking_lot::Mutex;
 use state::{bounds::BATCH_BYTES_MAX, ids::Position};
 use storage::fs::Disk;
 use tokio::sync::oneshot;
@@ -191,7 +192,7 @@ impl DiskLog {
         ];
         for (name, body) in bodies {
             let thread = env.spawn(name, body)?;
-            self.threads.running.lock().unwrap_or_else(PoisonError::into_inner).push(thread);
+            self.threads.running.lock().push(thread);
         }
         Ok(())
     }
@@ -211,7 +212,7 @@ impl DiskLog {
     /// Every later operation fails. Returns the error that poisoned the log, before or during the close.
     pub fn close(&self) -> io::Result<()> {
         self.shared.close();
-        let threads = std::mem::take(&mut *self.threads.running.lock().unwrap_or_else(PoisonError::into_inner));
+        let threads = std::mem::take(&mut *self.threads.running.lock());
         for thread in threads {
             thread.join();
         }

@@ -1,18 +1,13 @@
 //! The in-memory Raft log of the `cache` group. An append needs no sync, so every callback completes before the call
 //! returns.
 
-use std::{
-    fmt::Debug,
-    io,
-    ops::RangeBounds,
-    sync::{Arc, Mutex, MutexGuard},
-    time::Duration,
-};
+use std::{fmt::Debug, io, ops::RangeBounds, sync::Arc, time::Duration};
 
 use openraft::{
     LogState, OptionalSend, RaftLogReader,
     storage::{IOFlushed, RaftLogStorage},
 };
+use parking_lot::Mutex;
 
 use state::ids::Position;
 use tokio::sync::oneshot;
@@ -59,10 +54,6 @@ impl MemoryLog {
         let live = Live { span: Span::after(None), purged: DeferredFree::default(), vote: None, committed: None };
         Self { live: Arc::new(Mutex::new(live)), tail_bytes }
     }
-
-    fn live(&self) -> MutexGuard<'_, Live> {
-        self.live.lock().expect("nothing panics while it holds the log")
-    }
 }
 
 /// An empty log that keeps no tail for lagging members.
@@ -88,12 +79,12 @@ impl LocalLog for MemoryLog {
     }
 
     fn tail_start(&self, bytes: u64) -> u64 {
-        self.live().span.tail_start(bytes, |_, sized| sized.bytes as u64)
+        self.live.lock().span.tail_start(bytes, |_, sized| sized.bytes as u64)
     }
 
     fn note_committed(&self, position: Position) -> oneshot::Receiver<io::Result<()>> {
         {
-            let mut live = self.live();
+            let mut live = self.live.lock();
             live.committed = live.committed.max(Some(log_id(position)));
         }
         let (done, noted) = oneshot::channel();
@@ -108,15 +99,15 @@ impl RaftLogReader<TypeConfig> for MemoryLog {
     where
         RB: RangeBounds<u64> + Clone + Debug + OptionalSend,
     {
-        Ok(self.live().span.range(half_open(&range)).map(|(_, sized)| sized.entry.clone()).collect())
+        Ok(self.live.lock().span.range(half_open(&range)).map(|(_, sized)| sized.entry.clone()).collect())
     }
 
     async fn read_vote(&mut self) -> io::Result<Option<Vote>> {
-        Ok(self.live().vote)
+        Ok(self.live.lock().vote)
     }
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
-        let live = self.live();
+        let live = self.live.lock();
         let mut entries = Vec::new();
         let mut bytes = 0;
         for (_, sized) in live.span.range(start..end) {
@@ -134,7 +125,7 @@ impl RaftLogStorage<TypeConfig> for MemoryLog {
     type LogReader = Self;
 
     async fn get_log_state(&mut self) -> io::Result<LogState<TypeConfig>> {
-        let live = self.live();
+        let live = self.live.lock();
         Ok(LogState { last_purged_log_id: live.span.purged().map(log_id), last_log_id: live.span.last().map(log_id) })
     }
 
@@ -143,17 +134,17 @@ impl RaftLogStorage<TypeConfig> for MemoryLog {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
-        self.live().vote = Some(*vote);
+        self.live.lock().vote = Some(*vote);
         Ok(())
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
-        self.live().committed = committed;
+        self.live.lock().committed = committed;
         Ok(())
     }
 
     async fn read_committed(&mut self) -> io::Result<Option<LogId>> {
-        Ok(self.live().committed)
+        Ok(self.live.lock().committed)
     }
 
     async fn append<I>(&mut self, entries: I, callback: IOFlushed<TypeConfig>) -> io::Result<()>
@@ -162,7 +153,7 @@ impl RaftLogStorage<TypeConfig> for MemoryLog {
         I::IntoIter: OptionalSend,
     {
         {
-            let mut live = self.live();
+            let mut live = self.live.lock();
             for entry in entries {
                 let bytes = entry_size::entry_bytes(&entry);
                 live.span.push(entry.log_id.index, SizedEntry { entry, bytes }).map_err(io::Error::other)?;
@@ -174,12 +165,12 @@ impl RaftLogStorage<TypeConfig> for MemoryLog {
     }
 
     async fn truncate_after(&mut self, last: Option<LogId>) -> io::Result<()> {
-        self.live().span.truncate_after(last.map(|last| last.index));
+        self.live.lock().span.truncate_after(last.map(|last| last.index));
         Ok(())
     }
 
     async fn purge(&mut self, upto: LogId) -> io::Result<()> {
-        let Live { span, purged, .. } = &mut *self.live();
+        let Live { span, purged, .. } = &mut *self.live.lock();
         purged.take(span.purge(position(&upto)));
         Ok(())
     }

@@ -3,12 +3,9 @@
 //! Otherwise the member would need another snapshot as soon as it had installed the first, and would never catch up. A
 //! pin is not absolute: `checkpoint/purge.rs` bounds the bytes that it keeps, and overrides it on a full disk.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 /// How long a pin stays after the transfer ends. By then the leader knows the receiver's position, and openraft keeps
@@ -35,7 +32,7 @@ pub(crate) struct LogPin {
 impl LogPins {
     /// Keeps the entries that follow `index`.
     pub(crate) fn pin(&self, index: u64) -> LogPin {
-        let mut state = self.state();
+        let mut state = self.0.lock();
         let number = state.next;
         state.next += 1;
         state.pins.insert(number, (index, None));
@@ -44,19 +41,15 @@ impl LogPins {
 
     /// Returns the lowest index that is pinned at `now`.
     pub(crate) fn lowest(&self, now: Instant) -> Option<u64> {
-        let mut state = self.state();
+        let mut state = self.0.lock();
         state.pins.retain(|_, (_, until)| until.is_none_or(|until| now < until));
         state.pins.values().map(|(index, _)| *index).min()
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl Drop for LogPin {
     fn drop(&mut self) {
-        if let Some((_, until)) = self.pins.state().pins.get_mut(&self.number) {
+        if let Some((_, until)) = self.pins.0.lock().pins.get_mut(&self.number) {
             *until = Some(Instant::now() + LINGER);
         }
     }

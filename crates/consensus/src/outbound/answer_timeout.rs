@@ -4,12 +4,9 @@
 //! time out, because the data would be resent and time out again. The sender cannot tell the two apart, so the timeout
 //! grows with the bytes in flight.
 
-use std::{
-    collections::VecDeque,
-    sync::{Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{collections::VecDeque, time::Duration};
 
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 /// The base timeout for a response, to which the transfer time of the bytes in flight is added.
@@ -38,7 +35,7 @@ impl Unanswered {
 
     /// Records that a frame of `bytes` was sent.
     pub(crate) fn sent(&self, now: Instant, bytes: usize) {
-        let mut state = self.lock();
+        let mut state = self.0.lock();
         if state.frames.is_empty() {
             state.since = now;
         }
@@ -49,7 +46,7 @@ impl Unanswered {
 
     /// Records the response to the oldest frame.
     pub(crate) fn answered(&self, now: Instant) {
-        let mut state = self.lock();
+        let mut state = self.0.lock();
         // A response without a request is ignored here, and refused by the reader of the stream.
         let bytes = state.frames.pop_front().unwrap_or(0);
         state.bytes -= bytes;
@@ -58,13 +55,9 @@ impl Unanswered {
 
     /// Returns the deadline for the next response, or `None` if no frame is in flight.
     pub(crate) fn deadline(&self) -> Option<Instant> {
-        let state = self.lock();
+        let state = self.0.lock();
         let flowing = Duration::from_millis(state.bytes.saturating_mul(1_000) / BYTES_PER_S_MIN);
         (!state.frames.is_empty()).then(|| state.since + SILENCE_MAX + flowing)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

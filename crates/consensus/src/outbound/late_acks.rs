@@ -14,12 +14,13 @@
 
 use std::{
     collections::VecDeque,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     task::{Poll, Waker, ready},
 };
 
 use futures_util::{Stream, StreamExt, stream};
 use openraft::{Instant as _, raft::AppendEntriesRequest};
+use parking_lot::Mutex;
 
 use super::append_answers::AppendResults;
 use crate::{
@@ -47,7 +48,7 @@ struct Processing(LateAcks);
 impl Drop for Processing {
     fn drop(&mut self) {
         let sender = {
-            let mut state = self.0.lock();
+            let mut state = self.0.0.lock();
             state.is_processing_answer = false;
             state.sender.take()
         };
@@ -65,7 +66,7 @@ impl LateAcks {
     {
         stream::poll_fn(move |context| {
             // The lock is held while openraft creates the append, so that no answer is judged without it.
-            let mut state = self.lock();
+            let mut state = self.0.lock();
             if state.is_processing_answer {
                 state.sender = Some(context.waker().clone());
                 return Poll::Pending;
@@ -87,7 +88,7 @@ impl LateAcks {
             loop {
                 let answer = answers.next().await?;
                 let is_late = {
-                    let mut state = acks.lock();
+                    let mut state = acks.0.lock();
                     let is_late = state.pop_is_late(&clock) && matches!(answer, Ok(Ok(_)));
                     state.is_processing_answer = !is_late;
                     is_late
@@ -99,10 +100,6 @@ impl LateAcks {
             }
         })
         .boxed()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

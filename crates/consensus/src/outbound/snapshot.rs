@@ -7,10 +7,7 @@
 //! 3. A stream that breaks, or makes no progress for [`PROGRESS_WAIT_MAX`], is reopened and resumes where it stopped.
 //!    openraft cancels the transfer if the snapshot is no longer needed.
 
-use std::{
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
@@ -18,6 +15,7 @@ use openraft::{
     errors::{NetworkError, RPCError, StreamingError},
     raft::SnapshotResponse,
 };
+use parking_lot::Mutex;
 use storage::Engine;
 use tokio::{
     sync::mpsc,
@@ -69,12 +67,12 @@ impl Progress {
 
     /// Records that the wire accepted a frame, or with `is_whole` that all frames are sent.
     fn note(&self, is_whole: bool) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = (Instant::now(), is_whole);
+        *self.0.lock() = (Instant::now(), is_whole);
     }
 
     /// Returns the deadline for the next progress or response.
     fn deadline(&self) -> Instant {
-        let (at, is_whole) = *self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let (at, is_whole) = *self.0.lock();
         at + if is_whole { INSTALL_TIME_MAX } else { PROGRESS_WAIT_MAX }
     }
 }

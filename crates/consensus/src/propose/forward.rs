@@ -9,14 +9,12 @@
 //! 4. If the message could not be sent, or the receiver replies that it is not the leader, nothing was appended, and
 //!    the command is handed back for a retry. If the response is missing for any other reason, the outcome is unknown.
 
-use std::{
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use openraft::{
     async_runtime::watch::WatchReceiver as _, metrics::RaftServerMetrics, type_config::alias::WatchReceiverOf,
 };
+use parking_lot::Mutex;
 use state::{command::Command, outcome::Outcome};
 use timing::{PROPOSAL_WAY_BACK, STALL_DELAY_MAX};
 use tokio::{
@@ -73,7 +71,7 @@ impl Forwarder {
     /// Returns the queue to `leader` for commands of this size. The queue's task ends when all its senders have been
     /// dropped.
     pub(crate) fn queue(&self, leader: MemberId, peer: &Peer, size: CommandSize) -> CommandQueue {
-        let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut current = self.current.lock();
         let known = current.take().filter(|queues| queues.leader == leader && queues.peer == *peer);
         let queues = current.insert(known.unwrap_or_else(|| self.queues(leader, peer)));
         match size {

@@ -8,11 +8,12 @@
 use std::{
     collections::HashMap,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicBool, Ordering},
     },
 };
 
+use parking_lot::Mutex;
 use state::{command::Command, ids::ScopeId};
 use tokio::{
     sync::watch,
@@ -39,7 +40,7 @@ pub(crate) struct Held(watch::Receiver<()>);
 
 impl Holds {
     pub(crate) fn take(self: &Arc<Self>, scope: ScopeId) -> WriteHold {
-        let mut scopes = self.scopes();
+        let mut scopes = self.scopes.lock();
         scopes.entry(scope).or_default();
         self.is_any.store(true, Ordering::Release);
         WriteHold { holds: self.clone(), scope }
@@ -50,11 +51,7 @@ impl Holds {
         if !self.is_any.load(Ordering::Acquire) {
             return None;
         }
-        self.scopes().get(&command.scope()?).map(|released| Held(released.subscribe()))
-    }
-
-    fn scopes(&self) -> MutexGuard<'_, HashMap<ScopeId, watch::Sender<()>>> {
-        self.scopes.lock().unwrap_or_else(PoisonError::into_inner)
+        self.scopes.lock().get(&command.scope()?).map(|released| Held(released.subscribe()))
     }
 }
 
@@ -67,7 +64,7 @@ impl Held {
 
 impl Drop for WriteHold {
     fn drop(&mut self) {
-        let mut scopes = self.holds.scopes();
+        let mut scopes = self.holds.scopes.lock();
         scopes.remove(&self.scope);
         self.holds.is_any.store(!scopes.is_empty(), Ordering::Release);
     }

@@ -1,10 +1,8 @@
 //! Limits the bytes of queued commands on one member, in total and, for large commands, per scope.
 
-use std::{
-    collections::{HashMap, hash_map::Entry},
-    sync::{Mutex, MutexGuard, PoisonError},
-};
+use std::collections::{HashMap, hash_map::Entry};
 
+use parking_lot::Mutex;
 use state::ids::ScopeId;
 
 /// Bytes of commands that may wait to be proposed.
@@ -38,7 +36,7 @@ impl QueueLimit {
     /// the same rule per node; this queue also receives the commands that other nodes forward.
     pub(crate) fn take(&self, scope: Option<ScopeId>, bytes: usize) -> Option<QueueSlot<'_>> {
         let scope = scope.filter(|_| bytes >= LARGE_BYTES);
-        let mut queued = self.lock();
+        let mut queued = self.0.lock();
         let left = QUEUED_BYTES_MAX.checked_sub(queued.all + bytes)?;
         if let Some(scope) = scope {
             let of_scope = queued.of_scopes.get(&scope).copied().unwrap_or_default() + bytes;
@@ -50,15 +48,11 @@ impl QueueLimit {
         queued.all += bytes;
         Some(QueueSlot { limit: self, scope, bytes })
     }
-
-    fn lock(&self) -> MutexGuard<'_, QueuedBytes> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 impl Drop for QueueSlot<'_> {
     fn drop(&mut self) {
-        let mut queued = self.limit.lock();
+        let mut queued = self.limit.0.lock();
         queued.all -= self.bytes;
         if let Some(scope) = self.scope
             && let Entry::Occupied(mut of_scope) = queued.of_scopes.entry(scope)
@@ -91,8 +85,8 @@ mod tests {
         assert!(limit.take(scope(1), 100).is_some(), "small ones are accepted");
         assert!(limit.take(None, LARGE).is_some(), "what is nobody's counts against all alone");
         drop(alone);
-        assert_eq!(limit.lock().all, 0);
-        assert!(limit.lock().of_scopes.is_empty());
+        assert_eq!(limit.0.lock().all, 0);
+        assert!(limit.0.lock().of_scopes.is_empty());
         assert_eq!(fill(scope(3), 100).len(), QUEUED_BYTES_MAX / 100, "the bound on all");
     }
 }

@@ -7,7 +7,7 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, OnceLock, PoisonError},
+    sync::{Arc, OnceLock},
     time::Duration,
 };
 
@@ -15,6 +15,7 @@ use openraft::{
     Instant as _, RaftMetrics, ServerState, async_runtime::watch::WatchReceiver as _,
     type_config::alias::WatchReceiverOf,
 };
+use parking_lot::Mutex;
 
 use crate::{
     clock::{Clock, Moment},
@@ -95,7 +96,7 @@ impl Contact {
     /// Records an append from the leader. A new leader has had no quorum yet, in which case the last known quorum is
     /// kept and continues to age.
     pub(crate) fn heard(&self, quorum_age_ms: Option<u64>) {
-        let mut heard = self.lock();
+        let mut heard = self.heard.lock();
         let known = heard.and_then(|before| before.quorum_age.map(|age| age + self.clock.age_of(before.at)));
         let quorum_age = quorum_age_ms.map(Duration::from_millis).or(known);
         *heard = Some(Heard { at: Moment::now(), quorum_age });
@@ -105,13 +106,13 @@ impl Contact {
     /// the age of its last quorum, because it may have been deposed without knowing it.
     pub(crate) fn staleness(&self) -> Option<Duration> {
         let as_leader = if self.leads() { self.own_quorum_age() } else { None };
-        as_leader.or_else(|| self.lock().map(|heard| self.clock.age_of(heard.at)))
+        as_leader.or_else(|| self.heard.lock().map(|heard| self.clock.age_of(heard.at)))
     }
 
     /// Records the leader's response to a read index request.
     pub(crate) fn answered(&self, read_index: Option<LogId>) {
         let applied = self.metrics.get().and_then(|metrics| metrics.borrow_watched().last_applied);
-        let mut progress = self.progress.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut progress = self.progress.lock();
         if applied >= read_index || applied > progress.applied {
             progress.at = Some(Moment::now());
         }
@@ -122,10 +123,10 @@ impl Contact {
     pub(crate) fn touch_age(&self) -> Option<Duration> {
         let as_leader = if self.leads() { self.own_quorum_age() } else { None };
         as_leader.or_else(|| {
-            let progress_at = self.progress.lock().unwrap_or_else(PoisonError::into_inner).at;
+            let progress_at = self.progress.lock().at;
             let as_follower = progress_at.and_then(|at| Some(self.staleness()?.max(self.clock.age_of(at))));
             // A leader that has just handed over has not asked its successor yet.
-            let led = *self.led.lock().unwrap_or_else(PoisonError::into_inner);
+            let led = *self.led.lock();
             as_follower.into_iter().chain(led.map(|at| self.clock.age_of(at))).min()
         })
     }
@@ -134,7 +135,7 @@ impl Contact {
     pub(crate) fn quorum_age(&self) -> Option<Duration> {
         let as_leader = if self.leads() { self.own_quorum_age() } else { None };
         as_leader.or_else(|| {
-            let heard = (*self.lock())?;
+            let heard = (*self.heard.lock())?;
             heard.quorum_age.map(|age| age + self.clock.age_of(heard.at))
         })
     }
@@ -156,7 +157,7 @@ impl Contact {
     pub(crate) fn has_regressed(&self, id: MemberId, conflict: LogId) -> bool {
         let matched = self.matched(id);
         let has_regressed = matched.is_some_and(|matched| matched.index >= conflict.index);
-        if has_regressed && self.reverted().insert(id, Moment::now()).is_none() {
+        if has_regressed && self.reverted.lock().insert(id, Moment::now()).is_none() {
             tracing::error!(member = %id, acknowledged = matched.map(|log_id| log_id.index), missing = conflict.index,
                 "a member's log has lost what it had acknowledged: an old copy of its directory, or a disk that lost writes");
         }
@@ -166,7 +167,7 @@ impl Contact {
     /// Records that a member has the entry `log_id`. Its log no longer counts as regressed if it had acknowledged no
     /// later entry.
     pub(crate) fn has_it(&self, id: MemberId, log_id: LogId) {
-        let mut reverted = self.reverted();
+        let mut reverted = self.reverted.lock();
         if reverted.contains_key(&id) && self.matched(id).is_some_and(|matched| matched.index <= log_id.index) {
             reverted.remove(&id);
         }
@@ -179,11 +180,7 @@ impl Contact {
 
     /// Returns how long ago a member's log was last seen to have regressed.
     pub(crate) fn log_regression_age(&self, id: MemberId) -> Option<Duration> {
-        self.reverted().get(&id).map(|at| self.clock.age_of(*at))
-    }
-
-    fn reverted(&self) -> std::sync::MutexGuard<'_, BTreeMap<MemberId, Moment>> {
-        self.reverted.lock().unwrap_or_else(PoisonError::into_inner)
+        self.reverted.lock().get(&id).map(|at| self.clock.age_of(*at))
     }
 
     fn leads(&self) -> bool {
@@ -202,12 +199,8 @@ impl Contact {
             return Some(Duration::ZERO);
         }
         let acked = *metrics.last_quorum_acked?;
-        *self.led.lock().unwrap_or_else(PoisonError::into_inner) = Some(acked);
+        *self.led.lock() = Some(acked);
         Some(self.clock.age_of(acked))
-    }
-
-    fn lock(&self) -> std::sync::MutexGuard<'_, Option<Heard>> {
-        self.heard.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -1,11 +1,8 @@
 //! Chooses which incoming snapshot stream a member receives, and keeps the bytes of an interrupted one.
 
-use std::{
-    io,
-    path::PathBuf,
-    sync::{Mutex, MutexGuard, PoisonError},
-};
+use std::{io, path::PathBuf};
 
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::{message::SnapshotOpening, spool::Spool};
@@ -70,7 +67,7 @@ impl SnapshotStreams {
 
     /// Returns the spool of an interrupted transfer of the same snapshot, or else a new spool.
     pub(crate) fn take_spool(&self, opening: &SnapshotOpening, number: u64) -> io::Result<Spool> {
-        let left = self.left().take();
+        let left = self.left.lock().take();
         match left.filter(|spool| spool.log_id() == opening.meta.last_log_id) {
             Some(spool) => Ok(spool),
             None => Spool::new(opening.meta.last_log_id, self.dir.as_deref(), number),
@@ -79,10 +76,6 @@ impl SnapshotStreams {
 
     /// Keeps the spool of an interrupted stream for the next one.
     pub(crate) fn leave_spool(&self, spool: Spool) {
-        *self.left() = Some(spool);
-    }
-
-    fn left(&self) -> MutexGuard<'_, Option<Spool>> {
-        self.left.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.left.lock() = Some(spool);
     }
 }

@@ -8,7 +8,7 @@ use std::{
     io::{self, IoSlice},
     pin::Pin,
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc,
         atomic::{AtomicBool, AtomicU64, Ordering},
     },
     task::{Context, Poll, ready},
@@ -16,6 +16,7 @@ use std::{
 };
 
 use host::listen::Times;
+use parking_lot::Mutex;
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
     time::{Instant, Sleep, sleep},
@@ -58,14 +59,14 @@ impl Activity {
 
     /// Records that the response has an endless body. The request does not end, so no idle timeout applies.
     pub(super) fn leave_endless(&self, body: EndlessBody) {
-        *self.endless.lock().unwrap_or_else(PoisonError::into_inner) = Some(body);
+        *self.endless.lock() = Some(body);
         self.has_endless.store(true, Ordering::Release);
     }
 
     /// Takes the endless body, if there is one.
     fn take_endless(&self) -> Option<EndlessBody> {
         self.has_endless.store(false, Ordering::Release);
-        self.endless.lock().unwrap_or_else(PoisonError::into_inner).take()
+        self.endless.lock().take()
     }
 
     /// Whether a request is being served now.

@@ -11,7 +11,7 @@
 //! 3. A node that receives a cache message for another node passes it on, once. Nodes of earlier releases refuse it.
 
 use std::{
-    sync::{Arc, Mutex, PoisonError, Weak},
+    sync::{Arc, Weak},
     time::Duration,
 };
 
@@ -29,6 +29,7 @@ use futures_util::{
     StreamExt,
     stream::{BoxStream, FuturesUnordered},
 };
+use parking_lot::Mutex;
 use peer::Peers;
 use state::ids::NodeId;
 use storage::disk::DiskEngine;
@@ -97,7 +98,7 @@ impl Relay {
 
     fn takes_detours(&self) -> bool {
         let quorum_age = self.cache.upgrade().and_then(|cache| cache.load().as_ref()?.group.quorum_age());
-        let (mut until, now) = (self.detours_until.lock().unwrap_or_else(PoisonError::into_inner), Instant::now());
+        let (mut until, now) = (self.detours_until.lock(), Instant::now());
         if quorum_age.is_some_and(|age| age > DETOUR_AFTER) {
             *until = now + DETOUR_TIME;
         }

@@ -3,10 +3,10 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
 
+use parking_lot::Mutex;
 use state::{
     ids::NodeId,
     registry::{RegistryState, Standing},
@@ -118,23 +118,19 @@ struct Mailbox {
 impl SuspicionExchange {
     /// The generation that this process suspects.
     pub(crate) fn suspects(&self) -> Option<u64> {
-        self.mailbox().suspects
+        self.mailbox.lock().suspects
     }
 
     /// Stores the generation that the leader has ordered to be dropped, if any.
     pub(crate) fn told_to_drop(&self, generation: Option<u64>) {
-        self.mailbox().drop_generation = generation;
+        self.mailbox.lock().drop_generation = generation;
     }
 
     /// Stores this process's current suspicion, and returns the generation that it was ordered to drop.
     pub(crate) fn exchange(&self, suspects: Option<u64>) -> Option<u64> {
-        let mut mailbox = self.mailbox();
+        let mut mailbox = self.mailbox.lock();
         mailbox.suspects = suspects;
         mailbox.drop_generation
-    }
-
-    fn mailbox(&self) -> MutexGuard<'_, Mailbox> {
-        self.mailbox.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -1,11 +1,9 @@
 //! Raises the data directory's format version. This is the last step of an upgrade: afterwards the previous release
 //! refuses the directory.
 
-use std::{
-    path::PathBuf,
-    sync::{Mutex, PoisonError},
-};
+use std::path::PathBuf;
 
+use parking_lot::Mutex;
 use state::applied::{FEATURE_LEVEL_ACCESS, FEATURE_LEVEL_COLLECTIONS, FEATURE_LEVEL_RECEIPTS};
 
 use super::identity::{FORMAT, FORMAT_WITH_COLLECTIONS, FORMAT_WITH_RECEIPTS, FORMAT_WITH_RIGHTS, Identity};
@@ -26,7 +24,7 @@ impl Format {
             FEATURE_LEVEL_RECEIPTS => FORMAT_WITH_RECEIPTS,
             _ => FORMAT,
         };
-        let mut identity = self.identity.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut identity = self.identity.lock();
         if identity.format < format {
             Identity { format, ..*identity }.write(&self.dir)?;
             identity.format = format;

@@ -1,10 +1,8 @@
 //! Confirms that this node is the leader of the `values` group, and holds the leases that it grants.
 
-use std::{
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
 use super::granted::GrantedLeases;
@@ -32,7 +30,7 @@ impl Leadership {
     }
 
     pub(crate) fn leases(&self) -> MutexGuard<'_, GrantedLeases> {
-        self.leases.lock().unwrap_or_else(PoisonError::into_inner)
+        self.leases.lock()
     }
 
     pub(crate) fn cluster(&self) -> &Cluster {

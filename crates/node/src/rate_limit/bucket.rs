@@ -11,12 +11,13 @@
 use std::{
     num::NonZeroU64,
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc,
         atomic::{AtomicU8, AtomicU64, Ordering},
     },
 };
 
 use arc_swap::ArcSwap;
+use parking_lot::Mutex;
 use state::ids::ScopeId;
 use tokio::sync::mpsc::UnboundedSender;
 
@@ -210,7 +211,7 @@ impl Bucket {
     /// shortage that lasts means that the limit is reached, and requests are refused at once.
     pub fn awaits_exchange(&self, now_ns: u64) -> bool {
         let share = self.slope.load().share;
-        let mut shortage = self.shortage.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut shortage = self.shortage.lock();
         // If the share has since been halved, it went to another node, and this counts as a new shortage.
         let ongoing = shortage.filter(|known| now_ns < known.last_ns + SECOND_NS && share.0 > known.share.0 / 2);
         let began_ns = ongoing.map_or(now_ns, |known| known.began_ns);

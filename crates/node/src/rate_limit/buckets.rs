@@ -3,11 +3,12 @@
 use std::{
     collections::HashMap,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicU64, Ordering},
     },
 };
 
+use parking_lot::Mutex;
 use state::ids::ScopeId;
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 
@@ -53,7 +54,7 @@ impl Buckets {
 
     /// The scope's bucket.
     pub fn bucket(&self, scope: ScopeId) -> Arc<Bucket> {
-        let ByScope { template, buckets } = &mut *self.by_scope();
+        let ByScope { template, buckets } = &mut *self.by_scope.lock();
         buckets.entry(scope).or_insert_with(|| Arc::new(template.copy_for(scope))).clone()
     }
 
@@ -64,7 +65,7 @@ impl Buckets {
 
     /// Drops the buckets that are full and not referenced elsewhere.
     pub fn sweep(&self, now_ns: u64) {
-        self.by_scope().buckets.retain(|_, bucket| Arc::strong_count(bucket) > 1 || !bucket.is_full(now_ns));
+        self.by_scope.lock().buckets.retain(|_, bucket| Arc::strong_count(bucket) > 1 || !bucket.is_full(now_ns));
     }
 
     /// Sets the time at which the node's shares expire.
@@ -74,14 +75,10 @@ impl Buckets {
 
     /// Sets the share of all present and future scopes, except those for which `has_own` returns true.
     pub(super) fn set_default(&self, now_ns: u64, share: Share, has_own: impl Fn(&ScopeId) -> bool) {
-        let ByScope { template, buckets } = &mut *self.by_scope();
+        let ByScope { template, buckets } = &mut *self.by_scope.lock();
         template.set_share(now_ns, share, 0);
         for (_, bucket) in buckets.iter().filter(|(scope, _)| !has_own(scope)) {
             bucket.set_share(now_ns, share, 0);
         }
-    }
-
-    fn by_scope(&self) -> MutexGuard<'_, ByScope> {
-        self.by_scope.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

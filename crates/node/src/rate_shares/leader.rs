@@ -1,10 +1,8 @@
 //! The leader's side of the exchange. It records each node's report, and replies when that node's shares change.
 
-use std::{
-    collections::BTreeSet,
-    sync::{Mutex, MutexGuard, PoisonError},
-};
+use std::collections::BTreeSet;
 
+use parking_lot::Mutex;
 use peer::message::{ShareReport, Told};
 use state::ids::NodeId;
 use tokio::{sync::Notify, time::sleep};
@@ -23,10 +21,6 @@ pub(crate) struct ShareAllocator {
 }
 
 impl ShareAllocator {
-    fn shares(&self) -> MutexGuard<'_, ClusterShares> {
-        self.shares.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Records a report, and replies when the node's shares change or [`SHARES_HOLD`] has elapsed. Returns `None` if
     /// this node is not the leader.
     pub(crate) async fn answer(&self, leadership: &Leadership, report: ShareReport) -> Option<Told> {
@@ -36,7 +30,7 @@ impl ShareAllocator {
             return Some(Told::Refused(format!("node {node} is no member")));
         }
         let heard = {
-            let mut shares = self.shares();
+            let mut shares = self.shares.lock();
             shares.enter(term, cluster.now());
             shares.record_report(&report, cluster.now())
         };
@@ -49,7 +43,7 @@ impl ShareAllocator {
             let news = self.news.notified();
             tokio::pin!(news);
             news.as_mut().enable();
-            if self.shares().has_news(node, &members, cluster.now()) {
+            if self.shares.lock().has_news(node, &members, cluster.now()) {
                 break;
             }
             tokio::select! {
@@ -63,7 +57,7 @@ impl ShareAllocator {
             return None;
         }
         let now = cluster.now();
-        let mut shares = self.shares();
+        let mut shares = self.shares.lock();
         shares.enter(term, now);
         let answer = if shares.is_last(node, heard.report_number) { shares.answer(node, &members, now) } else { None };
         Some(answer.map_or(Told::Unknown, Told::Shares))

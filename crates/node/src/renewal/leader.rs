@@ -1,11 +1,9 @@
 //! The leader's side of a renewal: it checks the process's health, then grants or refuses the lease.
 
-use std::{
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use consensus::types::MemberId;
+use parking_lot::Mutex;
 use peer::message::{Condemned, Renewal, Renewed, Told};
 use state::registry::RegistryState;
 
@@ -82,7 +80,7 @@ impl Renewals {
     }
 
     fn record_suspicion(&self, renewal: &Renewal, registry: &RegistryState, now: Duration) -> Option<u64> {
-        let mut suspicions = self.suspicions.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut suspicions = self.suspicions.lock();
         suspicions.report(renewal.node, renewal.suspects, now);
         suspicions.generation_to_drop(registry, now)
     }

@@ -11,11 +11,12 @@
 use std::{
     io::{self, Write},
     mem,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     time::Duration,
 };
 
 use consensus::env::{Env, Signal};
+use parking_lot::Mutex;
 use prometheus_client::metrics::counter::Counter;
 use text::secrets::redact_bytes;
 use tracing_subscriber::fmt::MakeWriter;
@@ -83,12 +84,8 @@ impl LogBuffer {
 }
 
 impl Shared {
-    fn waiting(&self) -> MutexGuard<'_, Waiting> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn append(&self, event: &[u8]) {
-        let mut waiting = self.waiting();
+        let mut waiting = self.waiting.lock();
         if waiting.lines.len() + event.len() > BYTES_MAX {
             self.dropped_events.inc();
             return;
@@ -109,7 +106,7 @@ impl Shared {
         while !ending {
             self.filled.wait(None);
             ending = self.ending.wait(Some(GATHER_TIME));
-            mem::swap(&mut taken, &mut *self.waiting());
+            mem::swap(&mut taken, &mut *self.waiting.lock());
             let written = sink.write_all(&redact_bytes(&taken.lines)).and_then(|()| sink.flush());
             if written.is_err() {
                 // Some of these events may have been written. Count all as lost, since the error does not say which.

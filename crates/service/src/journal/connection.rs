@@ -3,16 +3,17 @@
 use std::{
     net::SocketAddr,
     sync::{
-        Arc, Mutex, MutexGuard,
+        Arc,
         atomic::{AtomicU8, Ordering::Relaxed},
     },
 };
 
 use futures_util::future::{AbortHandle, AbortRegistration};
+use parking_lot::{Mutex, MutexGuard};
 use text::secrets::redact;
 use tokio::time::Instant;
 
-use super::{Journal, lock};
+use super::Journal;
 
 /// What a connection waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -77,7 +78,7 @@ impl Connection {
     /// Its published state.
     #[inline]
     pub fn status(&self) -> MutexGuard<'_, Status> {
-        lock(&self.status)
+        self.status.lock()
     }
 
     /// The connection as the API reports it, without its tenant and node.
@@ -114,13 +115,13 @@ pub(crate) struct Listed {
 
 impl Listed {
     pub(crate) fn new(journal: &Arc<Journal>, connection: &Arc<Connection>) -> Self {
-        lock(&journal.connections).insert(connection.id, connection.clone());
+        journal.connections.lock().insert(connection.id, connection.clone());
         Self { journal: journal.clone(), id: connection.id }
     }
 }
 
 impl Drop for Listed {
     fn drop(&mut self) {
-        lock(&self.journal.connections).remove(&self.id);
+        self.journal.connections.lock().remove(&self.id);
     }
 }

@@ -19,12 +19,13 @@ use std::{
     io,
     path::PathBuf,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicBool, Ordering},
     },
     time::Duration,
 };
 
+use parking_lot::Mutex;
 use storage::fs::Disk;
 
 use super::{
@@ -116,7 +117,7 @@ impl Files {
         }
         self.release_spare_space();
         let (next, ends) = {
-            let mut pool = self.pool();
+            let mut pool = self.pool.lock();
             let next = pool.next.take();
             if let Some(next) = &next {
                 (pool.wanted, pool.gave_up) = (Some(next.seq), true);
@@ -143,17 +144,17 @@ impl Files {
 
     /// Takes the next segment, or returns `None` if it is not ready.
     pub(super) fn try_next(&self) -> Option<Segment> {
-        self.pool().next.take()
+        self.pool.lock().next.take()
     }
 
     /// Whether the next segment is ready.
     pub(super) fn has_next(&self) -> bool {
-        self.pool().next.is_some()
+        self.pool.lock().next.is_some()
     }
 
     /// Asks the pool's thread to prepare `seq` as the next segment.
     pub(super) fn order(&self, seq: u64) {
-        self.pool().wanted = Some(seq);
+        self.pool.lock().wanted = Some(seq);
         self.work.raise();
     }
 
@@ -163,7 +164,7 @@ impl Files {
             if let Some(next) = self.try_next() {
                 return Ok(next);
             }
-            let pool = self.pool();
+            let pool = self.pool.lock();
             if pool.stopped || (pool.closing && self.disk_full()) {
                 return Err(closed());
             }
@@ -175,7 +176,7 @@ impl Files {
     /// Queues fully purged segments for recycling or removal. They must be ordered oldest first.
     pub(super) fn retire(&self, segments: Vec<Arc<Segment>>) {
         let spares_max = usize::try_from(SPARE_BYTES_MAX / self.segment_bytes).unwrap_or(usize::MAX).max(1);
-        let mut pool = self.pool();
+        let mut pool = self.pool.lock();
         pool.spares_wanted = segments.len().max(pool.spares_wanted.saturating_sub(1)).clamp(1, spares_max);
         pool.retired.extend(segments);
         drop(pool);
@@ -184,29 +185,25 @@ impl Files {
 
     /// Removes all spares, to free their disk space.
     pub(super) fn release_spare_space(&self) {
-        self.pool().spares_wanted = 0;
+        self.pool.lock().spares_wanted = 0;
         self.work.raise();
     }
 
     /// Makes waits for disk space fail from now on.
     pub(super) fn close(&self) {
-        self.pool().closing = true;
+        self.pool.lock().closing = true;
         self.ready.raise();
     }
 
     /// Stops the thread after its current task.
     pub(super) fn stop(&self) {
-        self.pool().stopped = true;
+        self.pool.lock().stopped = true;
         self.work.raise();
         self.ready.raise();
     }
 
-    fn pool(&self) -> MutexGuard<'_, Pool> {
-        self.pool.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn task(&self) -> Task {
-        let mut pool = self.pool();
+        let mut pool = self.pool.lock();
         if pool.stopped {
             return Task::Stop;
         }
@@ -224,7 +221,7 @@ impl Files {
 
     fn make(&self, seq: u64) -> io::Result<()> {
         let (spare, gave_up) = {
-            let mut pool = self.pool();
+            let mut pool = self.pool.lock();
             (pool.spares.pop(), pool.gave_up)
         };
         if spare.is_none() && gave_up {
@@ -235,7 +232,7 @@ impl Files {
             Some(spare) => self.revive(seq, spare)?,
         };
         {
-            let mut pool = self.pool();
+            let mut pool = self.pool.lock();
             pool.next = Some(next);
             (pool.wanted, pool.gave_up) = (None, false);
         }
@@ -246,7 +243,7 @@ impl Files {
     fn revive(&self, seq: u64, spare: Segment) -> io::Result<Segment> {
         let path = Name::Segment(seq).path(&self.dir);
         if let Err(error) = self.disk.rename(&spare.path, &path) {
-            self.pool().spares.push(spare);
+            self.pool.lock().spares.push(spare);
             return Err(error);
         }
         self.disk.sync_dir(&self.dir)?;
@@ -256,7 +253,7 @@ impl Files {
     fn retire_one(&self, retired: Arc<Segment>) -> io::Result<()> {
         let path = retired.path.clone();
         let is_wanted = {
-            let pool = self.pool();
+            let pool = self.pool.lock();
             // If the next segment is needed now, recycle this one even when no spares are wanted. That avoids writing
             // zeros.
             pool.spares.len() < pool.spares_wanted || (pool.wanted.is_some() && pool.spares.is_empty())
@@ -265,7 +262,7 @@ impl Files {
             Ok(segment) if is_wanted && segment.bytes == self.segment_bytes => {
                 let spare = Name::Spare(segment.seq).path(&self.dir);
                 self.outlast_full_disk(|| self.disk.rename(&path, &spare))?;
-                self.pool().spares.push(Segment { path: spare, ..segment });
+                self.pool.lock().spares.push(Segment { path: spare, ..segment });
             }
             Ok(_) | Err(_) => self.outlast_full_disk(|| self.disk.remove(&path))?,
         }
@@ -277,7 +274,7 @@ impl Files {
     fn outlast_full_disk(&self, attempt: impl Fn() -> io::Result<()>) -> io::Result<()> {
         loop {
             match attempt() {
-                Err(error) if storage::fs::is_full(&error) && !self.pool().stopped => {
+                Err(error) if storage::fs::is_full(&error) && !self.pool.lock().stopped => {
                     self.work.wait(Some(FULL_RETRY));
                 }
                 done => return done,

@@ -1,11 +1,8 @@
 //! Reads uncached entries from the disk. It has its own thread, so that a slow read does not block async tasks.
 
-use std::{
-    collections::VecDeque,
-    io,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-};
+use std::{collections::VecDeque, io, sync::Arc};
 
+use parking_lot::Mutex;
 use state::ids::Position;
 use tokio::sync::oneshot;
 
@@ -47,7 +44,7 @@ impl Reader {
     pub(super) async fn read(&self, frames: Vec<Frame>) -> io::Result<Vec<Entry>> {
         let (done, read) = oneshot::channel();
         {
-            let mut jobs = self.jobs();
+            let mut jobs = self.jobs.lock();
             if jobs.stopped {
                 return Err(closed());
             }
@@ -60,16 +57,12 @@ impl Reader {
     /// Stops the thread, and fails all queued reads.
     pub(super) fn stop(&self) {
         let waiting = {
-            let mut jobs = self.jobs();
+            let mut jobs = self.jobs.lock();
             jobs.stopped = true;
             std::mem::take(&mut jobs.waiting)
         };
         drop(waiting);
         self.work.raise();
-    }
-
-    fn jobs(&self) -> MutexGuard<'_, Jobs> {
-        self.jobs.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -77,7 +70,7 @@ impl Reader {
 pub(super) fn run(reader: &Reader) {
     loop {
         let (job, stopped) = {
-            let mut jobs = reader.jobs();
+            let mut jobs = reader.jobs.lock();
             (jobs.waiting.pop_front(), jobs.stopped)
         };
         match job {

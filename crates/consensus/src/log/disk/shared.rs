@@ -5,13 +5,14 @@ use std::{
     io,
     ops::Range,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicU64, Ordering},
     },
     time::Duration,
 };
 
 use openraft::storage::IOFlushed;
+use parking_lot::{Mutex, MutexGuard};
 use state::ids::Position;
 use tokio::sync::oneshot;
 
@@ -225,8 +226,7 @@ impl Shared {
 
     /// The log in memory.
     pub(super) fn live(&self) -> MutexGuard<'_, Live> {
-        // Ignore mutex poisoning, because [`PoisonOnPanic`] has already poisoned the log itself.
-        self.live.lock().unwrap_or_else(PoisonError::into_inner)
+        self.live.lock()
     }
 
     /// Queues a record of the committed `position`, and notifies `done` once it is durable. Returns `done` with the

@@ -1,13 +1,9 @@
 //! The receiving side of the handshake: decides whether to accept a process that introduces itself.
 
-use std::{
-    collections::BTreeMap,
-    path::PathBuf,
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::{collections::BTreeMap, path::PathBuf, sync::Arc, time::Duration};
 
 use consensus::env;
+use parking_lot::Mutex;
 use peer::{
     fence::AcceptedProcess,
     message::{Ask, Condemned, Greeting, Hello, Told, Verdict},
@@ -81,7 +77,7 @@ struct SilenceTimers {
 impl SilenceTimers {
     /// Records the result of a probe and returns the duration of the silence. A reply or a new process resets it.
     fn observe(&self, hello: &Hello, is_silent: bool, now: Duration) -> Duration {
-        let mut started = self.started.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut started = self.started.lock();
         if !is_silent {
             started.remove(&hello.node);
             return Duration::ZERO;
