@@ -9,8 +9,6 @@
 //! [`Writer`] writes a backup from a view of the store, and [`Backup`] reads one. Both hold only a few of the
 //! snapshot's frames in memory.
 
-#![cfg_attr(test, allow(clippy::unwrap_used))]
-
 mod read;
 mod write;
 

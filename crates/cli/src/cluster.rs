@@ -177,7 +177,6 @@ fn row(node: &str, address: &str, group: &str, member: &ClusterMember, is_reacha
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use serde_json::json;
 

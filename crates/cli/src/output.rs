@@ -163,8 +163,6 @@ pub(crate) fn say(text: &str) {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
-
     use super::*;
 
     const HOSTILE: &str = "a\x1b[2J\u{9b}31m\tb\nroot";

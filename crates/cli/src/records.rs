@@ -170,8 +170,6 @@ fn read_json(lines: &mut Lines) -> Result<Option<Numbered>, Failure> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
-
     use insidb_client::Value;
 
     use super::*;

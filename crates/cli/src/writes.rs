@@ -181,8 +181,6 @@ pub(crate) async fn run_clear<S: Keyspace>(clear: Clear, store: &Store<S>, out: 
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
-
     use super::*;
 
     #[test]

@@ -293,7 +293,6 @@ fn finish(app: &App, class: Class, id: &RequestId, method: &Method, response: &m
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use api::code::{Code, Reason};
 

@@ -46,7 +46,6 @@ pub(crate) fn json_bytes(text: &str) -> usize {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use proptest::prelude::*;
 

@@ -1,8 +1,6 @@
 //! Derives `openapi.json` from the routes' declarations and the types of `api`, and fails if the file differs.
 //! `INSIDB_UPDATE_DOCS=1` rewrites the file. The program serves the file, so it needs none of this code.
 
-#![allow(clippy::unwrap_used)]
-
 use std::{env, fs};
 
 use api::{

@@ -36,7 +36,6 @@ pub(crate) fn format(unix_ms: u64) -> String {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
 

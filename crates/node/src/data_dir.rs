@@ -199,7 +199,6 @@ impl DataDir {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use super::{identity::FormatOnly, *};
 

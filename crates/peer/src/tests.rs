@@ -1,7 +1,5 @@
 //! Two nodes over real sockets.
 
-#![allow(clippy::unwrap_used)]
-
 use std::{
     net::SocketAddr,
     sync::{

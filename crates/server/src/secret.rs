@@ -166,7 +166,6 @@ fn peer_token(secret: &str) -> Token {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use node::data_dir::identity::recovered_cluster_id;
     use state::ids::NodeId;

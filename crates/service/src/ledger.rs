@@ -297,7 +297,6 @@ impl AnswerReservation {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
 

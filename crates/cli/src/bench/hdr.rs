@@ -31,8 +31,6 @@ fn millis(micros: u64) -> f64 {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
-
     use super::*;
     use crate::bench::tally::histogram;
 

@@ -114,8 +114,6 @@ pub(crate) fn write_digits(number: u64, out: &mut impl bytes::BufMut) {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
-
     use rand::SeedableRng;
 
     use super::*;

@@ -117,8 +117,6 @@ pub(crate) fn failure(tally: &Tally, rate_limit: Option<u64>) -> Option<Failure>
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
-
     use super::*;
     use crate::bench::answer::Answer;
     use crate::bench::workload::Operation;

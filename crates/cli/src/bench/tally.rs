@@ -164,8 +164,6 @@ impl Tally {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
-
     use super::*;
 
     fn answer(status: u16, code: Option<Code>) -> Answer {

@@ -116,8 +116,6 @@ impl Workload {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
-
     use rand::SeedableRng;
 
     use super::*;

@@ -71,8 +71,6 @@ fn unquote(line: &mut Line, at: &mut usize, lines: &mut Lines) -> Result<String,
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
-
     use csv::{QuoteStyle, Terminator, WriterBuilder};
     use proptest::{collection::vec, prelude::*, sample::select};
 

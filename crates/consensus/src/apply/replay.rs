@@ -135,7 +135,6 @@ impl<R: RaftLogReader<TypeConfig>> Committed<R> {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use std::{fmt::Debug, ops::RangeBounds};
 

@@ -92,7 +92,6 @@ fn purgeable(log: &dyn LocalLog, tail_bytes: u64, pinned: Option<u64>, checkpoin
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use std::io;
 

@@ -47,7 +47,6 @@ impl Throttle {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use std::{
         io,

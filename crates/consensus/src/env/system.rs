@@ -129,8 +129,6 @@ impl Signal for Flag {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
-
     use super::{
         super::{background, blocking},
         *,

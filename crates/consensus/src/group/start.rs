@@ -259,5 +259,4 @@ fn raft_config(options: &Options, has_voted: bool) -> Result<Config, String> {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests;

@@ -133,7 +133,6 @@ impl TimeFile {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use storage::fs::OsDisk;
 

@@ -1,7 +1,5 @@
 //! Votes and appends that a member must not accept.
 
-#![allow(clippy::unwrap_used)]
-
 use std::sync::Arc;
 
 use openraft::{raft, storage::RaftLogStorage as _, vote::leader_id_std::LeaderId};

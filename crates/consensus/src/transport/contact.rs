@@ -211,7 +211,6 @@ pub(crate) fn is_alone(metrics: &RaftMetrics<TypeConfig>) -> bool {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
     use crate::env::System;

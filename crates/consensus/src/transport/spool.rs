@@ -139,7 +139,6 @@ impl Iterator for Pieces {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
 

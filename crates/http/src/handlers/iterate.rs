@@ -135,7 +135,6 @@ fn parse_page(query: &Query<'_>, in_body: Iterate, form: IterateForm, may_list_a
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
 

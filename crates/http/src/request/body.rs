@@ -260,7 +260,6 @@ impl Payload {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
     use service::ledger::Resource;

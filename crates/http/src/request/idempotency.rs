@@ -37,7 +37,6 @@ pub(crate) fn key(headers: &HeaderMap) -> Result<Option<&[u8]>, Error> {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use axum::http::HeaderValue;
     use state::kv::Key;

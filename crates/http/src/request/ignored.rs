@@ -115,7 +115,6 @@ pub(super) fn names<T: DeserializeOwned>(text: &str) -> Vec<String> {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use api::{account::SetLimits, write::Set};
 

@@ -91,7 +91,6 @@ pub(super) fn expected_number(name: &str) -> &'static str {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use api::request;
 

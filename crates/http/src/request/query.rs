@@ -155,7 +155,6 @@ fn decode(text: &str) -> Result<Cow<'_, str>, Error> {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
 

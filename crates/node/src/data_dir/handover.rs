@@ -99,7 +99,6 @@ impl Handover {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
     use crate::data_dir::Role;

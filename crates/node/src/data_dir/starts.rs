@@ -73,7 +73,6 @@ fn read<T: Serialize + DeserializeOwned + Default>(dir: &Path, name: &str) -> T 
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
 

@@ -1,7 +1,5 @@
 //! Names whose lookups end when the test says so.
 
-#![allow(clippy::unwrap_used)]
-
 use tokio::sync::{
     mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel},
     oneshot,
@@ -143,8 +141,8 @@ async fn slow_names_take_a_bounded_number_of_lookups_and_all_get_their_turn() {
 async fn the_names_that_are_remembered_are_bounded() {
     let (names, _queries) = manual_names();
     (0..NAMES_MAX + 5).for_each(|number| names.refresh(&format!("db{number}:8082")));
-    assert_eq!(names.names().len(), NAMES_MAX);
-    assert!(names.names().contains_key(&format!("db{}:8082", NAMES_MAX + 4)));
+    assert_eq!(names.0.names.lock().len(), NAMES_MAX);
+    assert!(names.0.names.lock().contains_key(&format!("db{}:8082", NAMES_MAX + 4)));
 }
 
 #[tokio::test]

@@ -90,7 +90,6 @@ fn free_port(address: SocketAddr, env: &dyn Env, picked: &mut Vec<TcpListener>) 
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use consensus::env::System;
 

@@ -190,7 +190,6 @@ fn check(plan: &Plan, dir: &Path, arguments: &DevArgs) -> Result<(), Failure> {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
 

@@ -70,7 +70,6 @@ impl Environment {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use std::os::unix::ffi::OsStringExt;
 

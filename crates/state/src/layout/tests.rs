@@ -1,5 +1,3 @@
-#![allow(clippy::unwrap_used)]
-
 use std::fmt::Debug;
 
 use proptest::{collection::vec, prelude::*};

@@ -119,7 +119,6 @@ impl<T: Transaction> Rows<T> {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use std::collections::BTreeSet;
 

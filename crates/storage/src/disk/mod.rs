@@ -258,7 +258,6 @@ fn durable(levels: Arc<Levels>) -> Layers {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use std::{
         sync::mpsc,

@@ -63,8 +63,6 @@ fn code(error: &[u8], store: Store) -> Option<Code> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
-
     use super::*;
 
     fn read(store: Store, text: &[u8]) -> Vec<(u16, Option<Code>)> {

@@ -70,8 +70,6 @@ impl Template {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
-
     use bytes::BytesMut;
 
     use super::*;

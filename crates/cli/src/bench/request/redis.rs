@@ -33,8 +33,6 @@ pub(super) fn template(operation: Operation, shape: &Shape) -> Template {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
-
     use bytes::BytesMut;
     use resp::request::{Bounds, Next, Parser};
 

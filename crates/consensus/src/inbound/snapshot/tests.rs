@@ -1,7 +1,5 @@
 //! Tests of snapshot streams that stall, overlap and are retried.
 
-#![allow(clippy::unwrap_used)]
-
 use std::{path::PathBuf, time::Duration};
 
 use openraft::{async_runtime::watch::WatchReceiver as _, vote::leader_id_std::LeaderId};

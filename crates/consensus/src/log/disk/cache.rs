@@ -99,7 +99,6 @@ impl Cache {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use openraft::EntryPayload;
     use state::ids::Position;

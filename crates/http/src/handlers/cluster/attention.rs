@@ -113,7 +113,6 @@ fn upkeep(health: &Health, now_unix_s: i64) -> Vec<Problem> {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use serde_json::{Value, json};
     use state::ids::NodeId;

@@ -67,7 +67,6 @@ pub(super) fn own_warnings(reports: Vec<(NodeId, Vec<String>)>) -> impl Iterator
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use serde_json::json;
 

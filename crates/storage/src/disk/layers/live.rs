@@ -107,5 +107,4 @@ impl<R: Rows> Overlay<'_, R> {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests;

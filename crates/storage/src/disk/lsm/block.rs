@@ -273,7 +273,6 @@ impl std::fmt::Debug for Block {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use std::collections::BTreeMap;
 

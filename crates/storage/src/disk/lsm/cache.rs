@@ -184,7 +184,6 @@ impl Hasher for Mix {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
     use crate::disk::lsm::block::{BlockBuilder, Payload};

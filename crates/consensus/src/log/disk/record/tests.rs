@@ -1,7 +1,5 @@
 //! Frames as they are written, left over, copied and damaged.
 
-#![allow(clippy::unwrap_used)]
-
 use std::sync::Arc;
 
 use openraft::storage::{IOFlushed, RaftLogStorage};
