@@ -66,16 +66,10 @@ struct State {
 }
 
 /// Connects the members of one group. Clones share the same hub.
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub struct Hub {
     state: Arc<Mutex<State>>,
     changed: watch::Sender<()>,
-}
-
-impl Default for Hub {
-    fn default() -> Self {
-        Self { state: Arc::default(), changed: watch::Sender::new(()) }
-    }
 }
 
 impl Hub {

@@ -17,11 +17,7 @@ impl Class {
 
     /// The index of this class in arrays that have one element per class.
     pub const fn index(self) -> usize {
-        match self {
-            Self::Values => 0,
-            Self::Cache => 1,
-            Self::System => 2,
-        }
+        self as usize
     }
 
     /// The class's name in logs and metrics.

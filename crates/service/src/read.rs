@@ -9,7 +9,6 @@ use state::{
     command::KeyRef,
     ids::{ApiKeyId, ScopeId},
     kv::Page,
-    moves::Residence,
     query::Usage,
 };
 use storage::View;
@@ -79,9 +78,7 @@ impl AnyReader {
             Self::Cache(reader) => visit_keys(reader, scope, page, visit),
         }
     }
-}
 
-impl AnyReader {
     /// As [`Reader::visit_entries`]. Blocks while the disk reads.
     pub fn visit_entries<E: From<Fault>>(
         &self,
@@ -201,7 +198,8 @@ impl Service {
 
 /// Readers of both stores, for an API key's limits and usage.
 pub struct BothStores {
-    values: Reader<DiskView>,
+    /// The Value Store, which has the API keys.
+    pub values: Reader<DiskView>,
     cache: Reader<MemoryView>,
 }
 
@@ -217,20 +215,5 @@ impl BothStores {
     /// The API key that `which` names.
     pub fn entity(&self, which: &KeyRef) -> Result<Entity, Error> {
         self.values.entity(which)?.ok_or(Error::ApiKeyNotFound)
-    }
-
-    /// The API key whose alias `which` names, if there is one.
-    pub fn entity_by_alias(&self, which: &KeyRef) -> Result<Option<Entity>, Error> {
-        Ok(self.values.entity_by_alias(which)?)
-    }
-
-    /// The scope's part in a move, if it has one.
-    pub fn residence(&self, scope: ScopeId) -> Result<Option<Residence>, Error> {
-        Ok(self.values.residence(scope)?)
-    }
-
-    /// A page of all API keys.
-    pub fn entities(&self, offset: u64, limit: u32) -> Result<Vec<Entity>, Error> {
-        Ok(self.values.entities(offset, limit)?)
     }
 }

@@ -31,14 +31,8 @@ pub(super) fn laggards(metrics: &RaftMetrics<TypeConfig>, start: u64) -> Vec<Mem
 }
 
 /// Cuts the replication streams to individual members. Clones act on the same streams.
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub(crate) struct StreamCutter(watch::Sender<BTreeMap<MemberId, u64>>);
-
-impl Default for StreamCutter {
-    fn default() -> Self {
-        Self(watch::Sender::new(BTreeMap::new()))
-    }
-}
 
 impl StreamCutter {
     /// Cuts every stream to `member` that is currently open.

@@ -168,7 +168,7 @@ pub(crate) async fn admin_entities(mut call: KnownCall<'_>) -> Result<Response, 
     let limit = u32::try_from(limit).ok().filter(|limit| (1..=bounds::PAGE_KEYS_MAX).contains(limit));
     let limit = limit.ok_or_else(|| Error::invalid(format!("Field `limit` must be 1 to {}", bounds::PAGE_KEYS_MAX)))?;
     let both = call.call.app.service.both(call.call.deadline()).await?;
-    let entities = both.entities(offset, limit)?;
+    let entities = both.values.entities(offset, limit)?;
     let entities = entities.into_iter().map(|entity| describe(&both, entity)).collect::<Result<_, _>>()?;
     Ok(json(&Entities::new(entities)))
 }
@@ -177,7 +177,7 @@ pub(crate) async fn admin_entities(mut call: KnownCall<'_>) -> Result<Response, 
 pub(crate) async fn admin_entity_by_alias(mut call: KnownCall<'_>) -> Result<Response, Error> {
     let request::Alias { alias } = call.call.json().await?;
     let both = call.call.app.service.both(call.call.deadline()).await?;
-    let entity = both.entity_by_alias(&id_or_hash(&alias))?.ok_or(Error::AliasNotFound)?;
+    let entity = both.values.entity_by_alias(&id_or_hash(&alias))?.ok_or(Error::AliasNotFound)?;
     Ok(json(&OneEntity::new(describe(&both, entity)?)))
 }
 
@@ -251,7 +251,7 @@ fn describe(both: &BothStores, entity: Entity) -> Result<account::Entity, Error>
         entity.expires_at_unix_ms.map(timestamp::format),
         usage,
     );
-    described.move_state = both.residence(entity.scope)?.as_ref().map(state_of);
+    described.move_state = both.values.residence(entity.scope)?.as_ref().map(state_of);
     Ok(described)
 }
 
