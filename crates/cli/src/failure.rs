@@ -314,22 +314,7 @@ pub(crate) fn code_hint(code: Code, wait_seconds: u64) -> Option<String> {
             "nothing was done; `max_value_size` in the node's configuration bounds keys and values"
         }
         Code::Internal => "see the node's log for the cause",
-        Code::MalformedBody
-        | Code::MalformedRequest
-        | Code::InvalidParameter
-        | Code::KeyEmpty
-        | Code::NotAnInteger
-        | Code::SumOutOfRange
-        | Code::Forbidden
-        | Code::KeyNotFound
-        | Code::KeyExists
-        | Code::ValueDiffers
-        | Code::MethodNotAllowed
-        | Code::UrlTooLong
-        | Code::EncodedBody
-        | Code::HeadersTooLarge
-        | Code::ClusterChangeRefused
-        | Code::OutcomeUnknown => return None,
+        _ => return None,
     };
     Some(hint.to_owned())
 }

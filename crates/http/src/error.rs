@@ -220,27 +220,7 @@ impl Error {
                     headers.insert(HeaderName::from_static(header::MOVED_TO), urls);
                 }
             }
-            Self::Connection(_)
-            | Self::MalformedBody(_)
-            | Self::Invalid(_)
-            | Self::Bound(_)
-            | Self::AliasCannotCreate
-            | Self::AliasNotFound
-            | Self::Unauthorized(_)
-            | Self::Forbidden(_)
-            | Self::RouteNotFound(_)
-            | Self::MethodUnknown
-            | Self::BodyTimeout
-            | Self::EncodedBody
-            | Self::Draining
-            | Self::Panicked
-            | Self::AnswerTooLarge
-            | Self::PreconditionFailed
-            | Self::NotText
-            | Self::TooManyWatches(_)
-            | Self::Command(_)
-            | Self::MoveConflict(_)
-            | Self::Service(_) => {}
+            _ => {}
         }
     }
 }

@@ -95,14 +95,7 @@ impl Service {
         match self.values().submit(command, deadline).await? {
             Outcome::Done(done @ (Done::Accepted | Done::KeyDeleted { .. } | Done::Repeated(_))) => Ok(done),
             Outcome::Refused(rejection) => Err(Error::Refused { rejection, store: Store::Values, revision: None }),
-            Outcome::Done(
-                done @ (Done::Purged { .. }
-                | Done::Registered { .. }
-                | Done::GenerationBegun { .. }
-                | Done::RegistryChanged
-                | Done::Expired { .. }
-                | Done::Evicted { .. }),
-            ) => Err(unexpected(&done)),
+            Outcome::Done(done) => Err(unexpected(&done)),
             Outcome::Writes(_) => Err(Error::Internal("an admin command was answered as a write".to_owned())),
         }
     }

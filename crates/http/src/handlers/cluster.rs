@@ -208,25 +208,7 @@ async fn change(mut call: KnownCall<'_>, change: Change) -> Result<Response, Err
             Told::Done => return Ok(json(&response::Status { status: "ok".to_owned() })),
             Told::Refused(reason) => return Err(service::Error::ClusterChangeRefused(reason).into()),
             Told::NotLeader(_) => service.values().await_leader_change(deadline).await,
-            Told::Unknown
-            | Told::Identity(_)
-            | Told::Status(_)
-            | Told::Renewed(_)
-            | Told::Applied { .. }
-            | Told::InForce { .. }
-            | Told::Hash(_)
-            | Told::Shares(_)
-            | Told::Condemned(_)
-            | Told::Handshake(_)
-            | Told::Process { .. }
-            | Told::Time { .. }
-            | Told::FeatureLevel(_)
-            | Told::Program(_)
-            | Told::Executed(_)
-            | Told::Report(_)
-            | Told::Presence(_) => {
-                return Err(service::Error::OutcomeUnknown.into());
-            }
+            _ => return Err(service::Error::OutcomeUnknown.into()),
         }
     }
     Err(service::Error::NoLeader.into())
