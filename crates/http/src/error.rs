@@ -9,10 +9,9 @@ use api::{
     header,
 };
 use axum::{
-    body::Body,
     http::{
         HeaderMap, HeaderName, HeaderValue, StatusCode,
-        header::{ACCEPT, ALLOW, CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE},
+        header::{ACCEPT, ALLOW, RETRY_AFTER, WWW_AUTHENTICATE},
     },
     response::Response,
 };
@@ -168,10 +167,9 @@ impl Error {
         } else {
             ("text/plain; charset=utf-8", text.into_owned().into_bytes())
         };
-        let mut response = Response::new(Body::from(body));
+        let mut response = crate::response::typed(body, content_type);
         *response.status_mut() = status;
         response.extensions_mut().insert(code);
-        response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
         self.add_headers(code, response.headers_mut());
         if let Some(bytes) = max_value_size {
             response.headers_mut().insert(HeaderName::from_static(header::MAX_VALUE_SIZE), bytes.into());
@@ -288,6 +286,8 @@ fn wants_problem(request: &HeaderMap) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use axum::http::header::CONTENT_TYPE;
+
     use super::*;
 
     fn refused(rejection: Rejection, store: Store) -> Error {

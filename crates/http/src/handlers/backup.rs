@@ -1,13 +1,9 @@
 //! `GET /admin/backup`: streams a consistent snapshot of the Value Store. If the backup fails, the connection is
 //! aborted.
 
-use axum::{
-    body::Body,
-    http::{HeaderValue, header::CONTENT_TYPE},
-    response::Response,
-};
+use axum::{body::Body, response::Response};
 
-use crate::{KnownCall, error::Error};
+use crate::{KnownCall, error::Error, response::typed};
 
 /// `GET /admin/backup`.
 pub(crate) async fn backup(mut call: KnownCall<'_>) -> Result<Response, Error> {
@@ -16,7 +12,5 @@ pub(crate) async fn backup(mut call: KnownCall<'_>) -> Result<Response, Error> {
     let reader = app.service.values().read(call.call.deadline()).await.map_err(service::Error::from)?;
     call.renew_caller()?;
     let pieces = app.backups.begin(turn, reader, app.service.values().unix_offset_ms());
-    let mut response = Response::new(Body::from_stream(pieces));
-    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/zstd"));
-    Ok(response)
+    Ok(typed(Body::from_stream(pieces), "application/zstd"))
 }

@@ -7,7 +7,7 @@ use axum::{
     body::Body,
     http::{
         HeaderName, HeaderValue, StatusCode,
-        header::{CONTENT_TYPE, ETAG, X_CONTENT_TYPE_OPTIONS},
+        header::{ETAG, X_CONTENT_TYPE_OPTIONS},
     },
     response::Response,
 };
@@ -26,7 +26,7 @@ use crate::{
         precondition::{Precondition, entity_tag},
         query::{Query, agree},
     },
-    response::value,
+    response::{typed, value},
 };
 
 static REVISION: HeaderName = HeaderName::from_static(header::REVISION);
@@ -99,12 +99,8 @@ pub(crate) async fn get_raw(mut call: KnownCall<'_>, store: Store) -> Result<Res
         not_modified(&found)
     } else {
         let bytes = found.stored.value().to_vec();
-        let mut response = Response::new(Body::from(count_answer(
-            &call.call.app.service.in_flight.answer_bytes,
-            call.scope_in_flight(),
-            bytes,
-        )?));
-        response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/octet-stream"));
+        let bytes = count_answer(&call.call.app.service.in_flight.answer_bytes, call.scope_in_flight(), bytes)?;
+        let mut response = typed(bytes, "application/octet-stream");
         found.add_headers(&mut response);
         response
     };

@@ -2,37 +2,37 @@
 
 use std::time::Duration;
 
-use axum::{
-    body::Body,
-    http::{HeaderValue, StatusCode, header::CONTENT_TYPE},
-    response::Response,
-};
+use axum::{http::StatusCode, response::Response};
 use service::{Consistency, metrics::Upkeep};
 use state::ids::Store;
 use tokio::time::Instant;
 
-use crate::{App, KnownCall, error::Error, response::json::json};
+use crate::{
+    App, KnownCall,
+    error::Error,
+    response::{json::json, typed},
+};
 
 /// How long a readiness probe waits for a linearizable read.
 const READY_TIME_MAX: Duration = Duration::from_secs(1);
 
 /// `GET /livez`.
 pub(crate) async fn live() -> Result<Response, Error> {
-    Ok(text("ok", "text/plain; charset=utf-8"))
+    Ok(typed("ok", "text/plain; charset=utf-8"))
 }
 
 /// `GET /readyz`.
 pub(crate) async fn ready(app: &App) -> Result<Response, Error> {
     app.service.both(Instant::now() + READY_TIME_MAX).await?;
     app.check_readiness()?;
-    Ok(text("ok", "text/plain; charset=utf-8"))
+    Ok(typed("ok", "text/plain; charset=utf-8"))
 }
 
 /// `GET /readyz/vs`.
 pub(crate) async fn values_ready(app: &App) -> Result<Response, Error> {
     app.service.reader(Store::Values, Consistency::Linearizable, Instant::now() + READY_TIME_MAX).await?;
     app.check_values_readiness()?;
-    Ok(text("ok", "text/plain; charset=utf-8"))
+    Ok(typed("ok", "text/plain; charset=utf-8"))
 }
 
 /// `GET /metrics`.
@@ -46,24 +46,18 @@ pub(crate) async fn metrics(app: &App) -> Result<Response, Error> {
         last_backup_unix_ms: app.service.values().local().last_backup()?.map(|last| last.created_unix_ms),
     };
     let metrics = app.service.metrics.encode(&app.service, upkeep, app.metrics_tenants_max)?;
-    Ok(text(metrics, "application/openmetrics-text; version=1.0.0; charset=utf-8"))
+    Ok(typed(metrics, "application/openmetrics-text; version=1.0.0; charset=utf-8"))
 }
 
 /// `GET /openapi.json`.
 pub(crate) async fn openapi() -> Result<Response, Error> {
-    Ok(text(include_str!("../../openapi.json"), "application/json"))
+    Ok(typed(include_str!("../../openapi.json"), "application/json"))
 }
 
 /// The response to a failed health check on the public listener. It has no body, since the client is not authenticated.
 pub(crate) fn unavailable() -> Response {
     let mut response = Response::default();
     *response.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
-    response
-}
-
-fn text(body: impl Into<Body>, content_type: &'static str) -> Response {
-    let mut response = Response::new(body.into());
-    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
     response
 }
 

@@ -5,11 +5,7 @@
 
 use std::{convert::Infallible, io::Write, sync::Arc, time::Duration};
 
-use axum::{
-    body::Body,
-    http::{HeaderValue, header::CONTENT_TYPE},
-    response::Response,
-};
+use axum::{body::Body, http::HeaderValue, response::Response};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use bytes::Bytes;
 use feed::Event;
@@ -41,9 +37,8 @@ pub(crate) fn respond(watch: Watch, encoder: Encoder) -> Response {
         let chunk = state.1.encode(events).await?;
         Some((Ok::<_, Infallible>(chunk), state))
     });
-    let mut response = Response::new(Body::from_stream(chunks));
+    let mut response = super::typed(Body::from_stream(chunks), "text/event-stream");
     response.extensions_mut().insert(Endless);
-    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("text/event-stream"));
     // Without this header, nginx holds events back until its buffer is full.
     response.headers_mut().insert("x-accel-buffering", HeaderValue::from_static("no"));
     response

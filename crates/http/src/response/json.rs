@@ -1,10 +1,6 @@
 //! A struct as a JSON answer.
 
-use axum::{
-    body::Body,
-    http::{HeaderValue, header::CONTENT_TYPE},
-    response::Response,
-};
+use axum::response::Response;
 use bytes::Bytes;
 use serde::Serialize;
 
@@ -15,7 +11,5 @@ pub(crate) fn json(body: &impl Serialize) -> Response {
 
 /// Builds a 200 response from encoded JSON.
 pub(crate) fn written(body: Bytes) -> Response {
-    let mut response = Response::new(Body::from(body));
-    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
-    response
+    super::typed(body, "application/json")
 }

@@ -9,11 +9,7 @@
 
 use std::{io, sync::Arc, time::Duration};
 
-use axum::{
-    body::Body,
-    http::{HeaderValue, header::CONTENT_TYPE},
-    response::Response,
-};
+use axum::{body::Body, response::Response};
 use bytes::Bytes;
 use futures_util::stream;
 use service::{
@@ -128,9 +124,7 @@ pub(crate) async fn respond(
         };
         Body::from_stream(stream::iter([Ok(first)].into_iter().chain(scan.map(move |piece| piece.map_err(broken_off)))))
     };
-    let mut response = Response::new(body);
-    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
-    Ok(response)
+    Ok(super::typed(body, "application/json"))
 }
 
 impl Iterator for Scan {

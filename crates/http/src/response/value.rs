@@ -2,15 +2,11 @@
 
 use std::sync::Arc;
 
-use axum::{
-    body::Body,
-    http::{HeaderValue, header::CONTENT_TYPE},
-    response::Response,
-};
-use bytes::Bytes;
+use axum::response::Response;
 use service::ledger::{self, ScopeInFlight};
 use state::query::Stored;
 
+use super::json;
 use crate::{
     App,
     error::Error,
@@ -38,13 +34,13 @@ pub(crate) fn found(app: &App, scope_in_flight: Option<Arc<ScopeInFlight>>, stor
         reservation.grow_to(bytes)?;
         Ok(reservation.hold(written(text, bytes)))
     };
-    fair::apart(write).map(as_json)
+    fair::apart(write).map(json::written)
 }
 
 /// Responds with `text` as `{"data":…}`, encoded on the current thread.
 pub(crate) fn data(app: &App, scope_in_flight: Option<Arc<ScopeInFlight>>, text: &str) -> Result<Response, Error> {
-    let json = written(text, text.len() + 16);
-    Ok(as_json(ledger::count_answer(&app.service.in_flight.answer_bytes, scope_in_flight, json)?))
+    let body = written(text, text.len() + 16);
+    Ok(json::written(ledger::count_answer(&app.service.in_flight.answer_bytes, scope_in_flight, body)?))
 }
 
 fn written(text: &str, capacity: usize) -> Vec<u8> {
@@ -53,10 +49,4 @@ fn written(text: &str, capacity: usize) -> Vec<u8> {
     serde_json::to_writer(&mut json, text).expect("text always serializes, and memory takes every write");
     json.extend_from_slice(DATA.1);
     json
-}
-
-fn as_json(json: Bytes) -> Response {
-    let mut response = Response::new(Body::from(json));
-    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
-    response
 }
