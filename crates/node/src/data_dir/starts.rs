@@ -4,7 +4,7 @@
 //! Both files are small and replaced atomically. A damaged file is treated as missing. Without its start history, the
 //! peers refuse the directory as a copy.
 
-use std::{io::ErrorKind, path::Path};
+use std::path::Path;
 
 use anyhow::Context;
 use host::files::write_durably;
@@ -27,7 +27,7 @@ pub(super) fn begin(dir: &Path, tag: u64) -> anyhow::Result<Starts> {
     let now = before.and(tag);
     match write(dir, STARTS, &now) {
         Ok(()) => Ok(now),
-        Err(error) if is_full(&error) => {
+        Err(error) if error.downcast_ref().is_some_and(storage::fs::is_full) => {
             tracing::warn!("no room to note this start of the data directory");
             Ok(before)
         }
@@ -43,11 +43,6 @@ pub(super) fn accepted(dir: &Path) -> Accepted {
 /// Saves the processes that this node has accepted.
 pub(crate) fn write_accepted(dir: &Path, accepted: &Accepted) -> anyhow::Result<()> {
     write(dir, PEERS, accepted)
-}
-
-fn is_full(error: &anyhow::Error) -> bool {
-    let kind = error.downcast_ref::<std::io::Error>().map(std::io::Error::kind);
-    matches!(kind, Some(ErrorKind::StorageFull | ErrorKind::QuotaExceeded))
 }
 
 fn write<T: Serialize>(dir: &Path, name: &str, content: &T) -> anyhow::Result<()> {

@@ -293,6 +293,24 @@ fn network(text: &str) -> Option<IpNet> {
     text.parse().ok().or_else(|| text.parse::<IpAddr>().ok().map(IpNet::from))
 }
 
+/// A setting that has one of a few named values.
+pub(crate) trait Choice: Copy + PartialEq + 'static {
+    const EXPECTED: &'static str;
+    const NAMES: &[(&str, Self)];
+}
+
+impl<T: Choice> Setting for T {
+    const EXPECTED: &'static str = <T as Choice>::EXPECTED;
+
+    fn from_text(text: &str) -> Option<Self> {
+        T::NAMES.iter().find(|(name, _)| *name == text).map(|(_, value)| *value)
+    }
+
+    fn to_toml(&self) -> String {
+        quoted(T::NAMES.iter().find(|(_, value)| value == self).expect("every value has a name").0)
+    }
+}
+
 /// How a follower handles a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum OnFollowerWrite {
@@ -302,23 +320,9 @@ pub(crate) enum OnFollowerWrite {
     Redirect,
 }
 
-impl Setting for OnFollowerWrite {
+impl Choice for OnFollowerWrite {
     const EXPECTED: &'static str = "\"forward\" or \"redirect\"";
-
-    fn from_text(text: &str) -> Option<Self> {
-        match text {
-            "forward" => Some(Self::Forward),
-            "redirect" => Some(Self::Redirect),
-            _ => None,
-        }
-    }
-
-    fn to_toml(&self) -> String {
-        quoted(match self {
-            Self::Forward => "forward",
-            Self::Redirect => "redirect",
-        })
-    }
+    const NAMES: &[(&str, Self)] = &[("forward", Self::Forward), ("redirect", Self::Redirect)];
 }
 
 /// Where a request to an S3-compatible service names the bucket.
@@ -330,23 +334,9 @@ pub(crate) enum BucketAddressing {
     VirtualHost,
 }
 
-impl Setting for BucketAddressing {
+impl Choice for BucketAddressing {
     const EXPECTED: &'static str = "\"path\" or \"virtual-host\"";
-
-    fn from_text(text: &str) -> Option<Self> {
-        match text {
-            "path" => Some(Self::Path),
-            "virtual-host" => Some(Self::VirtualHost),
-            _ => None,
-        }
-    }
-
-    fn to_toml(&self) -> String {
-        quoted(match self {
-            Self::Path => "path",
-            Self::VirtualHost => "virtual-host",
-        })
-    }
+    const NAMES: &[(&str, Self)] = &[("path", Self::Path), ("virtual-host", Self::VirtualHost)];
 }
 
 /// How log events are written.
@@ -360,23 +350,7 @@ pub(crate) enum LogFormat {
     Json,
 }
 
-impl Setting for LogFormat {
+impl Choice for LogFormat {
     const EXPECTED: &'static str = "\"auto\", \"text\" or \"json\"";
-
-    fn from_text(text: &str) -> Option<Self> {
-        match text {
-            "auto" => Some(Self::Auto),
-            "text" => Some(Self::Text),
-            "json" => Some(Self::Json),
-            _ => None,
-        }
-    }
-
-    fn to_toml(&self) -> String {
-        quoted(match self {
-            Self::Auto => "auto",
-            Self::Text => "text",
-            Self::Json => "json",
-        })
-    }
+    const NAMES: &[(&str, Self)] = &[("auto", Self::Auto), ("text", Self::Text), ("json", Self::Json)];
 }

@@ -63,12 +63,8 @@ pub(crate) fn bind(setting: &str, address: SocketAddr) -> anyhow::Result<TcpList
 pub(crate) fn note_addresses(data_dir: &Path, addresses: &ListenAddresses) -> anyhow::Result<()> {
     let json = serde_json::to_vec(addresses).context("encoding the addresses")?;
     let written = files::write_durably(data_dir, ADDRESSES_FILE, &json);
-    let is_full = |error: &anyhow::Error| {
-        let kind = error.downcast_ref::<std::io::Error>().map(std::io::Error::kind);
-        matches!(kind, Some(ErrorKind::StorageFull | ErrorKind::QuotaExceeded))
-    };
     match written {
-        Err(error) if is_full(&error) => {
+        Err(error) if error.downcast_ref().is_some_and(storage::fs::is_full) => {
             tracing::warn!(%error, "disk full: the addresses are written down nowhere but here");
             for name in [ADDRESSES_FILE.to_owned(), format!("{ADDRESSES_FILE}.new")] {
                 drop(fs::remove_file(data_dir.join(name)));
