@@ -198,7 +198,7 @@ fn unusable(file: &Path, error: &::backup::Error) -> Failure {
     } else {
         (format!("{} is no good: {error}", file.display()), "take another backup")
     };
-    Failure::Unserved { message, hint: Some(hint.to_owned()), exit: Exit::Negative }
+    Failure::new(message, hint, Exit::Negative)
 }
 
 fn extract(

@@ -42,17 +42,13 @@ pub(crate) enum Listener {
 /// A failure of a command. Messages never contain an API key.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Failure {
-    /// The command cannot be run as it was given.
-    #[error("{message}")]
-    Usage { message: String, hint: String },
     /// The SDK's error.
     #[error(transparent)]
     Client(#[from] Error),
     /// The SDK's error in a command of several steps, some of which may have taken effect.
     #[error(transparent)]
     Unfinished(Error),
-    /// A failure with its own exit code, such as a lost lock, a damaged backup, or a benchmark in which nothing was
-    /// served.
+    /// A failure with its own exit code, such as a usage error, a lost lock or a damaged backup.
     #[error("{message}")]
     Unserved { message: String, hint: Option<String>, exit: Exit },
     /// Writing to standard output failed.
@@ -87,9 +83,14 @@ struct ReportBody<'a> {
 }
 
 impl Failure {
-    /// Creates a usage error with a hint on how to fix it.
+    /// Creates a failure with a hint on how to fix it.
+    pub(crate) fn new(message: impl fmt::Display, hint: impl Into<String>, exit: Exit) -> Self {
+        Self::Unserved { message: message.to_string(), hint: Some(hint.into()), exit }
+    }
+
+    /// Creates the failure of a command that cannot be run as it was given.
     pub(crate) fn usage(message: impl fmt::Display, hint: impl Into<String>) -> Self {
-        Self::Usage { message: message.to_string(), hint: hint.into() }
+        Self::new(message, hint, Exit::Usage)
     }
 
     /// Prints the failure to standard error, and returns the exit code.
@@ -138,7 +139,7 @@ impl Failure {
     fn client_error(&self) -> Option<&Error> {
         match self {
             Self::Client(error) | Self::Unfinished(error) => Some(error),
-            Self::Usage { .. } | Self::Unserved { .. } | Self::Output(_) => None,
+            Self::Unserved { .. } | Self::Output(_) => None,
         }
     }
 
@@ -158,7 +159,7 @@ impl Failure {
 
     pub(crate) fn exit(&self) -> Exit {
         match self {
-            Self::Usage { .. } | Self::Client(Error::Config(_)) => Exit::Usage,
+            Self::Client(Error::Config(_)) => Exit::Usage,
             Self::Unserved { exit, .. } => *exit,
             Self::Client(Error::Refused(refusal)) => exit_of(refusal.status, refusal.code),
             Self::Client(Error::Unreachable { .. } | Error::Interrupted { .. } | Error::OutcomeUnknown { .. })
@@ -170,7 +171,6 @@ impl Failure {
 
     fn hint(&self, listener: Listener) -> Option<String> {
         let hint = match self {
-            Self::Usage { hint, .. } => return Some(hint.clone()),
             Self::Unserved { hint, .. } => return hint.clone(),
             Self::Output(_) => return None,
             Self::Client(Error::Config(error)) => config_hint(error),

@@ -63,11 +63,11 @@ pub(crate) async fn run(command: Command, session: &mut Session) -> Result<Exit,
             released?;
             std::process::exit(exit_code(status));
         }
-        None => Err(Failure::Unserved {
-            message: "the lock was lost, and the command was ended".to_owned(),
-            hint: Some("its key was changed, or the service did not answer for longer than --ttl".to_owned()),
-            exit: Exit::Unknown,
-        }),
+        None => Err(Failure::new(
+            "the lock was lost, and the command was ended",
+            "its key was changed, or the service did not answer for longer than --ttl",
+            Exit::Unknown,
+        )),
     }
 }
 

@@ -159,11 +159,8 @@ async fn run_hook(events: &mut Events, hook: &Hook<'_>, out: &mut Output) -> Res
 }
 
 fn reset() -> Failure {
-    Failure::Unserved {
-        message: "the watch was reset, and changes may have been missed".to_owned(),
-        hint: Some("start again with --snapshot, which shows the keys as they are now".to_owned()),
-        exit: Exit::Unknown,
-    }
+    let hint = "start again with --snapshot, which shows the keys as they are now";
+    Failure::new("the watch was reset, and changes may have been missed", hint, Exit::Unknown)
 }
 
 /// Returns when the reader of a pipe has gone. A quiet watch would otherwise notice that only at its next change.

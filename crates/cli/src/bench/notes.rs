@@ -102,11 +102,7 @@ pub(crate) fn failure(tally: &Tally, rate_limit: Option<u64>) -> Option<Failure>
             hint: refusal_note(*code, rate_limit),
             exit: failure::exit_of(*status, *code),
         },
-        None if tally.sent == 0 => Failure::Unserved {
-            message: "no request was sent".to_owned(),
-            hint: Some("give it more time: --duration".to_owned()),
-            exit: Exit::Unknown,
-        },
+        None if tally.sent == 0 => Failure::new("no request was sent", "give it more time: --duration", Exit::Unknown),
         None => Failure::Unserved {
             message: format!("none of {} requests was answered", tally.sent),
             hint: tally.connections.last_reason.clone(),

@@ -246,7 +246,6 @@ impl<'a, S: Keyspace> Importer<'a, S> {
         let count =
             format!("{} keys were imported before the error", if self.options.dry_run { 0 } else { self.tally.keys });
         match failure {
-            Failure::Usage { message, hint } => Failure::Usage { message: format!("{message}; {count}"), hint },
             Failure::Unserved { message, hint, exit } => {
                 Failure::Unserved { message: format!("{message}; {count}"), hint, exit }
             }

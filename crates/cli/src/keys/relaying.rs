@@ -42,7 +42,7 @@ pub(super) async fn connections(admin: &Admin, key_uuid: &str) -> Result<u64, Fa
     if answered < nodes {
         let message = format!("only {answered} of {nodes} nodes have counted their relayed Redis connections");
         let hint = "try again when `insic cluster status` shows all nodes, or leave --if-moved out";
-        return Err(Failure::Unserved { message, hint: Some(hint.to_owned()), exit: Exit::Negative });
+        return Err(Failure::new(message, hint, Exit::Negative));
     }
     Ok(stats.tenants.iter().map(|tenant| tenant.relayed_connections).sum())
 }

@@ -78,10 +78,12 @@ impl<'a> Hook<'a> {
             let why = format!("its key has a NUL byte or more than {KEY_BYTES_MAX} bytes");
             return Ok(out.notice(&format!("warning: the command was not run for revision {revision}: {why}"))?);
         }
-        let failed = |cause: &dyn Display, exit| Failure::Unserved {
-            message: format!("{cause}, at revision {revision}"),
-            hint: Some(format!("mend the command, and go on with {resume}")),
-            exit,
+        let failed = |cause: &dyn Display, exit| {
+            Failure::new(
+                format!("{cause}, at revision {revision}"),
+                format!("mend the command, and go on with {resume}"),
+                exit,
+            )
         };
         let broken = |error: io::Error| failed(&format_args!("cannot run {program}: {error}"), Exit::Usage);
         let child = self.spawn(event, change).map_err(broken)?;

@@ -96,8 +96,8 @@ impl Connection {
     pub(super) async fn reply(&mut self) -> Result<Reply, Failure> {
         self.receive().await.map_err(|error| {
             let need = if self.has_tls { "a client certificate (--source-cert)" } else { "TLS (rediss://)" };
-            let hint = &format!("check the server, and whether it needs {need}. The import can be run again");
-            broken(format!("the connection to {} has ended: {error}", self.server), hint)
+            let hint = format!("check the server, and whether it needs {need}. The import can be run again");
+            Failure::new(format!("the connection to {} has ended: {error}", self.server), hint, Exit::Unknown)
         })
     }
 
@@ -140,7 +140,7 @@ async fn connect(server: &str, address: &Address, tls: &Tls) -> Result<Box<dyn S
     let connected = connected.await.unwrap_or_else(|elapsed| Err(elapsed.into()));
     connected.map_err(|error| {
         let hint = if address.has_tls { tls.hint(&error) } else { "check the host and the port of the source" };
-        broken(format!("cannot reach the source {server}: {error}"), hint)
+        Failure::new(format!("cannot reach the source {server}: {error}"), hint, Exit::Unknown)
     })
 }
 
@@ -156,11 +156,7 @@ pub(super) fn refused(asked: &str, reply: &Reply) -> Failure {
         _ => "the source must be a Redis or Valkey server of version 6 or later that is ready",
     };
     let message = format!("the source refuses {asked}: {error}");
-    Failure::Unserved { message, hint: Some(hint.to_owned()), exit: Exit::Refused }
-}
-
-fn broken(message: String, hint: &str) -> Failure {
-    Failure::Unserved { message, hint: Some(hint.to_owned()), exit: Exit::Unknown }
+    Failure::new(message, hint, Exit::Refused)
 }
 
 fn owned(answer: Answer<'_>) -> Reply {

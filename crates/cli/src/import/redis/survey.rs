@@ -30,10 +30,9 @@ impl Survey {
     pub(super) async fn start(database: Option<u32>, redis: &mut Connection) -> Result<(Self, Vec<String>), Failure> {
         let (mut survey, info) = (Self { database, ..Self::default() }, Info::of(&redis.ask(&[b"INFO"]).await?));
         if info.as_ref().is_some_and(|info| is_stale_replica(info) && info.databases().next().is_none()) {
-            let message =
-                "the source is a replica that has not synchronized with its primary, and has no keys".to_owned();
-            let hint = "import from the primary, or wait until INFO shows master_link_status:up".to_owned();
-            return Err(Failure::Unserved { message, hint: Some(hint), exit: Exit::Refused });
+            let message = "the source is a replica that has not synchronized with its primary, and has no keys";
+            let hint = "import from the primary, or wait until INFO shows master_link_status:up";
+            return Err(Failure::new(message, hint, Exit::Refused));
         }
         let mut warnings = survey.update(info.as_ref());
         warnings.extend(info.and_then(|info| survey.other_databases(&info)));
