@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
+use indicatif::{ProgressBar, ProgressDrawTarget, ProgressFinish, ProgressStyle};
 
 /// A bar that disappears when it is dropped.
 pub(crate) struct Progress(ProgressBar);
@@ -15,19 +15,14 @@ impl Progress {
         let style = ProgressStyle::with_template("{prefix} [{wide_bar}] {percent}% {msg}")
             .expect("the template is legal")
             .progress_chars("=> ");
-        Self(ProgressBar::with_draw_target(Some(length), target).with_style(style).with_prefix(title))
+        let bar = ProgressBar::with_draw_target(Some(length), target).with_finish(ProgressFinish::AndClear);
+        Self(bar.with_style(style).with_prefix(title))
     }
 
     /// Moves the bar.
     pub(crate) fn set(&self, position: u64, message: String) {
         self.0.set_message(message);
         self.0.set_position(position);
-    }
-}
-
-impl Drop for Progress {
-    fn drop(&mut self) {
-        self.0.finish_and_clear();
     }
 }
 

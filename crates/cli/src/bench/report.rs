@@ -7,7 +7,7 @@ use hdrhistogram::Histogram;
 use serde::Serialize;
 
 use super::args::Consistency;
-use super::tally::{Interval, Served, Tally};
+use super::tally::{Connections, Interval, Served, Tally};
 use super::target::Protocol;
 use super::workload::{Share, Store};
 use crate::output::Output;
@@ -80,7 +80,7 @@ struct Report<'a> {
     errors: Vec<ErrorCount>,
     bytes_sent: u64,
     bytes_received: u64,
-    connections: Connections<'a>,
+    connections: &'a Connections,
     client_cpu_us_per_request: f64,
     #[serde(skip_serializing_if = "Option::is_none")]
     series: Option<&'a [Second]>,
@@ -99,14 +99,6 @@ struct Requests {
     failed: u64,
     unanswered: u64,
     unsent: u64,
-}
-
-#[derive(Serialize)]
-struct Connections<'a> {
-    opened: u64,
-    broken: u64,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    last_reason: Option<&'a str>,
 }
 
 #[derive(Serialize)]
@@ -242,11 +234,7 @@ impl Findings {
                 .collect(),
             bytes_sent: tally.bytes_sent,
             bytes_received: tally.bytes_received,
-            connections: Connections {
-                opened: tally.connections.opened,
-                broken: tally.connections.broken,
-                last_reason: tally.connections.last_reason.as_deref(),
-            },
+            connections: &tally.connections,
             client_cpu_us_per_request: match tally.sent {
                 0 => 0.0,
                 sent => tenths(self.client_cpu.as_secs_f64() * 1e6 / sent as f64),

@@ -48,11 +48,12 @@ pub(crate) struct Refusals {
 }
 
 /// Connection statistics, including the warm-up.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize)]
 pub(crate) struct Connections {
     pub(crate) opened: u64,
     /// Connections that broke or could not be opened.
     pub(crate) broken: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) last_reason: Option<String>,
 }
 
