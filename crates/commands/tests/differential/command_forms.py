@@ -166,6 +166,8 @@ def generate(random: Random, choices: list[str], ids: Ids) -> list[str]:
         words[at] = "x"
     elif random.random() < 0.5:
         words[at] = random.choice(mistakes)
+        if "f" in kinds:
+            words[at] = words[at][:9]
     elif random.random() < 0.5 or TAKES_MORE.fullmatch(words[0]):
         del words[at:]
     else:
