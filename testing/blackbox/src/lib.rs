@@ -1,7 +1,7 @@
 //! The black-box test: runs real `insid` processes and real clients under injected faults, and checks the responses
 //! that the clients got. It uses none of the server's internals.
 //!
-//! 1. `cluster.rs` starts the nodes, each in its own network namespace if possible (`network.rs`). One has a small disk
+//! 1. `cluster.rs` starts the nodes, each in its own network namespace if possible. One has a small disk
 //!    (`disk.rs`), and all have an adjustable clock (`clock.rs`).
 //! 2. `clients.rs` sends operations continuously, one request each. `tenants.rs` creates and deletes tenants and
 //!    changes limits. Each operation is recorded with its call and return times (`record.rs`). `streams.rs` runs
@@ -20,10 +20,10 @@ mod clients;
 mod clock;
 mod closing;
 mod cluster;
+mod connection;
 mod disk;
 mod judge;
 mod nemesis;
-mod network;
 pub mod overload;
 mod pairs;
 mod queue;

@@ -11,7 +11,6 @@ use std::{
 
 use anyhow::Context as _;
 use insidb_testkit::{Random, streams::Liveness};
-use rustix::process::Signal;
 use tokio::{runtime::Runtime, time::sleep};
 
 use crate::{
@@ -85,7 +84,7 @@ impl Nemesis<'_> {
     /// Waits until the cluster has recovered. The inner error has already been recorded.
     fn await_whole(&mut self, when: &str) -> anyhow::Result<Result<u64, ()>> {
         let whole = self.runtime.block_on(self.watch.await_whole(WHOLE_WAIT_MAX));
-        while let Some((number, status)) = self.cluster.ended()? {
+        while let Some((number, status)) = self.cluster.ended() {
             self.world.recorder.wrong(format!("node {number} ended by itself {when}, with {status}"))?;
         }
         Ok(match whole {
@@ -177,10 +176,10 @@ impl Nemesis<'_> {
         };
         match action {
             Action::KillOne(_) | Action::Wipe(_) | Action::KillTwo(_) | Action::KillAll => {
-                victims.iter().try_for_each(|number| self.cluster.kill(*number))?;
+                victims.iter().for_each(|number| self.cluster.kill(*number));
             }
             Action::PauseOne(_) | Action::PauseTwo(_) | Action::PauseAll => {
-                victims.iter().try_for_each(|number| self.cluster.signal(*number, Signal::STOP))?;
+                victims.iter().for_each(|number| self.cluster.signal(*number, "STOP"));
             }
             Action::Isolate(_) => self.cut(|from, to| victims.contains(&from) || victims.contains(&to))?,
             Action::Mute(_) => self.cut(|from, _| victims.contains(&from))?,
@@ -203,7 +202,7 @@ impl Nemesis<'_> {
             Action::RestartAllInTurn => {
                 for number in 0..NODES {
                     self.stop(number)?;
-                    self.cluster.spawn(number)?;
+                    self.cluster.spawn(number);
                     if self.await_whole(&format!("after node {number} was stopped in order"))?.is_err() {
                         break;
                     }
@@ -217,21 +216,24 @@ impl Nemesis<'_> {
     fn end(&mut self, action: Action, victims: &[usize]) -> anyhow::Result<()> {
         match action {
             Action::Wipe(_) => {
-                victims.iter().try_for_each(|number| self.cluster.wipe(*number))?;
-                self.cluster.spawn_missing()
+                victims.iter().for_each(|number| self.cluster.nodes.wipe(*number));
+                self.cluster.spawn_missing();
+                Ok(())
             }
             Action::KillOne(_) | Action::KillTwo(_) | Action::KillAll | Action::RestartOne(_) => {
-                self.cluster.spawn_missing()
+                self.cluster.spawn_missing();
+                Ok(())
             }
             Action::PauseOne(_) | Action::PauseTwo(_) | Action::PauseAll => {
-                victims.iter().try_for_each(|number| self.cluster.signal(*number, Signal::CONT))
+                victims.iter().for_each(|number| self.cluster.signal(*number, "CONT"));
+                Ok(())
             }
             Action::Isolate(_)
             | Action::Mute(_)
             | Action::Deafen(_)
             | Action::CutLink(_)
             | Action::Split
-            | Action::HalfCut(..) => self.cluster.means.network.as_mut().map_or(Ok(()), |network| network.mend()),
+            | Action::HalfCut(..) => self.cluster.means.network.as_mut().map_or(Ok(()), |network| Ok(network.mend()?)),
             Action::FillDisk => {
                 self.world.is_flooding.store(false, Ordering::Relaxed);
                 self.cluster.means.disk.as_ref().map_or(Ok(()), |(_, disk)| disk.free())
@@ -247,11 +249,13 @@ impl Nemesis<'_> {
     fn cut(&mut self, which: impl Fn(usize, usize) -> bool) -> anyhow::Result<()> {
         let Some(network) = &mut self.cluster.means.network else { return Ok(()) };
         let ways = (0..NODES).flat_map(|from| (0..NODES).map(move |to| (from, to)));
-        ways.filter(|(from, to)| from != to && which(*from, *to)).try_for_each(|(from, to)| network.cut(from, to))
+        Ok(ways
+            .filter(|(from, to)| from != to && which(*from, *to))
+            .try_for_each(|(from, to)| network.cut(from, to))?)
     }
 
     fn cut_half(&mut self, victim: usize, cut: HalfCut) -> anyhow::Result<()> {
-        let (next, third, port) = ((victim + 1) % NODES, (victim + 2) % NODES, self.cluster.addresses[victim].peer);
+        let (next, third, port) = ((victim + 1) % NODES, (victim + 2) % NODES, self.world.nodes[victim].peer);
         match (cut, &mut self.cluster.means.network) {
             (HalfCut::ClosePort, Some(network)) => {
                 [next, third].into_iter().try_for_each(|from| network.close_port(from, port))?
@@ -259,8 +263,8 @@ impl Nemesis<'_> {
             _ => self.cut(|from, to| from != third && to != third)?,
         }
         if cut == HalfCut::LinkAndRestart {
-            self.cluster.kill(third)?;
-            self.cluster.spawn_missing()?;
+            self.cluster.kill(third);
+            self.cluster.spawn_missing();
         }
         Ok(())
     }
@@ -271,7 +275,7 @@ impl Nemesis<'_> {
 
     /// Stops a node gracefully, and requires exit code 0.
     fn stop(&mut self, number: usize) -> anyhow::Result<()> {
-        match self.cluster.stop(number)? {
+        match self.cluster.stop(number) {
             Some(status) if status.success() => Ok(()),
             Some(status) => {
                 self.world.recorder.wrong(format!("node {number} was stopped in order, and ended with {status}"))

@@ -17,7 +17,6 @@ mod nuisance;
 mod pace;
 mod report;
 mod watch;
-mod wire;
 
 use std::{
     path::PathBuf,
@@ -27,6 +26,7 @@ use std::{
 };
 
 use anyhow::{Context as _, anyhow, ensure};
+use insidb_testkit::http;
 use tokio::{
     runtime::{Builder, Runtime},
     sync::{mpsc, watch as signal},
@@ -40,7 +40,8 @@ pub use self::{
     report::{Report, Round},
     watch::Sight,
 };
-use self::{nodes::Nodes, nuisance::Means, pace::Target, wire::Connection};
+use self::{nodes::Nodes, nuisance::Means, pace::Target};
+use crate::connection::Connection;
 
 /// Connections of the closed loop.
 const CLOSED_CONNECTIONS: usize = 64;
@@ -94,11 +95,11 @@ pub struct Options {
     pub neighbour_rounds: usize,
     /// The length of each round with two tenants.
     pub neighbour_time: Duration,
-    /// The bounds that the run must keep.
-    pub bounds: Bounds,
+    /// The bounds on time that the run must keep, if any.
+    pub bounds: Option<Bounds>,
 }
 
-/// The bounds that a run must keep.
+/// The bounds on time that a run must keep.
 #[derive(Clone, Copy, Debug)]
 pub struct Bounds {
     /// The greatest p99 of accepted requests, counted from when they were due.
@@ -244,19 +245,23 @@ fn round(
 /// Prepares a large value for slow readers, and request bodies at each of the node's size limits.
 fn means(nodes: &Nodes, key: &str, runtime: &Runtime) -> anyhow::Result<Means> {
     let large = "v".repeat(VALUE_BYTES_MAX);
-    let set = |path: &str, value: &str| {
-        wire::request("POST", path, key, &format!("{{\"key\":\"large\",\"value\":\"{value}\"}}"))
-    };
+    let set =
+        |path: &str, value: &str| request("POST", path, key, &format!("{{\"key\":\"large\",\"value\":\"{value}\"}}"));
     let put = set("/cache", &large);
     let done = runtime.block_on(async { Connection::open(nodes.nodes[0].public).await?.exchange(&put).await });
     let done = done.context("a large value is not taken")?;
     ensure!(done.status == 200, "a large value is answered {}", done.status);
     let escaped = "\\u0061".repeat(VALUE_BYTES_MAX);
     let too_large = format!("{large}v");
-    let mut unread = wire::head("/vs", key, 18 * VALUE_BYTES_MAX + 8 * 1024);
+    let mut unread = http::head("POST", "/vs", Some(key), "", 18 * VALUE_BYTES_MAX + 8 * 1024);
     unread.extend_from_slice(&[b' '; 1_024]);
     let huge = vec![set("/vs", &large), set("/vs", &escaped), set("/vs", &too_large), unread];
     Ok(Means { addresses: nodes.public(), key: key.to_owned(), large: "large".to_owned(), huge })
+}
+
+/// The bytes of one request. `path` is below the base path, and encoded.
+fn request(method: &str, path: &str, key: &str, body: &str) -> Vec<u8> {
+    http::request(method, path, Some(key), "", body.as_bytes())
 }
 
 fn named(name: &str) -> thread::Builder {

@@ -10,20 +10,13 @@ use std::{collections::HashMap, io};
 
 use insidb_client::{Client, Code};
 use insidb_oracle::{Answer, Request, Store};
-use resp::{
-    answer::{self, Parser},
-    request,
-};
-use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt},
-    net::TcpStream,
-    time::timeout,
-};
+use insidb_testkit::redis::Reply;
+use tokio::time::timeout;
 
 use crate::{
     clients::{ANSWER_WAIT_MAX, Heard, PREFIX, Tenant},
     cluster::Addresses,
-    value,
+    connection, value,
 };
 
 const SWAP: &str = "if redis.call('GET', KEYS[1]) ~= ARGV[1] then return 0 end
@@ -131,28 +124,13 @@ impl From<io::Error> for Failed {
     }
 }
 
-/// A reply that is not an error.
-#[derive(Debug, PartialEq, Eq)]
-enum Reply {
-    Nothing,
-    Integer(i64),
-    Text(String),
-    Several,
-}
-
 /// A connection that has authenticated.
-struct Connection {
-    stream: TcpStream,
-    parser: Parser,
-    received: Vec<u8>,
-}
+struct Connection(connection::Connection);
 
 impl Connection {
     async fn login(node: Addresses, tenant: &Tenant, store: Store) -> Result<Self, Failed> {
-        let connect = timeout(ANSWER_WAIT_MAX, TcpStream::connect(node.resp)).await;
-        let stream = connect.map_err(|_| Failed::Broken("no connection in time".to_owned()))??;
-        stream.set_nodelay(true)?;
-        let mut connection = Self { stream, parser: Parser::default(), received: Vec::new() };
+        let connect = timeout(ANSWER_WAIT_MAX, connection::Connection::open(node.resp)).await;
+        let mut connection = Self(connect.map_err(|_| Failed::Broken("no connection in time".to_owned()))??);
         let database = if store == Store::Values { "0" } else { "1" };
         let login = async {
             connection.call(&["AUTH", &tenant.key]).await?;
@@ -163,26 +141,9 @@ impl Connection {
     }
 
     async fn call(&mut self, words: &[&str]) -> Result<Reply, Failed> {
-        let mut bytes = Vec::new();
-        request::write(&mut bytes, words);
-        self.stream.write_all(&bytes).await?;
-        loop {
-            let mut rest = &self.received[..];
-            let reply = self.parser.next(&mut rest).map_err(io::Error::other)?.map(|answer| match answer {
-                answer::Answer::Error(error) => Err(Failed::Said(String::from_utf8_lossy(error).into_owned())),
-                answer::Answer::Null => Ok(Reply::Nothing),
-                answer::Answer::Integer(integer) => Ok(Reply::Integer(integer)),
-                answer::Answer::Bytes(bytes) => Ok(Reply::Text(String::from_utf8_lossy(bytes).into_owned())),
-                answer::Answer::Aggregate(_) => Ok(Reply::Several),
-            });
-            let taken = self.received.len() - rest.len();
-            self.received.drain(..taken);
-            if let Some(reply) = reply {
-                return reply;
-            }
-            if self.stream.read_buf(&mut self.received).await? == 0 {
-                return Err(Failed::Broken("the node closed the connection".to_owned()));
-            }
+        match self.0.call(words).await? {
+            Reply::Error(error) => Err(Failed::Said(error)),
+            reply => Ok(reply),
         }
     }
 
@@ -198,7 +159,7 @@ impl Connection {
             Request::Expire(_) => unreachable!("no client asks for it"),
         };
         Ok(match (request, &reply) {
-            (Request::Get, Reply::Nothing) => Ok(Answer::Content(None)),
+            (Request::Get, Reply::Null) => Ok(Answer::Content(None)),
             (Request::Get, Reply::Text(text)) => value::number(text)
                 .filter(|number| value::text(*number) == *text)
                 .map(|number| Answer::Content(Some(number)))
@@ -215,7 +176,7 @@ impl Connection {
     async fn swap(&mut self, key: &str, old: &str, new: &str, swap: Swap) -> Result<Reply, Failed> {
         match swap {
             Swap::Option => match self.call(&["SET", key, new, "IFEQ", old]).await? {
-                Reply::Nothing => Ok(Reply::Integer(0)),
+                Reply::Null => Ok(Reply::Integer(0)),
                 Reply::Text(text) if text == "OK" => Ok(Reply::Integer(1)),
                 reply => Ok(reply),
             },
@@ -229,8 +190,8 @@ impl Connection {
                 self.call(&["MULTI"]).await?;
                 self.call(&["SET", key, new]).await?;
                 match self.call(&["EXEC"]).await? {
-                    Reply::Several => return Ok(Reply::Integer(1)),
-                    Reply::Nothing => {}
+                    Reply::Aggregate(_) => return Ok(Reply::Integer(1)),
+                    Reply::Null => {}
                     reply => return Ok(reply),
                 }
             },

@@ -9,16 +9,16 @@ use std::{
         atomic::{AtomicBool, AtomicU64},
     },
     thread,
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use anyhow::{Context as _, anyhow, ensure};
 use futures_util::future::join_all;
+use insidb_harness::network::{Door, Network};
 use insidb_oracle::History;
 use tokio::{
     runtime::{Builder, Runtime},
     sync::oneshot,
-    time::sleep,
 };
 
 use crate::{
@@ -30,7 +30,6 @@ use crate::{
     disk::SmallDisk,
     judge::judge,
     nemesis::{Nemesis, WHOLE_WAIT_MAX},
-    network::{Door, Network},
     queue,
     record::{EVENTS_FILE, Event, HISTORY_FILE, Line, Recorder, read_lines},
     report::Report,
@@ -66,7 +65,7 @@ pub fn run(options: &Options) -> anyhow::Result<Report> {
     let cluster = Cluster::new(&insid, &dir, means)?;
     let interval = Duration::from_secs(1) * u32::try_from(NODES * CLIENTS_PER_NODE)? / options.rate_per_second.max(1);
     let world = World {
-        nodes: cluster.addresses.clone(),
+        nodes: cluster.addresses(),
         recorder,
         seed: options.seed,
         stop: AtomicBool::new(false),
@@ -124,7 +123,10 @@ fn means(options: &Options, dir: &Path, recorder: &Recorder) -> anyhow::Result<(
     if cuts.clone().next().is_some() {
         match Network::make(NODES) {
             Ok(network) => means.network = Some(network),
-            Err(why) => cuts.into_iter().try_for_each(|kind| skip(kind, &why))?,
+            Err(why) => {
+                let why = why.into();
+                cuts.into_iter().try_for_each(|kind| skip(kind, &why))?;
+            }
         }
     }
     if options.faults.contains(&FaultKind::DiskFull) {
@@ -157,9 +159,11 @@ fn inside(
     door: Option<&Door>,
 ) -> anyhow::Result<()> {
     let runtime = self::runtime(door)?;
-    let root_key = cluster.root_key()?;
+    let root_key = cluster.nodes.root_key.clone();
     let watch = Watch::new(&world.nodes, &root_key)?;
-    runtime.block_on(found(&mut cluster, &watch))?;
+    cluster.nodes.start_all();
+    let whole = runtime.block_on(watch.await_whole(WHOLE_WAIT_MAX));
+    whole.map_err(|missing| anyhow!("the cluster does not become whole: {missing}"))?;
     let (ended, end) = oneshot::channel();
     thread::scope(|scope| {
         let root_key = root_key.as_str();
@@ -178,20 +182,6 @@ fn inside(
         drop(cluster);
         closed
     })
-}
-
-/// Starts the nodes, and waits until they are a cluster.
-async fn found(cluster: &mut Cluster, watch: &Watch) -> anyhow::Result<()> {
-    cluster.spawn(0)?;
-    let deadline = Instant::now() + WHOLE_WAIT_MAX;
-    while !watch.is_ready(0).await {
-        ensure!(Instant::now() < deadline, "the first node does not become ready: see its log");
-        sleep(Duration::from_millis(20)).await;
-    }
-    cluster.founded();
-    cluster.spawn_missing()?;
-    let whole = watch.await_whole(WHOLE_WAIT_MAX).await;
-    whole.map(drop).map_err(|missing| anyhow!("the cluster does not become whole: {missing}"))
 }
 
 /// Injects faults until the time is over. If no faults are enabled, it only waits.

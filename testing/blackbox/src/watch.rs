@@ -42,7 +42,7 @@ impl Watch {
     }
 
     /// Whether a node says that it is ready.
-    pub(crate) async fn is_ready(&self, number: usize) -> bool {
+    async fn is_ready(&self, number: usize) -> bool {
         self.clients[number].admin().is_ready().await.unwrap_or(false)
     }
 

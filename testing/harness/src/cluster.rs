@@ -1,40 +1,36 @@
-//! A cluster of real processes on loopback.
+//! A cluster of real processes. Every suite starts its clusters here, from a [`Plan`].
+
+mod plan;
 
 use std::{
     collections::BTreeMap,
     fs::File,
-    net::{IpAddr, SocketAddr, TcpListener},
+    net::{SocketAddr, TcpListener},
     path::{Path, PathBuf},
-    process::{Child, Command, Stdio},
+    process::{Child, Command, ExitStatus, Stdio},
     sync::atomic::{AtomicU32, Ordering},
     time::{Duration, Instant},
 };
 
 use serde_json::{Value, json};
 
+pub use self::plan::Plan;
 use crate::{
     Answer, Client, PATIENCE,
     names::{Names, name_of},
+    network::Network,
     redis::Redis,
     wait_for,
 };
 
 pub const SECRET: &str = "the-tests-own-secret";
 
-pub fn root_key(config: &Path, secret: &str) -> String {
-    let mut command = insid(&["root-key", "--config", config.to_str().unwrap()]);
-    let printed = command.env("INSIDB_INSTANCE_SECRET", secret).output().unwrap();
-    String::from_utf8(printed.stdout).unwrap().trim().to_owned()
-}
-
-fn insid(arguments: &[&str]) -> Command {
-    command(&crate::insid(), arguments)
-}
-
-fn command(program: &Path, arguments: &[&str]) -> Command {
+pub fn root_key(program: &Path, config: &Path, secret: &str) -> String {
     let mut command = Command::new(program);
-    command.args(arguments).stdin(Stdio::null()).env_remove("RUST_LOG").env("INSIDB_INSTANCE_SECRET", SECRET);
-    command
+    command.args(["root-key", "--config"]).arg(config).env("INSIDB_INSTANCE_SECRET", secret);
+    let printed = command.env_remove("RUST_LOG").output().unwrap();
+    assert!(printed.status.success(), "insid root-key: {}", String::from_utf8_lossy(&printed.stderr));
+    String::from_utf8(printed.stdout).unwrap().trim().to_owned()
 }
 
 /// Returns a free port below the ephemeral range, so that no outgoing connection takes it meanwhile. Each test process
@@ -61,6 +57,8 @@ pub struct Node {
     pub peer: SocketAddr,
     /// For Redis clients.
     pub resp: SocketAddr,
+    /// Further variables for this node alone.
+    pub environment: Vec<(&'static str, String)>,
     child: Option<Child>,
 }
 
@@ -81,126 +79,31 @@ pub struct Cluster {
     namespaces: Vec<String>,
     /// The resolver of the nodes' host names; `None` if they use IP addresses.
     pub names: Option<Names>,
-    dir: tempfile::TempDir,
-}
-
-/// The address of a node that has a network namespace of its own.
-pub fn address_in_namespace(number: usize) -> IpAddr {
-    IpAddr::from([10, 77, 0, u8::try_from(number + 1).unwrap()])
+    dir: PathBuf,
+    _temporary: Option<tempfile::TempDir>,
 }
 
 impl Cluster {
-    /// Starts `count` nodes, and returns when all of them vote in both groups and serve.
+    /// Starts the default [plan](Cluster::plan).
     pub fn start(count: usize) -> Self {
-        Self::start_with(count, "")
+        Self::plan(count).start()
     }
 
     /// As [`Cluster::start`], with further settings for all nodes.
     pub fn start_with(count: usize, settings: &str) -> Self {
-        Self::start_at(count, settings, Vec::new(), false)
+        Self::plan(count).settings(settings).start()
     }
 
-    /// As [`Cluster::start`], with nodes that know each other by [names](Names).
-    pub fn start_named(count: usize) -> Self {
-        Self::named_with(count, "")
-    }
-
-    /// As [`Cluster::start_named`], with further settings for all nodes.
-    pub fn named_with(count: usize, settings: &str) -> Self {
-        Self::start_at(count, settings, Vec::new(), true)
-    }
-
-    /// A node in each of these network namespaces, at [`address_in_namespace`].
-    pub fn start_in(namespaces: Vec<String>, settings: &str) -> Self {
-        Self::start_at(namespaces.len(), settings, namespaces, false)
-    }
-
-    /// Starts an existing cluster with this secret from the directories `node0` and so on in `dir`, at new addresses.
-    pub fn open(dir: tempfile::TempDir, count: usize, secret: &str) -> Self {
-        let mut cluster = Self::stored(dir, count, secret);
-        (0..count).for_each(|number| cluster.spawn(number));
-        cluster.await_whole();
-        cluster
-    }
-
-    /// As [`Cluster::open`], with nodes that have not been started.
-    pub fn stored(dir: tempfile::TempDir, count: usize, secret: &str) -> Self {
-        let mut cluster = Self::configured(dir, count, "", Vec::new(), None);
-        secret.clone_into(&mut cluster.secret);
-        cluster.root_key = self::root_key(&cluster.config(0), secret);
-        cluster.has_founded = true;
-        cluster.configure(0);
-        cluster
-    }
-
-    /// Configures nodes with node 0 as their `founder`, without starting them.
-    pub fn with_founder(count: usize) -> Self {
-        let mut cluster = Self::configured(tempfile::tempdir().unwrap(), count, "", Vec::new(), None);
-        cluster.settings = format!("founder = \"{}\"", cluster.advertised(0));
-        cluster.has_founded = true;
-        (0..count).for_each(|number| cluster.configure(number));
-        cluster
-    }
-
-    /// Configures nodes without starting them.
-    fn configured(
-        dir: tempfile::TempDir,
-        count: usize,
-        settings: &str,
-        namespaces: Vec<String>,
-        names: Option<Names>,
-    ) -> Self {
-        let (settings, secret) = (settings.to_owned(), SECRET.to_owned());
-        let (nodes, root_key) = (Vec::new(), String::new());
-        let mut cluster = Self {
-            nodes,
-            root_key,
-            program: crate::insid(),
-            environment: Vec::new(),
-            has_resp: true,
-            settings,
-            secret,
-            has_founded: false,
-            namespaces,
-            names,
-            dir,
-        };
-        for _ in 0..count {
-            cluster.reserve();
-        }
-        for number in 0..count {
-            cluster.configure(number);
-        }
-        cluster.root_key = self::root_key(&cluster.config(0), SECRET);
-        cluster
-    }
-
-    fn start_at(count: usize, settings: &str, namespaces: Vec<String>, has_names: bool) -> Self {
-        let dir = tempfile::tempdir().unwrap();
-        let names = has_names.then(|| Names::new(dir.path(), count));
-        Self::found(Self::configured(dir, count, settings, namespaces, names))
-    }
-
-    /// As [`Cluster::start`], with another build's `insid`.
-    pub fn start_by(count: usize, program: &Path) -> Self {
-        let mut cluster = Self::configured(tempfile::tempdir().unwrap(), count, "", Vec::new(), None);
-        program.clone_into(&mut cluster.program);
-        cluster.has_resp = false;
-        (0..count).for_each(|number| cluster.configure(number));
-        Self::found(cluster)
-    }
-
-    fn found(mut cluster: Self) -> Self {
-        for number in 0..cluster.nodes.len() {
-            cluster.spawn(number);
-            // The first node founds the cluster.
-            if number == 0 {
-                cluster.await_ready(0);
-                cluster.has_founded = true;
+    /// Starts all nodes as they are configured, and returns when they vote in both groups and serve.
+    pub fn start_all(&mut self) {
+        for number in 0..self.nodes.len() {
+            self.spawn(number);
+            if !self.has_founded {
+                self.await_ready(number);
+                self.has_founded = true;
             }
         }
-        cluster.await_whole();
-        cluster
+        self.await_whole();
     }
 
     /// Adds a node with its own addresses, without starting it.
@@ -209,12 +112,19 @@ impl Cluster {
         let addresses: Vec<SocketAddr> = if self.namespaces.is_empty() {
             (0..4).map(|_| SocketAddr::from(([127, 0, 0, 1], free_port()))).collect()
         } else {
-            (8080..8084).map(|port| SocketAddr::new(address_in_namespace(number), port)).collect()
+            (8080..8084).map(|port| SocketAddr::new(Network::address(number), port)).collect()
         };
         let address = |n: usize| addresses[n];
-        let dir = self.dir.path().join(format!("node{number}"));
-        let node =
-            Node { dir, public: address(0), private: address(1), peer: address(2), resp: address(3), child: None };
+        let dir = self.dir.join(format!("node{number}"));
+        let node = Node {
+            dir,
+            public: address(0),
+            private: address(1),
+            peer: address(2),
+            resp: address(3),
+            environment: Vec::new(),
+            child: None,
+        };
         self.nodes.push(node);
         number
     }
@@ -230,7 +140,7 @@ impl Cluster {
     }
 
     pub fn config(&self, number: usize) -> PathBuf {
-        self.dir.path().join(format!("node{number}.toml"))
+        self.dir.join(format!("node{number}.toml"))
     }
 
     /// Writes a node's configuration. Node 0 has no `join` list until it has founded the cluster.
@@ -267,26 +177,29 @@ impl Cluster {
         assert!(self.nodes[number].child.is_none());
         drop(std::fs::remove_file(self.nodes[number].dir.join("addresses.json")));
         let log = File::options().create(true).append(true).open(self.log(number)).unwrap();
-        let config = self.config(number);
-        let run = ["run", "--config", config.to_str().unwrap(), "--log-level", "info"];
-        let mut command = match self.namespaces.get(number) {
-            None => command(&self.program, &run),
-            Some(namespace) => {
-                let mut command = Command::new("ip");
-                command.args(["netns", "exec", namespace]).arg(&self.program).args(run);
-                command.stdin(Stdio::null()).env_remove("RUST_LOG");
-                command
-            }
-        };
-        command.env("INSIDB_INSTANCE_SECRET", secret).envs(self.environment.iter().cloned());
-        if let Some(names) = &self.names {
-            names.serve(&mut command);
-        }
+        let mut command = self.run_command(number, secret);
+        // The node ends with the test's process, however that ends.
+        command.arg("--stop-with-stdin").stdin(Stdio::piped());
         self.nodes[number].child = Some(command.stdout(Stdio::null()).stderr(log).spawn().unwrap());
     }
 
+    fn run_command(&self, number: usize, secret: &str) -> Command {
+        let mut command = Command::new(&self.program);
+        if let Some(namespace) = self.namespaces.get(number) {
+            command = Command::new("ip");
+            command.args(["netns", "exec", namespace]).arg(&self.program);
+        }
+        command.args(["run", "--config"]).arg(self.config(number));
+        command.env_remove("RUST_LOG").env("INSIDB_INSTANCE_SECRET", secret);
+        command.envs(self.environment.iter().cloned()).envs(self.nodes[number].environment.iter().cloned());
+        if let Some(names) = &self.names {
+            names.serve(&mut command);
+        }
+        command
+    }
+
     pub fn log(&self, number: usize) -> PathBuf {
-        self.dir.path().join(format!("node{number}.log"))
+        self.dir.join(format!("node{number}.log"))
     }
 
     /// The log of all of a node's processes.
@@ -317,12 +230,22 @@ impl Cluster {
 
     /// The CPU time that the node's process has used.
     pub fn cpu_time(&self, number: usize) -> Duration {
-        let pid = self.nodes[number].child.as_ref().unwrap().id();
-        let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap();
+        let stat = std::fs::read_to_string(format!("/proc/{}/stat", self.pid(number))).unwrap();
         // User and system time, in hundredths of a second. Fields are counted after the name, which may contain blanks.
         let fields: Vec<&str> = stat.rsplit_once(')').unwrap().1.split_whitespace().collect();
         let ticks: u64 = fields[11..=12].iter().map(|ticks| ticks.parse::<u64>().unwrap()).sum();
         Duration::from_millis(ticks * 10)
+    }
+
+    pub fn pid(&self, number: usize) -> u32 {
+        self.nodes[number].child.as_ref().unwrap().id()
+    }
+
+    /// The exit status of a node whose process has ended. From then on the node counts as not running.
+    pub fn ended(&mut self, number: usize) -> Option<ExitStatus> {
+        let status = self.nodes[number].child.as_mut()?.try_wait().unwrap()?;
+        self.nodes[number].child = None;
+        Some(status)
     }
 
     pub fn is_running(&self, number: usize) -> bool {
@@ -338,24 +261,22 @@ impl Cluster {
     /// Stops the node with SIGTERM, and returns its exit code.
     pub fn stop(&mut self, number: usize) -> Option<i32> {
         self.signal(number, "TERM");
-        let mut child = self.nodes[number].child.take().unwrap();
-        wait_for("the node to stop", || child.try_wait().unwrap()).code()
+        wait_for("the node to stop", || self.ended(number)).code()
     }
 
     /// Waits until the node's process exits by itself, and returns its exit code.
     pub fn await_end(&mut self, number: usize) -> Option<i32> {
-        let mut child = self.nodes[number].child.take().unwrap();
-        wait_for("the node to end by itself", || child.try_wait().unwrap()).code()
+        wait_for("the node to end by itself", || self.ended(number)).code()
     }
 
     pub fn signal(&self, number: usize, name: &str) {
-        let pid = self.nodes[number].child.as_ref().unwrap().id().to_string();
+        let pid = self.pid(number).to_string();
         assert!(Command::new("kill").args([&format!("-{name}"), &pid]).status().unwrap().success());
     }
 
     /// Starts a node that must refuse to run, and returns its error message.
     pub fn refusal(&self, number: usize) -> String {
-        let output = insid(&["run", "--config", self.config(number).to_str().unwrap()]).output().unwrap();
+        let output = self.run_command(number, SECRET).output().unwrap();
         assert_eq!(output.status.code(), Some(1));
         String::from_utf8(output.stderr).unwrap()
     }

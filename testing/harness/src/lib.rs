@@ -1,8 +1,9 @@
 //! What the integration tests share.
 //!
 //! - [`Server`] runs one real `insid` as a child process, and [`cluster::Cluster`] runs several.
-//! - [`Client`] and [`redis::Redis`] speak HTTP/1.1 and the Redis protocol on a plain socket, so they can also send what no
-//!   library would.
+//! - [`Client`] and [`redis::Redis`] speak HTTP/1.1 and the Redis protocol on a blocking socket.
+//! - [`network::Network`] gives each node a network namespace, and cuts links.
+//! - [`pauses::undisturbed`] repeats a failed round of a test only if the machine has paused.
 //! - [`history::Traffic`] puts a cluster under load and checks the answers for linearizability.
 //! - [`scripted::Server`] stands in for a node in the tests of the SDK and of `insic`.
 //! - [`skip()`] reports a test that cannot run on this machine.
@@ -17,7 +18,10 @@ pub mod backups;
 pub mod books;
 pub mod cluster;
 pub mod history;
+mod http;
 pub mod names;
+pub mod network;
+pub mod pauses;
 pub mod preload;
 pub mod redis;
 pub mod scripted;
@@ -26,18 +30,19 @@ mod skip;
 pub mod watcher;
 
 use std::{
-    io::{BufRead, BufReader, Read, Write},
-    net::{SocketAddr, TcpStream},
+    io::{BufRead, BufReader, Read},
+    net::SocketAddr,
     path::{Path, PathBuf},
     process::{Child, Command, Stdio},
-    sync::Arc,
     time::{Duration, Instant},
 };
 
-use rustls::{ClientConfig, ClientConnection, RootCertStore, Stream};
-use rustls_pki_types::{CertificateDer, ServerName, pem::PemObject};
+pub use insidb_testkit::{http::Answer, time_bounds};
 
-pub use self::skip::skip;
+pub use self::{
+    http::{Client, Late, encode, https},
+    skip::skip,
+};
 
 /// How long anything may take before the test fails.
 pub const PATIENCE: Duration = Duration::from_secs(30);
@@ -262,245 +267,4 @@ fn drain(child: &mut Child) {
     }
     pump(child.stdout.take());
     pump(child.stderr.take());
-}
-
-/// A raw HTTP response.
-#[derive(Clone, Debug)]
-pub struct Answer {
-    pub status: u16,
-    pub headers: Vec<(String, String)>,
-    pub body: Vec<u8>,
-}
-
-impl Answer {
-    pub fn header(&self, name: &str) -> Option<&str> {
-        self.headers.iter().find(|(found, _)| found.eq_ignore_ascii_case(name)).map(|(_, value)| value.as_str())
-    }
-
-    pub fn text(&self) -> &str {
-        std::str::from_utf8(&self.body).unwrap()
-    }
-
-    pub fn json(&self) -> serde_json::Value {
-        serde_json::from_slice(&self.body).unwrap_or_else(|error| panic!("{error} in {:?}", self.text()))
-    }
-}
-
-/// One HTTP connection. `try_request` returns the socket's errors, and `request` panics on them.
-pub struct Client {
-    address: SocketAddr,
-    stream: BufReader<TcpStream>,
-    authorization: Option<String>,
-    accept: &'static str,
-}
-
-impl Client {
-    pub fn connect(address: SocketAddr) -> Self {
-        Self::try_connect(address).unwrap()
-    }
-
-    pub fn try_connect(address: SocketAddr) -> std::io::Result<Self> {
-        let stream = TcpStream::connect(address)?;
-        stream.set_nodelay(true)?;
-        stream.set_read_timeout(Some(PATIENCE))?;
-        stream.set_write_timeout(Some(PATIENCE))?;
-        Ok(Self { address, stream: BufReader::new(stream), authorization: None, accept: "*/*" })
-    }
-
-    pub fn key(mut self, key: &str) -> Self {
-        self.authorization = Some(format!("Bearer {key}"));
-        self
-    }
-
-    /// Asks for errors as problem documents, which carry their code.
-    pub fn problems(mut self) -> Self {
-        self.accept = "application/problem+json";
-        self
-    }
-
-    /// Sets the read timeout.
-    pub fn patience(self, wait: Duration) -> std::io::Result<Self> {
-        self.stream.get_ref().set_read_timeout(Some(wait))?;
-        Ok(self)
-    }
-
-    /// `path` is below the base path and already encoded.
-    pub fn request(&mut self, method: &str, path: &str, body: &str) -> Answer {
-        self.try_request(method, path, body).unwrap()
-    }
-
-    pub fn get(&mut self, path: &str) -> Answer {
-        self.request("GET", path, "")
-    }
-
-    pub fn post(&mut self, path: &str, body: serde_json::Value) -> Answer {
-        self.request("POST", path, &body.to_string())
-    }
-
-    pub fn try_request(&mut self, method: &str, path: &str, body: &str) -> std::io::Result<Answer> {
-        self.try_request_with(method, path, "", body.as_bytes())
-    }
-
-    /// A request with more headers, each with its line end, and a body of any bytes.
-    pub fn request_with(&mut self, method: &str, path: &str, headers: &str, body: &[u8]) -> Answer {
-        self.try_request_with(method, path, headers, body).unwrap()
-    }
-
-    pub fn try_request_with(
-        &mut self,
-        method: &str,
-        path: &str,
-        headers: &str,
-        body: &[u8],
-    ) -> std::io::Result<Answer> {
-        let authorization =
-            self.authorization.as_ref().map(|it| format!("Authorization: {it}\r\n")).unwrap_or_default();
-        let head = format!(
-            "{method} {BASE}{path} HTTP/1.1\r\nHost: {}\r\n{authorization}Accept: {}\r\n{headers}Content-Length: {}\r\n\r\n",
-            self.address,
-            self.accept,
-            body.len()
-        );
-        let mut bytes = head.into_bytes();
-        bytes.extend_from_slice(body);
-        self.send(&bytes)?;
-        self.read_answer(method)
-    }
-
-    /// Sends these bytes as they are.
-    pub fn send(&mut self, bytes: &[u8]) -> std::io::Result<()> {
-        self.stream.get_mut().write_all(bytes)
-    }
-
-    /// Tells the server that nothing more will be sent.
-    pub fn close_sending(&mut self) {
-        self.stream.get_ref().shutdown(std::net::Shutdown::Write).unwrap();
-    }
-
-    /// Reads one answer. `method` decides whether a body follows.
-    pub fn read_answer(&mut self, method: &str) -> std::io::Result<Answer> {
-        let status_line = self.line()?;
-        let status =
-            status_line.split(' ').nth(1).and_then(|it| it.parse().ok()).ok_or_else(|| malformed(&status_line))?;
-        let mut headers = Vec::new();
-        loop {
-            let line = self.line()?;
-            if line.is_empty() {
-                break;
-            }
-            let (name, value) = line.split_once(':').ok_or_else(|| malformed(&line))?;
-            headers.push((name.to_owned(), value.trim().to_owned()));
-        }
-        let mut answer = Answer { status, headers, body: Vec::new() };
-        if method != "HEAD" && status >= 200 && status != 204 && status != 304 {
-            answer.body = self.body(&answer)?;
-        }
-        Ok(answer)
-    }
-
-    fn body(&mut self, answer: &Answer) -> std::io::Result<Vec<u8>> {
-        let mut body = Vec::new();
-        if answer.header("transfer-encoding").is_some_and(|it| it.eq_ignore_ascii_case("chunked")) {
-            loop {
-                let size = self.line()?;
-                let size = usize::from_str_radix(&size, 16).map_err(|_| malformed(&size))?;
-                let mut chunk = vec![0; size + 2];
-                self.stream.read_exact(&mut chunk)?;
-                if size == 0 {
-                    return Ok(body);
-                }
-                body.extend_from_slice(&chunk[..size]);
-            }
-        }
-        match answer.header("content-length") {
-            Some(length) => {
-                body.resize(length.parse().map_err(|_| malformed(length))?, 0);
-                self.stream.read_exact(&mut body)?;
-            }
-            None => {
-                self.stream.read_to_end(&mut body)?;
-            }
-        }
-        Ok(body)
-    }
-
-    fn line(&mut self) -> std::io::Result<String> {
-        let mut line = String::new();
-        if self.stream.read_line(&mut line)? == 0 {
-            return Err(std::io::ErrorKind::UnexpectedEof.into());
-        }
-        Ok(line.trim_end_matches(['\r', '\n']).to_owned())
-    }
-
-    /// Reads to the end of what the server sends; panics when the end does not come.
-    pub fn read_to_close(&mut self) -> Vec<u8> {
-        let mut rest = Vec::new();
-        match self.stream.read_to_end(&mut rest) {
-            Err(error) if error.kind() != std::io::ErrorKind::ConnectionReset => panic!("not closed: {error}"),
-            Ok(_) | Err(_) => rest,
-        }
-    }
-}
-
-/// Sends a ping over TLS, trusting only the certificates in this file. Returns the raw response.
-pub fn https(address: SocketAddr, certificate: &Path) -> String {
-    let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(CertificateDer::pem_file_iter(certificate).unwrap().map(Result::unwrap));
-    let config = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
-        .with_safe_default_protocol_versions()
-        .unwrap()
-        .with_root_certificates(roots)
-        .with_no_client_auth();
-    let mut connection = ClientConnection::new(Arc::new(config), ServerName::try_from("localhost").unwrap()).unwrap();
-    let mut socket = TcpStream::connect(address).unwrap();
-    socket.set_read_timeout(Some(PATIENCE)).unwrap();
-    let mut stream = Stream::new(&mut connection, &mut socket);
-    stream.write_all(b"GET /db/api/v1/ping HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n").unwrap();
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).unwrap();
-    answer
-}
-
-/// A request whose head and half of whose body have been sent.
-pub struct Late {
-    client: Client,
-    rest: Vec<u8>,
-}
-
-impl Late {
-    /// Returns once the server has checked the API key and waits for the rest of the body.
-    pub fn begin(server: &Server, key: &str, path: &str, body: &serde_json::Value) -> Self {
-        let mut client = Client::connect(server.public);
-        let body = body.to_string();
-        let (half, rest) = body.as_bytes().split_at(body.len() / 2);
-        let head = format!(
-            "POST {BASE}{path} HTTP/1.1\r\nHost: x\r\nAuthorization: {key}\r\nExpect: 100-continue\r\n\
-             Content-Length: {}\r\n\r\n",
-            body.len()
-        );
-        client.send(head.as_bytes()).unwrap();
-        // The server sends "100 Continue" when the handler reads the body, which is after it has checked the API key.
-        assert_eq!(client.read_answer("POST").unwrap().status, 100);
-        client.send(half).unwrap();
-        Self { client, rest: rest.to_vec() }
-    }
-
-    pub fn finish(mut self) -> Answer {
-        self.client.send(&self.rest).unwrap();
-        self.client.read_answer("POST").unwrap()
-    }
-}
-
-fn malformed(what: &str) -> std::io::Error {
-    std::io::Error::new(std::io::ErrorKind::InvalidData, format!("malformed answer: {what:?}"))
-}
-
-/// Percent-encodes a query value.
-pub fn encode(text: &str) -> String {
-    text.bytes()
-        .map(|byte| match byte {
-            b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'-' | b'_' | b'.' | b'~' => (byte as char).to_string(),
-            _ => format!("%{byte:02X}"),
-        })
-        .collect()
 }

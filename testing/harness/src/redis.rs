@@ -1,4 +1,4 @@
-//! A Redis client that sends anything, and reads replies as lines of text.
+//! The [Redis client](insidb_testkit::redis) on a blocking socket. It sends anything, and reads replies as lines of text.
 
 use std::{
     io::{Read, Write},
@@ -7,17 +7,14 @@ use std::{
     thread,
 };
 
-use resp::{
-    answer::{Answer, Parser},
-    request,
-};
+use insidb_testkit::redis::{self, Replies};
 
 use crate::{PATIENCE, Server, wait_for};
 
 /// One connection.
 pub struct Redis<S = TcpStream> {
     pub stream: S,
-    parser: Parser,
+    replies: Replies,
     received: Vec<u8>,
 }
 
@@ -44,24 +41,18 @@ impl Redis {
 
 impl<S: Read + Write> Redis<S> {
     pub fn over(stream: S) -> Self {
-        Self { stream, parser: Parser::default(), received: Vec::new() }
+        Self { stream, replies: Replies::default(), received: Vec::new() }
     }
 
     pub fn ask(&mut self, args: &[&str]) -> String {
-        let mut bytes = Vec::new();
-        request::write(&mut bytes, args);
-        self.send(&bytes);
+        self.send(&redis::command(args));
         self.read().unwrap()
     }
 
     /// Sends commands together, and returns their replies. Spaces separate a command's words, except in one word that
     /// may stand in double quotes.
     pub fn pipeline(&mut self, commands: &[impl AsRef<str>]) -> Vec<String> {
-        let mut bytes = Vec::new();
-        for command in commands {
-            request::write(&mut bytes, &words(command.as_ref()));
-        }
-        self.send(&bytes);
+        self.send(&redis::pipeline(commands));
         commands.iter().map(|_| self.read().unwrap()).collect()
     }
 
@@ -80,12 +71,8 @@ impl<S: Read + Write> Redis<S> {
     /// The next reply as text: an error with its minus, null as `nil`. None when the connection was closed.
     pub fn read(&mut self) -> Option<String> {
         loop {
-            let mut received = &self.received[..];
-            let answer = self.parser.next(&mut received).unwrap().map(|answer| text(&answer));
-            let parsed = self.received.len() - received.len();
-            self.received.drain(..parsed);
-            if answer.is_some() {
-                return answer;
+            if let Some(reply) = self.replies.take(&mut self.received).unwrap() {
+                return Some(reply.to_string());
             }
             let mut bytes = [0; 64 * 1024];
             match self.stream.read(&mut bytes).unwrap() {
@@ -93,22 +80,6 @@ impl<S: Read + Write> Redis<S> {
                 count => self.received.extend_from_slice(&bytes[..count]),
             }
         }
-    }
-}
-
-fn words(command: &str) -> Vec<&str> {
-    let Some((before, rest)) = command.split_once(" \"") else { return command.split(' ').collect() };
-    let (quoted, after) = rest.split_once('"').unwrap();
-    before.split(' ').chain([quoted]).chain(after.split(' ').skip(1)).collect()
-}
-
-fn text(answer: &Answer<'_>) -> String {
-    match answer {
-        Answer::Error(error) => format!("-{}", String::from_utf8_lossy(error)),
-        Answer::Null => "nil".to_owned(),
-        Answer::Integer(integer) => integer.to_string(),
-        Answer::Bytes(bytes) => String::from_utf8_lossy(bytes).into_owned(),
-        Answer::Aggregate(answers) => format!("[{}]", answers.iter().map(text).collect::<Vec<_>>().join(" ")),
     }
 }
 

@@ -2,9 +2,10 @@
 
 use std::io::{self, BufRead, BufReader, Cursor, Read};
 
+use insidb_testkit::http::{self, Responses};
 use serde_json::Value;
 
-use crate::{Answer, BASE, Client};
+use crate::{Answer, Client};
 
 /// One event.
 #[derive(Clone, Debug)]
@@ -16,7 +17,7 @@ pub struct Event {
 impl Event {
     /// The value of a line, such as `id` or `event`.
     pub fn field(&self, name: &str) -> Option<&str> {
-        self.text.lines().find_map(|line| Some(line.strip_prefix(name)?.strip_prefix(':')?.trim_start()))
+        http::field(&self.text, name)
     }
 
     pub fn name(&self) -> &str {
@@ -81,14 +82,10 @@ impl Client {
 
     /// As [`Client::watch_with`], but returns a refusal.
     pub fn try_watch(mut self, path: &str, headers: &str) -> Result<(Answer, Watcher), Answer> {
-        let (key, accept) = (self.authorization.as_deref().unwrap_or_default(), self.accept);
-        let head = format!(
-            "GET {BASE}{path} HTTP/1.1\r\nHost: x\r\nAuthorization: {key}\r\nAccept: {accept}\r\n{headers}\r\n"
-        );
-        self.send(head.as_bytes()).unwrap();
+        self.send_request("GET", path, headers, &[]).unwrap();
         let mut answer = self.read_answer("HEAD").unwrap();
         if answer.status != 200 {
-            answer.body = self.body(&answer).unwrap();
+            answer.body = self.read(|responses| responses.body(&answer)).unwrap();
             return Err(answer);
         }
         assert_eq!(answer.header("transfer-encoding"), Some("chunked"));
@@ -105,10 +102,7 @@ struct Chunks {
 impl Read for Chunks {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         if self.chunk.fill_buf()?.is_empty() {
-            let mut chunk = vec![0; usize::from_str_radix(&self.client.line()?, 16).unwrap()];
-            self.client.stream.read_exact(&mut chunk)?;
-            assert_eq!(self.client.line()?, "");
-            self.chunk = Cursor::new(chunk);
+            self.chunk = Cursor::new(self.client.read(Responses::chunk)?);
         }
         self.chunk.read(buffer)
     }

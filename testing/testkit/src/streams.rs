@@ -163,7 +163,7 @@ impl<'a, C: Cluster> Clients<'a, C> {
             self.spare_leases().await;
             // An attempt with an unknown outcome may leave an alias behind, and their number is limited.
             let granted = self.post(owner, path::ALIAS_GRANT, &json!({"read": [PREFIX]})).await;
-            let granted = granted.map(|response| response.json()).unwrap_or_default();
+            let granted = granted.as_ref().map(wire::json).unwrap_or_default();
             if let Some(key) = granted["alias"].as_str() {
                 let alias = push(&mut self.transcript.borrow_mut().revoked_ns, None);
                 let caller = Caller { key, alias: Some(alias) };
@@ -222,7 +222,7 @@ impl<'a, C: Cluster> Clients<'a, C> {
     async fn insist(&self, key: &str, path: &str, body: Value) -> Value {
         loop {
             match self.post(key, path, &body).await {
-                Some(response) if [200, 404].contains(&response.status) => return response.json(),
+                Some(response) if [200, 404].contains(&response.status) => return wire::json(&response),
                 last if self.is_late() => {
                     self.violation(format!("{path} is answered {:?} after the last fault", last.map(|it| it.status)));
                     return Value::Null;

@@ -187,11 +187,10 @@ async fn the_write_after_an_unknown_outcome_goes_to_the_next_node() {
 #[tokio::test]
 async fn a_node_without_a_leader_is_passed_over_without_the_pause_that_it_asks_for() {
     for code in ["no_leader", "no_quorum"] {
-        let cut_off = Server::start([Reply::problem(503, code).with("retry-after", 5)]);
+        // A client that heeded so long a pause would give up.
+        let cut_off = Server::start([Reply::problem(503, code).with("retry-after", 3_600)]);
         let healthy = Server::start([Reply::json(200, "{}")]);
-        let start = Instant::now();
         client(&[cut_off.url(), healthy.url()]).values().set("k", "v").await.unwrap();
-        assert!(start.elapsed() < Duration::from_secs(5), "{code}: {:?}", start.elapsed());
         assert_eq!((cut_off.requests().len(), healthy.requests().len()), (1, 1), "{code}");
     }
 }

@@ -1,4 +1,5 @@
-//! Tests of three members over links that are distant, slow, or silently dead.
+//! Tests of three members over links that are distant, slow, or silently dead. Those that measure time run on a
+//! virtual clock.
 
 use std::time::Duration;
 
@@ -19,7 +20,7 @@ async fn await_applied(cluster: &Cluster, id: u64, index: u64) {
     eventually("the member to have applied it", || async { cluster.member(id).status().applied_index >= index }).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_leader_keeps_its_lease_over_a_long_way() {
     const ONE_WAY: Duration = Duration::from_millis(60);
     let cluster = Cluster::start(3).await;
@@ -61,7 +62,7 @@ async fn a_large_entry_arrives_over_a_slow_way() {
     assert!(sent < 25_000_000, "10 MB for two followers became {sent} bytes");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_connection_that_died_without_a_word_is_replaced() {
     let cluster = Cluster::start(3).await;
     let leader = cluster.leader().await;
@@ -75,7 +76,7 @@ async fn a_connection_that_died_without_a_word_is_replaced() {
     assert!(silent < Duration::from_millis(2_500), "the followers had nothing for {silent:?}");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_connection_that_dies_while_it_is_opened_is_replaced() {
     let cluster = Cluster::start(3).await;
     let leader = cluster.leader().await;
@@ -144,7 +145,7 @@ async fn lateness_of_a_read(cluster: &Cluster) -> Option<Duration> {
     Some(read.await.unwrap().saturating_duration_since(known))
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_read_goes_to_the_next_leader_as_soon_as_it_is_known() {
     let cluster = Cluster::start(3).await;
     for _ in 0..10 {
@@ -154,5 +155,5 @@ async fn a_read_goes_to_the_next_leader_as_soon_as_it_is_known() {
         }
         cluster.hub.heal();
     }
-    panic!("the machine was too slow for this test, ten times");
+    panic!("the old leader was replaced too early, ten times");
 }

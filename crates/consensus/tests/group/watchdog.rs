@@ -9,6 +9,7 @@ use std::{
 };
 
 use consensus::{Group, log::LocalLog as _, types::MemberId};
+use insidb_testkit::time_bounds;
 use state::{
     ids::ScopeId,
     kv::Key,
@@ -55,7 +56,7 @@ fn number(value: Option<Vec<u8>>) -> i64 {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_whose_disk_stalls_is_followed_by_another_and_nothing_is_lost() {
+async fn a_leader_whose_disk_stalls_loses_nothing_and_is_replaced_in_time() {
     let durable = Durable::start(3, 1 << 20).await;
     let old = durable.leader().await;
     let other = durable.others(old)[0];
@@ -72,8 +73,7 @@ async fn a_leader_whose_disk_stalls_is_followed_by_another_and_nothing_is_lost()
         durable.group(other).status().leader.is_some_and(|leader| leader != MemberId::from(old))
     })
     .await;
-    let led_for = stalled_at.elapsed();
-    assert!(led_for < Duration::from_secs(2), "the old leader stayed for {led_for:?}");
+    time_bounds::check("the change of leader", stalled_at.elapsed(), Duration::from_secs(2));
 
     // Writes continue under the new leader, so a read from the old leader's own state would be stale.
     durable.group(other).submit(set("k", "new"), soon()).await.unwrap();
@@ -85,7 +85,7 @@ async fn a_leader_whose_disk_stalls_is_followed_by_another_and_nothing_is_lost()
     session.release_syncs();
     end.store(true, Ordering::Relaxed);
     let seen = writer.await.unwrap();
-    assert!(seen.longest_silence < Duration::from_secs(2), "no write for {:?}", seen.longest_silence);
+    time_bounds::check("a write", seen.longest_silence, Duration::from_secs(2));
     durable.await_equal_states().await;
     let sum = number(get(durable.group(other), "n").await);
     assert!((seen.acknowledged..=seen.acknowledged + seen.unknown).contains(&sum), "{sum} of {}", seen.acknowledged);

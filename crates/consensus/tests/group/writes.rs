@@ -76,7 +76,7 @@ async fn bumps_from_all_members_are_each_applied_once() {
     cluster.await_equal_states().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn the_leaders_death_costs_no_acknowledged_write_and_less_than_a_second() {
     let mut cluster = Cluster::start(3).await;
     let leader = cluster.leader().await;

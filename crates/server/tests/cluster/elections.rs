@@ -9,14 +9,12 @@ use std::{
     time::{Duration, Instant},
 };
 
-use crate::harness::{cluster::Cluster, history::Traffic, wait_for};
+use crate::harness::{cluster::Cluster, history::Traffic, pauses::undisturbed_by, wait_for};
 
 /// How long the machine is kept busy.
 const BUSY: Duration = Duration::from_secs(10);
 /// A processor that stands still this long, as when a host pauses its virtual machine, can end a leader's lease by itself.
 const PAUSE_MIN: Duration = Duration::from_millis(250);
-/// How often the test begins again after such a pause.
-const ROUNDS_MAX: usize = 5;
 
 /// The highest term of each group that any node is in.
 fn terms(cluster: &Cluster) -> [u64; 2] {
@@ -27,10 +25,10 @@ fn terms(cluster: &Cluster) -> [u64; 2] {
     })
 }
 
-/// Keeps every core busy until it ends.
+/// Keeps every core busy until it is dropped.
 struct Load {
     stop: Arc<AtomicBool>,
-    threads: Vec<thread::JoinHandle<Duration>>,
+    threads: Vec<thread::JoinHandle<()>>,
 }
 
 impl Load {
@@ -39,38 +37,32 @@ impl Load {
         let cores = thread::available_parallelism().unwrap().get();
         let spin = |stop: Arc<AtomicBool>| {
             move || {
-                let (mut last, mut longest) = (Instant::now(), Duration::ZERO);
                 while !stop.load(Ordering::Relaxed) {
-                    let now = Instant::now();
-                    (last, longest) = (now, longest.max(now - last));
+                    std::hint::black_box(());
                 }
-                longest.max(last.elapsed())
             }
         };
         let threads = (0..cores).map(|_| thread::spawn(spin(stop.clone()))).collect();
         Self { stop, threads }
     }
+}
 
-    /// Returns the longest time for which a busy thread did not run.
-    fn end(self) -> Duration {
+impl Drop for Load {
+    fn drop(&mut self) {
         self.stop.store(true, Ordering::Relaxed);
-        self.threads.into_iter().map(|thread| thread.join().unwrap()).max().unwrap()
+        self.threads.drain(..).for_each(|thread| thread.join().unwrap());
     }
 }
 
 /// Runs `work` on a busy machine. An election fails the test, unless the machine was seen to pause: then it all runs again.
 fn assert_no_election(cluster: &Cluster, traffic: &Traffic, mut work: impl FnMut()) {
-    for _ in 0..ROUNDS_MAX {
+    undisturbed_by(PAUSE_MIN, || {
         traffic.await_more(200);
-        let (load, before) = (Load::start(), terms(cluster));
+        let (_load, before) = (Load::start(), terms(cluster));
         work();
-        let (after, pause) = (terms(cluster), load.end());
-        if after == before {
-            return;
-        }
-        assert!(pause >= PAUSE_MIN, "the terms went from {before:?} to {after:?}, and the longest pause was {pause:?}");
-    }
-    panic!("each round had a pause of the machine and an election");
+        let after = terms(cluster);
+        if after == before { Ok(()) } else { Err(format!("the terms went from {before:?} to {after:?}")) }
+    });
 }
 
 #[test]

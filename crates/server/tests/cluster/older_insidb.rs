@@ -41,7 +41,7 @@ fn fill(cluster: &Cluster, key: &str, keys: std::ops::Range<usize>, value: &str)
 
 /// In the older InsiDB, no write succeeded for 1.2 to 2.1 s.
 #[test]
-fn a_killed_leader_leaves_no_second_without_a_write() {
+fn both_stores_take_writes_after_a_killed_leader_in_time() {
     const SILENCE_MAX: Duration = Duration::from_secs(1);
     let mut cluster = Cluster::start(3);
     let (key, _) = cluster.create_key(0, "tenant");
@@ -57,8 +57,7 @@ fn a_killed_leader_leaves_no_second_without_a_write() {
                 let answer = cluster.connect(number, &key)?.try_request("POST", path(store), &body).ok()?;
                 (answer.status == 200).then_some(())
             });
-            let silence = killed_at.elapsed();
-            assert!(silence <= SILENCE_MAX, "round {round}: no write to {store:?} for {silence:?}");
+            crate::harness::time_bounds::check(&format!("a write to {store:?}"), killed_at.elapsed(), SILENCE_MAX);
         }
         cluster.restart(leader);
         cluster.await_whole();

@@ -80,7 +80,7 @@ fn connections_that_say_nothing_keep_no_node_out() {
 
 #[test]
 fn a_cluster_needs_no_names_to_replace_its_leader_nor_to_take_a_restarted_node_back() {
-    let mut cluster = Cluster::start_named(3);
+    let mut cluster = Cluster::plan(3).named().start();
     let (key, _) = cluster.create_key(0, "tenant");
     cluster.names.as_ref().unwrap().resolve(0, Duration::ZERO);
     let leader = cluster.leader();
@@ -96,7 +96,7 @@ fn a_cluster_needs_no_names_to_replace_its_leader_nor_to_take_a_restarted_node_b
 
 #[test]
 fn nodes_that_restart_one_after_another_are_back_however_slow_names_are() {
-    let mut cluster = Cluster::start_named(3);
+    let mut cluster = Cluster::plan(3).named().start();
     cluster.names.as_ref().unwrap().resolve(3, Duration::from_millis(1_800));
     for number in 0..3 {
         cluster.stop(number);

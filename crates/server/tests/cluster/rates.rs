@@ -8,7 +8,12 @@ use std::{
 
 use serde_json::json;
 
-use crate::harness::{Client, cluster::Cluster, wait_for};
+use crate::harness::{
+    Client,
+    cluster::Cluster,
+    pauses::{Round, undisturbed, undisturbed_by},
+    wait_for,
+};
 
 const NODES: usize = 3;
 
@@ -83,11 +88,14 @@ fn assert_at_most(what: &str, granted: &[Instant], per_second: u64) {
     }
 }
 
-/// At least 0.9 of the limit in the time from `from` to `to`.
-fn assert_at_least(what: &str, granted: &[Instant], per_second: u64, from: Instant, to: Instant) {
+/// A pause of this length takes a tenth of the shortest time in which requests are counted.
+const PAUSE_MIN: Duration = Duration::from_millis(200);
+
+/// Requires at least 0.9 of the limit in the time from `from` to `to`.
+fn at_least(what: &str, granted: &[Instant], per_second: u64, from: Instant, to: Instant) -> Round {
     let count = granted.iter().filter(|at| (from..to).contains(*at)).count() as f64;
     let expected = 0.9 * per_second as f64 * (to - from).as_secs_f64();
-    assert!(count >= expected.floor(), "{what}: {count} granted, where {expected} were due");
+    if count >= expected.floor() { Ok(()) } else { Err(format!("{what}: {count} granted, where {expected} were due")) }
 }
 
 fn s(seconds: u64) -> Duration {
@@ -96,6 +104,10 @@ fn s(seconds: u64) -> Duration {
 
 #[test]
 fn the_limit_is_the_clusters_wherever_its_clients_are() {
+    undisturbed_by(PAUSE_MIN, clients_at_all_nodes);
+}
+
+fn clients_at_all_nodes() -> Round {
     const LIMIT: u64 = 50;
     let cluster = Cluster::start(NODES);
     let tenants: Vec<Tenant> =
@@ -115,27 +127,26 @@ fn the_limit_is_the_clusters_wherever_its_clients_are() {
     let low = LIMIT / 5;
     limit(&cluster, 2, &lowered.uuid, low);
     let lowered_at = Instant::now();
-    let granted = asking.join().unwrap();
+    let (granted, alone) = (asking.join().unwrap(), alone.join().unwrap());
+    let (everywhere, stays) = (everywhere.join().unwrap(), moving.join().unwrap());
     let until = granted.iter().position(|at| *at > lowered_at).unwrap_or(granted.len());
     assert_at_most("before it is lowered", &granted[..until], LIMIT);
     assert_at_most("after it was lowered", &granted[until..], low);
     let end = began + s(11);
-    assert_at_least("after it was lowered", &granted, low, lowered_at + s(2), end);
+    at_least("after it was lowered", &granted, low, lowered_at + s(2), end)?;
 
-    let granted = alone.join().unwrap();
-    assert_at_most("one client on one node", &granted, LIMIT);
-    assert_at_least("one client on one node", &granted, LIMIT, began + s(2), end);
+    assert_at_most("one client on one node", &alone, LIMIT);
+    at_least("one client on one node", &alone, LIMIT, began + s(2), end)?;
 
-    let granted = everywhere.join().unwrap();
-    assert_at_most("clients on all nodes", &granted, LIMIT);
-    assert_at_least("clients on all nodes", &granted, LIMIT, began + s(2), end);
+    assert_at_most("clients on all nodes", &everywhere, LIMIT);
+    at_least("clients on all nodes", &everywhere, LIMIT, began + s(2), end)?;
 
-    let stays = moving.join().unwrap();
     for (node, (since, granted)) in stays.iter().enumerate() {
-        assert_at_least(&format!("a client that has moved to {node}"), granted, LIMIT, *since + s(2), *since + s(4));
+        at_least(&format!("a client that has moved to {node}"), granted, LIMIT, *since + s(2), *since + s(4))?;
     }
     let granted: Vec<Instant> = stays.into_iter().flat_map(|(_, granted)| granted).collect();
     assert_at_most("a client that moves", &granted, LIMIT);
+    Ok(())
 }
 
 #[test]
@@ -163,21 +174,23 @@ fn a_refusal_names_the_limit_and_a_burst_through_one_node_is_all_of_it() {
 #[test]
 fn a_client_below_its_limit_is_not_refused_at_another_node() {
     let cluster = Cluster::start(NODES);
-    // Requests wait briefly for an exchange of rate shares. On a stalled machine that can take too long, so retry with
-    // a new tenant. If requests did not wait at all, every tenant would be refused.
-    let mut names = (0..).map(|number| format!("tenant {number}"));
-    wait_for("a tenant that is never refused", || {
-        let tenant = tenant(&cluster, &names.next()?, 100);
+    // Requests wait briefly for an exchange of rate shares, which a pause of the machine can delay.
+    undisturbed(|| {
+        let tenant = tenant(&cluster, "tenant", 100);
         let burst = |node, requests| {
             let mut client = cluster.client(node, &tenant.key);
             (0..requests).all(|_| client.get("/vs?key=k").status == 404)
         };
-        (burst(0, 25) && burst(1, 12) && burst(2, 12)).then_some(())
+        (burst(0, 25) && burst(1, 12) && burst(2, 12)).then_some(()).ok_or("a request was refused".to_owned())
     });
 }
 
 #[test]
 fn shares_outlive_the_leader_and_what_a_dead_node_had_comes_back() {
+    undisturbed_by(PAUSE_MIN, clients_through_a_failover);
+}
+
+fn clients_through_a_failover() -> Round {
     const LIMIT: u64 = 40;
     let mut cluster = Cluster::start(NODES);
     let tenant = tenant(&cluster, "tenant", LIMIT);
@@ -193,6 +206,8 @@ fn shares_outlive_the_leader_and_what_a_dead_node_had_comes_back() {
     // the election.
     let (from, to) = (killed_at + s(1), killed_at + s(3));
     let count = granted.iter().filter(|at| (from..to).contains(*at)).count() as u64;
-    assert!(count >= LIMIT, "{count} in 2 s with a leader's share missing");
-    assert_at_least("without the dead node", &granted, LIMIT, killed_at + s(6), began + s(11));
+    if count < LIMIT {
+        return Err(format!("{count} in 2 s with a leader's share missing"));
+    }
+    at_least("without the dead node", &granted, LIMIT, killed_at + s(6), began + s(11))
 }

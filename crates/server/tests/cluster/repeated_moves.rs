@@ -5,7 +5,6 @@ use std::{
     process::Command,
 };
 
-use serde_json::Value;
 use tempfile::tempdir;
 
 use crate::{
@@ -35,29 +34,41 @@ fn assert_refused(pair: &mut Pair, reason: &str) {
 }
 
 #[test]
-fn the_connection_limit_arrives_once_however_the_move_ends() {
+fn the_connection_limit_and_the_patience_arrive_once_however_the_move_ends() {
     let mut pair = Pair::start(1);
-    let limit = |pair: &Pair, key| pair.client(TARGET, key).get("/limits").json()["max_limits"]["connections"].take();
+    let limits = |pair: &Pair, key: &str| {
+        let limits = pair.client(TARGET, key).get("/limits").json();
+        ["connections", "patience_ms"].map(|name| limits["max_limits"][name].as_u64().unwrap_or(0))
+    };
+    let set = |pair: &mut Pair, profile, id: &str, [connections, ms]: [u64; 2]| {
+        let (connections, patience) = (format!("--connections={connections}"), format!("--patience={ms}ms"));
+        insic(pair, profile, &["limits", "set", id, &connections, &patience]);
+    };
     let ends = [("handover", &[][..]), ("handover", &["--abort"]), ("finish", &[])];
     let keys = [0, 1, 2].map(|number| pair.clusters[SOURCE].create_key(0, &format!("shop{number}")));
     for ((step, options), (key, id)) in ends.into_iter().zip(&keys) {
-        insic(&mut pair, "source", &["limits", "set", id, "--connections", "5"]);
+        set(&mut pair, "source", id, [5, 6]);
         pair.carry(id, &[], Some((&[step], Fault::KillCommand)));
         pair.carry(id, options, None);
-        assert_eq!(limit(&pair, key), 5, "{step} {options:?}");
-        for (set, expected) in [("500", Value::from(500)), ("0", Value::Null)] {
-            insic(&mut pair, "target", &["limits", "set", id, "--connections", set]);
+        assert_eq!(limits(&pair, key), [5, 6], "{step} {options:?}");
+        for own in [[500, 600], [0, 600], [500, 0]] {
+            set(&mut pair, "target", id, own);
             let printed = pair.succeed(id, &["--to-redis-url", &redis_url(&pair, TARGET)]);
-            assert_eq!((limit(&pair, key), printed.contains("--connections 5")), (expected, set == "0"), "{printed}");
+            let hints = ["--connections 5", "--patience 6ms"].map(|hint| printed.contains(hint));
+            assert_eq!((limits(&pair, key), hints), (own, own.map(|limit| limit == 0)), "{printed}");
         }
     }
     // The target serves, and is changed, before the source knows of the takeover.
     let (key, id) = pair.clusters[SOURCE].create_key(0, "early");
-    insic(&mut pair, "source", &["limits", "set", &id, "--connections", "5"]);
+    set(&mut pair, "source", &id, [5, 6]);
     pair.carry(&id, &[], Some((&["handover"], Fault::KillCommand)));
-    insic(&mut pair, "target", &["limits", "set", &id, "--connections", "7"]);
+    set(&mut pair, "target", &id, [7, 0]);
     pair.succeed(&id, &[]);
-    assert_eq!(pair.client(TARGET, &key).get("/limits").json()["max_limits"]["connections"], 7);
+    assert_eq!(limits(&pair, &key), [7, 6]);
+
+    let home = tempdir().unwrap();
+    pair.replace_target(restored(&back_up(&pair, TARGET, home.path().join("backup"))));
+    assert_eq!(limits(&pair, &key), [7, 6]);
 }
 
 #[test]
@@ -90,7 +101,7 @@ fn restored(backup: &Path) -> Cluster {
     let mut restore = Command::new(insid());
     restore.arg("restore").arg(backup).arg("--data-dir").arg(dir.path().join("node0"));
     assert!(restore.output().unwrap().status.success());
-    Cluster::open(dir, 1, SECRET)
+    Cluster::plan(1).stored(dir, SECRET).start()
 }
 
 #[test]

@@ -204,7 +204,7 @@ struct Upgrade {
 
 impl Upgrade {
     fn start() -> Self {
-        let cluster = Cluster::start_by(3, &Earlier.program());
+        let cluster = Cluster::plan(3).earlier(&Earlier.program()).start();
         let (key, _) = cluster.create_key(0, "tenant");
         let traffic = Traffic::start(&cluster, &key);
         traffic.await_writes(100);
@@ -231,7 +231,9 @@ impl Upgrade {
         assert_eq!(reported, if is_older { outdated.len() } else { 0 });
         let expiring = cluster.root(0).post("/vs", json!({"key": "session", "value": "v", "ttl_ms": 600_000}));
         let grant = cluster.client(0, key).post("/alias/grant", json!({"read": [""]}));
-        for (answer, needed_level) in [(expiring, 2), (grant, 5)] {
+        let patient = json!({"api_key": key, "limits": {"patience_ms": 5_000}}).to_string();
+        let patient = cluster.admin(0, "POST", "/admin/limits/set", &patient);
+        for (answer, needed_level) in [(expiring, 2), (grant, 5), (patient, 8)] {
             let text = answer.text();
             if outdated.is_empty() || self.level >= needed_level {
                 assert_eq!(answer.status, 200, "{text}");

@@ -11,7 +11,7 @@ use crate::harness::{
 
 #[test]
 fn the_founder_founds_only_when_no_node_has_data() {
-    let mut cluster = Cluster::with_founder(3);
+    let mut cluster = Cluster::plan(3).founder().configure();
     (0..3).for_each(|node| cluster.spawn(node));
     cluster.await_whole();
     assert_eq!(cluster.root(0).post("/vs", json!({"key": "k", "value": "v"})).status, 200);
@@ -33,7 +33,7 @@ fn the_instance_secret_changes_node_by_node_under_traffic() {
     std::fs::write(previous.path(), SECRET).unwrap();
     let mut cluster = Cluster::start(3);
     let (key, _) = cluster.create_key(0, "tenant");
-    let [old_root, new_root] = [SECRET, "new"].map(|secret| root_key(&cluster.config(0), secret));
+    let [old_root, new_root] = [SECRET, "new"].map(|secret| root_key(&cluster.program, &cluster.config(0), secret));
     let traffic = Traffic::start(&cluster, &key);
     cluster.root_key.clone_from(&new_root);
     for (settings, old_status) in

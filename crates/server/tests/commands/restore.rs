@@ -81,7 +81,7 @@ fn a_restore_fits_the_first_node_of_init_in_either_order() {
     assert!(config.contains(&format!("\ncluster_id = {}\n", identity["cluster_id"])), "{config}");
     let nodes = tempdir().unwrap();
     fs::rename(second.join("node1/data"), nodes.path().join("node0")).unwrap();
-    let mut cluster = Cluster::stored(nodes, 2, "a secret");
+    let mut cluster = Cluster::plan(2).stored(nodes, "a secret").configure();
     cluster.add_settings(&format!("cluster_id = {}", identity["cluster_id"]));
     for node in 0..2 {
         cluster.configure(node);

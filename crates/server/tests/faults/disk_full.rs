@@ -12,7 +12,7 @@ use std::{
 use serde_json::json;
 
 use crate::{
-    harness::{PATIENCE, Server, books::Landmarks, cluster::Cluster, history::Traffic, wait_for},
+    harness::{PATIENCE, Server, books::Landmarks, cluster::Cluster, history::Traffic, time_bounds, wait_for},
     small_disk::SmallDisk,
 };
 
@@ -167,7 +167,7 @@ fn assert_a_client_reads_on(cluster: &Cluster, key: &str, full: usize, led: bool
 /// With two of three disks full, writes fail and all data stays readable. The leader keeps leading even if its own disk
 /// is full, since no other node could commit either.
 #[test]
-fn full_disks_on_two_of_three_leave_the_reads_and_the_cache() {
+fn full_disks_on_two_of_three_leave_the_reads_and_the_cache_and_refuse_writes_in_time() {
     for leads in [true, false] {
         let dir = tempfile::tempdir().unwrap();
         let mut cluster = Cluster::start(3);
@@ -242,7 +242,7 @@ fn assert_refused_at_once(cluster: &Cluster, key: &str) {
         let answer = client.post("/vs", set.clone());
         let code = answer.json()["code"].clone();
         assert!(answer.status == 503 && code == "disk_full", "{}", answer.text());
-        assert!(begin.elapsed() < Duration::from_secs(1), "refused after {:?}", begin.elapsed());
+        time_bounds::check("a refusal", begin.elapsed(), Duration::from_secs(1));
     }
     refuse_removal(cluster, 0);
 }

@@ -7,7 +7,7 @@ use std::{
 
 use serde_json::json;
 
-use crate::harness::{Answer, BASE, Client, Late, Server, https, self_signed, wait_for};
+use crate::harness::{Answer, BASE, Client, Late, Server, https, self_signed, time_bounds, wait_for};
 
 /// Waits until a request of this client is refused as overloaded.
 fn wait_for_overload(client: &mut Client, request: impl Fn(&mut Client) -> Answer) {
@@ -187,7 +187,7 @@ fn answers_that_nobody_takes_are_bounded_and_no_key_has_them_all() {
 /// Each response takes milliseconds to write, each connection pipelines many, and there are few threads. Writing them
 /// without yielding used to block all other clients for over five seconds.
 #[test]
-fn long_answers_that_nobody_takes_keep_nobody_waiting() {
+fn beside_long_answers_that_nobody_takes_others_are_served_in_time() {
     let dir = tempfile::tempdir().unwrap();
     let server = Server::start(dir.path());
     let (greedy, other) = (server.create_key("greedy"), server.create_key("other"));
@@ -209,8 +209,7 @@ fn long_answers_that_nobody_takes_keep_nobody_waiting() {
     for _ in 0..20 {
         assert_eq!(client.get("/vs?key=k").status, 200);
     }
-    let took = began.elapsed();
-    assert!(took < Duration::from_secs(2), "{took:?}");
+    time_bounds::check("twenty gets", began.elapsed(), Duration::from_secs(2));
 }
 
 #[test]

@@ -7,7 +7,6 @@ use std::{
         Barrier,
         atomic::{AtomicUsize, Ordering},
     },
-    time::{Duration, Instant},
 };
 
 use serde_json::json;
@@ -149,7 +148,8 @@ fn usage_is_exact_under_concurrent_writes() {
     }
 }
 
-/// With a FIFO queue, a small write would wait for all the large writes ahead of it.
+/// With a FIFO queue, a small write would wait for all the large writes ahead of it. A write's wait is counted in the
+/// large writes that end meanwhile.
 #[test]
 fn one_tenants_large_values_do_not_hold_up_anothers_small_ones() {
     const LARGE_CLIENTS: usize = 32;
@@ -158,16 +158,16 @@ fn one_tenants_large_values_do_not_hold_up_anothers_small_ones() {
     let server = Server::start(dir.path());
     let (large_key, small_key) = (server.create_key("large"), server.create_key("small"));
     let value = "x".repeat(1_000_000);
-    let busy = AtomicUsize::new(LARGE_CLIENTS);
+    let (busy, large_writes) = (AtomicUsize::new(LARGE_CLIENTS), AtomicUsize::new(0));
     let set = |client: &mut Client, name: &str, value: &str| {
-        let begin = Instant::now();
+        let before = large_writes.load(Ordering::Acquire);
         let answer = client.post("/vs", json!({"key": name, "value": value}));
         assert_eq!(answer.status, 200, "{}", answer.text());
-        begin.elapsed()
+        large_writes.fetch_add(usize::from(name != "small"), Ordering::AcqRel) - before
     };
-    let median = |mut times: Vec<Duration>| {
-        times.sort();
-        times[times.len() / 2]
+    let median = |mut waits: Vec<usize>| {
+        waits.sort();
+        waits[waits.len() / 2]
     };
     let (large, small) = std::thread::scope(|scope| {
         let large: Vec<_> = (0..LARGE_CLIENTS)
@@ -175,9 +175,9 @@ fn one_tenants_large_values_do_not_hold_up_anothers_small_ones() {
                 let (mut client, busy, value, set) = (server.client(&large_key), &busy, &value, &set);
                 scope.spawn(move || {
                     let name = format!("large{id}");
-                    let times: Vec<Duration> = (0..LARGE_WRITES).map(|_| set(&mut client, &name, value)).collect();
+                    let waits: Vec<usize> = (0..LARGE_WRITES).map(|_| set(&mut client, &name, value)).collect();
                     busy.fetch_sub(1, Ordering::AcqRel);
-                    times
+                    waits
                 })
             })
             .collect();
@@ -190,6 +190,5 @@ fn one_tenants_large_values_do_not_hold_up_anothers_small_ones() {
         (large.into_iter().flat_map(|client| client.join().unwrap()).collect::<Vec<_>>(), small)
     });
     let (large, small) = (median(large), median(small));
-    println!("a large write took {large:?}, a small one beside it {small:?}");
-    assert!(small * 3 < large, "a large write took {large:?}, a small one beside it {small:?}");
+    assert!(small * 3 < large, "a large write waited for {large} others, and a small one beside it for {small}");
 }

@@ -1,21 +1,20 @@
 //! The executor: scripts, transactions and mixed pipelines share log entries, from any node.
 //!
-//! On a busy machine any command can miss its deadline, and a node adds log entries of its own. So these tests repeat
-//! their work with a new tenant until one round is [undisturbed]. A wrong reply fails them at once.
+//! A command that misses its deadline fails these tests, unless the machine has paused: then the round is
+//! [repeated](undisturbed) with a new tenant. A wrong reply fails them at once.
 
 mod busy_keys;
 mod followers;
 mod generated;
 mod pipelines;
 
-use std::time::Instant;
-
 use serde_json::{Value, json};
 use state::applied::FEATURE_LEVEL;
 
+pub(crate) use crate::harness::pauses::{Round, undisturbed};
 use crate::{
     client::Redis,
-    harness::{PATIENCE, cluster::Cluster, wait_for},
+    harness::{cluster::Cluster, pauses, wait_for},
 };
 
 /// The Raft group of each database.
@@ -25,22 +24,15 @@ const INCREMENT: &str = r#"EVAL "local n = (redis.call('GET', 'n') or 0) + 1 red
 /// It runs until its deadline. An empty loop would reach the limit on computing time earlier.
 const ENDLESS: &str = r#"EVAL "while true do redis.call('TIME') end" 0"#;
 
-/// The result of one round of a test, or what has disturbed it.
-pub(crate) type Round<T = ()> = Result<T, String>;
-
-/// Repeats a round until nothing disturbs it.
-pub(crate) fn undisturbed<T>(mut round: impl FnMut() -> Round<T>) -> T {
-    let deadline = Instant::now() + 2 * PATIENCE;
-    loop {
-        match round() {
-            Ok(result) => return result,
-            Err(cause) if Instant::now() < deadline => println!("a round is repeated: {cause}"),
-            Err(cause) => panic!("no round was undisturbed: {cause}"),
-        }
-    }
+/// Runs a round that also measures something, such as log entries, and returns whether the measure was as expected. A node
+/// adds entries of its own at any time, and corrects its clock, so one round of several must succeed.
+#[track_caller]
+fn in_one_round(what: &str, mut round: impl FnMut() -> Round<bool>) {
+    const ROUNDS: usize = 10;
+    assert!((0..ROUNDS).any(|_| undisturbed(&mut round)), "none of {ROUNDS} rounds had {what}");
 }
 
-/// Sends a pipeline. A command that misses its deadline disturbs the round.
+/// Sends a pipeline. A command that misses its deadline is the error of the round.
 pub(crate) fn ask(redis: &mut Redis, commands: &[impl AsRef<str>]) -> Round<Vec<String>> {
     const LATE: [&str; 4] = ["try again", "start again", "outcome unknown", "MASTERDOWN"];
     let is_late = |command: &str, reply: &str| {
@@ -59,6 +51,7 @@ pub(crate) fn start() -> Cluster {
 }
 
 pub(crate) fn start_with(settings: &str) -> Cluster {
+    pauses::watch();
     let cluster = Cluster::start_with(3, settings);
     for node in 0..3 {
         let level = || cluster.root(node).get("/ping").json()["feature_level"].clone();
@@ -103,9 +96,9 @@ fn applied_index(cluster: &Cluster, database: usize) -> u64 {
     wait_for("an applied index", || cluster.status(LEADER)["nodes"].as_array()?.iter().filter_map(index).max())
 }
 
-/// Disturbs the round if the database's log has grown by more than `entries_max` since `index`.
-fn check_entries(cluster: &Cluster, database: usize, index: u64, entries_max: usize) -> Round {
+/// Whether the database's log has grown by at most `entries_max` since `index`.
+fn has_few_entries(cluster: &Cluster, database: usize, index: u64, entries_max: usize) -> bool {
     let entries = applied_index(cluster, database).saturating_sub(index);
     println!("{entries} log entries, of at most {entries_max}");
-    if entries <= entries_max as u64 { Ok(()) } else { Err(format!("{entries} log entries, not {entries_max}")) }
+    entries <= entries_max as u64
 }

@@ -15,7 +15,7 @@ use crate::{
     rights::grant,
 };
 
-/// Sends a command that may be repeated, until it meets its deadline.
+/// Sends a command, and repeats it if a pause of the machine has made it miss its deadline.
 fn insist(redis: &mut Redis, command: &str) -> String {
     undisturbed(|| ask(redis, &[command])).remove(0)
 }

@@ -10,7 +10,7 @@ use tempfile::tempdir;
 
 use crate::{
     client::Redis,
-    harness::{Server, wait_for},
+    harness::{Server, time_bounds, wait_for},
 };
 
 const RELEASE: &str =
@@ -116,7 +116,7 @@ fn a_script_can_ask_what_its_api_key_may_do() {
 }
 
 #[test]
-fn other_connections_are_served_while_scripts_run() {
+fn while_scripts_run_other_connections_are_served_in_time() {
     let dir = tempdir().unwrap();
     let server = Server::start(dir.path());
     let (busy, other) = (server.create_key("busy"), server.create_key("other"));
@@ -135,7 +135,7 @@ fn other_connections_are_served_while_scripts_run() {
         for _ in 0..100 {
             let asked_at = Instant::now();
             assert_eq!(redis.ask(&["GET", "k"]), "nil");
-            assert!(asked_at.elapsed() < Duration::from_secs(1));
+            time_bounds::check("a GET", asked_at.elapsed(), Duration::from_secs(1));
         }
     });
 }

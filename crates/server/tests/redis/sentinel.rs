@@ -77,6 +77,21 @@ impl Drop for Reference {
     }
 }
 
+/// Asks the reference and InsiDB until neither misses a node. The reference may miss one at any time, and InsiDB only after a
+/// pause of the machine. A client that exceeds the rate limit waits.
+fn settled<T>(mut ask_both: impl FnMut() -> [T; 2], text: impl Fn(&T) -> String) -> [T; 2] {
+    const SIGNS: [&str; 5] = ["down,", "disconnected", "IDONTKNOW", "NOQUORUM", "=odown"];
+    let misses_a_node = |reply: &str| SIGNS.iter().any(|sign| reply.contains(sign));
+    wait_for("replies of settled Sentinels", || {
+        undisturbed(|| {
+            let replies = ask_both();
+            let [theirs, ours] = replies.each_ref().map(&text);
+            let must_wait = misses_a_node(&theirs) || ours.contains("rate limit");
+            if misses_a_node(&ours) { Err(ours) } else { Ok((!must_wait).then_some(replies)) }
+        })
+    })
+}
+
 #[test]
 fn replies_have_the_fields_and_errors_of_redis_sentinel() {
     let (dir, mut reference) = (tempdir().unwrap(), Reference(Vec::new()));
@@ -105,15 +120,11 @@ fn replies_have_the_fields_and_errors_of_redis_sentinel() {
                 }
                 _ => word.to_owned(),
             };
-            undisturbed(|| {
-                let shapes =
-                    both.each_mut().map(|redis| Vec::from_iter(ask(redis, command).split(' ').map(shape)).join(" "));
-                let is_late = shapes
-                    .iter()
-                    .any(|it| it.contains("down,") || it.contains("disconnected") || it.contains("IDONTKNOW"));
-                assert!(is_late || shapes[0] == shapes[1], "{command}: {shapes:#?}");
-                if is_late { Err(shapes.join("\n")) } else { Ok(()) }
-            });
+            let [theirs, ours] = settled(
+                || both.each_mut().map(|redis| Vec::from_iter(ask(redis, command).split(' ').map(shape)).join(" ")),
+                String::clone,
+            );
+            assert_eq!(ours, theirs, "{command}");
         }
         assert!(both.iter_mut().all(|redis| ask(redis, "INFO").contains("redis_mode:sentinel")));
     }
@@ -163,10 +174,12 @@ fn clients_hear_of_each_master_and_are_sent_away_from_a_node_without_a_majority(
 /// A node is in touch for longer than it names a master.
 #[test]
 fn a_sentinel_says_that_it_knows_no_master_before_it_closes_connections() {
-    let cluster = Cluster::start_with(2, SETTINGS);
     undisturbed(|| {
+        let cluster = Cluster::start_with(2, SETTINGS);
         elect(&cluster, 1);
-        let mut asking = sentinel(&cluster, 0);
+        let (mut asking, master) = (sentinel(&cluster, 0), format!("[{}]", words(&cluster, 1)));
+        wait_for("the master", || (ask(&mut asking, ASK) == master).then_some(()));
+        wait_for("a quorum", || ask(&mut asking, "SENTINEL CKQUORUM jobs").starts_with("OK").then_some(()));
         cluster.signal(1, "STOP");
         wait_for("no master", || ask(&mut asking, "SENTINEL CKQUORUM jobs").starts_with("-NOQUORUM").then_some(()));
         let replies = [ASK, "SENTINEL MASTERS"].map(|command| {
@@ -175,22 +188,18 @@ fn a_sentinel_says_that_it_knows_no_master_before_it_closes_connections() {
             asking
         });
         let replies = replies.map(|mut asking| asking.read().unwrap_or_default());
-        cluster.signal(1, "CONT");
-        wait_for("both nodes", || (cluster.is_ready(0) && cluster.is_ready(1)).then_some(()));
         (replies[0].starts_with("-IDONTKNOW") && replies[1] == "[]").then_some(()).ok_or(replies.concat())
     });
 }
 
 #[test]
 fn a_master_that_stops_announces_its_successor_first() {
-    let mut cluster = Cluster::start_with(3, SETTINGS);
     undisturbed(|| {
+        let mut cluster = Cluster::start_with(3, SETTINGS);
         elect(&cluster, 0);
         let mut events = subscribed(&cluster, 0, 0);
-        // The Sentinel announces changes at intervals, so it may not have announced this master yet.
         assert_eq!(cluster.stop(0), Some(0));
         let heard = Vec::from_iter(std::iter::from_fn(|| events.read()));
-        cluster.restart(0);
         let switch = format!("+switch-master mymaster {}", words(&cluster, 0));
         heard.iter().any(|event| event.contains(&switch)).then_some(()).ok_or(format!("{heard:?}"))
     });
@@ -199,8 +208,8 @@ fn a_master_that_stops_announces_its_successor_first() {
 /// Celery's worker exits at an error reply, and redis-rb repeats no transaction of which it has read a reply.
 #[test]
 fn a_node_that_stops_finishes_an_open_transaction_and_gives_a_blocked_client_no_error() {
-    let mut cluster = Cluster::start_with(3, SETTINGS);
     undisturbed(|| {
+        let mut cluster = Cluster::start_with(3, SETTINGS);
         let [mut worker, mut writer] = [(); 2].map(|()| cluster.redis(0, &cluster.root_key, 0));
         worker.send(b"BLPOP jobs 0\r\n");
         wait_for("the blocked client", || ask(&mut writer, "INFO clients").contains("blocked_clients:1").then_some(()));
@@ -214,7 +223,6 @@ fn a_node_that_stops_finishes_an_open_transaction_and_gives_a_blocked_client_no_
         });
         drop((worker, writer));
         assert_eq!(cluster.await_end(0), Some(0));
-        cluster.restart(0);
         if replies[1].as_deref() == Some("[OK]") { Ok(()) } else { Err(format!("{replies:?}")) }
     });
 }
@@ -245,14 +253,15 @@ fn a_cache_without_a_leader_does_not_take_the_value_store_away() {
     wait_for("a master", || masters.contains(&ask(&mut sentinel(&cluster, 0), ASK)).then_some(()));
     let mut client = cluster.redis(0, &cluster.root_key, 0);
     wait_for("a write", || (ask(&mut client, "SET a 1") == "OK").then_some(()));
-    // No other node would serve a client of the Cache better, so it keeps its connection.
-    undisturbed(|| {
+    // No other node would serve a client of the Cache better, so it keeps its connection. The master reports the loss
+    // of the Cache only after a while.
+    wait_for("a client of the Cache that stays", || {
         let mut client = cluster.redis(2, &cluster.root_key, 1);
         let replies = ["SET a 1", "SET a 1", "PING"].map(|command| {
             client.stream.write_all(format!("{command}\r\n").as_bytes()).ok()?;
             client.stream.peek(&mut [0]).ok().and_then(|_| client.read())
         });
-        (replies[2].as_deref() == Some("PONG")).then_some(()).ok_or(format!("{replies:?}"))
+        (replies[2].as_deref() == Some("PONG")).then_some(())
     });
 }
 
@@ -311,7 +320,7 @@ fn wrong_settings_are_named() {
 
 #[test]
 fn the_status_names_a_node_that_advertises_loopback_to_other_machines() {
-    let cluster = Cluster::named_with(2, SETTINGS);
+    let cluster = Cluster::plan(2).named().settings(SETTINGS).start();
     let warning = format!("Node {}: Sentinel tells clients {}, a loopback", cluster.id(1), cluster.nodes[1].resp);
     wait_for(&warning, || cluster.status(0)["attention"].to_string().contains(&warning).then_some(()));
 }

@@ -1,8 +1,9 @@
-//! A short overload test, with bounds that hold on a busy machine too. `just overload` runs the full test.
+//! A short overload test. The release check runs more rounds of it, with bounds on time. `just overload` runs the full test.
 
 use std::time::Duration;
 
 use insidb_blackbox::overload::{self, Bounds, Options};
+use insidb_harness::time_bounds;
 
 /// These bounds are looser than in a manual run, because the machine is shared and the nodes are not release builds.
 /// Only a manual run measures a noisy neighbour's cost; here it just must not multiply the latency.
@@ -16,8 +17,9 @@ const BOUNDS: Bounds = Bounds {
 };
 
 #[test]
-fn a_node_keeps_to_its_bounds_under_five_times_its_load() {
+fn under_five_times_its_load_a_node_keeps_to_its_bounds_and_answers_in_time() {
     let home = tempfile::tempdir().unwrap();
+    let bounds = time_bounds::apply().then_some(BOUNDS);
     let report = overload::run(&Options {
         insid: env!("CARGO_BIN_EXE_insid").into(),
         dir: home.path().join("run"),
@@ -26,11 +28,11 @@ fn a_node_keeps_to_its_bounds_under_five_times_its_load() {
         connections: 1_500,
         factor: 5.0,
         time: Duration::from_secs(3),
-        rounds: 3,
+        rounds: if bounds.is_some() { 3 } else { 1 },
         // A virtual disk may stall every few seconds, and one stall decides the p99 of its round. Most rounds must have none.
-        neighbour_rounds: 31,
+        neighbour_rounds: if bounds.is_some() { 31 } else { 3 },
         neighbour_time: Duration::from_millis(300),
-        bounds: BOUNDS,
+        bounds,
     })
     .unwrap();
     println!("{report}");

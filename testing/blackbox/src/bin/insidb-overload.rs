@@ -61,7 +61,7 @@ fn main() -> ExitCode {
         rounds: arguments.rounds,
         neighbour_rounds: arguments.neighbour_rounds,
         neighbour_time: Duration::from_secs(arguments.seconds.max(1)),
-        bounds: BOUNDS,
+        bounds: Some(BOUNDS),
     });
     match report {
         Ok(report) => {

@@ -13,7 +13,7 @@ use tokio::runtime::Builder;
 use super::{
     nodes::Nodes,
     pace::{self, Tally, Target},
-    wire::request,
+    request,
 };
 
 /// The number of connections per tenant.

@@ -1,23 +1,20 @@
-//! Starts real nodes with `insid dev`, and reads their resource usage from the operating system.
+//! The nodes under overload, and their resource usage as the operating system reports it.
 
 use std::{
     fs,
     net::SocketAddr,
+    panic,
     path::{Path, PathBuf},
-    process::{Child, Command, Stdio},
-    time::{Duration, Instant},
+    time::Duration,
 };
 
-use anyhow::{Context as _, bail, ensure};
+use anyhow::{Context as _, anyhow, ensure};
 use insidb_client::{ApiKey, Client, request::LimitsPatch};
-use rustix::process::{Pid, Resource, Rlimit, Signal, getrlimit, kill_process, setrlimit};
-use serde::Deserialize;
+use insidb_harness::cluster::Cluster;
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-/// How long nodes have to become ready, and to end.
-const WAIT_MAX: Duration = Duration::from_secs(60);
 /// How long an operator waits for an answer.
 const OPERATOR_WAIT_MAX: Duration = Duration::from_secs(10);
-const PACE: Duration = Duration::from_millis(20);
 
 /// One node.
 pub(super) struct Node {
@@ -28,59 +25,22 @@ pub(super) struct Node {
 
 /// The nodes of a cluster. Killed when dropped.
 pub(super) struct Nodes {
-    child: Child,
+    cluster: Cluster,
     pub(super) nodes: Vec<Node>,
-    pub(super) root_key: String,
-}
-
-#[derive(Deserialize)]
-struct Addresses {
-    public: SocketAddr,
-    private: SocketAddr,
 }
 
 impl Nodes {
     /// Starts so many nodes with these settings, and returns when all of them are ready.
     pub(super) fn start(insid: &Path, dir: &Path, count: usize, settings: &[(&str, u64)]) -> anyhow::Result<Self> {
         fs::create_dir_all(dir).with_context(|| format!("cannot make {}", dir.display()))?;
-        let log = fs::File::create(dir.with_extension("log")).context("cannot make a log")?;
-        let mut command = Command::new(insid);
-        command.arg("dev").arg("--data-dir").arg(dir).args(["--public", "127.0.0.1:0", "--private", "127.0.0.1:0"]);
-        if count > 1 {
-            command.args(["--nodes", &count.to_string()]);
-        }
         // Logging every request would dominate the work of a busy node.
-        command.env_remove("RUST_LOG").env("INSIDB_LOG_LEVEL", "warn");
-        for (name, value) in settings {
-            command.env(format!("INSIDB_{}", name.to_uppercase()), value.to_string());
-        }
-        let child = command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(log).spawn();
-        let child = child.with_context(|| format!("cannot start {}", insid.display()))?;
-        let mut started = Self { child, nodes: Vec::new(), root_key: String::new() };
-        for number in 1..=count {
-            let home = if count > 1 { dir.join(format!("node{number}")) } else { dir.to_owned() };
-            let Addresses { public, private } = started.await_addresses(&home)?;
-            let pid = if count > 1 { find_process(&home.join("insid.toml"))? } else { started.child.id() };
-            started.nodes.push(Node { public, private, pid });
-        }
-        started.root_key = fs::read_to_string(dir.join("root.key")).context("there is no root key")?.trim().to_owned();
-        Ok(started)
-    }
-
-    /// Waits for the addresses that the node writes once it is ready.
-    fn await_addresses(&mut self, home: &Path) -> anyhow::Result<Addresses> {
-        let deadline = Instant::now() + WAIT_MAX;
-        let path = home.join("addresses.json");
-        while Instant::now() < deadline {
-            if let Some(status) = self.child.try_wait().context("cannot look after the nodes")? {
-                bail!("insid has ended at its start with {status}: see its log");
-            }
-            if let Some(found) = fs::read(&path).ok().and_then(|json| serde_json::from_slice(&json).ok()) {
-                return Ok(found);
-            }
-            std::thread::park_timeout(PACE);
-        }
-        bail!("{} does not become ready: see its log", home.display())
+        let mut toml = "log_level = \"warn\"\n".to_owned();
+        toml.extend(settings.iter().map(|(name, value)| format!("{name} = {value}\n")));
+        let cluster = panic::catch_unwind(|| Cluster::plan(count).program(insid).dir(dir).settings(&toml).start());
+        let cluster = cluster.map_err(|_| anyhow!("the nodes do not start"))?;
+        let nodes = cluster.nodes.iter().enumerate();
+        let nodes = nodes.map(|(number, it)| Node { public: it.public, private: it.private, pid: cluster.pid(number) });
+        Ok(Self { nodes: nodes.collect(), cluster })
     }
 
     pub(super) fn public(&self) -> Vec<SocketAddr> {
@@ -93,7 +53,7 @@ impl Nodes {
         Ok(Client::builder()
             .url(format!("http://{public}"))
             .admin_url(format!("http://{private}"))
-            .key(&self.root_key)
+            .key(&self.cluster.root_key)
             .timeout(OPERATOR_WAIT_MAX)
             .tries_max(1)
             .build()?)
@@ -115,41 +75,12 @@ impl Nodes {
 
     /// Stops the nodes gracefully.
     pub(super) fn stop(mut self) -> anyhow::Result<()> {
-        let pid = i32::try_from(self.child.id()).ok().and_then(Pid::from_raw).context("a process has no id")?;
-        kill_process(pid, Signal::TERM).context("cannot end the nodes")?;
-        let deadline = Instant::now() + WAIT_MAX;
-        while Instant::now() < deadline {
-            if let Some(status) = self.child.try_wait().context("cannot look after the nodes")? {
-                ensure!(status.success(), "the nodes ended with {status}");
-                return Ok(());
-            }
-            std::thread::park_timeout(PACE);
+        for number in 0..self.nodes.len() {
+            let code = self.cluster.stop(number);
+            ensure!(code == Some(0), "node {number} ended with {code:?}");
         }
-        bail!("the nodes do not end")
+        Ok(())
     }
-}
-
-impl Drop for Nodes {
-    fn drop(&mut self) {
-        // The nodes of a cluster exit with their parent process.
-        drop(self.child.kill());
-        drop(self.child.wait());
-    }
-}
-
-/// The process that runs with this configuration.
-fn find_process(config: &Path) -> anyhow::Result<u32> {
-    let config = config.to_str().context("the directory's name is no text")?;
-    for entry in fs::read_dir("/proc").context("cannot read /proc")? {
-        let entry = entry.context("cannot read /proc")?;
-        let Some(pid) = entry.file_name().to_str().and_then(|name| name.parse().ok()) else { continue };
-        // Skip a process that has exited meanwhile.
-        let arguments = fs::read(entry.path().join("cmdline")).unwrap_or_default();
-        if arguments.split(|byte| *byte == 0).any(|argument| argument == config.as_bytes()) {
-            return Ok(pid);
-        }
-    }
-    bail!("no process runs with {config}")
 }
 
 impl Node {

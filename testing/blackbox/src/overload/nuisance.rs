@@ -2,6 +2,7 @@
 
 use std::{cell::RefCell, collections::BTreeMap, fmt, io, net::SocketAddr, rc::Rc, time::Duration};
 
+use insidb_testkit::http;
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::{TcpSocket, TcpStream},
@@ -10,7 +11,8 @@ use tokio::{
     time::sleep,
 };
 
-use super::wire::{self, Connection};
+use super::request;
+use crate::connection::Connection;
 
 /// The pause between two bytes of a slow client.
 const BYTE_PAUSE: Duration = Duration::from_millis(500);
@@ -146,13 +148,13 @@ impl Annoyer {
             Nuisance::SlowHead => {
                 let mut stream = TcpStream::connect(address).await?;
                 self.connected();
-                drip(&mut stream, &wire::request("GET", "/vs?key=k", &self.means.key, "")).await;
+                drip(&mut stream, &request("GET", "/vs?key=k", &self.means.key, "")).await;
             }
             Nuisance::SlowBody => {
                 let mut stream = TcpStream::connect(address).await?;
                 self.connected();
                 let body = " ".repeat(64 * 1024);
-                if stream.write_all(&wire::head("/vs", &self.means.key, body.len())).await.is_ok() {
+                if stream.write_all(&http::head("POST", "/vs", Some(&self.means.key), "", body.len())).await.is_ok() {
                     drip(&mut stream, body.as_bytes()).await;
                 }
             }
@@ -161,7 +163,7 @@ impl Annoyer {
                 socket.set_recv_buffer_size(RECEIVE_BYTES)?;
                 let mut stream = socket.connect(address).await?;
                 self.connected();
-                let get = wire::request("GET", &format!("/cache?key={}", self.means.large), &self.means.key, "");
+                let get = request("GET", &format!("/cache?key={}", self.means.large), &self.means.key, "");
                 if stream.write_all(&get.repeat(PIPELINED)).await.is_ok() {
                     while matches!(stream.read(&mut [0]).await, Ok(1)) {
                         sleep(BYTE_PAUSE).await;

@@ -18,7 +18,7 @@ use tokio::{
     time::{sleep_until, timeout},
 };
 
-use super::wire::Connection;
+use crate::connection::Connection;
 
 /// How long a request may be overdue before it is given up unsent.
 const LATE_MAX: Duration = Duration::from_millis(250);

@@ -33,7 +33,7 @@ pub struct Report {
     /// How many nodes there were.
     pub nodes: usize,
     /// The bounds that the run must keep.
-    pub bounds: Bounds,
+    pub bounds: Option<Bounds>,
     /// The rounds of load.
     pub rounds: Vec<Round>,
     /// The rounds with two tenants.
@@ -59,7 +59,7 @@ impl Round {
             / per_second(self.before.accepted.count(), self.time).max(1.0)
     }
 
-    fn violations(&self, bounds: &Bounds) -> Vec<String> {
+    fn violations(&self, bounds: Option<&Bounds>) -> Vec<String> {
         let mut found = Vec::new();
         let mut check = |holds: bool, what: String| {
             if !holds {
@@ -69,11 +69,13 @@ impl Round {
         for (idle, peak, bound) in &self.memory {
             check(peak <= bound, format!("memory: {} MiB, {} before, may be {}", peak / MIB, idle / MIB, bound / MIB));
         }
-        let accepted = self.load.accepted.permille(990);
         check(self.load.accepted.count() > 0, "nothing is served under load".to_owned());
-        check(accepted <= bounds.accepted_p99_max, format!("p99 of what is served: {:.0} ms", ms(accepted)));
-        let refused = self.load.refused.permille(990);
-        check(refused <= bounds.refused_p99_max, format!("p99 of refusals: {:.0} ms", ms(refused)));
+        if let Some(bounds) = bounds {
+            let [accepted, refused] = [&self.load.accepted, &self.load.refused].map(|times| times.permille(990));
+            check(accepted <= bounds.accepted_p99_max, format!("p99 of what is served: {:.0} ms", ms(accepted)));
+            check(refused <= bounds.refused_p99_max, format!("p99 of refusals: {:.0} ms", ms(refused)));
+            check(self.sight.slowest <= bounds.probe_max, format!("a probe took {:.0} ms", ms(self.sight.slowest)));
+        }
         for (part, tally) in [("before", &self.before), ("under load", &self.load), ("behind", &self.after)] {
             let odd = tally.odd_count();
             check(odd == 0, format!("{odd} answers {part} are neither 200, 429 nor 503: {:?}", tally.statuses));
@@ -82,9 +84,8 @@ impl Round {
         let huge = self.fates.get(&Nuisance::HugeBody).map(|fate| &fate.statuses);
         let odd: Vec<_> = huge.into_iter().flatten().filter(|(it, _)| !matches!(it, 200 | 400 | 429 | 503)).collect();
         check(odd.is_empty(), format!("huge bodies are answered {odd:?}"));
-        let Sight { failed, last_failure, slowest, leaderships, files, .. } = &self.sight;
+        let Sight { failed, last_failure, leaderships, files, .. } = &self.sight;
         check(*failed == 0, format!("{failed} probes failed: {last_failure}"));
-        check(*slowest <= bounds.probe_max, format!("a probe took {:.0} ms", ms(*slowest)));
         check(leaderships.len() == 1, format!("leaderships: {leaderships:?}"));
         check(*files >= self.connections, format!("{files} files were open: there were not as many connections"));
         found
@@ -105,15 +106,16 @@ impl Report {
     pub fn violations(&self) -> Vec<String> {
         let mut found = Vec::new();
         for (number, round) in self.rounds.iter().enumerate() {
-            found.extend(round.violations(&self.bounds).into_iter().map(|it| format!("round {}: {it}", number + 1)));
+            found.extend(
+                round.violations(self.bounds.as_ref()).into_iter().map(|it| format!("round {}: {it}", number + 1)),
+            );
         }
-        if self.speed() < self.bounds.speed_min {
+        if self.bounds.is_some_and(|bounds| self.speed() < bounds.speed_min) {
             found.push(format!("behind the load the nodes do {:.2} of what they did before", self.speed()));
         }
         for neighbours in &self.neighbours {
             let [alone, with_it, _] = neighbours.medians();
-            let Bounds { neighbour_factor_max, neighbour_slack, .. } = self.bounds;
-            if with_it > alone.mul_f64(neighbour_factor_max) + neighbour_slack {
+            if self.bounds.is_some_and(|it| with_it > alone.mul_f64(it.neighbour_factor_max) + it.neighbour_slack) {
                 let (verb, factor) = (neighbours.verb, neighbours.factor());
                 found.push(format!("a neighbour makes a tenant's p99 of {verb:?} {factor:.2} times as long"));
             }

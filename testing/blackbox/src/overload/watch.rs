@@ -12,10 +12,8 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-use super::{
-    nodes::Nodes,
-    wire::{Connection, request},
-};
+use super::{nodes::Nodes, request};
+use crate::connection::Connection;
 
 /// The pause between two probes.
 const PACE: Duration = Duration::from_millis(200);

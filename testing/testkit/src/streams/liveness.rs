@@ -7,11 +7,14 @@
 
 use api::path;
 use futures_util::future::join_all;
-use resp::answer::Answer;
 use serde_json::{Value, json};
 
-use super::{Clients, Cluster, Listener, wire::Connection};
+use super::{
+    Clients, Cluster, Listener,
+    wire::{self, Connection},
+};
 use crate::Random;
+use crate::redis::Reply;
 
 /// How long a node may go on serving on the strength of a lease from before the fault.
 const LEASE_MS: u64 = 3_500;
@@ -51,7 +54,7 @@ impl<'a, C: Cluster> Liveness<'a, C> {
         };
         let body = json!({"key_name": "liveness"});
         let create = async || {
-            Some(this.clients.post(root_key, path::ADMIN_CREATE, &body).await?.json()["key"].as_str()?.to_owned())
+            Some(wire::json(&this.clients.post(root_key, path::ADMIN_CREATE, &body).await?)["key"].as_str()?.to_owned())
         };
         this.key = this.eventually("a tenant to be created", create).await?;
         for node in 0..cluster.nodes() {
@@ -88,8 +91,11 @@ impl<'a, C: Cluster> Liveness<'a, C> {
         let until_ns = self.clients.after(STEP_MS);
         for Waiter { name, connection, is_watcher } in &mut self.waiters {
             connection.until_ns = until_ns;
-            let heard =
-                if *is_watcher { connection.text("watched").await.map(drop) } else { connection.reply(|_| ()).await };
+            let heard = if *is_watcher {
+                connection.text("watched").await.map(drop)
+            } else {
+                connection.reply().await.map(drop)
+            };
             if heard.is_none() && self.clients.cluster.now_ns() >= until_ns {
                 return Err(format!(
                     "{name} has waited in silence for {STEP_MS} ms, while the nodes {serving:?} serve"
@@ -106,9 +112,8 @@ impl<'a, C: Cluster> Liveness<'a, C> {
         let mut count = 0;
         for mut connection in self.idle_pops.drain(..) {
             connection.until_ns = self.clients.cluster.now_ns();
-            let is_unknown =
-                |answer: Answer<'_>| matches!(answer, Answer::Error(text) if text.starts_with(b"ERR outcome unknown"));
-            count += u64::from(connection.reply(is_unknown).await == Some(true));
+            let reply = connection.reply().await;
+            count += u64::from(matches!(reply, Some(Reply::Error(text)) if text.starts_with("ERR outcome unknown")));
         }
         count
     }
@@ -159,7 +164,7 @@ impl<'a, C: Cluster> Liveness<'a, C> {
         let mut connection = self.clients.connect(node, Listener::Redis).await?;
         connection.commands(&[&[format!("AUTH {}", self.key)], commands].concat()).await;
         for _ in 0..=commands.len() {
-            connection.reply(|answer| !matches!(answer, Answer::Error(_))).await?.then_some(())?;
+            connection.reply().await.filter(|reply| !matches!(reply, Reply::Error(_)))?;
         }
         Some(connection)
     }
@@ -179,7 +184,8 @@ impl<'a, C: Cluster> Liveness<'a, C> {
     async fn count_if_status_agrees(&self) -> Option<usize> {
         let (serving, nodes) = (self.serving().await, self.clients.cluster.nodes());
         for node in &serving {
-            let status = self.clients.exchange(*node, self.root_key, ("GET", path::CLUSTER_STATUS, "")).await?.json();
+            let status =
+                wire::json(&self.clients.exchange(*node, self.root_key, ("GET", path::CLUSTER_STATUS, "")).await?);
             let ready = status["health"].as_array()?.iter().filter(|health| health["is_ready"] == Value::Bool(true));
             let has_problem = status["attention"].as_array().is_some_and(|problems| !problems.is_empty());
             (ready.count() <= serving.len() && (has_problem || serving.len() == nodes)).then_some(())?;

@@ -4,21 +4,21 @@ use insidb_oracle::{
     Store,
     streams::{Message, Subscriber, Verb},
 };
-use resp::answer::Answer;
 
 use super::{
     Caller, Clients, Cluster, Listener, SUBSCRIBED, push,
     watching::KEYS,
     wire::{Connection, TIMEOUT_MS},
 };
+use crate::redis::Reply;
 
 const CHANNEL: &str = "a/news";
 
-fn is_success(answer: &Answer<'_>) -> bool {
-    match answer {
-        Answer::Error(_) | Answer::Null => false,
-        Answer::Integer(_) | Answer::Bytes(_) => true,
-        Answer::Aggregate(answers) => answers.iter().all(is_success),
+fn is_success(reply: &Reply) -> bool {
+    match reply {
+        Reply::Error(_) | Reply::Null => false,
+        Reply::Integer(_) | Reply::Text(_) => true,
+        Reply::Aggregate(replies) => replies.iter().all(is_success),
     }
 }
 
@@ -26,7 +26,7 @@ impl<'a, C: Cluster> Clients<'a, C> {
     pub(super) async fn log_in(&self, key: &str) -> Option<Connection<'a, C>> {
         let mut connection = self.connect(self.node(None), Listener::Redis).await?;
         connection.commands(&[format!("AUTH {key}")]).await;
-        connection.reply(|answer| is_success(&answer)).await?.then_some(connection)
+        is_success(&connection.reply().await?).then_some(connection)
     }
 
     pub(super) async fn keep_publishing(&self, tenant: usize) {
@@ -57,7 +57,7 @@ impl<'a, C: Cluster> Clients<'a, C> {
             for (index, replies) in sent {
                 let mut is_acknowledged = true;
                 for _ in 0..replies {
-                    is_acknowledged &= connection.reply(|answer| is_success(&answer)).await?;
+                    is_acknowledged &= is_success(&connection.reply().await?);
                 }
                 self.transcript.borrow_mut().messages[index].is_acknowledged = is_acknowledged;
             }
@@ -99,12 +99,12 @@ impl<'a, C: Cluster> Clients<'a, C> {
     ) -> Option<()> {
         let mut connection = self.log_in(key).await?;
         connection.commands(&[self.pick(&["SUBSCRIBE a/news", "PSUBSCRIBE a/*"]).to_owned()]).await;
-        connection.reply(|answer| is_success(&answer)).await?.then_some(())?;
+        is_success(&connection.reply().await?).then_some(())?;
         let subscriber = Subscriber { tenant, alias, subscribed_ns: self.cluster.now_ns(), received: Vec::new() };
         let number = push(&mut self.transcript.borrow_mut().subscribers, subscriber);
         connection.until_ns = self.after(if alias.is_some() { 1_500 } else { self.between(500, 6_000) });
         loop {
-            let index = match connection.reply(payload).await? {
+            let index = match payload(&connection.reply().await?) {
                 Ok(index) => index?,
                 Err(reply) => break self.violation(format!("subscriber {number} got {reply}")),
             };
@@ -117,16 +117,14 @@ impl<'a, C: Cluster> Clients<'a, C> {
 }
 
 /// Reads the payload of a message. `None` stands for an error, with which a node may end the connection.
-fn payload(answer: Answer<'_>) -> Result<Option<usize>, String> {
-    let index = match &answer {
-        Answer::Error(_) => return Ok(None),
-        Answer::Aggregate(parts) => match &parts[..] {
-            [.., Answer::Bytes(channel), Answer::Bytes(payload)] if *channel == CHANNEL.as_bytes() => {
-                String::from_utf8_lossy(payload).parse().ok()
-            }
+fn payload(reply: &Reply) -> Result<Option<usize>, String> {
+    let index = match reply {
+        Reply::Error(_) => return Ok(None),
+        Reply::Aggregate(parts) => match &parts[..] {
+            [.., Reply::Text(channel), Reply::Text(payload)] if channel == CHANNEL => payload.parse().ok(),
             _ => None,
         },
-        Answer::Null | Answer::Integer(_) | Answer::Bytes(_) => None,
+        Reply::Null | Reply::Integer(_) | Reply::Text(_) => None,
     };
-    index.map(Some).ok_or_else(|| format!("{answer:?}"))
+    index.map(Some).ok_or_else(|| format!("{reply:?}"))
 }

@@ -1,7 +1,6 @@
 //! A Redis client that sends one request at a time, moves from node to node, and classifies each outcome.
 
 use insidb_oracle::jobs::Call;
-use resp::answer::Answer;
 use serde_json::Value;
 
 use super::{
@@ -38,8 +37,8 @@ impl<'a, C: Cluster> Session<'a, C> {
         connection.until_ns = clients.after(TIMEOUT_MS);
         connection.commands(&commands).await;
         for _ in &commands {
-            let Some(reply) = connection.reply(to_json).await else { return Call::Unknown };
-            last = reply;
+            let Some(reply) = connection.reply().await else { return Call::Unknown };
+            last = reply.into_json();
         }
         let says = |part| last.as_str().is_some_and(|text| text.contains(part));
         if UNKNOWN.into_iter().any(says) {
@@ -65,15 +64,6 @@ impl<'a, C: Cluster> Session<'a, C> {
         }
         self.clients.violation(format!("{request:.100} is not answered after the last fault"));
         T::default()
-    }
-}
-
-fn to_json(answer: Answer<'_>) -> Value {
-    match answer {
-        Answer::Null => Value::Null,
-        Answer::Integer(integer) => integer.into(),
-        Answer::Error(bytes) | Answer::Bytes(bytes) => String::from_utf8_lossy(bytes).into(),
-        Answer::Aggregate(answers) => answers.into_iter().map(to_json).collect(),
     }
 }
 

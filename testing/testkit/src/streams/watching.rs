@@ -7,7 +7,8 @@ use insidb_oracle::{
 };
 use serde_json::{Value, json};
 
-use super::{Caller, Clients, Cluster, LAST_KEYS, PREFIX, WATCHED, push, wire::field};
+use super::{Caller, Clients, Cluster, LAST_KEYS, PREFIX, WATCHED, push, wire};
+use crate::http::field;
 
 /// The keys that clients set and delete.
 pub(super) const KEYS: [&str; 4] = ["a/0", "a/01", "a/1", "b/0"];
@@ -55,7 +56,7 @@ impl<C: Cluster> Clients<'_, C> {
         let revision = response.header("x-insidb-revision").and_then(|text| text.parse().ok());
         let fate = match (response.status, revision) {
             (200, Some(revision)) => Fate::Acknowledged { returned_ns: self.cluster.now_ns(), revision },
-            (200 | 400, _) => return self.violation(format!("{body} was answered {}", response.json())),
+            (200 | 400, _) => return self.violation(format!("{body} was answered {}", wire::json(&response))),
             (404, _) => Fate::Refused,
             (503, _) if response.header("retry-after").is_some() => Fate::Refused,
             _ => Fate::Unknown,

@@ -46,7 +46,7 @@ impl Pair {
 #[ignore = "needs the insid of the release before, in EARLIER_INSID: run `just upgrade`"]
 fn a_tenant_moves_to_the_release_before_and_back_with_all_that_both_releases_know() {
     let earlier = std::env::var("EARLIER_INSID").unwrap();
-    let mut pair = Pair::of([Cluster::start(1), Cluster::start_by(3, Path::new(&earlier))]);
+    let mut pair = Pair::of([Cluster::start(1), Cluster::plan(3).earlier(Path::new(&earlier)).start()]);
     let (key, id) = pair.clusters[SOURCE].create_key(0, "shop");
     wait_for("the feature level", || pair.ask(SOURCE, &key, large_sorted_set()).as_u64());
     let mut reads = vec![json!(["ZRANGE", "top", 0, -1, "WITHSCORES"])];
@@ -70,11 +70,27 @@ fn a_tenant_moves_to_the_release_before_and_back_with_all_that_both_releases_kno
     let before = contents(&pair, SOURCE);
     assert!(before.iter().all(|reply| reply.as_array().is_some_and(|items| !items.is_empty())), "{before:?}");
 
+    set_patience(&mut pair, "source", "5s", 0);
+    pair.is_refused(&key);
+    set_patience(&mut pair, "source", "0s", 0);
     pair.succeed("shop", &[]);
+    assert!(set_patience(&mut pair, "target", "5s", 2).contains("has ignored the limit `patience_ms`"));
+    // The console relies on this header.
+    let limits = json!({"key_uuid": "shop", "limits": {"patience_ms": 5_000}}).to_string();
+    let ignored = pair.clusters[TARGET].admin(0, "POST", "/admin/limits/set", &limits);
+    assert_eq!(ignored.header("x-insidb-ignored-fields"), Some("limits.patience_ms"));
     assert!(before == contents(&pair, TARGET));
     assert_eq!(pair.run(&["--profile", "source", "keys", "delete", "--if-moved", &id], None).0, Some(0));
     let (exit, printed) = pair.run(&["--profile", "target", "keys", "move", "shop", "--to", "source"], None);
     assert!(exit == Some(0) && before == contents(&pair, SOURCE), "{printed}");
+}
+
+/// Returns what `insic` has printed.
+#[track_caller]
+fn set_patience(pair: &mut Pair, profile: &str, time: &str, expected_exit: i32) -> String {
+    let (exit, printed) = pair.run(&["--profile", profile, "limits", "set", "shop", "--patience", time], None);
+    assert_eq!(exit, Some(expected_exit), "{printed}");
+    printed
 }
 
 /// A target with feature level 6 has no streams.

@@ -234,7 +234,7 @@ fn a_stored_node_that_was_killed_opens_whole() {
 #[test]
 fn a_stored_cluster_opens_whole_at_other_addresses() {
     for (version, Contents { cluster_secret, cluster: directory, .. }) in stored() {
-        let mut cluster = Cluster::open(unpack(&version, "cluster.tar.gz"), 3, &cluster_secret);
+        let mut cluster = Cluster::plan(3).stored(unpack(&version, "cluster.tar.gz"), &cluster_secret).start();
         // Checking one node is enough, since equal hashes show that all nodes have the same data.
         check(&(&cluster, 0), &directory);
         (0..3).for_each(|number| write(&(&cluster, number), &directory));
@@ -249,7 +249,7 @@ fn a_stored_cluster_opens_whole_at_other_addresses() {
 /// A release's stored cluster in the middle of an upgrade: nodes 0 and 1 run, and node 2 has not been started.
 fn partly_upgraded(release: &str) -> (Cluster, Directory) {
     let (version, contents) = stored().find(|(version, _)| version.ends_with(release)).unwrap();
-    let mut cluster = Cluster::stored(unpack(&version, "cluster.tar.gz"), 3, &contents.cluster_secret);
+    let mut cluster = Cluster::plan(3).stored(unpack(&version, "cluster.tar.gz"), &contents.cluster_secret).configure();
     (0..2).for_each(|number| cluster.spawn(number));
     cluster.await_ready(0);
     (cluster, contents.cluster)

@@ -137,7 +137,7 @@ fn a_log_with_every_kind_of_write_gives_the_state_that_its_release_computed() {
     for (version, recording) in Recording::all() {
         let dir = unpack(&version, "replay.tar.gz");
         let clock = recording.clock(dir.path());
-        let mut cluster = Cluster::stored(dir, 3, &recording.secret);
+        let mut cluster = Cluster::plan(3).stored(dir, &recording.secret).configure();
         assert_eq!([0, 1, 2].map(|number| has_checkpoint(&cluster.nodes[number].dir)), [true, false, false]);
         cluster.environment = clock.environment().map(|(name, value)| (name.to_owned(), value.to_owned())).into();
         (0..3).for_each(|number| cluster.spawn(number));

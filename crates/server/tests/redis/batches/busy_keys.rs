@@ -8,8 +8,8 @@ use std::{
 use serde_json::json;
 
 use super::{
-    ENDLESS, FOLLOWER, INCREMENT, LEADER, Round, applied_index, ask, check_entries, elect, start, start_led, tenant,
-    undisturbed,
+    ENDLESS, FOLLOWER, INCREMENT, LEADER, Round, applied_index, ask, elect, has_few_entries, in_one_round, start,
+    start_led, tenant, undisturbed,
 };
 use crate::{client::meanwhile, harness::cluster::Cluster};
 
@@ -112,11 +112,17 @@ fn count_at(cluster: &Cluster, nodes: &[usize], keys: &[String], ways: &[Way], d
     Ok(total)
 }
 
-/// As [`count_at`]. On average, a log entry must have at least three increments.
-fn count_in_few_entries(cluster: &Cluster, nodes: &[usize], keys: &[String], ways: &[Way], database: usize) -> Round {
+/// As [`count_at`]. Returns whether a log entry had at least three increments, on average.
+fn count_in_few_entries(
+    cluster: &Cluster,
+    nodes: &[usize],
+    keys: &[String],
+    ways: &[Way],
+    database: usize,
+) -> Round<bool> {
     let index = applied_index(cluster, database);
     let total = count_at(cluster, nodes, keys, ways, database)?;
-    check_entries(cluster, database, index, total / 3)
+    Ok(has_few_entries(cluster, database, index, total / 3))
 }
 
 #[test]
@@ -124,9 +130,11 @@ fn commands_on_one_key_share_log_entries_from_all_nodes() {
     let cluster = start();
     for database in 0..2 {
         for way in IN_TURNS {
-            undisturbed(|| count_in_few_entries(&cluster, &[0, 1, 2], &[tenant(&cluster)], &[way; 8], database));
+            in_one_round("few log entries", || {
+                count_in_few_entries(&cluster, &[0, 1, 2], &[tenant(&cluster)], &[way; 8], database)
+            });
         }
-        undisturbed(|| {
+        in_one_round("few log entries", || {
             let mut owner = cluster.client(LEADER, &tenant(&cluster));
             let grant = |()| owner.post("/alias/grant", json!({"write": [""]})).json();
             let aliases = [(); 2].map(grant).map(|granted| granted["alias"].as_str().unwrap().to_owned());
@@ -154,7 +162,9 @@ fn a_leader_without_a_redis_listener_executes_the_commands_of_its_followers() {
     elect(&cluster, 2);
     let ways = [IN_TURNS; 3].concat();
     for database in 0..2 {
-        undisturbed(|| count_in_few_entries(&cluster, &[0, 1], &[tenant(&cluster)], &ways, database));
+        in_one_round("few log entries", || {
+            count_in_few_entries(&cluster, &[0, 1], &[tenant(&cluster)], &ways, database)
+        });
     }
 }
 

@@ -2,14 +2,21 @@
 
 use serde_json::json;
 
-use super::{FOLLOWER, INCREMENT, LEADER, Round, applied_index, ask, check_entries, start_led, undisturbed};
+use super::{FOLLOWER, INCREMENT, LEADER, Round, applied_index, ask, has_few_entries, in_one_round, start_led};
 use crate::{client::Redis, harness::cluster::Cluster};
 
 /// Runs a round with a new tenant in each database, at the leader and at a follower.
 fn everywhere(round: impl Fn(&Cluster, &mut Redis, &(String, String), usize) -> Round) {
+    measured_everywhere("success", |cluster, redis, tenant, database| {
+        round(cluster, redis, tenant, database).map(|()| true)
+    });
+}
+
+/// As [`everywhere`], with a measure that must be as expected [in one round](in_one_round).
+fn measured_everywhere(what: &str, round: impl Fn(&Cluster, &mut Redis, &(String, String), usize) -> Round<bool>) {
     let cluster = start_led();
     for (node, database) in [(LEADER, 0), (LEADER, 1), (FOLLOWER, 0), (FOLLOWER, 1)] {
-        undisturbed(|| {
+        in_one_round(what, || {
             let tenant = cluster.create_key(LEADER, "tenant");
             round(&cluster, &mut cluster.redis(node, &tenant.0, database), &tenant, database)
         });
@@ -46,10 +53,10 @@ fn a_mixed_pipeline_takes_few_log_entries_and_is_answered_in_order() {
         ("DEL n text", "2"),
     ]
     .repeat(5);
-    everywhere(|cluster, redis, _, database| {
+    measured_everywhere("few log entries", |cluster, redis, _, database| {
         let index = applied_index(cluster, database);
         check(redis, &transcript)?;
-        check_entries(cluster, database, index, 3)
+        Ok(has_few_entries(cluster, database, index, 3))
     });
 }
 
@@ -103,21 +110,18 @@ fn each_write_of_a_turn_has_its_own_revision() {
 fn writes_in_a_turn_do_not_move_an_expiry_that_they_keep() {
     let script = r#"EVAL "redis.call('SET', 'n', 1, 'KEEPTTL')" 0"#;
     let writes = ["INCR n", "APPEND n 0", "SET n 2 KEEPTTL", "INCRBYFLOAT n 1", script, "GET n"].repeat(3);
-    everywhere(|_, redis, _, _| {
+    measured_everywhere("an expiry that stays", |_, redis, _, _| {
         ask(redis, &["SET n 1 EX 1000"])?;
         let expires_at = ask(redis, &["PEXPIRETIME n"])?;
         for _ in 0..5 {
             ask(redis, &writes)?;
         }
-        // A node's estimate of the store's time may change meanwhile. A drift would disturb every round.
-        let afterwards = ask(redis, &["PEXPIRETIME n"])?;
-        if afterwards != expires_at {
-            return Err(format!("the expiry has moved from {expires_at:?} to {afterwards:?}"));
-        }
+        // A node's estimate of the store's time may change meanwhile. A drift would show in every round.
+        let has_stayed = ask(redis, &["PEXPIRETIME n"])? == expires_at;
         // The expiry that is kept may also come from an earlier write of the same batch.
         ask(redis, &[&["SET n 1 EX 5000"], &writes[..]].concat())?;
         let ttl: u64 = ask(redis, &["TTL n"])?[0].parse().unwrap();
         assert!((4_000..=5_000).contains(&ttl), "{ttl}");
-        Ok(())
+        Ok(has_stayed)
     });
 }

@@ -1,7 +1,7 @@
 //! Publish and subscribe across three nodes.
 //!
-//! On a busy machine a node can lose its lease, and a write's outcome can be unknown. Either disturbs the round, which is
-//! then repeated on a channel of its own. A wrong message fails the test at once.
+//! In a pause of the machine a node can lose its lease, and a write's outcome can be unknown. Only after such a pause is a
+//! round repeated, on a channel of its own. A wrong message fails the test at once.
 
 use std::{
     sync::atomic::{AtomicUsize, Ordering},
@@ -77,7 +77,7 @@ fn a_subscriber_hears_from_its_subscribe_to_its_unsubscribe(cluster: &Cluster, c
     Ok(())
 }
 
-/// A node that answers late counts as empty, so a count that is too low only disturbs the round.
+/// A node that answers late counts as empty, so a pause explains a count that is too low.
 fn pubsub_counts_all_nodes(cluster: &Cluster, channel: &str) -> Round {
     let subscribers = on_each_node(cluster, &format!("subscribe {channel}:all"));
     let _patterns = on_each_node(cluster, &format!("psubscribe {channel}:*"));
@@ -110,7 +110,7 @@ fn a_subscriber_outlasts_a_change_of_leader(cluster: &Cluster, channel: &str) ->
     Ok(subscriber)
 }
 
-/// Repeats a round until nothing disturbs it, each time with a new channel.
+/// As [`undisturbed`], with a new channel for each round.
 fn rounds<T>(round: impl Fn(&str) -> Round<T>) -> T {
     static ROUNDS: AtomicUsize = AtomicUsize::new(0);
     undisturbed(|| round(&format!("round{}", ROUNDS.fetch_add(1, Ordering::Relaxed))))

@@ -24,7 +24,7 @@ fn a_master_is_passed_over_when_its_port_closes_but_not_for_an_address_that_only
     // The port of an outgoing connection refuses connections, and no other program can take it.
     let refusing = TcpStream::connect(other.local_addr().unwrap()).unwrap();
     let ports = [refusing.local_addr(), forwarded.local_addr()].map(|address| address.unwrap().port());
-    let mut cluster = Cluster::with_founder(3);
+    let mut cluster = Cluster::plan(3).founder().configure();
     for node in 0..3 {
         let advertise = ports.get(node).map(|port| format!("resp_advertise = \"localhost:{port}\""));
         let mut config = File::options().append(true).open(cluster.config(node)).unwrap();
@@ -40,10 +40,9 @@ fn a_master_is_passed_over_when_its_port_closes_but_not_for_an_address_that_only
     forwarded.set_nonblocking(true).unwrap();
     while forwarded.accept().is_ok() {}
     (0..16).for_each(|_| drop(wait_for("a probe", || forwarded.accept().ok())));
-    undisturbed(|| {
+    wait_for("all nodes to name node 0", || {
         elect(&cluster, 0);
-        let masters = masters();
-        masters.iter().all(|master| *master == first).then_some(()).ok_or(masters.concat())
+        masters().iter().all(|master| *master == first).then_some(())
     });
     assert!(!attention().contains("passes it over"), "{}", attention());
     assert!(!cluster.log_text(2).contains("redis connection ended"), "probes fill the log");
@@ -52,11 +51,11 @@ fn a_master_is_passed_over_when_its_port_closes_but_not_for_an_address_that_only
     let warning =
         format!("Node {}: the other nodes cannot connect to its Redis port at localhost:{}", cluster.id(1), ports[1]);
     wait_for(&warning, || attention().contains(&warning).then_some(()));
-    undisturbed(|| {
+    wait_for("all nodes to name another master than their leader", || {
         elect(&cluster, 1);
         let masters = masters();
         let is_agreed = masters.iter().all(|master| *master == masters[0] && master.starts_with('['));
-        (is_agreed && masters[0] != second && cluster.leader() == 1).then_some(()).ok_or(masters.concat())
+        (is_agreed && masters[0] != second && cluster.leader() == 1).then_some(())
     });
 }
 

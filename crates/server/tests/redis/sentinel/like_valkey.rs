@@ -10,9 +10,8 @@ use std::{
 
 use tempfile::tempdir;
 
-use super::{Reference, address, ask};
+use super::{Reference, address, ask, settled};
 use crate::{
-    batches::undisturbed,
     client::Redis,
     harness::{cluster::Cluster, skip, wait_for},
 };
@@ -216,12 +215,8 @@ fn every_command_is_answered_as_by_valkeys_sentinel_or_is_left_out_for_a_reason(
     for dialogue in generated.chain(DIALOGUES.map(str::to_owned)) {
         for hello in ["HELLO 2", "HELLO 3"] {
             let commands = Vec::from_iter([hello].into_iter().chain(dialogue.split("; ")));
-            let [theirs, ours] = undisturbed(|| {
-                let replies = both.map(|address| converse(address, &commands));
-                let all = Vec::from_iter(replies.iter().flatten().map(|replies| show(replies))).concat();
-                let signs = ["down,", "disconnected", "IDONTKNOW", "NOQUORUM", "=odown", "rate limit"];
-                if signs.iter().any(|sign| all.contains(sign)) { Err(all) } else { Ok(replies) }
-            });
+            let text = |replies: &Vec<Vec<Reply>>| replies.iter().map(|replies| show(replies)).collect();
+            let [theirs, ours] = settled(|| both.map(|address| converse(address, &commands)), text);
             for ((command, theirs), ours) in commands.iter().zip(theirs).zip(ours) {
                 if !compare(command, &theirs, &ours) {
                     differences.push(format!(

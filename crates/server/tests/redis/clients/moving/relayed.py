@@ -16,7 +16,6 @@ import sys
 import tempfile
 import threading
 import time
-import tomllib
 import urllib.request
 from collections import Counter
 from collections.abc import Callable, Iterator
@@ -30,8 +29,9 @@ from redis import Redis
 from redis.exceptions import AuthenticationError, ConnectionError, ResponseError, TimeoutError
 
 CLIENTS = Path(__file__).resolve().parent.parent
-sys.path.insert(0, str(CLIENTS / "python"))
+sys.path[:0] = [str(CLIENTS), str(CLIENTS / "python")]
 from load.nodes import PACE_SECONDS, PATIENCE_SECONDS, Nodes, Outcome, outcome_of  # noqa: E402
+from sentinel import clusters  # noqa: E402
 
 HOST, TENANT, CHANNEL = "127.0.0.1", "shop", "news"
 REGISTERS, COUNTER = ("a", "b", "c"), "counter"
@@ -53,22 +53,16 @@ def output(*command: str | Path) -> str:
 
 
 class Node:
-    def __init__(self, insid: Path, directory: Path) -> None:
-        self.insid, self.config, self.ca = insid, directory / "insid.toml", directory / "tls.crt"
-        self.settings = tomllib.loads(self.config.read_text())
+    """A node as its clients reach it, over TLS."""
+
+    def __init__(self, machine: clusters.Node) -> None:
+        self.machine, self.settings, self.ca = machine, machine.settings, machine.log.with_suffix("") / "tls.crt"
         self.resp: str = self.settings["resp_address"]
+        self.start, self.kill = machine.start, machine.end
         self.start()
 
-    def start(self) -> None:
-        command: list[str | Path] = [self.insid, "run", "--config", self.config, "--stop-with-stdin"]
-        self.process = subprocess.Popen([*command, "--log-level", "error"], stdin=subprocess.PIPE)
-
-    def kill(self) -> None:
-        self.process.kill()
-        self.process.communicate()
-
     def is_ready(self) -> bool:
-        assert self.process.poll() is None, f"the node of {self.config} exited with {self.process.returncode}"
+        assert self.machine.processes[0].poll() is None, f"a node has exited:\n{self.machine.log.read_text()[-2000:]}"
         return self.metric("insidb_ready") == 1
 
     def metric(self, name: str) -> int | None:
@@ -86,12 +80,11 @@ class Cluster:
     """Three nodes, and a profile of `insic` with the name of their directory."""
 
     def __init__(self, stack: ExitStack, insid: Path, directory: Path) -> None:
-        ports = [f"--{listener}={HOST}:0" for listener in ("public", "private", "resp")]
-        output(insid, "init", "--data-dir", directory, "--nodes", "3", "--certificate-for", HOST, *ports)
-        self.nodes = [Node(insid, directory / f"node{number}") for number in (1, 2, 3)]
+        machines, self.root = clusters.initialize(insid, directory, ["--certificate-for", HOST])
+        self.nodes = [Node(machine) for machine in machines]
         for node in self.nodes:
             stack.callback(node.kill)
-        self.ca, self.root = self.nodes[0].ca, output(insid, "root-key", "--config", self.nodes[0].config).strip()
+        self.ca = self.nodes[0].ca
         self.command = [str(insid.with_name("insic")), "--profile", directory.name]
 
     def log_in(self) -> None:

@@ -44,6 +44,7 @@ class Node:
 
     commands: list[list[str | Path]]
     log: Path
+    settings: dict[str, Any] = field(default_factory=dict)
     resp: int = 0
     sentinel: int = 0
     public: int = 0
@@ -63,6 +64,21 @@ class Node:
     def end(self, number: signal.Signals = signal.SIGKILL) -> None:
         self.send(number)
         wait_for(f"the end of {self.log.stem}", lambda: all(process.poll() is not None for process in self.processes))
+
+
+def initialize(insid: Path, directory: Path, arguments: list[str], drain_ms: int = 0) -> tuple[list[Node], str]:
+    """Configures three nodes with `insid init`. Returns them, not yet started, and their root key."""
+    ports = [f"--{listener}=127.0.0.1:0" for listener in ("public", "private", "resp")]
+    subprocess.check_output([insid, "init", "--nodes=3", "--data-dir", directory, *ports, *arguments])
+    files, nodes = sorted(directory.glob("node*/insid.toml")), []
+    for file in files:
+        text = re.sub(r"(?m)^drain_ms =.*", "", file.read_text())
+        file.write_text(f"drain_ms = {drain_ms}\n{text}")
+        node = Node([[insid, "run", "--config", file]], file.parent.with_suffix(".log"), tomllib.loads(text))
+        for name in ("resp", "sentinel", "public", "private", "peer"):
+            setattr(node, name, int(node.settings.get(f"{name}_address", ":0").split(":")[1]))
+        nodes.append(node)
+    return nodes, subprocess.check_output([insid, "root-key", "--config", files[0]], text=True).strip()
 
 
 class Cluster(ABC):
@@ -93,19 +109,7 @@ class Cluster(ABC):
 
 class InsiDB(Cluster):
     def __init__(self, insid: Path, directory: Path, drain_ms: int) -> None:
-        self.nodes = []
-        ports = [f"--{listener}=127.0.0.1:0" for listener in ("public", "private", "resp", "sentinel")]
-        subprocess.check_output([insid, "init", "--nodes=3", "--data-dir", directory, *ports])
-        files = sorted(directory.glob("node*/insid.toml"))
-        self.password = subprocess.check_output([insid, "root-key", "--config", files[0]], text=True).strip()
-        for file in files:
-            text = re.sub(r"(?m)^drain_ms =.*", "", file.read_text())
-            file.write_text(f"drain_ms = {drain_ms}\n{text}")
-            node = Node([[insid, "run", "--config", file]], file.parent.with_suffix(".log"))
-            settings = tomllib.loads(text)
-            for name in ("resp", "sentinel", "public", "private", "peer"):
-                setattr(node, name, int(settings[f"{name}_address"].split(":")[1]))
-            self.nodes.append(node)
+        self.nodes, self.password = initialize(insid, directory, ["--sentinel=127.0.0.1:0"], drain_ms)
 
     def is_ready(self, node: Node) -> bool:
         with suppress(OSError), urlopen(f"http://127.0.0.1:{node.public}/readyz", timeout=5):

@@ -1,8 +1,8 @@
 //! A test network made of Linux network namespaces: one per node, and a hub that bridges them and hosts the clients.
 //!
 //! A partition is a blackhole route in the sender's namespace, so it can be one-way. A blackhole rule there closes one
-//! port of the receiver. Clients can always reach all
-//! nodes. A thread enters the hub with `setns`, so the program need not be restarted inside the namespace.
+//! port of the receiver. Clients can always reach all nodes. A thread enters the hub with `setns`, and the threads that it
+//! starts are there too.
 
 use std::{
     fs::File,
@@ -10,12 +10,11 @@ use std::{
     net::{IpAddr, SocketAddr},
     os::fd::AsFd,
     process::{Command, Stdio},
+    sync::atomic::{AtomicU32, Ordering},
 };
 
-use anyhow::{Context as _, ensure};
-
 /// The namespaces, removed when dropped.
-pub(crate) struct Network {
+pub struct Network {
     hub: String,
     nodes: usize,
     /// The links that are currently cut, as (sender, receiver).
@@ -24,24 +23,25 @@ pub(crate) struct Network {
     closed: Vec<(usize, SocketAddr)>,
 }
 
-fn ip(arguments: &[&str]) -> anyhow::Result<()> {
-    let output =
-        Command::new("ip").args(arguments).stdin(Stdio::null()).output().context("there is no program `ip`")?;
-    let said = String::from_utf8_lossy(&output.stderr);
-    ensure!(output.status.success(), "`ip {}`: {}", arguments.join(" "), said.trim());
-    Ok(())
+fn ip(arguments: &[&str]) -> io::Result<()> {
+    let failure = |why: &str| io::Error::other(format!("`ip {}`: {}", arguments.join(" "), why.trim()));
+    let output = Command::new("ip").args(arguments).stdin(Stdio::null()).output();
+    let output = output.map_err(|error| failure(&error.to_string()))?;
+    if output.status.success() { Ok(()) } else { Err(failure(&String::from_utf8_lossy(&output.stderr))) }
 }
 
 impl Network {
     /// Creates the namespaces and the bridge.
-    pub(crate) fn make(nodes: usize) -> anyhow::Result<Self> {
-        let network =
-            Self { hub: format!("insidb-bb-{}", std::process::id()), nodes, cuts: Vec::new(), closed: Vec::new() };
+    pub fn make(nodes: usize) -> io::Result<Self> {
+        // Tests may share a process.
+        static NEXT: AtomicU32 = AtomicU32::new(0);
+        let hub = format!("insidb-{}-{}", std::process::id(), NEXT.fetch_add(1, Ordering::Relaxed));
+        let network = Self { hub, nodes, cuts: Vec::new(), closed: Vec::new() };
         network.build()?;
         Ok(network)
     }
 
-    fn build(&self) -> anyhow::Result<()> {
+    fn build(&self) -> io::Result<()> {
         let hub = &self.hub;
         ip(&["netns", "add", hub])?;
         ip(&["-n", hub, "link", "set", "lo", "up"])?;
@@ -61,23 +61,22 @@ impl Network {
     }
 
     /// The name of a node's namespace, for `ip netns exec`.
-    pub(crate) fn namespace(&self, number: usize) -> String {
+    pub fn namespace(&self, number: usize) -> String {
         format!("{}-{number}", self.hub)
     }
 
     /// The address of a node.
-    pub(crate) fn address(number: usize) -> IpAddr {
+    pub fn address(number: usize) -> IpAddr {
         IpAddr::from([10, 77, 0, u8::try_from(number + 1).unwrap_or(u8::MAX)])
     }
 
     /// Opens a handle through which threads can enter the hub's namespace.
-    pub(crate) fn door(&self) -> anyhow::Result<Door> {
-        let path = format!("/run/netns/{}", self.hub);
-        File::open(&path).map(Door).with_context(|| format!("cannot open {path}"))
+    pub fn door(&self) -> io::Result<Door> {
+        File::open(format!("/run/netns/{}", self.hub)).map(Door)
     }
 
     /// Drops all packets that node `from` sends to node `to`.
-    pub(crate) fn cut(&mut self, from: usize, to: usize) -> anyhow::Result<()> {
+    pub fn cut(&mut self, from: usize, to: usize) -> io::Result<()> {
         if !self.cuts.contains(&(from, to)) {
             self.route("add", from, to)?;
             self.cuts.push((from, to));
@@ -86,25 +85,25 @@ impl Network {
     }
 
     /// Drops the packets that node `from` sends to this port.
-    pub(crate) fn close_port(&mut self, from: usize, to: SocketAddr) -> anyhow::Result<()> {
+    pub fn close_port(&mut self, from: usize, to: SocketAddr) -> io::Result<()> {
         self.closed.push((from, to));
         self.rule("add", from, to)
     }
 
     /// Restores all links that were cut, and all ports that were closed.
-    pub(crate) fn mend(&mut self) -> anyhow::Result<()> {
+    pub fn mend(&mut self) -> io::Result<()> {
         for (from, to) in std::mem::take(&mut self.cuts) {
             self.route("del", from, to)?;
         }
         std::mem::take(&mut self.closed).into_iter().try_for_each(|(from, to)| self.rule("del", from, to))
     }
 
-    fn rule(&self, change: &str, from: usize, to: SocketAddr) -> anyhow::Result<()> {
+    fn rule(&self, change: &str, from: usize, to: SocketAddr) -> io::Result<()> {
         let (host, port) = (to.ip().to_string(), to.port().to_string());
         ip(&["-n", &self.namespace(from), "rule", change, "to", &host, "ipproto", "tcp", "dport", &port, "blackhole"])
     }
 
-    fn route(&self, change: &str, from: usize, to: usize) -> anyhow::Result<()> {
+    fn route(&self, change: &str, from: usize, to: usize) -> io::Result<()> {
         ip(&["-n", &self.namespace(from), "route", change, "blackhole", &Self::address(to).to_string()])
     }
 }
@@ -119,18 +118,18 @@ impl Drop for Network {
 }
 
 /// A handle to the hub's namespace. `enter` moves the calling thread into it.
-pub(crate) struct Door(File);
+pub struct Door(File);
 
 impl Door {
     #[cfg(target_os = "linux")]
-    pub(crate) fn enter(&self) -> io::Result<()> {
+    pub fn enter(&self) -> io::Result<()> {
         use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
         Ok(move_into_link_name_space(self.0.as_fd(), Some(LinkNameSpaceType::Network))?)
     }
 
     /// Always fails, because network namespaces exist only on Linux.
     #[cfg(not(target_os = "linux"))]
-    pub(crate) fn enter(&self) -> io::Result<()> {
+    pub fn enter(&self) -> io::Result<()> {
         drop(self.0.as_fd());
         Err(io::ErrorKind::Unsupported.into())
     }
