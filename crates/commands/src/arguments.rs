@@ -5,9 +5,8 @@ use std::ops::RangeInclusive;
 use bytes::{Bytes, BytesMut};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use smallvec::SmallVec;
-use state::ids::Store;
 
-use crate::error::{Error, ErrorKind};
+use crate::error::Error;
 
 /// A command's arguments, its name first.
 pub type Args<'a> = &'a [&'a [u8]];
@@ -132,26 +131,4 @@ pub(crate) fn double(text: &[u8]) -> Option<f64> {
 /// Whether the arguments are nothing, `SYNC` or `ASYNC`. All three flush at once.
 pub(crate) fn is_flush_mode(args: Args<'_>) -> bool {
     matches!(args, []) || matches!(args, [mode] if is(mode, "SYNC") || is(mode, "ASYNC"))
-}
-
-/// Parses the number of a database.
-pub(crate) fn database(number: &[u8]) -> Result<Store, Error> {
-    match integer(number)? {
-        0 => Ok(Store::Values),
-        1 => Ok(Store::Cache),
-        // Redis has 16 databases.
-        number => Err(Error::new(
-            if (2..16).contains(&number) { ErrorKind::Unsupported } else { ErrorKind::Invalid },
-            "DB index is out of range: the databases are 0 (the Value Store) and 1 (the Cache). \
-             A further application takes a further API key",
-        )),
-    }
-}
-
-/// The number by which `SELECT` names a store.
-pub fn database_number(store: Store) -> u8 {
-    match store {
-        Store::Values => 0,
-        Store::Cache => 1,
-    }
 }

@@ -13,7 +13,7 @@ use state::{
 use crate::{
     arguments::{Args, Arguments, bounded, choice, double, is},
     collection::Collection,
-    error::{Abort, Done, Error, ErrorKind},
+    error::{Abort, Error, ErrorKind},
     host::{QueueName, Waiter},
     lists::{self, End, Move},
     sorted_sets::{self, Order},
@@ -138,8 +138,13 @@ impl<'a> BlockingPop<'a> {
         )
     }
 
-    /// Makes one attempt. There is no `waiter` inside an `EXEC` or a script.
-    pub(crate) fn run(&self, waiter: Option<Waiter>, tx: &mut Transaction<'_>, reply: &mut dyn Sink) -> Done {
+    /// Makes one attempt, and returns whether it has found anything. There is no `waiter` inside an `EXEC` or a script.
+    pub(crate) fn run(
+        &self,
+        waiter: Option<Waiter>,
+        tx: &mut Transaction<'_>,
+        reply: &mut dyn Sink,
+    ) -> Result<bool, Abort> {
         if let Take::Entries(read) = &self.take {
             return self.read(read, waiter, tx, reply);
         }
@@ -149,7 +154,7 @@ impl<'a> BlockingPop<'a> {
             } else {
                 reply.null_array()
             }
-            return Ok(());
+            return Ok(false);
         };
         let mut begin = |length| {
             reply.array(length);
@@ -187,17 +192,25 @@ impl<'a> BlockingPop<'a> {
             }
             Take::Entries(_) => unreachable!("it was done above"),
         };
-        tx.store(&key, collection, event)
+        tx.store(&key, collection, event).map(|()| true)
     }
 
     /// Reads streams. A blocked consumer gets a key's entries only if it is next in its group's queue.
-    fn read(&self, read: &Read<'_>, waiter: Option<Waiter>, tx: &mut Transaction<'_>, reply: &mut dyn Sink) -> Done {
-        let Some((waiter, group)) = waiter.zip(self.group()) else { return read.run(None, tx, reply).map(drop) };
+    fn read(
+        &self,
+        read: &Read<'_>,
+        waiter: Option<Waiter>,
+        tx: &mut Transaction<'_>,
+        reply: &mut dyn Sink,
+    ) -> Result<bool, Abort> {
+        let Some((waiter, group)) = waiter.zip(self.group()) else { return read.run(None, tx, reply) };
         let (host, queue) = (tx.context.host, QueueName { group, ..tx.queue_name(&[], Kind::Stream) });
-        if read.run(Some(&|key, count| host.is_next(QueueName { key, ..queue }, waiter, count)), tx, reply)? {
+        let has_found =
+            read.run(Some(&|key, count| host.is_next(QueueName { key, ..queue }, waiter, count)), tx, reply)?;
+        if has_found {
             self.keys.iter().for_each(|key| host.leave(QueueName { key, ..queue }, waiter.ticket));
         }
-        Ok(())
+        Ok(has_found)
     }
 
     /// Opens the first collection that has an element for this client. A blocked client must also be next in the queue.

@@ -2,7 +2,7 @@
 
 use resp::reply::Sink;
 use serde::{Deserialize, Serialize};
-use state::{collection::Kind, command::Write, ids::Store, kv::Key, rights::Rights};
+use state::{collection::Kind, command::Write, kv::Key, rights::Rights};
 
 use self::describe::Describe;
 pub use self::spec::Spec;
@@ -12,6 +12,7 @@ use crate::{
     blocking::BlockingPop,
     channels::Publish,
     connection::{Control, Local},
+    database::Database,
     error::{Abort, Done, Error},
     hashes, hyperloglog,
     keys::{self, deletes},
@@ -86,7 +87,7 @@ pub enum Op<'a> {
     /// `EVAL` and its variants.
     Eval(Eval<'a>),
     /// `SELECT`. A connection remembers that it was refused.
-    Select(Result<Store, Error>),
+    Select(Result<Database, Error>),
     /// `PING`, with its message.
     Ping(Option<&'a [u8]>),
     /// `INFO`, with the names of its sections.
@@ -235,7 +236,7 @@ impl<'a> Command<'a> {
                 Answer::Integer.write(Some(count), reply);
             }
             Op::Flush => keys::scan::flush(tx).map(|()| reply.ok())?,
-            Op::Pop(pop) | Op::TryPop(pop) => pop.run(None, tx, reply)?,
+            Op::Pop(pop) | Op::TryPop(pop) => _ = pop.run(None, tx, reply)?,
             Op::Publish(publish) => publish.run(tx.context.host.receivers(tx.scope(), publish.channel), tx, reply)?,
             Op::Select(database) => {
                 tx.database = database.clone()?;

@@ -49,6 +49,8 @@ pub enum ErrorKind {
     Discarded,
     /// A limit has stopped the whole transaction, which has no effect.
     Stopped,
+    /// As [`ErrorKind::Stopped`], for too many members of a collection. A trim can then go in portions.
+    TooManyMembers,
     /// The node cannot reserve the transaction's memory now. It has no effect.
     Overloaded,
     /// The caller's API key has ended while the transaction ran. It has no effect.
@@ -66,6 +68,7 @@ impl ErrorKind {
             | Self::Unsupported
             | Self::Probe
             | Self::Stopped
+            | Self::TooManyMembers
             | Self::Overloaded
             | Self::Fault => "ERR",
             Self::NoAuth => "NOAUTH",
@@ -102,11 +105,13 @@ impl Error {
         Self::new(ErrorKind::NotPermitted, "the rights of this API key do not cover that key or pattern");
     pub const NO_SCRIPT: Self = Self::new(ErrorKind::NoScript, "No matching script. Please use EVAL.");
 
-    pub const TOO_MANY_CHANGES: Self = Self::stopped(
+    pub const TOO_MANY_CHANGES: Self = Self::new(
+        ErrorKind::TooManyMembers,
         "too many members: a command, transaction or script changes at most 100000, with three times max_value_size; \
          nothing was done. Work in smaller ranges. LINSERT and LREM also move the elements up to the nearer end",
     );
-    pub const WALK_TOO_LONG: Self = Self::stopped(
+    pub const WALK_TOO_LONG: Self = Self::new(
+        ErrorKind::TooManyMembers,
         "reading the members took too long; nothing was done. Work in smaller ranges, or page with HSCAN, SSCAN or ZSCAN",
     );
     pub const TOO_LONG: Self =
@@ -175,7 +180,8 @@ impl Error {
 
     /// Whether the command has failed without a change, so that its transaction is intact and a script can catch the error.
     pub fn fails_alone(&self) -> bool {
-        !matches!(self.kind, ErrorKind::Stopped | ErrorKind::Overloaded | ErrorKind::NoAuth | ErrorKind::Fault)
+        use ErrorKind::{Fault, NoAuth, Overloaded, Stopped, TooManyMembers};
+        !matches!(self.kind, Stopped | TooManyMembers | Overloaded | NoAuth | Fault)
     }
 
     /// Whether Redis would have executed the command. No client expects such an error, so it undoes the whole `EXEC`, and a

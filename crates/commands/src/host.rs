@@ -9,6 +9,7 @@ use std::{
 };
 
 use lua::{Digest, Interpreters};
+use resp::Traffic;
 use serde::{Deserialize, Serialize};
 use state::{
     collection::Kind,
@@ -151,21 +152,4 @@ pub struct DatabaseFigures {
     pub expiring_keys: u64,
     /// Their mean time to live.
     pub mean_ttl_ms: u64,
-}
-
-/// Counters of Redis traffic.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct Traffic {
-    /// The commands.
-    pub commands: u64,
-    /// The error replies.
-    pub errors: u64,
-    /// Key lookups by read-only commands that found the key.
-    pub hits: u64,
-    /// Key lookups by read-only commands that did not find the key.
-    pub misses: u64,
-    /// The bytes received.
-    pub input_bytes: u64,
-    /// The bytes sent.
-    pub output_bytes: u64,
 }

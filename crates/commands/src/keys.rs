@@ -4,14 +4,14 @@ use resp::reply::Sink;
 use state::{
     collection::Kind,
     command::{Condition, Write},
-    ids::Store,
     kv::{Key, Value},
 };
 
 use self::{expiry::Expire, scan::Scan};
 use crate::{
-    arguments::{Args, database, integer, is},
+    arguments::{Args, integer, is},
     collection::Collection,
+    database::Database,
     error::{Abort, Done, Error},
     options::Options,
     time::Unit,
@@ -38,7 +38,7 @@ pub enum Op<'a> {
     Copy {
         from: &'a [u8],
         to: &'a [u8],
-        target: Option<Store>,
+        target: Option<Database>,
         replaces: bool,
     },
     /// `EXISTS` and `TOUCH`. A key that is given several times is counted each time.
@@ -72,7 +72,7 @@ pub(crate) fn copy(args: Args<'_>) -> Parsed<'_> {
     while options.advance() {
         match options.name() {
             b"REPLACE" => replaces = true,
-            b"DB" => target = Some(database(options.value()?)?),
+            b"DB" => target = Some(Database::parse(options.value()?)?),
             _ => return Err(Error::SYNTAX),
         }
     }
@@ -198,7 +198,12 @@ fn rename(from: Key, to: Key, replaces: bool, tx: &mut Transaction<'_>) -> Resul
 }
 
 /// Returns whether the key was copied.
-fn copy_key(from: &Key, (to, target): (Key, Store), replaces: bool, tx: &mut Transaction<'_>) -> Result<bool, Abort> {
+fn copy_key(
+    from: &Key,
+    (to, target): (Key, Database),
+    replaces: bool,
+    tx: &mut Transaction<'_>,
+) -> Result<bool, Abort> {
     let home = tx.database;
     if *from == to && target == home {
         return Err(Error::text("source and destination objects are the same").into());

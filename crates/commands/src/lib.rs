@@ -17,16 +17,17 @@
 //! table. To add a type, write such a module, and add its variants to `command.rs`.
 
 pub use self::{
-    arguments::{Arena, ArgList, Args, Arguments, database_number},
+    arguments::{Arena, ArgList, Args, Arguments},
     blocking::BlockingPop,
     command::{Command, Load, Op, Route, Spec},
+    database::Database,
     error::{Abort, Done, Error, ErrorKind},
-    host::{Caches, DatabaseFigures, Figures, Host, QueueName, Ticket, Traffic, Waiter},
+    host::{Caches, DatabaseFigures, Figures, Host, QueueName, Ticket, Waiter},
     keys::deletes,
     portion::Trimmed,
     seen::Seen,
     server::info::info,
-    step::{Part, Step, Watched},
+    step::{Outcome, Part, Step, Watched},
     transaction::{Answer, Context, Effects, Transaction, WriteBatch},
     views::{StoreReader, Views},
     work::{Allowance, BULK_KEYS_MIN, Work, delete_time},
@@ -40,6 +41,7 @@ mod collection;
 mod command;
 pub mod connection;
 mod cursors;
+mod database;
 mod decimal;
 mod error;
 mod fair_cache;

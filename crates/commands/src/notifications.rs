@@ -1,11 +1,8 @@
 //! Keyspace notifications: the channels and events by which Redis announces changes of keys.
 
-use state::{
-    changes::{Change, Effect, Removal},
-    ids::Store,
-};
+use state::changes::{Change, Effect, Removal};
 
-use crate::arguments::database_number;
+use crate::database::Database;
 
 /// The value of `notify-keyspace-events`: all events, on both kinds of channel.
 pub(crate) const SETTING: &str = "AKE";
@@ -43,8 +40,8 @@ fn generic_events(effect: &Effect) -> &'static [&'static str] {
 }
 
 /// The two messages of one event, each as its channel and its payload.
-pub fn messages<'a>(store: Store, key: &'a [u8], event: &'a str) -> [(Vec<u8>, &'a [u8]); 2] {
+pub fn messages<'a>(database: Database, key: &'a [u8], event: &'a str) -> [(Vec<u8>, &'a [u8]); 2] {
     let ([keyspace, keyevent], event) = (PREFIXES, event.as_bytes());
-    let channel = |prefix: &[u8], name: &[u8]| [prefix, &[b'0' + database_number(store)], b"__:", name].concat();
+    let channel = |prefix: &[u8], name: &[u8]| [prefix, &[b'0' + database.number()], b"__:", name].concat();
     [(channel(keyspace, key), event), (channel(keyevent, event), key)]
 }

@@ -7,28 +7,13 @@ const MEMBERS_MAX: u64 = 1_000;
 /// The most bytes that a portion adds to the log, and the least that one member adds.
 const BYTES_MAX: usize = 128 * 1024;
 const MEMBER_BYTES: usize = 4;
-/// How the reply of a portion begins, unless it is the last.
-const MORE: &str = "+MORE ";
 
 /// The members that earlier portions have removed. The order of the fields is the peers' format.
-#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Trimmed {
     pub(crate) all: u64,
     /// How many of them were at the right end of a list.
     pub(crate) right: u64,
-}
-
-impl Trimmed {
-    /// The reply of a portion that is not the last.
-    pub(crate) fn to_reply(self) -> String {
-        format!("{MORE}{} {}\r\n", self.all, self.right)
-    }
-
-    /// Reads the reply of a portion. `None` if it is the command's own reply.
-    pub fn of_reply(reply: &[u8]) -> Option<Self> {
-        let (all, right) = str::from_utf8(reply).ok()?.strip_prefix(MORE)?.trim_end().split_once(' ')?;
-        Some(Self { all: all.parse().ok()?, right: right.parse().ok()? })
-    }
 }
 
 /// Counts the members that one transaction removes.

@@ -7,14 +7,14 @@ use resp::reply::{Version, Writer};
 use serde::{Deserialize, Serialize};
 use state::{
     applied::{FEATURE_LEVEL_ACCESS, FEATURE_LEVEL_FIRST},
-    ids::Store,
     kv::Key,
 };
 
 use crate::{
     arguments::{ArgList, Arguments},
     command::{Command, Op},
-    error::{Abort, Done, Error},
+    database::Database,
+    error::{Abort, Error, ErrorKind},
     host::Waiter,
     portion::Trimmed,
     script::Invocation,
@@ -23,7 +23,10 @@ use crate::{
     trimming,
 };
 
+mod outcome;
 mod script;
+
+pub use self::outcome::Outcome;
 
 /// One atomic transaction, with one reply.
 #[derive(Clone, Serialize, Deserialize)]
@@ -46,7 +49,8 @@ pub enum Part {
     Command(Arguments),
     /// A script.
     Script(Invocation),
-    /// The reply to a command that concerns the connection or its node, and was executed there.
+    /// The reply to a command that concerns the connection or its node, and was executed there. Without a reply, the step
+    /// ends with [`Outcome::Continue`].
     Answered(#[serde(with = "serde_bytes")] Vec<u8>),
     /// A `PUBLISH`, with the number of its receivers on the connection's node.
     Publish(Arguments, usize),
@@ -59,7 +63,7 @@ pub enum Part {
 /// A key under `WATCH`. `EXEC` runs only if the key still has the same version.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct Watched {
-    database: Store,
+    database: Database,
     key: Key,
     seen: Seen,
 }
@@ -124,12 +128,12 @@ impl Step {
     /// Whether the step can go in portions, after it has failed as a whole with this error.
     pub fn needs_portions(&self, error: &Error) -> bool {
         let Self::Single(Part::Command(args)) = self else { return false };
-        [Error::TOO_MANY_CHANGES, Error::WALK_TOO_LONG].contains(error)
+        error.kind == ErrorKind::TooManyMembers
             && Command::parse(&args.split()).is_ok_and(|command| trimming::trims(&command.op))
     }
 
     /// Runs the step in a new transaction of a batch, and appends its reply to `out`. Returns what it adds to the batch, and
-    /// the error that is its reply instead. That error may depend on what the step has read, like any other reply.
+    /// its outcome or the error that is its reply instead. That error may depend on what the step has read, like any other reply.
     ///
     /// # Errors
     /// If the step has no effect and adds nothing. The caller drops what it has appended, also after an error reply.
@@ -138,28 +142,28 @@ impl Step {
         tx: &mut Transaction<'_>,
         out: &mut Vec<u8>,
         version: Version,
-    ) -> Result<(Effects, Option<Error>), Abort> {
+    ) -> Result<(Effects, Result<Outcome, Error>), Abort> {
         let done = match self {
             Self::Single(part) => part.run(tx, out, version),
             Self::Exec { parts, watched } => exec(parts, watched, tx, out, version),
         };
-        match done {
-            Ok(()) => {}
+        let outcome = match done {
+            Ok(outcome) => outcome,
             Err(Abort::Error(mut error)) if error.fails_alone() => {
                 if error.is_own_bound() && matches!(self, Self::Exec { .. } | Self::Single(Part::Script(_))) {
                     error.text.to_mut().push_str("; nothing was done");
                 }
-                return Ok((tx.checks()?, Some(error)));
+                return Ok((tx.checks()?, Err(error)));
             }
             Err(abort) => return Err(abort),
-        }
+        };
         // A listing can be a condition of the commit only from `FEATURE_LEVEL_ACCESS` on. Below that level, `EXEC`
         // commits without the condition, and a script waits for the level or fails.
         let has_script = self.parts().iter().any(|part| matches!(part, Part::Script(_)));
         let selected = tx.database;
         let effects = tx.finish(if has_script { FEATURE_LEVEL_ACCESS } else { FEATURE_LEVEL_FIRST })?;
         tx.database = selected;
-        Ok((effects, None))
+        Ok((effects, Ok(outcome)))
     }
 
     fn parts(&self) -> &[Part] {
@@ -187,13 +191,18 @@ impl Part {
         }
     }
 
-    fn run(&self, tx: &mut Transaction<'_>, out: &mut Vec<u8>, version: Version) -> Done {
+    fn run(&self, tx: &mut Transaction<'_>, out: &mut Vec<u8>, version: Version) -> Result<Outcome, Abort> {
         let args = match self {
             Self::Command(args) | Self::Publish(args, _) | Self::Pop(args, _) | Self::Trim(args, _) => args.split(),
-            Self::Script(invocation) => return script::run(invocation, tx, version).map(|reply| out.extend(reply)),
+            Self::Script(invocation) => {
+                // Lua encodes its replies itself, and an error that it raises is one of them.
+                let reply = script::run(invocation, tx, version)?;
+                out.extend_from_slice(&reply);
+                return Ok(if reply.starts_with(b"-") { Outcome::Error } else { Outcome::Reply });
+            }
             Self::Answered(reply) => {
                 out.extend_from_slice(reply);
-                return Ok(());
+                return Ok(if reply.is_empty() { Outcome::Continue(Trimmed::default()) } else { Outcome::Reply });
             }
         };
         let command = Command::parse(&args)?;
@@ -202,15 +211,28 @@ impl Part {
         }
         let reply = &mut Writer::new(out, version);
         match (self, &command.op) {
-            (Self::Publish(_, receivers), Op::Publish(publish)) => publish.run(*receivers, command.begin(tx)?, reply),
-            (Self::Pop(_, waiter), Op::Pop(pop)) => pop.run(Some(*waiter), command.begin(tx)?, reply),
-            _ => command.run(tx, reply),
+            (Self::Publish(_, receivers), Op::Publish(publish)) => {
+                publish.run(*receivers, command.begin(tx)?, reply)?
+            }
+            (Self::Pop(_, waiter), Op::Pop(pop)) => {
+                if !pop.run(Some(*waiter), command.begin(tx)?, reply)? {
+                    return Ok(Outcome::WouldBlock);
+                }
+            }
+            _ => command.run(tx, reply)?,
         }
+        Ok(Outcome::Reply)
     }
 }
 
 /// Runs the commands of an `EXEC`. If a watched key has changed, replies with a null array instead.
-fn exec(parts: &[Part], watched: &[Watched], tx: &mut Transaction<'_>, out: &mut Vec<u8>, version: Version) -> Done {
+fn exec(
+    parts: &[Part],
+    watched: &[Watched],
+    tx: &mut Transaction<'_>,
+    out: &mut Vec<u8>,
+    version: Version,
+) -> Result<Outcome, Abort> {
     let (home, start) = (tx.database, out.len());
     for Watched { database, key, seen } in watched {
         tx.database = *database;
@@ -218,7 +240,7 @@ fn exec(parts: &[Part], watched: &[Watched], tx: &mut Transaction<'_>, out: &mut
         tx.database = home;
         if !is_unchanged {
             Writer::new(out, version).null_array();
-            return Ok(());
+            return Ok(Outcome::Discarded);
         }
     }
     Writer::new(out, version).array(parts.len());
@@ -229,11 +251,11 @@ fn exec(parts: &[Part], watched: &[Watched], tx: &mut Transaction<'_>, out: &mut
                 out.truncate(own_start);
                 Writer::new(out, version).whole_error(error);
             }
-            done => done?,
+            done => _ = done?,
         }
         if out.len() - start > tx.reply_bytes_max() {
             return Err(Error::REPLY_TOO_LARGE.into());
         }
     }
-    Ok(())
+    Ok(Outcome::Reply)
 }

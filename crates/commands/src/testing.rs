@@ -17,7 +17,6 @@ use state::{
 use storage::memory::MemoryEngine;
 
 use crate::{
-    arguments::database_number,
     error::{Abort, Error},
     host::{Caches, Figures, Host, QueueName, Ticket, Waiter},
     views::Views,
@@ -111,7 +110,7 @@ impl Node {
     }
 
     fn store(&self, store: Store) -> MutexGuard<'_, StateMachine<MemoryEngine>> {
-        self.stores[usize::from(database_number(store))].lock().expect("no test has panicked")
+        self.stores[store as usize].lock().expect("no test has panicked")
     }
 }
 

@@ -41,7 +41,8 @@ impl Unit {
         if !self.is_absolute() {
             return Ok(i64::try_from(now_ms).unwrap_or(i64::MAX));
         }
-        let offset_ms = tx.context.host.unix_offset_ms(tx.database).ok_or(Abort::NeedsView(tx.database))?;
+        let offset_ms =
+            tx.context.host.unix_offset_ms(tx.database.store()).ok_or(Abort::NeedsView(tx.database.store()))?;
         Ok(offset_ms.saturating_add(tx.context.clock_skew_ms).saturating_neg())
     }
 }

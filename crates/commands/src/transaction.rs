@@ -24,6 +24,7 @@ use self::{
     row::{Base, Change, Row, Rows},
 };
 use crate::{
+    database::Database,
     error::{Abort, Done, Error},
     host::Host,
     seen::Seen,
@@ -71,8 +72,8 @@ impl<'a> Context<'a> {
 /// The reads and writes of one or more commands.
 pub struct Transaction<'a> {
     pub(crate) context: Context<'a>,
-    /// The store that commands read and write now.
-    pub database: Store,
+    /// The database that commands read and write now.
+    pub database: Database,
     /// The lookups of read-only commands that found their key.
     pub hits: u64,
     /// The lookups of read-only commands that did not.
@@ -100,7 +101,7 @@ pub struct Transaction<'a> {
 
 impl<'a> Transaction<'a> {
     /// Begins a transaction with a selected database.
-    pub fn new(context: Context<'a>, database: Store) -> Self {
+    pub fn new(context: Context<'a>, database: Database) -> Self {
         Self {
             context,
             database,
@@ -127,7 +128,7 @@ impl<'a> Transaction<'a> {
     }
 
     fn rows(&mut self) -> &mut Rows {
-        match self.database {
+        match self.database.store() {
             Store::Values => &mut self.values,
             Store::Cache => &mut self.cache,
         }
@@ -142,10 +143,10 @@ impl<'a> Transaction<'a> {
     fn check_order(&mut self, key: Option<&Key>) -> Done {
         let Some(older) = self.context.views.older() else { return Ok(()) };
         if self.context.views.is_aligned() {
-            return self.context.views.check_alignment(self.database, self.scope(), key);
+            return self.context.views.check_alignment(self.database.store(), self.scope(), key);
         }
-        self.has_read_newer |= self.database != older;
-        if self.has_read_newer && self.database == older { Err(Abort::NeedsAlignment(older)) } else { Ok(()) }
+        self.has_read_newer |= self.database.store() != older;
+        if self.has_read_newer && self.database.store() == older { Err(Abort::NeedsAlignment(older)) } else { Ok(()) }
     }
 
     fn count_lookup(&mut self, is_hit: bool) {
@@ -155,7 +156,7 @@ impl<'a> Transaction<'a> {
     }
 
     fn listed(&mut self) -> &mut Listed {
-        match self.database {
+        match self.database.store() {
             Store::Values => &mut self.listed_values,
             Store::Cache => &mut self.listed_cache,
         }
@@ -163,7 +164,7 @@ impl<'a> Transaction<'a> {
 
     /// The selected store's time, in milliseconds.
     pub(crate) fn now_ms(&self) -> Result<u64, Abort> {
-        self.context.views.now_ms(self.database)
+        self.context.views.now_ms(self.database.store())
     }
 
     /// The wall clock of the node that received the commands, in milliseconds since the Unix epoch.
@@ -175,7 +176,7 @@ impl<'a> Transaction<'a> {
     pub(crate) fn get(&mut self, key: &Key) -> Result<Option<Entry>, Abort> {
         self.permit_read(key.as_bytes())?;
         self.check_order(Some(key))?;
-        let (views, batch, place) = (self.context.views, self.context.batch, (self.database, self.scope()));
+        let (views, batch, place) = (self.context.views, self.context.batch, (self.database.store(), self.scope()));
         let mut entry = match self.rows().get(key) {
             Some(row) => row.entry.clone(),
             None if batch.is_none() => {
@@ -210,7 +211,7 @@ impl<'a> Transaction<'a> {
 
     /// Records a read of the Cache, if the scope allows eviction.
     fn record_access(&self, key: &Key) {
-        if self.database == Store::Cache && self.context.caller.entity.cache_when_full == WhenFull::Evict {
+        if self.database.store() == Store::Cache && self.context.caller.entity.cache_when_full == WhenFull::Evict {
             self.context.host.record_access(self.scope(), key);
         }
     }
@@ -220,20 +221,20 @@ impl<'a> Transaction<'a> {
         if let Some(row) = self.rows().get(key) {
             return Ok(row.entry.as_ref().map(Entry::type_name));
         }
-        let stored = self.context.views.get(self.database, self.scope(), key)?;
+        let stored = self.context.views.get(self.database.store(), self.scope(), key)?;
         Ok(stored.map(|stored| stored.summary().map_or("string", |summary| summary.kind.name())))
     }
 
     /// The key's version in the view, for `WATCH`.
     pub(crate) fn see(&self, key: &Key) -> Result<Seen, Abort> {
         self.permit_read(key.as_bytes())?;
-        Ok(Seen::of(self.context.views.get(self.database, self.scope(), key)?.as_ref()))
+        Ok(Seen::of(self.context.views.get(self.database.store(), self.scope(), key)?.as_ref()))
     }
 
     /// Whether the key still has this version. If so, that becomes a condition of the batch.
     pub(crate) fn is_unchanged(&mut self, key: &Key, seen: Seen) -> Result<bool, Abort> {
         self.get(key)?;
-        self.watched.push(self.database);
+        self.watched.push(self.database.store());
         match self.rows().get(key).map(|row| row.base) {
             Some(Base::View(now)) => Ok(now == seen),
             // The client may have seen that write, whose version only a new view has.
@@ -287,7 +288,7 @@ impl<'a> Transaction<'a> {
     pub(crate) fn delete(&mut self, key: &Key) -> Result<bool, Abort> {
         self.permit_read(key.as_bytes())?;
         self.check_order(Some(key))?;
-        let (views, batch, place) = (self.context.views, self.context.batch, (self.database, self.scope()));
+        let (views, batch, place) = (self.context.views, self.context.batch, (self.database.store(), self.scope()));
         let row = match self.rows().entry(key.clone()) {
             btree_map::Entry::Occupied(row) => row.into_mut(),
             btree_map::Entry::Vacant(row) => row.insert(Box::new(Row::find(views, batch, place, key)?)),

@@ -1,8 +1,8 @@
 //! Removes a range that is too large for one transaction, in *portions*.
 //!
-//! 1. A command that stands alone first runs as usual. If it would change too many members, the executor gives it an empty reply.
+//! 1. A command that stands alone first runs as usual. If it would change too many members, it ends with [`Outcome::Continue`].
 //! 2. Its connection then sends it again as a [`Part::Trim`](crate::Part::Trim), once for each portion.
-//! 3. Each portion but the last replies with the [`Trimmed`] for the next.
+//! 3. Each portion but the last ends with the [`Trimmed`] for the next.
 //!
 //! That is not atomic: other writes run between the portions, and a failure can leave some of the members removed.
 
@@ -11,10 +11,11 @@ use state::collection::Kind;
 
 use crate::{
     command::{Command, Op},
-    error::{Done, Error},
+    error::{Abort, Error},
     lists,
     portion::{Portion, Trimmed},
     sorted_sets,
+    step::Outcome,
     transaction::Transaction,
 };
 
@@ -31,7 +32,7 @@ pub(crate) fn run(
     tx: &mut Transaction<'_>,
     out: &mut Vec<u8>,
     version: Version,
-) -> Done {
+) -> Result<Outcome, Abort> {
     let mut portion = Portion::after(trimmed, tx.value_bytes_max());
     let (key, start) = (tx.key(command.args[1])?, out.len());
     let reply: &mut dyn resp::reply::Sink = &mut Writer::new(out, version);
@@ -47,9 +48,10 @@ pub(crate) fn run(
         Op::Stream(op) => op.trim(command.args, &mut portion, tx, reply)?,
         _ => return Err(Error::SYNTAX.into()),
     }
-    if !portion.is_last() {
-        out.truncate(start);
-        out.extend(portion.trimmed.to_reply().bytes());
+    if portion.is_last() {
+        return Ok(Outcome::Reply);
     }
-    Ok(())
+    out.truncate(start);
+    out.extend(Outcome::encode_continue(portion.trimmed).bytes());
+    Ok(Outcome::Continue(portion.trimmed))
 }

@@ -9,8 +9,8 @@
 use state::{
     Fault,
     collection::{Pace, RowSource, Source},
-    command::Receipt,
-    ids::{RequestId, ScopeId, Store},
+    command::{Once, Receipt},
+    ids::{ScopeId, Store},
     kv::{Key, Page},
     listing::{Budget, Listed, Listing},
     query::{Reader, Stored},
@@ -18,7 +18,6 @@ use state::{
 };
 
 use crate::{
-    arguments::database_number,
     error::{Abort, Done},
     seen::Seen,
     work::Work,
@@ -32,7 +31,7 @@ const PAGE_BYTES_MAX: usize = 4 << 20;
 pub trait StoreReader: RowSource + Send {
     fn get(&self, scope: ScopeId, key: &Key) -> Result<Option<Stored>, Fault>;
     fn usage(&self, scope: ScopeId) -> Result<Usage, Fault>;
-    fn receipt(&self, scope: ScopeId, request: RequestId) -> Result<Option<Receipt>, Fault>;
+    fn receipt(&self, scope: ScopeId, once: Once) -> Result<Option<Receipt>, Fault>;
     fn listing(&self, scope: ScopeId, listed: Listed, now_ms: u64, budget: Budget) -> Result<Listing, Fault>;
     fn visit_entries(&self, scope: ScopeId, page: &Page, visit: &mut Visitor<'_>) -> Result<(), Fault>;
     /// The last time that was committed to the log, in milliseconds.
@@ -50,8 +49,8 @@ impl<V: storage::View> StoreReader for Reader<V> {
         Reader::usage(self, scope)
     }
 
-    fn receipt(&self, scope: ScopeId, request: RequestId) -> Result<Option<Receipt>, Fault> {
-        Reader::receipt(self, scope, request)
+    fn receipt(&self, scope: ScopeId, once: Once) -> Result<Option<Receipt>, Fault> {
+        Reader::receipt(self, scope, once)
     }
 
     fn listing(&self, scope: ScopeId, listed: Listed, now_ms: u64, budget: Budget) -> Result<Listing, Fault> {
@@ -99,14 +98,14 @@ impl Views {
 
     /// Adds the newest view. Expiries are compared with `now_ms`.
     pub fn insert(&mut self, store: Store, reader: Box<dyn StoreReader>, now_ms: u64) {
-        self.views[index(store)] = Some(View { reader, now_ms });
+        self.views[store as usize] = Some(View { reader, now_ms });
         self.older = Some(Self::other(store)).filter(|other| self.has(*other));
         self.witness = None;
     }
 
     /// Moves the time of a store's view forward.
     pub fn advance(&mut self, store: Store, now_ms: u64) {
-        self.views[index(store)].iter_mut().for_each(|view| view.now_ms = view.now_ms.max(now_ms));
+        self.views[store as usize].iter_mut().for_each(|view| view.now_ms = view.now_ms.max(now_ms));
     }
 
     /// Adds a reader of the newer view's store that was taken before both views. A key that is the same in that reader and
@@ -117,7 +116,7 @@ impl Views {
 
     /// Whether there is a view of this store.
     pub fn has(&self, store: Store) -> bool {
-        self.views[index(store)].is_some()
+        self.views[store as usize].is_some()
     }
 
     /// Drops the views, so that the next command reads a newer state.
@@ -133,7 +132,7 @@ impl Views {
     /// Forgets the older of two views.
     pub fn keep_newer(&mut self) {
         if let Some(older) = self.older.take() {
-            self.views[index(older)] = None;
+            self.views[older as usize] = None;
             self.witness = None;
         }
     }
@@ -150,8 +149,8 @@ impl Views {
     ///
     /// # Errors
     /// As [`Views::usage`].
-    pub fn receipt(&self, store: Store, scope: ScopeId, request: RequestId) -> Result<Option<Receipt>, Abort> {
-        Ok(self.view(store)?.reader.receipt(scope, request)?)
+    pub fn receipt(&self, store: Store, scope: ScopeId, once: Once) -> Result<Option<Receipt>, Abort> {
+        Ok(self.view(store)?.reader.receipt(scope, once)?)
     }
 
     pub(crate) fn is_aligned(&self) -> bool {
@@ -171,7 +170,7 @@ impl Views {
     }
 
     fn view(&self, store: Store) -> Result<&View, Abort> {
-        self.views[index(store)].as_ref().ok_or(Abort::NeedsView(store))
+        self.views[store as usize].as_ref().ok_or(Abort::NeedsView(store))
     }
 
     /// The store's time, in milliseconds.
@@ -229,8 +228,4 @@ impl Views {
         })?;
         counted.map(|()| (keys, last))
     }
-}
-
-fn index(store: Store) -> usize {
-    database_number(store).into()
 }

@@ -10,11 +10,12 @@ use std::{mem, sync::Arc};
 
 use commands::{Abort, Views, WriteBatch};
 use service::admission::callers::KeyExpiry;
+use timing::COMMIT_TIME_MIN;
 use tokio::{task::yield_now, time::Instant};
 
 use crate::{
     Executor,
-    batch::{Batch, COMMIT_TIME_MIN, Ran},
+    batch::{Batch, Ran},
     commit::Committed,
     deadlines::latest_attempt,
     job::QueueId,

@@ -5,12 +5,13 @@
 
 use std::{cell::RefCell, mem, sync::Arc, time::Duration};
 
-use commands::{Abort, Allowance, Context, Host, Part, Step, Transaction, Views, WriteBatch, delete_time};
+use commands::{Abort, Allowance, Context, Host, Outcome, Step, Transaction, Views, WriteBatch, delete_time};
 use service::{
     admission::callers::KnownCaller,
     ledger::{Held, Pool, Reservation},
 };
 use state::{api_keys::WhenFull, applied::FEATURE_LEVEL_RECEIPTS, bounds::DELETE_KEYS_MAX, ids::Store};
+use timing::{COMMIT_TIME_MIN, REQUEST_TIME_MAX, YIELDING_TIME_MIN};
 use tokio::time::Instant;
 
 use crate::{
@@ -28,14 +29,6 @@ const BATCH_TIME_MAX: Duration = Duration::from_millis(5);
 const JOB_TIME_MAX: Duration = Duration::from_millis(50);
 /// A job gets no further step once its replies have this many bytes.
 const REPLIES_BYTES_MAX: usize = 1 << 20;
-/// The time that a step must have left to commit. With less, its outcome would probably be unknown.
-pub(crate) const COMMIT_TIME_MIN: Duration = Duration::from_millis(5);
-/// A pop leaves elements to blocked clients while its job has this much time left. So waiters that have gone delay it, but
-/// cannot make it fail.
-const YIELDING_TIME_MIN: Duration = Duration::from_millis(400);
-
-/// The least time for the commit of a step that had extra time.
-const LATE_COMMIT_TIME: Duration = Duration::from_millis(750);
 
 /// The host of the commands, the pool of large replies, and the caller's allowance.
 type Node<'a> = (&'a dyn Host, &'a Arc<Pool>, Allowance<'a>);
@@ -121,10 +114,10 @@ impl Batch {
             if ran.steps > 0 && now > began + BATCH_TIME_MAX {
                 return Ok(false);
             }
-            let ends = Vec::with_capacity(job.request.steps.len());
-            let mut response = Response { ends, ..Response::default() };
+            let ended = Vec::with_capacity(job.request.steps.len());
+            let mut response = Response { ended, ..Response::default() };
             let goes_on = self.run_job(node, job, (began, now), ran, &mut response)?;
-            if !response.ends.is_empty() || response.failure.is_some() {
+            if !response.ended.is_empty() || response.failure.is_some() {
                 ran.responses.push(response);
             }
             if !goes_on {
@@ -157,12 +150,12 @@ impl Batch {
         response: &mut Response,
     ) -> Result<bool, Abort> {
         let Some(progress) = job.request.progress else { return self.run_steps(node, job, times, ran, response) };
-        let name = progress.receipt_name().request;
+        let name = progress.receipt_name();
         if ran.writes.has_receipt(name) {
             return Ok(false);
         }
         if let Some(receipt) = self.views.receipt(self.store, self.caller.scope(), name)? {
-            *response = progress.replay(&receipt);
+            *response = progress.replay(&receipt, &job.request.steps);
             if let Err(error) = self.reserve_reply(node.1, job, response, 0) {
                 *response = Response::failed(&job.request, &error);
             }
@@ -170,16 +163,16 @@ impl Batch {
             return Ok(ran.steps < self.steps_max);
         }
         let goes_on = self.run_steps(node, job, times, ran, response)?;
-        let leaves_store = response.failure == Some(Failure::OtherStore) && self.store == job.request.database;
-        if leaves_store && !response.ends.is_empty() {
+        let leaves_store = response.failure == Some(Failure::OtherStore) && self.store == job.request.database.store();
+        if leaves_store && !response.ended.is_empty() {
             // The next step comes again, and gets a receipt of its own.
             response.failure = None;
         }
         let has_written = ran.writers.last() == Some(&ran.responses.len());
-        if leaves_store || has_written || (progress.records_reads && !response.ends.is_empty()) {
+        if leaves_store || has_written || (progress.records_reads && !response.ended.is_empty()) {
             ran.writes.add_receipt(progress.receipt(response));
             ran.add_writer(job.deadline);
-            ran.steps += usize::from(response.ends.is_empty());
+            ran.steps += usize::from(response.ended.is_empty());
         }
         Ok(goes_on && ran.steps < self.steps_max && !ran.writes.is_full())
     }
@@ -194,7 +187,7 @@ impl Batch {
     ) -> Result<bool, Abort> {
         let (until, latest) = (began + JOB_TIME_MAX, latest_start(job.request.load, job.deadline) - COMMIT_TIME_MIN);
         for step in &*job.request.steps {
-            if !response.ends.is_empty() && (now > until || response.replies.len() >= REPLIES_BYTES_MAX) {
+            if !response.ended.is_empty() && (now > until || response.replies.len() >= REPLIES_BYTES_MAX) {
                 break;
             }
             if now >= latest {
@@ -202,7 +195,7 @@ impl Batch {
                 break;
             }
             let start = response.replies.len();
-            let position = response.ends.len();
+            let position = response.ended.len();
             let done = self.run_step(node, (job, step), now, ran, response);
             now = fair::checkpoint();
             response.timing.add_step(position, fair::lap(now).running_ns);
@@ -212,7 +205,7 @@ impl Batch {
                     Abort::Error(error)
                         if step.needs_portions(&error) && node.0.feature_level() >= FEATURE_LEVEL_RECEIPTS =>
                     {
-                        response.ends.push(start);
+                        response.end_step(Outcome::Continue(Default::default()), None);
                         ran.steps += 1;
                         return Ok(false);
                     }
@@ -257,12 +250,15 @@ impl Batch {
             ..Context::for_reading(host, &self.views, &self.caller.caller, &work)
         };
         let mut transaction = Transaction::new(context, request.database);
-        let (effects, error) = step.run(&mut transaction, &mut response.replies, request.version)?;
+        let (effects, outcome) = step.run(&mut transaction, &mut response.replies, request.version)?;
         let Transaction { database: selected, hits, misses, flushed, .. } = transaction;
-        if let Some(error) = error {
-            ran.writes.add(effects);
-            return Err(error.into());
-        }
+        let outcome = match outcome {
+            Ok(outcome) => outcome,
+            Err(error) => {
+                ran.writes.add(effects);
+                return Err(error.into());
+            }
+        };
         if let Err(error) = self.reserve_reply(replies, job, response, start) {
             response.replies.truncate(start);
             response.fail(request, &error);
@@ -273,17 +269,14 @@ impl Batch {
             response.published = Some(0);
         }
         if effects.needs_commit() {
-            ran.add_writer(job.deadline);
+            ran.add_writer(job.deadline + request.commit_time);
             if request.has_extra_time {
-                ran.deadline = job.deadline.max(Instant::now()) + work.extra_time().max(LATE_COMMIT_TIME);
+                let late = job.deadline.max(Instant::now()) + work.extra_time().max(REQUEST_TIME_MAX);
+                ran.deadline = ran.deadline.max(late);
             }
         }
         ran.writes.add(effects);
-        if matches!(step, Step::Single(Part::Script(_))) && response.replies[start] == b'-' {
-            // A script's own error is no refusal.
-            response.errors.push(None);
-        }
-        response.ends.push(response.replies.len());
+        response.end_step(outcome, None);
         response.flushed = flushed.or(response.flushed);
         response.selected = (selected != request.database).then_some(selected);
         response.hits += hits;

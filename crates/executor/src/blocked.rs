@@ -14,20 +14,16 @@ use std::{future::pending, mem, sync::Arc, time::Duration};
 use commands::{BlockingPop, QueueName, Waiter};
 use feed::{Cursor, Feed, Filter};
 use futures_util::future::select_all;
-use service::{Consistency, OUTAGE_TIME_MAX, StreamSignal};
+use service::{Consistency, StreamSignal};
 use state::{
     collection::Source,
     ids::{ScopeId, Store},
     kv::Key,
 };
+use timing::{OUTAGE_TIME_MAX, QUEUE_ENTRY_TIME_MAX, WAITER_GRACE};
 use tokio::time::{Instant, sleep_until};
 
-use crate::{
-    Executor, deadlines,
-    error::Error,
-    request::Progress,
-    wait_queues::{ENTRY_TIME_MAX, GRACE, WaitQueueId},
-};
+use crate::{Executor, deadlines, error::Error, wait_queues::WaitQueueId};
 
 /// How long an idle waiter waits for proof that its node reaches the leader.
 const CONFIRM_TIME_MAX: Duration = Duration::from_secs(1);
@@ -42,7 +38,7 @@ pub struct Blocked<'a> {
     queues: Arc<[WaitQueueId]>,
     waiter: Waiter,
     /// The client's timeout.
-    until: Option<Instant>,
+    pub until: Option<Instant>,
     /// When an attempt must renew the waiter's entries on the leader.
     renew_at: Instant,
     /// Whether the next attempt is only such a renewal, because this node has seen no element for the waiter.
@@ -69,6 +65,19 @@ enum Found {
     /// Elements for waiters before this one, who may have gone.
     ForOthers,
     ForThis,
+}
+
+impl Executor {
+    /// Checks the rule for blocked clients, which holds for watchers and subscribers too.
+    ///
+    /// # Errors
+    /// If the node is stopping, or has lost touch with the store.
+    pub fn check_may_block(&self, store: Store) -> Result<(), Error> {
+        if *self.service.stream_signal().borrow() {
+            return Err(service::Error::NoLeader.into());
+        }
+        Ok(self.service.check_may_wait(store)?)
+    }
 }
 
 impl<'a> Blocked<'a> {
@@ -106,19 +115,13 @@ impl<'a> Blocked<'a> {
 
     /// The waiter for an attempt, with the time that it still waits.
     pub fn waiter(&self) -> Waiter {
-        let left = self.until.map_or(ENTRY_TIME_MAX, |until| until.saturating_duration_since(Instant::now()));
-        Waiter { wait_ms: left.min(ENTRY_TIME_MAX).as_millis() as u64, ..self.waiter }
+        let left = self.until.map_or(QUEUE_ENTRY_TIME_MAX, |until| until.saturating_duration_since(Instant::now()));
+        Waiter { wait_ms: left.min(QUEUE_ENTRY_TIME_MAX).as_millis() as u64, ..self.waiter }
     }
 
     /// Whether an attempt changes nothing, and so can always be repeated.
     pub fn only_reads(&self) -> bool {
         self.pop.group().is_none()
-    }
-
-    /// Names an attempt that takes an element on another node, which may fail before it replies.
-    pub fn name_attempt(&self) -> Option<Progress> {
-        let needs_receipt = !self.only_reads() && !self.executor.service.leads(self.store);
-        needs_receipt.then(|| self.executor.name_attempt(self.store)).flatten()
     }
 
     /// Prepares an attempt. One that is lost on its way has an unknown outcome. A read has none, so an idle waiter tries
@@ -137,23 +140,7 @@ impl<'a> Blocked<'a> {
     /// Records that an attempt has found no element for this waiter.
     pub fn missed(&mut self) {
         self.has_missed = mem::replace(&mut self.waiter.has_waited, true) && !self.is_idle;
-        self.renew_at = Instant::now() + ENTRY_TIME_MAX - OUTAGE_TIME_MAX;
-    }
-
-    /// Until when attempts may fail in an outage that has begun at `since`.
-    pub fn outage_end(&self, since: Instant) -> Instant {
-        self.until.map_or(since + OUTAGE_TIME_MAX, |until| until.min(since + OUTAGE_TIME_MAX))
-    }
-
-    /// Checks the rule that holds for watchers and subscribers too.
-    ///
-    /// # Errors
-    /// If the node is stopping, or has lost touch with the store.
-    pub fn check_may_wait(&self) -> Result<(), Error> {
-        if *self.signal.borrow() {
-            return Err(service::Error::NoLeader.into());
-        }
-        Ok(self.executor.service.check_may_wait(self.store)?)
+        self.renew_at = Instant::now() + QUEUE_ENTRY_TIME_MAX - OUTAGE_TIME_MAX;
     }
 
     /// Sleeps until an attempt is due, or returns false at the client's timeout. It is safe to cancel.
@@ -174,7 +161,7 @@ impl<'a> Blocked<'a> {
             if found == Found::ForThis || Instant::now() >= self.renew_at {
                 return Ok(true);
             }
-            let read_at = if found == Found::ForOthers { Instant::now() + GRACE / 4 } else { self.renew_at };
+            let read_at = if found == Found::ForOthers { Instant::now() + WAITER_GRACE / 4 } else { self.renew_at };
             let cursors = self.following.iter().flat_map(|following| &following.cursors);
             let changes: Vec<_> = fair::paced(cursors).map(|cursor| Box::pin(cursor.changed())).collect();
             tokio::select! {

@@ -25,41 +25,98 @@ pub enum Error {
     Contended,
     /// Not applied: an earlier command of the pipeline failed, and the client may resend both.
     Skipped,
-    /// `DEL` or `FLUSHDB` failed for the wrapped reason, and may have deleted some or all of its keys.
-    DeleteUnfinished(Box<Self>),
-    /// A trim in portions failed for the wrapped reason, and has removed some or all of its members.
-    TrimUnfinished(Box<Self>),
+    /// A delete or a trim in steps has failed halfway: the reply's text, and the refusal that has ended it.
+    Unfinished(String, Option<Refusal>),
     /// An error from the service layer.
     Service(service::Error),
 }
 
-impl Error {
+/// What a client or a node may do after an error.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Class {
+    /// Nothing was done, and the same command would fail again.
+    Refused,
+    /// Nothing was done, and a later attempt may succeed.
+    TryAgain(Obstacle),
+    /// The command may have been applied.
+    Unknown,
+}
+
+/// What a further attempt waits for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Obstacle {
+    /// The store has no leader, or the tenant is moving.
+    Outage,
+    /// The node, or the tenant's share of it, is busy.
+    Overload,
+    /// Other clients keep changing the same keys.
+    Contention,
+    /// A limit, or an unfinished upgrade. Only the client tries again.
+    Limit,
+    /// An earlier command of the pipeline. Only the client tries again.
+    EarlierCommand,
+}
+
+impl Class {
     /// Whether the rest of the pipeline must be skipped, because the client may resend this command and all later ones.
-    pub fn ends_pipeline(&self) -> bool {
-        self.is_outcome_unknown() || self.cause().describe().0 == MASTERDOWN
+    pub fn ends_pipeline(self) -> bool {
+        matches!(self, Self::Unknown | Self::TryAgain(Obstacle::Outage | Obstacle::EarlierCommand))
+    }
+}
+
+impl Error {
+    /// The class of the error.
+    pub fn class(&self) -> Class {
+        use service::Error::*;
+        Class::TryAgain(match self {
+            Self::Service(OutcomeUnknown) | Self::Unfinished(..) => return Class::Unknown,
+            Self::Service(NoLeader | NoQuorum | Redirect(_) | Absent(Absence::Arriving | Absence::Frozen)) => {
+                Obstacle::Outage
+            }
+            Self::Service(Overloaded | Exhausted(_) | Fenced) => Obstacle::Overload,
+            Self::Contended => Obstacle::Contention,
+            Self::Command(commands::Error { kind: ErrorKind::Overloaded, .. })
+            | Self::RateLimited
+            | Self::Service(RateLimited(_) | AddressRateLimited(_) | UpgradeUnfinished(_)) => Obstacle::Limit,
+            Self::Skipped => Obstacle::EarlierCommand,
+            Self::Command(_)
+            | Self::NoAuth
+            | Self::WrongPass
+            | Self::Service(Absent(Absence::Moved(_)) | Unauthorized | ApiKeyGone | ApiKeyNotFound | NotPermitted)
+            | Self::Service(
+                AddressForbidden | AddressUnnamed | ConnectionLimit(_) | MemoryFull | DiskFull | TooLarge(_),
+            )
+            | Self::Service(Refused { .. } | KeyNotFound | NotAnInteger | ClusterChangeRefused(_) | Internal(_)) => {
+                return Class::Refused;
+            }
+        })
     }
 
-    /// Whether only this command fails, and the commands around it are not concerned.
-    pub fn fails_alone(&self) -> bool {
-        matches!(self, Self::Command(error) if error.fails_alone())
+    /// The command's own error, if this is one.
+    pub fn of_command(&self) -> Option<&commands::Error> {
+        if let Self::Command(error) = self { Some(error) } else { None }
     }
 
-    /// As [`commands::Error::spares_transaction`].
-    pub fn spares_transaction(&self) -> bool {
-        matches!(self, Self::Command(error) if error.spares_transaction())
+    /// The error of a delete in steps. Once a step `has_begun`, no error may say that nothing was done.
+    #[must_use]
+    pub fn of_delete(self, has_begun: bool) -> Self {
+        if !has_begun && self.class() != Class::Unknown {
+            return self;
+        }
+        let text = format!("outcome unknown: keys may have been deleted ({}); send the command again", self.cause());
+        Self::Unfinished(text, self.refusal())
     }
 
-    /// Whether the command may have been applied.
-    pub fn is_outcome_unknown(&self) -> bool {
-        matches!(
-            self,
-            Self::Service(service::Error::OutcomeUnknown) | Self::DeleteUnfinished(_) | Self::TrimUnfinished(_)
-        )
+    /// The error of a trim that has removed members, and has then failed for this [cause](Error::cause).
+    pub fn of_trim(cause: &str, refusal: Option<Refusal>) -> Self {
+        let text = format!("outcome unknown: some members have been removed ({}); check what is left", reason(cause));
+        Self::Unfinished(text, refusal)
     }
 
-    /// The error itself, or the one that it wraps.
-    fn cause(&self) -> &Self {
-        if let Self::DeleteUnfinished(cause) | Self::TrimUnfinished(cause) = self { cause } else { self }
+    /// How another error names this one as its cause.
+    pub fn cause(&self) -> String {
+        self.log();
+        if self.class() == Class::Unknown { "no answer from the leader".into() } else { reason(&self.to_text()).into() }
     }
 
     /// The reason under which the tenant's statistics count this error, if it is a refusal.
@@ -70,7 +127,7 @@ impl Error {
                 // Clients provoke these on purpose.
                 ErrorKind::NoScript | ErrorKind::BusyGroup | ErrorKind::Probe => return None,
                 ErrorKind::NotPermitted => Refusal::Forbidden,
-                ErrorKind::TooLarge | ErrorKind::Stopped => Refusal::TooLarge,
+                ErrorKind::TooLarge | ErrorKind::Stopped | ErrorKind::TooManyMembers => Refusal::TooLarge,
                 ErrorKind::Invalid
                 | ErrorKind::Unsupported
                 | ErrorKind::NoGroup
@@ -87,7 +144,7 @@ impl Error {
             Self::Service(Service::NotPermitted) => Refusal::Forbidden,
             Self::Service(Service::TooLarge(_)) => Refusal::TooLarge,
             Self::RateLimited => Refusal::RateLimited,
-            Self::DeleteUnfinished(cause) | Self::TrimUnfinished(cause) => return cause.refusal(),
+            Self::Unfinished(_, refusal) => return *refusal,
             Self::Contended
             | Self::Service(
                 Service::Overloaded | Service::Exhausted(_) | Service::ConnectionLimit(_) | Service::Fenced,
@@ -102,60 +159,36 @@ impl Error {
         })
     }
 
-    /// Whether nothing was done and an immediate retry may succeed.
-    pub fn is_transient(&self) -> bool {
-        use service::Error::{Absent, Exhausted, Fenced, NoLeader, NoQuorum, Overloaded};
-        matches!(
-            self,
-            Self::Service(NoLeader | NoQuorum | Overloaded | Exhausted(_) | Fenced | Absent(Absence::Frozen))
-        )
-    }
-
     /// Writes the reply to a command, which may be an `EXEC` that `is_watching` keys. That `EXEC` has ended the watch,
     /// so its reply must never prompt a client to resend the transaction unguarded.
     pub fn write_for(&self, is_watching: bool, reply: &mut Writer<'_>) {
-        let invites_retry = self.is_transient()
-            || matches!(
-                self,
-                Self::Skipped
-                    | Self::RateLimited
-                    | Self::Contended
-                    | Self::Command(commands::Error { kind: ErrorKind::Overloaded, .. })
-                    | Self::Service(service::Error::Redirect(_) | service::Error::UpgradeUnfinished(_))
-            );
-        if is_watching && invites_retry {
-            let advice = "nothing was done, start again with WATCH";
-            reply.error("EXECABORT", format!("Transaction discarded because of: {}; {advice}", self.reason()));
+        self.log();
+        if is_watching && matches!(self.class(), Class::TryAgain(_)) {
+            let (text, advice) = (self.to_text(), "nothing was done, start again with WATCH");
+            reply.error("EXECABORT", format!("Transaction discarded because of: {}; {advice}", reason(&text)));
         } else {
-            self.write(reply);
+            let (code, text) = self.describe();
+            reply.error(code, text);
         }
     }
 
     /// A part of a step whose reply is this error.
     pub fn to_part(&self) -> Part {
         let mut reply = Vec::new();
-        self.write(&mut Writer::new(&mut reply, Version::default()));
+        self.write_for(false, &mut Writer::new(&mut reply, Version::default()));
         Part::Answered(reply)
     }
 
-    /// Writes the reply.
-    fn write(&self, reply: &mut Writer<'_>) {
-        if let Self::Service(service::Error::Internal(reason)) = self.cause() {
+    fn log(&self) {
+        if let Self::Service(service::Error::Internal(reason)) = self {
             tracing::error!(reason, "a Redis command failed");
         }
-        let (code, text) = self.describe();
-        reply.error(code, text);
     }
 
     /// The reply's code and text.
     pub fn to_text(&self) -> String {
         let (code, text) = self.describe();
         format!("{code} {text}")
-    }
-
-    /// The reply's text without the advice after `;`, which would be wrong for an error that wraps this one.
-    fn reason(&self) -> String {
-        self.to_text().split(';').next().unwrap_or_default().to_owned()
     }
 
     fn describe(&self) -> (&'static str, Cow<'static, str>) {
@@ -168,16 +201,7 @@ impl Error {
             Self::Skipped => {
                 (MASTERDOWN, "an earlier command of this pipeline failed; nothing was done, try again shortly".into())
             }
-            Self::DeleteUnfinished(cause) | Self::TrimUnfinished(cause) => {
-                let reason =
-                    if cause.is_outcome_unknown() { "no answer from the leader".into() } else { cause.reason() };
-                let text = if matches!(self, Self::TrimUnfinished(_)) {
-                    format!("outcome unknown: some members have been removed ({reason}); check what is left")
-                } else {
-                    format!("outcome unknown: keys may have been deleted ({reason}); send the command again")
-                };
-                ("ERR", text.into())
-            }
+            Self::Unfinished(text, _) => ("ERR", text.clone().into()),
             Self::Service(error) => describe_service(error),
         }
     }
@@ -188,6 +212,11 @@ const MASTERDOWN: &str = "MASTERDOWN";
 const OVERLOADED: &str = "the node has too much in hand (it is overloaded); nothing was done, try again shortly";
 /// Clients recognize this text of Redis.
 const TOO_MANY_CLIENTS: &str = "max number of clients reached";
+
+/// A reply without the advice after `;`, which would be wrong in an error that quotes it.
+fn reason(reply: &str) -> &str {
+    reply.split(';').next().unwrap_or_default()
+}
 
 fn describe_command(error: &commands::Error) -> (&'static str, Cow<'static, str>) {
     (error.kind.code(), error.text.clone())

@@ -10,7 +10,6 @@ use std::{
         Arc,
         atomic::{AtomicU8, Ordering},
     },
-    time::Duration,
 };
 
 use commands::delete_time;
@@ -20,6 +19,7 @@ use state::{
     bounds::DELETE_KEYS_MAX,
     ids::{ScopeId, Store},
 };
+use timing::WAY_BACK;
 use tokio::{
     sync::oneshot,
     time::{Instant, timeout_at},
@@ -29,9 +29,6 @@ use crate::{
     error::Error,
     request::{Failure, Request, Response, Timing},
 };
-
-/// The time for a response that was decided at the deadline to reach the submitter.
-pub(crate) const WAY_BACK: Duration = Duration::from_millis(50);
 
 const WAITING: u8 = 0;
 const CLAIMED: u8 = 1;
@@ -111,7 +108,8 @@ impl Job {
     /// The latest time at which the leader decides the job. A delete of many keys gets its extra time twice: once to
     /// run and once to commit.
     pub(crate) fn latest_response(&self) -> Instant {
-        if self.request.has_extra_time { self.deadline + 2 * delete_time(DELETE_KEYS_MAX) } else { self.deadline }
+        let usual = self.deadline + self.request.commit_time;
+        if self.request.has_extra_time { usual + 2 * delete_time(DELETE_KEYS_MAX) } else { usual }
     }
 
     /// Whether both jobs can be in one batch. A batch is one command of one API key, and all its jobs wait equally long.

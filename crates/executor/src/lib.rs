@@ -1,7 +1,9 @@
-//! Runs Redis commands on a cluster: scripts, transactions, mixed pipelines, and every other command that both reads and
-//! writes. It knows no connection.
+//! Runs Redis commands on a cluster. It knows no connection.
 //!
-//! 1. A connection submits a [`Request`]. It waits as a *job* in the queue of its scope and store (`queues.rs`).
+//! A connection passes each [`Operation`] to [`Executor::submit`], which owns its attempts, deadlines and receipts. Scripts,
+//! transactions, mixed pipelines, and all other commands that both read and write are [`Steps`]:
+//!
+//! 1. An attempt is a [`Request`]. It waits as a *job* in the queue of its scope and store (`queues.rs`).
 //! 2. One *worker* serves each queue that has jobs. On a follower it forwards them to the leader's queue (`forward.rs`).
 //! 3. On the leader it takes a linearizable view, and runs the waiting jobs back to back in one *batch*. Each sees the
 //!    writes of those before it (`batch.rs`).
@@ -15,26 +17,30 @@
 //! view and the conditions make a batch correct, and any node may run one. A follower does so while the cluster is below
 //! feature level 6, while its leader is silent, and for a request that is too large to forward.
 //!
-//! A request with an idempotency key leaves receipts (`receipts.rs`). A client that waits for an element is [`Blocked`] on its own node.
-//! [`Retry`] is the one rule for trying again.
+//! A client that waits for an element is [`Blocked`] on its own node.
 
-use std::{cell::RefCell, sync::Arc};
+// Proving that the futures are `Send` descends through the service into the types of Raft.
+#![recursion_limit = "256"]
 
-use commands::{Caches, ErrorKind, Figures};
+use std::{
+    cell::RefCell,
+    sync::{Arc, Mutex},
+};
+
+use commands::{Caches, ErrorKind};
 use host::listen::Threads;
 use service::{
     Service,
     admission::callers::{KeyExpiry, KnownCaller},
     ledger::{Held, Pool, Reservation, ScopeInFlight},
 };
-use state::ids::ScopeId;
 
 pub use self::{
     blocked::Blocked,
-    error::{Error, is_failed_condition},
-    forward::{PeerMessage, Trailer, encode, encode_responses},
-    request::{Failure, Progress, Request, Response, Timing},
-    retry::{PAUSE, Retry},
+    error::{Class, Error, Obstacle, is_failed_condition},
+    operations::{Steps, Writes},
+    request::{Ended, Progress, Request, Response},
+    submit::{Attempt, Attempted, Client, Operation, Patience, Policy},
 };
 
 mod ahead;
@@ -43,18 +49,23 @@ mod blocked;
 mod commit;
 pub mod deadlines;
 mod error;
+mod figures;
+#[cfg(test)]
+mod format_tests;
 mod forward;
+mod hosting;
+mod intake;
 mod job;
-mod node;
+mod operations;
 mod queues;
 mod receipts;
 mod request;
-mod retry;
 mod submit;
 #[cfg(test)]
 mod tests;
 mod views;
 mod wait_queues;
+mod wire;
 mod worker;
 
 /// Replies up to this size, in bytes, need no reservation. They count as part of the connection's fixed overhead.
@@ -63,7 +74,10 @@ const SMALL_REPLY_BYTES: usize = 64 * 1024;
 /// The executor of one node. It is also the [`Host`](commands::Host) of all commands that run there.
 pub struct Executor {
     service: Arc<Service>,
-    clients: Arc<dyn Clients>,
+    /// The subscribers of this node.
+    pub hubs: pubsub::Hubs,
+    info: figures::Info,
+    producers: Arc<Mutex<receipts::Producers>>,
     /// The threads that execute the commands of other nodes' clients.
     threads: Threads,
     caches: Caches,
@@ -71,18 +85,26 @@ pub struct Executor {
     wait_queues: wait_queues::WaitQueues,
 }
 
-/// What commands ask about the clients of this node. Each method is that of [`Host`](commands::Host).
-#[expect(missing_docs, reason = "see the host")]
-pub trait Clients: Send + Sync {
-    fn receivers(&self, scope: ScopeId, channel: &[u8]) -> usize;
-    fn figures(&self, scope: ScopeId, counts_expiring: bool) -> Result<Figures, service::Error>;
-}
-
 impl Executor {
-    /// Creates the executor of a node. It executes the commands that other nodes forward on `threads`.
-    pub fn new(service: Arc<Service>, clients: Arc<dyn Clients>, threads: Threads) -> Arc<Self> {
-        let (caches, (queues, wait_queues)) = (Caches::new(service.env.random_u64()), Default::default());
-        Arc::new(Self { service, clients, threads, caches, queues, wait_queues })
+    /// Creates the executor of a node. Until it is dropped, it executes the commands that other nodes forward, on `threads`.
+    pub fn new(service: Arc<Service>, threads: Threads) -> Arc<Self> {
+        let (caches, info) = (Caches::new(service.env.random_u64()), figures::Info::new(service.env.random_u64()));
+        let (inbox, (hubs, producers, queues, wait_queues)) = (service.peer_service().open_inbox(), Default::default());
+        let executor = Arc::new(Self { service, hubs, info, producers, threads, caches, queues, wait_queues });
+        tokio::spawn(intake::serve_peers(Arc::downgrade(&executor), inbox));
+        executor
+    }
+
+    /// Checks that a caller's API key is still valid, and updates it. Without a lease that cannot be checked, so commands that use
+    /// keys check it again.
+    ///
+    /// # Errors
+    /// If the API key has ended, or its tenant is not served here.
+    pub fn check_caller(&self, caller: &mut Arc<KnownCaller>) -> Result<(), Error> {
+        match self.service.callers.renew(caller) {
+            Ok(()) | Err(service::Error::NoLeader) => Ok(()),
+            Err(error) => Err(error.into()),
+        }
     }
 
     /// The [allowance](commands::Allowance) of a caller's transactions. It keeps their memory reserved in `held`, and stops them

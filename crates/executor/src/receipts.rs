@@ -1,4 +1,4 @@
-//! Executes the commands of a request with an idempotency key at most once.
+//! Executes the commands of a named request at most once. A client names a request by its idempotency key, and a node by a [`Name`].
 //!
 //! 1. Each commit of such a request stores a [`Receipt`] with its writes. The receipt is named by the request and by the
 //!    position of its first command, and has the number of its commands and their replies. So receipts form a chain.
@@ -8,11 +8,18 @@
 //!    run through the gap, and past the receipts after it.
 //! 5. A command that writes to the other store has an empty receipt in its own store, which sends repeats there too.
 
+use std::{
+    borrow::Cow,
+    collections::HashMap,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+};
+
+use commands::{Outcome, Step};
 use serde_bytes::Bytes;
 use state::{
-    applied::FEATURE_LEVEL_RECEIPTS,
+    applied::{FEATURE_LEVEL_EIGHTH, FEATURE_LEVEL_RECEIPTS},
     command::{Once, Receipt},
-    ids::{RequestId, Store},
+    ids::{RequestId, ScopeId, Store},
     kv::Value,
 };
 
@@ -29,17 +36,59 @@ const BEGUN: &[u8] =
     b"-ERR an earlier attempt of this request has begun this delete in steps, and may not have finished it: \
     send it again with a new idempotency key\r\n";
 
-impl Executor {
-    /// A new name for a request of this node, under which it can be repeated after an unknown outcome. Requests to the
-    /// Cache get none, because the receipts of a busy queue would take too much memory.
-    pub fn name_attempt(&self, store: Store) -> Option<Progress> {
-        let service = &self.service;
-        (store == Store::Values && service.peer_service().has_level(FEATURE_LEVEL_RECEIPTS)).then(|| {
-            let random = u128::from(service.env.random_u64()) << 64 | u128::from(service.env.random_u64());
-            let once = Once { request: RequestId(random.to_le_bytes()), fingerprint: [0; 16] };
-            Progress { once, position: 0, records_reads: false }
-        })
+/// This node's producers (`state/apply/producers.rs`). Each [`Name`] has the use of one.
+#[derive(Default)]
+pub(crate) struct Producers {
+    /// For each scope with a name in use: how many producers it has needed, and which of them are free.
+    scopes: HashMap<ScopeId, (u64, Vec<u64>)>,
+    sequence: u64,
+}
+
+/// The name under which a node can repeat a request after an unknown outcome.
+pub(crate) struct Name {
+    pub(crate) once: Once,
+    producer: Option<(Arc<Mutex<Producers>>, ScopeId, u64)>,
+}
+
+impl Name {
+    /// Requests to the Cache get none, because their receipts would take its memory.
+    pub(crate) fn new(executor: &Executor, scope: ScopeId, store: Store) -> Option<Self> {
+        let (service, level) = (&executor.service, executor.service.peer_service().level());
+        if store == Store::Cache || level < FEATURE_LEVEL_RECEIPTS {
+            return None;
+        } else if level < FEATURE_LEVEL_EIGHTH {
+            let request = id(service.env.random_u64(), service.env.random_u64());
+            return Some(Self { once: Once { request, fingerprint: [0; 16] }, producer: None });
+        }
+        // The store's time keeps the numbers ascending across restarts, with a million for each millisecond.
+        let (least, node) = (service.now_ms(store).ok()? << 20, service.values().member().node.0);
+        let producers = &mut *lock(&executor.producers);
+        producers.sequence = least.max(producers.sequence + 1);
+        let (count, free) = producers.scopes.entry(scope).or_default();
+        let number = free.pop().unwrap_or_else(|| std::mem::replace(count, *count + 1));
+        let producer = Some((executor.producers.clone(), scope, number));
+        Some(Self { once: Once::sequenced(id(node, number), producers.sequence), producer })
     }
+}
+
+impl Drop for Name {
+    fn drop(&mut self) {
+        let Some((producers, scope, number)) = &self.producer else { return };
+        let scopes = &mut lock(producers).scopes;
+        let (count, free) = scopes.entry(*scope).or_default();
+        free.push(*number);
+        if free.len() as u64 == *count {
+            scopes.remove(scope);
+        }
+    }
+}
+
+fn id(high: u64, low: u64) -> RequestId {
+    RequestId((u128::from(high) << 64 | u128::from(low)).to_be_bytes())
+}
+
+fn lock(producers: &Mutex<Producers>) -> MutexGuard<'_, Producers> {
+    producers.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Progress {
@@ -50,23 +99,29 @@ impl Progress {
         once
     }
 
-    /// The receipt for a response. An empty reply marks the beginning of a delete in steps.
+    /// The receipt for a response.
     pub(crate) fn receipt(self, response: &Response) -> Receipt {
-        let (mut start, mut free_bytes) = (0, REPLIES_BYTES_MAX);
-        let kept = |end: &usize| {
-            let reply = &response.replies[std::mem::replace(&mut start, *end)..*end];
-            let reply = if reply.is_empty() { BEGUN } else { reply };
-            let reply = if reply.len() <= free_bytes { reply } else { &[] };
-            free_bytes -= reply.len();
-            Bytes::new(reply)
-        };
-        let replies = postcard::to_stdvec(&response.ends.iter().map(kept).collect::<Vec<_>>());
+        let mut free_bytes = REPLIES_BYTES_MAX;
+        let mut replies = postcard::to_stdvec(&response.ended.len());
+        for (ended, reply) in response.steps() {
+            let reply = match ended.outcome {
+                // Only the node that has named a request knows that no other attempt goes on with it.
+                Outcome::Continue(trimmed) if self.once.sequence().is_some() => {
+                    Cow::Owned(Outcome::encode_continue(trimmed).into())
+                }
+                Outcome::Continue(_) => BEGUN.into(),
+                _ => reply.into(),
+            };
+            let kept = if reply.len() <= free_bytes { &*reply } else { &[] };
+            free_bytes -= kept.len();
+            replies = replies.and_then(|replies| postcard::to_extend(Bytes::new(kept), replies));
+        }
         let replies = Value::new(replies.expect("bytes always serialize"), usize::MAX).expect("there is no bound");
-        Receipt { once: self.receipt_name(), commands: response.ends.len() as u32, replies }
+        Receipt { once: self.receipt_name(), commands: response.ended.len() as u32, replies }
     }
 
     /// The response that an earlier attempt has recorded.
-    pub(crate) fn replay(self, receipt: &Receipt) -> Response {
+    pub(crate) fn replay(self, receipt: &Receipt, steps: &[Step]) -> Response {
         if receipt.once.fingerprint != self.once.fingerprint {
             return Response::of(Failure::RequestReused);
         }
@@ -76,8 +131,9 @@ impl Progress {
         let kept: Vec<&[u8]> = postcard::from_bytes(receipt.replies.as_bytes()).unwrap_or_default();
         let mut response = Response::default();
         for at in 0..receipt.commands as usize {
-            response.replies.extend_from_slice(kept.get(at).filter(|reply| !reply.is_empty()).unwrap_or(&NOT_KEPT));
-            response.ends.push(response.replies.len());
+            let reply = kept.get(at).filter(|reply| !reply.is_empty()).unwrap_or(&NOT_KEPT);
+            response.replies.extend_from_slice(reply);
+            response.end_step(steps.get(at).map_or(Outcome::Reply, |step| Outcome::decode(step, reply)), None);
         }
         response
     }

@@ -2,15 +2,15 @@
 //!
 //! Followers send these types to the leader, so the order of variants and fields **is the format** of that message.
 
-use std::sync::Arc;
+use std::{mem, sync::Arc, time::Duration};
 
-use commands::{Load, Step};
+use commands::{Database, Load, Outcome, Step};
 use resp::reply::{Version, Writer};
 use serde::{Deserialize, Serialize};
 use service::{ledger::Reservation, stats::Refusal};
 use state::{command::Once, ids::Store, outcome::Rejection};
 
-use crate::error::Error;
+use crate::error::{Class, Error};
 
 /// Consecutive commands of one connection.
 #[derive(Clone, Serialize, Deserialize)]
@@ -18,8 +18,8 @@ pub struct Request {
     /// The steps, at least one. They take effect in this order.
     pub steps: Arc<[Step]>,
     /// The database that is selected when each step begins.
-    pub database: Store,
-    /// The store that the steps may write. It differs from `database` only after [`Failure::OtherStore`].
+    pub database: Database,
+    /// The store that the steps may write. It differs from that of `database` only after [`Failure::OtherStore`].
     pub store: Store,
     #[serde(with = "VersionForm")]
     /// The protocol of the replies.
@@ -30,37 +30,41 @@ pub struct Request {
     pub has_extra_time: bool,
     /// The position of the connection's last message in the log of the other store, which its next ones must follow.
     pub published_before: u64,
-    /// Set if the request has an idempotency key. It travels in the trailer of the message.
+    /// Set if the request leaves a receipt. It travels in the trailer of the message.
     #[serde(skip)]
     pub progress: Option<Progress>,
+    /// How long its commit may take beyond the deadline. It travels after the trailer.
+    #[serde(skip)]
+    pub commit_time: Duration,
     /// The memory for computing that the client's request holds on this node.
     #[serde(skip)]
     pub held_bytes: usize,
 }
 
-/// Where a request with an idempotency key stands. The order of the fields is the peers' format.
+/// Where a request with receipts stands. The order of the fields is the peers' format.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct Progress {
     /// The whole request.
     pub once: Once,
     /// The number of its steps that come before the next one.
     pub position: u32,
-    /// Whether steps that write nothing get a receipt too. Only the first attempt of a single step may go without.
+    /// Whether steps that write nothing get a receipt too. Only a request that is certainly on its first way may go without.
     pub records_reads: bool,
 }
 
 impl Request {
     /// A request to execute steps in the selected database.
-    pub fn new(steps: Arc<[Step]>, database: Store, version: Version, load: Load) -> Self {
+    pub fn new(steps: Arc<[Step]>, database: Database, version: Version, load: Load) -> Self {
         Self {
             steps,
             database,
-            store: database,
+            store: database.store(),
             version,
             load,
             has_extra_time: false,
             published_before: 0,
             progress: None,
+            commit_time: Duration::ZERO,
             held_bytes: 0,
         }
     }
@@ -80,37 +84,41 @@ enum VersionForm {
 }
 
 /// The replies to the first steps of a request. It has at least one reply, or a failure.
-#[derive(Default, Serialize, Deserialize)]
+#[derive(Default)]
 pub struct Response {
     /// The encoded replies, one after another.
-    #[serde(with = "serde_bytes")]
     pub replies: Vec<u8>,
-    /// The offset in `replies` at which each reply ends.
-    pub ends: Vec<usize>,
+    /// How each of those steps has ended.
+    pub ended: Vec<Ended>,
     /// Why the other steps have no reply. Without a failure they were not executed, and can be submitted at once.
     pub failure: Option<Failure>,
     /// The database that an `EXEC` has selected.
-    pub selected: Option<Store>,
+    pub selected: Option<Database>,
     /// The position in the store's log of the messages that the steps have published.
     pub published: Option<u64>,
-    /// One item for each reply that is an error, with the reason if it counts as a refusal.
-    pub errors: Vec<Option<Refusal>>,
     /// As [`Transaction::hits`](commands::Transaction::hits).
     pub hits: u64,
     /// As [`Transaction::misses`](commands::Transaction::misses).
     pub misses: u64,
     /// The memory that large replies take on this node.
-    #[serde(skip)]
     pub reserved: Vec<Reservation>,
     /// The share whose exhaustion on this node has caused [`Failure::Overloaded`].
-    #[serde(skip)]
     pub exhausted: Option<service::ledger::Resource>,
-    /// Where the time has gone. It travels after the responses of a message, where releases up to feature level 6 omit and ignore it.
-    #[serde(skip)]
+    /// Where the time has gone.
     pub timing: Timing,
-    /// The store that a step has flushed. It travels after the timings, where releases up to feature level 7 omit and ignore it.
-    #[serde(skip)]
+    /// The store that a step has flushed.
     pub flushed: Option<Store>,
+}
+
+/// How one step of a response has ended.
+#[derive(Clone, Copy)]
+pub struct Ended {
+    /// The offset in [`Response::replies`] at which its bytes end.
+    pub(crate) end: usize,
+    /// Its outcome.
+    pub outcome: Outcome,
+    /// The reason, if its reply is an error that counts as a refusal.
+    pub refusal: Option<Refusal>,
 }
 
 /// The time of a request before its commit, in nanoseconds.
@@ -132,13 +140,25 @@ impl Timing {
 }
 
 impl Response {
+    /// Each step that has ended, with its reply.
+    pub fn steps(&self) -> impl Iterator<Item = (Ended, &[u8])> {
+        self.ended
+            .iter()
+            .scan(0, |start, ended| Some((*ended, &self.replies[mem::replace(start, ended.end)..ended.end])))
+    }
+
+    /// Ends the step whose reply was appended last.
+    pub(crate) fn end_step(&mut self, outcome: Outcome, refusal: Option<Refusal>) {
+        self.ended.push(Ended { end: self.replies.len(), outcome, refusal });
+    }
+
     pub(crate) fn of(failure: Failure) -> Self {
         Self { failure: Some(failure), ..Self::default() }
     }
 
     /// The response to a request whose first step has failed outside a commit.
     pub(crate) fn failed(request: &Request, error: &Error) -> Self {
-        if request.progress.is_some() {
+        if request.progress.is_some_and(|progress| progress.records_reads || error.class() != Class::Refused) {
             // A reply would have to be in a receipt. The client repeats the request, and learns the rest then.
             let other = if matches!(error, Error::Service(service::Error::DiskFull)) {
                 Failure::DiskFull
@@ -159,10 +179,9 @@ impl Response {
             self.exhausted = Some(*resource);
         }
         if self.failure.is_none() {
-            let is_watching = request.steps.get(self.ends.len()).is_some_and(Step::is_watching);
+            let is_watching = request.steps.get(self.ended.len()).is_some_and(Step::is_watching);
             error.write_for(is_watching, &mut Writer::new(&mut self.replies, request.version));
-            self.ends.push(self.replies.len());
-            self.errors.push(error.refusal());
+            self.end_step(Outcome::Error, error.refusal());
         }
     }
 }

@@ -1,70 +1,267 @@
-//! Takes requests from this node's connections and from other nodes, and starts the workers of their queues.
+//! The one loop that repeats a client's command: [`Executor::submit`].
+//!
+//! The [class](Class) of an attempt's error and the command's [`Patience`] decide what follows:
+//!
+//! | the error | without patience | with patience |
+//! | --- | --- | --- |
+//! | refused, or try again after a limit | the command ends | the command ends |
+//! | try again after an overload | a further attempt before the deadline | the same, and then with a new deadline |
+//! | try again after an outage | a further attempt before the deadline | a further attempt with a new deadline |
+//! | unknown | the command ends | as after an outage if it has a [receipt](crate::receipts) or only reads; else it ends |
+//!
+//! After an unknown outcome the command is *in doubt*. It keeps the name of its receipt, and if it ends with any error, that
+//! is an unknown outcome too.
 
 use std::{sync::Arc, time::Duration};
 
-use futures_util::future::join_all;
-use service::{
-    admission::callers::KnownCaller,
-    ledger::{Pool, Resource},
+use commands::Load;
+use service::admission::callers::KnownCaller;
+use state::{
+    command::Once,
+    ids::{ScopeId, Store},
 };
-use tokio::time::Instant;
+use timing::{OUTAGE_PAUSE, OUTAGE_TIME_MAX, REQUEST_TIME_MAX, RETRY_PAUSE};
+use tokio::time::{Instant, sleep};
 
 use crate::{
     Executor,
-    error::Error,
-    forward::{Message, Trailer},
-    job::{Job, Origin},
-    request::{Request, Response},
-    worker::Worker,
+    deadlines::latest_attempt,
+    error::{Class, Error, Obstacle},
+    receipts::Name,
 };
 
-/// The most bytes of large replies in the response to one message. With the small replies they fit a peer's message.
-const REPLIES_BYTES_MAX: usize = 64 << 20;
-/// Wall clocks that differ by less than this count as equal. The measured difference includes the message's transit time,
-/// which must not make `TIME` jump between the scripts of different nodes.
-const CLOCK_SKEW_MIN_MS: u64 = 100;
+/// How long a command may take.
+#[derive(Clone, Copy)]
+pub struct Policy {
+    /// The store that it waits for.
+    pub store: Store,
+    /// When its first attempt must be answered. A stall of the store moves it.
+    pub deadline: Instant,
+    /// How much longer it waits.
+    pub patience: Patience,
+}
+
+/// Whether a command waits beyond its deadline.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Patience {
+    /// It does not, because its client may give up after a second and send it again.
+    None,
+    /// It waits through a short outage.
+    Outage,
+    /// A blocking pop waits through a short outage, but only until its client's timeout unless it is in doubt. Its attempts on the
+    /// leader itself leave no receipt.
+    Pop(Option<Instant>),
+    /// It waits as long as its tenant's limit says. A write without a receipt waits that long for its commit.
+    Tenant(Duration),
+}
+
+/// The connection whose command is submitted.
+pub trait Client: Send {
+    /// The authenticated caller.
+    ///
+    /// # Errors
+    /// If there is none.
+    fn caller(&mut self) -> Result<&mut Arc<KnownCaller>, Error>;
+
+    /// Sends the replies to the earlier commands, because this one takes long.
+    fn send_replies(&mut self) -> impl Future<Output = ()> + Send;
+
+    /// Pauses between two attempts of a patient command. Returns false if the client has gone, or is better off at another node.
+    fn wait(&mut self, pause: Duration, is_in_doubt: bool) -> impl Future<Output = bool> + Send;
+}
+
+/// Something that [`Executor::submit`] attempts until it has a reply.
+pub trait Operation<C>: Send {
+    /// What it returns.
+    type Reply;
+
+    /// Makes one attempt.
+    fn attempt(&mut self, client: &mut C, attempt: &mut Attempt)
+    -> impl Future<Output = Attempted<Self::Reply>> + Send;
+}
+
+/// The reply of an operation. `None` says that the operation has changed itself, and goes on at once.
+pub type Attempted<T> = Result<Option<T>, Error>;
+
+/// A function is an operation that needs no client.
+impl<C: Send, F, R, T> Operation<C> for F
+where
+    F: FnMut(&Attempt) -> R + Send,
+    R: Future<Output = Result<T, service::Error>> + Send,
+{
+    type Reply = T;
+
+    async fn attempt(&mut self, _: &mut C, attempt: &mut Attempt) -> Attempted<T> {
+        Ok(Some(self(attempt).await?))
+    }
+}
+
+/// The attempts of one operation.
+pub struct Attempt {
+    /// When the current attempt must be answered.
+    pub deadline: Instant,
+    /// The same without the delay by a stall.
+    pub(crate) policy: Policy,
+    pub(crate) load: Load,
+    /// When the patience ends.
+    until: Instant,
+    pub(crate) safeguard: Safeguard,
+    pub(crate) is_repeat: bool,
+    pub(crate) is_in_doubt: bool,
+    /// The last error that said more than an overload.
+    outage: Option<Error>,
+}
+
+/// Why an operation can be repeated after an unknown outcome.
+pub(crate) enum Safeguard {
+    None,
+    OnlyReads,
+    /// Its client has named it.
+    IdempotencyKey,
+    Receipt(Name),
+}
+
+/// What follows a failed attempt.
+#[derive(Debug)]
+pub(crate) enum Next {
+    Sleep,
+    /// A pause in which the client is watched, and whether the next attempt gets a new deadline.
+    Wait {
+        pause: Duration,
+        renews: bool,
+    },
+    End(Error),
+}
 
 impl Executor {
-    /// Executes the first steps of a request, or all of them. The caller submits the others again.
-    pub async fn execute(self: &Arc<Self>, request: Request, caller: Arc<KnownCaller>, deadline: Instant) -> Response {
-        let (job, submitter) = Job::new(request, caller, deadline, Origin::Connection);
-        if let Some(id) = self.queues.push([job]) {
-            tokio::spawn(Worker::new(self.clone(), id).run());
+    /// Attempts an operation until it has a reply.
+    ///
+    /// # Errors
+    /// The error that its client gets.
+    pub async fn submit<C: Client, O: Operation<C>>(
+        &self,
+        operation: &mut O,
+        policy: Policy,
+        client: &mut C,
+    ) -> Result<O::Reply, Error> {
+        let mut attempt = Attempt::first(policy);
+        loop {
+            let error = match operation.attempt(client, &mut attempt).await {
+                Ok(Some(reply)) => return Ok(reply),
+                Ok(None) => continue,
+                Err(error) => error,
+            };
+            let store = attempt.policy.store;
+            attempt.deadline = self.service.extend(store, attempt.policy.deadline);
+            if matches!(policy.patience, Patience::Pop(_)) && self.check_may_block(store).is_err() {
+                attempt.until = Instant::now();
+            }
+            match attempt.after(error) {
+                Next::Sleep => Box::pin(sleep(RETRY_PAUSE)).await,
+                Next::Wait { pause, renews } => {
+                    if !Box::pin(client.wait(pause, attempt.is_in_doubt)).await {
+                        return Err(attempt.explain(service::Error::Overloaded.into()));
+                    } else if renews {
+                        attempt.renew();
+                    }
+                }
+                Next::End(error) => return Err(error),
+            }
         }
-        let response = submitter.response(|store, at| self.service.extend(store, at)).await;
-        fair::edit_lap(|lap| lap.explain_idle(response.timing.running_ns, response.timing.waiting_ns));
-        response
+    }
+}
+
+impl Attempt {
+    pub(crate) fn first(policy: Policy) -> Self {
+        let until = match policy.patience {
+            Patience::None => policy.deadline,
+            Patience::Outage | Patience::Pop(_) => Instant::now() + OUTAGE_TIME_MAX,
+            Patience::Tenant(patience) => policy.deadline.max(Instant::now() + patience),
+        };
+        let (deadline, load, safeguard) = (policy.deadline, Load::Light, Safeguard::None);
+        Self { deadline, policy, load, until, safeguard, is_repeat: false, is_in_doubt: false, outage: None }
     }
 
-    /// Executes the requests of another node.
-    pub async fn receive(
-        self: &Arc<Self>,
-        Message { caller, mut requests }: Message,
-        trailer: Option<Trailer>,
-    ) -> Vec<Response> {
-        let sent_unix_ms = trailer.as_ref().map(|trailer| trailer.sent_unix_ms);
-        for ((request, _), progress) in requests.iter_mut().zip(trailer.into_iter().flat_map(|it| it.progress)) {
-            request.progress = progress;
-        }
-        let callers = &self.service.callers;
-        let caller = match caller.map_or_else(|| Ok(callers.root()), |hash| callers.forwarded(hash)) {
-            Ok(caller) => caller,
-            Err(error) => {
-                let error = Error::from(error);
-                return requests.iter().map(|(request, _)| Response::failed(request, &error)).collect();
+    /// Decides what follows an error.
+    pub(crate) fn after(&mut self, error: Error) -> Next {
+        let (patience, now) = (self.policy.patience, Instant::now());
+        let is_patient = patience != Patience::None;
+        let (error, is_outage) = match error.class() {
+            Class::TryAgain(Obstacle::Outage) => (error, true),
+            Class::TryAgain(Obstacle::Overload) => (error, false),
+            Class::TryAgain(Obstacle::Contention) if is_patient => (service::Error::Overloaded.into(), false),
+            Class::Unknown if is_patient && !matches!(self.safeguard, Safeguard::None) => {
+                self.is_in_doubt = !matches!(self.safeguard, Safeguard::OnlyReads);
+                (service::Error::NoLeader.into(), true)
             }
+            Class::Refused | Class::TryAgain(_) | Class::Unknown => return Next::End(self.explain(error)),
         };
-        let skew_ms = sent_unix_ms.and_then(|sent_ms| sent_ms.checked_signed_diff(self.service.env.unix_ms()));
-        let clock_skew_ms = skew_ms.filter(|skew_ms| skew_ms.unsigned_abs() >= CLOCK_SKEW_MIN_MS).unwrap_or(0);
-        let replies = Pool::new(Resource::AnswerBytes, REPLIES_BYTES_MAX, 0);
-        let (now, origin) = (Instant::now(), Origin::Follower { replies, clock_skew_ms });
-        let job = |(request, ms)| Job::new(request, caller.clone(), now + Duration::from_millis(ms), origin.clone());
-        let (jobs, submitters): (Vec<_>, Vec<_>) = requests.into_iter().map(job).unzip();
-        if let Some(id) = self.queues.push(jobs) {
-            // A batch may wait for the disk, which must not delay the threads that answer peers.
-            self.threads.spawn(Worker::new(self.clone(), id).run());
+        let is_late = now + RETRY_PAUSE >= latest_attempt(self.load, self.deadline);
+        let pause = if is_outage { OUTAGE_PAUSE } else { RETRY_PAUSE };
+        let is_over = match patience {
+            Patience::None => is_late,
+            Patience::Pop(Some(timeout)) if !self.is_in_doubt => now + pause >= self.until.min(timeout),
+            Patience::Outage | Patience::Pop(_) | Patience::Tenant(_) => now + pause >= self.until,
+        };
+        if is_over {
+            return Next::End(self.explain(error));
+        } else if !is_crowded(&error) {
+            self.outage = Some(error);
         }
-        join_all(submitters.into_iter().map(|submitter| submitter.response(|store, at| self.service.extend(store, at))))
-            .await
+        self.is_repeat = true;
+        // An overload keeps the deadline, because a pop leaves elements to blocked clients only while it has much time left.
+        if is_patient { Next::Wait { pause, renews: is_outage || is_late } } else { Next::Sleep }
     }
+
+    /// The error that the operation ends with. If an outage or an exhausted share has used up the time, that is why the last
+    /// attempt was too late or met a conflict.
+    fn explain(&mut self, error: Error) -> Error {
+        match self.outage.take() {
+            _ if self.is_in_doubt => service::Error::OutcomeUnknown.into(),
+            Some(outage) if is_crowded(&error) => outage,
+            Some(_) | None => error,
+        }
+    }
+
+    /// Gives the next attempt the whole time of a request.
+    pub(crate) fn renew(&mut self) {
+        self.policy.deadline = self.policy.deadline.max(Instant::now() + REQUEST_TIME_MAX);
+        self.deadline = self.policy.deadline;
+    }
+
+    /// Says that the operation changes nothing, and so can always be repeated.
+    pub fn only_reads(&mut self) {
+        self.safeguard = Safeguard::OnlyReads;
+    }
+
+    /// Names a write to this store, if the patience needs a receipt for it.
+    pub(crate) fn name(&mut self, executor: &Executor, scope: ScopeId, store: Store) -> Option<Once> {
+        if !self.is_in_doubt {
+            let needs_receipt = match self.policy.patience {
+                Patience::None => false,
+                Patience::Outage => true,
+                Patience::Pop(_) => !executor.service.leads(store),
+                // A single node has no failover.
+                Patience::Tenant(_) => !executor.service.values().is_alone(),
+            };
+            // The last name is free for the new one.
+            self.safeguard = Safeguard::None;
+            if needs_receipt && let Some(name) = Name::new(executor, scope, store) {
+                self.safeguard = Safeguard::Receipt(name);
+            }
+        }
+        if let Safeguard::Receipt(name) = &self.safeguard { Some(name.once) } else { None }
+    }
+
+    /// How long the attempt's write waits for its commit beyond the deadline.
+    pub fn commit_time(&self) -> Duration {
+        match (self.policy.patience, &self.safeguard) {
+            (Patience::Tenant(_), Safeguard::None) => self.until.saturating_duration_since(self.deadline),
+            _ => Duration::ZERO,
+        }
+    }
+}
+
+fn is_crowded(error: &Error) -> bool {
+    matches!(error, Error::Service(service::Error::Overloaded) | Error::Contended)
 }

@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use commands::{Abort, Arguments, Load, Part, QueueName, Step, Views, Waiter, testing::Node};
+use commands::{Abort, Arguments, Database, Load, Part, QueueName, Step, Views, Waiter, testing::Node};
 use futures_util::FutureExt;
 use resp::reply::Version;
 use service::{
@@ -14,6 +14,7 @@ use state::{
     command::Once,
     ids::{ApiKeyHash, RequestId, ScopeId, Store},
 };
+use timing::{REQUEST_TIME_MAX, WAITER_GRACE};
 use tokio::time::{Instant, advance};
 
 use crate::{
@@ -22,11 +23,10 @@ use crate::{
     job::{Job, Origin, Submitter},
     queues::Queues,
     request::{Failure, Progress, Request, Response},
-    retry::Retry,
-    wait_queues::{GRACE, WaitQueueId, WaitQueues},
+    submit::{Attempt, Next, Patience, Policy, Safeguard},
+    wait_queues::{WaitQueueId, WaitQueues},
 };
 
-const BUDGET: Duration = Duration::from_millis(750);
 const STORE: Store = Store::Values;
 
 fn caller(number: u8) -> Arc<KnownCaller> {
@@ -41,8 +41,9 @@ fn job_of(caller: Arc<KnownCaller>, commands: &str) -> (Job, Submitter) {
         true => Step::Exec { parts: text.split('&').map(part).collect(), watched: Vec::new() },
         false => Step::Single(part(text)),
     };
-    let request = Request::new(commands.split(';').map(step).collect(), STORE, Version::Resp2, Load::Light);
-    Job::new(request, caller, Instant::now() + BUDGET, Origin::Connection)
+    let request =
+        Request::new(commands.split(';').map(step).collect(), Database::of(STORE), Version::Resp2, Load::Light);
+    Job::new(request, caller, Instant::now() + REQUEST_TIME_MAX, Origin::Connection)
 }
 
 fn batch_of(jobs: &[&str]) -> Batch {
@@ -120,7 +121,7 @@ async fn a_step_that_cannot_join_ends_its_job_or_the_batch() {
 #[tokio::test(start_paused = true)]
 async fn a_job_that_is_too_late_to_commit_does_not_run() {
     let (node, mut batch) = (Node::new(1), batch_of(&["SET a 1"]));
-    advance(BUDGET).await;
+    advance(REQUEST_TIME_MAX).await;
     let mut ran = run(&node, &mut batch);
     assert_eq!(said(&ran.responses), ["Overloaded"]);
     assert!(ran.writes.take_commit().is_none());
@@ -137,7 +138,7 @@ async fn a_pop_leaves_elements_to_blocked_clients_for_a_while() {
     );
     assert_eq!(commit(&node, &["ZADD z 1 a; ZPOPMIN z"]), [":1 Overloaded"]);
     let mut late = batch_of(&["LPOP k"]);
-    advance(BUDGET / 2).await;
+    advance(REQUEST_TIME_MAX / 2).await;
     assert_eq!(said(&run(&node, &mut late).responses), ["$1 a"]);
 }
 
@@ -232,13 +233,13 @@ async fn waiters_are_served_in_order_unless_they_do_not_come() {
     let [first, second] = [0; 2].map(|_| Waiter { ticket: queues.ticket(0, 1), wait_ms: 10_000, has_waited: true });
     assert!(!queues.is_next(id, second, 0) && !queues.is_next(id, first, 0));
     assert!(!queues.is_next(id, second, 1) && queues.is_next(id, second, 2));
-    advance(GRACE).await;
+    advance(WAITER_GRACE).await;
     assert!(queues.is_next(id, second, 1), "the first has missed its chance");
     assert!(queues.is_next(id, first, 1) && !queues.is_next(id, second, 1), "its ticket gives it its position again");
 
     queues.leave([id], first.ticket);
     assert!(queues.has_waiters(id, 1));
-    advance(GRACE).await;
+    advance(WAITER_GRACE).await;
     assert!(!queues.has_waiters(id, 1));
 }
 
@@ -256,17 +257,53 @@ async fn only_the_first_sleeper_follows_a_key_and_wakes_the_next() {
     assert_eq!(second.firsts(), [0]);
 }
 
-#[tokio::test(start_paused = true)]
-async fn only_transient_errors_are_retried_and_an_outage_is_reported() {
-    let (until, mut retry) = (Instant::now() + BUDGET, Retry::default());
-    assert!(retry.after(service::Error::OutcomeUnknown.into(), until).await.is_err());
-    retry.after(service::Error::NoLeader.into(), until).await.unwrap();
-    let error = loop {
-        if let Err(error) = retry.after(service::Error::Overloaded.into(), until).await {
-            break error;
+/// Fails attempts with these errors, and then with the last one for ever. Returns the final error, and when it came.
+async fn attempts_until_the_end(
+    patience: Patience,
+    safeguard: Safeguard,
+    errors: &[fn() -> service::Error],
+) -> (String, u128) {
+    let began = Instant::now();
+    let mut attempt = Attempt::first(Policy { store: STORE, deadline: began + REQUEST_TIME_MAX, patience });
+    attempt.safeguard = safeguard;
+    for error in errors.iter().chain(errors[errors.len() - 1..].iter().cycle()) {
+        match attempt.after(error().into()) {
+            Next::Sleep => advance(timing::RETRY_PAUSE).await,
+            Next::Wait { pause, .. } => advance(pause).await,
+            Next::End(error) => return (format!("{error:?}"), began.elapsed().as_millis()),
         }
+    }
+    unreachable!()
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_class_of_an_error_and_the_patience_decide_on_further_attempts() {
+    use Safeguard::{IdempotencyKey as Receipt, None as Nothing, OnlyReads};
+    use service::Error::{DiskFull, NoLeader, OutcomeUnknown, Overloaded};
+    let tenant = Patience::Tenant(Duration::from_secs(20));
+    let pop = || Patience::Pop(Some(Instant::now() + Duration::from_secs(1)));
+    let ends = async |patience, safeguard, errors: &[fn() -> service::Error], error: &str, ms| {
+        assert_eq!(attempts_until_the_end(patience, safeguard, errors).await, (format!("Service({error})"), ms));
     };
-    assert!(matches!(error, Error::Service(service::Error::NoLeader)) && Instant::now() < until, "{error:?}");
+    ends(Patience::None, Nothing, &[|| NoLeader, || Overloaded], "NoLeader", 745).await;
+    ends(Patience::None, Receipt, &[|| OutcomeUnknown], "OutcomeUnknown", 0).await;
+    ends(tenant, Nothing, &[|| DiskFull], "DiskFull", 0).await;
+    ends(tenant, Nothing, &[|| NoLeader], "NoLeader", 19_950).await;
+    ends(tenant, Nothing, &[|| NoLeader, || OutcomeUnknown], "OutcomeUnknown", 50).await;
+    ends(tenant, Receipt, &[|| OutcomeUnknown, || NoLeader], "OutcomeUnknown", 19_950).await;
+    ends(tenant, Receipt, &[|| OutcomeUnknown, || DiskFull], "OutcomeUnknown", 50).await;
+    ends(pop(), OnlyReads, &[|| OutcomeUnknown], "NoLeader", 950).await;
+    ends(pop(), Receipt, &[|| OutcomeUnknown, || NoLeader], "OutcomeUnknown", 4_950).await;
+}
+
+#[test]
+fn only_a_failure_of_the_first_step_of_a_delete_says_that_nothing_was_done() {
+    let no_leader = |has_begun| Error::from(service::Error::NoLeader).of_delete(has_begun).to_text();
+    assert!(no_leader(false).starts_with("MASTERDOWN"));
+    assert_eq!(
+        no_leader(true),
+        "ERR outcome unknown: keys may have been deleted (MASTERDOWN no leader is known); send the command again"
+    );
 }
 
 /// A batch that has run ahead of the commit of `first`. That has succeeded since, and left the scope at the batch's revision.

@@ -6,7 +6,7 @@
 //! every attempt. A pop that does not wait comes after all entries.
 //!
 //! The queues decide only the order, and are not replicated. Nobody tells the leader that a follower's client has gone. So
-//! a waiter that has an element waiting loses its entry unless it comes for it within [`GRACE`]. If it comes later, or
+//! a waiter that has an element waiting loses its entry unless it comes for it within [`WAITER_GRACE`]. If it comes later, or
 //! after a change of leader, its ticket gives it the same position again.
 //!
 //! **Waking.** Of the clients that sleep on this node, only the first of each queue follows the key. When it stops
@@ -22,12 +22,8 @@ use std::{
 };
 
 use commands::{QueueName, Ticket, Waiter};
+use timing::{QUEUE_ENTRY_TIME_MAX, WAITER_GRACE};
 use tokio::{sync::Notify, time::Instant};
-
-/// How long an element is kept for the waiter that is next.
-pub(crate) const GRACE: Duration = Duration::from_millis(100);
-/// The longest that an entry is kept without a further attempt.
-pub(crate) const ENTRY_TIME_MAX: Duration = Duration::from_secs(60);
 
 /// Identifies a wait queue, by a hash that clients cannot predict.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
@@ -71,7 +67,7 @@ impl WaitQueues {
         let (now, mut state) = (Instant::now(), self.lock());
         state.sweep(now);
         let entries = state.queues.entry(id).or_default();
-        entries.insert(waiter.ticket, now + Duration::from_millis(waiter.wait_ms).min(ENTRY_TIME_MAX));
+        entries.insert(waiter.ticket, now + Duration::from_millis(waiter.wait_ms).min(QUEUE_ENTRY_TIME_MAX));
         give_notice(entries, ..waiter.ticket, length, now) < length
     }
 
@@ -116,7 +112,7 @@ fn give_notice(entries: &mut Entries, range: impl RangeBounds<Ticket>, length: u
         if *until <= now {
             lost.push(*ticket);
         } else {
-            *until = (*until).min(now + GRACE);
+            *until = (*until).min(now + WAITER_GRACE);
             noticed += 1;
         }
     }

@@ -6,15 +6,16 @@ use commands::{Abort, Part, Step};
 use consensus::WriteHold;
 use service::admission::callers::KeyExpiry;
 use state::command::{Atomic, Mode};
+use timing::COMMIT_TIME_MIN;
 use tokio::{task::yield_now, time::Instant};
 
 use crate::{
     Executor,
     ahead::Ahead,
-    batch::{Batch, COMMIT_TIME_MIN, Ran},
+    batch::{Batch, Ran},
     commit::Commit,
     deadlines::latest_attempt,
-    error::{Error, is_failed_condition},
+    error::{Class, Error, Obstacle, is_failed_condition},
     forward,
     job::{Job, QueueId, fail_all},
     request::{Failure, Response},
@@ -224,7 +225,7 @@ impl Worker {
             return Ok(Attempt::Conflict { steps });
         }
         let error = Error::from(error);
-        if error.is_transient() {
+        if matches!(error.class(), Class::TryAgain(Obstacle::Outage | Obstacle::Overload)) {
             return Err(error);
         }
         // A quota or a full node refuses one step. It gets the error when it runs alone.
@@ -233,7 +234,7 @@ impl Worker {
             return Ok(Attempt::Again);
         }
         let Job { request, caller, .. } = &mut batch.jobs[writers[0]];
-        if request.progress.is_some()
+        if request.progress.is_some_and(|progress| progress.records_reads)
             && matches!(error, Error::Service(service::Error::Refused { .. } | service::Error::MemoryFull))
             && !matches!(request.steps[0], Step::Single(Part::Answered(_)))
         {

@@ -20,6 +20,8 @@ use crate::{
 pub struct App {
     /// Admission control and the operations on the stores.
     pub service: Arc<Service>,
+    /// Executes Redis commands.
+    pub redis: Arc<redis::Redis>,
     /// The bounds of a request's body.
     pub body_bounds: BodyBounds,
     /// The limits of a new API key.

@@ -34,6 +34,7 @@ use state::{
     ids::{NodeId, ScopeId},
 };
 use storage::Engine;
+use tokio::sync::{mpsc, oneshot};
 
 use crate::{
     cache_group::{Cache, relay::Relay},
@@ -48,11 +49,8 @@ use crate::{
     watched,
 };
 
-/// Executes the requests of clients that followers forward to a store's leader.
-pub trait Executor: Send + Sync {
-    /// Returns the encoded replies, or `None` if nothing was executed.
-    fn execute(self: Arc<Self>, requests: Vec<u8>) -> BoxFuture<'static, Option<Vec<u8>>>;
-}
+/// The encoded requests that another node has forwarded, and the way back for their replies. `None` says that nothing was executed.
+pub type Forwarded = (Vec<u8>, oneshot::Sender<Option<Vec<u8>>>);
 
 /// Answers other nodes' questions about this node's statistics and health.
 pub trait Reporter: Send + Sync {
@@ -74,9 +72,8 @@ pub struct PeerService {
     pub(crate) relay: Relay,
     pub(crate) format: Arc<Format>,
     pub(crate) has_highest_level: AtomicBool,
-    /// A weak reference, because the executor owns this service.
-    pub(crate) executor: OnceLock<Weak<dyn Executor>>,
-    /// A weak reference, for the same reason.
+    pub(crate) inbox: OnceLock<mpsc::UnboundedSender<Forwarded>>,
+    /// A weak reference, because the reporter owns this service.
     pub(crate) reporter: OnceLock<Weak<dyn Reporter>>,
     /// The callers that this node refuses.
     pub turned_away: Arc<TurnedAway>,
@@ -104,9 +101,11 @@ impl PeerService {
         watched::begin(&self.cluster, group, scope).await
     }
 
-    /// Sets the executor of forwarded requests. Only the first call has an effect.
-    pub fn execute_with(&self, executor: Weak<dyn Executor>) {
-        self.executor.get_or_init(|| executor);
+    /// Opens the queue of forwarded requests, which their senders bound. Only the first call gets any.
+    pub fn open_inbox(&self) -> mpsc::UnboundedReceiver<Forwarded> {
+        let (sender, receiver) = mpsc::unbounded_channel();
+        self.inbox.get_or_init(|| sender);
+        receiver
     }
 
     /// Sets the source of this node's reports. Only the first call has an effect.
@@ -165,7 +164,7 @@ impl PeerService {
     }
 
     async fn dispatch(&self, ask: Ask) -> Told {
-        let Self { cluster, leadership, renewals, admin, handshakes, shares, format, executor, reporter, .. } = self;
+        let Self { cluster, leadership, renewals, admin, handshakes, shares, format, inbox, reporter, .. } = self;
         match ask {
             Ask::Identify => Told::Identity(Identity {
                 cluster_id: Some(cluster.id),
@@ -193,13 +192,15 @@ impl PeerService {
             Ask::FeatureLevel => Told::FeatureLevel(FEATURE_LEVEL),
             Ask::PinLevel(level) => feature_level::pin(format, level).map_or_else(Told::Refused, |()| Told::Done),
             Ask::Program => Told::Program(program::own()),
-            Ask::Execute(Opaque(requests)) => match executor.get().and_then(Weak::upgrade) {
-                Some(executor) => {
-                    let replies = executor.execute(requests).await;
-                    replies.map_or(Told::NotLeader(None), |replies| Told::Executed(Opaque(replies)))
+            Ask::Execute(Opaque(requests)) => {
+                let (way_back, replies) = oneshot::channel();
+                let is_queued = inbox.get().is_some_and(move |inbox| inbox.send((requests, way_back)).is_ok());
+                match replies.await {
+                    Ok(Some(replies)) => Told::Executed(Opaque(replies)),
+                    Err(_) if is_queued => Told::Unknown,
+                    Ok(None) | Err(_) => Told::NotLeader(None),
                 }
-                None => Told::NotLeader(None),
-            },
+            }
             Ask::Report(Opaque(question)) => match reporter.get().and_then(Weak::upgrade) {
                 Some(reporter) => reporter.report(question).await.map(Opaque).map_or(Told::Unknown, Told::Report),
                 None => Told::Unknown,

@@ -59,7 +59,7 @@ impl Shared {
             relay: Relay::new(cluster.values.clone(), cluster.peers.clone(), &cluster.cache),
             format: Arc::new(format),
             has_highest_level: Default::default(),
-            executor: Default::default(),
+            inbox: Default::default(),
             reporter: Default::default(),
             turned_away: Default::default(),
             leadership,

@@ -14,8 +14,8 @@ mod relaying;
 
 use std::{io, panic::AssertUnwindSafe, pin::Pin, sync::Arc, time::Duration};
 
-use commands::{ArgList, Command, Op, connection::Local};
-use executor::{Error, PAUSE};
+use commands::{ArgList, Command, Database, Op, connection::Local};
+use executor::Error;
 use futures_util::{FutureExt, future::Abortable};
 use host::listen::{Connection, FAREWELL_TIME_MAX, LINGER_TIME_MAX, Stream, Times, close, told_to_stop};
 use resp::request::{Bounds, Next, Parser};
@@ -24,13 +24,20 @@ use service::{
     journal::WaitsFor,
     ledger::{Held, Resource},
 };
-use state::ids::Store;
+use timing::RETRY_PAUSE;
 use tokio::{
     sync::watch,
     time::{Instant, Sleep, sleep, timeout},
 };
 
-use super::{Redis, link::Link, pipeline::Pipeline, relay, session::Session, time_budget::PIPELINE_GAP};
+use super::{
+    Redis,
+    link::Transport,
+    pipeline::{Parsed, Pipeline},
+    relay,
+    session::Session,
+    time_budget::PIPELINE_GAP,
+};
 
 /// The initial and the maximum size of one read, in bytes. A large command with a reservation is read in larger pieces.
 const READ_BYTES_MIN: usize = 1_024;
@@ -53,7 +60,7 @@ const ARG_OVERHEAD_BYTES: usize = 32;
 pub(super) async fn serve(redis: &Arc<Redis>, stream: Box<dyn Stream>, connection: Connection) {
     let Connection { peer, surplus, slots, times, shutdown } = connection;
     let (published, killed) = redis.service.open_connection(peer, "resp2");
-    let session = Session::new(published, peer);
+    let session = Session::new(&redis.service, published, peer);
     let mut client = Serving {
         redis,
         times,
@@ -63,15 +70,15 @@ pub(super) async fn serve(redis: &Arc<Redis>, stream: Box<dyn Stream>, connectio
         read_bytes: READ_BYTES_MIN,
         reserved: Held::default(),
         silence: Box::pin(sleep(IDLE_AFTER)),
-        pipeline: Pipeline::new(redis, Link::Socket { stream, write_stall_max: times.write_stall_max }, session),
+        pipeline: Pipeline::new(redis, Transport::Socket { stream, write_stall_max: times.write_stall_max }, session),
     };
-    client.pipeline.seat = Seat::new(surplus);
+    client.pipeline.session.seat = Seat::new(surplus);
     redis.service.metrics.redis_connections().inc();
     let mut moved = None;
     let serving = async {
-        if let Err(refusal) = client.pipeline.check_address() {
+        if let Err(refusal) = client.pipeline.session.check_address(&redis.service) {
             // A probe of the port closes without a word, and needs no refusal.
-            if let Ok(Ok(0)) = timeout(PROBE_WAIT_MAX, client.pipeline.link.read(&mut client.input)).await {
+            if let Ok(Ok(0)) = timeout(PROBE_WAIT_MAX, client.pipeline.link.transport.read(&mut client.input)).await {
                 return Ok(());
             }
             client.pipeline.refuse(&refusal);
@@ -84,7 +91,9 @@ pub(super) async fn serve(redis: &Arc<Redis>, stream: Box<dyn Stream>, connectio
     };
     let ended = Abortable::new(serving, killed).await.unwrap_or_else(|_| Err(io::Error::other("it was killed")));
     redis.service.metrics.redis_connections().dec();
-    let Pipeline { commands, errors, session, .. } = &client.pipeline;
+    let Pipeline { recorder, session, .. } = &mut client.pipeline;
+    recorder.publish_traffic(session);
+    let (commands, errors) = (recorder.commands, recorder.errors);
     let caller = session.caller.as_ref().or(moved.as_ref().map(|moved| &moved.caller));
     let caller = caller.map(|known| tracing::field::display(known.caller.id));
     let duration_ms = u64::try_from(session.began.elapsed().as_millis()).unwrap_or(u64::MAX);
@@ -93,7 +102,7 @@ pub(super) async fn serve(redis: &Arc<Redis>, stream: Box<dyn Stream>, connectio
     if commands + errors > 0 || caller.is_some() || reason.is_some() {
         tracing::info!(commands, errors, duration_ms, caller, reason, "redis connection ended");
     }
-    if let (Ok(()), Link::Socket { stream, .. }) = (ended, client.pipeline.link) {
+    if let (Ok(()), Transport::Socket { stream, .. }) = (ended, client.pipeline.link.transport) {
         // Errors while closing do not matter.
         drop(timeout(LINGER_TIME_MAX, close(stream)).await);
     }
@@ -104,8 +113,8 @@ fn invalid(text: impl ToString) -> Error {
 }
 
 /// Whether a command gets the larger bound on its size, which fits the keys of a bulk delete.
-fn takes_many_keys(args: &[&[u8]]) -> bool {
-    Command::parse(args).is_ok_and(|it| matches!(it.op, Op::Delete(_) | Op::Eval(_) | Op::Local(Local::LoadScript(_))))
+fn takes_many_keys(parsed: &Parsed<'_>) -> bool {
+    parsed.as_ref().is_ok_and(|it| matches!(it.op, Op::Delete(_) | Op::Eval(_) | Op::Local(Local::LoadScript(_))))
 }
 
 /// The state of one connection.
@@ -130,26 +139,26 @@ impl Serving<'_> {
     async fn run(&mut self) -> io::Result<()> {
         let (mut has_read_ahead, mut farewell) = (false, None);
         // The database whose signal `shutdown` is.
-        let mut database = Store::Values;
+        let mut database = Database::default();
         loop {
             if let Some(known) = &self.pipeline.session.caller {
                 fair::work_for(&known.meter.share).await;
             }
             let silent_since = fair::checkpoint();
-            self.pipeline.await_client();
+            self.pipeline.recorder.await_client(&self.pipeline.session);
             let is_open = match self.pipeline.session.subscriptions {
                 _ if has_read_ahead => true,
                 None => self.receive().await?,
                 Some(_) => Box::pin(self.deliver_and_receive()).await?,
             };
             if !is_open {
-                if self.pipeline.seat.is_surplus() {
+                if self.pipeline.session.seat.is_surplus() {
                     self.pipeline.refuse(&service::Error::Exhausted(Resource::Connections).into());
                     return self.pipeline.send().await;
                 }
                 return Ok(());
             }
-            if self.pipeline.commands == 0 && other_protocol::is_tls(&self.input) {
+            if self.pipeline.recorder.commands == 0 && other_protocol::is_tls(&self.input) {
                 // A TLS client cannot display the reply, but its library then reports that the port has no TLS.
                 const MISTAKE: &str = "the client began a TLS handshake, but this port has no TLS";
                 self.pipeline.refuse(&invalid(MISTAKE));
@@ -158,7 +167,7 @@ impl Serving<'_> {
             }
             let now = Instant::now();
             self.pipeline.budget.received(silent_since, now);
-            self.pipeline.session.meter.received_at = Some(now);
+            self.pipeline.recorder.received_at = now;
             self.pipeline.session.connection.wait_for(WaitsFor::Reply);
             fair::restart_lap_after(silent_since);
             // Boxed, so that an idle connection does not hold the memory of this future.
@@ -170,17 +179,17 @@ impl Serving<'_> {
             if self.pipeline.moved.is_some() {
                 return self.pipeline.send().await;
             }
-            if let Some(dismissal) = self.pipeline.dismissal.take().filter(|_| !*self.shutdown.borrow()) {
-                (self.shutdown, database) = (dismissal, Store::Values);
+            if let Some(dismissal) = self.pipeline.session.dismissal.take().filter(|_| !*self.shutdown.borrow()) {
+                (self.shutdown, database) = (dismissal, Database::default());
             }
             if std::mem::replace(&mut database, self.pipeline.session.database) != database {
                 self.redis.follow_database(&self.pipeline.session, &mut self.shutdown);
             }
-            has_read_ahead = !self.pipeline.early_input.is_empty();
+            has_read_ahead = !self.pipeline.link.early_input.is_empty();
             if has_read_ahead {
-                self.input.extend(std::mem::take(&mut self.pipeline.early_input));
+                self.input.extend(std::mem::take(&mut self.pipeline.link.early_input));
             } else {
-                self.pipeline.early_reserved = None;
+                self.pipeline.link.early_reserved = None;
                 let is_last = self.pipeline.budget.skips_rest() || *self.shutdown.borrow();
                 has_read_ahead = is_last && Box::pin(self.read_ahead()).await?;
             }
@@ -189,17 +198,17 @@ impl Serving<'_> {
                 Box::pin(self.pipeline.deliver()).await?;
             }
             self.pipeline.send().await?;
-            if self.pipeline.is_over {
+            if self.pipeline.replies.are_last {
                 return Ok(());
             }
             if *self.shutdown.borrow() {
-                let is_unfinished = has_read_ahead || self.pipeline.is_in_transaction();
+                let is_unfinished = has_read_ahead || self.pipeline.session.queue.is_some();
                 if !is_unfinished || farewell.get_or_insert(now).elapsed() > FAREWELL_TIME_MAX {
                     return Ok(());
                 }
             }
             self.reserve_input(missing_bytes).await?;
-            if self.pipeline.is_over {
+            if self.pipeline.replies.are_last {
                 return Ok(());
             }
         }
@@ -214,8 +223,8 @@ impl Serving<'_> {
             return Ok(false);
         }
         self.input.reserve(self.read_bytes);
-        let count = timeout(PIPELINE_GAP, self.pipeline.link.read(&mut self.input)).await.unwrap_or(Ok(0))?;
-        self.pipeline.session.meter.pending.input_bytes += count as u64;
+        let count = timeout(PIPELINE_GAP, self.pipeline.link.transport.read(&mut self.input)).await.unwrap_or(Ok(0))?;
+        self.pipeline.recorder.traffic.input_bytes += count as u64;
         if count == 0 {
             self.pipeline.budget.end_pipeline();
         }
@@ -233,19 +242,21 @@ impl Serving<'_> {
             match self.parser.next(&mut received, &bounds) {
                 Ok(Next::Request(request)) => {
                     let args: ArgList<'_> = request.iter().collect();
+                    let parsed = Command::parse(&args);
                     if !bounds.authenticated && other_protocol::is_http(&args) {
                         self.pipeline.settle().await;
-                        self.pipeline.out.extend_from_slice(other_protocol::HTTP_RESPONSE);
-                        self.pipeline.errors += 1;
-                        self.pipeline.is_over = true;
-                    } else if self.pipeline.commands == 0 && args[0] == relay::COMMAND.as_bytes() {
+                        self.pipeline.replies.bytes.extend_from_slice(other_protocol::HTTP_RESPONSE);
+                        self.pipeline.recorder.errors += 1;
+                        self.pipeline.replies.are_last = true;
+                    } else if self.pipeline.recorder.commands == 0 && args[0] == relay::COMMAND.as_bytes() {
                         Box::pin(self.pipeline.answer_relay(&args)).await;
-                    } else if received_bytes - received.len() <= command_bytes_max || takes_many_keys(&args) {
-                        now = Some(self.pipeline.execute(&args).await);
+                    } else if received_bytes - received.len() <= command_bytes_max || takes_many_keys(&parsed) {
+                        now = Some(self.pipeline.execute(&args, &parsed).await);
                         if self.pipeline.moved.is_some() {
                             // The target gets the handshake, and all that has followed it.
                             resp::request::write(&mut self.input, &args);
                             self.input.extend_from_slice(received);
+                            self.input.append(&mut self.pipeline.link.early_input);
                             return Ok(0);
                         }
                     } else {
@@ -257,10 +268,10 @@ impl Serving<'_> {
                 Err(error) => {
                     self.pipeline.settle().await;
                     self.pipeline.refuse(&invalid(error));
-                    self.pipeline.is_over = true;
+                    self.pipeline.replies.are_last = true;
                 }
             }
-            if self.pipeline.is_over {
+            if self.pipeline.replies.are_last {
                 break 0;
             }
             // The last replies are left to the caller, which may have to read ahead first.
@@ -272,7 +283,7 @@ impl Serving<'_> {
             }
         };
         self.pipeline.settle().await;
-        self.pipeline.end();
+        self.pipeline.release();
         let parsed = input.len() - received.len();
         self.input = input;
         self.input.drain(..parsed);
@@ -299,11 +310,11 @@ impl Serving<'_> {
             self.silence.as_mut().reset(Instant::now() + wait_max);
             let read = tokio::select! {
                 biased;
-                read = self.pipeline.link.read(&mut self.input) => Some(read),
+                read = self.pipeline.link.transport.read(&mut self.input) => Some(read),
                 () = &mut self.silence => None,
                 () = told_to_stop(&mut self.shutdown), if !is_stopping => {
                     // A command that is already on its way still gets its reply.
-                    timeout(FAREWELL_TIME_MAX, self.pipeline.link.read(&mut self.input)).await.ok()
+                    timeout(FAREWELL_TIME_MAX, self.pipeline.link.transport.read(&mut self.input)).await.ok()
                 }
             };
             if let Some(count) = read {
@@ -315,7 +326,7 @@ impl Serving<'_> {
             }
             wait_max = self.release_buffers();
         };
-        self.pipeline.session.meter.pending.input_bytes += count as u64;
+        self.pipeline.recorder.traffic.input_bytes += count as u64;
         self.read_bytes = if count == free_bytes { (4 * free_bytes).min(READ_BYTES_MAX) } else { self.read_bytes };
         Ok(count > 0)
     }
@@ -324,7 +335,7 @@ impl Serving<'_> {
     async fn deliver_and_receive(&mut self) -> io::Result<bool> {
         loop {
             self.pipeline.deliver().await?;
-            self.pipeline.await_client();
+            self.pipeline.recorder.await_client(&self.pipeline.session);
             fair::lap(Instant::now());
             let Some(subscriptions) = &self.pipeline.session.subscriptions else { return self.receive().await };
             let (woken, is_stopping) = (subscriptions.woken(), *self.shutdown.borrow());
@@ -338,7 +349,7 @@ impl Serving<'_> {
 
     /// Whether `silence` is within the timeout that applies: for a partial command, or for an unauthenticated client.
     fn may_be_silent(&self, silence: Duration) -> bool {
-        if self.pipeline.seat.is_surplus() {
+        if self.pipeline.session.seat.is_surplus() {
             false
         } else if !self.input.is_empty() {
             silence < self.times.head_max
@@ -378,10 +389,10 @@ impl Serving<'_> {
         while let Err(error) = self.reserved.resize(pool, self.pipeline.session.scope_in_flight(), bytes) {
             if Instant::now() > until {
                 self.pipeline.refuse(&error.into());
-                self.pipeline.is_over = true;
+                self.pipeline.replies.are_last = true;
                 return self.pipeline.send().await;
             }
-            sleep(PAUSE).await;
+            sleep(RETRY_PAUSE).await;
         }
         self.read_bytes = missing_bytes.clamp(READ_BYTES_MIN, 16 * READ_BYTES_MAX);
         Ok(())

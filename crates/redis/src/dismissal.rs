@@ -84,20 +84,20 @@ impl Redis {
     /// Replaces a connection's signal by that of its present database, unless the connection is dismissed already.
     pub(super) fn follow_database(&self, session: &Session, signal: &mut watch::Receiver<bool>) {
         let Some(known) = &session.caller else { return };
-        let new = self.dismissal_in(session.database, &known.caller.entity, session.relayed.is_some());
+        let new = self.dismissal_in(session.database.store(), &known.caller.entity, session.relayed.is_some());
         if !*signal.borrow() {
             *signal = new;
         }
     }
 
-    fn dismissal_in(&self, database: Store, entity: &Entity, is_from_relay: bool) -> watch::Receiver<bool> {
+    fn dismissal_in(&self, store: Store, entity: &Entity, is_from_relay: bool) -> watch::Receiver<bool> {
         let group = Group { tenant: (entity.id, entity.scope), can_fail_over: self.can_fail_over(is_from_relay) };
         let mut groups = self.dismissals.lock();
         if groups.len() == groups.capacity() {
             groups.retain(|_, signals| signals.values.receiver_count() + signals.cache.receiver_count() > 0);
         }
         let signals = groups.entry(group).or_default();
-        match database {
+        match store {
             Store::Values => signals.values.subscribe(),
             Store::Cache => signals.cache.subscribe(),
         }

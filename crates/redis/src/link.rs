@@ -1,4 +1,4 @@
-//! Where the replies of a pipeline go.
+//! The way to a client: where its replies go, and the input that arrives while one of its commands waits.
 
 use std::{future::pending, io, pin::pin, time::Duration};
 
@@ -14,9 +14,20 @@ use tokio::{
 pub(super) const COLLECTED_BYTES_MAX: usize = 64 << 20;
 /// The most bytes of one write to a socket, between two checkpoints.
 const WRITE_BYTES_MAX: usize = 256 * 1024;
+/// So much input is read before a blocking pop's first attempt. Twice as much needs no reservation.
+pub(super) const SMALL_INPUT_BYTES: usize = 64 * 1024;
 
 /// The way to a pipeline's client.
-pub(super) enum Link {
+pub(super) struct Link {
+    pub(super) transport: Transport,
+    /// Input that has arrived while a command was waiting, and the memory reserved for it.
+    pub(super) early_input: Vec<u8>,
+    pub(super) early_reserved: Option<Reservation>,
+    /// Why the link was lost while commands were being executed.
+    pub(super) error: Option<io::Error>,
+}
+
+pub(super) enum Transport {
     /// A Redis connection, whose client may go without reading any byte of a reply for `write_stall_max`.
     Socket { stream: Box<dyn Stream>, write_stall_max: Duration },
     /// The replies so far to the commands of an HTTP request, and their reservation.
@@ -33,6 +44,24 @@ async fn within<F: Future>(time: Duration, future: F) -> io::Result<F::Output> {
 }
 
 impl Link {
+    pub(super) fn new(transport: Transport) -> Self {
+        Self { transport, early_input: Vec::new(), early_reserved: None, error: None }
+    }
+
+    /// Reads further commands while one waits, and returns their size. Only so does the node learn that the client has gone,
+    /// because the end of a stream comes after all its data. That is an error.
+    pub(super) async fn read_early(&mut self) -> io::Result<usize> {
+        if self.early_input.len() >= SMALL_INPUT_BYTES {
+            self.early_input.reserve(SMALL_INPUT_BYTES);
+        }
+        match self.transport.read(&mut self.early_input).await? {
+            0 => Err(io::ErrorKind::UnexpectedEof.into()),
+            count => Ok(count),
+        }
+    }
+}
+
+impl Transport {
     /// Appends input to the buffer, and returns its size. 0 means that the client has closed the connection.
     pub(super) async fn read(&mut self, buffer: &mut Vec<u8>) -> io::Result<usize> {
         match self {

@@ -5,19 +5,22 @@
 
 use std::{net::Ipv4Addr, sync::Arc};
 
-use commands::{Args, Command, Op, connection::Local};
+use commands::{Args, Command, Database, Op, connection::Local};
 use executor::Error;
 use futures_util::future::BoxFuture;
 use node::rate_limit::Limited;
 use resp::answer::{Answer, Parser};
-use service::{CommandExecutor, Commands, Replies, Reply, ledger::Reservation, stats::Refusal};
-use state::{applied::FEATURE_LEVEL_RECEIPTS, moves::Relay};
-use tokio::time::Instant;
+use service::{
+    admission::{addresses::Client, callers::KnownCaller},
+    ledger::{Held, Reservation},
+    stats::Refusal,
+};
+use state::{applied::FEATURE_LEVEL_RECEIPTS, command::Once};
 
 use crate::{
     Redis,
-    link::{COLLECTED_BYTES_MAX, Link},
-    pipeline::Pipeline,
+    link::{COLLECTED_BYTES_MAX, Transport},
+    pipeline::{Parsed, Pipeline},
     session::Session,
 };
 
@@ -26,39 +29,81 @@ const NO_MEMORY: &str = "ERR this API key has used its share of answer_bytes_in_
                          executed: ask for less at a time";
 const TOO_DEEP: &str = "ERR the command was executed, but its reply is nested too deeply for HTTP";
 
-/// A command, or why it is refused.
-type Given<'a> = Result<Command<'a>, commands::Error>;
+/// Commands of an authenticated caller that has no connection.
+pub struct Commands {
+    /// The caller.
+    pub caller: Arc<KnownCaller>,
+    /// The client's address, for its rate limit.
+    pub client: Client,
+    /// The database.
+    pub database: Database,
+    /// Each command as its name and its arguments, or why it could not be read.
+    pub commands: Vec<Result<Vec<Vec<u8>>, String>>,
+    /// The reservation of their memory, from [`InFlight::work_bytes`](service::ledger::InFlight::work_bytes).
+    pub held: Held,
+    /// Whether the commands are one transaction.
+    pub is_atomic: bool,
+    /// Whether commands that may write are refused.
+    pub is_readonly: bool,
+    /// Identifies the request, if it has an idempotency key.
+    pub once: Option<Once>,
+}
 
-impl CommandExecutor for Redis {
-    fn execute(self: Arc<Self>, commands: Commands) -> BoxFuture<'static, Result<Replies, service::Error>> {
-        Box::pin(async move { self.collect_replies(commands).await })
-    }
+/// The replies to [`Commands`].
+pub struct Collected {
+    /// One reply for each command. A transaction has one: that of `EXEC`, or the first error that prevents it. Each is
+    /// built when it is taken.
+    pub each: Box<dyn Iterator<Item = Reply> + Send>,
+    /// About the size of all replies.
+    pub bytes: usize,
+    /// At least the number of their strings, numbers and arrays.
+    pub elements: usize,
+    /// Set if a command has an unknown outcome, or if the last error was a refusal for the rate limit or for rights. An
+    /// error inside a transaction or a script is no such refusal.
+    pub refusal: Option<service::Error>,
+}
 
-    fn probe(self: Arc<Self>, relay: Relay) -> BoxFuture<'static, Result<(), String>> {
-        Box::pin(async move { crate::relay::probe(&self, &relay).await })
-    }
+/// The reply to a Redis command, with the types of RESP2.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Reply {
+    /// No value.
+    Null,
+    /// An integer.
+    Integer(i64),
+    /// A string or a status.
+    Bytes(Vec<u8>),
+    /// Several replies.
+    Array(Vec<Self>),
+    /// An error, which begins with its code.
+    Error(String),
 }
 
 impl Redis {
-    async fn collect_replies(self: &Arc<Self>, commands: Commands) -> Result<Replies, service::Error> {
+    /// Executes the commands. Those whose replies would exceed 64 MiB get an error, and may or may not have been executed.
+    ///
+    /// # Errors
+    /// Only with an idempotency key: why the request has ended early, and should be repeated.
+    pub fn execute(&self, commands: Commands) -> BoxFuture<'_, Result<Collected, service::Error>> {
+        Box::pin(self.collect_replies(commands))
+    }
+
+    async fn collect_replies(&self, commands: Commands) -> Result<Collected, service::Error> {
         let Commands { caller, client, database, commands, held, is_atomic, is_readonly, once } = commands;
         let per_second = caller.caller.entity.limits.rate_per_second_data_limit;
         let rate_limited = || over_rate_limit(per_second, if is_atomic { commands.len() } else { 1 });
         let peer = (Ipv4Addr::UNSPECIFIED, 0).into();
-        let mut session = Session::new(self.service.open_connection(peer, "http").0, peer);
-        session.meter.attach_request(&self.clients.statistics, &caller);
-        session.meter.received_at = Some(Instant::now());
-        session.meter.pending.input_bytes = commands.iter().flatten().flatten().map(|arg| arg.len() as u64).sum();
+        let mut session = Session::new(&self.service, self.service.open_connection(peer, "http").0, peer);
         (session.caller, session.database, session.request_bytes) = (Some(caller), database, held.bytes());
+        (session.client, session.is_http) = (client, true);
         let reserved = Reservation::new(&self.service.in_flight.answer_bytes, session.scope_in_flight().cloned());
-        let mut pipeline = Pipeline::new(self, Link::Collected(Vec::new(), reserved), session);
-        pipeline.client = client;
+        let mut pipeline = Pipeline::new(self, Transport::Collected(Vec::new(), reserved), session);
+        pipeline.recorder.traffic.input_bytes = commands.iter().flatten().flatten().map(|arg| arg.len() as u64).sum();
 
         let args: Vec<_> = commands
             .iter()
             .map(|it| it.as_ref().map(|args| args.iter().map(Vec::as_slice).collect::<Vec<_>>()))
             .collect();
-        let given: Vec<Given<'_>> = args
+        let given: Vec<Parsed<'_>> = args
             .iter()
             .map(|args| match args {
                 Ok(args) => parse(args, is_readonly),
@@ -70,12 +115,17 @@ impl Redis {
                 self.service.await_level(FEATURE_LEVEL_RECEIPTS, pipeline.budget.deadline()).await?;
                 match pipeline.execute_once(given, is_atomic, once).await {
                     // The replies are cut off, and a repeat would get no further.
-                    _ if pipeline.is_over => {}
+                    _ if pipeline.replies.are_last => {}
                     Ok(()) => {}
-                    Err(Error::Service(error)) => return Err(error),
-                    Err(Error::RateLimited) => return Err(rate_limited()),
-                    Err(Error::NoAuth) => return Err(service::Error::Unauthorized),
-                    Err(_) => return Err(service::Error::Overloaded),
+                    Err(error) => {
+                        pipeline.recorder.publish_traffic(&pipeline.session);
+                        return Err(match error {
+                            Error::Service(error) => error,
+                            Error::RateLimited => rate_limited(),
+                            Error::NoAuth => service::Error::Unauthorized,
+                            _ => service::Error::Overloaded,
+                        });
+                    }
                 }
             }
             None if is_atomic => pipeline.execute_atomic(&given).await,
@@ -84,13 +134,15 @@ impl Redis {
         pipeline.settle().await;
         // Sending fails only if the replies are cut off.
         let lacks_memory = pipeline.send().await.is_err_and(|error| error.kind() == std::io::ErrorKind::OutOfMemory);
-        let refusal = match pipeline.last_refusal {
-            _ if pipeline.has_unknown_outcome || lacks_memory => Some(service::Error::OutcomeUnknown),
+        let refusal = match pipeline.recorder.last_refusal {
+            _ if pipeline.recorder.has_unknown_outcome || lacks_memory => Some(service::Error::OutcomeUnknown),
             Some(Refusal::RateLimited) => Some(rate_limited()),
             Some(Refusal::Forbidden) => Some(service::Error::NotPermitted),
             Some(_) | None => None,
         };
-        let Link::Collected(encoded, reserved) = pipeline.link else { unreachable!("it was made above") };
+        let Transport::Collected(encoded, reserved) = pipeline.link.transport else {
+            unreachable!("it was made above")
+        };
         let count = if is_atomic { 1 } else { commands.len() };
         // Each element of a reply ends with a line break. Counting those in strings too only reserves more.
         let elements = encoded
@@ -98,31 +150,31 @@ impl Redis {
             .inspect(|_| _ = fair::checkpoint())
             .map(|piece| memchr::memchr_iter(b'\r', piece).count())
             .sum();
-        Ok(Replies { bytes: encoded.len(), elements, each: Box::new(decode(encoded, reserved, count)), refusal })
+        Ok(Collected { bytes: encoded.len(), elements, each: Box::new(decode(encoded, reserved, count)), refusal })
     }
 }
 
 impl Pipeline<'_> {
-    async fn execute_each(&mut self, commands: &[Given<'_>]) {
+    async fn execute_each(&mut self, commands: &[Parsed<'_>]) {
         for command in commands {
             self.execute_given(command).await;
             if self.has_replies_due(fair::checkpoint()) {
                 self.settle().await;
                 if let Err(error) = self.send().await {
-                    return self.lose_link(error);
+                    return drop(self.lose_link(error));
                 }
             }
         }
     }
 
     /// Leaves one reply: that of `EXEC`, or the first error that prevents it.
-    async fn execute_atomic(&mut self, commands: &[Given<'_>]) {
-        self.execute(&[b"MULTI"]).await;
+    async fn execute_atomic(&mut self, commands: &[Parsed<'_>]) {
+        self.execute_given(&Command::parse(&[b"MULTI"])).await;
         for (at, command) in commands.iter().enumerate() {
-            if self.errors > 0 {
+            if self.recorder.errors > 0 {
                 return;
             }
-            self.out.clear();
+            self.replies.bytes.clear();
             // `EXEC` takes the first command's token.
             let admitted = if at == 0 { Ok(()) } else { self.admit().await };
             match admitted {
@@ -130,18 +182,18 @@ impl Pipeline<'_> {
                 Err(error) => self.refuse(&error),
             }
         }
-        if self.errors == 0 {
-            self.out.clear();
-            self.execute(&[b"EXEC"]).await;
+        if self.recorder.errors == 0 {
+            self.replies.bytes.clear();
+            self.execute_given(&Command::parse(&[b"EXEC"])).await;
         }
     }
 
-    async fn execute_given(&mut self, command: &Given<'_>) {
+    async fn execute_given(&mut self, command: &Parsed<'_>) {
         match command {
-            Ok(command) => _ = self.execute(command.args).await,
+            Ok(Command { args, .. }) => _ = self.execute(args, command).await,
             Err(error) => {
                 self.refuse(&error.clone().into());
-                self.flush_recording();
+                self.recorder.flush(&self.session);
             }
         }
     }
@@ -159,7 +211,7 @@ fn over_rate_limit(per_second: u64, tokens: usize) -> service::Error {
 }
 
 /// Parses a command, and refuses one that needs a connection. The pipeline refuses `SELECT`.
-fn parse(args: Args<'_>, is_readonly: bool) -> Given<'_> {
+fn parse(args: Args<'_>, is_readonly: bool) -> Parsed<'_> {
     let command = Command::parse(args)?;
     let needs_connection = match command.op {
         Op::Local(

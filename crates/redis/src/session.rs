@@ -1,48 +1,74 @@
 //! The state that a connection keeps between commands.
 
-use std::{net::SocketAddr, sync::Arc};
+use std::{
+    net::SocketAddr,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+    time::Duration,
+};
 
-use commands::{Watched, connection::Tracking};
+use commands::{Database, connection::Tracking};
+use executor::{Error, Patience};
+use pubsub::Subscriptions;
 use resp::reply::Version;
 use service::{
-    admission::{addresses::Client, callers::KnownCaller},
+    Class, Service,
+    admission::{addresses::Client, callers::KnownCaller, seat::Seat},
     journal::Connection,
-    ledger::{Held, ScopeInFlight},
+    ledger::ScopeInFlight,
+    stats::Meter,
 };
 use state::ids::{ApiKeyId, Store};
-use tokio::time::Instant;
+use tokio::{sync::watch, time::Instant};
 
-use super::{pubsub::Subscriptions, statistics::Meter};
+pub(super) use self::{
+    tracking::NEEDS_RESP3,
+    transaction::{QUEUED_MAX, Queue, Watch},
+};
+
+mod select;
+mod tracking;
+mod transaction;
 
 /// The state of one connection.
 pub(super) struct Session {
     /// The connection as `CLIENT LIST` shows it.
     pub(super) connection: Arc<Connection>,
     pub(super) peer: SocketAddr,
+    /// The address for its rate limit.
+    pub(super) client: Client,
+    /// Whether the commands came with one HTTP request.
+    pub(super) is_http: bool,
+    pub(super) seat: Seat,
     /// Set if the connection comes from a relay. `peer` is then the relay's client.
     pub(super) relayed: Option<Relayed>,
     pub(super) began: Instant,
     /// The authenticated caller. `None` until the client has authenticated.
     pub(super) caller: Option<Arc<KnownCaller>>,
+    /// Set by a login: its place among the tenant's connections, and the signal that dismisses it.
+    pub(super) counted: Option<Counted>,
+    pub(super) dismissal: Option<watch::Receiver<bool>>,
     pub(super) version: Version,
-    /// The selected database: 0 is the Value Store, and 1 is the Cache.
-    pub(super) database: Store,
+    pub(super) database: Database,
     /// Whether the last `SELECT` was refused. Some clients then go on as if it had succeeded.
-    pub(super) lacks_database: bool,
+    lacks_database: bool,
     pub(super) name: String,
     pub(super) library: Library,
     pub(super) watched: Watch,
+    /// The commands since `MULTI`, while a transaction is open.
+    pub(super) queue: Option<Queue>,
     /// `None` while the connection has no subscription, and tracks no keys.
     pub(super) subscriptions: Option<Box<Subscriptions>>,
     pub(super) tracking: Option<Tracking>,
     /// Whether the client caches the reply of this command or transaction, and what it has said about the next.
-    pub(super) caches: bool,
-    pub(super) caches_next: Option<bool>,
-    /// The position of the connection's last message in the log of each database, or 0.
+    caches: bool,
+    caches_next: Option<bool>,
+    /// The position of the connection's last message in the log of each store, or 0.
     pub(super) published: [u64; 2],
     /// The memory for computing that an HTTP request holds for its parsed commands.
     pub(super) request_bytes: usize,
-    pub(super) meter: Meter,
 }
 
 /// What a relay has said about its connection.
@@ -55,13 +81,6 @@ pub(super) struct Relayed {
     pub(super) hops: u8,
 }
 
-/// The keys under `WATCH`, and their memory.
-#[derive(Default)]
-pub(super) struct Watch {
-    pub(super) keys: Vec<Watched>,
-    pub(super) held: Held,
-}
-
 /// The client library's name and version, from `CLIENT SETINFO`.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub(super) struct Library {
@@ -69,37 +88,87 @@ pub(super) struct Library {
     pub(super) version: String,
 }
 
+/// One connection in a gauge of its tenant, until it is dropped.
+pub(super) struct Counted(pub(super) Arc<Meter>, fn(&Meter) -> &AtomicU64);
+
+impl Counted {
+    pub(super) fn new(caller: &KnownCaller, gauge: fn(&Meter) -> &AtomicU64) -> Self {
+        gauge(&caller.meter).fetch_add(1, Relaxed);
+        Self(caller.meter.clone(), gauge)
+    }
+}
+
+impl Drop for Counted {
+    fn drop(&mut self) {
+        self.1(&self.0).fetch_sub(1, Relaxed);
+    }
+}
+
 impl Session {
-    pub(super) fn new(connection: Arc<Connection>, peer: SocketAddr) -> Self {
+    pub(super) fn new(service: &Service, connection: Arc<Connection>, peer: SocketAddr) -> Self {
         Self {
             connection,
             peer,
+            client: service.addresses.networks().client(peer.ip(), std::iter::empty),
+            is_http: false,
+            seat: Seat::default(),
             relayed: None,
             began: Instant::now(),
             caller: None,
+            counted: None,
+            dismissal: None,
             version: Version::default(),
-            database: Store::Values,
+            database: Database::default(),
             lacks_database: false,
             name: String::new(),
             library: Library::default(),
-
             watched: Watch::default(),
+            queue: None,
             subscriptions: None,
             tracking: None,
             caches: false,
             caches_next: None,
             published: [0; 2],
             request_bytes: 0,
-            meter: Meter::default(),
         }
     }
 
-    /// Resets the session to that of a new connection, for `RESET`. Keeps the id, the age, the relay, the client library's name
-    /// and version, and the order of its messages.
-    pub(super) fn reset(&mut self) {
-        let library = std::mem::take(&mut self.library);
-        let Self { relayed, began, published, .. } = *self;
-        *self = Self { relayed, began, library, published, ..Self::new(self.connection.clone(), self.peer) };
+    /// `RESET`. Keeps the id, the age, the addresses, the seat, the client library's name and version, and the order of its messages.
+    pub(super) fn reset(&mut self, service: &Service) {
+        let new = Self::new(service, self.connection.clone(), self.peer);
+        let Self { client, seat, relayed, began, dismissal, library, published, .. } = std::mem::replace(self, new);
+        (self.client, self.seat, self.relayed, self.began) = (client, seat, relayed, began);
+        (self.dismissal, self.library, self.published) = (dismissal, library, published);
+    }
+
+    /// The authenticated caller.
+    pub(super) fn caller(&self) -> Result<&Arc<KnownCaller>, Error> {
+        self.caller.as_ref().ok_or(Error::NoAuth)
+    }
+
+    /// Checks the client's address, and that of its relay.
+    pub(super) fn check_address(&self, service: &Service) -> Result<(), Error> {
+        let networks = service.addresses.networks();
+        self.relayed.map_or(Ok(()), |relayed| networks.admit(relayed.relay))?;
+        Ok(networks.admit(self.client)?)
+    }
+
+    /// A connection from a relay serves one tenant.
+    pub(super) fn may_serve(&self, caller: &KnownCaller) -> bool {
+        self.relayed.is_none_or(|relayed| relayed.tenant == caller.caller.entity.id)
+    }
+
+    /// The tenant's patience.
+    pub(super) fn patience(&self) -> Patience {
+        patience_of(self.caller.as_deref())
+    }
+
+    /// The class of the rate limit and of the metrics.
+    pub(super) fn class(&self) -> Class {
+        match self.database.store() {
+            Store::Values => Class::Values,
+            Store::Cache => Class::Cache,
+        }
     }
 
     /// The tenant that is charged for the connection's memory.
@@ -113,5 +182,12 @@ impl Session {
             Version::Resp2 => 2,
             Version::Resp3 => 3,
         }
+    }
+}
+
+pub(super) fn patience_of(caller: Option<&KnownCaller>) -> Patience {
+    match caller.map_or(0, |known| known.caller.entity.patience_ms) {
+        0 => Patience::None,
+        ms => Patience::Tenant(Duration::from_millis(ms.into())),
     }
 }

@@ -2,16 +2,13 @@
 //!
 //! Some clients give up after a second and send again. So every reply is sent within a second. A command that waits for a
 //! leader or for the rate limit shares that time with all earlier commands whose replies are unsent. Only deletes of many
-//! keys get more time, and the commands that wait for such a delete.
+//! keys get more time, the commands that wait for such a delete, and those with [patience](executor::Patience).
 
 use std::time::Duration;
 
+use timing::{ADMISSION_TIME_MAX, REQUEST_TIME_MAX};
 use tokio::time::Instant;
 
-/// The time from the arrival of the oldest unanswered command to the store's answer.
-const STORE_TIME_MAX: Duration = Duration::from_millis(750);
-/// The total time that the commands of a pipeline may wait for rate tokens and in-flight slots.
-const ADMISSION_TIME_MAX: Duration = Duration::from_millis(300);
 /// Buffered replies are sent after this time, even if more commands are waiting.
 const REPLY_AGE_MAX: Duration = Duration::from_millis(50);
 /// A client that has sent nothing for so long has sent its whole pipeline.
@@ -24,24 +21,14 @@ const REFUSAL_TIME_MAX: Duration = Duration::from_secs(1);
 pub(super) struct TimeBudget {
     /// The start of the budget: when input last arrived or replies were last sent.
     since: Instant,
-    /// The time budget of the current command, counted from `since`.
-    time_max: Duration,
     waited_for_admission: Duration,
-    /// The time that a stall of the store has added.
-    delay: Duration,
     /// When the first command of this pipeline failed in a way that lets the client send it again.
     failed_at: Option<Instant>,
 }
 
 impl TimeBudget {
     pub(super) fn new(since: Instant) -> Self {
-        Self {
-            since,
-            time_max: STORE_TIME_MAX,
-            delay: Duration::ZERO,
-            waited_for_admission: Duration::ZERO,
-            failed_at: None,
-        }
+        Self { since, waited_for_admission: Duration::ZERO, failed_at: None }
     }
 
     /// Starts a new budget when input arrives. The connection has waited for it since `silent_since`.
@@ -50,9 +37,9 @@ impl TimeBudget {
         *self = Self { failed_at, ..Self::new(now) };
     }
 
-    /// Restarts the budget after all replies were sent.
-    pub(super) fn sent(&mut self) {
-        (self.since, self.delay) = (Instant::now(), Duration::ZERO);
+    /// Restarts the budget, as after all replies were sent.
+    pub(super) fn restart(&mut self) {
+        self.since = Instant::now();
     }
 
     /// Whether the buffered replies are so old that they must be sent now.
@@ -62,26 +49,12 @@ impl TimeBudget {
 
     /// When the store must have answered.
     pub(super) fn deadline(&self) -> Instant {
-        self.since + self.time_max + self.delay
+        self.since + REQUEST_TIME_MAX
     }
 
-    /// Lets `extend` move the deadline past a stall of the store, and returns the new deadline.
-    pub(super) fn delay(&mut self, extend: impl FnOnce(Instant) -> Instant) -> Instant {
-        let usual = self.since + self.time_max;
-        self.delay = extend(usual) - usual;
-        self.deadline()
-    }
-
-    /// Gives the current command `extra` time beyond the usual budget. Returns the deadline of its write, which gets at least
-    /// `extra` from now.
-    pub(super) fn extend(&mut self, extra: Duration) -> Instant {
-        self.time_max = STORE_TIME_MAX + extra;
-        self.deadline().max(Instant::now() + extra)
-    }
-
-    /// The next command has the usual budget again.
-    pub(super) fn end_command(&mut self) {
-        self.time_max = STORE_TIME_MAX;
+    /// The deadline of a write that needs `extra` time beyond the usual budget. It gets at least that from now.
+    pub(super) fn deadline_with(&self, extra: Duration) -> Instant {
+        self.deadline().max(Instant::now()) + extra
     }
 
     /// Charges `pause` to the time for admission. Returns whether the command may wait that long.

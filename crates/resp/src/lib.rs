@@ -17,3 +17,27 @@ pub mod request;
 
 /// The Redis version that InsiDB reports to clients and scripts.
 pub const REDIS_VERSION: &str = "7.0.15";
+
+/// Counters of Redis traffic.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Traffic<N = u64> {
+    /// The commands.
+    pub commands: N,
+    /// The error replies.
+    pub errors: N,
+    /// Key lookups by read-only commands that found the key.
+    pub hits: N,
+    /// Key lookups by read-only commands that did not find the key.
+    pub misses: N,
+    /// The bytes received.
+    pub input_bytes: N,
+    /// The bytes sent.
+    pub output_bytes: N,
+}
+
+impl<N> Traffic<N> {
+    /// All counters, in the order of the fields.
+    pub fn each(&self) -> [&N; 6] {
+        [&self.commands, &self.errors, &self.hits, &self.misses, &self.input_bytes, &self.output_bytes]
+    }
+}

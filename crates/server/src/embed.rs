@@ -138,11 +138,18 @@ impl Embedded {
         options.log_segment_bytes = config.log_segment_bytes.0;
         let node = Node::start(options).await?;
         let reloader = Arc::new(Reloader::new(&config, None, Certificates::default(), None));
-        let app = server::options::app(&config, &node, &secret, env, metrics, reloader, Default::default());
+        let app = server::options::app(
+            &config,
+            &node,
+            &secret,
+            env,
+            metrics,
+            reloader,
+            (0, Default::default(), Threads::new([Handle::current()])),
+        );
         let (public, private) =
             (Router::new(app.clone(), Listener::Public), Router::new(app.clone(), Listener::Private));
-        let redis =
-            Redis::new(app.service.clone(), Threads::new([Handle::current()]), server::options::redis_options(&config));
+        let redis = app.redis.clone();
         let times = server::options::listen_options(&config, 0, None).times;
         let service = app.service.clone();
         let dismissing = redis.clone();

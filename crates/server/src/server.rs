@@ -31,7 +31,6 @@ use host::listen::{self, Threads};
 use http::{dispatch::Router, routes::Listener};
 use node::{Node, data_dir::DataDir, options::PeerSide, shutdown_reason::End};
 use peer::{Grpc, names::Names};
-use redis::Redis;
 use sentinel::Sentinel;
 use service::metrics::Metrics;
 use tokio::{
@@ -47,7 +46,7 @@ use self::{
     attention::needs_attention,
     first_start::create_joining_data_dir,
     notify::ServiceManager,
-    options::{app, listen_options, node_options, processors, public_url, redis_options},
+    options::{app, listen_options, node_options, processors, public_url},
     periodic::run_periodic_tasks,
     signals::{Signals, end_of_stdin, hangups},
 };
@@ -219,7 +218,15 @@ async fn serve(
     };
     let endpoints =
         options::endpoints(&config, addresses.public, config.advertised(addresses.resp, addresses.sentinel));
-    let app = app(&config, &node, &secret, env.clone(), metrics, reloader, (connections_max.reserve, endpoints));
+    let app = app(
+        &config,
+        &node,
+        &secret,
+        env.clone(),
+        metrics,
+        reloader,
+        (connections_max.reserve, endpoints, requests.clone()),
+    );
     config.warnings().iter().for_each(|warning| tracing::warn!("{warning}"));
 
     let (stop, stopping) = watch::channel(false);
@@ -230,8 +237,7 @@ async fn serve(
         stopping.clone(),
         requests.clone(),
     ));
-    // A node without a Redis listener still executes the commands that other nodes forward to it.
-    let redis = Redis::new(app.service.clone(), requests.clone(), redis_options(&config));
+    let redis = app.redis.clone();
     let mut for_redis = JoinSet::new();
     if let Some(socket) = resp {
         for_redis.spawn(listen::serve(

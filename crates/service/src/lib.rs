@@ -8,7 +8,7 @@
 //! 4. A failure becomes one [`Error`], which says whether the request may have taken effect.
 
 use std::{
-    sync::{Arc, OnceLock, Weak, atomic::AtomicU64},
+    sync::{Arc, atomic::AtomicU64},
     time::Duration,
 };
 
@@ -39,7 +39,6 @@ pub mod audit;
 pub mod backups;
 mod class;
 mod clear;
-mod commands;
 mod error;
 pub mod findings;
 pub mod journal;
@@ -62,7 +61,6 @@ mod write;
 
 pub(crate) use access_counts::AccessedKeys;
 pub use class::Class;
-pub use commands::{CommandExecutor, Commands, Replies, Reply};
 pub use error::Error;
 pub use messages::Messages;
 pub use moves::{Bookmark, NoChunk};
@@ -135,7 +133,8 @@ pub struct Service {
     /// The running cache group, if any. The node replaces it when a new generation begins.
     cache: Arc<ArcSwapOption<Cache>>,
     cluster: ClusterSide,
-    stats: Arc<Stats>,
+    /// The tenants' statistics.
+    pub stats: Arc<Stats>,
     accessed: AccessedKeys,
     invalid_keys: throttle::Throttle,
     reclaimer: reclaim::Reclaimer,
@@ -143,7 +142,6 @@ pub struct Service {
     lost_touch: touch::LostTouch,
     findings: ArcSwapOption<findings::Findings>,
     watches: watch::WatchCounts,
-    executor: OnceLock<Weak<dyn CommandExecutor>>,
 }
 
 impl Service {
@@ -174,7 +172,6 @@ impl Service {
             lost_touch: touch::LostTouch::default(),
             findings: ArcSwapOption::empty(),
             watches: watch::WatchCounts::default(),
-            executor: OnceLock::new(),
         }
     }
 

@@ -25,11 +25,6 @@ impl Service {
         matches!(self.values.local().relay(key), Ok(Some(_)))
     }
 
-    /// At the source: as [`CommandExecutor::probe`](crate::CommandExecutor::probe). Fails while the node starts or stops.
-    pub async fn probe_relay(&self, relay: Relay) -> Result<Result<(), String>, Error> {
-        Ok(self.command_executor()?.probe(relay).await)
-    }
-
     /// At the target: whether this is the token of the relay that was admitted for the API key. A cluster that was restored from
     /// a backup of an unfinished copy has the token, but not the tenant.
     pub fn admits_relay(&self, key: ApiKeyId, token: &str) -> Result<bool, Error> {

@@ -22,6 +22,7 @@ mod level;
 mod moves;
 mod operators;
 mod precheck;
+mod producers;
 mod reap;
 mod receipts;
 mod receive;

@@ -30,8 +30,8 @@ use serde::{
 
 use crate::{
     applied::{
-        FEATURE_LEVEL_ACCESS, FEATURE_LEVEL_COLLECTIONS, FEATURE_LEVEL_EXPIRY, FEATURE_LEVEL_FIRST, FEATURE_LEVEL_ONCE,
-        FEATURE_LEVEL_RECEIPTS, FEATURE_LEVEL_REDIS,
+        FEATURE_LEVEL_ACCESS, FEATURE_LEVEL_COLLECTIONS, FEATURE_LEVEL_EIGHTH, FEATURE_LEVEL_EXPIRY,
+        FEATURE_LEVEL_FIRST, FEATURE_LEVEL_ONCE, FEATURE_LEVEL_RECEIPTS, FEATURE_LEVEL_REDIS,
     },
     command::{
         Accessed, Admin, AdminOnce, Atomic, Cleanup, Command, Condition, Counter, Evict, Eviction, Expire, Expiry,
@@ -167,8 +167,12 @@ impl Writes {
             (Form::Transaction, None, _) => FEATURE_LEVEL_EXPIRY,
             (Form::Data, None, _) => FEATURE_LEVEL_FIRST,
         };
-        if matches!(&self.mode, Mode::Atomic(atomic) if !atomic.receipts.is_empty()) {
-            level = FEATURE_LEVEL_RECEIPTS;
+        if let Mode::Atomic(Atomic { once, receipts, .. }) = &self.mode {
+            if once.iter().chain(receipts.iter().map(|it| &it.once)).any(|once| once.sequence().is_some()) {
+                return FEATURE_LEVEL_EIGHTH;
+            } else if !receipts.is_empty() {
+                level = FEATURE_LEVEL_RECEIPTS;
+            }
         }
         for write in &*self.writes {
             level = level.max(write_level(write));

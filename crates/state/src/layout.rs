@@ -42,6 +42,7 @@
 //! | `2a` | entity key's id | [`Relay`](crate::moves::Relay), at the source of a move |
 //! | `2b` | entity key's id | [`AdmittedRelay`], at the target of a move |
 //! | `2c` | entity key's id | the [`Limit`] that is its patience in milliseconds, if it has one |
+//! | `2d` | scope, producer (16 bytes) | [`LastReceipt`] |
 //!
 //! Ids, scopes and hashes are raw bytes of fixed length, so that no key of one tenant can look like another's. The
 //! value of a record is a version byte, then postcard. [`encode_value_into`] describes the encoding of a client's value.
@@ -103,6 +104,7 @@ const TAG_CONNECTION_LIMIT: u8 = 0x29;
 const TAG_RELAY: u8 = 0x2a;
 const TAG_ADMITTED_RELAY: u8 = 0x2b;
 const TAG_PATIENCE: u8 = 0x2c;
+const TAG_PRODUCER: u8 = 0x2d;
 
 /// A tag and an id.
 pub(crate) type IdKey = [u8; 17];
@@ -329,8 +331,22 @@ pub(crate) fn evicted_key(scope: ScopeId) -> IdKey {
 
 /// The key of a [`RequestRecord`].
 pub(crate) fn request_record_key(scope: ScopeId, request: RequestId) -> [u8; 33] {
+    request_key(id_key(TAG_REQUEST_RECORD, scope.0.as_bytes()), request)
+}
+
+/// The key prefix of a scope's producers.
+pub(crate) fn producer_prefix(scope: ScopeId) -> IdKey {
+    id_key(TAG_PRODUCER, scope.0.as_bytes())
+}
+
+/// The key of a [`LastReceipt`].
+pub(crate) fn producer_key(scope: ScopeId, producer: RequestId) -> [u8; 33] {
+    request_key(producer_prefix(scope), producer)
+}
+
+fn request_key(prefix: IdKey, request: RequestId) -> [u8; 33] {
     let mut key = [0; 33];
-    key[..17].copy_from_slice(&id_key(TAG_REQUEST_RECORD, scope.0.as_bytes()));
+    key[..17].copy_from_slice(&prefix);
     key[17..].copy_from_slice(&request.0);
     key
 }

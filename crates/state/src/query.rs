@@ -29,6 +29,8 @@ mod listing;
 pub(crate) mod moves;
 mod receipts;
 
+pub(crate) use self::receipts::last_receipt;
+
 /// A stored value with its metadata. It shares the stored row without copying it.
 #[derive(Clone, Debug)]
 pub struct Stored(Bytes);

@@ -13,7 +13,7 @@ use super::{
 };
 use crate::{
     algebra::{self, Operation::*},
-    arguments::{Args, database, integer, is_flush_mode},
+    arguments::{Args, integer, is_flush_mode},
     blocking::{BlockingPop, Take},
     channels::{
         self,
@@ -21,6 +21,7 @@ use crate::{
         Topic,
     },
     connection::{self, Hello},
+    database::Database,
     error::Error,
     hashes, hyperloglog,
     inspect::{self, Inspect},
@@ -126,7 +127,7 @@ pub(super) static COMMANDS: &[Spec] = &[
     row("quit", -1, Nothing, OPEN, NONE, |_| Ok(Control(connection::Control::Quit))),
     row("ping", -1, Nothing, "fast", NONE, ping),
     row("echo", 2, Nothing, "fast", NONE, |a| Ok(Server(server::Op::Echo(a[1])))),
-    row("select", 2, Nothing, "loading stale fast", NONE, |a| Ok(Select(database(a[1])))),
+    row("select", 2, Nothing, "loading stale fast", NONE, |a| Ok(Select(Database::parse(a[1])))),
     row("readonly", 1, Nothing, "loading stale fast", NONE, |_| Ok(Server(server::Op::Accept))),
     row("readwrite", 1, Nothing, "loading stale fast", NONE, |_| Ok(Server(server::Op::Accept))),
     row("client", -2, Nothing, "", NONE, no_subcommand),

@@ -47,7 +47,7 @@ fn for_each_page(
 /// Deletes all keys.
 pub(crate) fn flush(tx: &mut Transaction<'_>) -> Done {
     for_each_page(b"", tx, |tx, keys| keys.into_iter().try_for_each(|key| tx.remove(Key::new(key, usize::MAX)?)))?;
-    tx.flushed = Some(tx.database);
+    tx.flushed = Some(tx.database.store());
     Ok(())
 }
 
@@ -144,7 +144,7 @@ fn cursor_after(tx: &mut Transaction<'_>, prefix: &[u8], last: Vec<u8>) -> Resul
 }
 
 fn cursor_id(tx: &Transaction<'_>, cursor: u64) -> cursors::CursorId {
-    (tx.scope(), tx.database, cursor)
+    (tx.scope(), tx.database.store(), cursor)
 }
 
 /// Finds the position at which a scan continues: see [`cursors`]. Returns `None` if the search for the cursor needs

@@ -3,13 +3,13 @@
 //! A tenant sees only its own scope. Memory figures refer to its share of the Cache, and traffic figures to its own
 //! connections to this node. Fields that cannot be reported per scope are omitted.
 
-use resp::{REDIS_VERSION, reply::Sink};
+use resp::{REDIS_VERSION, Traffic, reply::Sink};
 
 use super::Quotas;
 use crate::{
     arguments::{Args, is},
     error::Done,
-    host::{DatabaseFigures, Figures, Traffic},
+    host::{DatabaseFigures, Figures},
     transaction::Transaction,
 };
 

@@ -9,14 +9,14 @@
 
 use std::{
     cell::{Cell, RefCell},
-    collections::HashMap,
+    collections::{HashMap, HashSet},
     mem,
     sync::Arc,
 };
 
 use state::{
-    command::{Atomic, Mode, Receipt, Write},
-    ids::{RequestId, ScopeId, Store},
+    command::{Atomic, Mode, Once, Receipt, Write},
+    ids::{ScopeId, Store},
     kv::Key,
     listing::Listing,
 };
@@ -37,9 +37,10 @@ pub struct WriteBatch {
     pub(super) store: Store,
     /// The entry of each changed key after the writes so far, and the number of the last commit that writes or checks it.
     changed: HashMap<Key, (Option<Entry>, Cell<u32>)>,
-    /// The number of commits that were taken, and their receipts.
+    /// The number of commits that were taken.
     commits: u32,
-    taken_receipts: Vec<RequestId>,
+    /// The names of the receipts of all commits.
+    names: HashSet<Once>,
     /// The keys that were read from the writes of those commits, and have no condition yet.
     inherited: RefCell<Vec<Key>>,
     /// The first expiry among the keys that were read ahead.
@@ -83,7 +84,7 @@ impl WriteBatch {
             store,
             changed,
             commits: 0,
-            taken_receipts: Vec::new(),
+            names: HashSet::new(),
             inherited: RefCell::default(),
             valid_until_ms: u64::MAX.into(),
             writes,
@@ -172,18 +173,18 @@ impl WriteBatch {
     pub fn add_receipt(&mut self, receipt: Receipt) {
         self.bytes += receipt.replies.as_bytes().len();
         self.count += 1;
+        self.names.insert(receipt.once);
         self.receipts.push(receipt);
     }
 
     /// Whether the batch has a receipt with this name.
-    pub fn has_receipt(&self, request: RequestId) -> bool {
-        self.receipts.iter().any(|receipt| receipt.once.request == request) || self.taken_receipts.contains(&request)
+    pub fn has_receipt(&self, once: Once) -> bool {
+        self.names.contains(&once)
     }
 
     /// The writes that commit the batch, and their mode. `None` if no transaction needs a commit.
     pub fn take_commit(&mut self) -> Option<(Arc<[Write]>, Mode)> {
         self.commits += 1;
-        self.taken_receipts.extend(self.receipts.iter().map(|receipt| receipt.once.request));
         let mode = match (self.writes.len(), self.listing.take(), self.receipts.len()) {
             (0, _, 0) => return None,
             (1, None, 0) => Mode::Plain,

@@ -36,7 +36,7 @@ impl<'a> Transaction<'a> {
 
     /// Names the wait queue of a key of the selected database.
     pub(crate) fn queue_name<'k>(&self, key: &'k [u8], kind: Kind) -> QueueName<'k> {
-        QueueName { scope: self.scope(), store: self.database, kind, key, group: &[] }
+        QueueName { scope: self.scope(), store: self.database.store(), kind, key, group: &[] }
     }
 
     /// Runs `change` on the key's collection, and stores it unless that fails.
@@ -70,7 +70,7 @@ impl<'a> Transaction<'a> {
     fn copy_of(&mut self, members: Arc<Members>, is_new: bool) -> Result<Collection<'a>, Abort> {
         let (edit, source) = (
             Edit::new(members.summary().kind, is_new),
-            self.context.views.source(self.database, self.scope(), self.context.work)?,
+            self.context.views.source(self.database.store(), self.scope(), self.context.work)?,
         );
         self.has_opened_collection = true;
         Ok(Collection { members, edit, source, work: self.context.work })

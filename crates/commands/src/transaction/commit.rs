@@ -9,7 +9,10 @@ use state::{
 };
 
 use super::{Change, Effects, Rows, Transaction};
-use crate::error::{Abort, Error};
+use crate::{
+    database::Database,
+    error::{Abort, Error},
+};
 
 /// The most keys that a transaction reads and writes, beside those that it deletes.
 const KEYS_MAX: usize = 10_000;
@@ -23,21 +26,24 @@ impl Transaction<'_> {
     /// The writes may use the features of `level_min`, even if the cluster's feature level is lower.
     pub(crate) fn finish(&mut self, level_min: u32) -> Result<Effects, Abort> {
         let bytes_max = 3 * self.value_bytes_max();
-        let database = match (is_changed(&self.values), is_changed(&self.cache)) {
+        let store = match (is_changed(&self.values), is_changed(&self.cache)) {
             (false, false) if self.messages.is_empty() => return self.checks(),
             // Messages can go through either log.
-            (false, false) => {
-                self.watched.first().copied().or(self.context.batch.map(|batch| batch.store)).unwrap_or(self.database)
-            }
+            (false, false) => self
+                .watched
+                .first()
+                .copied()
+                .or(self.context.batch.map(|batch| batch.store))
+                .unwrap_or(self.database.store()),
             (true, true) => return Err(Error::TWO_DATABASES.into()),
             (true, false) => Store::Values,
             (false, true) => Store::Cache,
         };
-        if self.watched.iter().any(|watched| *watched != database) {
+        if self.watched.iter().any(|watched| *watched != store) {
             return Err(Error::TWO_DATABASES.into());
         }
-        let batch = self.context.batch.filter(|batch| batch.store == database).ok_or(Abort::OtherStore)?;
-        self.database = database;
+        let batch = self.context.batch.filter(|batch| batch.store == store).ok_or(Abort::OtherStore)?;
+        self.database = Database::of(store);
         let now_ms = self.now_ms()?;
         let rows = mem::take(self.rows());
         let mut effects = Effects { writes: mem::take(&mut self.renames), ..Effects::default() };
@@ -82,7 +88,7 @@ impl Transaction<'_> {
         let Some(batch) = self.context.batch.filter(|batch| !batch.is_empty()) else {
             return Ok(Effects::default());
         };
-        self.database = batch.store;
+        self.database = Database::of(batch.store);
         let rows = mem::take(self.rows());
         if rows.len() > KEYS_MAX {
             return Err(Abort::NeedsOwnBatch);
@@ -104,7 +110,7 @@ impl Transaction<'_> {
             Some(FEATURE_LEVEL_ACCESS..) => Budget::Normal,
             Some(_) | None => return Ok(None),
         };
-        self.context.views.listing(self.database, self.scope(), listed, budget).map(Some)
+        self.context.views.listing(self.database.store(), self.scope(), listed, budget).map(Some)
     }
 }
 

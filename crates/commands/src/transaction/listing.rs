@@ -18,7 +18,7 @@ impl Transaction<'_> {
     pub(crate) fn count(&mut self) -> Result<u64, Abort> {
         self.begin_listing(b"")?;
         self.listed().note_count();
-        let (views, place) = (self.context.views, (self.database, self.scope()));
+        let (views, place) = (self.context.views, (self.database.store(), self.scope()));
         let mut count = views.usage(place.0, place.1)?.keys;
         for (key, row) in self.rows().iter_mut().filter(|(_, row)| row.change != Change::None) {
             if matches!(row.base, Base::Unread) {
@@ -43,7 +43,8 @@ impl Transaction<'_> {
         self.begin_listing(prefix)?;
         let after = if let PageStart::After(after) = &start { after.clone() } else { Vec::new() };
         let page = Page::unbounded(prefix, start, keys_max);
-        let (mut keys, last) = self.context.views.keys(self.database, self.scope(), &page, self.context.work)?;
+        let (mut keys, last) =
+            self.context.views.keys(self.database.store(), self.scope(), &page, self.context.work)?;
         let first = Key::new(prefix.max(&after), usize::MAX).map_or(Bound::Unbounded, Bound::Included);
         let is_here = |key: &[u8]| key.starts_with(prefix) && last.as_ref().is_none_or(|last| key <= &last[..]);
         let here = self.rows().range((first, Bound::Unbounded)).take_while(|(key, _)| is_here(key.as_bytes()));

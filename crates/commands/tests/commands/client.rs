@@ -8,8 +8,8 @@ use std::{
 };
 
 use commands::{
-    Abort, Args, Arguments, Command, Context, Error, ErrorKind, Host, Op, Part, Route, Step, Transaction, Views, Work,
-    WriteBatch,
+    Abort, Args, Arguments, Command, Context, Database, Error, ErrorKind, Host, Op, Part, Route, Step, Transaction,
+    Views, Work, WriteBatch,
     connection::{Control, Local},
     script::{Digest, Found, Named, Source},
     testing::Node,
@@ -17,7 +17,7 @@ use commands::{
 use resp::reply::{Sink, Version, Writer};
 use state::{
     command::{Atomic, Mode},
-    ids::{ScopeId, Store},
+    ids::ScopeId,
     outcome::Rejection,
 };
 
@@ -25,7 +25,7 @@ pub(crate) struct Client<'n> {
     node: &'n Node,
     /// Whether the commands on [`Route::Write`] take it. Otherwise they run in a transaction, as in a script.
     writes_blind: bool,
-    database: Store,
+    database: Database,
     version: Version,
     /// The commands since `MULTI`. A command that could not be queued is `None`.
     queued: Option<Vec<Option<Part>>>,
@@ -41,13 +41,20 @@ fn stopped_clock() -> Instant {
 
 impl<'n> Client<'n> {
     pub(crate) fn new(node: &'n Node, writes_blind: bool) -> Self {
-        Self { node, writes_blind, database: Store::Values, version: Version::Resp2, queued: None, reserved_bytes: 0 }
+        Self {
+            node,
+            writes_blind,
+            database: Database::default(),
+            version: Version::Resp2,
+            queued: None,
+            reserved_bytes: 0,
+        }
     }
 
     /// The encoded reply to a command.
     pub(crate) fn send(&mut self, args: Args<'_>) -> Vec<u8> {
         let mut out = Vec::new();
-        self.node.remove_expired(self.database);
+        self.node.remove_expired(self.database.store());
         if let Err(error) = self.execute(args, &mut out) {
             out.clear();
             Writer::new(&mut out, self.version).whole_error(error);
@@ -120,7 +127,8 @@ impl<'n> Client<'n> {
     fn write(&self, command: &Command<'_>, reply: &mut dyn Sink) -> Result<(), Error> {
         let mut writes = Vec::new();
         let answer = command.writes(self.node.value_bytes_max(), &mut writes)?;
-        let result = match self.node.write(self.database, writes.into(), Mode::Atomic(Atomic::default())).result {
+        let result = match self.node.write(self.database.store(), writes.into(), Mode::Atomic(Atomic::default())).result
+        {
             Ok(accepted) => Some(accepted.applied().map(|write| write.sum.unwrap_or(write.changed.into())).sum()),
             Err(refusal) => match refusal.rejection {
                 Rejection::WrongType => return Err(Error::WRONG_TYPE),
@@ -134,7 +142,7 @@ impl<'n> Client<'n> {
     }
 
     fn run(&mut self, step: &Step, out: &mut Vec<u8>) -> Result<(), Error> {
-        let (mut views, mut store) = (Views::default(), self.database);
+        let (mut views, mut store) = (Views::default(), self.database.store());
         loop {
             out.clear();
             let (mut writes, reserved_bytes) = (WriteBatch::new(store, None, 1), Cell::new(0));
@@ -151,10 +159,11 @@ impl<'n> Client<'n> {
             let context = Context::for_reading(self.node, &views, &self.node.caller, &work);
             let mut transaction = Transaction::new(Context { batch: Some(&writes), ..context }, self.database);
             match step.run(&mut transaction, out, self.version) {
-                Err(Abort::Error(error)) | Ok((_, Some(error))) => return Err(error),
+                Err(Abort::Error(error)) | Ok((_, Err(error))) => return Err(error),
                 Err(Abort::OtherStore) => store = Views::other(store),
                 Err(need) => self.node.provide(&mut views, &need),
-                Ok((effects, None)) => {
+                Ok((effects, Ok(outcome))) => {
+                    assert_eq!(commands::Outcome::decode(step, out), outcome, "a reply encodes its outcome");
                     (self.database, self.reserved_bytes) = (transaction.database, reserved_bytes.get());
                     writes.add(effects);
                     // A key that expires just now fails its condition.

@@ -124,6 +124,11 @@ impl<E: Engine> Group<E> {
         self.memory_limit().need(command, self.shared())
     }
 
+    /// Whether this member is the only voter.
+    pub fn is_alone(&self) -> bool {
+        crate::transport::contact::is_alone(&self.raft().metrics().borrow_watched())
+    }
+
     /// The leader, if it is known and is another member.
     pub fn other_leader(&self) -> Option<(MemberId, Peer)> {
         if let Leader::Other(id, peer) = self.leader() { Some((id, peer)) } else { None }

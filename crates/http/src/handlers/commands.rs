@@ -6,14 +6,13 @@ use api::{
 };
 use axum::{http::HeaderMap, response::Response};
 use base64::Engine as _;
+use commands::Database;
 use percent_encoding::percent_decode_str;
+use redis::{Collected, Commands};
 use serde_json::{from_str, value::RawValue};
-use service::{Commands, Replies, ledger::Held};
+use service::ledger::Held;
 use sha2::{Digest, Sha256};
-use state::{
-    command::Once,
-    ids::{RequestId, Store},
-};
+use state::{command::Once, ids::RequestId};
 
 use crate::{
     KnownCall,
@@ -32,11 +31,15 @@ const TOO_LARGE: &str = "ERR the commands were executed, but their replies need 
                          answer_bytes_in_flight_max leaves to one API key: ask for less at a time";
 
 /// `POST /redis/{0,1}`, and `/pipeline` and `/multi-exec` below it.
-pub(crate) async fn execute(mut call: KnownCall<'_>, database: Store, form: CommandsForm) -> Result<Response, Error> {
+pub(crate) async fn execute(
+    mut call: KnownCall<'_>,
+    database: Database,
+    form: CommandsForm,
+) -> Result<Response, Error> {
     let (headers, in_base64) = (call.call.headers, wants_base64(call.call.headers)?);
     let key = idempotency::key(headers)?;
     let text = call.call.text().await?;
-    let request = key.map(|key| RequestId(digest([call.known.caller.id.0.as_bytes(), &[database as u8], key])));
+    let request = key.map(|key| RequestId(digest([call.known.caller.id.0.as_bytes(), &[database.number()], key])));
     let read = move |text: &str| {
         let once = request.map(|request| Once { request, fingerprint: digest([&[form as u8], text.as_bytes()]) });
         parse(text, form).map(|commands| (commands, once))
@@ -49,7 +52,7 @@ pub(crate) async fn execute(mut call: KnownCall<'_>, database: Store, form: Comm
 }
 
 /// `GET /redis/{0,1}/COMMAND/ARGUMENT/…`.
-pub(crate) async fn read(call: KnownCall<'_>, database: Store) -> Result<Response, Error> {
+pub(crate) async fn read(call: KnownCall<'_>, database: Database) -> Result<Response, Error> {
     let (in_base64, (_, below)) =
         (wants_base64(call.call.headers)?, call.call.uri.path().split_once(path::REDIS).unwrap_or_default());
     // The path goes on with a slash and the number of the database.
@@ -67,7 +70,7 @@ async fn respond(
     in_base64: bool,
 ) -> Result<Response, Error> {
     let app = call.call.app;
-    let mut replies = app.service.execute(commands).await.map_err(|error| match error {
+    let mut replies = app.redis.execute(commands).await.map_err(|error| match error {
         // Clients send the request without the header after this status, which the earlier releases give too.
         service::Error::UpgradeUnfinished(laggard) => {
             Error::invalid(format!("Redis commands take no Idempotency-Key yet; nothing was done. {laggard}"))
@@ -150,14 +153,14 @@ fn bytes(argument: Argument) -> Result<Vec<u8>, &'static str> {
     Ok(text.into_bytes())
 }
 
-fn encode(call: &KnownCall<'_>, replies: Replies, form: CommandsForm, in_base64: bool) -> Result<Response, Error> {
-    let (Replies { mut each, bytes, elements, .. }, mut held) = (replies, Held::default());
+fn encode(call: &KnownCall<'_>, replies: Collected, form: CommandsForm, in_base64: bool) -> Result<Response, Error> {
+    let (Collected { mut each, bytes, elements, .. }, mut held) = (replies, Held::default());
     call.hold(&mut held, 2 * bytes + VALUE_BYTES * elements.min(ELEMENTS_MAX))?;
     let executed = |reply| executed(reply, in_base64);
     let json = match form {
         CommandsForm::Pipeline => return LongJson::array(call, each.map(executed)).respond(),
         CommandsForm::Single | CommandsForm::Transaction => match each.next().expect("a command has a reply") {
-            service::Reply::Array(replies) if form == CommandsForm::Transaction => {
+            redis::Reply::Array(replies) if form == CommandsForm::Transaction => {
                 LongJson::array(call, replies.into_iter().map(executed))
             }
             reply => match executed(reply) {
@@ -170,9 +173,9 @@ fn encode(call: &KnownCall<'_>, replies: Replies, form: CommandsForm, in_base64:
     json.respond()
 }
 
-fn executed(reply: service::Reply, in_base64: bool) -> Executed {
+fn executed(reply: redis::Reply, in_base64: bool) -> Executed {
     // Clients expect this one word without base64.
-    let in_base64 = in_base64 && !matches!(&reply, service::Reply::Bytes(bytes) if bytes == b"OK");
+    let in_base64 = in_base64 && !matches!(&reply, redis::Reply::Bytes(bytes) if bytes == b"OK");
     match json_of(reply, in_base64) {
         Some(Reply::Error { error }) => Executed::Error(error),
         Some(reply) => Executed::Result(reply),
@@ -181,14 +184,14 @@ fn executed(reply: service::Reply, in_base64: bool) -> Executed {
 }
 
 /// `None` if a string is not UTF-8, and may not be encoded.
-fn json_of(reply: service::Reply, in_base64: bool) -> Option<Reply> {
+fn json_of(reply: redis::Reply, in_base64: bool) -> Option<Reply> {
     Some(match reply {
-        service::Reply::Error(error) => Reply::Error { error },
-        service::Reply::Null => Reply::Null,
-        service::Reply::Integer(number) => Reply::Integer(number),
-        service::Reply::Bytes(bytes) if in_base64 => Reply::Text(BASE64.encode(bytes)),
-        service::Reply::Bytes(bytes) => Reply::Text(String::from_utf8(bytes).ok()?),
-        service::Reply::Array(replies) => {
+        redis::Reply::Error(error) => Reply::Error { error },
+        redis::Reply::Null => Reply::Null,
+        redis::Reply::Integer(number) => Reply::Integer(number),
+        redis::Reply::Bytes(bytes) if in_base64 => Reply::Text(BASE64.encode(bytes)),
+        redis::Reply::Bytes(bytes) => Reply::Text(String::from_utf8(bytes).ok()?),
+        redis::Reply::Array(replies) => {
             Reply::Array(replies.into_iter().map(|reply| json_of(reply, in_base64)).collect::<Option<_>>()?)
         }
     })

@@ -17,6 +17,7 @@ use tokio::time::Instant;
 use super::api_keys::{KEY_NAMES, Subject, state_of, subject};
 use crate::{
     KnownCall,
+    app::App,
     error::Error,
     request::{body::BodyBounds, bytes::BASE64},
     response::json::json,
@@ -44,7 +45,7 @@ pub(crate) async fn step(mut call: KnownCall<'_>) -> Result<Response, Error> {
     }
     call.renew_caller()?;
     let mut status = MoveStatus::default();
-    let has_handover = perform(service, key, &request, &mut status, deadline).await?;
+    let has_handover = perform(app, key, &request, &mut status, deadline).await?;
     describe(service, key, request.step, &mut status, deadline).await?;
     // A chunk that does not continue the copy is ignored.
     status.has_taken_over |= has_handover && status.key_uuid.is_some() && status.state != Some(MoveState::Arriving);
@@ -53,12 +54,13 @@ pub(crate) async fn step(mut call: KnownCall<'_>) -> Result<Response, Error> {
 
 /// Performs the step, and notes its results. Returns whether it has written a chunk with a handover.
 async fn perform(
-    service: &Service,
+    app: &App,
     key: ApiKeyId,
     request: &Request,
     status: &mut MoveStatus,
     deadline: Instant,
 ) -> Result<bool, Error> {
+    let service = &app.service;
     let move_id = || parse_id(request.move_id.as_deref());
     let step = match request.step {
         MoveStep::Status => return Ok(false),
@@ -90,13 +92,13 @@ async fn perform(
         MoveStep::Finish => Move::Finish(key, move_id()?, checked_urls(&request.urls)?),
         MoveStep::Stay => Move::Stay(key, move_id()?),
         MoveStep::Relay if request.urls.is_empty() => Move::Relay(key, None),
-        MoveStep::Relay => Move::Relay(key, Some(probed_relay(service, key, request, deadline).await?)),
+        MoveStep::Relay => Move::Relay(key, Some(probed_relay(app, key, request, deadline).await?)),
         MoveStep::Follow => {
             // The relay stays bound to its move, whose id names the cluster that the backup was taken of.
             let cluster = move_id()?.cluster;
-            Move::Relay(key, Some(Relay { cluster, ..probed_relay(service, key, request, deadline).await? }))
+            Move::Relay(key, Some(Relay { cluster, ..probed_relay(app, key, request, deadline).await? }))
         }
-        MoveStep::Probe => return probed_relay(service, key, request, deadline).await.map(|_| false),
+        MoveStep::Probe => return probed_relay(app, key, request, deadline).await.map(|_| false),
         MoveStep::Admit => Move::Admit(key, decode("relay_proof", &request.relay_proof, |_| true)?),
         _ => return Err(Error::invalid("Field `step` is not known to this node")),
     };
@@ -111,7 +113,8 @@ async fn perform(
 }
 
 /// The relay that the request describes, once its URLs have answered.
-async fn probed_relay(service: &Service, key: ApiKeyId, request: &Request, deadline: Instant) -> Result<Relay, Error> {
+async fn probed_relay(app: &App, key: ApiKeyId, request: &Request, deadline: Instant) -> Result<Relay, Error> {
+    let service = &app.service;
     let cluster = request.cluster_id.as_ref().and_then(|id| id.parse().ok()).ok_or_else(|| not_issued("cluster_id"))?;
     if !(1..=URLS_BYTES_MAX).contains(&request.urls.iter().map(String::len).sum()) {
         return Err(Error::invalid(format!(
@@ -127,7 +130,7 @@ async fn probed_relay(service: &Service, key: ApiKeyId, request: &Request, deadl
     let stored = service.values().read(deadline).await.map_err(service::Error::from)?.relay(key)?;
     let is_stored = stored.is_some_and(|stored| stored == Relay { token: stored.token.clone(), ..relay.clone() });
     if request.step == MoveStep::Probe || !is_stored {
-        service.probe_relay(relay.clone()).await?.map_err(Error::invalid)?;
+        app.redis.probe_relay(&relay).await.map_err(Error::invalid)?;
     }
     Ok(relay)
 }

@@ -16,14 +16,15 @@ use crate::{
 
 /// The routes of the Redis database that is `store`.
 pub(super) fn routes(store: Store) -> Vec<Route> {
-    let base = format!("{}/{}", path::REDIS, u8::from(store == Store::Cache));
+    let database = ::commands::Database::of(store);
+    let base = format!("{}/{}", path::REDIS, database.number());
     let post = |path: &str, form, description: Description| {
-        let handler = Handler::commands(move |call| Box::pin(commands::execute(call, store, form)));
+        let handler = Handler::commands(move |call| Box::pin(commands::execute(call, database, form)));
         let route = Route::new(Method::POST, format!("{base}{path}"), Tenant, handler);
         route.headers(&[ENCODING, IDEMPOTENCY_KEY]).doc(description.fails(&[422]))
     };
     let several = |text| to(text).takes::<Vec<Vec<Argument>>>().gives::<Vec<Executed>>();
-    let read = Handler::commands(move |call| Box::pin(commands::read(call, store)));
+    let read = Handler::commands(move |call| Box::pin(commands::read(call, database)));
     vec![
         post("", CommandsForm::Single, to("Execute a Redis command").takes::<Vec<Argument>>().gives::<Executed>()),
         post(path::PIPELINE, CommandsForm::Pipeline, several("Execute Redis commands in order")),

@@ -3,7 +3,6 @@
 use std::{io, mem, sync::Arc};
 
 use executor::Error;
-use resp::reply::Writer;
 use service::{
     journal::WaitsFor,
     ledger::{Reservation, Resource},
@@ -12,7 +11,7 @@ use service::{
 use tokio::sync::Semaphore;
 
 use super::Serving;
-use crate::{link::Link, relay::Moved};
+use crate::{link::Transport, relay::Moved};
 
 impl Serving<'_> {
     /// Relays the connection until it ends. `slots` are the listener's.
@@ -39,11 +38,11 @@ impl Serving<'_> {
                     (Refusal::Unavailable, &text),
                     client.0.to_string(),
                 );
-                Writer::new(&mut self.pipeline.out, self.pipeline.session.version).error("MASTERDOWN", text);
+                self.pipeline.replies.writer(self.pipeline.session.version).error("MASTERDOWN", text);
                 return self.pipeline.send().await;
             }
         };
-        let Link::Socket { stream, write_stall_max } = &mut self.pipeline.link else {
+        let Transport::Socket { stream, write_stall_max } = &mut self.pipeline.link.transport else {
             unreachable!("a client has a socket")
         };
         let streams = (mem::replace(stream, Box::new(tokio::io::empty())), target);

@@ -8,16 +8,17 @@ use super::{Pipeline, handshake::Login};
 impl Pipeline<'_> {
     pub(super) async fn control(&mut self, control: Control<'_>) -> Result<(), Error> {
         use Control::{Auth, Caching, Discard, Exec, Hello, Multi, Quit, Reset, Subscribe, Track, Unsubscribe, Watch};
-        if self.queue.is_some()
+        if self.session.queue.is_some()
             && matches!(control, Auth(_) | Hello(_) | Track(_) | Caching(_) | Subscribe(..) | Unsubscribe(..))
         {
-            self.spoil_queue();
+            self.session.spoil_queue();
             return Err(commands::Error::text("Command not allowed inside a transaction").into());
         }
         if !matches!(control, Multi | Exec | Discard | Watch(_) | Caching(_)) {
             self.settle().await;
             // The command may change the caller.
-            self.flush_recording();
+            self.recorder.flush(&self.session);
+            self.recorder.publish_traffic(&self.session);
         }
         let status = match control {
             Hello(hello) => return self.hello(hello?).await,
@@ -33,16 +34,15 @@ impl Pipeline<'_> {
                 Login::Relayed => return Ok(()),
             },
             Track(tracking) => self.set_tracking(tracking).await.map(|()| "OK")?,
-            Caching(caches) => self.set_caching(caches).map(|()| "OK")?,
-            Multi => self.multi().map(|()| "OK")?,
-            Discard => self.discard().map(|()| "OK")?,
+            Caching(caches) => self.session.set_caching(caches).map(|()| "OK")?,
+            Multi => self.session.multi().map(|()| "OK")?,
+            Discard => self.session.discard().map(|()| "OK")?,
             Reset => {
-                self.queue = None;
-                self.session.reset();
+                self.session.reset(&self.redis.service);
                 "RESET"
             }
             Quit => {
-                self.is_over = true;
+                self.replies.are_last = true;
                 "OK"
             }
         };

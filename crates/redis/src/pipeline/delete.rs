@@ -4,11 +4,11 @@
 //! by one log entry. More keys, or keys whose names exceed `DELETE_KEY_BYTES_MAX`, are deleted in small steps. That is
 //! not atomic: other writes run between the steps, and a failure can leave some of the keys deleted.
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 use commands::{Args, BULK_KEYS_MIN, delete_time, deletes};
-use executor::{Error, Retry};
-use service::{AnyReader, Consistency, audit::Delete, ledger::Held};
+use executor::{Attempt, Error, Policy};
+use service::{AnyReader, Consistency, WriteRequest, admission::callers::KeyExpiry, audit::Delete, ledger::Held};
 use state::{
     applied::FEATURE_LEVEL_COLLECTIONS,
     bounds::{DELETE_KEY_BYTES_MAX, DELETE_KEYS_MAX},
@@ -16,6 +16,7 @@ use state::{
     ids::Store,
     kv::{Page, PageStart},
 };
+use timing::DELETE_STEP_TIME_MAX;
 use tokio::time::Instant;
 
 use super::Pipeline;
@@ -30,8 +31,6 @@ const SHARED_STEP_KEYS_MAX: usize = 400;
 const WRITE_BYTES: usize = 256;
 /// Bytes of keys after which a step takes no further key.
 const STEP_BYTES_MAX: usize = 512 * 1024;
-/// How long one step may take. That is enough for an election, so a long delete outlasts a change of leader between steps.
-pub(super) const STEP_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// Whether a delete of these keys is too large to be gathered.
 pub(super) fn is_bulk(names: Args<'_>) -> bool {
@@ -68,7 +67,7 @@ impl Pipeline<'_> {
 
     /// Deletes keys atomically, and returns how many existed.
     pub(super) async fn delete_at_once(&mut self, writes: Arc<[Write]>) -> Result<i64, Error> {
-        let deadline = self.budget.extend(delete_time(writes.len()));
+        let deadline = self.budget.deadline_with(delete_time(writes.len()));
         self.delete_until(writes, deadline).await
     }
 
@@ -76,9 +75,9 @@ impl Pipeline<'_> {
     pub(super) async fn flush(&mut self) -> Result<(), Error> {
         self.await_earlier().await?;
         self.views.clear();
-        self.log_flush(self.session.database);
+        self.log_flush(self.session.database.store());
         match self.redis.service.await_level(FEATURE_LEVEL_COLLECTIONS, self.budget.deadline()).await {
-            Ok(()) if self.flush_at_once().await.map_err(|error| unfinished(error, false))? => {}
+            Ok(()) if self.flush_at_once().await.map_err(|error| error.of_delete(false))? => {}
             Ok(()) | Err(service::Error::UpgradeUnfinished(_)) => self.flush_in_steps().await?,
             Err(error) => return Err(error.into()),
         }
@@ -88,30 +87,43 @@ impl Pipeline<'_> {
 
     pub(super) fn log_flush(&self, store: Store) {
         if let Some(known) = &self.session.caller {
-            self.redis.service.log_delete(known, self.client, Delete::Flush, store);
+            self.redis.service.log_delete(known, self.session.client, Delete::Flush, store);
         }
     }
 
     /// Deletes all keys atomically. Returns false, with nothing done, if they are too many.
     async fn flush_at_once(&mut self) -> Result<bool, Error> {
-        let (service, mut retry) = (&self.redis.service, Retry::default());
-        let keys = service.local_usage(self.session.database, self.caller()?.scope())?.keys;
-        let deadline = self.budget.extend(delete_time(usize::try_from(keys).unwrap_or(usize::MAX)));
-        loop {
-            match service.flush(self.request(deadline)?).await {
-                Ok(is_done) => return Ok(is_done),
-                Err(error) => retry.after(error.into(), deadline).await?,
+        let (service, store, caller) =
+            (&self.redis.service, self.session.database.store(), self.session.caller()?.clone());
+        let keys = service.local_usage(store, caller.scope())?.keys;
+        let deadline = self.budget.deadline_with(delete_time(usize::try_from(keys).unwrap_or(usize::MAX)));
+        let mut flush = |attempt: &Attempt| {
+            let (mut caller, deadline) = (caller.clone(), attempt.deadline + attempt.commit_time());
+            async move {
+                let (caller, key_expiry) = (&mut caller, KeyExpiry::Unchecked);
+                service
+                    .flush(WriteRequest { caller, store, deadline, follows_redirects: false, hold: None, key_expiry })
+                    .await
             }
-        }
+        };
+        self.submit(&mut flush, Policy { deadline, ..self.policy() }).await
+    }
+
+    /// Whether the database is small enough for that by a wide margin, for this node may lag.
+    pub(super) fn may_flush_in_transaction(&self) -> Result<bool, Error> {
+        let usage = self.redis.service.local_usage(self.session.database.store(), self.session.caller()?.scope())?;
+        Ok(usage.keys <= DELETE_KEYS_MAX as u64 / 2 && usage.bytes <= DELETE_KEY_BYTES_MAX as u64 / 2)
     }
 
     /// Deletes the keys that exist now. They come from one view, so this ends however fast others write.
     async fn flush_in_steps(&mut self) -> Result<(), Error> {
-        let (service, deadline) = (&self.redis.service, self.budget.extend(delete_time(STEP_KEYS_MAX)));
-        let reader = service.reader(self.session.database, Consistency::Linearizable, deadline).await?;
+        let (service, deadline) = (&self.redis.service, self.budget.deadline_with(delete_time(STEP_KEYS_MAX)));
+        let policy = Policy { deadline, ..self.policy() };
+        let mut view = |attempt: &Attempt| service.reader(policy.store, Consistency::Linearizable, attempt.deadline);
+        let reader = self.submit(&mut view, policy).await?;
         let (mut start, mut has_begun) = (PageStart::Offset(0), false);
         loop {
-            let step = self.list_step(&reader, start).map_err(|error| unfinished(error, has_begun))?;
+            let step = self.list_step(&reader, start).map_err(|error| error.of_delete(has_begun))?;
             let Some(step) = step else { return Ok(()) };
             start = PageStart::After(step[step.len() - 1].key().as_bytes().to_vec());
             self.delete_step(step, has_begun).await?;
@@ -121,7 +133,7 @@ impl Pipeline<'_> {
 
     /// The deletes of the step that begins at `start`.
     fn list_step(&self, reader: &AnyReader, start: PageStart) -> Result<Option<Arc<[Write]>>, Error> {
-        let (scope, page) = (self.caller()?.scope(), Page::unbounded(Vec::new(), start, u32::MAX));
+        let (scope, page) = (self.session.caller()?.scope(), Page::unbounded(Vec::new(), start, u32::MAX));
         let (mut writes, mut bytes, keys_max) = (Vec::new(), 0, self.step_keys()?);
         reader.visit_keys(scope, &page, |key| {
             bytes += key.len();
@@ -132,11 +144,13 @@ impl Pipeline<'_> {
     }
 
     fn step_keys(&self) -> Result<usize, Error> {
-        Ok(if self.caller()?.meter.share.is_alone() { STEP_KEYS_MAX } else { SHARED_STEP_KEYS_MAX })
+        Ok(if self.session.caller()?.meter.share.is_alone() { STEP_KEYS_MAX } else { SHARED_STEP_KEYS_MAX })
     }
 
     async fn delete_step(&mut self, writes: Arc<[Write]>, has_begun: bool) -> Result<i64, Error> {
-        self.delete_until(writes, Instant::now() + STEP_TIME_MAX).await.map_err(|error| unfinished(error, has_begun))
+        self.delete_until(writes, Instant::now() + DELETE_STEP_TIME_MAX)
+            .await
+            .map_err(|error| error.of_delete(has_begun))
     }
 
     async fn delete_until(&mut self, writes: Arc<[Write]>, deadline: Instant) -> Result<i64, Error> {
@@ -163,24 +177,4 @@ fn next_step(
         step.push(write);
     }
     Ok((!step.is_empty()).then(|| step.into()))
-}
-
-/// Once a step is done, no error may say that nothing was done.
-fn unfinished(error: Error, has_begun: bool) -> Error {
-    if has_begun || error.is_outcome_unknown() { Error::DeleteUnfinished(Box::new(error)) } else { error }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_a_failure_of_the_first_step_says_that_nothing_was_done() {
-        let no_leader = |has_begun| unfinished(service::Error::NoLeader.into(), has_begun).to_text();
-        assert!(no_leader(false).starts_with("MASTERDOWN"));
-        assert_eq!(
-            no_leader(true),
-            "ERR outcome unknown: keys may have been deleted (MASTERDOWN no leader is known); send the command again"
-        );
-    }
 }

@@ -9,22 +9,14 @@
 
 use std::{mem, sync::Arc};
 
-use commands::{Answer, Arena, Command, Load, Part, Step, Views, database_number};
-use executor::{
-    Error, Failure, PAUSE, Progress, Request, Response, Retry, deadlines::latest_attempt, is_failed_condition,
-};
-use service::journal::shorten_all;
-use state::{
-    command::{Eviction, Mode, Write},
-    ids::Store,
-};
+use commands::{Answer, Arena, Command, Load, Outcome, Part, Step};
+use executor::{Class, Client, Ended, Error, Policy, Progress, Request, Response, Steps, Writes, is_failed_condition};
+use service::{Written, journal::shorten_all, stats::Refusal};
+use state::command::{Eviction, Mode, Write};
 use tokio::time::Instant;
 
-use super::{
-    Pipeline,
-    pop::is_empty_reply,
-    record::{Failed, shorten_step},
-};
+use super::Pipeline;
+use crate::recorder::shorten_step;
 
 /// The most commands, and the most bytes, that are executed together.
 const GATHERED_MAX: usize = 512;
@@ -51,7 +43,7 @@ pub(super) struct Gathered {
 
 impl Gathered {
     /// Adds a step whose reply belongs at `offset` of the connection's buffer.
-    pub(super) fn push(&mut self, name: &'static str, step: Step, load: Load, offset: usize) {
+    fn push(&mut self, name: &'static str, step: Step, load: Load, offset: usize) {
         self.bytes += step.bytes();
         self.load = self.load.max(load);
         self.steps.push(step);
@@ -98,22 +90,22 @@ fn emptied<T>(mut list: Vec<T>) -> Vec<T> {
 }
 
 /// Restores the order of replies while gathered commands are answered.
-pub(super) struct Order {
-    pub(super) places: Vec<(usize, &'static str)>,
-    pub(super) steps: Arc<[Step]>,
+struct Order {
+    places: Vec<(usize, &'static str)>,
+    steps: Arc<[Step]>,
     /// The running time and the position of the step that has run longest in the executor.
-    pub(super) longest: (u64, usize),
+    longest: (u64, usize),
     /// The replies that were buffered after the first gathered command.
     later: Vec<u8>,
     /// How many gathered commands have their reply.
     answered: usize,
-    /// Whether the last of them is a blocking pop that has found nothing.
-    pop_waits: bool,
+    /// How the last of them has ended in the executor.
+    outcome: Option<Outcome>,
 }
 
 impl Order {
     fn new(steps: Arc<[Step]>, places: Vec<(usize, &'static str)>, later: Vec<u8>) -> Self {
-        Self { places, steps, longest: (0, 0), later, answered: 0, pop_waits: false }
+        Self { places, steps, longest: (0, 0), later, answered: 0, outcome: None }
     }
 
     fn is_done(&self) -> bool {
@@ -132,6 +124,11 @@ impl Order {
 }
 
 impl Pipeline<'_> {
+    /// Gathers a step of the current command for the executor.
+    pub(super) fn gather(&mut self, step: Step, load: Load) {
+        self.gathered.push(self.recorder.name, step, load, self.replies.bytes.len());
+    }
+
     /// Executes the gathered commands if they are as many as may be executed together.
     pub(super) async fn settle_if_full(&mut self) {
         if self.gathered.steps.len() >= GATHERED_MAX || self.gathered.bytes >= GATHERED_BYTES_MAX {
@@ -139,10 +136,9 @@ impl Pipeline<'_> {
         }
     }
 
-    /// Executes the gathered commands, and answers each. Returns whether the last of them is a blocking pop that has
-    /// found nothing, and so has no reply yet.
-    pub(crate) async fn settle(&mut self) -> bool {
-        !self.gathered.is_empty() && Box::pin(self.settle_gathered()).await
+    /// Executes the gathered commands, and answers each. Returns the outcome of the last, if the executor has run it.
+    pub(crate) async fn settle(&mut self) -> Option<Outcome> {
+        if self.gathered.is_empty() { None } else { Box::pin(self.settle_gathered()).await }
     }
 
     /// As [`Pipeline::settle`], before a command that runs alone. If the gathered commands took long, their replies are
@@ -153,7 +149,7 @@ impl Pipeline<'_> {
         }
         self.settle().await;
         if self.has_replies_due(fair::checkpoint()) && !self.budget.skips_rest() {
-            Box::pin(self.send_early()).await;
+            self.send_replies().await;
         }
     }
 
@@ -163,34 +159,36 @@ impl Pipeline<'_> {
         if self.budget.skips_rest() { Err(Error::Skipped) } else { Ok(()) }
     }
 
-    async fn settle_gathered(&mut self) -> bool {
+    async fn settle_gathered(&mut self) -> Option<Outcome> {
+        let keeps_receipts = self.keeps_receipts();
         let Gathered { arena: _, steps, places, writes, answers, reads, load, bytes } = &mut self.gathered;
         let (places, answers) = (mem::take(places), mem::take(answers));
         let (reads, load, bytes) = (mem::take(reads), mem::take(load), mem::take(bytes));
-        let only_writes = answers.len() == steps.len() && writes.len() == steps.len();
-        if only_writes && bytes > KEPT_BYTES_MAX {
+        // Writes with a receipt are atomic, so the executor decides those that may fail on their conditions.
+        let is_plain =
+            answers.len() == steps.len() && !(keeps_receipts && writes.iter().any(|write| write.condition().is_some()));
+        let only_writes = is_plain && writes.len() == steps.len();
+        if only_writes && bytes > KEPT_BYTES_MAX && !keeps_receipts {
             steps.iter_mut().for_each(shorten_step);
         }
-        let (steps, writes, later) = (share(steps), share(writes), self.out.split_off(places[0].0));
-        let mut order = Order::new(steps.clone(), places, later);
+        let (steps, writes, later) = (share(steps), share(writes), self.replies.bytes.split_off(places[0].0));
+        let mut order = Order::new(steps, places, later);
         let done = if only_writes {
             self.settle_writes(writes, &answers, &mut order).await
-        } else if let ([_], [answer]) = (&steps[..], &answers[..]) {
+        } else if let (true, [answer]) = (is_plain, &answers[..]) {
             Box::pin(self.settle_atomic(writes, *answer, &mut order)).await
-        } else if reads == steps.len() {
-            Box::pin(self.settle_reads(&steps, &mut order)).await
-        } else if self.outlasts(&steps, load) {
-            Box::pin(self.settle_outlasting(steps, load, &mut order)).await
+        } else if reads == order.steps.len() {
+            Box::pin(self.settle_reads(&mut order)).await
         } else {
-            Box::pin(self.settle_steps(steps, load, None, &mut order)).await
+            Box::pin(self.settle_steps(load, None, &mut order)).await
         };
         if reads < order.steps.len() {
-            self.record_batch(&order);
+            self.recorder.record_batch(&self.session, &order.places, &order.steps, order.longest);
         }
-        let pop_waits = done.is_ok() && order.pop_waits;
+        let outcome = order.outcome.filter(|_| done.is_ok());
         done.unwrap_or_else(|error| self.refuse_rest(error, &mut order));
         (self.gathered.places, self.gathered.answers) = (emptied(order.places), emptied(answers));
-        pop_waits
+        outcome
     }
 
     fn refuse_rest(&mut self, mut error: Error, order: &mut Order) {
@@ -198,7 +196,7 @@ impl Pipeline<'_> {
             self.refuse_for(order.steps[order.answered].is_watching(), &error);
             self.advance(order);
             // An unknown outcome concerns the later commands too, because they were submitted with this one.
-            if error.ends_pipeline() && !error.is_outcome_unknown() {
+            if error.class().ends_pipeline() && error.class() != Class::Unknown {
                 error = Error::Skipped;
             }
         }
@@ -206,16 +204,16 @@ impl Pipeline<'_> {
 
     /// Ends the reply of a gathered command.
     fn advance(&mut self, order: &mut Order) {
-        self.record_error(order.places[order.answered].1, || {
+        self.recorder.record_error(&self.session, order.places[order.answered].1, || {
             order.steps[order.answered].show(|args| shorten_all(args))
         });
-        order.advance(&mut self.out);
+        order.advance(&mut self.replies.bytes);
     }
 
     /// Sends the replies so far if they are due, and checks that the next gathered command may still be executed.
     async fn prepare_next(&mut self, order: &Order) -> Result<(), Error> {
         if order.answered > 0 && self.has_replies_due(fair::checkpoint()) {
-            Box::pin(self.send_early()).await;
+            self.send_replies().await;
         }
         if self.budget.skips_rest() { Err(Error::Skipped) } else { Ok(()) }
     }
@@ -226,15 +224,19 @@ impl Pipeline<'_> {
         answers: &[Answer],
         order: &mut Order,
     ) -> Result<(), Error> {
+        let keeps_receipts = self.keeps_receipts();
         loop {
             self.prepare_next(order).await?;
-            let (mode, deadline) = (Mode::Independent(Eviction::Off), self.budget.deadline());
-            // Writes that are submitted too late would have an unknown outcome.
-            if Instant::now() + PAUSE >= deadline {
-                return Err(service::Error::Overloaded.into());
-            }
-            // The results may cover only the first writes: see `service::Written::results`.
-            let results = self.write(writes.clone(), mode, deadline).await?.results;
+            let results =
+                match self.write(writes.clone(), Mode::Independent(Eviction::Off), self.budget.deadline()).await {
+                    // They may cover only the first writes: see `service::Written::results`.
+                    Ok(written) => written.results,
+                    // Nothing was applied, and the executor finds out which write is refused.
+                    Err(Error::Service(service::Error::Refused { .. })) if keeps_receipts => {
+                        return Box::pin(self.settle_steps(Load::Light, None, order)).await;
+                    }
+                    Err(error) => return Err(error),
+                };
             let done = results.len();
             for result in results {
                 let answer = answers[order.answered];
@@ -252,136 +254,123 @@ impl Pipeline<'_> {
         }
     }
 
+    /// Submits writes that do not depend on an earlier read.
+    pub(super) async fn write(
+        &mut self,
+        writes: Arc<[Write]>,
+        mode: Mode,
+        deadline: Instant,
+    ) -> Result<Written, Error> {
+        self.views.clear();
+        let written =
+            self.submit(&mut Writes(&self.redis.executor, writes, mode), Policy { deadline, ..self.policy() }).await?;
+        // The results in a receipt may have been pushed out.
+        if written.is_replay && written.results.is_empty() {
+            Err(service::Error::OutcomeUnknown.into())
+        } else {
+            Ok(written)
+        }
+    }
+
     /// Executes the only gathered command, which has several writes.
     async fn settle_atomic(&mut self, writes: Arc<[Write]>, answer: Answer, order: &mut Order) -> Result<(), Error> {
         self.prepare_next(order).await?;
-        let count = self.delete_at_once(writes).await;
-        self.budget.end_command();
-        answer.write(Some(count?), &mut self.reply());
+        answer.write(Some(self.delete_at_once(writes).await?), &mut self.reply());
         self.advance(order);
         Ok(())
     }
 
-    async fn settle_reads(&mut self, steps: &[Step], order: &mut Order) -> Result<(), Error> {
-        for step in steps {
+    async fn settle_reads(&mut self, order: &mut Order) -> Result<(), Error> {
+        for step in &*order.steps.clone() {
             self.prepare_next(order).await?;
             let Step::Single(Part::Command(args)) = step else { unreachable!("a read is a single command") };
             let args = args.split();
             if let Err(error) = self.read(&Command::parse(&args)?).await {
                 self.refuse(&error);
             }
-            self.record_lap(order.places[order.answered].1, 0, &args[1..], Instant::now());
+            self.recorder.record_lap(&self.session, order.places[order.answered].1, 0, &args[1..], Instant::now());
             self.advance(order);
         }
         Ok(())
     }
 
-    /// Executes steps of a request with an idempotency key, and advances its progress.
+    /// Executes steps of a request with an idempotency key, and advances its progress. Returns the outcome of the last.
     pub(super) async fn settle_recorded(
         &mut self,
         steps: Vec<(&'static str, Step)>,
         load: Load,
         progress: &mut Progress,
-    ) -> Result<(), Error> {
+    ) -> Result<Option<Outcome>, Error> {
         if steps.is_empty() {
-            return Ok(());
+            return Ok(None);
         }
         let (places, steps): (_, Vec<_>) = steps.into_iter().map(|(name, step)| ((0, name), step)).unzip();
         let mut order = Order::new(steps.into(), places, Vec::new());
-        let done = self.settle_steps(order.steps.clone(), load, Some(*progress), &mut order).await;
-        self.record_batch(&order);
+        let done = self.settle_steps(load, Some(*progress), &mut order).await;
+        self.recorder.record_batch(&self.session, &order.places, &order.steps, order.longest);
         progress.position += order.answered as u32;
-        done
+        done.map(|()| order.outcome)
     }
 
-    /// Executes the steps that have no reply yet.
-    pub(super) async fn settle_steps(
-        &mut self,
-        steps: Arc<[Step]>,
-        load: Load,
-        progress: Option<Progress>,
-        order: &mut Order,
-    ) -> Result<(), Error> {
+    /// Has the executor run the steps that have no reply yet.
+    async fn settle_steps(&mut self, load: Load, progress: Option<Progress>, order: &mut Order) -> Result<(), Error> {
         self.views.clear();
-        let mut all = Request::new(steps, self.session.database, self.session.version, load);
-        all.held_bytes = self.session.request_bytes;
-        // Messages alone go through the Cache's log, which waits for no disk.
-        if progress.is_none() && all.steps.iter().all(|step| matches!(step, Step::Single(Part::Publish(..)))) {
-            all.store = Store::Cache;
-        }
-        let (mut request, mut retry) = (all.clone(), Retry::default());
-        if order.answered > 0 {
-            request.steps = all.steps[order.answered..].into();
-        }
-        loop {
+        let rest = if order.answered == 0 { order.steps.clone() } else { order.steps[order.answered..].into() };
+        let (patience, session) = (self.patience_of(&rest, load), &self.session);
+        let mut request = Request::new(rest, session.database, session.version, load);
+        (request.progress, request.held_bytes) = (progress, session.request_bytes);
+        let mut steps = Steps::new(&self.redis.executor, request, patience, session.published);
+        while !order.is_done() {
             self.prepare_next(order).await?;
-            let (caller, deadline) = (self.caller()?.clone(), self.budget.deadline());
-            let log = usize::from(database_number(request.store));
-            request.progress =
-                progress.map(|first| Progress { position: first.position + order.answered as u32, ..first });
-            request.published_before = self.session.published[1 - log];
-            let response = self.redis.executor.execute(request.clone(), caller, deadline).await;
-            self.session.published[log] = response.published.unwrap_or(self.session.published[log]);
-            let (done, failure, exhausted) = (response.ends.len(), response.failure, response.exhausted);
-            self.take_replies(response, &all.steps, order).await;
-            if order.is_done() {
-                return Ok(());
-            }
-            let rest = &all.steps[order.answered..];
-            if done > 0 {
-                retry = Retry::default();
-                // Whatever ended this request early may end the next one too, so that one is not much longer.
-                request = Request { steps: rest[..rest.len().min(4 * done)].into(), ..all.clone() };
-            }
-            let until = latest_attempt(load, self.retry_deadline(request.store));
-            match failure {
-                None => {}
-                Some(Failure::OtherStore) if done > 0 || Instant::now() + PAUSE < until => {
-                    request = Request { steps: rest[..1].into(), store: Views::other(request.store), ..request };
-                }
-                Some(Failure::NeedsTime) if !request.has_extra_time => {
-                    request = Request { steps: rest[..1].into(), ..request.with_extra_time() };
-                    // This also starts a new time budget.
-                    self.send_early().await;
-                }
-                // The replies so far may be sent, which starts a new time budget.
-                Some(failure) if done > 0 && Error::from(failure).is_transient() => {}
-                Some(failure) => {
-                    let error = exhausted.map_or(failure.into(), |share| service::Error::Exhausted(share).into());
-                    retry.after(error, until).await?;
+            let submitted = self.submit(&mut steps, Policy { patience, ..self.policy() }).await;
+            self.session.published = steps.published;
+            match submitted {
+                Ok(response) => self.take_response(response, order).await,
+                Err(error) => {
+                    self.hang_up_if_leaving(&error, patience).await;
+                    return Err(error);
                 }
             }
         }
+        Ok(())
     }
 
-    async fn take_replies(&mut self, response: Response, steps: &[Step], order: &mut Order) {
-        let (mut start, mut refusals, (running_ns, position)) = (0, response.errors.iter(), response.timing.longest);
+    async fn take_response(&mut self, response: Response, order: &mut Order) {
+        let (running_ns, position) = response.timing.longest;
         order.longest = order.longest.max((running_ns, order.answered + position));
-        for end in &response.ends {
-            let reply = &response.replies[mem::replace(&mut start, *end)..*end];
-            self.hang_up_for_relay(reply, &response);
-            if reply.starts_with(b"-") && !matches!(steps[order.answered], Step::Single(Part::Answered(_))) {
-                self.note_error(Failed::new(reply, refusals.next().copied().flatten()));
+        for (ended, reply) in response.steps() {
+            match (ended.outcome, &order.steps[order.answered]) {
+                (Outcome::Reply | Outcome::Error | Outcome::Discarded, _) => self.take_reply(ended, reply),
+                (Outcome::Continue(_), Step::Single(Part::Command(args))) => {
+                    Box::pin(self.trim(args)).await.unwrap_or_else(|error| self.refuse(&error));
+                }
+                // The command that has gathered the step goes on with it.
+                (Outcome::Continue(_) | Outcome::WouldBlock, _) => {}
             }
-            order.pop_waits = matches!(steps[order.answered], Step::Single(Part::Pop(..))) && is_empty_reply(reply);
-            if let ([], Step::Single(Part::Command(args))) = (reply, &steps[order.answered]) {
-                Box::pin(self.trim(args)).await;
-            } else if !order.pop_waits {
-                self.out.extend_from_slice(reply);
-            }
+            order.outcome = Some(ended.outcome);
             self.advance(order);
         }
-        self.count_response(response);
+        self.take_rest(response);
+    }
+
+    /// Passes one reply of the executor on.
+    pub(super) fn take_reply(&mut self, ended: Ended, reply: &[u8]) {
+        if ended.outcome == Outcome::Error {
+            // The tenant is moving, and the client's next connection will be relayed.
+            if ended.refusal == Some(Refusal::Unavailable) && self.has_relay() {
+                self.hang_up();
+            }
+            self.recorder.count_error(&self.session, reply, ended.refusal);
+        }
+        self.replies.bytes.extend_from_slice(reply);
     }
 
     /// Takes over all of a response but its replies.
-    pub(super) fn count_response(&mut self, response: Response) {
-        let Response { selected, errors, hits, misses, reserved, flushed, .. } = response;
+    pub(super) fn take_rest(&mut self, Response { selected, hits, misses, reserved, flushed, .. }: Response) {
         flushed.into_iter().for_each(|store| self.log_flush(store));
-        errors.into_iter().for_each(|refusal| self.count_error(refusal));
-        self.unread.extend(reserved);
+        self.replies.reserved.extend(reserved);
         self.session.database = selected.unwrap_or(self.session.database);
-        self.session.meter.pending.hits += hits;
-        self.session.meter.pending.misses += misses;
+        self.recorder.traffic.hits += hits;
+        self.recorder.traffic.misses += misses;
     }
 }

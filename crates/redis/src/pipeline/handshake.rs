@@ -1,18 +1,21 @@
 //! `AUTH` and `HELLO`: authenticate the client and select the protocol version.
 
-use std::sync::Arc;
+use std::{
+    future::ready,
+    sync::{Arc, atomic::Ordering::Relaxed},
+};
 
 use commands::connection::Hello;
-use executor::{Error, Retry};
+use executor::{Attempt, Client, Error, Policy};
 use resp::REDIS_VERSION;
 use service::{
     Class,
     admission::callers::{Kind, KnownCaller},
     stats::Refusal,
 };
-use state::moves::Absence;
 
 use super::Pipeline;
+use crate::session::{Counted, NEEDS_RESP3, patience_of};
 
 /// Where a client has logged in.
 pub(super) enum Login {
@@ -24,14 +27,14 @@ pub(super) enum Login {
 impl Pipeline<'_> {
     pub(super) async fn hello(&mut self, Hello { version, key, name }: Hello<'_>) -> Result<(), Error> {
         if version == Some(resp::reply::Version::Resp2) && self.session.tracking.is_some() {
-            return Err(super::track::NEEDS_RESP3.into());
+            return Err(NEEDS_RESP3.into());
         }
         match key {
             Some(key) => match self.log_in(key).await? {
                 Login::Here => {}
                 Login::Relayed => return Ok(()),
             },
-            None => self.check_caller()?,
+            None => self.redis.executor.check_caller(self.caller()?)?,
         }
         if let Some(name) = name {
             name.clone_into(&mut self.session.name);
@@ -44,14 +47,14 @@ impl Pipeline<'_> {
     }
 
     pub(super) async fn log_in(&mut self, key: &[u8]) -> Result<Login, Error> {
-        self.redis.service.addresses.take(self.client, Class::System)?;
+        self.redis.service.addresses.take(self.session.client, Class::System)?;
         let key = &String::from_utf8_lossy(key);
         let found = match self.authenticate(key).await {
             Ok(caller) => Ok((caller, None)),
             Err(error) => self.moved(key).map(|moved| (moved.caller.clone(), Some(Box::new(moved)))).ok_or(error),
         };
         if matches!(found, Err(Error::WrongPass)) {
-            self.redis.service.log_invalid_key(self.client, "redis");
+            self.redis.service.log_invalid_key(self.session.client, "redis");
         }
         let (caller, moved) = found?;
         if self.session.subscriptions.as_ref().is_some_and(|subscriptions| subscriptions.scope() != caller.scope()) {
@@ -59,12 +62,15 @@ impl Pipeline<'_> {
                 "this API key has another scope than the subscriptions: unsubscribe first, and turn tracking off";
             return Err(commands::Error::text(text).into());
         }
-        if let Err(error) =
-            self.seat.take(&self.redis.service.in_flight, &caller, &self.session.connection).map_err(Error::from)
+        if let Err(error) = self
+            .session
+            .seat
+            .take(&self.redis.service.in_flight, &caller, &self.session.connection)
+            .map_err(Error::from)
         {
             let cause = (Refusal::Overloaded, &*error.to_text());
             caller.refuse_login(&*self.redis.service.env, cause, self.session.peer.to_string());
-            self.is_over = true;
+            self.replies.are_last = true;
             return Err(error);
         }
         // Commands that came with the handshake wait for their share too.
@@ -73,32 +79,25 @@ impl Pipeline<'_> {
             self.moved = moved;
             return Ok(Login::Relayed);
         }
-        self.dismissal = Some(self.redis.dismissal(&caller.caller.entity, self.session.relayed.is_some()));
+        self.session.dismissal = Some(self.redis.dismissal(&caller.caller.entity, self.session.relayed.is_some()));
         // A view is valid only for the scope that has asked for it.
         self.views.clear();
-        self.session.meter.attach(&self.redis.clients.statistics, &caller);
+        if !self.session.counted.as_ref().is_some_and(|counted| Arc::ptr_eq(&counted.0, &caller.meter)) {
+            caller.meter.redis.connections.fetch_add(1, Relaxed);
+            self.session.counted = Some(Counted::new(&caller, |meter| &meter.redis.connected));
+        }
         self.session.caller = Some(caller);
         Ok(Login::Here)
     }
 
-    /// Finds the owner of an API key, and refuses operators' keys. Retries until the deadline while the node has no
-    /// lease.
+    /// Finds the owner of an API key, and refuses operators' keys. Waits while the node has no lease.
     async fn authenticate(&mut self, key: &str) -> Result<Arc<KnownCaller>, Error> {
-        let service = &self.redis.service;
-        let (deadline, mut retry) = (self.budget.deadline(), Retry::default());
-        loop {
-            match service.callers.authenticate(key) {
-                Ok(caller) if matches!(caller.kind, Kind::Operator(_)) || !self.may_serve(&caller) => {
-                    return Err(Error::WrongPass);
-                }
-                Ok(caller) => return Ok(caller),
-                Err(service::Error::Unauthorized) => return Err(Error::WrongPass),
-                // The tenant is about to be taken over, and its client is told the same as at the source.
-                Err(service::Error::Absent(Absence::Arriving)) => {
-                    retry.after(service::Error::Absent(Absence::Frozen).into(), deadline).await?;
-                }
-                Err(error) => retry.after(error.into(), deadline).await?,
-            }
+        let callers = &self.redis.service.callers;
+        let policy = Policy { patience: patience_of(callers.identify(key).as_deref()), ..self.policy() };
+        match self.submit(&mut |_: &Attempt| ready(callers.authenticate(key)), policy).await {
+            Ok(caller) if !matches!(caller.kind, Kind::Operator(_)) && self.session.may_serve(&caller) => Ok(caller),
+            Ok(_) | Err(Error::NoAuth) => Err(Error::WrongPass),
+            Err(error) => Err(error),
         }
     }
 

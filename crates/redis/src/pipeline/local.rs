@@ -1,29 +1,40 @@
 //! The commands on the connection's own state, and on its node's scripts and subscribers.
 
+use std::future::ready;
+
 use commands::{
     ErrorKind, Host,
     connection::Local,
     script::{Digest, Named},
 };
-use executor::Error;
+use executor::{Attempt, Error, Policy};
+use pubsub::Question;
 use resp::reply::{Sink, Writer};
+use tokio::time::Instant;
 
 use super::Pipeline;
-use crate::session::Watch;
+use crate::{
+    inspect::{Inspector, fields},
+    session::Watch,
+};
 
 impl Pipeline<'_> {
     pub(super) async fn local(&mut self, local: Local<'_>) -> Result<(), Error> {
-        let caller = &self.caller()?.caller;
+        let caller = &self.session.caller()?.caller;
         // All aliases of an API key share its scripts.
         if matches!(local, Local::FlushScripts) && caller.rights != caller.entity.rights {
             let text = "an alias with fewer rights than its API key cannot flush the scripts";
             return Err(commands::Error::new(ErrorKind::NotPermitted, text).into());
         }
-        let (scope, caches, session) = (self.caller()?.scope(), self.redis.executor.caches(), &mut self.session);
-        let reply: &mut dyn Sink = &mut Writer::new(&mut self.out, session.version);
+        let (scope, caches, session) =
+            (self.session.caller()?.scope(), self.redis.executor.caches(), &mut self.session);
+        let reply: &mut dyn Sink = &mut Writer::new(&mut self.replies.bytes, session.version);
         match local {
             Local::Id => reply.count(session.connection.id),
-            Local::Info => self.describe_client(),
+            Local::Info => {
+                self.recorder.publish_status(session);
+                reply.verbatim(&(fields(&session.connection.describe()) + "\n"));
+            }
             Local::GetName => reply.optional(Some(session.name.as_bytes()).filter(|name| !name.is_empty())),
             Local::SetName(name) => set(&mut session.name, name, reply),
             Local::SetLibraryName(name) => set(&mut session.library.name, name, reply),
@@ -49,15 +60,31 @@ impl Pipeline<'_> {
                 self.reply().bytes(digest.to_string().as_bytes());
             }
             Local::Inspect(inspect) => {
-                self.await_earlier().await?;
-                self.inspect(inspect).await?;
+                let start = self.prepare_report().await?;
+                self.recorder.flush(&self.session);
+                self.recorder.publish_status(&self.session);
+                Inspector(&self.redis.service, &self.session).run(inspect, &mut self.replies).await?;
+                self.replies.reserve(start, &self.redis.executor, &self.session)?;
             }
             Local::Census(topic, args) => {
-                self.await_earlier().await?;
-                self.census(topic, args).await?;
+                let (start, caller) = (self.prepare_report().await?, self.session.caller()?);
+                let question = Question::new(topic, args, caller.scope(), &caller.caller.rights)?;
+                question.reply(self.redis.executor.census(&question).await, &mut self.reply())?;
+                self.replies.reserve(start, &self.redis.executor, &self.session)?;
             }
         }
         Ok(())
+    }
+
+    /// Channels and arguments are data, so a report on them needs the lease that proves the caller's rights. Returns where its reply
+    /// will begin.
+    async fn prepare_report(&mut self) -> Result<usize, Error> {
+        self.await_earlier().await?;
+        let (callers, mut caller) = (&self.redis.service.callers, self.session.caller()?.clone());
+        let policy = Policy { deadline: Instant::now(), ..self.policy() };
+        self.submit(&mut |_: &Attempt| ready(callers.renew(&mut caller)), policy).await?;
+        self.session.caller = Some(caller);
+        Ok(self.replies.bytes.len())
     }
 }
 

@@ -6,19 +6,12 @@
 
 use std::mem;
 
-use commands::{Args, Command, Load, Op, Part, Step};
-use executor::{Error, Progress};
-use state::{
-    bounds::{DELETE_KEY_BYTES_MAX, DELETE_KEYS_MAX},
-    command::Once,
-};
+use commands::{Args, Command, Load, Op, Outcome, Part, Step};
+use executor::{Client, Error, Progress};
+use state::command::Once;
 
-use super::{
-    Pipeline,
-    delete::fits_one_entry,
-    multi::Queue,
-    record::{Failed, UNKNOWN},
-};
+use super::{Parsed, Pipeline, delete::fits_one_entry};
+use crate::{recorder::UNKNOWN, session::Queue};
 
 /// A command that is ready to be executed.
 enum Planned<'a> {
@@ -34,55 +27,51 @@ impl Pipeline<'_> {
     /// Why the request has ended early. After any progress this is an unknown outcome.
     pub(crate) async fn execute_once(
         &mut self,
-        commands: Vec<Result<Command<'_>, commands::Error>>,
+        commands: Vec<Parsed<'_>>,
         is_atomic: bool,
         once: Once,
     ) -> Result<(), Error> {
         let (mut plan, mut load) = (Vec::with_capacity(commands.len()), Load::Light);
         let mut transaction = is_atomic.then(Queue::default);
         for command in &commands {
-            self.count_command();
-            self.recording.name = UNKNOWN;
-            command.iter().for_each(|command| self.begin_command(command));
-            let (name, args) = (self.recording.name, command.as_ref().map_or(&[][..], |command| command.args));
+            self.recorder.count_command(&self.session);
+            self.recorder.name = UNKNOWN;
+            command.iter().for_each(|command| self.recorder.begin_command(&self.session, command));
+            let (name, args) = (self.recorder.name, command.as_ref().map_or(&[][..], |command| command.args));
             let error = match self.plan(command, transaction.as_mut()).await {
                 Ok(planned) => {
                     load = load.max(command.as_ref().map_or(Load::Light, Command::load));
                     plan.push((name, planned));
-                    self.record_call(args);
+                    self.recorder.record_call(&self.session, args);
                     continue;
                 }
                 Err(Error::RateLimited) if !plan.is_empty() && !is_atomic => Error::RateLimited,
-                Err(error) if error.fails_alone() => error,
+                Err(Error::Command(error)) if error.fails_alone() => error.into(),
                 Err(error) => {
                     self.refused(&error);
-                    self.record_call(args);
+                    self.recorder.record_call(&self.session, args);
                     return Err(error);
                 }
             };
             if is_atomic || commands.len() == 1 {
                 // No attempt executes anything.
                 self.refuse(&error);
-                self.record_call(args);
+                self.recorder.record_call(&self.session, args);
                 return Ok(());
             }
             plan.push((name, Planned::Part(self.refused(&error))));
-            self.record_call(args);
+            self.recorder.record_call(&self.session, args);
         }
-        self.budget.sent();
+        self.budget.restart();
         let mut progress = Progress { once, position: 0, records_reads: true };
         let done = self.execute_plan(plan, is_atomic, load, &mut progress).await;
         done.map_err(|error| if progress.position > 0 { service::Error::OutcomeUnknown.into() } else { error })
     }
 
-    async fn plan<'c>(
-        &mut self,
-        command: &Result<Command<'c>, commands::Error>,
-        transaction: Option<&mut Queue>,
-    ) -> Result<Planned<'c>, Error> {
+    async fn plan<'c>(&mut self, command: &Parsed<'c>, transaction: Option<&mut Queue>) -> Result<Planned<'c>, Error> {
         let (command, is_atomic) = (command.as_ref().map_err(Clone::clone)?, transaction.is_some());
-        command.check_rights(&self.caller()?.caller.rights)?;
-        self.check_database(command)?;
+        command.check_rights(&self.session.caller()?.caller.rights)?;
+        self.session.check_database(self.redis, command)?;
         if let Some(queue) = transaction {
             queue.count(command, &self.redis.service, self.session.caller.as_deref())?;
         }
@@ -93,21 +82,16 @@ impl Pipeline<'_> {
             Op::Delete(names) if !is_atomic && !fits_one_entry(names) => Planned::Bulk(Some(names)),
             Op::Flush if !is_atomic && !self.may_flush_in_transaction()? => Planned::Bulk(None),
             _ => Planned::Part(match self.part_or_reply(command).await {
-                Err(error) if error.spares_transaction() || (error.fails_alone() && !is_atomic) => self.refused(&error),
+                Err(Error::Command(error)) if error.spares_transaction() || (error.fails_alone() && !is_atomic) => {
+                    self.refused(&error.into())
+                }
                 part => part?,
             }),
         })
     }
 
-    /// Whether the database is small enough by a wide margin, for this node may lag.
-    fn may_flush_in_transaction(&self) -> Result<bool, Error> {
-        let usage = self.redis.service.local_usage(self.session.database, self.caller()?.scope())?;
-        Ok(usage.keys <= DELETE_KEYS_MAX as u64 / 2 && usage.bytes <= DELETE_KEY_BYTES_MAX as u64 / 2)
-    }
-
     fn refused(&mut self, error: &Error) -> Part {
-        self.count_error(error.refusal());
-        self.note_error(Failed::new(error.to_text().as_bytes(), error.refusal()));
+        self.recorder.count_error(&self.session, error.to_text().as_bytes(), error.refusal());
         error.to_part()
     }
 
@@ -126,16 +110,16 @@ impl Pipeline<'_> {
                 Planned::Bulk(names) => {
                     self.settle_recorded(mem::take(&mut parts).into_iter().map(single).collect(), load, progress)
                         .await?;
-                    self.recording.name = name;
+                    self.recorder.name = name;
                     self.delete_once(names, progress).await?;
-                    self.record_outcome(0, names.unwrap_or_default());
+                    self.recorder.record_outcome(&self.session, 0, names.unwrap_or_default());
                 }
             }
         }
         let steps = match is_atomic {
             true => {
-                self.recording.name = "exec";
-                self.record_call(&[]);
+                self.recorder.name = "exec";
+                self.recorder.record_call(&self.session, &[]);
                 vec![(
                     "exec",
                     Step::Exec { parts: parts.into_iter().map(|(_, part)| part).collect(), watched: Vec::new() },
@@ -143,30 +127,25 @@ impl Pipeline<'_> {
             }
             false => parts.into_iter().map(single).collect(),
         };
-        self.settle_recorded(steps, load, progress).await
+        self.settle_recorded(steps, load, progress).await.map(drop)
     }
 
-    /// Records an empty reply first. Only the attempt that has done so gets that reply, and deletes. A repeat is told that
+    /// Records a step without a reply first. Only the attempt that has done so goes on, and deletes. A repeat is told that
     /// the delete may be unfinished.
     async fn delete_once(&mut self, names: Option<Args<'_>>, progress: &mut Progress) -> Result<(), Error> {
-        self.send_early().await;
-        self.settle_recorded(
-            vec![(self.recording.name, Step::Single(Part::Answered(Vec::new())))],
-            Load::Light,
-            progress,
-        )
-        .await?;
+        self.send_replies().await;
+        let begin = vec![(self.recorder.name, Step::Single(Part::Answered(Vec::new())))];
+        let outcome = self.settle_recorded(begin, Load::Light, progress).await?;
         let deleted = match names {
-            _ if !self.out.is_empty() => return Ok(()),
+            _ if !matches!(outcome, Some(Outcome::Continue(_))) => return Ok(()),
             Some(names) => self.delete(names).await,
             None => self.flush().await,
         };
-        self.budget.end_command();
         match deleted {
-            Err(error) if error.fails_alone() => self.refuse(&error),
+            Err(Error::Command(error)) if error.fails_alone() => self.refuse(&error.into()),
             deleted => deleted?,
         }
-        self.send_early().await;
+        self.send_replies().await;
         Ok(())
     }
 }

@@ -1,6 +1,6 @@
 //! Prepares a command so that any node can run it.
 
-use std::cell::RefCell;
+use std::{cell::RefCell, mem};
 
 use commands::{
     Arguments, Command, Op, Part,
@@ -16,7 +16,7 @@ impl Pipeline<'_> {
         Ok(match &command.op {
             Op::Eval(eval) => Part::Script(eval.invocation(self.source(eval.script)?)),
             Op::Publish(publish) => {
-                let receivers = self.redis.clients.hubs.receivers(self.caller()?.scope(), publish.channel);
+                let receivers = self.redis.executor.hubs.receivers(self.session.caller()?.scope(), publish.channel);
                 Part::Publish(Arguments::new(command.args), receivers)
             }
             _ => Part::Command(self.gathered.arena.copy(command.args)),
@@ -25,25 +25,30 @@ impl Pipeline<'_> {
 
     /// As [`Pipeline::part`], for any command. One that needs this node is executed now.
     pub(super) async fn part_or_reply(&mut self, command: &Command<'_>) -> Result<Part, Error> {
-        let start = self.out.len();
         match &command.op {
             Op::Invalid(error) => return Err(error.clone().into()),
-            Op::Local(local) => Box::pin(self.local(*local)).await?,
-            Op::Info(_) => Box::pin(self.read_alone(command)).await?,
+            Op::Local(_) | Op::Info(_) => {}
             _ => return self.part(command),
         }
-        Ok(Part::Answered(self.out.split_off(start)))
+        // The command may send the buffer while it waits, so the earlier replies stand aside.
+        let earlier = mem::take(&mut self.replies.bytes);
+        let done = match command.op {
+            Op::Local(local) => Box::pin(self.local(local)).await,
+            _ => Box::pin(self.read_alone(command)).await,
+        };
+        let reply = mem::replace(&mut self.replies.bytes, earlier);
+        done.map(|()| Part::Answered(reply))
     }
 
     /// Finds a script in this node's cache, or compiles it and adds it there.
     pub(super) fn source(&self, script: Named<'_>) -> Result<Source, Error> {
-        let scope = self.caller()?.scope();
+        let scope = self.session.caller()?.scope();
         let source = match Source::find(script, &*self.redis.executor, scope)? {
             Found::Cached(source) => return Ok(source),
             Found::New(source) => source,
         };
         let (executor, held) = (&*self.redis.executor, RefCell::default());
-        let allowance = executor.allowance(self.caller()?, &held, self.session.request_bytes);
+        let allowance = executor.allowance(self.session.caller()?, &held, self.session.request_bytes);
         // The compiler has no checkpoints.
         fair::apart(|| source.compile(executor, scope, &deadlines::work(self.budget.deadline(), None, &allowance)))?;
         Ok(source)

@@ -3,13 +3,14 @@
 use std::{cell::RefCell, time::Duration};
 
 use commands::{Abort, Command, Context, Done, Op, Transaction};
-use executor::{Error, Retry, deadlines};
-use resp::reply::{Sink, Writer};
+use executor::{Attempt, Attempted, Error, Operation, deadlines};
+use resp::reply::Sink;
 use service::Consistency;
 use state::ids::Store;
 use tokio::time::Instant;
 
-use super::{Pipeline, REPLIES_BYTES};
+use super::Pipeline;
+use crate::inspect::{Inspector, names_command_sections};
 
 /// How long `INFO` waits for this node's replicas to catch up.
 const CATCH_UP_TIME_MAX: Duration = Duration::from_millis(100);
@@ -20,6 +21,28 @@ type Read<'r> = dyn FnMut(&mut Transaction<'_>, &mut dyn Sink) -> Done + Send + 
 /// What a read needs for its next try, unless it has its reply or has failed.
 type Tried = Result<Option<Abort>, Error>;
 
+/// A read, and the result of its first try.
+struct Reading<'a, 'r>(&'a mut Read<'r>, Option<Tried>);
+
+impl Operation<Pipeline<'_>> for Reading<'_, '_> {
+    type Reply = ();
+
+    /// Gives the read what it lacks, and runs it again until it has a reply.
+    async fn attempt(&mut self, pipeline: &mut Pipeline<'_>, attempt: &mut Attempt) -> Attempted<()> {
+        attempt.only_reads();
+        let mut tried = self.1.take().unwrap_or_else(|| pipeline.read_once(self.0, attempt.deadline));
+        while let Some(need) = tried.inspect_err(|_| pipeline.views.clear())? {
+            let caller = pipeline.session.caller.as_mut().ok_or(Error::NoAuth)?;
+            let provided =
+                pipeline.redis.executor.provide(&mut pipeline.views, caller.scope(), need, attempt.deadline).await;
+            // The caller is checked after the view was taken, so it sees nothing that was written after its API key ended.
+            let checked = provided.and_then(|()| Ok(pipeline.redis.service.callers.renew(caller)?));
+            tried = checked.and_then(|()| pipeline.read_once(self.0, attempt.deadline));
+        }
+        Ok(Some(()))
+    }
+}
+
 impl Pipeline<'_> {
     /// Runs a command that names no key, after the earlier commands if it depends on them.
     pub(super) async fn read_alone(&mut self, command: &Command<'_>) -> Result<(), Error> {
@@ -27,7 +50,11 @@ impl Pipeline<'_> {
             Op::Select(_) => self.settle_earlier().await,
             Op::Info(names) => {
                 Box::pin(self.catch_up()).await;
-                let more = Box::pin(self.command_sections(names)).await?;
+                let mut more = Vec::new();
+                if names_command_sections(names) {
+                    self.recorder.flush(&self.session);
+                    more = Box::pin(Inspector(&self.redis.service, &self.session).command_sections()).await?;
+                }
                 return self
                     .read_with(&mut |transaction, reply| commands::info(names, &more, transaction, reply))
                     .await;
@@ -44,16 +71,17 @@ impl Pipeline<'_> {
 
     /// As [`Pipeline::read`], without a first try that would only ask for a view.
     pub(super) async fn read_on_new_view(&mut self, command: &Command<'_>) -> Result<(), Error> {
-        let need = Abort::NeedsView(self.session.database);
-        self.read_again(Ok(Some(need)), &mut |transaction, reply| command.run(transaction, reply)).await
+        let need = Abort::NeedsView(self.session.database.store());
+        let read: &mut Read<'_> = &mut |transaction, reply| command.run(transaction, reply);
+        self.submit(&mut Reading(read, Some(Ok(Some(need)))), self.policy()).await
     }
 
     /// Most reads find the view that they need, and do not wait.
     pub(super) async fn read_with(&mut self, read: &mut Read<'_>) -> Result<(), Error> {
         self.views.keep_newer();
-        match self.read_once(read) {
+        match self.read_once(read, self.budget.deadline()) {
             Ok(None) => Ok(()),
-            first => Box::pin(self.read_again(first, read)).await,
+            first => Box::pin(self.submit(&mut Reading(read, Some(first)), self.policy())).await,
         }
     }
 
@@ -67,56 +95,25 @@ impl Pipeline<'_> {
             // Without a leader the command reports what the node has.
             drop(self.redis.service.reader(store, Consistency::Linearizable, deadline).await);
         }
-        self.session.meter.publish();
+        self.recorder.publish_traffic(&self.session);
     }
 
-    /// Gives a read what its first try has lacked, and runs it again until it has a reply.
-    async fn read_again(&mut self, mut tried: Tried, read: &mut Read<'_>) -> Result<(), Error> {
-        let (mut until, mut retry) = (self.budget.deadline(), Retry::default());
-        loop {
-            let provided = match tried {
-                Ok(None) => return Ok(()),
-                Ok(Some(need)) => self.provide(need, until).await,
-                Err(error) => {
-                    self.views.clear();
-                    until = self.retry_deadline(self.session.database);
-                    retry.after(error, until).await.map(Ok)?
-                }
-            };
-            tried = provided.and_then(|()| self.read_once(read));
-        }
-    }
-
-    async fn provide(&mut self, need: Abort, deadline: Instant) -> Result<(), Error> {
-        let caller = self.session.caller.as_mut().ok_or(Error::NoAuth)?;
-        self.redis.executor.provide(&mut self.views, caller.scope(), need, deadline).await?;
-        // The caller is checked after the view was taken, so it sees nothing that was written after its API key ended.
-        Ok(self.redis.service.callers.renew(caller)?)
-    }
-
-    fn read_once(&mut self, read: &mut Read<'_>) -> Tried {
-        let Self { redis, session, views, out, .. } = self;
-        let (known, start) = (session.caller.as_ref().ok_or(Error::NoAuth)?, out.len());
-        let held = RefCell::default();
+    fn read_once(&mut self, read: &mut Read<'_>, deadline: Instant) -> Tried {
+        let Self { redis, session, views, replies, recorder, .. } = self;
+        let (known, start, held) =
+            (session.caller.as_ref().ok_or(Error::NoAuth)?, replies.bytes.len(), RefCell::default());
         let allowance = redis.executor.allowance(known, &held, session.request_bytes);
-        let work = deadlines::work(self.budget.deadline(), Some(deadlines::READ_OVERTIME), &allowance);
+        let work = deadlines::work(deadline, Some(deadlines::READ_OVERTIME), &allowance);
         let context = Context::for_reading(&*redis.executor, views, &known.caller, &work);
         let mut transaction = Transaction::new(context, session.database);
-        if let Err(abort) = read(&mut transaction, &mut Writer::new(out, session.version)) {
-            discard(out, start);
+        if let Err(abort) = read(&mut transaction, &mut replies.writer(session.version)) {
+            replies.discard(start);
             return if let Abort::Error(error) = abort { Err(error.into()) } else { Ok(Some(abort)) };
         }
-        let reserved = redis.executor.reserve_reply(known.scope_in_flight(), out.len() - start);
-        self.unread.extend(reserved.inspect_err(|_| discard(out, start))?);
+        replies.reserve(start, &redis.executor, session)?;
         session.database = transaction.database;
-        session.meter.pending.hits += transaction.hits;
-        session.meter.pending.misses += transaction.misses;
+        recorder.traffic.hits += transaction.hits;
+        recorder.traffic.misses += transaction.misses;
         Ok(None)
     }
-}
-
-/// Drops an unfinished reply. Its memory is not reserved any more.
-pub(super) fn discard(out: &mut Vec<u8>, start: usize) {
-    out.truncate(start);
-    out.shrink_to(REPLIES_BYTES);
 }

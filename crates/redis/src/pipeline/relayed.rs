@@ -3,11 +3,10 @@
 use std::{net::SocketAddr, str::FromStr};
 
 use commands::Args;
-use executor::{Error, Response};
+use executor::Error;
 use service::{
     Class,
     admission::{addresses::Client, callers::KnownCaller},
-    stats::Refusal,
 };
 use state::{
     applied::FEATURE_LEVEL_RECEIPTS,
@@ -16,7 +15,7 @@ use state::{
 };
 
 use super::Pipeline;
-use crate::{link::Link, relay::Moved, session::Relayed};
+use crate::{relay::Moved, session::Relayed};
 
 /// The most relays that a connection passes, when a tenant has moved on several times.
 const HOPS_MAX: u8 = 4;
@@ -24,7 +23,7 @@ const HOPS_MAX: u8 = 4;
 impl Pipeline<'_> {
     /// At the source: the tenant of an API key, if a connection that logs in with it must be relayed.
     pub(super) fn moved(&self, key: &str) -> Option<Moved> {
-        let caller = self.redis.service.callers.identify(key).filter(|caller| self.may_serve(caller))?;
+        let caller = self.redis.service.callers.identify(key).filter(|caller| self.session.may_serve(caller))?;
         match self.redis.service.relay_of((caller.caller.entity.id, caller.scope()))? {
             // A connection that has logged in before has state that the target would lack.
             (relay, Absence::Moved(_)) if self.session.caller.is_none() => Some(Moved { caller, relay }),
@@ -32,44 +31,28 @@ impl Pipeline<'_> {
         }
     }
 
-    /// At the source: whether the connection ends without this error, because the client's next one will be relayed.
-    pub(super) fn ends_for_relay(&self, error: &Error) -> bool {
-        matches!(error, Error::Service(service::Error::Absent(_))) && self.has_relay()
-    }
-
-    /// At the source: the same for a reply of the executor, which has turned that error into text.
-    pub(super) fn hang_up_for_relay(&mut self, reply: &[u8], response: &Response) {
-        if reply.starts_with(b"-") && response.errors.contains(&Some(Refusal::Unavailable)) && self.has_relay() {
-            self.hang_up();
-        }
-    }
-
-    /// This does not ask whether the tenant is frozen, because the leader knows that before this node.
-    fn has_relay(&self) -> bool {
+    /// At the source: whether the tenant has a relay. This does not ask whether it is frozen, because the leader knows that before
+    /// this node.
+    pub(super) fn has_relay(&self) -> bool {
         let has_relay = |it: &KnownCaller| self.redis.service.has_relay(it.caller.entity.id);
-        matches!(self.link, Link::Socket { .. }) && self.session.caller.as_deref().is_some_and(has_relay)
-    }
-
-    /// At the target: a connection from a relay serves one tenant.
-    pub(super) fn may_serve(&self, caller: &KnownCaller) -> bool {
-        self.session.relayed.is_none_or(|relayed| relayed.tenant == caller.caller.entity.id)
+        !self.session.is_http && self.session.caller.as_deref().is_some_and(has_relay)
     }
 
     /// At the target: answers `RELAY`, which must be a connection's first command.
     pub(crate) async fn answer_relay(&mut self, args: Args<'_>) {
-        self.count_command();
+        self.recorder.count_command(&self.session);
         match self.admit_relay(args).await {
             Ok(status) => self.reply().simple(status),
             Err(error) => {
                 self.refuse(&error);
-                self.is_over = true;
+                self.replies.are_last = true;
             }
         }
     }
 
     async fn admit_relay(&mut self, args: Args<'_>) -> Result<String, Error> {
         let service = &self.redis.service;
-        service.addresses.take(self.client, Class::System)?;
+        service.addresses.take(self.session.client, Class::System)?;
         let (tenant, token, peer, hops) = match args[1..] {
             [b"CLUSTER"] => {
                 service.await_level(FEATURE_LEVEL_RECEIPTS, self.budget.deadline()).await?;
@@ -89,9 +72,9 @@ impl Pipeline<'_> {
         } else if hops > HOPS_MAX {
             return Err(commands::Error::text("too many relays: connect to the cluster that serves the API key").into());
         }
-        let relay = std::mem::replace(&mut self.client, Client::At(peer.ip().to_canonical()));
+        let relay = std::mem::replace(&mut self.session.client, Client::At(peer.ip().to_canonical()));
         (self.session.peer, self.session.relayed) = (peer, Some(Relayed { tenant, relay, hops }));
-        self.check_address().map(|()| "OK".to_owned())
+        self.session.check_address(service).map(|()| "OK".to_owned())
     }
 }
 

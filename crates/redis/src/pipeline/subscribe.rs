@@ -1,45 +1,31 @@
-//! `SUBSCRIBE`, `UNSUBSCRIBE`, their forms for patterns, and `PUBSUB`. Also sends a subscriber its messages.
+//! `SUBSCRIBE`, `UNSUBSCRIBE`, and their forms for patterns. Also sends a subscriber its messages.
 
 use std::io;
 
-use commands::{
-    Args, Command, Op,
-    channels::{Kind, Topic},
-    connection::Control,
-};
-use executor::{Error, Retry};
-use resp::reply::{Version, Writer};
+use commands::{Args, channels::Kind};
+use executor::{Attempt, Attempted, Error, Operation};
+use pubsub::{Closed, Mailbox, Subscriptions};
 use tokio::time::Instant;
 
-use super::{Pipeline, REPLIES_BYTES};
-use crate::pubsub::{Closed, Mailbox, Question, Subscriptions};
+use super::Pipeline;
+use crate::replies::REPLIES_BYTES;
+
+/// Subscribes to channels or patterns, and returns the number of subscriptions after each.
+struct Subscribe<'a>(Kind, Args<'a>);
+
+impl Operation<Pipeline<'_>> for Subscribe<'_> {
+    type Reply = Vec<usize>;
+
+    async fn attempt(&mut self, pipeline: &mut Pipeline<'_>, attempt: &mut Attempt) -> Attempted<Vec<usize>> {
+        let added = pipeline.try_subscribe(self.0, self.1, attempt.deadline).await;
+        pipeline.session.tidy_subscriptions();
+        added.map(Some)
+    }
+}
 
 impl Pipeline<'_> {
-    /// Applies the rules for a subscriber that speaks RESP2, whose client cannot tell most replies from messages. Returns
-    /// whether it has answered the command.
-    pub(super) fn restrict(&mut self, command: &Command<'_>) -> Result<bool, commands::Error> {
-        use Control::{Quit, Reset, Subscribe, Unsubscribe};
-        match &command.op {
-            _ if self.session.version == Version::Resp3 => Ok(false),
-            Op::Control(Subscribe(..) | Unsubscribe(..) | Quit | Reset) => Ok(false),
-            Op::Invalid(error) if command.spec.name == "ping" => Err(error.clone()),
-            Op::Ping(message) => {
-                let mut reply = self.reply();
-                reply.array(2);
-                reply.bytes(b"pong");
-                reply.bytes(message.unwrap_or_default());
-                Ok(true)
-            }
-            _ => Err(commands::Error::invalid(format!(
-                "Can't execute '{}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this \
-                 context",
-                command.spec.name
-            ))),
-        }
-    }
-
     pub(super) async fn subscribe(&mut self, kind: Kind, names: Args<'_>) -> Result<(), Error> {
-        let rights = &self.caller()?.caller.rights;
+        let rights = &self.session.caller()?.caller.rights;
         for name in names {
             kind.check(name, self.redis.service.bounds.value_bytes_max)?;
             if !kind.is_permitted(name, rights) {
@@ -47,33 +33,20 @@ impl Pipeline<'_> {
             }
         }
         self.admit().await?;
-        let (deadline, mut retry) = (self.budget.deadline(), Retry::default());
-        let counts = loop {
-            let added = self.try_subscribe(kind, names, deadline).await;
-            self.tidy_subscriptions();
-            match added {
-                Ok(counts) => break counts,
-                Err(error) => retry.after(error, deadline).await?,
-            }
-        };
+        let counts = self.submit(&mut Subscribe(kind, names), self.policy()).await?;
         let verb = if kind == Kind::Channel { "subscribe" } else { "psubscribe" };
         fair::paced(names).zip(counts).for_each(|(name, count)| self.confirm(verb, Some(name), count));
         Ok(())
     }
 
     async fn try_subscribe(&mut self, kind: Kind, names: Args<'_>, deadline: Instant) -> Result<Vec<usize>, Error> {
-        let (service, session) = (&self.redis.service, &mut self.session);
-        let caller = session.caller.as_mut().ok_or(Error::NoAuth)?;
-        let subscriptions = match &mut session.subscriptions {
-            Some(subscriptions) => subscriptions,
-            none => none.insert(Box::new(Subscriptions::new(self.redis, session.connection.id, caller)?)),
-        };
+        let (service, (subscriptions, caller)) = (&self.redis.service, self.session.join_hub(self.redis)?);
         subscriptions.catch_up(service, (kind, names), deadline).await?;
         service.callers.renew(caller)?;
         if !names.iter().all(|name| kind.is_permitted(name, &caller.caller.rights)) {
             return Err(commands::Error::NOT_PERMITTED.into());
         }
-        subscriptions.add(kind, names)
+        Ok(subscriptions.add(kind, names)?)
     }
 
     /// Ends the named subscriptions, or all of this kind. Their messages so far are sent first.
@@ -84,7 +57,7 @@ impl Pipeline<'_> {
             // A client can unsubscribe without a leader. It then loses the messages that this node has not applied.
             drop(subscriptions.catch_up(&self.redis.service, (kind, &[]), self.budget.deadline()).await);
             if let Err(error) = self.deliver().await {
-                return self.lose_link(error);
+                return drop(self.lose_link(error));
             }
         }
         let verb = if kind == Kind::Channel { "unsubscribe" } else { "punsubscribe" };
@@ -98,15 +71,7 @@ impl Pipeline<'_> {
             }
             self.confirm(verb, Some(name), count(self));
         }
-        self.tidy_subscriptions();
-    }
-
-    /// Leaves the hub if no subscription is left, and no key is tracked.
-    pub(super) fn tidy_subscriptions(&mut self) {
-        self.session
-            .subscriptions
-            .take_if(|subscriptions| subscriptions.count() == 0 && subscriptions.tracked.is_none());
-        self.session.subscriptions.iter().for_each(|subscriptions| subscriptions.release_notifications());
+        self.session.tidy_subscriptions();
     }
 
     fn confirm(&mut self, verb: &str, name: Option<&[u8]>, count: usize) {
@@ -120,23 +85,12 @@ impl Pipeline<'_> {
         reply.integer(count as i64);
     }
 
-    /// `PUBSUB`
-    pub(super) async fn census(&mut self, topic: Topic, args: Args<'_>) -> Result<(), Error> {
-        let caller = self.session.caller.as_mut().ok_or(Error::NoAuth)?;
-        self.redis.service.callers.renew(caller)?;
-        let (question, start) = (Question::new(topic, args, caller.scope(), &caller.caller.rights)?, self.out.len());
-        question.ask(self.redis, &mut Writer::new(&mut self.out, self.session.version)).await?;
-        let reserved = self.redis.executor.reserve_reply(caller.scope_in_flight(), self.out.len() - start);
-        self.unread.extend(reserved.inspect_err(|_| self.out.truncate(start))?);
-        Ok(())
-    }
-
     /// Sends the messages that are in the mailbox now.
     ///
     /// # Errors
     /// If the subscriber must be disconnected, even while its client reads nothing.
     pub(crate) async fn deliver(&mut self) -> io::Result<()> {
-        if self.has_missed_invalidations() {
+        if self.session.has_missed_invalidations() {
             Box::pin(self.track_again()).await?;
         }
         let Some(subscriptions) = &self.session.subscriptions else { return Ok(()) };
@@ -160,12 +114,12 @@ impl Pipeline<'_> {
                 return Ok(());
             }
             let mut large = None;
-            while count > 0 && large.is_none() && self.out.len() < REPLIES_BYTES {
+            while count > 0 && large.is_none() && self.replies.bytes.len() < REPLIES_BYTES {
                 count -= 1;
                 let Some(delivery) = subscriptions.take(&caller.caller.rights)? else { continue };
-                delivery.write_head(&mut Writer::new(&mut self.out, self.session.version));
+                delivery.write_head(&mut self.replies.writer(self.session.version));
                 if delivery.message.tail.len() < REPLIES_BYTES {
-                    self.out.extend_from_slice(&delivery.message.tail);
+                    self.replies.bytes.extend_from_slice(&delivery.message.tail);
                 } else {
                     large = Some(delivery.message);
                 }
@@ -173,8 +127,8 @@ impl Pipeline<'_> {
             self.send().await?;
             // A large message is sent from the bytes that all its receivers share.
             if let Some(message) = large {
-                self.session.meter.pending.output_bytes += message.tail.len() as u64;
-                self.link.write(&message.tail).await?;
+                self.recorder.traffic.output_bytes += message.tail.len() as u64;
+                self.link.transport.write(&message.tail).await?;
             }
             mailbox.sent();
         }

@@ -2,45 +2,41 @@
 
 use std::sync::Arc;
 
-use commands::{Arguments, Load, Part, Step, Trimmed};
-use executor::{Error, Failure, Request, Response, Retry};
+use commands::{Arguments, Load, Outcome, Part, Step, Trimmed};
+use executor::{Error, Policy, Request, Steps};
+use timing::DELETE_STEP_TIME_MAX;
 use tokio::time::Instant;
 
-use super::{Pipeline, delete::STEP_TIME_MAX};
+use super::Pipeline;
 
 impl Pipeline<'_> {
-    pub(super) async fn trim(&mut self, args: &Arguments) {
-        let mut trimmed = None;
-        let cause = loop {
-            match self.trim_portion(args, trimmed.unwrap_or_default()).await {
-                Ok(response) if trimmed.is_some() && !response.errors.is_empty() => {
-                    let text = String::from_utf8_lossy(&response.replies[1..]);
-                    break commands::Error::invalid(text.trim_start_matches("ERR ").trim_end().to_owned()).into();
-                }
-                Ok(response) => {
-                    trimmed = Trimmed::of_reply(&response.replies);
-                    if trimmed.is_none() {
-                        self.out.extend_from_slice(&response.replies);
-                        return self.count_response(response);
-                    }
-                }
-                Err(error) => break error,
-            }
-        };
-        self.refuse(&if trimmed.is_some() { Error::TrimUnfinished(Box::new(cause)) } else { cause });
-    }
-
-    async fn trim_portion(&mut self, args: &Arguments, trimmed: Trimmed) -> Result<Response, Error> {
-        let step = Step::Single(Part::Trim(args.clone(), trimmed));
-        let request =
-            Request::new(Arc::new([step]), self.session.database, self.session.version, Load::Light).with_extra_time();
-        let (deadline, mut retry) = (Instant::now() + STEP_TIME_MAX, Retry::default());
+    pub(super) async fn trim(&mut self, args: &Arguments) -> Result<(), Error> {
+        let mut trimmed: Option<Trimmed> = None;
         loop {
-            let response = self.redis.executor.execute(request.clone(), self.caller()?.clone(), deadline).await;
-            match response.failure {
-                None => return Ok(response),
-                Some(Failure::Contended) => retry.after(Failure::Overloaded.into(), deadline).await?,
-                Some(failure) => retry.after(failure.into(), deadline).await?,
+            let step = Step::Single(Part::Trim(args.clone(), trimmed.unwrap_or_default()));
+            let request = Request::new(Arc::new([step]), self.session.database, self.session.version, Load::Light);
+            let policy = Policy { deadline: Instant::now() + DELETE_STEP_TIME_MAX, ..self.policy() };
+            let portion = &mut Steps::new(
+                &self.redis.executor,
+                request.with_extra_time(),
+                policy.patience,
+                self.session.published,
+            );
+            let response = match self.submit(portion, policy).await {
+                Err(error) if trimmed.is_some() => return Err(Error::of_trim(&error.cause(), error.refusal())),
+                response => response?,
+            };
+            let (ended, reply) = response.steps().next().expect("a step has ended");
+            match ended.outcome {
+                Outcome::Continue(so_far) => trimmed = Some(so_far),
+                Outcome::Error if trimmed.is_some() => {
+                    return Err(Error::of_trim(String::from_utf8_lossy(&reply[1..]).trim_end(), ended.refusal));
+                }
+                Outcome::Reply | Outcome::Error | Outcome::Discarded | Outcome::WouldBlock => {
+                    self.take_reply(ended, reply);
+                    self.take_rest(response);
+                    return Ok(());
+                }
             }
         }
     }

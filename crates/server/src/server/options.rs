@@ -82,7 +82,7 @@ pub(crate) fn app(
     env: Arc<dyn Env>,
     metrics: Metrics,
     reloader: Arc<Reloader>,
-    (reserve_connections, mut endpoints): (usize, Endpoints),
+    (reserve_connections, mut endpoints, threads): (usize, Endpoints, host::listen::Threads),
 ) -> Arc<App> {
     let rates = AddressRates {
         values: config.address_rate_values,
@@ -136,9 +136,12 @@ pub(crate) fn app(
         },
     };
     endpoints.node = node.values().member().node.to_string();
+    let (request_ids, service) = (RequestIds::new(&*env), Arc::new(Service::new(node, options)));
     let app = Arc::new(App {
-        request_ids: RequestIds::new(&*env),
-        service: Arc::new(Service::new(node, options)),
+        request_ids,
+        // A node without a Redis listener still executes the commands that other nodes forward to it.
+        redis: redis::Redis::new(service.clone(), threads, redis_options(config)),
+        service,
         body_bounds: body,
         new_api_key_limits: Limits {
             bytes_on_disk: config.new_key_bytes_on_disk.0,

@@ -9,6 +9,7 @@ use std::{
     time::Duration,
 };
 
+use resp::Traffic;
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -96,15 +97,29 @@ pub struct Meter {
     pub(crate) readers: Readers,
     /// Bounds the audit events of its flushes and clears.
     pub(crate) deletes: Throttle,
+    /// The scope's Redis clients. Their traffic is not in `counters`.
+    pub redis: RedisCounters,
     counters: [AtomicU64; COUNTERS],
     /// One bit for each kind of refusal that has occurred in this minute.
     refused: AtomicU32,
 }
 
+/// The Redis clients of one scope on this node, as `INFO` reports them.
+#[derive(Debug, Default)]
+pub struct RedisCounters {
+    /// The open connections.
+    pub connected: AtomicU64,
+    /// The connections that wait in a blocking pop.
+    pub blocked: AtomicU64,
+    /// The connections that have authenticated, the closed ones included.
+    pub connections: AtomicU64,
+    /// Their traffic, and that of Redis commands over HTTP.
+    pub traffic: Traffic<AtomicU64>,
+}
+
 impl Meter {
     pub(super) fn new(share: fair::Share) -> Self {
-        let (in_flight, journals, readers, deletes, counters, refused) = Default::default();
-        Self { share: Arc::new(share), in_flight, journals, readers, deletes, counters, refused }
+        Self { share: Arc::new(share), ..Self::default() }
     }
 
     pub(crate) fn holdings(&self) -> Holdings {
@@ -123,6 +138,14 @@ impl Meter {
         self.add(LATENCIES + bucket.min(LATENCY_BUCKETS - 1), requests);
         self.add(BYTES_IN, bytes_in);
         self.add(BYTES_OUT, bytes_out);
+    }
+
+    /// Counts Redis commands that each took `latency`.
+    pub fn count_redis(&self, traffic: Traffic, latency: Duration) {
+        self.count_requests(traffic.commands, latency, 0, 0);
+        for (counter, amount) in self.redis.traffic.each().into_iter().zip(traffic.each()).filter(|it| *it.1 > 0) {
+            counter.fetch_add(*amount, Relaxed);
+        }
     }
 
     /// Counts reads that found their key, and reads that did not.
@@ -144,7 +167,12 @@ impl Meter {
 
     pub(super) fn counts(&self) -> Counts {
         let times_us = [self.share.used(), self.share.waited()].map(|time| time.as_micros() as u64);
-        Counts(array::from_fn(|at| self.counters[at].load(Relaxed)), times_us)
+        let mut counts = array::from_fn(|at| self.counters[at].load(Relaxed));
+        let Traffic { input_bytes, output_bytes, hits, misses, .. } = &self.redis.traffic;
+        for (at, of_redis) in [(BYTES_IN, input_bytes), (BYTES_OUT, output_bytes), (HITS, hits), (MISSES, misses)] {
+            counts[at] += of_redis.load(Relaxed);
+        }
+        Counts(counts, times_us)
     }
 
     pub(super) fn end_minute(&self) -> Counts {

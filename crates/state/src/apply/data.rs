@@ -15,17 +15,19 @@ use storage::{Read, Transaction};
 use super::{
     accounts::Opened,
     evict::Freed,
+    producers,
     requests::IdempotencyRecords,
     writer::Writer,
     writes::{WriteAbort, write_atomic, write_one, write_plain},
 };
 use crate::{
-    applied::{Applied, FEATURE_LEVEL_COLLECTIONS},
+    applied::{Applied, FEATURE_LEVEL_COLLECTIONS, FEATURE_LEVEL_EIGHTH},
     bounds::EXPIRE_KEYS_MAX,
-    command::{Atomic, Eviction, Mode, Write, Writes},
+    command::{Atomic, Eviction, Mode, Once, Write, Writes},
     ids::{ApiKeyId, RequestId, ScopeId, Store},
     layout,
     outcome::{Accepted, Fault, Rejection, WriteOutcome, WritesOutcome},
+    query,
     rows::{Abort, Rows},
     usage::{Account, Usage},
 };
@@ -49,6 +51,7 @@ pub(super) struct OpenScope {
     first_revision: u64,
     /// As [`Writer::extends_lazily`].
     extends_lazily: bool,
+    has_producers: bool,
     opened: Option<Opened>,
     /// The API key and the control index that were checked last.
     checked: Option<(ApiKeyId, u64)>,
@@ -71,6 +74,7 @@ impl OpenScope {
             now_ms: next.time_unix_ms,
             first_revision,
             extends_lazily: next.feature_level >= FEATURE_LEVEL_COLLECTIONS,
+            has_producers: next.feature_level >= FEATURE_LEVEL_EIGHTH,
             opened: Opened::find(rows, scope)?,
             checked: None,
             recorded: Vec::new(),
@@ -90,6 +94,9 @@ impl OpenScope {
         let mark = rows.recorder.mark();
         let outcome = match &command.mode {
             Mode::Plain => self.apply_plain(rows, command),
+            Mode::Atomic(Atomic { once: Some(once), .. }) if self.is_sequenced(*once) => {
+                self.apply_sequenced(rows, command, *once)
+            }
             Mode::Atomic(options) => self.apply_atomic(rows, command, options),
             Mode::Independent(eviction) => return self.apply_independent(rows, command, *eviction),
         };
@@ -135,17 +142,44 @@ impl OpenScope {
         {
             return Err(Abort::from(Rejection::RevisionDiffers).into());
         }
-        self.records().check_new(rows, &options.receipts)?;
+        self.records().check_new(rows, &options.receipts, self.has_producers)?;
         let accepted = self.within_quota(rows, writer, writes, |rows, writer| write_atomic(rows, writer, writes))?;
         for receipt in &options.receipts {
-            self.records().insert_receipt(rows, receipt, self.index).map_err(Abort::from)?;
-            self.recorded.push(receipt.once.request);
+            let listed = match self.is_sequenced(receipt.once) {
+                true => producers::replace(rows, self.scope, self.index, receipt),
+                false => self.records().insert_receipt(rows, receipt, self.index).map(|()| Some(receipt.once.request)),
+            };
+            self.recorded.extend(listed.map_err(Abort::from)?);
         }
         if let Some(once) = options.once {
             self.records().insert(rows, once, self.index, &accepted).map_err(Abort::from)?;
             self.recorded.push(once.request);
         }
         Ok(WritesOutcome { revision: self.revision(), result: Ok(accepted) })
+    }
+
+    /// Applies the atomic writes of a [producer](producers), unless they have a receipt.
+    fn apply_sequenced<T: Transaction>(
+        &mut self,
+        rows: &mut Rows<T>,
+        command: &Writes,
+        once: Once,
+    ) -> Result<WritesOutcome, WriteAbort> {
+        let (writer, writes) = (self.writer(rows, command)?, &*command.writes);
+        if let Some(last) = query::last_receipt(rows.read(), self.scope, once).map_err(Abort::from)? {
+            return Ok(WritesOutcome { revision: self.revision(), result: Ok(producers::replay(once, &last)?) });
+        }
+        let result = match self.within_quota(rows, writer, writes, |rows, writer| write_atomic(rows, writer, writes)) {
+            Ok(accepted) => Ok(accepted),
+            // The proposer sends the same request again.
+            Err(aborted @ WriteAbort { abort: Abort::Refused(Rejection::EvictionUnfinished), .. }) => {
+                return Err(aborted);
+            }
+            Err(aborted) => Err(aborted.refusal().map_err(Abort::from)?),
+        };
+        let receipt = producers::receipt_of(once, &result);
+        self.recorded.extend(producers::replace(rows, self.scope, self.index, &receipt).map_err(Abort::from)?);
+        Ok(WritesOutcome { revision: self.revision(), result })
     }
 
     fn apply_independent<T: Transaction>(
@@ -195,6 +229,11 @@ impl OpenScope {
 
     fn records(&self) -> IdempotencyRecords {
         IdempotencyRecords { scope: self.scope, now_ms: self.now_ms, revision: self.revision() }
+    }
+
+    /// Whether a request belongs to a [producer](producers).
+    fn is_sequenced(&self, once: Once) -> bool {
+        self.has_producers && once.sequence().is_some()
     }
 
     /// Checks the scope and the caller, and returns the command's writer.

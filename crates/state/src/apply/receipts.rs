@@ -1,4 +1,4 @@
-//! Stores [`Receipt`]s: how far a request of Redis commands has come, and its replies.
+//! Stores [receipts](crate::command::Receipt): how far a request of Redis commands has come, and its replies.
 //!
 //! 1. A receipt is an [idempotency record](super::requests), and so expires, is backed up and moves like one. Its only
 //!    write outcome holds the number of commands.
@@ -9,7 +9,6 @@ use storage::{KeyRange, Transaction};
 
 use crate::{
     bounds::REPLIES_KEPT_BYTES,
-    command::Receipt,
     ids::{RequestId, ScopeId},
     layout::{self, KeptReplies},
     outcome::Fault,
@@ -21,9 +20,10 @@ pub(super) fn keep<T: Transaction>(
     rows: &mut Rows<T>,
     scope: ScopeId,
     index: u64,
-    receipt: &Receipt,
+    id: RequestId,
+    replies: &[u8],
 ) -> Result<(), Fault> {
-    let (row_key, replies) = (layout::replies_key(scope, index, receipt.once.request), receipt.replies.as_bytes());
+    let row_key = layout::replies_key(scope, index, id);
     let mut kept: KeptReplies = rows.load(&layout::kept_replies_key(scope))?.unwrap_or(KeptReplies { bytes: 0, index });
     while kept.bytes > 0 && kept.bytes + size_bytes(&row_key, replies) > REPLIES_KEPT_BYTES {
         let start = layout::replies_key(scope, kept.index, RequestId([0; 16])).into();

@@ -10,13 +10,14 @@ use std::collections::BTreeSet;
 
 use storage::{KeyRange, Transaction};
 
-use super::receipts;
+use super::{producers, receipts};
 use crate::{
     bounds::{REQUEST_KEPT_MS, REQUEST_KEPT_WRITES},
     command::{Once, Receipt},
     ids::{RequestId, ScopeId, Slot},
     layout::{self, RequestCursor, RequestList},
     outcome::{Accepted, Fault, Rejection, RequestRecord, WriteOutcome, WritesOutcome},
+    query,
     rows::{Abort, Rows},
 };
 
@@ -66,10 +67,19 @@ impl IdempotencyRecords {
     }
 
     /// Refuses receipts unless all are new. Unlike other records, a receipt counts until it is deleted.
-    pub(super) fn check_new<T: Transaction>(&self, rows: &Rows<T>, receipts: &[Receipt]) -> Result<(), Abort> {
+    pub(super) fn check_new<T: Transaction>(
+        &self,
+        rows: &Rows<T>,
+        receipts: &[Receipt],
+        has_producers: bool,
+    ) -> Result<(), Abort> {
         let mut seen = BTreeSet::new();
         for Receipt { once, .. } in receipts {
-            if !seen.insert(once.request.0) || rows.contains(&layout::request_record_key(self.scope, once.request))? {
+            let exists = match has_producers && once.sequence().is_some() {
+                true => query::last_receipt(rows.read(), self.scope, *once)?.is_some(),
+                false => rows.contains(&layout::request_record_key(self.scope, once.request))?,
+            };
+            if exists || !seen.insert(once.request.0) {
                 return Err(Rejection::RevisionDiffers.into());
             }
         }
@@ -85,7 +95,7 @@ impl IdempotencyRecords {
     ) -> Result<(), Fault> {
         let commands = WriteOutcome { revision: self.revision, sum: Some(receipt.commands.into()), changed: false };
         self.insert(rows, receipt.once, index, &Accepted::of(vec![Ok(commands)]))?;
-        receipts::keep(rows, self.scope, index, receipt)
+        receipts::keep(rows, self.scope, index, receipt.once.request, receipt.replies.as_bytes())
     }
 
     /// Lists the records that the log entry `index` has added, and deletes some expired records.
@@ -118,7 +128,8 @@ impl IdempotencyRecords {
 
 /// Deletes about `requests_max` records of a scope that is being removed. Returns whether no record is left.
 pub(super) fn delete_all<T: Transaction>(rows: &mut Rows<T>, scope: ScopeId, requests_max: u32) -> Result<bool, Fault> {
-    let is_done = delete_while(rows, scope, requests_max, |_| true)?;
+    let is_done =
+        delete_while(rows, scope, requests_max, |_| true)? && producers::delete_all(rows, scope, requests_max)?;
     if is_done {
         rows.discard(&layout::request_cursor_key(scope))?;
     }

@@ -185,7 +185,7 @@ impl Write {
     }
 
     /// Its condition, unless that always holds.
-    pub(crate) fn condition(&self) -> Option<&Condition> {
+    pub fn condition(&self) -> Option<&Condition> {
         let condition = match self {
             Self::Put { condition, .. }
             | Self::Delete { condition, .. }

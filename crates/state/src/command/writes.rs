@@ -48,7 +48,8 @@ pub enum Mode {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Atomic {
     /// The request's idempotency key. A repetition of an accepted request gets the first outcome and writes nothing, as
-    /// long as the idempotency record is kept. A refused request leaves no record.
+    /// long as the idempotency record is kept. A refused request leaves no record, unless it is
+    /// [sequenced](Once::sequenced). Such a request has no other option.
     pub once: Option<Once>,
     /// The keys that the proposer listed. The writes are refused if the same listing would now give other keys.
     pub listing: Option<Box<Listing>>,
@@ -81,12 +82,29 @@ pub enum Eviction {
 
 /// Identifies a request that is not applied again while its idempotency record is kept. The order of the fields is the
 /// format of the log.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Once {
     /// The hash of the idempotency key.
     pub request: RequestId,
     /// The hash of the request's content. A request with the same key and another fingerprint is refused.
     pub fingerprint: [u8; 16],
+}
+
+impl Once {
+    /// A request that a node has named: the one with this number, from 1, of a producer. Needs feature level 8.
+    pub fn sequenced(producer: RequestId, sequence: u64) -> Self {
+        Self { request: producer, fingerprint: u128::from(sequence).to_le_bytes() }
+    }
+
+    /// The number of a [sequenced](Self::sequenced) request. No hash is so small.
+    pub fn sequence(self) -> Option<u64> {
+        u128::from_le_bytes(self.fingerprint).try_into().ok().filter(|sequence| *sequence > 0)
+    }
+
+    /// Names the long replies of a sequenced request.
+    pub(crate) fn replies_id(self) -> RequestId {
+        RequestId(xxhash_rust::xxh3::xxh3_128([self.request.0, self.fingerprint].as_flattened()).to_le_bytes())
+    }
 }
 
 /// Records that consecutive Redis commands of a request with an idempotency key were executed. The order of the fields is

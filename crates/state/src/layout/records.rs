@@ -153,6 +153,15 @@ pub(crate) struct RequestCursor {
     pub(crate) index: u64,
 }
 
+/// The receipt of a producer's last request.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct LastReceipt {
+    pub(crate) sequence: u64,
+    pub(crate) commands: u32,
+    /// The replies, or the log index under which long ones are kept.
+    pub(crate) replies: Result<Vec<u8>, u64>,
+}
+
 /// The replies that a scope's receipts keep. The row exists while there are any.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct KeptReplies {
@@ -209,6 +218,7 @@ records! {
     EvictionCursor => "the cursor of a scope's eviction",
     EvictedKeys => "a count of evicted keys",
     KeptReplies => "the size of a scope's kept replies",
+    LastReceipt => "the last receipt of a producer",
     RequestRecord => "the answer to a request",
     RequestList => "the requests of an entry",
     RequestCursor => "the cursor of a scope's requests",

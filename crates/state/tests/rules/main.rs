@@ -15,6 +15,7 @@ mod model;
 mod moves;
 mod opening;
 mod precheck;
+mod producers;
 mod random;
 mod receipts;
 mod released;

@@ -36,7 +36,7 @@ fn is_accepted<E: Engine>(store: &mut Timed<E>, value: &str, receipts: &[Receipt
 }
 
 fn stored<E: Engine>(store: &Timed<E>, number: u8) -> Option<Receipt> {
-    store.machine.reader().receipt(ScopeId::ROOT, RequestId([number; 16])).unwrap()
+    store.machine.reader().receipt(ScopeId::ROOT, receipt(number, 0).once).unwrap()
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! The messages that a release's nodes sent to each other (`peers.txt`) keep their meaning and their bytes.
 //!
 //! This file checks the messages between nodes. `consensus/src/format_tests.rs` checks those of the Raft groups.
-//! `redis/src/format_tests.rs` and `http/src/reports.rs` check the contents that are opaque here.
+//! `executor/src/format_tests.rs` and `http/src/reports.rs` check the contents that are opaque here.
 
 use std::fmt::Debug;
 

@@ -34,12 +34,12 @@ impl Host for Executor {
     }
 
     fn receivers(&self, scope: ScopeId, channel: &[u8]) -> usize {
-        self.clients.receivers(scope, channel)
+        self.hubs.receivers(scope, channel)
     }
 
     fn figures(&self, scope: ScopeId, counts_expiring: bool) -> Result<Figures, commands::Error> {
         let fault = |error| commands::Error { kind: ErrorKind::Fault, text: format!("{error:?}").into() };
-        self.clients.figures(scope, counts_expiring).map_err(fault)
+        self.info.figures(&self.service, scope, counts_expiring).map_err(fault)
     }
 
     fn is_next(&self, queue: QueueName<'_>, waiter: Waiter, length: u64) -> bool {

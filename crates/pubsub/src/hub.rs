@@ -6,16 +6,15 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, Weak},
 };
 
-use executor::Error;
 use service::{
-    Service,
+    Error, Service,
     admission::callers::KnownCaller,
     ledger::{Pool, Reservation, Resource, ScopeInFlight},
 };
 use state::ids::ScopeId;
 use tokio::sync::mpsc;
 
-use super::{
+use crate::{
     Closed, Kind, Name, STEPS_PER_YIELD, lock,
     mailbox::Mailbox,
     matches,
@@ -28,19 +27,19 @@ const SUBSCRIPTION_OVERHEAD_BYTES: usize = 512;
 const COUNT_STEPS_MAX: usize = 1 << 18;
 
 /// Mailboxes, by the id of their connection.
-pub(super) type Mailboxes = BTreeMap<u64, Arc<Mailbox>>;
+pub(crate) type Mailboxes = BTreeMap<u64, Arc<Mailbox>>;
 
 /// The hubs of all scopes that have subscribers on this node.
 #[derive(Default)]
-pub(crate) struct Hubs {
+pub struct Hubs {
     by_scope: Mutex<HashMap<ScopeId, Weak<Hub>>>,
 }
 
 /// The subscribers of one scope. They own it, so the hub and its relay end when the last of them leaves.
-pub(super) struct Hub {
-    pub(super) scope: ScopeId,
+pub(crate) struct Hub {
+    pub(crate) scope: ScopeId,
     index: Mutex<Index>,
-    pub(super) relay: mpsc::UnboundedSender<CatchUp>,
+    pub(crate) relay: mpsc::UnboundedSender<CatchUp>,
     memory: Arc<Pool>,
     /// The scope's share of `memory`.
     memory_used: Arc<ScopeInFlight>,
@@ -48,25 +47,25 @@ pub(super) struct Hub {
 
 /// Finds the receivers of a message.
 #[derive(Default)]
-pub(super) struct Index {
-    pub(super) members: Mailboxes,
+pub(crate) struct Index {
+    pub(crate) members: Mailboxes,
     /// The members that need keyspace notifications or invalidations.
-    pub(super) notified: Mailboxes,
-    pub(super) channels: BTreeMap<Name, Mailboxes>,
-    pub(super) patterns: BTreeMap<Name, Mailboxes>,
+    pub(crate) notified: Mailboxes,
+    pub(crate) channels: BTreeMap<Name, Mailboxes>,
+    pub(crate) patterns: BTreeMap<Name, Mailboxes>,
     /// The members that must hear of a key's next change.
-    pub(super) tracked: BTreeMap<Name, Mailboxes>,
+    pub(crate) tracked: BTreeMap<Name, Mailboxes>,
     /// Whether the relay has ended. The hub then takes no new member.
     has_ended: bool,
 }
 
 impl Hubs {
-    pub(super) fn find(&self, scope: ScopeId) -> Option<Arc<Hub>> {
+    pub(crate) fn find(&self, scope: ScopeId) -> Option<Arc<Hub>> {
         lock(&self.by_scope).get(&scope)?.upgrade()
     }
 
     /// Adds a connection to the hub of its caller's scope, and starts that hub if there is none.
-    pub(super) fn join(
+    pub(crate) fn join(
         &self,
         service: &Arc<Service>,
         caller: &KnownCaller,
@@ -100,7 +99,7 @@ impl Hubs {
 
     /// The number of subscriptions on this node that match a channel. It leaves out the patterns that are not reached
     /// within [`COUNT_STEPS_MAX`].
-    pub(crate) fn receivers(&self, scope: ScopeId, channel: &[u8]) -> usize {
+    pub fn receivers(&self, scope: ScopeId, channel: &[u8]) -> usize {
         let Some(hub) = self.find(scope) else { return 0 };
         let (mut count, mut steps, mut last) = (hub.index().channels.get(channel).map_or(0, Mailboxes::len), 0, None);
         loop {
@@ -121,7 +120,7 @@ impl Hubs {
 }
 
 impl Hub {
-    pub(super) fn index(&self) -> MutexGuard<'_, Index> {
+    pub(crate) fn index(&self) -> MutexGuard<'_, Index> {
         lock(&self.index)
     }
 
@@ -134,7 +133,7 @@ impl Hub {
     }
 
     /// Reserves the memory of one subscription.
-    pub(super) fn reserve(&self, name: &[u8]) -> Result<Reservation, Error> {
+    pub(crate) fn reserve(&self, name: &[u8]) -> Result<Reservation, commands::Error> {
         let mut reserved = Reservation::new(&self.memory, Some(self.memory_used.clone()));
         let full = |_| {
             commands::Error::invalid("too many subscriptions on this node: unsubscribe, or use a pattern".to_owned())
@@ -144,14 +143,14 @@ impl Hub {
     }
 
     /// Reserves the memory of a tracked key, and leaves half of the tenant's share to its subscriptions.
-    pub(super) fn reserve_tracked(&self, key: &[u8]) -> Option<Reservation> {
+    pub(crate) fn reserve_tracked(&self, key: &[u8]) -> Option<Reservation> {
         self.reserve(key)
             .ok()
             .filter(|_| self.memory_used.held(Resource::SubscriptionBytes) <= self.memory.share_max() / 2)
     }
 
     /// Disconnects all members, because no relay serves them any more.
-    pub(super) fn end(&self) {
+    pub(crate) fn end(&self) {
         let mut index = self.index();
         index.has_ended = true;
         index.members.values().for_each(|mailbox| mailbox.close(Closed::Missed));
@@ -159,7 +158,7 @@ impl Hub {
 }
 
 impl Index {
-    pub(super) fn of(&mut self, kind: Kind) -> &mut BTreeMap<Name, Mailboxes> {
+    pub(crate) fn of(&mut self, kind: Kind) -> &mut BTreeMap<Name, Mailboxes> {
         match kind {
             Kind::Channel => &mut self.channels,
             Kind::Pattern => &mut self.patterns,
@@ -167,16 +166,16 @@ impl Index {
     }
 
     /// The channels or patterns after `last`, in order. A task that has yielded resumes its scan with this.
-    pub(super) fn after(&mut self, kind: Kind, last: Option<Name>) -> impl Iterator<Item = (&Name, &Mailboxes)> {
+    pub(crate) fn after(&mut self, kind: Kind, last: Option<Name>) -> impl Iterator<Item = (&Name, &Mailboxes)> {
         self.of(kind).range((last.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded))
     }
 
-    pub(super) fn remove(&mut self, kind: Kind, name: &[u8], id: u64) {
+    pub(crate) fn remove(&mut self, kind: Kind, name: &[u8], id: u64) {
         remove(self.of(kind), name, id);
     }
 
     /// Returns whether the member was still to hear of the key.
-    pub(super) fn untrack(&mut self, key: &[u8], id: u64) -> bool {
+    pub(crate) fn untrack(&mut self, key: &[u8], id: u64) -> bool {
         remove(&mut self.tracked, key, id)
     }
 }

@@ -1,21 +1,20 @@
 //! `PUBSUB`: counts a scope's subscriptions on all nodes.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::collections::BTreeMap;
 
 use commands::{Args, channels::Topic, glob};
-use executor::{PeerMessage, encode};
-use peer::message::{Ask, Opaque, Told};
 use resp::reply::Writer;
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
-use state::{applied::FEATURE_LEVEL_COLLECTIONS, ids::ScopeId, rights::Rights};
+use state::{ids::ScopeId, rights::Rights};
 use tokio::task::yield_now;
 
-use super::{Kind, MATCH_STEPS_MAX, STEPS_PER_YIELD, hub::Hub, matches};
-use crate::Redis;
+use crate::{
+    Kind, MATCH_STEPS_MAX, STEPS_PER_YIELD,
+    hub::{Hub, Hubs},
+    matches,
+};
 
-/// How long the other nodes have to answer. A node that is later counts as having no subscribers.
-const WAIT_MAX: Duration = Duration::from_millis(500);
 /// The most bytes of the names that one node lists.
 const NAMES_BYTES_MAX: usize = 16 << 20;
 /// The work of listing one name, in steps of matching a pattern.
@@ -23,7 +22,7 @@ const NAME_STEPS: usize = 64;
 
 /// The question to each node. The order of the fields is the format.
 #[derive(Clone, Serialize, Deserialize)]
-pub(crate) struct Question {
+pub struct Question {
     scope: ScopeId,
     topic: Topic,
     /// The arguments after the subcommand.
@@ -31,11 +30,11 @@ pub(crate) struct Question {
 }
 
 /// The number of subscribers of each channel or pattern that has any. `None` if they are too costly to list.
-type Counts = Option<BTreeMap<ByteBuf, u64>>;
+pub type Counts = Option<BTreeMap<ByteBuf, u64>>;
 
 impl Question {
     /// Checks that the caller may read all channels that it asks about. `args` follow the subcommand.
-    pub(crate) fn new(topic: Topic, args: Args<'_>, scope: ScopeId, rights: &Rights) -> Result<Self, commands::Error> {
+    pub fn new(topic: Topic, args: Args<'_>, scope: ScopeId, rights: &Rights) -> Result<Self, commands::Error> {
         let is_permitted = match topic {
             Topic::NumSub => args.iter().all(|channel| rights.may_read(channel)),
             Topic::Channels | Topic::NumPat => rights.may_read(args.first().map_or(b"", |it| glob::literal_prefix(it))),
@@ -44,17 +43,8 @@ impl Question {
         if is_permitted { Ok(Self { scope, topic, args }) } else { Err(commands::Error::NOT_PERMITTED) }
     }
 
-    /// Asks all nodes, and writes the command's reply.
-    pub(crate) async fn ask(&self, redis: &Redis, reply: &mut Writer<'_>) -> Result<(), commands::Error> {
-        let peers = redis.service.peer_service();
-        let mut answers = vec![self.answer(redis).await];
-        if peers.has_level(FEATURE_LEVEL_COLLECTIONS) {
-            let ask = Ask::Execute(Opaque(encode(&PeerMessage::Census(self))));
-            answers.extend(peers.ask_others(&ask, WAIT_MAX).await.into_iter().filter_map(|told| match told {
-                Told::Executed(Opaque(bytes)) => postcard::from_bytes::<Counts>(&bytes).ok(),
-                _ => None,
-            }));
-        }
+    /// Writes the command's reply, from the answers of all nodes.
+    pub fn reply(&self, answers: Vec<Counts>, reply: &mut Writer<'_>) -> Result<(), commands::Error> {
         let mut counts = BTreeMap::<ByteBuf, u64>::new();
         for answer in answers {
             let too_many = || commands::Error::text("too many or too long channels to list: use a narrower pattern");
@@ -81,8 +71,8 @@ impl Question {
     }
 
     /// Counts the subscriptions on this node.
-    pub(crate) async fn answer(&self, redis: &Redis) -> Counts {
-        let Some(hub) = redis.clients.hubs.find(self.scope) else { return Some(BTreeMap::new()) };
+    pub async fn answer(&self, hubs: &Hubs) -> Counts {
+        let Some(hub) = hubs.find(self.scope) else { return Some(BTreeMap::new()) };
         match self.topic {
             Topic::Channels => list(&hub, Kind::Channel, self.args.first().map_or(b"*", |pattern| pattern)).await,
             Topic::NumPat => list(&hub, Kind::Pattern, b"*").await,

@@ -7,8 +7,8 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use commands::{Command, Error, Op};
 
-use super::Pipeline;
-use crate::link::Link;
+use super::Session;
+use crate::Redis;
 
 /// The least time between two warnings of a node, in seconds.
 const WARNING_INTERVAL_S: u64 = 60;
@@ -20,35 +20,35 @@ const NO_DATABASE: Error = Error::text(
 const NOT_OVER_HTTP: Error =
     Error::text("'select' needs a connection, and is not available over HTTP: use the Redis port");
 
-impl Pipeline<'_> {
+impl Session {
     /// Notes the result of a `SELECT`, and refuses a command that needs one to have succeeded.
-    pub(super) fn check_database(&mut self, command: &Command<'_>) -> Result<(), Error> {
-        match (&command.op, self.redis.options.has_strict_select) {
-            (Op::Select(_), _) if matches!(self.link, Link::Collected(..)) => {
+    pub(crate) fn check_database(&mut self, redis: &Redis, command: &Command<'_>) -> Result<(), Error> {
+        match (&command.op, redis.options.has_strict_select) {
+            (Op::Select(_), _) if self.is_http => {
                 self.note_refusal(command);
                 return Err(NOT_OVER_HTTP);
             }
             // A queued `SELECT` may be discarded.
-            (Op::Select(Ok(_)), _) => self.session.lacks_database &= self.queue.is_some(),
-            (Op::Select(Err(_)), _) => self.session.lacks_database = true,
-            _ if !self.session.lacks_database || !command.spec.uses_database() => {}
+            (Op::Select(Ok(_)), _) => self.lacks_database &= self.queue.is_some(),
+            (Op::Select(Err(_)), _) => self.lacks_database = true,
+            _ if !self.lacks_database || !command.spec.uses_database() => {}
             (Op::Flush, _) | (_, true) => return Err(NO_DATABASE),
-            (_, false) => self.warn_of_wrong_database(),
+            (_, false) => self.warn_of_wrong_database(redis),
         }
         Ok(())
     }
 
     /// Notes that a command was refused before it could run, which matters if it would have changed the database.
-    pub(super) fn note_refusal(&mut self, command: &Command<'_>) {
+    pub(crate) fn note_refusal(&mut self, command: &Command<'_>) {
         if let Op::Select(database) = &command.op {
-            self.session.lacks_database |= database.as_ref().ok() != Some(&self.session.database);
+            self.lacks_database |= database.as_ref().ok() != Some(&self.database);
         }
     }
 
-    fn warn_of_wrong_database(&self) {
-        let (due_s, now_s) = (&self.redis.select_warning_due_s, self.redis.service.env.monotonic().as_secs());
+    fn warn_of_wrong_database(&self, redis: &Redis) {
+        let (due_s, now_s) = (&redis.select_warning_due_s, redis.service.env.monotonic().as_secs());
         let postpone = |due_s| (due_s <= now_s).then_some(now_s + WARNING_INTERVAL_S);
-        if let Some(known) = &self.session.caller
+        if let Some(known) = &self.caller
             && due_s.fetch_update(Relaxed, Relaxed, postpone).is_ok()
         {
             tracing::warn!(

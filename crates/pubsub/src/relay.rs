@@ -6,11 +6,10 @@ use std::{
     time::Duration,
 };
 
-use commands::notifications;
-use executor::Error;
+use commands::{Database, notifications};
 use feed::{Cursor, Filter, Reset};
 use service::{
-    Messages, Service,
+    Error, Messages, Service,
     ledger::{Reservation, ScopeInFlight},
 };
 use state::{
@@ -24,7 +23,7 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-use super::{
+use crate::{
     Closed, Kind, MATCH_STEPS_MAX, Name, STEPS_PER_YIELD, STORES,
     hub::{Hub, Mailboxes},
     mailbox::{Cause, DELIVERY_BYTES, Delivery, Encoded, Mailbox},
@@ -39,19 +38,19 @@ const READ_BYTES_MAX: usize = 256 * 1024;
 const MESSAGE_STEPS: usize = 256;
 
 /// Asks to be told when the relay has passed on everything up to a view of each store.
-pub(super) struct CatchUp {
+pub(crate) struct CatchUp {
     /// The log index of each view.
-    pub(super) indexes: [u64; 2],
+    pub(crate) indexes: [u64; 2],
     /// The scope's revision in each view.
-    pub(super) revisions: [u64; 2],
+    pub(crate) revisions: [u64; 2],
     /// Whether the relay must follow the changes of keys from then on.
-    pub(super) needs_changes: bool,
-    pub(super) deadline: Instant,
-    pub(super) done: oneshot::Sender<Result<(), Error>>,
+    pub(crate) needs_changes: bool,
+    pub(crate) deadline: Instant,
+    pub(crate) done: oneshot::Sender<Result<(), Error>>,
 }
 
 /// Serves one hub. If it ends for any reason, even a panic, the hub's subscribers are disconnected.
-pub(super) struct Relay {
+pub(crate) struct Relay {
     service: Arc<Service>,
     hub: Weak<Hub>,
     scope: ScopeId,
@@ -84,7 +83,7 @@ enum Work {
 }
 
 impl Relay {
-    pub(super) fn new(
+    pub(crate) fn new(
         service: Arc<Service>,
         hub: &Arc<Hub>,
         scope_in_flight: Option<Arc<ScopeInFlight>>,
@@ -95,7 +94,7 @@ impl Relay {
     }
 
     /// Runs until the hub has no members, or until a message may have been missed.
-    pub(super) async fn run(mut self, share: Arc<fair::Share>, mut requests: mpsc::UnboundedReceiver<CatchUp>) {
+    pub(crate) async fn run(mut self, share: Arc<fair::Share>, mut requests: mpsc::UnboundedReceiver<CatchUp>) {
         fair::work_for(&share).await;
         let mut signal = self.service.stream_signal();
         loop {
@@ -191,7 +190,9 @@ impl Relay {
                 self.post(hub, Encoded::invalidation(Some(&change.key)), receivers).await;
             }
             for event in notifications::events(&change).filter(|_| has_subscriptions) {
-                for (channel, payload) in notifications::messages(STORES[database], change.key.as_bytes(), event) {
+                for (channel, payload) in
+                    notifications::messages(Database::of(STORES[database]), change.key.as_bytes(), event)
+                {
                     self.pass_on(hub, &channel, payload, Some(&change.key)).await;
                 }
             }

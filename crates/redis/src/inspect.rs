@@ -1,6 +1,8 @@
 //! The tenant's [activity](service::activity) in the forms of Redis: `SLOWLOG`, `CLIENT LIST`, `CLIENT KILL` and two sections of
 //! `INFO`.
 
+use std::sync::Arc;
+
 use api::activity::{Activity, CommandStats, Connection, ITEMS_MAX, SlowRequest};
 use commands::{
     Args,
@@ -9,60 +11,50 @@ use commands::{
 use executor::Error;
 use resp::reply::Sink;
 use service::{
+    Service,
     activity::{Task, Topic, Viewer},
     ledger::Held,
 };
 
-use super::Pipeline;
+use crate::{replies::Replies, session::Session};
 
-impl Pipeline<'_> {
-    pub(super) async fn inspect(&mut self, inspect: Inspect<'_>) -> Result<(), Error> {
-        let start = self.out.len();
+/// Reports on the activity of a session's caller.
+pub(super) struct Inspector<'a>(pub(super) &'a Arc<Service>, pub(super) &'a Session);
+
+impl Inspector<'_> {
+    pub(super) async fn run(&self, inspect: Inspect<'_>, replies: &mut Replies) -> Result<(), Error> {
+        let reply = &mut resp::reply::Writer::new(&mut replies.bytes, self.1.version);
         match inspect {
             Inspect::SlowLog(count) => {
                 let (Activity { slow, .. }, _held) = self.ask(Task::Report(Topic::Slow, count.min(ITEMS_MAX))).await?;
-                self.reply().array(slow.len());
-                fair::paced(slow).for_each(|entry| write_slow(&entry, &mut self.reply()));
+                reply.array(slow.len());
+                fair::paced(slow).for_each(|entry| write_slow(&entry, reply));
             }
             Inspect::SlowLogLength => {
-                let length = self.ask(Task::Report(Topic::Slow, ITEMS_MAX)).await?.0.slow.len();
-                self.reply().integer(length as i64);
+                reply.integer(self.ask(Task::Report(Topic::Slow, ITEMS_MAX)).await?.0.slow.len() as i64);
             }
-            Inspect::ClearSlowLog => self.ask(Task::ClearSlowLog).await.map(|_| self.reply().simple("OK"))?,
+            Inspect::ClearSlowLog => self.ask(Task::ClearSlowLog).await.map(|_| reply.simple("OK"))?,
             Inspect::List(args) => {
                 let (found, _held) = self.find(&fair::apart(|| Filter::parse(args))?).await?;
-                let lines: String = fair::paced(found.connections).map(|connection| line(&connection)).collect();
-                self.reply().verbatim(&lines);
+                reply.verbatim(&String::from_iter(fair::paced(found.connections).map(|connection| line(&connection))));
             }
             Inspect::Kill(args) => {
                 let filter = fair::apart(|| Filter::parse(args))?;
-                let killed = self.kill(&Filter { skips_caller: filter.skips_caller.or(Some(true)), ..filter }).await?;
-                self.reply().integer(killed.cast_signed());
+                let filter = Filter { skips_caller: filter.skips_caller.or(Some(true)), ..filter };
+                reply.integer(self.kill(&filter, &mut replies.are_last).await?.cast_signed());
             }
-            Inspect::KillAt(address) => match self.kill(&Filter { address: Some(address), ..Filter::default() }).await?
-            {
-                0 => return Err(commands::Error::text("No such client").into()),
-                _ => self.reply().simple("OK"),
-            },
+            Inspect::KillAt(address) => {
+                match self.kill(&Filter { address: Some(address), ..Filter::default() }, &mut replies.are_last).await? {
+                    0 => return Err(commands::Error::text("No such client").into()),
+                    _ => reply.simple("OK"),
+                }
+            }
         }
-        let reserved = self.redis.executor.reserve_reply(self.session.scope_in_flight(), self.out.len() - start);
-        self.unread.extend(reserved.inspect_err(|_| super::read::discard(&mut self.out, start))?);
         Ok(())
     }
 
-    /// `CLIENT INFO`
-    pub(super) fn describe_client(&mut self) {
-        self.publish_status();
-        let line = fields(&self.session.connection.describe()) + "\n";
-        self.reply().verbatim(&line);
-    }
-
-    /// The sections `Commandstats` and `Errorstats`, if `INFO` names one. The default sections need no other node.
-    pub(super) async fn command_sections(&mut self, names: Args<'_>) -> Result<Vec<(&'static str, String)>, Error> {
-        const NAMES: [&[u8]; 4] = [b"commandstats", b"errorstats", b"all", b"everything"];
-        if !fair::paced(names).any(|name| NAMES.iter().any(|known| name.eq_ignore_ascii_case(known))) {
-            return Ok(Vec::new());
-        }
+    /// The sections `Commandstats` and `Errorstats` of `INFO`.
+    pub(super) async fn command_sections(&self) -> Result<Vec<(&'static str, String)>, Error> {
         let (Activity { commands, errors, .. }, _) = self.ask(Task::Report(Topic::Commands, 0)).await?;
         // The names of routes have a space.
         let commands = commands.iter().filter(|stats| !stats.command.contains(' ')).map(command_line);
@@ -70,40 +62,39 @@ impl Pipeline<'_> {
         Ok(vec![("Commandstats", commands.collect()), ("Errorstats", errors.collect())])
     }
 
-    async fn ask(&mut self, task: Task) -> Result<(Activity, Held), Error> {
-        self.flush_recording();
-        self.publish_status();
-        let (service, caller) = (&self.redis.service, self.session.caller.as_mut().ok_or(Error::NoAuth)?);
-        // Arguments are data, so they need the lease that proves the caller's rights.
-        if !matches!(task, Task::Report(Topic::Commands, _)) {
-            service.callers.renew(caller)?;
-        }
-        let reported = service.activity(caller, Viewer::own(caller), task).await;
+    async fn ask(&self, task: Task) -> Result<(Activity, Held), Error> {
+        let caller = self.1.caller()?;
+        let reported = self.0.activity(caller, Viewer::own(caller), task).await;
         // Waiting for the other nodes would put a monitor's own commands into the slow log.
         fair::edit_lap(|lap| lap.idle_ns = 0);
         Ok(reported?)
     }
 
-    async fn find(&mut self, filter: &Filter<'_>) -> Result<(Activity, Held), Error> {
+    async fn find(&self, filter: &Filter<'_>) -> Result<(Activity, Held), Error> {
         let (mut found, held) = self.ask(Task::Report(Topic::RedisConnections, usize::MAX)).await?;
-        found.connections.retain(|connection| selects(filter, connection, self.session.connection.id));
+        found.connections.retain(|connection| selects(filter, connection, self.1.connection.id));
         Ok((found, held))
     }
 
-    async fn kill(&mut self, filter: &Filter<'_>) -> Result<u64, Error> {
-        let ((found, _held), own_id) = (self.find(filter).await?, self.session.connection.id);
+    /// The caller's own connection ends after its reply.
+    async fn kill(&self, filter: &Filter<'_>, kills_own: &mut bool) -> Result<u64, Error> {
+        let ((found, _held), own_id, caller) = (self.find(filter).await?, self.1.connection.id, self.1.caller()?);
         if found.connections.is_empty() && found.nodes_answered < found.nodes {
             let text =
                 "no connection matches, but a node has not answered; nothing was done. Try again when it is back";
             return Err(commands::Error::text(text).into());
         }
         let (own, others): (Vec<_>, _) = found.connections.iter().map(|it| it.id).partition(|id| *id == own_id);
-        let caller = self.caller()?.clone();
-        let killed = self.redis.service.kill(&caller, Viewer::own(&caller), others).await?.killed;
-        // The caller still gets its reply.
-        self.is_over |= !own.is_empty();
+        let killed = self.0.kill(caller, Viewer::own(caller), others).await?.killed;
+        *kills_own |= !own.is_empty();
         Ok(killed + own.len() as u64)
     }
+}
+
+/// Whether `INFO` names a section that needs the other nodes. The default sections do not.
+pub(super) fn names_command_sections(names: Args<'_>) -> bool {
+    const NAMES: [&[u8]; 4] = [b"commandstats", b"errorstats", b"all", b"everything"];
+    fair::paced(names).any(|name| NAMES.iter().any(|known| name.eq_ignore_ascii_case(known)))
 }
 
 fn is_subscriber(connection: &Connection) -> bool {
@@ -127,7 +118,7 @@ fn line(connection: &Connection) -> String {
 }
 
 /// The fields that Redis has too. `CLIENT INFO` has no others, because clients parse it strictly.
-fn fields(connection: &Connection) -> String {
+pub(super) fn fields(connection: &Connection) -> String {
     let Connection { id, sender, age_s, idle_s, database, channels, patterns, watched_keys, .. } = connection;
     let Connection { command, library, library_version, waits_for, queued_commands, .. } = connection;
     let flags = [

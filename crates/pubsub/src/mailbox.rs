@@ -13,7 +13,7 @@ use service::ledger::Reservation;
 use state::kv::Key;
 use tokio::{sync::Notify, time::Instant};
 
-use super::{Name, lock};
+use crate::{Name, lock};
 
 /// A subscriber with this many bytes in its mailbox is disconnected by the next message. Redis has the same limit.
 const QUEUED_BYTES_MAX: usize = 32 << 20;
@@ -21,25 +21,25 @@ const QUEUED_BYTES_MAX: usize = 32 << 20;
 const PROMPT_BYTES_MAX: usize = 4 << 20;
 const PROMPT_TIME_MAX: Duration = Duration::from_secs(1);
 /// The memory of a message's entry in one mailbox, including the queue's spare capacity.
-pub(super) const DELIVERY_BYTES: usize = 2 * size_of::<Delivery>();
+pub(crate) const DELIVERY_BYTES: usize = 2 * size_of::<Delivery>();
 /// An empty mailbox keeps capacity for this many messages.
 const KEPT_CAPACITY: usize = 16;
 
 /// A message that is encoded once for all its receivers.
-pub(crate) struct Encoded {
+pub struct Encoded {
     /// The channel and the payload, which are the last two elements of a push in both protocol versions.
-    pub(crate) tail: Vec<u8>,
+    pub tail: Vec<u8>,
     /// Where the channel is in `tail`.
     channel: Range<usize>,
     /// The key that a notification or an invalidation names.
-    pub(super) key: Option<Key>,
+    pub(crate) key: Option<Key>,
     arrived_at: Instant,
     /// The message's memory, as unread answer bytes. It is released when the last receiver has sent the message.
-    pub(super) reserved: Option<Reservation>,
+    pub(crate) reserved: Option<Reservation>,
 }
 
 impl Encoded {
-    pub(super) fn new(channel: &[u8], payload: &[u8], key: Option<&Key>) -> Self {
+    pub(crate) fn new(channel: &[u8], payload: &[u8], key: Option<&Key>) -> Self {
         const FRAMING_BYTES_MAX: usize = 32;
         let mut tail = Vec::with_capacity(channel.len() + payload.len() + FRAMING_BYTES_MAX);
         Writer::new(&mut tail, Version::Resp2).bytes(channel);
@@ -50,7 +50,7 @@ impl Encoded {
     }
 
     /// The invalidation of a key, or of all keys.
-    pub(super) fn invalidation(key: Option<&Key>) -> Self {
+    pub(crate) fn invalidation(key: Option<&Key>) -> Self {
         let mut tail = Vec::new();
         let mut writer = Writer::new(&mut tail, Version::Resp3);
         match key {
@@ -63,29 +63,30 @@ impl Encoded {
         Self { tail, channel: 0..0, key: key.cloned(), arrived_at: Instant::now(), reserved: None }
     }
 
-    pub(super) fn channel(&self) -> &[u8] {
+    pub(crate) fn channel(&self) -> &[u8] {
         &self.tail[self.channel.clone()]
     }
 
     /// The key or channel that a receiver must have the right to read.
-    pub(super) fn subject(&self) -> &[u8] {
+    pub(crate) fn subject(&self) -> &[u8] {
         self.key.as_ref().map_or_else(|| self.channel(), Key::as_bytes)
     }
 
     /// The memory that the message takes.
-    pub(super) fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         size_of::<Self>() + self.tail.capacity() + self.key.as_ref().map_or(0, |key| key.as_bytes().len())
     }
 }
 
 /// A message for one subscription.
-pub(crate) struct Delivery {
-    pub(crate) message: Arc<Encoded>,
-    pub(super) cause: Cause,
+pub struct Delivery {
+    /// The message.
+    pub message: Arc<Encoded>,
+    pub(crate) cause: Cause,
 }
 
 /// Why a connection gets a message.
-pub(super) enum Cause {
+pub(crate) enum Cause {
     Channel,
     Pattern(Name),
     Tracking,
@@ -93,7 +94,7 @@ pub(super) enum Cause {
 
 impl Delivery {
     /// Writes the push up to the message's [tail](Encoded::tail).
-    pub(crate) fn write_head(&self, reply: &mut Writer<'_>) {
+    pub fn write_head(&self, reply: &mut Writer<'_>) {
         let (length, head): (_, &[&[u8]]) = match &self.cause {
             Cause::Channel => (3, &[b"message"]),
             Cause::Pattern(pattern) => (4, &[b"pmessage", pattern]),
@@ -106,7 +107,8 @@ impl Delivery {
 
 /// Why a subscriber is disconnected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Closed {
+#[expect(missing_docs, reason = "the texts say it")]
+pub enum Closed {
     TooSlow,
     Missed,
     CostlyPattern,
@@ -133,7 +135,7 @@ impl From<Closed> for io::Error {
 }
 
 /// A queue of deliveries, bounded in bytes.
-pub(crate) struct Mailbox {
+pub struct Mailbox {
     queue: Mutex<Result<Queue, Closed>>,
     /// Notified when the queue stops being empty, and when it is closed.
     changed: Notify,
@@ -148,11 +150,11 @@ struct Queue {
 }
 
 impl Mailbox {
-    pub(super) fn new() -> Arc<Self> {
+    pub(crate) fn new() -> Arc<Self> {
         Arc::new(Self { queue: Mutex::new(Ok(Queue::default())), changed: Notify::new() })
     }
 
-    pub(super) fn push(&self, delivery: Delivery) {
+    pub(crate) fn push(&self, delivery: Delivery) {
         let mut guard = lock(&self.queue);
         let Ok(queue) = &mut *guard else { return };
         let was_empty = queue.deliveries.is_empty();
@@ -168,7 +170,7 @@ impl Mailbox {
         }
     }
 
-    pub(super) fn pop(&self) -> Result<Option<Delivery>, Closed> {
+    pub(crate) fn pop(&self) -> Result<Option<Delivery>, Closed> {
         let mut guard = lock(&self.queue);
         let Queue { deliveries, bytes, sending_since } = guard.as_mut().map_err(|closed| *closed)?;
         let oldest = deliveries.pop_front().inspect(|oldest| *bytes -= DELIVERY_BYTES + oldest.message.bytes());
@@ -180,19 +182,19 @@ impl Mailbox {
     }
 
     /// The number of queued deliveries.
-    pub(crate) fn count(&self) -> Result<usize, Closed> {
+    pub fn count(&self) -> Result<usize, Closed> {
         lock(&self.queue).as_ref().map(|queue| queue.deliveries.len()).map_err(|closed| *closed)
     }
 
     /// Records that the connection has sent all deliveries that it has taken.
-    pub(crate) fn sent(&self) {
+    pub fn sent(&self) {
         if let Ok(queue) = &mut *lock(&self.queue) {
             queue.sending_since = None;
         }
     }
 
     /// The queued bytes of a subscriber that has fallen behind. `None` if it is prompt.
-    pub(super) fn backlog_bytes(&self, now: Instant) -> Option<usize> {
+    pub(crate) fn backlog_bytes(&self, now: Instant) -> Option<usize> {
         let guard = lock(&self.queue);
         let Queue { deliveries, bytes, sending_since } = guard.as_ref().ok()?;
         let since = sending_since.or(deliveries.front().map(|oldest| oldest.message.arrived_at))?;
@@ -200,7 +202,7 @@ impl Mailbox {
     }
 
     /// Drops the queued messages, and tells the connection to end.
-    pub(super) fn close(&self, why: Closed) {
+    pub(crate) fn close(&self, why: Closed) {
         let mut queue = lock(&self.queue);
         if queue.is_ok() {
             *queue = Err(why);
@@ -210,7 +212,7 @@ impl Mailbox {
     }
 
     /// Waits until the mailbox has a delivery, or is closed.
-    pub(super) async fn filled(&self) {
+    pub(crate) async fn filled(&self) {
         let changed = self.changed.notified();
         if self.count() == Ok(0) {
             changed.await;
@@ -218,7 +220,7 @@ impl Mailbox {
     }
 
     /// Waits until the mailbox is closed.
-    pub(crate) async fn closed(&self) -> Closed {
+    pub async fn closed(&self) -> Closed {
         loop {
             let changed = self.changed.notified();
             if let Err(closed) = self.count() {

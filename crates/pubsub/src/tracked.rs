@@ -10,14 +10,14 @@ use std::{collections::BTreeMap, sync::Arc};
 use service::ledger::Reservation;
 use state::kv::Key;
 
-use super::{
+use crate::{
     Name,
     hub::Hub,
     mailbox::{Cause, Delivery, Encoded, Mailbox},
 };
 
 /// A connection's tracked keys. Dropping it forgets them.
-pub(crate) struct Tracked {
+pub struct Tracked {
     /// The id of the connection.
     id: u64,
     hub: Arc<Hub>,
@@ -28,12 +28,12 @@ pub(crate) struct Tracked {
 }
 
 impl Tracked {
-    pub(super) fn new(id: u64, hub: Arc<Hub>, mailbox: Arc<Mailbox>) -> Self {
+    pub(crate) fn new(id: u64, hub: Arc<Hub>, mailbox: Arc<Mailbox>) -> Self {
         Self { id, hub, mailbox, keys: BTreeMap::new(), is_flushing: false }
     }
 
     /// Tracks a key that is about to be read. Without memory for that, the client gets a flush after its reply.
-    pub(crate) fn add(&mut self, key: &[u8]) {
+    pub fn add(&mut self, key: &[u8]) {
         if self.is_flushing || self.keys.contains_key(key) {
             return;
         }
@@ -44,7 +44,7 @@ impl Tracked {
     }
 
     /// Invalidates a key that this connection is about to write, so that its client need not wait for the relay.
-    pub(crate) fn invalidate(&self, key: &[u8]) {
+    pub fn invalidate(&self, key: &[u8]) {
         if self.keys.contains_key(key)
             && self.hub.index().untrack(key, self.id)
             && let Ok(key) = Key::new(key, usize::MAX)
@@ -53,7 +53,8 @@ impl Tracked {
         }
     }
 
-    pub(crate) fn flush(&mut self) {
+    /// Tells the client to drop all keys.
+    pub fn flush(&mut self) {
         if !std::mem::replace(&mut self.is_flushing, true) {
             self.push(None);
         }
@@ -64,7 +65,7 @@ impl Tracked {
     }
 
     /// Forgets the key of an invalidation that is being sent, or all keys.
-    pub(super) fn forget(&mut self, key: Option<&Key>) {
+    pub(crate) fn forget(&mut self, key: Option<&Key>) {
         let forgotten = match key {
             Some(key) => self.keys.remove_entry(key.as_bytes()).into_iter().collect(),
             None => std::mem::take(&mut self.keys),

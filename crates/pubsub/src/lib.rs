@@ -1,26 +1,30 @@
 //! Publish and subscribe: passes the messages and changes that this node applies on to its subscribers.
 //!
 //! 1. `PUBLISH` is a write. It commits with its transaction, and every node finds the message in its log.
-//! 2. Each scope with subscribers on this node has a [hub], which knows their channels and patterns.
-//! 3. The hub's [relay] task matches each message, encodes it once, and adds it to the subscribers' [mailboxes](mailbox).
+//! 2. Each scope with subscribers on this node has a hub, which knows their channels and patterns.
+//! 3. The hub's relay task matches each message, encodes it once, and adds it to the subscribers' [mailboxes](Mailbox).
 //!    It also turns changes of keys into [notifications](commands::notifications), while a subscription can match them,
-//!    and into invalidations of [tracked] keys.
+//!    and into invalidations of tracked keys.
 //! 4. Each connection empties its own mailbox, and checks its caller as it does so. So a slow client delays nobody else.
 //!
-//! A connection changes its [subscriptions] only once the relay has passed on everything that was acknowledged before
+//! A connection changes its subscriptions only once the relay has passed on everything that was acknowledged before
 //! the command. So a subscriber hears an unbroken run of messages, from its `SUBSCRIBE` to its `UNSUBSCRIBE`. Whenever
 //! that run may have a gap, its mailbox is closed, which ends the connection.
+
+// Proving that the futures are `Send` descends through the service into the types of Raft.
+#![recursion_limit = "256"]
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use commands::{channels::Kind, glob};
 use state::ids::Store;
 
-pub(super) use self::{
-    census::Question,
+pub use self::{
+    census::{Counts, Question},
     hub::Hubs,
-    mailbox::{Closed, Mailbox},
+    mailbox::{Closed, Delivery, Encoded, Mailbox},
     subscriptions::Subscriptions,
+    tracked::Tracked,
 };
 
 mod census;

@@ -2,37 +2,39 @@
 
 use std::{collections::BTreeMap, future::pending, sync::Arc, time::Duration};
 
-use executor::Error;
-use service::{AnyReader, Consistency, Service, StreamSignal, admission::callers::KnownCaller, ledger::Reservation};
+use service::{
+    AnyReader, Consistency, Error, Service, StreamSignal, admission::callers::KnownCaller, ledger::Reservation,
+};
 use state::{ids::ScopeId, rights::Rights};
 use tokio::{
     sync::oneshot,
     time::{Instant, sleep, timeout_at},
 };
 
-use super::{
+use crate::{
     Closed, Kind, Name, STORES,
-    hub::Hub,
+    hub::{Hub, Hubs},
     mailbox::{Cause, Delivery, Mailbox},
     relay::CatchUp,
     tracked::Tracked,
 };
-use crate::Redis;
 
 /// How often a subscriber is checked while its node has no lease, or if its API key has an expiry.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// A connection's membership in a hub. Dropping it ends all its subscriptions.
-pub(crate) struct Subscriptions {
+pub struct Subscriptions {
     /// The id of the connection.
     id: u64,
     hub: Arc<Hub>,
-    pub(crate) mailbox: Arc<Mailbox>,
+    /// The messages that wait to be sent.
+    pub mailbox: Arc<Mailbox>,
     /// The channels and the patterns, indexed by [`Kind`], each with its memory.
     names: [BTreeMap<Name, Reservation>; 2],
     /// How many of them can match keyspace notifications.
     hearing_notifications: usize,
-    pub(crate) tracked: Option<Tracked>,
+    /// Set while the connection tracks keys.
+    pub tracked: Option<Tracked>,
     /// The caller whose rights cover all of them.
     checked: Arc<KnownCaller>,
     signal: StreamSignal,
@@ -42,38 +44,40 @@ pub(crate) struct Subscriptions {
 
 impl Subscriptions {
     /// Joins the hub of the caller's scope, without a subscription so far.
-    pub(crate) fn new(redis: &Redis, id: u64, caller: &Arc<KnownCaller>) -> Result<Self, Error> {
-        check_may_wait(&redis.service)?;
+    pub fn new(service: &Arc<Service>, hubs: &Hubs, id: u64, caller: &Arc<KnownCaller>) -> Result<Self, Error> {
+        check_may_wait(service)?;
         let mailbox = Mailbox::new();
         Ok(Self {
             id,
-            hub: redis.clients.hubs.join(&redis.service, caller, (id, &mailbox))?,
+            hub: hubs.join(service, caller, (id, &mailbox))?,
             mailbox,
             names: Default::default(),
             hearing_notifications: 0,
             tracked: None,
             checked: caller.clone(),
-            signal: redis.service.stream_signal(),
+            signal: service.stream_signal(),
             has_lease: true,
         })
     }
 
-    pub(crate) fn scope(&self) -> ScopeId {
+    /// The scope of the hub.
+    pub fn scope(&self) -> ScopeId {
         self.hub.scope
     }
 
-    pub(crate) fn names(&self, kind: Kind) -> impl ExactSizeIterator<Item = &Name> {
+    /// The channels, or the patterns.
+    pub fn names(&self, kind: Kind) -> impl ExactSizeIterator<Item = &Name> {
         self.names[kind as usize].keys()
     }
 
     /// The number of channels and patterns.
-    pub(crate) fn count(&self) -> usize {
+    pub fn count(&self) -> usize {
         self.names.iter().map(BTreeMap::len).sum()
     }
 
     /// Waits until the mailbox has everything that was acknowledged before this call. The relay also gets ready for the
     /// subscriptions that are `planned`.
-    pub(crate) async fn catch_up(
+    pub async fn catch_up(
         &self,
         service: &Service,
         (kind, planned): (Kind, &[&[u8]]),
@@ -101,18 +105,18 @@ impl Subscriptions {
         drop(self.hub.relay.send(CatchUp { indexes, revisions, needs_changes, deadline, done }));
         match timeout_at(deadline, is_done).await {
             Ok(Ok(done)) => done,
-            Ok(Err(_)) => Err(service::Error::NoLeader.into()),
-            Err(_) => Err(service::Error::Overloaded.into()),
+            Ok(Err(_)) => Err(Error::NoLeader),
+            Err(_) => Err(Error::Overloaded),
         }
     }
 
     /// Begins to track keys. The relay follows their changes after the next [`Subscriptions::catch_up`].
-    pub(crate) fn track(&mut self) {
+    pub fn track(&mut self) {
         self.tracked = Some(Tracked::new(self.id, self.hub.clone(), self.mailbox.clone()));
     }
 
     /// Subscribes to all of `names`, or to none. Returns the number of subscriptions after each name.
-    pub(crate) fn add(&mut self, kind: Kind, names: &[&[u8]]) -> Result<Vec<usize>, Error> {
+    pub fn add(&mut self, kind: Kind, names: &[&[u8]]) -> Result<Vec<usize>, commands::Error> {
         let reserve = |name: &&[u8]| (!self.names[kind as usize].contains_key(*name)).then(|| self.hub.reserve(name));
         let reserved: Vec<_> = fair::paced(names).map(|name| reserve(name).transpose()).collect::<Result<_, _>>()?;
         let add = |(name, reserved): (&&[u8], Option<Reservation>)| {
@@ -126,7 +130,8 @@ impl Subscriptions {
         Ok(fair::paced(names).zip(reserved).map(add).collect())
     }
 
-    pub(crate) fn remove(&mut self, kind: Kind, name: &[u8]) {
+    /// Ends a subscription, if there is one.
+    pub fn remove(&mut self, kind: Kind, name: &[u8]) {
         if self.names[kind as usize].remove(name).is_some() {
             self.hearing_notifications -= usize::from(kind.hears_notifications(name));
             self.hub.index().remove(kind, name, self.id);
@@ -134,19 +139,19 @@ impl Subscriptions {
     }
 
     /// Lets the relay stop following the changes of keys, unless a subscription needs them.
-    pub(crate) fn release_notifications(&self) {
+    pub fn release_notifications(&self) {
         if self.hearing_notifications == 0 && self.tracked.is_none() {
             self.hub.index().notified.remove(&self.id);
         }
     }
 
     /// Checks the caller again, and updates it. Returns whether messages may be delivered now.
-    pub(crate) fn check(&mut self, service: &Service, caller: &mut Arc<KnownCaller>) -> Result<bool, Closed> {
+    pub fn check(&mut self, service: &Service, caller: &mut Arc<KnownCaller>) -> Result<bool, Closed> {
         self.signal.mark_unchanged();
         check_may_wait(service).map_err(|_| Closed::LostTouch)?;
         self.has_lease = match service.callers.renew(caller) {
             Ok(()) => true,
-            Err(service::Error::NoLeader) => false,
+            Err(Error::NoLeader) => false,
             Err(_) => return Err(Closed::NotPermitted),
         };
         if !self.has_lease {
@@ -166,7 +171,7 @@ impl Subscriptions {
     }
 
     /// Takes the oldest delivery from the mailbox. Returns it unless its subscription has ended, or `rights` hide it.
-    pub(crate) fn take(&mut self, rights: &Rights) -> Result<Option<Delivery>, Closed> {
+    pub fn take(&mut self, rights: &Rights) -> Result<Option<Delivery>, Closed> {
         Ok(self.mailbox.pop()?.filter(|Delivery { message, cause }| {
             let is_subscribed = match cause {
                 Cause::Pattern(pattern) => self.names[Kind::Pattern as usize].contains_key(pattern),
@@ -180,7 +185,7 @@ impl Subscriptions {
     }
 
     /// Waits until there may be a message to deliver, or the caller must be checked again.
-    pub(crate) fn woken(&self) -> impl Future<Output = ()> + use<> {
+    pub fn woken(&self) -> impl Future<Output = ()> + use<> {
         let (mailbox, has_lease) = (self.mailbox.clone(), self.has_lease);
         let mut signal = self.signal.clone();
         let is_polled = !has_lease || self.checked.caller.has_expired(|| u64::MAX);
@@ -196,7 +201,7 @@ impl Subscriptions {
 }
 
 /// A subscriber waits for both stores, because a message may be in either log.
-fn check_may_wait(service: &Service) -> Result<(), service::Error> {
+fn check_may_wait(service: &Service) -> Result<(), Error> {
     STORES.into_iter().try_for_each(|store| service.check_may_wait(store))
 }
 

@@ -1,0 +1,115 @@
+//! Takes requests from this node's connections and from other nodes, and starts the workers of their queues.
+
+use std::{
+    sync::{Arc, Weak},
+    time::Duration,
+};
+
+use futures_util::future::join_all;
+use node::peer_service::Forwarded;
+use peer::message::{Ask, Opaque, Told};
+use pubsub::{Counts, Question};
+use service::{
+    admission::callers::KnownCaller,
+    ledger::{Pool, Resource},
+};
+use state::{applied::FEATURE_LEVEL_COLLECTIONS, ids::ApiKeyHash};
+use tokio::{sync::mpsc::UnboundedReceiver, time::Instant};
+
+use crate::{
+    Executor,
+    error::Error,
+    job::{Job, Origin},
+    request::{Request, Response},
+    wire::{self, Message},
+    worker::Worker,
+};
+
+/// The most bytes of large replies in the response to one message. With the small replies they fit a peer's message.
+const REPLIES_BYTES_MAX: usize = 64 << 20;
+/// Wall clocks that differ by less than this count as equal. The measured difference includes the message's transit time,
+/// which must not make `TIME` jump between the scripts of different nodes.
+const CLOCK_SKEW_MIN_MS: u64 = 100;
+/// How long the other nodes have to count their subscribers. A node that is later counts as having none.
+const CENSUS_WAIT_MAX: Duration = Duration::from_millis(500);
+
+/// Answers the messages of other nodes, while the executor exists.
+pub(crate) async fn serve_peers(executor: Weak<Executor>, mut inbox: UnboundedReceiver<Forwarded>) {
+    while let Some((bytes, way_back)) = inbox.recv().await {
+        let executor = executor.upgrade();
+        tokio::spawn(async move {
+            let message = executor.zip(wire::decode_message(&bytes));
+            drop(bytes);
+            // Sending fails only if the other node has given up.
+            drop(way_back.send(match message {
+                Some((executor, (Message::Execute(caller, requests), sent_unix_ms))) => {
+                    Some(wire::encode_responses(&mut executor.receive(caller, requests, sent_unix_ms).await))
+                }
+                Some((executor, (Message::Census(question), _))) => {
+                    Some(wire::encode(&question.answer(&executor.hubs).await))
+                }
+                None => None,
+            }));
+        });
+    }
+}
+
+impl Executor {
+    /// Executes the first steps of a request, or all of them.
+    pub(crate) async fn execute(
+        self: &Arc<Self>,
+        request: Request,
+        caller: Arc<KnownCaller>,
+        deadline: Instant,
+    ) -> Response {
+        let (job, submitter) = Job::new(request, caller, deadline, Origin::Connection);
+        if let Some(id) = self.queues.push([job]) {
+            tokio::spawn(Worker::new(self.clone(), id).run());
+        }
+        let response = submitter.response(|store, at| self.service.extend(store, at)).await;
+        fair::edit_lap(|lap| lap.explain_idle(response.timing.running_ns, response.timing.waiting_ns));
+        response
+    }
+
+    /// The answers of all nodes to a question about their subscribers.
+    pub async fn census(&self, question: &Question) -> Vec<Counts> {
+        let (peers, mut answers) = (self.service.peer_service(), vec![question.answer(&self.hubs).await]);
+        if peers.has_level(FEATURE_LEVEL_COLLECTIONS) {
+            let ask = Ask::Execute(Opaque(wire::encode(&Message::Census(question.clone()))));
+            answers.extend(peers.ask_others(&ask, CENSUS_WAIT_MAX).await.into_iter().filter_map(|told| match told {
+                Told::Executed(Opaque(bytes)) => postcard::from_bytes::<Counts>(&bytes).ok(),
+                _ => None,
+            }));
+        }
+        answers
+    }
+
+    /// Executes the requests of another node.
+    async fn receive(
+        self: &Arc<Self>,
+        caller: Option<ApiKeyHash>,
+        requests: Vec<(Request, u64)>,
+        sent_unix_ms: Option<u64>,
+    ) -> Vec<Response> {
+        let callers = &self.service.callers;
+        let caller = match caller.map_or_else(|| Ok(callers.root()), |hash| callers.forwarded(hash)) {
+            Ok(caller) => caller,
+            Err(error) => {
+                let error = Error::from(error);
+                return requests.iter().map(|(request, _)| Response::failed(request, &error)).collect();
+            }
+        };
+        let skew_ms = sent_unix_ms.and_then(|sent_ms| sent_ms.checked_signed_diff(self.service.env.unix_ms()));
+        let clock_skew_ms = skew_ms.filter(|skew_ms| skew_ms.unsigned_abs() >= CLOCK_SKEW_MIN_MS).unwrap_or(0);
+        let replies = Pool::new(Resource::AnswerBytes, REPLIES_BYTES_MAX, 0);
+        let (now, origin) = (Instant::now(), Origin::Follower { replies, clock_skew_ms });
+        let job = |(request, ms)| Job::new(request, caller.clone(), now + Duration::from_millis(ms), origin.clone());
+        let (jobs, submitters): (Vec<_>, Vec<_>) = requests.into_iter().map(job).unzip();
+        if let Some(id) = self.queues.push(jobs) {
+            // A batch may wait for the disk, which must not delay the threads that answer peers.
+            self.threads.spawn(Worker::new(self.clone(), id).run());
+        }
+        join_all(submitters.into_iter().map(|submitter| submitter.response(|store, at| self.service.extend(store, at))))
+            .await
+    }
+}

@@ -1,0 +1,114 @@
+//! The messages between executors. The order of variants and fields in this file **is their format**.
+//!
+//! Later releases have appended parts to both messages. Earlier ones omit and ignore them.
+
+use std::time::Duration;
+
+use commands::{Database, Outcome};
+use serde::{Deserialize, Serialize};
+use service::stats::Refusal;
+use state::ids::{ApiKeyHash, Store};
+
+use crate::request::{Ended, Failure, Progress, Request, Response, Timing};
+
+/// A message from another node's executor.
+#[derive(Serialize, Deserialize)]
+pub(crate) enum Message {
+    /// Requests for the leader, each with the milliseconds until its deadline. The caller is the hash of an API key, or `None` for
+    /// the root key. A [`Trailer`] follows from feature level 7 on, and from level 8 on the commit times if there are any.
+    Execute(Option<ApiKeyHash>, Vec<(Request, u64)>),
+    /// A question about this node's subscribers.
+    Census(pubsub::Question),
+}
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Trailer {
+    /// The sender's wall clock, in milliseconds since the Unix epoch.
+    sent_unix_ms: u64,
+    progress: Vec<Option<Progress>>,
+}
+
+/// A [`Response`]. The timings of all responses follow from feature level 7 on, and from level 8 on the position and the store of each
+/// that has flushed one.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct ResponseForm {
+    #[serde(with = "serde_bytes")]
+    replies: Vec<u8>,
+    ends: Vec<usize>,
+    failure: Option<Failure>,
+    selected: Option<Database>,
+    published: Option<u64>,
+    /// One item for each reply that is an error.
+    errors: Vec<Option<Refusal>>,
+    hits: u64,
+    misses: u64,
+}
+
+pub(crate) fn encode(message: &impl Serialize) -> Vec<u8> {
+    postcard::to_stdvec(message).expect("a message is plain data: encoding cannot fail")
+}
+
+pub(crate) fn encode_requests(caller: Option<ApiKeyHash>, requests: Vec<(Request, u64)>, sent_unix_ms: u64) -> Vec<u8> {
+    let (progress, commit_times): (_, Vec<_>) = requests.iter().map(|(it, _)| (it.progress, it.commit_time)).unzip();
+    let mut bytes = encode(&(Message::Execute(caller, requests), Trailer { sent_unix_ms, progress }));
+    if commit_times.iter().any(|time| !time.is_zero()) {
+        bytes.extend(encode(&commit_times));
+    }
+    bytes
+}
+
+/// Returns the message, and its sender's wall clock if it has said that.
+pub(crate) fn decode_message(bytes: &[u8]) -> Option<(Message, Option<u64>)> {
+    let (mut message, rest) = postcard::take_from_bytes(bytes).ok()?;
+    let (Message::Execute(_, requests), Ok((Trailer { sent_unix_ms, progress }, rest))) =
+        (&mut message, postcard::take_from_bytes(rest))
+    else {
+        return Some((message, None));
+    };
+    let mut commit_times = postcard::from_bytes::<Vec<Duration>>(rest).unwrap_or_default().into_iter();
+    for ((request, _), progress) in requests.iter_mut().zip(progress) {
+        (request.progress, request.commit_time) = (progress, commit_times.next().unwrap_or_default());
+    }
+    Some((message, Some(sent_unix_ms)))
+}
+
+pub(crate) fn encode_responses(responses: &mut [Response]) -> Vec<u8> {
+    let forms = responses.iter_mut().map(
+        |&mut Response { ref mut replies, ref ended, failure, selected, published, hits, misses, .. }| {
+            let ends = ended.iter().map(|ended| ended.end).collect();
+            let errors = ended.iter().filter(|it| it.outcome == Outcome::Error).map(|it| it.refusal).collect();
+            ResponseForm { replies: std::mem::take(replies), ends, failure, selected, published, errors, hits, misses }
+        },
+    );
+    let mut bytes = encode(&(Vec::from_iter(forms), Vec::from_iter(responses.iter().map(|response| response.timing))));
+    bytes.extend(responses.iter().enumerate().filter_map(|(at, it)| Some(encode(&(at, it.flushed?)))).flatten());
+    bytes
+}
+
+/// Returns one response for each request.
+pub(crate) fn decode_responses(bytes: &[u8], requests: &[&Request]) -> Option<Vec<Response>> {
+    let (forms, rest) = postcard::take_from_bytes::<Vec<ResponseForm>>(bytes).ok()?;
+    let (timings, mut rest) = postcard::take_from_bytes::<Vec<Timing>>(rest).unwrap_or_default();
+    let decoded = forms.into_iter().zip(requests).map(|(form, request)| form.decode(request));
+    let mut responses = decoded.collect::<Option<Vec<_>>>()?;
+    responses.iter_mut().zip(timings).for_each(|(response, timing)| response.timing = timing);
+    while let Ok(((at, store), later)) = postcard::take_from_bytes::<(usize, Store)>(rest) {
+        (responses.get_mut(at)?.flushed, rest) = (Some(store), later);
+    }
+    (responses.len() == requests.len()).then_some(responses)
+}
+
+impl ResponseForm {
+    fn decode(self, request: &Request) -> Option<Response> {
+        let Self { replies, ends, failure, selected, published, errors, hits, misses } = self;
+        let (mut errors, mut ended, mut start) = (errors.into_iter(), Vec::with_capacity(ends.len()), 0);
+        for (at, end) in ends.into_iter().enumerate() {
+            // A receipt may have more replies than a repeat has steps.
+            let reply = replies.get(std::mem::replace(&mut start, end)..end)?;
+            let outcome = request.steps.get(at).map_or(Outcome::Reply, |step| Outcome::decode(step, reply));
+            let refusal = if outcome == Outcome::Error { errors.next().flatten() } else { None };
+            ended.push(Ended { end, outcome, refusal });
+        }
+        Some(Response { replies, ended, failure, selected, published, hits, misses, ..Response::default() })
+    }
+}

@@ -1,0 +1,135 @@
+//! Submits a connection's commands to the executor, and chooses their [`Patience`].
+//!
+//! A tenant's limit covers all its commands. Without one, only blocking pops, the scripts of ioredis and the transactions of redis-py
+//! outlast a failover. These libraries wait long for a reply, and repeat no command after an error reply. BullMQ takes an error in the
+//! script that completes a job for a failure of the job, and a Celery worker exits at an error in the transaction that acknowledges
+//! one. Other libraries may give up after a second and send again.
+//!
+//! If the client can find another node, a node that stops or is cut off closes the connection in place of such a command's error.
+
+use std::{future::pending, sync::Arc, time::Duration};
+
+use commands::{Load, Part, Step};
+use executor::{Class, Client, Error, Obstacle, Operation, Patience, Policy};
+use service::admission::callers::KnownCaller;
+use state::ids::Store;
+use timing::OUTAGE_PAUSE;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::Pipeline;
+use crate::link::SMALL_INPUT_BYTES;
+
+impl Client for Pipeline<'_> {
+    fn caller(&mut self) -> Result<&mut Arc<KnownCaller>, Error> {
+        self.session.caller.as_mut().ok_or(Error::NoAuth)
+    }
+
+    /// If that fails, no further command is executed.
+    async fn send_replies(&mut self) {
+        // The buffer has gaps for the replies of gathered commands.
+        if self.gathered.is_empty()
+            && let Err(error) = Box::pin(self.send()).await
+        {
+            self.lose_link(error);
+        }
+    }
+
+    async fn wait(&mut self, pause: Duration, is_in_doubt: bool) -> bool {
+        // A client that loses its connection may send the command again, so a patient tenant's write stays until it is settled.
+        let stays = is_in_doubt && self.session.patience() != Patience::None;
+        if self.budget.skips_rest() || (self.is_leaving() && !stays) {
+            return false;
+        }
+        self.send_replies().await;
+        self.release();
+        let watch = async {
+            // The end of a longer pipeline goes unnoticed, and the node executes the pipeline as Redis would.
+            while self.link.early_input.len() < SMALL_INPUT_BYTES {
+                self.recorder.traffic.input_bytes += self.link.read_early().await? as u64;
+            }
+            pending::<std::io::Result<()>>().await
+        };
+        if let Ok(Err(error)) = timeout(pause, watch).await {
+            self.lose_link(error);
+        }
+        !self.budget.skips_rest()
+    }
+}
+
+impl Pipeline<'_> {
+    /// The policy of a command on the selected database.
+    pub(super) fn policy(&self) -> Policy {
+        Policy {
+            store: self.session.database.store(),
+            deadline: self.budget.deadline(),
+            patience: self.session.patience(),
+        }
+    }
+
+    pub(super) fn submit<O: Operation<Self>>(
+        &mut self,
+        operation: &mut O,
+        policy: Policy,
+    ) -> impl Future<Output = Result<O::Reply, Error>> {
+        self.redis.executor.submit(operation, policy, self)
+    }
+
+    /// Whether all writes to the selected database can be repeated.
+    pub(super) fn keeps_receipts(&self) -> bool {
+        self.session.patience() != Patience::None && self.session.database.store() == Store::Values
+    }
+
+    /// The patience of gathered steps.
+    pub(super) fn patience_of(&self, steps: &[Step], load: Load) -> Patience {
+        let outlasts = match self.is_patient_redis_py() {
+            true => matches!(steps, [Step::Exec { watched, .. }] if watched.is_empty()),
+            false => {
+                load == Load::Script
+                    && self.session.library.name.starts_with("ioredis")
+                    && !steps.iter().any(|step| matches!(step, Step::Single(Part::Pop(..))))
+            }
+        };
+        match self.session.patience() {
+            Patience::None if outlasts => Patience::Outage,
+            of_tenant => of_tenant,
+        }
+    }
+
+    /// The patience of a blocking pop with this timeout.
+    pub(super) fn patience_of_pop(&self, until: Option<Instant>) -> Patience {
+        match self.session.patience() {
+            Patience::None => Patience::Pop(until.filter(|_| !self.is_patient_redis_py())),
+            of_tenant => of_tenant,
+        }
+    }
+
+    /// Without Sentinel, redis-py keeps its reply within a second, because a program may resend after a short timeout.
+    fn is_patient_redis_py(&self) -> bool {
+        self.session.library.name.starts_with("redis-py") && self.can_fail_over()
+    }
+
+    fn can_fail_over(&self) -> bool {
+        !self.session.is_http && self.redis.can_fail_over(self.session.relayed.is_some())
+    }
+
+    /// Whether the connection is [dismissed](crate::dismissal), so that its client goes to another node.
+    pub(super) fn is_leaving(&self) -> bool {
+        let (service, store) = (&self.redis.service, self.session.database.store());
+        self.can_fail_over() && (*service.stream_signal().borrow() || service.sends_clients_away(store))
+    }
+
+    /// Keeps the error of a short outage from a client that is leaving. To know that, it waits until the node has been in touch with
+    /// the Value Store once more, or counts as out of touch.
+    pub(super) async fn hang_up_if_leaving(&mut self, error: &Error, patience: Patience) {
+        let since = Instant::now();
+        let is_outage = matches!(error.class(), Class::TryAgain(Obstacle::Outage) | Class::Unknown);
+        while is_outage && matches!(patience, Patience::Outage | Patience::Pop(_)) && self.can_fail_over() {
+            if self.is_leaving() {
+                return self.hang_up();
+            } else if self.redis.service.values().touch_age().is_some_and(|age| age < since.elapsed()) {
+                return;
+            }
+            sleep(OUTAGE_PAUSE).await;
+        }
+    }
+}

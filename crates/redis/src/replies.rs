@@ -1,0 +1,59 @@
+//! The replies that a connection has not sent yet.
+
+use executor::{Error, Executor};
+use resp::reply::{Version, Writer};
+use service::ledger::Reservation;
+
+use crate::session::Session;
+
+/// Replies are sent once the buffer holds this many bytes. It also keeps this capacity between pipelines.
+pub(super) const REPLIES_BYTES: usize = 64 * 1024;
+
+#[derive(Default)]
+pub(super) struct Replies {
+    pub(super) bytes: Vec<u8>,
+    /// The memory reserved for the large ones.
+    pub(super) reserved: Vec<Reservation>,
+    /// Whether the connection is closed after them: after `QUIT`, or after a fatal error.
+    pub(super) are_last: bool,
+    /// How many of their bytes are still sent, once the connection ends without answering a command.
+    cut_at: Option<usize>,
+}
+
+impl Replies {
+    /// A writer of the next reply.
+    pub(super) fn writer(&mut self, version: Version) -> Writer<'_> {
+        Writer::new(&mut self.bytes, version)
+    }
+
+    /// Reserves the memory of the reply that begins at `start`, or drops that reply.
+    pub(super) fn reserve(&mut self, start: usize, executor: &Executor, session: &Session) -> Result<(), Error> {
+        let reserved = executor.reserve_reply(session.scope_in_flight(), self.bytes.len() - start);
+        let reserved = reserved.inspect_err(|_| self.discard(start))?;
+        self.reserved.extend(reserved);
+        Ok(())
+    }
+
+    /// Drops an unfinished reply.
+    pub(super) fn discard(&mut self, start: usize) {
+        self.bytes.truncate(start);
+        self.bytes.shrink_to(REPLIES_BYTES);
+    }
+
+    /// Ends the connection after the replies so far. Later ones are not sent.
+    pub(super) fn cut(&mut self) {
+        (self.cut_at, self.are_last) = (self.cut_at.or(Some(self.bytes.len())), true);
+    }
+
+    /// The bytes to send.
+    pub(super) fn unsent(&self) -> &[u8] {
+        &self.bytes[..self.cut_at.unwrap_or(usize::MAX).min(self.bytes.len())]
+    }
+
+    /// Releases the replies that were sent.
+    pub(super) fn clear(&mut self) {
+        self.discard(0);
+        self.reserved.clear();
+        self.cut_at = self.cut_at.map(|_| 0);
+    }
+}

@@ -1,0 +1,113 @@
+//! Decides which commands a subscriber may send, and which keys of a command are tracked. The crate [`pubsub`] has the rest.
+
+use std::sync::Arc;
+
+use commands::{
+    Command, Op,
+    connection::{Control, Tracking},
+};
+use executor::Error;
+use pubsub::{Closed, Subscriptions};
+use resp::reply::{Version, Writer};
+use service::admission::callers::KnownCaller;
+
+use super::Session;
+use crate::Redis;
+
+pub(crate) const NEEDS_RESP3: commands::Error =
+    commands::Error::text("CLIENT TRACKING needs RESP3, because REDIRECT is not supported: use HELLO 3");
+
+impl Session {
+    /// Applies the rules for a subscriber that speaks RESP2, whose client cannot tell most replies from messages. Returns
+    /// whether it has answered the command.
+    pub(crate) fn restrict(&self, command: &Command<'_>, mut reply: Writer<'_>) -> Result<bool, commands::Error> {
+        use Control::{Quit, Reset, Subscribe, Unsubscribe};
+        match &command.op {
+            _ if self.version == Version::Resp3 => Ok(false),
+            Op::Control(Subscribe(..) | Unsubscribe(..) | Quit | Reset) => Ok(false),
+            Op::Invalid(error) if command.spec.name == "ping" => Err(error.clone()),
+            Op::Ping(message) => {
+                reply.array(2);
+                reply.bytes(b"pong");
+                reply.bytes(message.unwrap_or_default());
+                Ok(true)
+            }
+            _ => Err(commands::Error::invalid(format!(
+                "Can't execute '{}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this \
+                 context",
+                command.spec.name
+            ))),
+        }
+    }
+
+    /// Joins the hub of the caller's scope, unless the connection has done so. Returns the caller too.
+    pub(crate) fn join_hub(&mut self, redis: &Redis) -> Result<(&mut Subscriptions, &mut Arc<KnownCaller>), Error> {
+        let (caller, hubs) = (self.caller.as_mut().ok_or(Error::NoAuth)?, &redis.executor.hubs);
+        let subscriptions = match &mut self.subscriptions {
+            Some(subscriptions) => subscriptions,
+            none => none.insert(Box::new(Subscriptions::new(&redis.service, hubs, self.connection.id, caller)?)),
+        };
+        Ok((subscriptions, caller))
+    }
+
+    /// Leaves the hub if no subscription is left, and no key is tracked.
+    pub(crate) fn tidy_subscriptions(&mut self) {
+        self.subscriptions.take_if(|subscriptions| subscriptions.count() == 0 && subscriptions.tracked.is_none());
+        self.subscriptions.iter().for_each(|subscriptions| subscriptions.release_notifications());
+    }
+
+    pub(crate) fn stop_tracking(&mut self) {
+        self.subscriptions.iter_mut().for_each(|subscriptions| subscriptions.tracked = None);
+        self.tidy_subscriptions();
+    }
+
+    /// `CLIENT CACHING`
+    pub(crate) fn set_caching(&mut self, caches: Option<bool>) -> Result<(), commands::Error> {
+        Err(commands::Error::text(match (self.tracking, caches) {
+            (None, _) => {
+                "CLIENT CACHING can be called only when the client is in tracking mode with OPTIN or OPTOUT mode enabled"
+            }
+            (_, None) => return Err(commands::Error::SYNTAX),
+            (Some(Tracking::OptIn), Some(true)) | (Some(Tracking::OptOut), Some(false)) => {
+                self.caches_next = caches;
+                return Ok(());
+            }
+            (_, Some(true)) => "CLIENT CACHING YES is only valid when tracking is enabled in OPTIN mode.",
+            (_, Some(false)) => "CLIENT CACHING NO is only valid when tracking is enabled in OPTOUT mode.",
+        }))
+    }
+
+    /// Applies the last `CLIENT CACHING` to a command outside a transaction. If that is `MULTI`, it covers the transaction.
+    pub(crate) fn decide_caching(&mut self, command: &Command<'_>) {
+        if self.queue.is_none() && !matches!(command.op, Op::Local(_) | Op::Control(Control::Caching(_))) {
+            self.caches = self.caches_next.take().unwrap_or(self.tracking != Some(Tracking::OptIn));
+        }
+    }
+
+    /// Tracks the keys that a command is about to read, and invalidates those that it is about to write. Returns whether it has
+    /// tracked any.
+    pub(crate) fn track(&mut self, command: &Command<'_>) -> bool {
+        let Some(tracked) = self.subscriptions.as_mut().and_then(|it| it.tracked.as_mut()) else { return false };
+        let mut has_tracked = false;
+        // A script may name keys that its caller has no right to.
+        let may_read = |key| self.caller.as_ref().is_some_and(|known| known.caller.rights.may_read(key));
+        if matches!(command.op, Op::Flush) {
+            tracked.flush();
+        }
+        for (key, is_written) in fair::paced(command.keys()) {
+            if is_written {
+                tracked.invalidate(key);
+            } else if self.caches && (command.spec.is_readonly() || matches!(command.op, Op::Eval(_))) && may_read(key)
+            {
+                tracked.add(key);
+                has_tracked = true;
+            }
+        }
+        has_tracked
+    }
+
+    /// Whether the relay has had a gap that a flush makes up for. A subscriber is disconnected instead.
+    pub(crate) fn has_missed_invalidations(&self) -> bool {
+        self.subscriptions.as_ref().is_some_and(|it| it.count() == 0 && it.mailbox.count() == Err(Closed::Missed))
+    }
+}

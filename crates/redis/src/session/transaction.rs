@@ -1,0 +1,131 @@
+//! The keys under `WATCH`, and the commands between `MULTI` and `EXEC`.
+
+use commands::{Args, Arguments, Command, Load, Op, Watched};
+use executor::Error;
+use service::{Service, admission::callers::KnownCaller, ledger::Held};
+use state::bounds::{DELETE_KEY_BYTES_MAX, DELETE_KEYS_MAX};
+
+use super::Session;
+
+/// The maximum number of commands, other than deletes, in one transaction. It also bounds the number of watched keys.
+pub(crate) const QUEUED_MAX: usize = 10_000;
+/// The memory of a queued command and of each argument, besides their bytes.
+const COMMAND_OVERHEAD_BYTES: usize = 128;
+const ARG_OVERHEAD_BYTES: usize = 4;
+
+/// The commands queued between `MULTI` and `EXEC`.
+#[derive(Default)]
+pub(crate) struct Queue {
+    /// Each command, and whether its node has more to do for it than to pass it on.
+    pub(crate) commands: Vec<(Arguments, bool)>,
+    /// The highest load of the commands.
+    pub(crate) load: Load,
+    /// Whether a command reads or changes the connection or its node.
+    pub(crate) concerns_connection: bool,
+    /// The size of the commands other than `DEL` and `UNLINK`.
+    others: Size,
+    /// The size of the `DEL` and `UNLINK` commands, which have larger bounds. It counts their keys.
+    deletes: Size,
+    /// The memory of all commands, and its reservation.
+    pub(crate) memory_bytes: usize,
+    pub(crate) held: Held,
+    /// Whether a command failed to queue. `EXEC` then discards the whole transaction.
+    pub(crate) is_spoilt: bool,
+}
+
+#[derive(Default)]
+struct Size {
+    count: usize,
+    bytes: usize,
+}
+
+/// The keys under `WATCH`, and their memory.
+#[derive(Default)]
+pub(crate) struct Watch {
+    pub(crate) keys: Vec<Watched>,
+    pub(crate) held: Held,
+}
+
+impl Session {
+    pub(crate) fn multi(&mut self) -> Result<(), commands::Error> {
+        if self.queue.is_some() {
+            return Err(commands::Error::text("MULTI calls can not be nested"));
+        }
+        self.queue = Some(Queue::default());
+        Ok(())
+    }
+
+    pub(crate) fn discard(&mut self) -> Result<(), commands::Error> {
+        self.queue.as_ref().ok_or(commands::Error::text("DISCARD without MULTI"))?;
+        self.end_transaction();
+        Ok(())
+    }
+
+    /// Queues a command after `MULTI`.
+    pub(crate) fn enqueue(&mut self, service: &Service, command: &Command<'_>) -> Result<(), Error> {
+        let queue = self.queue.get_or_insert_default();
+        let counted = queue.count(command, service, self.caller.as_deref());
+        counted.inspect_err(|_| queue.is_spoilt = true)?;
+        queue.load = queue.load.max(command.load());
+        queue.concerns_connection |= matches!(command.op, Op::Local(_) | Op::Info(_) | Op::Select(_));
+        let needs_node =
+            matches!(command.op, Op::Invalid(_) | Op::Local(_) | Op::Info(_) | Op::Eval(_) | Op::Publish(_));
+        queue.commands.push((Arguments::new(command.args), needs_node || self.tracking.is_some()));
+        Ok(())
+    }
+
+    /// Discards the queued commands and ends the watch.
+    pub(crate) fn end_transaction(&mut self) {
+        self.queue = None;
+        self.watched = Watch::default();
+    }
+
+    /// Makes `EXEC` fail, because a command could not be queued.
+    pub(crate) fn spoil_queue(&mut self) {
+        if let Some(queue) = &mut self.queue {
+            queue.is_spoilt = true;
+        }
+    }
+}
+
+impl Queue {
+    /// Counts a command against the bounds of a transaction, and reserves its memory.
+    pub(crate) fn count(
+        &mut self,
+        command: &Command<'_>,
+        service: &Service,
+        caller: Option<&KnownCaller>,
+    ) -> Result<(), Error> {
+        match command.op {
+            Op::Delete(keys) => self.count_delete(keys)?,
+            _ => self.count_other(command.args, 3 * service.bounds.value_bytes_max)?,
+        }
+        self.memory_bytes +=
+            COMMAND_OVERHEAD_BYTES + command.args.iter().map(|arg| ARG_OVERHEAD_BYTES + arg.len()).sum::<usize>();
+        Ok(self.held.resize(
+            &service.in_flight.body_bytes,
+            caller.and_then(KnownCaller::scope_in_flight),
+            self.memory_bytes,
+        )?)
+    }
+
+    fn count_other(&mut self, args: Args<'_>, bytes_max: usize) -> Result<(), Error> {
+        let size = &mut self.others;
+        size.count += 1;
+        size.bytes += args.iter().map(|arg| arg.len().max(1)).sum::<usize>();
+        if size.count > QUEUED_MAX || size.bytes > bytes_max {
+            return Err(commands::Error::TOO_MUCH_AT_ONCE.into());
+        }
+        Ok(())
+    }
+
+    fn count_delete(&mut self, keys: Args<'_>) -> Result<(), Error> {
+        let (size, bytes) = (&mut self.deletes, keys.iter().map(|key| key.len()).sum::<usize>());
+        size.count += keys.len();
+        size.bytes += bytes;
+        if size.count > DELETE_KEYS_MAX || size.bytes > DELETE_KEY_BYTES_MAX {
+            return Err(commands::Error::TOO_MANY_DELETES.into());
+        }
+        Ok(())
+    }
+}
