@@ -15,6 +15,7 @@ interface Limits {
     rate_per_second_data_limit?: number;
     cache_when_full?: string;
     connections?: number;
+    patience_ms?: number;
   };
 }
 

@@ -88,6 +88,7 @@ function describe(session, entity, stats, refresh) {
       ["Cache quota", bytes(limits.bytes_in_memory ?? 0)],
       ["Rate limit", `${count(limits.rate_per_second_data_limit ?? 0)} per second`],
       ["Connection limit", limits.connections ? `${count(limits.connections)} per node` : "None"],
+      ["Patience", limits.patience_ms ? `${count(limits.patience_ms)} ms` : "None"],
       ["When the Cache is full", WHEN_FULL[limits.cache_when_full ?? "refuse"]],
     ]),
     div("actions slot", action("Edit limits", editLimits)),

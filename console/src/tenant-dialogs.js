@@ -73,7 +73,7 @@ export function createTenant(client, isTaken, onChange) {
 /** @type {TenantDialog} */
 export function editLimits(client, entity, onChange) {
   const { usage } = entity.usage;
-  const before = { connections: 0, ...entity.usage.max_limits };
+  const before = { connections: 0, patience_ms: 0, ...entity.usage.max_limits };
   const disk = quantityField(
     "Value Store quota",
     BYTE_UNITS,
@@ -88,6 +88,7 @@ export function editLimits(client, entity, onChange) {
   );
   const rate = h("input", { type: "number", min: 0, required: true, value: before.rate_per_second_data_limit });
   const connections = h("input", { type: "number", min: 0, max: 1e9, value: before.connections || "" });
+  const patience = h("input", { type: "number", min: 0, max: 30_000, value: before.patience_ms || "" });
   const whenFull = select(WHEN_FULL, before.cache_when_full);
   async function run() {
     const after = {
@@ -95,6 +96,7 @@ export function editLimits(client, entity, onChange) {
       bytes_in_memory: memory.value(),
       rate_per_second_data_limit: rate.valueAsNumber,
       connections: Number(connections.value),
+      patience_ms: Number(patience.value),
       cache_when_full: whenFull.value,
     };
     // Unchanged limits are left out, so that another operator's change to them survives.
@@ -102,8 +104,12 @@ export function editLimits(client, entity, onChange) {
     if (changed.length === 0) return;
     if (changed.some(([, value]) => typeof value === "number" && !Number.isSafeInteger(value)))
       throw new Error("A limit is too large. Enter a quota below 8,192 TiB, and a rate limit of at most 15 digits.");
-    await change(client, "limits/set", { key_uuid: entity.key_uuid, limits: Object.fromEntries(changed) });
+    const limits = Object.fromEntries(changed);
+    const { headers } = await change(client, "limits/set", { key_uuid: entity.key_uuid, limits });
     onChange();
+    const ignored = headers.get("X-InsiDB-Ignored-Fields");
+    if (ignored)
+      throw new Error(`The node runs an earlier release, and ignored ${ignored}. Upgrade the cluster first.`);
     toast("Limits saved");
   }
   const body = [
@@ -111,6 +117,7 @@ export function editLimits(client, entity, onChange) {
     memory.element,
     field("Rate limit", rate, "Requests per second, for the whole cluster. 0 refuses every data request."),
     field("Connection limit", connections, "Open connections on each node. Leave it empty for no limit."),
+    field("Patience", patience, "Milliseconds that a Redis command waits through a failover. Leave it empty for none."),
     field(
       "When the Cache is full",
       whenFull,

@@ -55,7 +55,7 @@ test("an operator finds a refused tenant, and raises its quota", async (t) => {
   assert.equal(await tenant.status("vs", write), 200);
 });
 
-test("a connection limit is set and removed, and is sent only when it changes", async (t) => {
+test("a connection limit and patience are set and removed, and are sent only when they change", async (t) => {
   await world.cluster.tenant("leaky");
   const page = await openTenants(t);
   await link(page, "leaky").click();
@@ -68,8 +68,19 @@ test("a connection limit is set and removed, and is sent only when it changes", 
   }
   assert.deepEqual(await save("Rate limit", "70", "70 per second"), { rate_per_second_data_limit: 70 });
   assert.deepEqual(await save("Connection limit", "25", "25 per node"), { connections: 25 });
+  assert.deepEqual(await save("Patience", "5000", "5,000 ms"), { patience_ms: 5000 });
   assert.deepEqual(await save("Rate limit", "80", "80 per second"), { rate_per_second_data_limit: 80 });
   assert.deepEqual(await save("Connection limit", "", "None"), { connections: 0 });
+  await see(fact(page, "Patience"), "5,000 ms");
+  assert.deepEqual(await save("Patience", "", "None"), { patience_ms: 0 });
+
+  // Under another name, this node ignores the limit as one of an earlier release does.
+  const rename = (route) => route.continue({ postData: route.request().postData().replace("patience_ms", "unknown") });
+  await page.route("**/limits/set*", rename);
+  await button(page, "Edit limits").click();
+  await field(page, "Patience").fill("5000");
+  await button(page, "Save").click();
+  await see(page, "ignored limits.unknown. Upgrade the cluster first.");
 });
 
 test("an operator finds the tenant that uses the most processor time, and sees its resources", async (t) => {

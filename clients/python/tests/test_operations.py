@@ -153,6 +153,10 @@ def test_ping_limits_and_stats(db):
     assert (stats["total"]["requests"], stats["total"]["misses"], len(stats["minutes"])) == (2, 1, 5)
 
 
+def test_limits_have_the_patience(connect, node):
+    assert connect(node.urls, node.new_key(patience_ms=5000)).limits()["max_limits"]["patience_ms"] == 5000
+
+
 def test_refusals_say_whether_a_retry_is_safe(connect, node, fails):
     error = fails("disk_quota_exceeded", connect(node.urls, node.new_key(bytes_on_disk=1)).values.set, "a", "1")
     assert not error.is_retry_safe

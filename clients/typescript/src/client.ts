@@ -22,6 +22,8 @@ export interface Limits {
     cache_when_full?: "refuse" | "evict";
     /** The most connections on each node. Absent without a limit. */
     connections?: number;
+    /** How long a Redis command waits through a failover or a slow commit. Absent without patience. */
+    patience_ms?: number;
   };
 }
 

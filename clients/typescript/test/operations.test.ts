@@ -186,7 +186,9 @@ test("bump is exact over 64 bits", async () => {
 });
 
 test("ping, limits and stats", async () => {
-  const { db } = await cluster.tenant();
+  const { db, key } = await cluster.tenant();
+  await cluster.admin("/limits/set", { api_key: key, limits: { patience_ms: 5000 } });
+  assert.equal((await db.limits()).max_limits.patience_ms, 5000);
   await db.values.set("key", "value");
   assert.equal((await db.ping()).entity, "test");
   assert.deepEqual((await db.limits()).usage, { bytes_on_disk: 8, bytes_in_memory: 0 });

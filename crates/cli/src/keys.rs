@@ -347,6 +347,9 @@ fn print_one(entity: &account::Entity, out: &mut Output) -> Result<(), Failure> 
     out.line(&format!("disk     {}", of(usage.bytes_on_disk, max_limits.bytes_on_disk, out)))?;
     out.line(&format!("memory   {}", of(usage.bytes_in_memory, max_limits.bytes_in_memory, out)))?;
     out.line(&format!("rate/s   {}", limit(max_limits.rate_per_second_data_limit, |rate| rate.to_string())))?;
+    if let Some(ms) = entity.usage.max_limits.patience_ms {
+        out.line(&format!("patience {}", duration::show(Duration::from_millis(ms))))?;
+    }
     if let Some(state) = entity.move_state {
         out.line(&format!("move     {}", describe_move(state)))?;
     }

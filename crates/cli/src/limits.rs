@@ -1,8 +1,10 @@
 //! `insic limits`: the usage and limits of an API key.
 
+use std::time::Duration;
+
 use clap::{Args, Subcommand, ValueEnum};
 use insidb_client::account::{self, CacheWhenFull};
-use insidb_client::request;
+use text::duration;
 
 use crate::failure::{Exit, Failure};
 use crate::keys::{Which, limit, named};
@@ -46,6 +48,9 @@ pub(crate) struct Limits {
     /// The most connections on each node; 0 removes the limit
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(i64).range(0..))]
     connections: Option<i64>,
+    /// How long a Redis command waits through a failover or a slow commit, up to 30s; 0s removes the patience
+    #[arg(long, value_name = "TIME", value_parser = duration::parse)]
+    patience: Option<Duration>,
 }
 
 #[derive(Clone, Copy, ValueEnum)]
@@ -63,29 +68,15 @@ pub(crate) async fn run(command: Command, session: &mut Session) -> Result<Exit,
         Command::Show { key: None } => print(&client.all_limits().await?, out)?,
         Command::Show { key: Some(key) } => print(&client.admin().all_limits(named(key, stdin)?).await?, out)?,
         Command::Set { which, limits } => {
-            let patch = request::LimitsPatch {
-                bytes_on_disk: limits.bytes_on_disk,
-                bytes_in_memory: limits.bytes_in_memory,
-                rate_per_second_data_limit: limits.rate_per_second,
-            };
-            let key = which.resolve(stdin)?;
-            if patch != request::LimitsPatch::default() {
-                client.admin().set_limits(key.clone(), patch).await?;
-            }
-            if let Some(connections) = limits.connections {
-                client.admin().set_connections(key.clone(), connections).await?;
-                // An earlier release accepts the request, and ignores the field.
-                if connections > 0 && client.admin().all_limits(key.clone()).await?.max_limits.connections.is_none() {
-                    return Err(Failure::usage("this server has no limit on connections", "upgrade the cluster first"));
-                }
-            }
-            if let Some(when_full) = limits.cache_when_full {
-                let when_full = match when_full {
-                    WhenFull::Refuse => CacheWhenFull::Refuse,
-                    WhenFull::Evict => CacheWhenFull::Evict,
-                };
-                client.admin().set_cache_when_full(key, when_full).await?;
-            }
+            let mut patch = account::LimitsPatch::default();
+            (patch.bytes_on_disk, patch.bytes_in_memory) = (limits.bytes_on_disk, limits.bytes_in_memory);
+            (patch.rate_per_second_data_limit, patch.connections) = (limits.rate_per_second, limits.connections);
+            patch.patience_ms = limits.patience.map(|time| time.as_millis().try_into().unwrap_or(i64::MAX));
+            patch.cache_when_full = limits.cache_when_full.map(|when_full| match when_full {
+                WhenFull::Refuse => CacheWhenFull::Refuse,
+                WhenFull::Evict => CacheWhenFull::Evict,
+            });
+            client.admin().set_all_limits(which.resolve(stdin)?, patch).await?;
             out.ok()?;
         }
     }
@@ -97,7 +88,7 @@ fn print(limits: &account::Limits, out: &mut Output) -> Result<(), Failure> {
         return Ok(out.json(limits)?);
     }
     let account::Limits { usage, max_limits, .. } = limits;
-    let account::MaxLimits { numbers: max_limits, cache_when_full, connections, .. } = *max_limits;
+    let account::MaxLimits { numbers: max_limits, cache_when_full, connections, patience_ms, .. } = *max_limits;
     let bytes = |name: &str, used: u64, max| [name.to_owned(), used.to_string(), limit(max, size::show)];
     let mut rows = vec![
         bytes("disk", usage.bytes_on_disk, max_limits.bytes_on_disk),
@@ -108,5 +99,8 @@ fn print(limits: &account::Limits, out: &mut Output) -> Result<(), Failure> {
         rows.push(["when full".to_owned(), "-".to_owned(), "the Cache evicts".to_owned()]);
     }
     rows.extend(connections.map(|max| ["connections".to_owned(), "-".to_owned(), format!("{max} on each node")]));
+    rows.extend(
+        patience_ms.map(|ms| ["patience".to_owned(), "-".to_owned(), duration::show(Duration::from_millis(ms))]),
+    );
     Ok(out.table(["", "USED", "LIMIT"], rows)?)
 }

@@ -8,7 +8,7 @@ use reqwest::Method;
 
 use crate::backup::Backup;
 use crate::call::{Call, Effect, Listener};
-use crate::client::Client;
+use crate::client::{Client, refused};
 use crate::error::Error;
 
 /// The administration API: API keys, limits, operators, backups and cluster membership.
@@ -242,21 +242,42 @@ impl Admin {
     /// # Errors
     /// `api_key_not_found`; see [`Error`].
     pub async fn set_cache_when_full(&self, key: ApiKey, when_full: account::CacheWhenFull) -> Result<(), Error> {
-        let mut body = account::SetLimits::default();
-        (body.api_key, body.key_uuid) = key.parts();
-        body.limits.cache_when_full = Some(when_full);
-        self.client.send(&call(Effect::Write, path::ADMIN_LIMITS_SET).json(&body)).await.map(drop)
+        let mut limits = account::LimitsPatch::default();
+        limits.cache_when_full = Some(when_full);
+        self.set_all_limits(key, limits).await
     }
 
     /// Sets the most connections that an API key and its aliases may have on each node. 0 removes the limit.
     ///
     /// # Errors
-    /// `invalid_parameter` for a negative limit, `api_key_not_found`; see [`Error`].
+    /// See [`Admin::set_all_limits`].
     pub async fn set_connections(&self, key: ApiKey, connections: i64) -> Result<(), Error> {
+        let mut limits = account::LimitsPatch::default();
+        limits.connections = Some(connections);
+        self.set_all_limits(key, limits).await
+    }
+
+    /// As [`Admin::set_limits`], with the limits added after the first release, such as the patience.
+    ///
+    /// # Errors
+    /// `invalid_parameter` for a limit out of range, `api_key_not_found`; see [`Error`]. A node of an earlier release may
+    /// ignore `connections` or `patience_ms`, and set the other limits. That is a refusal with status 400 and no code.
+    pub async fn set_all_limits(&self, key: ApiKey, limits: account::LimitsPatch) -> Result<(), Error> {
         let mut body = account::SetLimits::default();
-        (body.api_key, body.key_uuid) = key.parts();
-        body.limits.connections = Some(connections);
-        self.client.send(&call(Effect::Write, path::ADMIN_LIMITS_SET).json(&body)).await.map(drop)
+        ((body.api_key, body.key_uuid), body.limits) = (key.clone().parts(), limits);
+        self.client.send(&call(Effect::Write, path::ADMIN_LIMITS_SET).json(&body)).await?;
+        if limits.connections.max(limits.patience_ms) <= Some(0) {
+            return Ok(());
+        }
+        let kept = self.all_limits(key).await?.max_limits;
+        let name = match (kept.connections, kept.patience_ms) {
+            (None, _) if limits.connections > Some(0) => "connections",
+            (_, None) if limits.patience_ms > Some(0) => "patience_ms",
+            _ => return Ok(()),
+        };
+        let detail =
+            format!("the node runs an earlier release, and has ignored the limit `{name}`; upgrade the cluster first");
+        Err(refused(400, detail))
     }
 
     /// As [`Admin::limits`], and includes the Cache's eviction policy.

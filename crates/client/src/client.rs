@@ -192,7 +192,9 @@ impl Client {
             let ping = self.read_json::<account::Ping>(&ping_call()).await?;
             has_level = once.has_level(level, async { Some(ping) }).await;
         }
-        if has_level { Ok(()) } else { Err(earlier_release()) }
+        let detail =
+            "the cluster runs an earlier release, or is being upgraded, and lacks this feature; nothing was done";
+        if has_level { Ok(()) } else { Err(refused(503, detail.to_owned())) }
     }
 
     /// Sends a request that issues a secret. It is repeated after a lost answer only if the cluster is known to honour its
@@ -241,13 +243,12 @@ const ISSUES_ONCE_LEVEL: u32 = 6;
 /// The feature level from which an alias can have a name.
 const ALIAS_NAMES_LEVEL: u32 = 6;
 
-/// The refusal of a call that the cluster's feature level does not support. It is made here, and nothing is sent.
-fn earlier_release() -> Error {
+/// A refusal that the client makes in place of a node of an earlier release.
+pub(crate) fn refused(status: u16, detail: String) -> Error {
     Error::Refused(Box::new(Refusal {
-        status: 503,
+        status,
         code: None,
-        detail: "the cluster runs an earlier release, or is being upgraded, and lacks this feature; nothing was done"
-            .to_owned(),
+        detail,
         retry_after: None,
         usage: None,
         rate_limit: None,

@@ -6,7 +6,7 @@
 use serde::{Deserialize, Deserializer, Serialize};
 use state::{
     api_keys::Entity,
-    applied::{FEATURE_LEVEL_COLLECTIONS, FEATURE_LEVEL_RECEIPTS},
+    applied::{FEATURE_LEVEL_COLLECTIONS, FEATURE_LEVEL_EIGHTH, FEATURE_LEVEL_RECEIPTS},
     bounds::EXPIRE_KEYS_MAX,
     changes::{Change, Effect},
     collection::Kind,
@@ -46,6 +46,8 @@ pub enum NoChunk {
     FellBehind,
     /// The tenant has a stream, and the target's feature level is below 7.
     TargetLacksStreams,
+    /// The tenant has patience, and the target's feature level is below 8.
+    TargetLacksPatience,
 }
 
 impl Service {
@@ -68,7 +70,10 @@ impl Service {
         freezes: bool,
         deadline: Instant,
     ) -> Result<Result<Chunk, NoChunk>, Error> {
-        let Entity { scope, .. } = self.entity(&KeyRef::Id(key), deadline).await?;
+        let Entity { scope, patience_ms, .. } = self.entity(&KeyRef::Id(key), deadline).await?;
+        if patience_ms > 0 && feature_level < FEATURE_LEVEL_EIGHTH {
+            return Ok(Err(NoChunk::TargetLacksPatience));
+        }
         let history = self.peer_service().watch(&self.values, scope).await?;
         let lacks_streams = feature_level < FEATURE_LEVEL_RECEIPTS;
         // The earlier chunks had no stream, so only the changes since can have one. A stream that is committed between

@@ -25,6 +25,7 @@ class MaxLimits(TypedDict, total=False):
     rate_per_second_data_limit: int
     cache_when_full: str
     connections: int
+    patience_ms: int
 
 
 class Limits(TypedDict):

@@ -8,6 +8,7 @@ use std::{path::PathBuf, time::Duration};
 use clap::Args;
 use insidb_client::{
     Admin, ApiKey, Error,
+    account::{LimitsPatch, MaxLimits},
     moves::{Move, MoveState, MoveStatus, MoveStep},
 };
 use serde::Serialize;
@@ -200,7 +201,7 @@ enum Copied {
     TakenOver,
     /// The source no longer has the changes that the copy needs.
     FellBehind,
-    /// A cluster has refused a step, because someone else has ended the move, the copy differs, or the target lacks streams.
+    /// A cluster has refused a step, because someone else has ended the move, the copy differs, or the target lacks a feature.
     Refused(Failure),
 }
 
@@ -320,16 +321,16 @@ impl Mover {
         Ok(true)
     }
 
-    /// Gives the target the connection limit, and then refers clients to it. In this order, a source that says `moved` proves
-    /// that the limit was copied, so no later run copies it again.
+    /// Gives the target the missing limits, and then refers clients to it. In this order, a source that says `moved` proves
+    /// that the limits were copied, so no later run copies them again.
     async fn finish(&self, id: String, here: &MoveStatus, out: &mut Output) -> Result<MoveStatus, Failure> {
-        let missing = self.missing_connection_limit().await?;
+        let missing = self.missing_limits().await?;
         let (target, copies) = (&self.target, here.state != Some(MoveState::Moved));
         let copied = match missing.filter(|_| copies) {
-            Some(max) => target.repeat(|| target.admin.set_connections(target.key(), max.cast_signed())).await,
+            Some(limits) => target.repeat(|| target.admin.set_all_limits(target.key(), limits)).await,
             None => Ok(()),
         };
-        // A target that answers but refuses the limit must not keep the source frozen.
+        // A target that answers but refuses a limit must not keep the source frozen.
         let refusal = match copied {
             Err(outage) if target.admin.step_move(target.key(), Move::default()).await.is_err() => {
                 return Err(outage.into());
@@ -338,11 +339,13 @@ impl Mover {
         };
         let finish = |step: &mut Move| (step.move_id, step.urls) = (Some(id), self.urls.clone());
         let finished = self.source.step(MoveStep::Finish, finish).await?;
-        let Some(max) = missing else { return Ok(finished) };
+        let Some(LimitsPatch { connections, patience_ms, .. }) = missing else { return Ok(finished) };
         let hint = format!(
-            "the API key has moved, and has no connection limit at the target. To set the source's, run this against the \
-             target: insic limits set {} --connections {max}",
-            target.id
+            "the API key has moved, and lacks a limit at the target. To set the source's, run this against the target: \
+             insic limits set {}{}{}",
+            target.id,
+            connections.map(|max| format!(" --connections {max}")).unwrap_or_default(),
+            patience_ms.map(|ms| format!(" --patience {ms}ms")).unwrap_or_default(),
         );
         if let Some(StepError(_, error)) = refusal {
             return Err(stopped(format!("the target: {error}"), &hint, Failure::from(error).exit()));
@@ -352,14 +355,21 @@ impl Mover {
         Ok(finished)
     }
 
-    /// The source's connection limit, if the target has the tenant and no such limit. The chunks of a move do not carry it, because
-    /// earlier releases must be able to read them.
-    async fn missing_connection_limit(&self) -> Result<Option<u64>, StepError> {
-        let Some(max) = self.source.connection_limit().await? else { return Ok(None) };
-        match self.target.connection_limit().await {
-            Err(gone) if gone.has_status(404) => Ok(None),
-            own => Ok(own?.is_none().then_some(max)),
+    /// The source's connection limit and patience, if the target has the tenant and lacks them. The chunks of a move do not
+    /// carry them, because earlier releases must be able to read the chunks.
+    async fn missing_limits(&self) -> Result<Option<LimitsPatch>, StepError> {
+        let here = self.source.limits().await?;
+        if here.connections.or(here.patience_ms).is_none() {
+            return Ok(None);
         }
+        let there = match self.target.limits().await {
+            Err(gone) if gone.has_status(404) => return Ok(None),
+            there => there?,
+        };
+        let mut missing = LimitsPatch::default();
+        missing.connections = here.connections.filter(|_| there.connections.is_none()).map(u64::cast_signed);
+        missing.patience_ms = here.patience_ms.filter(|_| there.patience_ms.is_none()).map(u64::cast_signed);
+        Ok((missing != LimitsPatch::default()).then_some(missing))
     }
 
     fn report_move(&self, MoveStatus { keys, relay_urls, .. }: MoveStatus, out: &mut Output) -> Result<Exit, Failure> {
@@ -432,8 +442,8 @@ impl Cluster {
         ApiKey::Uuid(self.id.clone())
     }
 
-    async fn connection_limit(&self) -> Result<Option<u64>, StepError> {
-        Ok(self.repeat(|| self.admin.all_limits(self.key())).await?.max_limits.connections)
+    async fn limits(&self) -> Result<MaxLimits, StepError> {
+        Ok(self.repeat(|| self.admin.all_limits(self.key())).await?.max_limits)
     }
 
     /// Repeats an idempotent request through a failover.

@@ -227,6 +227,23 @@ fn limits_are_shown_and_set() {
 }
 
 #[test]
+fn patience_is_set_and_shown_and_a_node_that_ignores_it_is_noticed() {
+    let patient = LIMITS.replace(":25}", r#":25,"patience_ms":5000}"#);
+    let shown = format!(r#"{{"entity":{}}}"#, entity("shop", &patient));
+    let replies = ["{}", &patient, &patient, &shown, "{}", LIMITS, "{}", LIMITS, "{}"];
+    let server = Server::start(replies.map(|body| Reply::json(200, body)));
+    let insic = Insic::of(&server);
+    insic.run(&["limits", "set", "shop", "--patience", "5s"]).is(0, "");
+    assert_eq!(server.requests()[0].body, r#"{"key_uuid":"shop","limits":{"patience_ms":5000}}"#);
+    assert!(insic.run(&["limits", "show", "shop"]).stdout.ends_with("patience  -     5s\n"));
+    assert!(insic.run(&["keys", "show", "shop"]).stdout.ends_with("patience 5s\n"));
+    insic.run(&["limits", "set", "shop", "--patience", "5s"]).is(2, "").says("has ignored the limit `patience_ms`");
+    insic.run(&["limits", "set", "shop", "--connections", "5"]).is(2, "").says("has ignored the limit `connections`");
+    insic.run(&["limits", "set", "shop", "--patience", "0s"]).is(0, "");
+    insic.run(&["limits", "set", "shop", "--patience", "5"]).is(2, "").says("a time with its unit");
+}
+
+#[test]
 fn aliases() {
     let server = Server::start([
         Reply::json(200, r#"{"alias":"insi_a"}"#),

@@ -28,6 +28,8 @@ const CHUNK_BYTES_EXTRA: usize = 4 << 20;
 
 const TARGET_LACKS_STREAMS: &str = "The tenant has a stream, which needs feature level 7, and the target's level is lower. \
     Upgrade all nodes of the target, or delete the tenant's streams";
+const TARGET_LACKS_PATIENCE: &str = "The tenant has patience, which needs feature level 8, and the target's level is lower. \
+    Upgrade all nodes of the target, or remove the limit with `insic limits set --patience 0s`";
 
 pub(crate) async fn step(mut call: KnownCall<'_>) -> Result<Response, Error> {
     let (app, service) = (call.call.app, &*call.call.app.service);
@@ -71,6 +73,7 @@ async fn perform(
                 Ok(chunk) => (status.is_current, status.parcel) = (chunk.is_current, Some(encode(&chunk))),
                 Err(NoChunk::FellBehind) => {}
                 Err(NoChunk::TargetLacksStreams) => return Err(Error::MoveConflict(TARGET_LACKS_STREAMS)),
+                Err(NoChunk::TargetLacksPatience) => return Err(Error::MoveConflict(TARGET_LACKS_PATIENCE)),
             }
             return Ok(false);
         }

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::harness::{BASE, Client, Server};
+use crate::harness::{BASE, Client, Server, events, wait_for};
 
 /// Every route of the public listener, with a request that a valid key may make.
 pub(crate) const PUBLIC: &[(&str, &str, &str)] = &[
@@ -272,6 +272,29 @@ fn operators_make_see_and_limit_keys() {
     ] {
         assert_eq!(admin(&server, path, body.clone()), (status, json!(text)), "{path} {body}");
     }
+}
+
+#[test]
+fn patience_has_a_range_and_changes_only_when_it_is_named() {
+    let dir = tempfile::tempdir().unwrap();
+    let log = dir.path().join("log");
+    let server = Server::start_with_log(&dir.path().join("data"), &log, &[]);
+    let key = server.create_key_with_id("shop").0;
+    let set = |limits: Value| admin(&server, "/admin/limits/set", json!({"key_uuid": "shop", "limits": limits}));
+    let limit = |name: &str| server.client(&key).get("/limits").json()["max_limits"].get(name).cloned();
+    assert_eq!(set(json!({"patience_ms": 30_000, "connections": 9, "bytes_on_disk": 7})).0, 200);
+    for ms in [-1, 30_001, 1_i64 << 32] {
+        let refusal = set(json!({"patience_ms": ms, "connections": 1}));
+        assert_eq!(refusal, (400, json!("Field `limits.patience_ms` must be 0 to 30000")));
+    }
+    assert_eq!([limit("connections"), limit("bytes_on_disk")], [Some(json!(9)), Some(json!(7))]);
+    for other in [json!({"bytes_on_disk": 8}), json!({"cache_when_full": "evict"}), json!({"connections": 0})] {
+        assert_eq!((set(other).0, limit("patience_ms")), (200, Some(json!(30_000))));
+    }
+    assert_eq!((set(json!({"patience_ms": 0})).0, limit("patience_ms")), (200, None));
+    let is_change =
+        |event: &Value| event["change"].as_str().is_some_and(|change| change.ends_with("patience_ms: 30000"));
+    wait_for("the audit event", || events(&log, "audit").into_iter().find(is_change));
 }
 
 #[test]
