@@ -8,29 +8,69 @@
 set -euo pipefail
 cd "$(dirname "$0")"
 target=${CARGO_TARGET_DIR:-target}
+stage=${1:-all}
 # No failure shows the line tables of debug information.
 export CARGO_PROFILE_DEV_DEBUG=0
 # Cargo cuts a crate into many pieces, to compile fewer of them the next time. The first time that takes twice as long as one
 # piece.
-[ "${1:-}" = quick ] || export CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_CODEGEN_UNITS=1
+[ "$stage" = quick ] || export CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_CODEGEN_UNITS=1
+[ "$stage" = quick ] || export RUSTC_WRAPPER=${RUSTC_WRAPPER:-$PWD/testing/rustc.sh}
 
 # Lists at the end what could not run on this machine (testing/skip.sh).
 INSIDB_SKIP_LOG=$(mktemp)
 export INSIDB_SKIP_LOG
-trap 'sort -u "$INSIDB_SKIP_LOG" >&2; rm -f "$INSIDB_SKIP_LOG"' EXIT
+timings=$(mktemp)
+declare -A running=()
+
+clean_up() {
+    for job in "${running[@]}"; do kill -- "-$job" 2>/dev/null || true; done
+    if [ -s "$timings" ]; then printf '%-14s %8s %8s\n' step seconds "ended at" | cat - "$timings"; fi
+    sort -u "$INSIDB_SKIP_LOG" >&2
+    rm -f "$INSIDB_SKIP_LOG" "$timings"
+}
+trap clean_up EXIT
+
+# step NAME COMMAND...: runs the command, and prints its time now and in the table at the end.
+step() {
+    local began=$SECONDS
+    "${@:2}"
+    echo "test.sh: $1 took $((SECONDS - began)) s, and ended after $SECONDS s."
+    printf '%-14s %8d %8d\n' "$1" $((SECONDS - began)) $SECONDS >>"$timings"
+}
+
+# beside FUNCTION: runs it in the background, in a process group of its own. `await FUNCTION` shows its output, and fails if it has.
+beside() {
+    mkdir -p "$target"
+    set -m
+    "$1" </dev/null >"$target/$1.log" 2>&1 &
+    running[$1]=$!
+    set +m
+}
+
+await() {
+    local status=0
+    wait "${running[$1]}" || status=$?
+    unset "running[$1]"
+    cat "$target/$1.log"
+    return "$status"
+}
 
 # Seeds of the simulator, rounds of faults under load, and the costs of all commands.
 long_runs='package(insidb-sim) & test(/^seeds::/)
     | package(insidb-server) & (binary(soak) | binary(costs) | binary(faults) | binary(redis) & test(/^clients::/))
     | package(insidb-server) & binary(cluster) & test(/^(watch|watch_clients|moves)::/)'
+# It repeats seeds_from_1000 with other seeds, so it is left to the release check.
+repeats='package(insidb-sim) & test(=seeds::seeds_from_2000)'
 
 has_nextest() {
     cargo nextest --version >/dev/null 2>&1
 }
 
-# Runs the tests of a filter, each with a process and a time limit of its own.
+# Runs the tests of a filter, each with a process and a time limit of its own. It does not call on cargo to build, which would
+# wait for the linters. .config/nextest.toml gives each core two slots.
 run_tests() {
-    cargo nextest run --workspace --tests --locked --filterset "$1"
+    cargo nextest run --binaries-metadata "$target/test-programs.json" --test-threads $((2 * $(nproc))) \
+        --filterset "($1) - ($repeats)"
     if command -v python3 >/dev/null; then .ci/slowest.py target/nextest/default/junit.xml; fi
 }
 
@@ -49,10 +89,7 @@ install_tools() {
         fi
     fi
     [ -x "$target/moto/bin/moto_server" ] || install_moto || install_moto || echo "test.sh: cannot install moto" >&2
-    if [ -z "${INSIDB_VALKEY:-}" ] && { [ -x "$target/valkey/bin/valkey-server" ] || install_valkey || install_valkey; }; then
-        INSIDB_VALKEY=$(realpath "$target/valkey/bin/valkey-server")
-        export INSIDB_VALKEY
-    fi
+    [ -n "${INSIDB_VALKEY:-}" ] || [ -x "$target/valkey/bin/valkey-server" ] || install_valkey || install_valkey || true
 }
 
 install_valkey() {
@@ -60,9 +97,11 @@ install_valkey() {
         micromamba create --quiet --yes --prefix "$(realpath "$target")/valkey" --channel conda-forge valkey-server=9.1.0
 }
 
-# moto stands in for the S3 bucket of backups.
+# moto stands in for the S3 bucket of backups. Of its many modules, only those that it imports for S3 are compiled.
 install_moto() {
-    python3 -m venv "$target/moto" && "$target/moto/bin/pip" install --quiet --disable-pip-version-check 'moto[server]==5.2.5'
+    python3 -m venv "$target/moto" &&
+        "$target/moto/bin/pip" install --quiet --disable-pip-version-check --no-compile 'moto[server]==5.2.5' &&
+        "$target/moto/bin/python" -c 'import moto.server, moto.s3.urls'
 }
 
 # The crates that are named, or that differ from the last commit.
@@ -83,12 +122,10 @@ quick() {
         cargo clippy --locked --package "insidb-$crate" "${targets[@]}" -- -D warnings
         cargo test --locked --quiet --package "insidb-$crate" "${targets[@]}"
     done
-    echo "The quick checks of ${crates[*]} have passed after $SECONDS s."
+    echo "test.sh: checked ${crates[*]}."
 }
 
-lint() {
-    cargo fmt --all --check
-    cargo clippy --workspace --all-targets --locked -- -D warnings
+lint_scripts() {
     if [ -d "$target/redis-clients/node/node_modules" ]; then
         tools=$(realpath "$target/redis-clients/python/bin")
         # The other programs in Python are older than these checks.
@@ -115,25 +152,68 @@ lint() {
     else
         testing/skip.sh lint::go "Debian's golang-go or golang-gopkg-redis.v5-dev is not installed"
     fi
-    RUSTDOCFLAGS="-D warnings" cargo doc --workspace --no-deps --locked --lib --examples \
-        --bin insic --bin insid --bin insidb-overload --bin insidb-sim
-    .ci/sdk-interface.sh
 }
 
-gate() {
-    install_tools
-    lint
-    if has_nextest; then run_tests "not ($long_runs)"; else cargo test --workspace --tests --locked; fi
+check_docs() {
+    RUSTDOCFLAGS="-D warnings" cargo doc --workspace --no-deps --locked --lib --examples \
+        --bin insic --bin insid --bin insidb-overload --bin insidb-sim
     cargo test --workspace --doc --locked
-    # What the workflow runs on macOS.
-    testing/smoke.sh "$target/debug"
-    # How many instructions the hot paths take: counts, where seconds would say little.
+}
+
+# These only compute. They run beside the tests, on the processor time that those leave.
+lint() {
+    chrt --idle --pid 0 $BASHPID 2>/dev/null || renice -n 19 -p $BASHPID >/dev/null
+    step clippy cargo clippy --workspace --all-targets --locked -- -D warnings
+    step linters lint_scripts
+    step docs check_docs
+    step sdk-interface .ci/sdk-interface.sh
+}
+
+build_programs() {
+    cargo build --workspace --bins --examples --locked
+}
+
+build_tests() {
+    cargo test --workspace --tests --locked --no-run
+    build_programs
+    if has_nextest; then
+        cargo nextest list --workspace --tests --locked --list-type binaries-only --message-format json >"$target/test-programs.json"
+    fi
+}
+
+installs() {
+    step installs install_tools
+}
+
+# The installs mostly wait for downloads, so they run beside the build.
+prepare() {
+    beside installs
+    step build build_tests
+    await installs
+    if [ -z "${INSIDB_VALKEY:-}" ] && [ -x "$target/valkey/bin/valkey-server" ]; then
+        INSIDB_VALKEY=$(realpath "$target/valkey/bin/valkey-server")
+        export INSIDB_VALKEY
+    fi
+}
+
+# How many instructions the hot paths take: counts, where seconds would say little.
+count_instructions() {
     if command -v valgrind >/dev/null && command -v python3 >/dev/null; then
         bench/instructions.py --insid "$target/debug/insid"
     else
         testing/skip.sh instruction-counts "valgrind or python3 is not installed"
     fi
-    echo "The gate has passed after $SECONDS s."
+}
+
+# Leaves `lint` running.
+gate() {
+    cargo fmt --all --check
+    prepare
+    beside lint
+    if has_nextest; then step tests run_tests "not ($long_runs)"; else step tests cargo test --workspace --tests --locked; fi
+    # What the workflow runs on macOS.
+    step smoke testing/smoke.sh "$target/debug"
+    step instructions count_instructions
 }
 
 # The console, the clients for TypeScript and Python, and the OpenAPI description, against the programs that the gate has built.
@@ -142,45 +222,36 @@ web() {
         testing/skip.sh web "npm, python3 or chromium-headless-shell is not installed"
         return
     fi
+    # Python then compiles only the modules that are imported.
+    export PIP_COMPILE=false
     for part in console clients/typescript clients/python crates/server/tests/openapi; do
-        "$part/test.sh"
-        echo "$part has passed after $SECONDS s."
+        step "${part##*/}" "$part/test.sh"
     done
 }
 
-build_programs() {
-    cargo build --workspace --bins --examples --locked
-}
-
-# Both stages spend much of their time waiting, so they run side by side.
-long_and_web() {
-    local log=$target/web.log long web failed=0
-    build_programs
-    web >"$log" 2>&1 &
-    web=$!
-    if has_nextest; then run_tests "$long_runs"; fi &
-    long=$!
-    wait "$long" || failed=$?
-    wait "$web" || failed=$?
-    cat "$log"
-    return "$failed"
-}
-
-case ${1:-all} in
+case $stage in
 quick) quick "${@:2}" ;;
-gate) gate ;;
+gate)
+    gate
+    await lint
+    ;;
 long)
     has_nextest || { echo "test.sh: the long runs alone need cargo-nextest; without it the gate includes them" >&2; exit 2; }
-    install_tools
-    run_tests "$long_runs"
+    prepare
+    step long run_tests "$long_runs"
     ;;
 web)
-    build_programs
+    step build build_programs
     web
     ;;
 all)
     gate
-    long_and_web
+    # Both stages spend much of their time waiting.
+    beside web
+    if has_nextest; then step long run_tests "$long_runs"; fi
+    await web
+    await lint
     ;;
 *) echo "usage: ./test.sh [quick [CRATE...] | gate | long | web]" >&2; exit 2 ;;
 esac
+echo "test.sh: all checks have passed after $SECONDS s."

@@ -67,7 +67,7 @@ check() {
 
 # Runs a command with the build settings of test.sh, so that it reuses that build.
 as_tested() {
-    CARGO_PROFILE_DEV_DEBUG=0 CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_CODEGEN_UNITS=1 "$@"
+    CARGO_PROFILE_DEV_DEBUG=0 CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_CODEGEN_UNITS=1 RUSTC_WRAPPER=$PWD/testing/rustc.sh "$@"
 }
 
 seeds_from() {
@@ -77,6 +77,8 @@ seeds_from() {
 
 export INSIDB_NO_SKIPS=1
 check sdk-interface .ci/sdk-interface.sh
+check time-bounds as_tested env INSIDB_TIME_BOUNDS=1 cargo nextest run --workspace --tests --locked --test-threads 1 \
+    --filterset 'test(/_in_time$/)'
 check upgrade as_tested testing/upgrade.sh
 check upgrade-944e4c7 as_tested env INSIDB_UPGRADE_FROM=944e4c7 testing/upgrade.sh
 check macos testing/link-macos.sh
@@ -87,6 +89,7 @@ done
 for first in $(seq 1 100 1000); do
     check "seeds-$first-$((first + 99))" seeds_from "$first"
 done
+check seeds-2000-2009 as_tested cargo nextest run --workspace --tests --locked --filterset 'test(=seeds::seeds_from_2000)'
 check mutations env INSIDB_MUTATIONS_RESULTS="$results/mutations.d" mutations/run.sh
 
 printf '%-20s %-8s %7s\n' check verdict seconds "${rows[@]}"
