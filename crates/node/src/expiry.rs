@@ -5,23 +5,19 @@
 //! second to record the time in the log. A new leader continues from that timestamp if no member has a better reading
 //! of the time.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
-use arc_swap::ArcSwapOption;
 use consensus::Group;
 use futures_util::future::join_all;
 use state::{
     command::{Command, Expire},
     ids::{ScopeId, Slot},
-    outcome::Outcome,
 };
-use storage::{Engine, disk::DiskEngine};
-use tokio::time::{Instant, sleep};
+use storage::Engine;
+use tokio::time::Instant;
 
-use super::{cache_group::Cache, timing::STEP_WAIT_MAX};
+use crate::stepper::{Job, submit};
 
-/// The interval at which the leader checks for expired keys.
-const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// The target deletion rate when many keys have expired: a million within eight seconds.
 const KEYS_PER_S: u32 = 130_000;
 /// The bounds on the keys that one round deletes, over all scopes. A large round delays other tenants' writes, and
@@ -33,62 +29,42 @@ const KEYS_MIN: u32 = 4;
 /// The age of the newest log timestamp at which an empty step is proposed.
 const TIME_AGE_MAX_MS: u64 = 1_000;
 
-/// Deletes expired keys from the Value Store until the task is aborted.
-pub(crate) async fn of_values(values: Group<DiskEngine>) {
-    let mut from = Slot::FIRST;
-    loop {
-        if remove_due(&values, &mut from).await {
-            record_time(&values).await;
-        }
-        sleep(POLL_INTERVAL).await;
-    }
+#[derive(Clone, Default)]
+pub(crate) struct Expiry {
+    /// A cursor in the expiry index: no key is left in an earlier slot.
+    from: Option<Slot>,
+    /// How long the last round took, or zero after a pause.
+    round: Duration,
 }
 
-/// Deletes expired keys from the current generation of the Cache until the task is aborted.
-pub(crate) async fn of_cache(cache: Arc<ArcSwapOption<Cache>>) {
-    let (mut generation, mut from) = (0, Slot::FIRST);
-    loop {
-        if let Some(cache) = cache.load_full() {
-            if generation != cache.generation {
-                (generation, from) = (cache.generation, Slot::FIRST);
-            }
-            if remove_due(&cache.group, &mut from).await {
-                record_time(&cache.group).await;
-            }
-        }
-        sleep(POLL_INTERVAL).await;
-    }
-}
+impl Job for Expiry {
+    const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Deletes the keys that have expired, in rounds of one step per scope. A failed step is retried by the next call.
-///
-/// `from` is a cursor in the expiry index: no key is left in an earlier slot. Returns whether the time should be
-/// recorded, because expiries are pending and the newest log timestamp is old.
-async fn remove_due<E: Engine>(group: &Group<E>, from: &mut Slot) -> bool {
-    let mut round_keys = ROUND_KEYS_MIN;
-    while group.status().is_leader {
-        let (began, now_ms) = (Instant::now(), group.now_ms());
+    /// Deletes keys that have expired, in a round of one step per scope.
+    async fn step<E: Engine>(&mut self, group: &Group<E>) -> anyhow::Result<bool> {
+        let (began, now_ms, round_keys) = (Instant::now(), group.now_ms(), keys_after(std::mem::take(&mut self.round)));
         // Drop the read view before proposing. While it is open, the steps must copy the pages that they change.
         let (due, applied) = {
             let reader = group.local();
-            (reader.expiries_due(*from, now_ms), reader.applied())
+            (reader.expiries_due(self.from.unwrap_or(Slot::FIRST), now_ms)?, reader.applied()?)
         };
-        let (Ok(due), Ok(applied)) = (due, applied) else { return false };
         // Entries that are not applied yet have later timestamps, so their keys cannot expire before this slot.
         let present = Slot::of(applied.time_unix_ms);
-        *from = due.from.map_or(present, |first| first.min(present));
-        if due.scopes.is_empty() {
-            return due.from.is_some() && applied.time_unix_ms + TIME_AGE_MAX_MS <= now_ms;
-        }
+        self.from = Some(due.from.map_or(present, |first| first.min(present)));
+        let expire = |(scope, slot), keys_max| submit(group, Command::Expire(Expire { scope, slot, keys_max }));
+        let Some(share) = round_keys.checked_div(due.scopes.len().try_into()?) else {
+            if due.from.is_some() && applied.time_unix_ms + TIME_AGE_MAX_MS <= now_ms {
+                // This step only records the time. Its scope does not matter, and the first slot is long past.
+                expire((ScopeId::ROOT, Slot::FIRST), 0).await?;
+            }
+            return Ok(false);
+        };
         // Step all scopes concurrently, so that none waits for another's backlog. The steps may share a log entry.
-        let keys_max = (round_keys / u32::try_from(due.scopes.len()).unwrap_or(u32::MAX)).max(KEYS_MIN);
-        let steps = due.scopes.into_iter().map(|(scope, slot)| step(group, Expire { scope, slot, keys_max }));
-        if join_all(steps).await.contains(&false) {
-            return false;
-        }
-        round_keys = keys_after(began.elapsed());
+        let steps = join_all(due.scopes.into_iter().map(|due| expire(due, share.max(KEYS_MIN)))).await;
+        steps.into_iter().try_for_each(|done| done.map(drop))?;
+        self.round = began.elapsed();
+        Ok(true)
     }
-    false
 }
 
 /// The smallest batch that sustains [`KEYS_PER_S`] if a round takes this long. A slow disk or network leads to larger
@@ -96,18 +72,6 @@ async fn remove_due<E: Engine>(group: &Group<E>, from: &mut Slot) -> bool {
 fn keys_after(round: Duration) -> u32 {
     let keys = u32::try_from(round.saturating_mul(KEYS_PER_S).as_secs()).unwrap_or(u32::MAX);
     keys.clamp(ROUND_KEYS_MIN, ROUND_KEYS_MAX)
-}
-
-/// Records the current time in the log by proposing a step that deletes nothing.
-async fn record_time<E: Engine>(group: &Group<E>) {
-    // The scope does not matter, and the first slot is long past.
-    step(group, Expire { scope: ScopeId::ROOT, slot: Slot::FIRST, keys_max: 0 }).await;
-}
-
-/// Proposes one step, and returns whether it was applied.
-async fn step<E: Engine>(group: &Group<E>, step: Expire) -> bool {
-    let done = group.submit(Command::Expire(step), Instant::now() + STEP_WAIT_MAX).await;
-    matches!(done, Ok(Outcome::Done(_)))
 }
 
 #[cfg(test)]

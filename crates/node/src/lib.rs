@@ -11,7 +11,7 @@
 //!
 //! | layer | modules |
 //! | --- | --- |
-//! | building blocks | `timing`, `data_dir`, `rate_limit`, `cache_group` |
+//! | building blocks | `timing`, `stepper`, `data_dir`, `rate_limit`, `cache_group` |
 //! | the shared view | `cluster` |
 //! | protocols among the nodes | `lease`, `feature_level`, `health`, then `renewal`, `members`, `rate_shares` |
 //! | the dispatcher | `peer_service` |
@@ -40,6 +40,7 @@ pub mod runtimes;
 mod scope_cleanup;
 pub mod shutdown_reason;
 mod start;
+mod stepper;
 mod tasks;
 pub mod timing;
 mod watched;

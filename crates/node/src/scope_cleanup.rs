@@ -11,73 +11,46 @@
 
 use std::{sync::Arc, time::Duration};
 
-use anyhow::bail;
 use arc_swap::ArcSwapOption;
 use consensus::Group;
 use state::{
     bounds::PURGE_ROWS_MAX,
     command::{Cleanup, Command},
-    ids::ScopeId,
-    outcome::{Done, Outcome},
 };
-use storage::{Engine, disk::DiskEngine};
-use tokio::time::Instant;
+use storage::Engine;
 
-use super::{cache_group::Cache, timing};
+use crate::{
+    cache_group::Cache,
+    stepper::{Job, repeat, submit},
+};
 
-/// The interval at which the leader checks for deleted scopes.
-const INTERVAL: Duration = Duration::from_secs(1);
+/// A job of the Value Store's leader, which also proposes the steps of the Cache.
+#[derive(Clone)]
+pub(crate) struct ScopeCleanup {
+    pub(crate) cache: Arc<ArcSwapOption<Cache>>,
+    pub(crate) is_failing: bool,
+}
 
-/// Cleans up deleted scopes until the task is aborted.
-pub(crate) async fn run(values: Group<DiskEngine>, cache: Arc<ArcSwapOption<Cache>>) {
-    let mut failing = false;
-    loop {
-        // Any node could run these idempotent steps. Only the leader does, to avoid duplicate work.
-        if !values.status().is_leader {
-            tokio::time::sleep(INTERVAL).await;
-            continue;
+impl Job for ScopeCleanup {
+    const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+    async fn step<E: Engine>(&mut self, values: &Group<E>) -> anyhow::Result<bool> {
+        let result = remove_page(values, &self.cache).await;
+        if let (false, Err(error)) = (std::mem::replace(&mut self.is_failing, result.is_err()), &result) {
+            tracing::warn!(error = format!("{error:#}"), "cannot remove deleted scopes yet; trying again");
         }
-        match remove_all(&values, &cache).await {
-            Ok(()) => failing = false,
-            Err(error) if !failing => {
-                failing = true;
-                tracing::warn!(error = format!("{error:#}"), "cannot remove deleted scopes yet; trying again");
-            }
-            Err(_) => {}
-        }
-        tokio::time::sleep(INTERVAL).await;
+        result.map(|()| false)
     }
 }
 
-async fn remove_all(values: &Group<DiskEngine>, cache: &ArcSwapOption<Cache>) -> anyhow::Result<()> {
+async fn remove_page<E: Engine>(values: &Group<E>, cache: &ArcSwapOption<Cache>) -> anyhow::Result<()> {
     for scope in values.local().deletions()? {
         let Some(cache) = cache.load_full() else { return Ok(()) };
-        step(&cache.group, Cleanup::CloseScope(scope)).await?;
-        purge(&cache.group, scope).await?;
-        purge(values, scope).await?;
-        step(values, Cleanup::Finish(scope)).await?;
+        submit(&cache.group, Command::Cleanup(Cleanup::CloseScope(scope))).await?;
+        repeat(&cache.group, Cleanup::Purge { scope, rows_max: PURGE_ROWS_MAX }).await?;
+        repeat(values, Cleanup::Purge { scope, rows_max: PURGE_ROWS_MAX }).await?;
+        submit(values, Command::Cleanup(Cleanup::Finish(scope))).await?;
         tracing::info!(%scope, "removed a deleted scope");
     }
     Ok(())
-}
-
-async fn purge<E: Engine>(group: &Group<E>, scope: ScopeId) -> anyhow::Result<()> {
-    loop {
-        match step(group, Cleanup::Purge { scope, rows_max: PURGE_ROWS_MAX }).await? {
-            Done::Purged { done: true, .. } => return Ok(()),
-            Done::Purged { done: false, .. } => tokio::task::yield_now().await,
-            other => bail!("a step of a scope's removal was answered with {other:?}"),
-        }
-    }
-}
-
-async fn step<E: Engine>(group: &Group<E>, step: Cleanup) -> anyhow::Result<Done> {
-    match group.submit(Command::Cleanup(step), Instant::now() + timing::STEP_WAIT_MAX).await {
-        Ok(Outcome::Done(done)) => Ok(done),
-        Ok(Outcome::Refused(rejection)) => bail!("a step of a scope's removal was refused: {rejection}"),
-        Ok(Outcome::Writes(_)) => {
-            bail!("a step of a scope's removal was answered as a write")
-        }
-        Err(error) => Err(error.into()),
-    }
 }

@@ -17,7 +17,8 @@ use crate::{
     },
     cluster::Cluster,
     data_dir::format::Format,
-    expiry, feature_level,
+    expiry::Expiry,
+    feature_level,
     health::{HealthReports, disk_full_watch},
     lease::{held::HeldLease, leadership::Leadership},
     members::{
@@ -29,13 +30,14 @@ use crate::{
     options::Options,
     peer_probe,
     peer_service::PeerService,
-    ranker,
+    ranker::Ranker,
     rate_limit::{Buckets, NodeShares},
     rate_shares::{holder::ShareHolder, leader::ShareAllocator},
-    reaper,
+    reaper::Reaper,
     renewal::{holder::Renewer, leader::Renewals},
-    scope_cleanup,
+    scope_cleanup::ScopeCleanup,
     shutdown_reason::{End, ShutdownSender},
+    stepper::{self, Job},
     watched,
 };
 
@@ -96,6 +98,17 @@ impl Tasks {
         self.background.push(tokio::spawn(task).abort_handle());
     }
 
+    fn step_values(&mut self, cluster: &Cluster, job: impl Job) {
+        let values = cluster.values.clone();
+        self.spawn(stepper::run(job, move || Some((0, values.clone()))));
+    }
+
+    fn step_both(&mut self, cluster: &Cluster, job: impl Job) {
+        self.step_values(cluster, job.clone());
+        let cache = cluster.cache.clone();
+        self.spawn(stepper::run(job, move || cache.load_full().map(|cache| (cache.generation, cache.group.clone()))));
+    }
+
     /// On a node that has just founded its cluster, keeps checking that the cluster did not exist before.
     pub(crate) fn watch_founding(&mut self, options: &Options, shared: &Shared) {
         let (cluster, join) = (shared.peer_service.cluster.clone(), options.peer.join.clone());
@@ -153,13 +166,12 @@ impl Tasks {
         self.spawn(renewer.run());
         self.spawn(reconcile::run(peer_service.leadership.clone()));
         self.spawn(peer_probe::run(cluster.values.clone(), cluster.peers.clone()));
-        self.spawn(scope_cleanup::run(cluster.values.clone(), cluster.cache.clone()));
+        self.step_values(cluster, ScopeCleanup { cache: cluster.cache.clone(), is_failing: false });
         self.spawn(feature_level::raise(cluster.clone(), peer_service.format.clone()));
         self.spawn(watched::run(cluster.clone()));
-        self.spawn(ranker::run(cluster.values.clone(), cluster.cache.clone()));
-        self.spawn(reaper::run(cluster.values.clone(), cluster.cache.clone()));
-        self.spawn(expiry::of_values(cluster.values.clone()));
-        self.spawn(expiry::of_cache(cluster.cache.clone()));
+        self.step_both(cluster, Ranker::default());
+        self.step_both(cluster, Reaper);
+        self.step_both(cluster, Expiry::default());
         let joining = join::join(cluster.clone(), peer_service.clone(), options.peer.join.clone());
         let (lease, shutdown) = (lease.clone(), self.shutdown.clone());
         self.spawn(async move {
