@@ -143,7 +143,8 @@ pub fn run(options: &Options) -> anyhow::Result<Report> {
     let key = runtime.block_on(nodes.tenant("load", NO_RATE))?;
     let mixed = neighbours::requests(Verb::Set, &key).into_iter().zip(neighbours::requests(Verb::Get, &key));
     let target = Target::new(&nodes.public(), mixed.flat_map(|(set, get)| [set, get]).collect());
-    // Warm up the nodes and create the keys.
+    runtime.block_on(neighbours::fill(&nodes, &key))?;
+    // Warm up the nodes.
     runtime.block_on(pace::closed(&target, CLOSED_CONNECTIONS, options.time));
     let mut report =
         Report { nodes: options.nodes, bounds: options.bounds, rounds: Vec::new(), neighbours: Vec::new() };

@@ -9,7 +9,12 @@ use std::{
     time::{Duration, Instant},
 };
 
-use crate::harness::{cluster::Cluster, history::Traffic, pauses::undisturbed_by, wait_for};
+use crate::harness::{
+    cluster::Cluster,
+    history::Traffic,
+    pauses::{Round, undisturbed, undisturbed_by},
+    wait_for,
+};
 
 /// How long the machine is kept busy.
 const BUSY: Duration = Duration::from_secs(10);
@@ -84,9 +89,10 @@ fn a_busy_machine_causes_no_election() {
 fn the_largest_deletes_of_a_tenant_cause_no_election() {
     let mut cluster = Cluster::start(3);
     let [(key, _), (careless, _)] = ["tenant", "careless"].map(|name| cluster.create_key(0, name));
-    let (traffic, mut client) = (Traffic::start(&cluster, &key), cluster.client(0, &careless));
+    let traffic = Traffic::start(&cluster, &key);
     let keys: Vec<_> = (0..100_000).map(|number| format!("session:{number}")).collect();
-    let mut send = |args: Vec<&str>| {
+    let send = |args: Vec<&str>| {
+        let mut client = cluster.client(0, &careless);
         wait_for("a command to succeed", || (client.post("/redis/0", args.clone().into()).status == 200).then_some(()))
     };
     assert_no_election(&cluster, &traffic, || {
@@ -102,22 +108,30 @@ fn the_largest_deletes_of_a_tenant_cause_no_election() {
 #[test]
 fn a_node_without_a_majority_waits_in_peace() {
     for leads in [true, false] {
-        let mut cluster = Cluster::start(3);
-        let (key, _) = cluster.create_key(0, "tenant");
-        let leader = cluster.leader();
-        let stays = if leads { leader } else { (leader + 1) % 3 };
-        (0..3).filter(|number| *number != stays).for_each(|number| cluster.kill(number));
-        let mut client = cluster.client(stays, &key);
-        wait_for("the leader's lease to run out", || (client.get("/vs?key=k").status == 503).then_some(()));
-        // Each of these waits for a leader as long as a request may.
-        let (begun, before) = (Instant::now(), cluster.cpu_time(stays));
-        for _ in 0..2 {
-            assert_eq!(client.get("/vs?key=k").status, 503);
-        }
-        let (waited, worked) = (begun.elapsed(), cluster.cpu_time(stays) - before);
-        // The status route still works without a majority.
-        assert_eq!(cluster.status(stays)["nodes"].as_array().unwrap().len(), 3);
-        assert!(waited >= Duration::from_secs(1), "it was refused within {waited:?}");
-        assert!(worked < waited / 4, "{worked:?} of work in {waited:?}; the node led: {leads}");
+        undisturbed(|| wait_without_a_majority(leads));
     }
+}
+
+fn wait_without_a_majority(leads: bool) -> Round {
+    let mut cluster = Cluster::start(3);
+    let (key, _) = cluster.create_key(0, "tenant");
+    let leader = cluster.leader();
+    let stays = if leads { leader } else { (leader + 1) % 3 };
+    (0..3).filter(|number| *number != stays).for_each(|number| cluster.kill(number));
+    let mut client = cluster.client(stays, &key);
+    wait_for("the leader's lease to run out", || (client.get("/vs?key=k").status == 503).then_some(()));
+    // Each of these waits for a leader as long as a request may.
+    let (begun, before) = (Instant::now(), cluster.cpu_time(stays));
+    for _ in 0..2 {
+        assert_eq!(client.get("/vs?key=k").status, 503);
+    }
+    let (waited, worked) = (begun.elapsed(), cluster.cpu_time(stays) - before);
+    // The status route still works without a majority.
+    assert_eq!(cluster.status(stays)["nodes"].as_array().unwrap().len(), 3);
+    // After a pause, the node's lease may have ended, and then it refuses at once.
+    if waited < Duration::from_secs(1) {
+        return Err(format!("it was refused within {waited:?}"));
+    }
+    assert!(worked < waited / 4, "{worked:?} of work in {waited:?}; the node led: {leads}");
+    Ok(())
 }

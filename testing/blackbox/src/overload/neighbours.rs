@@ -7,7 +7,7 @@
 
 use std::{fmt, thread, time::Duration};
 
-use anyhow::{Context as _, anyhow};
+use anyhow::{Context as _, anyhow, ensure};
 use tokio::runtime::Builder;
 
 use super::{
@@ -15,6 +15,7 @@ use super::{
     pace::{self, Tally, Target},
     request,
 };
+use crate::connection::Connection;
 
 /// The number of connections per tenant.
 const CONNECTIONS: usize = 16;
@@ -122,6 +123,16 @@ pub(super) fn requests(verb: Verb, key: &str) -> Vec<Vec<u8>> {
     (0..KEYS).map(request).collect()
 }
 
+/// Writes every key that gets will read, however long that takes.
+pub(super) async fn fill(nodes: &Nodes, key: &str) -> anyhow::Result<()> {
+    let mut connection = Connection::open(nodes.nodes[0].public).await?;
+    for set in requests(Verb::Set, key) {
+        let status = connection.exchange(&set).await?.status;
+        ensure!(status == 200, "a set on idle nodes is answered {status}");
+    }
+    Ok(())
+}
+
 /// Runs the rounds with the two tenants. `beside` is a separate node for the control rounds.
 pub(super) fn measure(
     verb: Verb,
@@ -137,9 +148,7 @@ pub(super) fn measure(
     let quiet = here.block_on(nodes.tenant(&format!("quiet-{name}"), 1_000_000))?;
     let noisy = here.block_on(nodes.tenant(&format!("noisy-{name}"), NOISY_RATE.into()))?;
     let noisy_beside = here.block_on(beside.tenant(&format!("noisy-{name}"), NOISY_RATE.into()))?;
-    // Write the keys that gets will read. This warm-up is not measured.
-    let filled = Target::new(&nodes.public(), requests(Verb::Set, &quiet));
-    here.block_on(pace::closed(&filled, CONNECTIONS, Duration::from_secs(1)));
+    here.block_on(fill(nodes, &quiet))?;
     let mut found = Neighbours { verb, p99: Default::default(), quiet: Tally::default(), noisy: Tally::default() };
     for _ in 0..rounds {
         for (place, noise) in [Noise::None, Noise::SameNodes, Noise::NodeBeside].into_iter().enumerate() {

@@ -120,7 +120,8 @@ impl Report {
                 found.push(format!("a neighbour makes a tenant's p99 of {verb:?} {factor:.2} times as long"));
             }
             let limited = neighbours.noisy.statuses.get(&429).copied().unwrap_or(0);
-            if limited * 10 < neighbours.noisy.answered_count() * 9 {
+            // The share of refusals depends on how fast the machine sends.
+            if limited == 0 || (self.bounds.is_some() && limited * 10 < neighbours.noisy.answered_count() * 9) {
                 found.push(format!("the noisy neighbour was not limited: {:?}", neighbours.noisy.statuses));
             }
             if neighbours.quiet.statuses.keys().any(|status| *status != 200) {
