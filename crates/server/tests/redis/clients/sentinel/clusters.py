@@ -76,7 +76,7 @@ def initialize(insid: Path, directory: Path, arguments: list[str], drain_ms: int
         file.write_text(f"drain_ms = {drain_ms}\n{text}")
         node = Node([[insid, "run", "--config", file]], file.parent.with_suffix(".log"), tomllib.loads(text))
         for name in ("resp", "sentinel", "public", "private", "peer"):
-            setattr(node, name, int(node.settings.get(f"{name}_address", ":0").split(":")[1]))
+            setattr(node, name, int(node.settings[f"{name}_address"].partition(":")[2] or 0))
         nodes.append(node)
     return nodes, subprocess.check_output([insid, "root-key", "--config", files[0]], text=True).strip()
 
