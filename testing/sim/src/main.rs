@@ -37,7 +37,7 @@ struct Arguments {
     /// Only faults of these kinds, separated by commas; a few that are drawn from the seed without it.
     #[arg(long, value_delimiter = ',')]
     faults: Vec<Fault>,
-    /// The patience of the tenants, in milliseconds.
+    /// The patience of the tenants in milliseconds, or 0 for none; drawn from the seed without it.
     #[arg(long)]
     patience_ms: Option<u64>,
     /// Runs this transcript instead of random clients and faults. UPDATE_GOLDENFILES=1 rewrites its expected output.

@@ -71,7 +71,7 @@ pub struct Options {
     pub nodes: Option<usize>,
     /// Kinds of faults; drawn from the seed when none is given.
     pub faults: Vec<Fault>,
-    /// The patience of the tenants, in milliseconds.
+    /// The patience of the tenants, in milliseconds; drawn from the seed when none is given. 0 is no patience.
     pub patience_ms: Option<u64>,
     /// Receives the run's events.
     pub trace: Trace,
@@ -240,7 +240,8 @@ impl World {
     fn play(&mut self, options: &Options) -> Result<(), Violation> {
         let nodes = self.hosts.len();
         self.form_cluster(self.random.fork("sentinel").chance(500))?;
-        self.clients.patience_ms = options.patience_ms;
+        let drawn_ms = *self.random.fork("patience").pick(&[None, None, None, None, Some(2_000), Some(5_000)]);
+        self.clients.patience_ms = options.patience_ms.or(drawn_ms).filter(|ms| *ms > 0);
         for _ in 0..3 {
             self.make_tenant()?;
         }

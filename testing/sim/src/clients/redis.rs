@@ -8,7 +8,8 @@
 //! precedes each fault. Some clients only read, and so would reveal a reply that shows an uncommitted write.
 //!
 //! Two clients name their library, so that the node repeats their scripts or transactions through a failover. The history shows
-//! a repeat that takes effect twice, or that gets another reply than its own.
+//! a repeat that takes effect twice, or that gets another reply than its own. In a run with patience, that holds for all commands
+//! of all clients.
 
 use std::collections::BTreeMap;
 

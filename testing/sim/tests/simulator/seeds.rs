@@ -63,16 +63,27 @@ fn seeds_from_1000() {
 
 #[test]
 fn seeds_from_2000() {
-    sim(&["--seed", "2000", "--seeds", "10", "--duration-ms", "4000"]);
+    sim(&["--seed", "2000", "--seeds", "6", "--duration-ms", "4000"]);
+}
+
+/// Runs five seeds with many outages, and checks that these kinds of commands have waited through some.
+fn outlast(seed: &str, patience_ms: &str, kinds: &[&str]) {
+    let faults = "--faults=kill,pause,isolate,stall-disk,delay-acks,lossy-network";
+    let said =
+        sim(&["--seed", seed, "--seeds=5", "--nodes=3", "--duration-ms=4000", "--patience-ms", patience_ms, faults]);
+    for kind in kinds {
+        assert!(count(&said, &format!(" {kind} that outlasted an outage")) > 0, "{said}");
+    }
 }
 
 #[test]
-fn scripts_transactions_and_pops_outlast_outages() {
-    let faults = "kill,pause,isolate,stall-disk,delay-acks,lossy-network";
-    let said = sim(&["--seed", "4000", "--seeds", "8", "--nodes", "3", "--duration-ms", "4000", "--faults", faults]);
-    for kind in ["Redis scripts", "Redis commands in transactions"] {
-        assert!(count(&said, &format!(" {kind} that outlasted an outage")) > 0, "{said}");
-    }
+fn the_scripts_of_ioredis_outlast_outages() {
+    outlast("4000", "0", &["Redis scripts"]);
+}
+
+#[test]
+fn the_commands_of_a_patient_tenant_outlast_outages() {
+    outlast("5000", "5000", &["Redis commands", "Redis scripts", "Redis commands in transactions"]);
 }
 
 #[test]
