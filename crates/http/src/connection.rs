@@ -40,7 +40,7 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-use crate::{dispatch::Router, error::ConnectionRefusal, origin::Origin};
+use crate::{dispatch::Router, error::ConnectionRefusal, layers::Admission, origin::Origin};
 
 mod endless;
 mod other_protocol;
@@ -89,7 +89,7 @@ impl Protocol for Router {
         };
         let http1::Parts { io, read_buf: unread, .. } = connection.into_parts();
         let mut stream = io.into_inner();
-        if let Some(body) = stream.take_endless() {
+        if let Some(body) = stream.endless.take() {
             drop((done, unread));
             return send_endless(body, stream, must_end).await;
         }
@@ -153,10 +153,7 @@ impl Answers<'_> {
         fair::restart_lap();
         let is_chunked = request.version() >= Version::HTTP_11;
         let request = request.map(Body::new);
-        let mut answer = match self.refusal(&request) {
-            None => self.router.answer(Ok(&self.origin), request).await,
-            Some(reason) => self.router.refuse(reason, request).await,
-        };
+        let mut answer = self.router.answer(self.admit(&request), request).await;
         let is_endless = answer.extensions().get::<crate::response::Endless>().is_some();
         if is_endless || self.origin.must_close() || self.origin.connection.is_closed() || *self.stopping.borrow() {
             answer.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
@@ -173,14 +170,14 @@ impl Answers<'_> {
         Ok(answer)
     }
 
-    /// The reason to refuse a request before routing it, if there is one.
-    fn refusal(&self, request: &Request<Body>) -> Option<ConnectionRefusal> {
+    /// Checks a request before it is routed.
+    fn admit(&self, request: &Request<Body>) -> Admission<'_> {
         let hosts = request.headers().get_all(HOST).iter().count();
         // RFC 9112 section 3.2; HTTP/1.0 knows no such header.
         if hosts > 1 || hosts == 0 && request.version() >= Version::HTTP_11 {
-            return Some(ConnectionRefusal::Host);
+            return Err(ConnectionRefusal::Host);
         }
-        (self.origin.must_close() && !self.router.serves_surplus(request))
-            .then_some(ConnectionRefusal::TooManyConnections)
+        let is_refused = self.origin.must_close() && !self.router.serves_surplus(request);
+        if is_refused { Err(ConnectionRefusal::TooManyConnections) } else { Ok(&self.origin) }
     }
 }

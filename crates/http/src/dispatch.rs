@@ -7,7 +7,6 @@ use rustc_hash::FxHashMap;
 
 use crate::{
     App,
-    error::ConnectionRefusal,
     layers::{self, Admission},
     origin::Origin,
     path::Path,
@@ -38,11 +37,6 @@ impl Router {
     /// Serves a request that has come from `peer`.
     pub async fn serve(&self, peer: IpAddr, request: Request<Body>) -> Response {
         self.answer(Ok(&Origin::new(&self.app.service, (peer, 0).into(), None).0), request).await
-    }
-
-    /// Builds the error response for a request that the connection has refused.
-    pub(crate) async fn refuse(&self, reason: ConnectionRefusal, request: Request<Body>) -> Response {
-        self.answer(Err(reason), request).await
     }
 
     pub(crate) async fn answer(&self, admission: Admission<'_>, request: Request<Body>) -> Response {

@@ -49,8 +49,7 @@ pub(crate) async fn stats(app: &App, selection: Selection) -> Result<(Report, us
 
 /// The health of the nodes that answer, in the order of their ids.
 pub(crate) async fn health(app: &App) -> Vec<Health> {
-    let mut nodes: Vec<Health> = ask_others(app, &Question::Health).await;
-    nodes.push(own_health(app));
+    let mut nodes = ask_all(app, &Question::Health, own_health).await;
     nodes.sort_by_key(|health| health.node);
     nodes.dedup_by_key(|health| health.node);
     nodes
@@ -58,15 +57,12 @@ pub(crate) async fn health(app: &App) -> Vec<Health> {
 
 /// The listeners of the nodes that answer.
 pub(crate) async fn listeners(app: &App) -> Vec<(NodeId, Listeners)> {
-    let mut nodes = ask_others(app, &Question::Listeners).await;
-    nodes.push(own_listeners(app));
-    nodes
+    ask_all(app, &Question::Listeners, own_listeners).await
 }
 
 /// The warnings of the nodes that answer.
 pub(crate) async fn warnings(app: &App) -> Vec<(NodeId, Vec<String>)> {
-    let mut nodes = ask_others(app, &Question::Warnings).await;
-    nodes.push(own_warnings(app));
+    let mut nodes = ask_all(app, &Question::Warnings, own_warnings).await;
     nodes.sort();
     nodes
 }
@@ -84,8 +80,7 @@ pub(crate) type TurnedAway = (NodeId, Vec<(Caller, String)>);
 
 /// The callers that are turned away by the nodes that answer.
 pub(crate) async fn turned_away(app: &App) -> Vec<TurnedAway> {
-    let mut nodes = ask_others(app, &Question::TurnedAway).await;
-    nodes.push(own_turned_away(app));
+    let mut nodes = ask_all(app, &Question::TurnedAway, own_turned_away).await;
     nodes.sort();
     nodes
 }
@@ -110,9 +105,11 @@ fn own_listeners(app: &App) -> (NodeId, Listeners) {
     (app.service.values().member().node, app.settings.listeners())
 }
 
-/// The answers of the other nodes. Nodes of an earlier release give none.
-async fn ask_others<T: DeserializeOwned>(app: &App, question: &Question) -> Vec<T> {
-    ask_with(app, question, |bytes| postcard::from_bytes(bytes).ok()).await
+/// The answers of the other nodes, and this node's `own`. Nodes of an earlier release give none.
+async fn ask_all<T: DeserializeOwned>(app: &App, question: &Question, own: fn(&App) -> T) -> Vec<T> {
+    let mut nodes = ask_with(app, question, |bytes| postcard::from_bytes(bytes).ok()).await;
+    nodes.push(own(app));
+    nodes
 }
 
 async fn ask_with<T>(app: &App, question: &Question, decode: fn(&[u8]) -> Option<T>) -> Vec<T> {

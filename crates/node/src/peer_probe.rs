@@ -44,6 +44,6 @@ async fn probe(peers: &Peers, member: &Member) {
         && identity.node != member.id.node
     {
         tracing::debug!(address, expected = %member.id.node, found = %identity.node, "another node answers at a member's address");
-        peers.doubt(address);
+        peers.way().doubt(address);
     }
 }

@@ -58,16 +58,10 @@ pub(super) struct LimitedStream {
 
 /// Whether a connection has authenticated. Reads and writes fail on an evicted connection.
 enum ConnectionState {
-    /// The future resolves when the connection authenticates, times out or is evicted.
-    Unauthenticated(BoxFuture<'static, Verdict>),
+    /// The future resolves when the connection authenticates. It fails with the reason if the connection must close.
+    Unauthenticated(BoxFuture<'static, Result<(), &'static str>>),
     Authenticated,
     Evicted,
-}
-
-/// How the unauthenticated phase of a connection ends.
-enum Verdict {
-    Authenticated,
-    Evicted(&'static str),
 }
 
 /// Assigns a slot to each incoming connection, evicting another connection if necessary. Evictions are reported to
@@ -89,9 +83,9 @@ impl LimitedStream {
         let (slot, evicted) = slots.enter(address);
         let verdict = async move {
             match timeout(time_max, evicted).await {
-                Ok(Ok(())) => Verdict::Evicted("it had made no call that was taken, and others came"),
-                Ok(Err(_)) => Verdict::Authenticated, // Authentication drops the sender.
-                Err(_) => Verdict::Evicted("it has made no call that was taken in time"),
+                Ok(Ok(())) => Err("it had made no call that was taken, and others came"),
+                Ok(Err(_)) => Ok(()), // Authentication drops the sender.
+                Err(_) => Err("it has made no call that was taken in time"),
             }
         };
         Self { stream, slot, state: ConnectionState::Unauthenticated(verdict.boxed()), on_refusal }
@@ -103,8 +97,8 @@ impl LimitedStream {
             && let Poll::Ready(verdict) = verdict.poll_unpin(cx)
         {
             self.state = match verdict {
-                Verdict::Authenticated => ConnectionState::Authenticated,
-                Verdict::Evicted(reason) => {
+                Ok(()) => ConnectionState::Authenticated,
+                Err(reason) => {
                     (self.on_refusal)(self.slot.address, reason);
                     ConnectionState::Evicted
                 }
@@ -129,17 +123,13 @@ pub(super) struct Slot {
     slots: Slots,
     /// The connection's sequence number, in order of arrival.
     ticket: u64,
-    address: IpAddr,
+    /// The client's IP address.
+    pub(super) address: IpAddr,
     /// Whether the connection has authenticated.
     authenticated: Arc<AtomicBool>,
 }
 
 impl Slot {
-    /// The client's IP address.
-    pub(super) fn address(&self) -> IpAddr {
-        self.address
-    }
-
     /// Marks the connection as authenticated, which protects it from eviction. Returns false if no slot for an
     /// authenticated connection is free.
     pub(super) fn authenticate(&self) -> bool {

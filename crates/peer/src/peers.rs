@@ -44,14 +44,9 @@ impl Peers {
         outcome
     }
 
-    /// The transport itself, for a Raft message that goes to another address than its receiver's.
+    /// The transport itself, for [`Way::doubt`] and for a Raft message that goes to another address than its receiver's.
     pub fn way(&self) -> &dyn Way {
         &*self.way
-    }
-
-    /// See [`Way::doubt`].
-    pub fn doubt(&self, address: &str) {
-        self.way.doubt(address);
     }
 }
 

@@ -73,8 +73,7 @@ pub(super) async fn serve(
     let ServeOptions { token, cluster_id, tls, turned_away } = options;
     let authenticator =
         Arc::new(Authenticator { token, cluster_id, logged: Mutex::default(), turned_away: turned_away.clone() });
-    let mut told = stopping.clone();
-    let stopped: Stopped = async move { drop(told.wait_for(|stop| *stop).await) }.boxed().shared();
+    let stopped: Stopped = async move { drop(stopping.wait_for(|stop| *stop).await) }.boxed().shared();
     let peer = PeerServer::new(GrpcService { inbound, stopped: stopped.clone() })
         .max_decoding_message_size(MESSAGE_BYTES_MAX)
         .max_encoding_message_size(MESSAGE_BYTES_MAX);
@@ -84,12 +83,12 @@ pub(super) async fn serve(
     let incoming = bounded(TcpIncoming::from(listener).with_nodelay(Some(true)), on_refusal);
     let router = server.add_service(service);
     let serving = match tls {
-        None => router.serve_with_incoming_shutdown(incoming, stopped).boxed(),
+        None => router.serve_with_incoming_shutdown(incoming, stopped.clone()).boxed(),
         // tonic's own TLS cannot reload certificates, so the handshake happens here. Evicting an unauthenticated
         // connection also aborts its handshake.
         Some(tls) => {
             let handshakes = incoming.map(move |limited| {
-                let handshake = limited.map(|limited| (limited.connect_info().address(), tls.0.accept(limited)));
+                let handshake = limited.map(|limited| (limited.connect_info().address, tls.0.accept(limited)));
                 let turned_away = turned_away.clone();
                 async move {
                     let (from, handshake) = handshake?;
@@ -105,15 +104,12 @@ pub(super) async fn serve(
             let secured = handshakes.buffer_unordered(2 * CONNECTIONS_MAX).filter(|secured| {
                 ready(secured.as_ref().inspect_err(|error| tracing::debug!(%error, "TLS handshake failed")).is_ok())
             });
-            router.serve_with_incoming_shutdown(secured, stopped).boxed()
+            router.serve_with_incoming_shutdown(secured, stopped.clone()).boxed()
         }
     };
     tokio::select! {
         served = serving => served.context("the peers' listener has failed"),
-        () = async {
-            drop(stopping.wait_for(|stop| *stop).await);
-            tokio::time::sleep(STOP_WAIT_MAX).await;
-        } => Ok(()),
+        () = stopped.then(|()| tokio::time::sleep(STOP_WAIT_MAX)) => Ok(()),
     }
 }
 
@@ -136,7 +132,7 @@ impl Authenticator {
         let read = head::read(request.metadata(), &self.token, self.cluster_id.get().copied());
         if let Err(reason) = &read {
             let node = head::claimed(request.metadata()).ok().map(|head| head.node);
-            self.turned_away.note(Caller { address: slot.address().to_string(), node, stage: Stage::Head }, reason);
+            self.turned_away.note(Caller { address: slot.address.to_string(), node, stage: Stage::Head }, reason);
         }
         let crowded = || "it has too many connections, or all peers together have".to_owned();
         match read.and_then(|head| slot.authenticate().then_some(head).ok_or_else(crowded)) {
@@ -145,7 +141,7 @@ impl Authenticator {
                 Ok(request)
             }
             Err(reason) => {
-                self.log(slot.address(), &reason);
+                self.log(slot.address, &reason);
                 Err(refused(reason))
             }
         }

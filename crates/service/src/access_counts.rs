@@ -41,32 +41,21 @@ pub(crate) struct AccessedKeys {
     added: Notify,
 }
 
-impl AccessedKeys {
-    /// Adds a key to the next report.
-    pub(crate) fn add(&self, scope: ScopeId, key: &Key) {
+impl Service {
+    /// Adds a read of a key in the Cache to the next report. Call it only for scopes that allow eviction.
+    pub fn record_access(&self, scope: ScopeId, key: &Key) {
         if key.as_bytes().len() > KEY_BYTES_MAX {
             return;
         }
-        let mut scopes = self.scopes.lock();
+        let mut scopes = self.accessed.scopes.lock();
         if scopes.len() >= SCOPES_MAX && !scopes.contains_key(&scope) {
             return;
         }
         let keys = scopes.entry(scope).or_default();
         if keys.len() < KEYS_MAX && !keys.contains(key) {
             keys.insert(key.clone());
-            self.added.notify_one();
+            self.accessed.added.notify_one();
         }
-    }
-
-    fn take(&self) -> BTreeMap<ScopeId, BTreeSet<Key>> {
-        mem::take(&mut *self.scopes.lock())
-    }
-}
-
-impl Service {
-    /// Records a read of a key in the Cache. Call it only for scopes that allow eviction.
-    pub fn record_access(&self, scope: ScopeId, key: &Key) {
-        self.accessed.add(scope, key);
     }
 
     /// Reports the recorded reads to the log. Never returns.
@@ -76,7 +65,8 @@ impl Service {
             sleep(PAUSE).await;
             let Some(cache) = self.cache() else { continue };
             let reader = cache.group.local();
-            for (scope, keys) in self.accessed.take() {
+            let scopes = mem::take(&mut *self.accessed.scopes.lock());
+            for (scope, keys) in scopes {
                 // Skip keys that are gone or have the highest access count already.
                 let counts = |key: &Key| reader.would_count_access(scope, key).unwrap_or(false);
                 let keys: Vec<Key> = keys.into_iter().filter(counts).collect();

@@ -22,11 +22,6 @@ pub struct ClearStep {
 }
 
 impl AnyReader {
-    /// The scope's revision, which counts its accepted writes.
-    pub fn revision(&self, scope: ScopeId) -> Result<u64, Error> {
-        Ok(self.usage(scope)?.revision)
-    }
-
     /// Returns the next batch of keys under `prefix` that were last written at or before `revision`. Blocks on disk
     /// reads.
     pub fn clear_step(&self, scope: ScopeId, prefix: Vec<u8>, revision: u64) -> Result<ClearStep, Error> {

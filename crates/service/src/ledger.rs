@@ -174,6 +174,20 @@ impl Reservation {
         Ok(())
     }
 
+    /// Grows the reservation to `bytes` in total. It never shrinks.
+    ///
+    /// # Errors
+    /// As [`Reservation::add`]. After an error the reservation keeps its previous size.
+    pub fn grow_to(&mut self, bytes: usize) -> Result<(), Error> {
+        self.add(bytes.saturating_sub(self.amount))
+    }
+
+    /// Attaches the reservation to a finished response. It is released when the returned bytes are dropped.
+    pub fn hold(self, bytes: Vec<u8>) -> Bytes {
+        debug_assert!(bytes.capacity() <= self.amount, "it takes more than there is room for");
+        Bytes::from_owner(Counted { bytes, _reservation: self })
+    }
+
     /// The scope that is charged.
     pub fn scope(&self) -> Option<&Arc<ScopeInFlight>> {
         self.scope_in_flight.as_ref()
@@ -263,9 +277,6 @@ pub fn count_answer(
     reserve_answer(pool, scope_in_flight, bytes.capacity()).map(|reservation| reservation.hold(bytes))
 }
 
-/// Memory reserved for a response that has not been built yet. Dropping the reservation releases it.
-pub struct AnswerReservation(Reservation);
-
 /// Reserves memory for a response of `bytes` bytes.
 ///
 /// # Errors
@@ -274,26 +285,10 @@ pub fn reserve_answer(
     pool: &Arc<Pool>,
     scope_in_flight: Option<Arc<ScopeInFlight>>,
     bytes: usize,
-) -> Result<AnswerReservation, Error> {
+) -> Result<Reservation, Error> {
     let mut reservation = Reservation::new(pool, scope_in_flight);
     reservation.add(bytes)?;
-    Ok(AnswerReservation(reservation))
-}
-
-impl AnswerReservation {
-    /// Grows the reservation to `bytes` in total. It never shrinks.
-    ///
-    /// # Errors
-    /// As [`reserve_answer`]. After an error the reservation keeps its previous size.
-    pub fn grow_to(&mut self, bytes: usize) -> Result<(), Error> {
-        self.0.add(bytes.saturating_sub(self.0.amount))
-    }
-
-    /// Attaches the reservation to the finished response. It is released when the returned bytes are dropped.
-    pub fn hold(self, bytes: Vec<u8>) -> Bytes {
-        debug_assert!(bytes.capacity() <= self.0.amount, "it takes more than there is room for");
-        Bytes::from_owner(Counted { bytes, _reservation: self.0 })
-    }
+    Ok(reservation)
 }
 
 #[cfg(test)]

@@ -28,7 +28,7 @@ use prometheus_client::{
         gauge::Gauge,
         histogram::{Histogram, exponential_buckets},
     },
-    registry::{Registry, Unit},
+    registry::{Metric, Registry, Unit},
 };
 use storage::Engine;
 
@@ -42,25 +42,13 @@ mod upkeep;
 /// The window over which operations per second are averaged.
 const OPS_WINDOW: Duration = Duration::from_secs(10);
 
-#[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
-struct ByClass {
-    class: &'static str,
-}
+/// The name and the value of a metric's only label.
+type Label = [(&'static str, &'static str); 1];
 
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
 struct ByStatus {
     class: &'static str,
     status: u16,
-}
-
-#[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
-struct ByStore {
-    store: &'static str,
-}
-
-#[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
-struct ByBucket {
-    limit: &'static str,
 }
 
 /// A histogram of the Raft log's fsync latency. Clones share the histogram.
@@ -96,21 +84,20 @@ pub struct Metrics {
 }
 
 /// The metrics that are read from the node's state at each scrape.
-#[derive(Default)]
 struct Gauges {
     in_flight: Gauge,
     uptime: Gauge<f64, AtomicU64>,
-    applied_index: Family<ByStore, Gauge<u64, AtomicU64>>,
-    term: Family<ByStore, Gauge<u64, AtomicU64>>,
-    leads: Family<ByStore, Gauge>,
+    applied_index: Family<Label, Gauge<u64, AtomicU64>>,
+    term: Family<Label, Gauge<u64, AtomicU64>>,
+    leads: Family<Label, Gauge>,
     checkpoint_age: Gauge<f64, AtomicU64>,
-    bytes: Family<ByStore, Gauge<u64, AtomicU64>>,
-    keys: Family<ByStore, Gauge<u64, AtomicU64>>,
+    bytes: Family<Label, Gauge<u64, AtomicU64>>,
+    keys: Family<Label, Gauge<u64, AtomicU64>>,
     api_keys: Gauge<u64, AtomicU64>,
     cache_generation: Gauge<u64, AtomicU64>,
     evicted_keys: Counter,
     watches: Gauge<u64, AtomicU64>,
-    history_bytes: Family<ByStore, Gauge<u64, AtomicU64>>,
+    history_bytes: Family<Label, Gauge<u64, AtomicU64>>,
 }
 
 #[derive(Clone, Copy)]
@@ -123,23 +110,18 @@ impl Metrics {
     /// Registers all metrics. `dropped_log_events` is a counter that the logger maintains itself.
     pub fn new(env: Arc<dyn Env>, dropped_log_events: Counter) -> Self {
         let mut registry = Registry::with_prefix("insidb");
-        let requests = Family::<ByStatus, Counter>::default();
-        let durations = Family::<ByClass, Histogram, fn() -> Histogram>::new_with_constructor(|| histogram(50e-6, 18));
-        let redis_commands = Family::<ByClass, Counter>::default();
-        let redis_errors = Family::<ByClass, Counter>::default();
-        let redis_connections = Gauge::default();
-        let rate_limited = Family::<ByBucket, Counter>::default();
-        let log_latency = LogLatency(histogram(20e-6, 18));
-        registry.register("http_requests", "Requests answered", requests.clone());
+        let requests: Family<ByStatus, Counter> = register(&mut registry, "http_requests", "Requests answered");
+        let durations = Family::<Label, Histogram, fn() -> Histogram>::new_with_constructor(|| histogram(50e-6, 18));
         registry.register_with_unit("http_request_duration", "From head to answer", Unit::Seconds, durations.clone());
-        registry.register("redis_commands", "Commands of Redis clients", redis_commands.clone());
-        registry.register("redis_errors", "Errors that Redis clients were answered", redis_errors.clone());
-        registry.register("redis_connections", "Connections of Redis clients", redis_connections.clone());
-        registry.register("rate_limited", "Requests refused by a rate limit", rate_limited.clone());
+        let redis_commands = register(&mut registry, "redis_commands", "Commands of Redis clients");
+        let redis_errors = register(&mut registry, "redis_errors", "Errors that Redis clients were answered");
+        let redis_connections = register(&mut registry, "redis_connections", "Connections of Redis clients");
+        let limits: Family<Label, Counter> =
+            register(&mut registry, "rate_limited", "Requests refused by a rate limit");
+        let log_latency = LogLatency(histogram(20e-6, 18));
         registry.register("log_events_dropped", "Log events that nobody read in time", dropped_log_events);
         registry.register_with_unit("log_fsync", "Syncs of the log", Unit::Seconds, log_latency.0.clone());
-        let gauges = Gauges::default();
-        gauges.register(&mut registry);
+        let gauges = Gauges::register(&mut registry);
 
         let codes = Code::ALL.iter().map(|code| code.status()).chain(Reason::LATER.iter().map(|code| code.status()));
         let mut statuses: Vec<u16> = codes.chain([200, 499, 501]).collect();
@@ -149,13 +131,13 @@ impl Metrics {
             let counter = |status: &u16| ByStatus { class: class.name(), status: *status };
             statuses.iter().map(|status| requests.get_or_create(&counter(status)).clone()).collect()
         };
-        let by_class = |counters: &Family<ByClass, Counter>| {
-            Class::ALL.map(|class| counters.get_or_create(&ByClass { class: class.name() }).clone())
+        let by_class = |counters: &Family<Label, Counter>| {
+            Class::ALL.map(|class| counters.get_or_create(&[("class", class.name())]).clone())
         };
-        let limited = |limit| rate_limited.get_or_create(&ByBucket { limit }).clone();
+        let limited = |limit| limits.get_or_create(&[("limit", limit)]).clone();
         Self {
             requests: Class::ALL.map(by_status),
-            durations: Class::ALL.map(|class| durations.get_or_create(&ByClass { class: class.name() }).clone()),
+            durations: Class::ALL.map(|class| durations.get_or_create(&[("class", class.name())]).clone()),
             redis_commands: by_class(&redis_commands),
             redis_errors: by_class(&redis_errors),
             redis_connections,
@@ -261,26 +243,22 @@ impl Metrics {
 }
 
 impl Gauges {
-    fn register(&self, registry: &mut Registry) {
-        registry.register("http_requests_in_flight", "Requests in flight", self.in_flight.clone());
-        registry.register_with_unit("uptime", "Since the start of the process", Unit::Seconds, self.uptime.clone());
-        registry.register("applied_index", "Last log index applied", self.applied_index.clone());
-        registry.register("raft_term", "Grows with each election", self.term.clone());
-        registry.register("raft_leads", "Whether this node leads the store: 1 or 0", self.leads.clone());
-        let age = self.checkpoint_age.clone();
-        registry.register_with_unit("checkpoint_age", "Since the last checkpoint ended", Unit::Seconds, age);
-        registry.register_with_unit("stored", "Keys and values stored", Unit::Bytes, self.bytes.clone());
-        registry.register("stored_keys", "Keys stored", self.keys.clone());
-        registry.register("api_keys", "API keys, without aliases", self.api_keys.clone());
-        registry.register("cache_generation", "Generation of the cache", self.cache_generation.clone());
-        registry.register("cache_evicted_keys", "Keys evicted in this generation", self.evicted_keys.clone());
-        registry.register("watches", "Open watches", self.watches.clone());
-        registry.register_with_unit(
-            "watch_history",
-            "Changes kept for watches",
-            Unit::Bytes,
-            self.history_bytes.clone(),
-        );
+    fn register(registry: &mut Registry) -> Self {
+        Self {
+            in_flight: register(registry, "http_requests_in_flight", "Requests in flight"),
+            uptime: register_in(registry, "uptime", "Since the start of the process", Unit::Seconds),
+            applied_index: register(registry, "applied_index", "Last log index applied"),
+            term: register(registry, "raft_term", "Grows with each election"),
+            leads: register(registry, "raft_leads", "Whether this node leads the store: 1 or 0"),
+            checkpoint_age: register_in(registry, "checkpoint_age", "Since the last checkpoint ended", Unit::Seconds),
+            bytes: register_in(registry, "stored", "Keys and values stored", Unit::Bytes),
+            keys: register(registry, "stored_keys", "Keys stored"),
+            api_keys: register(registry, "api_keys", "API keys, without aliases"),
+            cache_generation: register(registry, "cache_generation", "Generation of the cache"),
+            evicted_keys: register(registry, "cache_evicted_keys", "Keys evicted in this generation"),
+            watches: register(registry, "watches", "Open watches"),
+            history_bytes: register_in(registry, "watch_history", "Changes kept for watches", Unit::Bytes),
+        }
     }
 
     fn update(&self, service: &Service) -> Result<(), crate::Error> {
@@ -300,7 +278,7 @@ impl Gauges {
 
     fn update_store<E: Engine>(&self, store: &'static str, group: &consensus::Group<E>) -> Result<(), crate::Error> {
         let totals = group.local().totals()?;
-        let label = ByStore { store };
+        let label = [("store", store)];
         let status = group.status();
         self.applied_index.get_or_create(&label).set(status.applied_index);
         self.term.get_or_create(&label).set(status.term);
@@ -310,6 +288,20 @@ impl Gauges {
         self.history_bytes.get_or_create(&label).set(group.feed().history_bytes() as u64);
         Ok(())
     }
+}
+
+/// Registers a new metric, and returns a handle to it.
+fn register<M: Metric + Clone + Default>(registry: &mut Registry, name: &str, help: &str) -> M {
+    let metric = M::default();
+    registry.register(name, help, metric.clone());
+    metric
+}
+
+/// As [`register`], for a metric that is measured in `unit`.
+fn register_in<M: Metric + Clone + Default>(registry: &mut Registry, name: &str, help: &str, unit: Unit) -> M {
+    let metric = M::default();
+    registry.register_with_unit(name, help, unit, metric.clone());
+    metric
 }
 
 /// A latency histogram with `buckets` buckets. The first bound is `least_s` seconds, and each further bound doubles.

@@ -3,14 +3,7 @@
 use std::time::Duration;
 
 use fair::Pace;
-use state::{
-    api_keys::Entity,
-    collection::RowSource,
-    command::KeyRef,
-    ids::{ApiKeyId, ScopeId},
-    kv::Page,
-    query::Usage,
-};
+use state::{api_keys::Entity, collection::RowSource, command::KeyRef, ids::ScopeId, kv::Page, query::Usage};
 use storage::View;
 
 use super::{Error, Instant, Key, Reader, Service, Store, Stored};
@@ -182,11 +175,6 @@ impl Service {
         self.values().read(deadline).await?.entity(which)?.ok_or(Error::ApiKeyNotFound)
     }
 
-    /// The ids of the API keys with this name, at most `limit` of them.
-    pub async fn api_keys_named(&self, name: &str, limit: usize, deadline: Instant) -> Result<Vec<ApiKeyId>, Error> {
-        Ok(self.values().read(deadline).await?.entities_named(name, limit)?)
-    }
-
     /// Linearizable readers of both stores.
     pub async fn both(&self, deadline: Instant) -> Result<BothStores, Error> {
         let cache = self.cache().ok_or(Error::NoLeader)?;
@@ -210,10 +198,5 @@ impl BothStores {
             bytes_on_disk: self.values.usage(scope)?.bytes,
             bytes_in_memory: self.cache.usage(scope)?.bytes,
         })
-    }
-
-    /// The API key that `which` names.
-    pub fn entity(&self, which: &KeyRef) -> Result<Entity, Error> {
-        self.values.entity(which)?.ok_or(Error::ApiKeyNotFound)
     }
 }

@@ -1,6 +1,5 @@
 //! Reads of keys that have a TTL, the stores' clocks, and waiting for a feature level.
 
-use futures_util::future::BoxFuture;
 use node::timing::POLL_INTERVAL;
 use state::{
     bounds::EXPIRE_KEYS_MAX,
@@ -33,17 +32,7 @@ impl Service {
     ///
     /// # Errors
     /// [`Error::KeyNotFound`] if the key has expired.
-    pub fn unless_expired<'a>(
-        &'a self,
-        location: Location<'a>,
-        consistency: Consistency,
-        found: (AnyReader, Stored, Slot),
-        deadline: Instant,
-    ) -> BoxFuture<'a, Result<(Stored, Option<u64>), Error>> {
-        Box::pin(self.check_expiry(location, consistency, found, deadline))
-    }
-
-    async fn check_expiry(
+    pub async fn unless_expired(
         &self,
         location: Location<'_>,
         consistency: Consistency,

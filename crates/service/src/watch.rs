@@ -66,21 +66,6 @@ pub enum WatchStart {
     After(u64),
 }
 
-/// Why a stream was not opened.
-#[derive(Debug)]
-pub enum WatchError {
-    /// The API key has its `watches_max` streams on this node.
-    TooMany,
-    /// Any other reason.
-    Service(Error),
-}
-
-impl From<Error> for WatchError {
-    fn from(error: Error) -> Self {
-        Self::Service(error)
-    }
-}
-
 /// One event of a stream. A `ttl_ms` is the time that the key has left when the event is read, and at least 1.
 #[derive(Debug)]
 pub enum WatchEvent {
@@ -168,12 +153,13 @@ struct Snapshot {
 }
 
 impl Service {
-    /// Opens a stream. It has every write that begins after this returns.
-    pub async fn watch(self: &Arc<Self>, request: WatchRequest) -> Result<Watch, WatchError> {
+    /// Opens a stream. It has every write that begins after this returns. Returns `None` if the API key has its
+    /// `watches_max` streams on this node already.
+    pub async fn watch(self: &Arc<Self>, request: WatchRequest) -> Result<Option<Watch>, Error> {
         let WatchRequest { caller, store, filter, has_all_types, start, watches_max, deadline } = request;
         permit(caller.caller.rights.may_read(filter.as_bytes()))?;
         self.check_may_wait(store)?;
-        let counted = Counted::new(self, caller.caller.id, watches_max).ok_or(WatchError::TooMany)?;
+        let Some(counted) = Counted::new(self, caller.caller.id, watches_max) else { return Ok(None) };
         let after = if let WatchStart::After(after) = start { Some(after) } else { None };
         let signal = self.stream_signal();
         let Following { feed, mut cursor, reader, revision } =
@@ -191,7 +177,7 @@ impl Service {
                 Phase::Snapshot(Box::new(Snapshot { reader, has_all_types, revision, next, until }))
             }
         };
-        Ok(Watch { counted, caller, store, filter, feed, cursor, phase, signal, alive_at: now + ALIVE_INTERVAL })
+        Ok(Some(Watch { counted, caller, store, filter, feed, cursor, phase, signal, alive_at: now + ALIVE_INTERVAL }))
     }
 
     /// The number of open streams on this node.

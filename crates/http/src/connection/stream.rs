@@ -110,8 +110,8 @@ pub(crate) struct Watched<S> {
     read_timer: Timer,
     write_timer: Timer,
     refusal: Option<ConnectionRefusal>,
-    /// The body whose head hyper has sent.
-    endless: Option<EndlessBody>,
+    /// Set if hyper has ended because it has sent the head of this body.
+    pub(super) endless: Option<EndlessBody>,
 }
 
 /// How much of the next request's head has arrived.
@@ -139,11 +139,6 @@ impl<S> Watched<S> {
             refusal: None,
             endless: None,
         }
-    }
-
-    /// Takes the endless body, if hyper has ended because it has sent the head of one.
-    pub(super) fn take_endless(&mut self) -> Option<EndlessBody> {
-        self.endless.take()
     }
 
     /// Returns the inner stream, with any pending refusal.

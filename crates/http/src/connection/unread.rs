@@ -22,7 +22,7 @@ pub(crate) async fn refuse<S: AsyncWrite + Unpin>(
 ) {
     let request = readable(head);
     let service = service_fn(|request: Request<Incoming>| async {
-        Ok::<_, Infallible>(router.refuse(reason, request.map(Body::new)).await)
+        Ok::<_, Infallible>(router.answer(Err(reason), request.map(Body::new)).await)
     });
     let stream = TokioIo::new(tokio::io::join(&request[..], stream));
     let answered = http1::Builder::new().half_close(true).keep_alive(false).serve_connection(stream, service).await;

@@ -17,7 +17,7 @@ use state::{
 use tokio::time::{Instant, timeout_at};
 
 use super::{
-    api_keys::{Subject, id_or_hash, max_limits, subject_of},
+    api_keys::{id_or_hash, max_limits},
     operators::check_name,
     rights,
     secrets::{Issued, issue},
@@ -149,13 +149,11 @@ pub(crate) async fn alias_delete(mut call: KnownCall<'_>) -> Result<Response, Er
 
 /// `GET /alias/list`.
 pub(crate) async fn alias_list(call: KnownCall<'_>) -> Result<Response, Error> {
-    let aliases = match subject_of(&call.known) {
-        Subject::Root => Vec::new(),
-        Subject::Key(which) => {
-            let entity = call.call.app.service.entity(&which, call.call.deadline()).await?;
-            entity.aliases.iter().map(ToString::to_string).collect()
-        }
-    };
+    if call.known.is_root() {
+        return Ok(json(&response::Aliases { aliases: Vec::new() }));
+    }
+    let entity = call.call.app.service.entity(&KeyRef::Id(call.known.caller.entity.id), call.call.deadline()).await?;
+    let aliases = entity.aliases.iter().map(ToString::to_string).collect();
     Ok(json(&response::Aliases { aliases }))
 }
 

@@ -7,10 +7,7 @@ use api::{
     request, response,
 };
 use axum::{body::Body, response::Response};
-use service::{
-    BothStores,
-    admission::callers::{KnownCaller, hash_api_key},
-};
+use service::{BothStores, admission::callers::hash_api_key};
 use state::{
     api_keys::{Entity, LimitsPatch, WhenFull},
     bounds::{self, PATIENCE_MS_MAX},
@@ -54,10 +51,8 @@ pub(crate) async fn admin_create(mut call: KnownCall<'_>) -> Result<Response, Er
 /// `POST /admin/api/delete`.
 pub(crate) async fn admin_delete(mut call: KnownCall<'_>) -> Result<Response, Error> {
     let which: request::WhichKey = call.call.json().await?;
-    let which = match subject(call.call.app, call.call.deadline(), which.key, which.key_uuid, KEY_NAMES).await? {
-        Subject::Root => return Err(Error::Forbidden("The root key cannot be deleted")),
-        Subject::Key(which) => which,
-    };
+    let which = subject(call.call.app, call.call.deadline(), which.key, which.key_uuid, KEY_NAMES).await?;
+    let which = which.ok_or(Error::Forbidden("The root key cannot be deleted"))?;
     call.administer(Admin::DeleteKey(which)).await?;
     Ok(json(&response::Deleted { success: "true".to_owned() }))
 }
@@ -70,10 +65,8 @@ pub(crate) async fn admin_rotate(mut call: KnownCall<'_>) -> Result<Response, Er
         return Err(Error::invalid(format!("Field `grace_ms` must be 0 to {GRACE_MS_MAX}, which is a year")));
     }
     let (app, deadline) = (call.call.app, call.call.deadline());
-    let key = match subject(app, deadline, body.key.clone(), body.key_uuid.clone(), KEY_NAMES).await? {
-        Subject::Root => return Err(Error::Forbidden("The root key changes with the instance secret")),
-        Subject::Key(which) => which,
-    };
+    let key = subject(app, deadline, body.key.clone(), body.key_uuid.clone(), KEY_NAMES).await?;
+    let key = key.ok_or(Error::Forbidden("The root key changes with the instance secret"))?;
     // An unknown key is left for the state machine to refuse: a retried request may identify the key by a secret that
     // its first attempt revoked.
     let before = app.service.values().read(deadline).await.map_err(service::Error::from)?.entity(&key)?;
@@ -105,10 +98,9 @@ pub(crate) async fn admin_rotate(mut call: KnownCall<'_>) -> Result<Response, Er
 pub(crate) async fn admin_expiry(mut call: KnownCall<'_>) -> Result<Response, Error> {
     let SetExpiry { key, key_uuid, expires_at, .. } = call.call.json().await?;
     let expires_at_unix_ms = expires_at.as_deref().map(timestamp::parse).transpose()?;
-    match subject(call.call.app, call.call.deadline(), key, key_uuid, KEY_NAMES).await? {
-        Subject::Root => return Err(Error::Forbidden("The root key never expires")),
-        Subject::Key(which) => call.administer(Admin::SetExpiry(which, expires_at_unix_ms)).await?,
-    }
+    let which = subject(call.call.app, call.call.deadline(), key, key_uuid, KEY_NAMES).await?;
+    let which = which.ok_or(Error::Forbidden("The root key never expires"))?;
+    call.administer(Admin::SetExpiry(which, expires_at_unix_ms)).await?;
     Ok(Response::new(Body::empty()))
 }
 
@@ -120,10 +112,8 @@ pub(crate) async fn admin_limits_set(mut call: KnownCall<'_>) -> Result<Response
         bytes_in_memory: limit("bytes_in_memory", limits.bytes_in_memory)?,
         rate_per_second_data_limit: limit("rate_per_second_data_limit", limits.rate_per_second_data_limit)?,
     };
-    let which = match subject(call.call.app, call.call.deadline(), api_key, key_uuid, API_KEY_NAMES).await? {
-        Subject::Root => return Err(Error::Forbidden("The root key has no limits")),
-        Subject::Key(which) => which,
-    };
+    let which = subject(call.call.app, call.call.deadline(), api_key, key_uuid, API_KEY_NAMES).await?;
+    let which = which.ok_or(Error::Forbidden("The root key has no limits"))?;
     let when_full = match limits.cache_when_full {
         None => None,
         Some(CacheWhenFull::Refuse) => Some(WhenFull::Refuse),
@@ -150,7 +140,7 @@ pub(crate) async fn admin_limits_get(mut call: KnownCall<'_>) -> Result<Response
     let which: request::WhichKey = call.call.json().await?;
     let subject = subject(call.call.app, call.call.deadline(), which.key, which.key_uuid, API_KEY_NAMES).await?;
     let both = call.call.app.service.both(call.call.deadline()).await?;
-    Ok(json(&described(&call, &both, &subject)?.usage))
+    Ok(json(&described(&call, &both, subject)?.usage))
 }
 
 /// `POST /admin/insight/entity`.
@@ -158,7 +148,7 @@ pub(crate) async fn admin_entity(mut call: KnownCall<'_>) -> Result<Response, Er
     let which: request::WhichKey = call.call.json().await?;
     let subject = subject(call.call.app, call.call.deadline(), which.key, which.key_uuid, ROOT_API_KEY_NAMES).await?;
     let both = call.call.app.service.both(call.call.deadline()).await?;
-    Ok(json(&OneEntity::new(described(&call, &both, &subject)?)))
+    Ok(json(&OneEntity::new(described(&call, &both, subject)?)))
 }
 
 /// `POST /admin/insight/entities`.
@@ -181,32 +171,22 @@ pub(crate) async fn admin_entity_by_alias(mut call: KnownCall<'_>) -> Result<Res
     Ok(json(&OneEntity::new(describe(&both, entity)?)))
 }
 
-/// The API key that an admin request refers to.
-pub(crate) enum Subject {
-    Root,
-    Key(KeyRef),
-}
-
-pub(crate) fn subject_of(known: &KnownCaller) -> Subject {
-    if known.is_root() { Subject::Root } else { Subject::Key(KeyRef::Id(known.caller.entity.id)) }
-}
-
 /// Resolves the API key that an operator gave by its secret or its public id. A unique name is accepted in place of the
-/// id, but text that parses as an id is never treated as a name.
+/// id, but text that parses as an id is never treated as a name. Returns `None` for the root key, which the state lacks.
 pub(super) async fn subject(
     app: &App,
     deadline: Instant,
     key: Option<String>,
     key_uuid: Option<String>,
     names: &str,
-) -> Result<Subject, Error> {
+) -> Result<Option<KeyRef>, Error> {
     match (key, key_uuid) {
-        (Some(key), None) if app.service.callers.is_root(&key) => Ok(Subject::Root),
-        (Some(key), None) => Ok(Subject::Key(KeyRef::Hash(hash_api_key(&key)))),
+        (Some(key), None) if app.service.callers.is_root(&key) => Ok(None),
+        (Some(key), None) => Ok(Some(KeyRef::Hash(hash_api_key(&key)))),
         (None, Some(id_or_name)) => match Uuid::try_parse(&id_or_name).map(ApiKeyId) {
-            Ok(ApiKeyId::ROOT) => Ok(Subject::Root),
-            Ok(id) => Ok(Subject::Key(KeyRef::Id(id))),
-            Err(_) => Ok(Subject::Key(KeyRef::Id(named(app, deadline, &id_or_name).await?))),
+            Ok(ApiKeyId::ROOT) => Ok(None),
+            Ok(id) => Ok(Some(KeyRef::Id(id))),
+            Err(_) => Ok(Some(KeyRef::Id(named(app, deadline, &id_or_name).await?))),
         },
         (Some(_), Some(_)) => Err(Error::invalid(format!("Give the key or its `key_uuid`, not both: {names}"))),
         (None, None) => Err(Error::invalid(format!("The key is missing: give {names}"))),
@@ -218,8 +198,8 @@ const NAMESAKES_SHOWN_MAX: usize = 8;
 
 /// Finds the API key with this name. Fails unless exactly one matches.
 async fn named(app: &App, deadline: Instant, name: &str) -> Result<ApiKeyId, Error> {
-    let ids = app.service.api_keys_named(name, NAMESAKES_SHOWN_MAX + 1, deadline).await?;
-    match ids.as_slice() {
+    let state = app.service.values().read(deadline).await.map_err(service::Error::from)?;
+    match state.entities_named(name, NAMESAKES_SHOWN_MAX + 1)?.as_slice() {
         [] => Err(service::Error::ApiKeyNotFound.into()),
         [id] => Ok(*id),
         ids => {
@@ -230,15 +210,13 @@ async fn named(app: &App, deadline: Instant, name: &str) -> Result<ApiKeyId, Err
     }
 }
 
-fn described(call: &KnownCall<'_>, both: &BothStores, subject: &Subject) -> Result<account::Entity, Error> {
-    match subject {
-        Subject::Key(which) => describe(both, both.entity(which)?),
-        Subject::Root => {
-            let mut root = describe(both, call.call.app.service.callers.root().caller.entity.clone())?;
-            root.usage.max_limits = MaxLimits::default();
-            Ok(root)
-        }
+fn described(call: &KnownCall<'_>, both: &BothStores, subject: Option<KeyRef>) -> Result<account::Entity, Error> {
+    if let Some(which) = subject {
+        return describe(both, both.values.entity(&which)?.ok_or(service::Error::ApiKeyNotFound)?);
     }
+    let mut root = describe(both, call.call.app.service.callers.root().caller.entity.clone())?;
+    root.usage.max_limits = MaxLimits::default();
+    Ok(root)
 }
 
 fn describe(both: &BothStores, entity: Entity) -> Result<account::Entity, Error> {

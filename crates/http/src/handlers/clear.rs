@@ -31,7 +31,7 @@ pub(crate) async fn clear(mut call: KnownCall<'_>, store: Store) -> Result<Respo
     permit(call.known.caller.rights.may_write(&prefix))?;
     app.service.log_delete(&call.known, *call.call.client, Delete::Clear, store);
     let scope = call.known.scope();
-    let now = reader.revision(scope)?;
+    let now = reader.usage(scope)?.revision;
     let revision = up_to_revision.map_or(now, |revision| revision.min(now));
     let step = reader.clear_step(scope, prefix, revision)?;
     drop(reader);

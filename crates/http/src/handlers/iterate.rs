@@ -65,12 +65,10 @@ async fn respond_page(
         call.call.app.service.scope_reader(store, Some(call.known.scope()), consistency, call.call.deadline()).await?;
     call.renew_caller()?;
     call.permit_read(page.prefix())?;
-    if let Some(shape) = shape {
-        let mut response = entries::respond(call, reader, store, page, shape)?;
-        add_staleness(&mut response, staleness);
-        return Ok(response);
-    }
-    let mut response = key_page::respond(call, reader, page, form).await?;
+    let mut response = match shape {
+        Some(shape) => entries::respond(call, reader, store, page, shape)?,
+        None => key_page::respond(call, reader, page, form).await?,
+    };
     add_staleness(&mut response, staleness);
     Ok(response)
 }

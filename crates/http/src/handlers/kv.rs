@@ -1,6 +1,6 @@
 //! Handles reads of a single key. Both stores share the handlers, with the [`Store`] as a parameter.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 use api::header;
 use axum::{
@@ -11,15 +11,12 @@ use axum::{
     },
     response::Response,
 };
-use service::{
-    Consistency, Location,
-    ledger::{ScopeInFlight, count_answer},
-};
+use service::{Consistency, Location, ledger::count_answer};
 use state::{api_keys::WhenFull, ids::Store, kv::Key, outcome::Rejection, query::Stored};
 
 use super::many;
 use crate::{
-    App, KnownCall,
+    KnownCall,
     error::Error,
     request::{
         bytes::bytes,
@@ -43,10 +40,7 @@ pub(crate) fn get(mut call: KnownCall<'_>, store: Store) -> impl Future<Output =
             (call.call.key(query.bytes("key")?.ok_or_else(missing_key)?)?, consistency(&query)?)
         };
         let found = find(&mut call, store, consistency, &key).await?;
-        match if_not_modified(&call, &found)? {
-            Some(response) => Ok(response),
-            None => respond(call.call.app, call.scope_in_flight(), found).await,
-        }
+        respond(&call, &found, true)
     }
 }
 
@@ -76,11 +70,7 @@ pub(crate) async fn get_by_body(mut call: KnownCall<'_>, store: Store) -> Result
             let key = agree("key", in_query, in_body)?.ok_or_else(missing)?;
             let key = call.call.key(key)?;
             let found = find(&mut call, store, consistency, &key).await?;
-            let unmodified = if is_in_url { if_not_modified(&call, &found)? } else { None };
-            match unmodified {
-                Some(response) => Ok(response),
-                None => respond(call.call.app, call.scope_in_flight(), found).await,
-            }
+            respond(&call, &found, is_in_url)
         }
     }
 }
@@ -141,7 +131,8 @@ async fn find(call: &mut KnownCall<'_>, store: Store, consistency: Consistency, 
     if let Some(slot) = stored.slot() {
         let (service, deadline) = (&call.call.app.service, call.call.deadline());
         let (location, found) = (Location { store, scope, key }, (reader, stored, slot));
-        let live = service.unless_expired(location, consistency, found, deadline).await;
+        // Boxed, to keep the future of every request small.
+        let live = Box::pin(service.unless_expired(location, consistency, found, deadline)).await;
         (stored, ttl_ms) = live.map_err(|error| count_miss(call, error))?;
         // The read may have used a newer view, so check the caller and its rights again.
         call.renew_caller()?;
@@ -163,24 +154,17 @@ fn count_miss(call: &KnownCall<'_>, error: service::Error) -> service::Error {
     error
 }
 
-/// Returns 304 if the conditional headers show that the client has the current revision. Fails with 412 if `If-Match`
-/// does not hold.
-fn if_not_modified(call: &KnownCall<'_>, found: &Found) -> Result<Option<Response>, Error> {
-    match Precondition::parse(call.call.headers)? {
-        Some(precondition) if !precondition.allows(found.stored.revision())? => Ok(Some(not_modified(found))),
-        _ => Ok(None),
+/// Responds with the value. The conditional headers apply only if the URL names the key: the response is then 304 if the
+/// client has the current revision, and 412 if `If-Match` does not hold.
+fn respond(call: &KnownCall<'_>, found: &Found, is_key_in_url: bool) -> Result<Response, Error> {
+    if is_key_in_url
+        && let Some(precondition) = Precondition::parse(call.call.headers)?
+        && !precondition.allows(found.stored.revision())?
+    {
+        return Ok(not_modified(found));
     }
-}
-
-async fn respond(app: &App, scope_in_flight: Option<Arc<ScopeInFlight>>, found: Found) -> Result<Response, Error> {
-    let Found { stored, ttl_ms, staleness } = found;
-    let revision = stored.revision();
-    let mut response = value::found(app, scope_in_flight, stored)?;
-    add_revision(&mut response, revision);
-    if let Some(ttl_ms) = ttl_ms {
-        response.headers_mut().insert(TTL_MS.clone(), ttl_ms.into());
-    }
-    add_staleness(&mut response, staleness);
+    let mut response = value::found(call.call.app, call.scope_in_flight(), &found.stored)?;
+    found.add_headers(&mut response);
     Ok(response)
 }
 

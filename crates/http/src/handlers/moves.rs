@@ -14,7 +14,7 @@ use state::{
 };
 use tokio::time::Instant;
 
-use super::api_keys::{KEY_NAMES, Subject, state_of, subject};
+use super::api_keys::{KEY_NAMES, state_of, subject};
 use crate::{
     KnownCall,
     app::App,
@@ -38,9 +38,9 @@ pub(crate) async fn step(mut call: KnownCall<'_>) -> Result<Response, Error> {
     let mut request: Request = call.call.parse(text)?;
     let deadline = call.call.deadline();
     let key = match subject(app, deadline, request.key.take(), request.key_uuid.take(), KEY_NAMES).await? {
-        Subject::Root => return Err(Error::Forbidden("The root key cannot be moved")),
-        Subject::Key(KeyRef::Id(id)) => id,
-        Subject::Key(by_secret) => service.entity(&by_secret, deadline).await?.id,
+        None => return Err(Error::Forbidden("The root key cannot be moved")),
+        Some(KeyRef::Id(id)) => id,
+        Some(by_secret) => service.entity(&by_secret, deadline).await?.id,
     };
     if let Some(audit) = &mut call.call.audit {
         audit.note_move(key, request.step);

@@ -12,7 +12,7 @@ use state::{
     rights::Rights,
 };
 
-use super::api_keys::{KEY_NAMES, Subject, subject};
+use super::api_keys::{KEY_NAMES, subject};
 use crate::{App, KnownCall, error::Error, response::json::json};
 
 /// `GET /rights`. An alias sees only its own rights, not those of other aliases.
@@ -25,23 +25,20 @@ pub(crate) fn own(call: &KnownCall<'_>) -> Result<Response, Error> {
 pub(crate) async fn admin_get(mut call: KnownCall<'_>) -> Result<Response, Error> {
     let WhichKey { key, key_uuid } = call.call.json().await?;
     let (app, deadline) = (call.call.app, call.call.deadline());
-    match subject(app, deadline, key, key_uuid, KEY_NAMES).await? {
-        Subject::Root => respond(app, Rights::All, &[]),
-        Subject::Key(which) => {
-            let entity = app.service.entity(&which, deadline).await?;
-            respond(app, entity.rights, &entity.aliases)
-        }
-    }
+    let Some(which) = subject(app, deadline, key, key_uuid, KEY_NAMES).await? else {
+        return respond(app, Rights::All, &[]);
+    };
+    let entity = app.service.entity(&which, deadline).await?;
+    respond(app, entity.rights, &entity.aliases)
 }
 
 /// `POST /admin/rights/set`.
 pub(crate) async fn admin_set(mut call: KnownCall<'_>) -> Result<Response, Error> {
     let SetRights { key, key_uuid, rights, .. } = call.call.json().await?;
     let rights = parse(rights)?;
-    match subject(call.call.app, call.call.deadline(), key, key_uuid, KEY_NAMES).await? {
-        Subject::Root => return Err(Error::Forbidden("The root key has all rights")),
-        Subject::Key(which) => call.administer(Admin::SetRights(which, rights)).await?,
-    }
+    let which = subject(call.call.app, call.call.deadline(), key, key_uuid, KEY_NAMES).await?;
+    let which = which.ok_or(Error::Forbidden("The root key has all rights"))?;
+    call.administer(Admin::SetRights(which, rights)).await?;
     Ok(Response::new(Body::empty()))
 }
 

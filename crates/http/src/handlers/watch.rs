@@ -3,7 +3,7 @@
 use api::header;
 use axum::{http::HeaderMap, response::Response};
 use feed::Filter;
-use service::watch::{WatchError, WatchRequest, WatchStart};
+use service::watch::{WatchRequest, WatchStart};
 use state::ids::Store;
 
 use crate::{
@@ -32,11 +32,8 @@ pub(crate) async fn watch(call: KnownCall<'_>, store: Store) -> Result<Response,
         has_values: query.truth("values")?.unwrap_or(true),
         has_all_types,
     };
-    match app.service.watch(request).await {
-        Ok(watch) => Ok(events::respond(watch, encoder)),
-        Err(WatchError::TooMany) => Err(Error::TooManyWatches(app.watches_max)),
-        Err(WatchError::Service(error)) => Err(error.into()),
-    }
+    let watch = app.service.watch(request).await?.ok_or(Error::TooManyWatches(app.watches_max))?;
+    Ok(events::respond(watch, encoder))
 }
 
 fn filter(query: &Query<'_>) -> Result<Filter, Error> {

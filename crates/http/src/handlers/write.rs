@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use api::{
     header,
-    write::{BatchWrite, Bump, CompareAndSwap, Delete, Op, Set, Touch},
+    write::{BatchWrite, Delete, Op},
 };
 use axum::{
     body::Body,
@@ -43,32 +43,8 @@ use crate::{
 
 static IDEMPOTENT_REPLAYED: HeaderName = HeaderName::from_static(header::IDEMPOTENT_REPLAYED);
 
-pub(crate) async fn set(call: KnownCall<'_>, store: Store) -> Result<Response, Error> {
-    by_body::<Set>(call, store, Op::Set).await
-}
-
-/// Handles `setnx`.
-pub(crate) async fn set_if_absent(call: KnownCall<'_>, store: Store) -> Result<Response, Error> {
-    by_body::<Set>(call, store, Op::SetNx).await
-}
-
-/// Handles `cas`.
-pub(crate) async fn compare_and_swap(call: KnownCall<'_>, store: Store) -> Result<Response, Error> {
-    by_body::<CompareAndSwap>(call, store, Op::Cas).await
-}
-
-/// Handles `touch`, which changes a key's expiry.
-pub(crate) async fn touch(call: KnownCall<'_>, store: Store) -> Result<Response, Error> {
-    by_body::<Touch>(call, store, Op::Touch).await
-}
-
-/// Handles `bump`, which adds to a counter.
-pub(crate) async fn bump(call: KnownCall<'_>) -> Result<Response, Error> {
-    by_body::<Bump>(call, Store::Values, Op::Bump).await
-}
-
-/// A write whose body names the key.
-async fn by_body<B>(mut call: KnownCall<'_>, store: Store, op: Op) -> Result<Response, Error>
+/// Handles a write whose body, a `B`, names the key.
+pub(crate) async fn by_body<B>(mut call: KnownCall<'_>, store: Store, op: Op) -> Result<Response, Error>
 where
     B: DeserializeOwned + Into<BatchWrite> + Send + 'static,
 {

@@ -13,7 +13,7 @@ use futures_util::stream;
 use serde::Serialize;
 use service::{
     Service,
-    ledger::{AnswerReservation, SMALL_ANSWER_BYTES, ScopeInFlight, reserve_answer},
+    ledger::{Reservation, SMALL_ANSWER_BYTES, ScopeInFlight, reserve_answer},
     watch::{Watch, WatchEvent},
 };
 use state::{
@@ -76,7 +76,7 @@ impl Encoder {
     }
 
     /// Waits for memory, up to the time limit of a request. One large value may wake more watchers than fit at once.
-    async fn reserve(&self, bytes: usize) -> Option<AnswerReservation> {
+    async fn reserve(&self, bytes: usize) -> Option<Reservation> {
         let deadline = Instant::now() + self.service.bounds.request_time_max;
         loop {
             match reserve_answer(&self.service.in_flight.answer_bytes, self.scope_in_flight.clone(), bytes) {

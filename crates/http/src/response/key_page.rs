@@ -57,31 +57,12 @@ struct Scan {
     /// The keys that the offset still skips, and the deadline for that.
     skipped: u64,
     deadline: Instant,
-    length: Length,
+    /// The keys that the page has so far, and their bytes.
+    keys: usize,
+    key_bytes: usize,
     /// The JSON before and after the keys.
     brackets: (&'static [u8], &'static [u8]),
     _slot: Reservation,
-}
-
-/// Enforces the size limit of a page.
-struct Length {
-    keys: usize,
-    key_bytes: usize,
-    key_bytes_max: usize,
-}
-
-impl Length {
-    /// Derives the limit from the maximum size of a key.
-    fn new(value_bytes_max: usize) -> Self {
-        Self { keys: 0, key_bytes: 0, key_bytes_max: bounds::PAGE_KEYS_MAX as usize * value_bytes_max }
-    }
-
-    /// Counts a key, and returns whether it still fits into the page.
-    fn takes(&mut self, key: &[u8]) -> bool {
-        self.keys += 1;
-        self.key_bytes += key.len();
-        self.keys <= bounds::PAGE_KEYS_MAX as usize || self.key_bytes <= self.key_bytes_max
-    }
 }
 
 /// Responds once the first piece is ready.
@@ -112,8 +93,8 @@ pub(crate) async fn respond(
         PageStart::Offset(offset) => (Some(PageStart::Offset(0)), *offset),
         start => (Some(start.clone()), 0),
     };
-    let length = Length::new(service.bounds.value_bytes_max);
-    let mut scan = Scan { service, caller, reader, page, next, skipped, deadline, length, brackets, _slot: slot };
+    let mut scan =
+        Scan { service, caller, reader, page, next, skipped, deadline, keys: 0, key_bytes: 0, brackets, _slot: slot };
     let first = scan.next().expect("a page has a piece")?;
     let body = if scan.next.is_none() {
         Body::from(first)
@@ -139,6 +120,7 @@ impl Iterator for Scan {
 impl Scan {
     fn piece(&mut self, start: PageStart) -> Result<Bytes, Error> {
         let (mut json, scope) = (std::mem::take(&mut self.brackets.0).to_vec(), self.caller.scope());
+        let key_bytes_max = bounds::PAGE_KEYS_MAX as usize * self.service.bounds.value_bytes_max;
         let mut add = |key: &[u8]| -> Result<bool, Error> {
             let Ok(text) = str::from_utf8(key) else { return Ok(true) };
             if self.skipped > 0 {
@@ -149,14 +131,16 @@ impl Scan {
                 }
                 return Ok(true);
             }
-            if !self.length.takes(key) {
+            self.keys += 1;
+            self.key_bytes += key.len();
+            if self.keys > bounds::PAGE_KEYS_MAX as usize && self.key_bytes > key_bytes_max {
                 return Err(Error::invalid("The keys are too long for one page: give a smaller `limit`"));
             }
-            if self.length.keys > 1 {
+            if self.keys > 1 {
                 json.push(b',');
             }
             long_texts::work(key.len(), || serde_json::to_writer(&mut json, text)).expect("text always serializes");
-            let has_more = self.length.keys < self.page.limit() as usize;
+            let has_more = self.keys < self.page.limit() as usize;
             self.next = (has_more && json.len() >= PIECE_BYTES).then(|| PageStart::After(key.to_vec()));
             Ok(has_more && self.next.is_none())
         };

@@ -21,7 +21,11 @@ fn text(stored: &[u8]) -> Result<&str, Error> {
 const DATA: (&[u8], &[u8]) = (b"{\"data\":", b"}");
 
 /// Responds with a stored value as `{"data":…}`.
-pub(crate) fn found(app: &App, scope_in_flight: Option<Arc<ScopeInFlight>>, stored: Stored) -> Result<Response, Error> {
+pub(crate) fn found(
+    app: &App,
+    scope_in_flight: Option<Arc<ScopeInFlight>>,
+    stored: &Stored,
+) -> Result<Response, Error> {
     let value_bytes = stored.value().len();
     if !long_texts::is_long(value_bytes) {
         return data(app, scope_in_flight, text(stored.value())?);

@@ -5,14 +5,14 @@ use api::{
     many::{Entries, Written},
     path,
     response::Data,
-    write::{Batch, Bump, CompareAndSwap, Delete, Set, TTL_MS_MAX, Touch},
+    write::{Batch, Bump, CompareAndSwap, Delete, Op, Set, TTL_MS_MAX, Touch},
 };
 use axum::http::Method;
 use state::ids::Store;
 
 use crate::{
     declaration::{Permission::Tenant, Values::*, *},
-    handlers::{kv, many, write},
+    handlers::{kv, many, write, write::by_body},
     request::parameters::Unknown,
 };
 
@@ -31,12 +31,12 @@ pub(super) fn routes(store: Store, base: &str, legacy_base: &str) -> Vec<Route> 
             .query(&[KEY, KEY_BASE64, CONSISTENCY, TYPES])
             .headers(READ_HEADERS)
             .doc(to("Get one or many keys").may_take::<kv::KeyOrKeys>().reads().gives_either::<Data, Entries>()),
-        route(Method::POST, "", handler(move |call| Box::pin(write::set(call, store))))
+        route(Method::POST, "", handler(move |call| Box::pin(by_body::<Set>(call, store, Op::Set))))
             .legacy(Method::POST, legacy("/set"))
             .query(&[KEY, KEY_BASE64, TTL_MS, KEEP_TTL, IF_REVISION, IF_VALUE, IF_VALUE_BASE64])
             .headers(WRITE_HEADERS)
             .doc(to("Set a value").takes::<Set>().writes().gives_nothing()),
-        route(Method::POST, path::SETNX, handler(move |call| Box::pin(write::set_if_absent(call, store))))
+        route(Method::POST, path::SETNX, handler(move |call| Box::pin(by_body::<Set>(call, store, Op::SetNx))))
             .legacy(Method::POST, legacy("/setnx"))
             .query(&[KEY, KEY_BASE64, TTL_MS])
             .undocumented_query(&[KEEP_TTL, IF_REVISION, IF_VALUE, IF_VALUE_BASE64])
@@ -48,7 +48,7 @@ pub(super) fn routes(store: Store, base: &str, legacy_base: &str) -> Vec<Route> 
                     .writes()
                     .gives_nothing(),
             ),
-        route(Method::POST, path::CAS, handler(move |call| Box::pin(write::compare_and_swap(call, store))))
+        route(Method::POST, path::CAS, handler(move |call| Box::pin(by_body::<CompareAndSwap>(call, store, Op::Cas))))
             .legacy(Method::POST, legacy("/cas"))
             .query(&[KEY, KEY_BASE64, TTL_MS, KEEP_TTL, OLD_VALUE, OLD_VALUE_BASE64])
             .headers(&[IDEMPOTENCY_KEY])
@@ -59,7 +59,7 @@ pub(super) fn routes(store: Store, base: &str, legacy_base: &str) -> Vec<Route> 
             .query(&[KEY, KEY_BASE64, IF_REVISION, IF_VALUE, IF_VALUE_BASE64])
             .headers(WRITE_HEADERS)
             .doc(to("Delete a key").may_take::<Delete>().writes().gives_nothing()),
-        route(Method::POST, path::TOUCH, handler(move |call| Box::pin(write::touch(call, store))))
+        route(Method::POST, path::TOUCH, handler(move |call| Box::pin(by_body::<Touch>(call, store, Op::Touch))))
             .query(&[KEY, KEY_BASE64, TTL_MS, IF_REVISION, IF_VALUE, IF_VALUE_BASE64])
             .headers(WRITE_HEADERS)
             .doc(to("Change a key's expiry").takes::<Touch>().writes().gives_nothing().fails(&[404])),
@@ -87,7 +87,7 @@ pub(super) fn routes(store: Store, base: &str, legacy_base: &str) -> Vec<Route> 
     ];
     if store == Store::Values {
         routes.push(
-            route(Method::POST, path::BUMP, handler(|call| Box::pin(write::bump(call))))
+            route(Method::POST, path::BUMP, handler(|call| Box::pin(by_body::<Bump>(call, Store::Values, Op::Bump))))
                 .legacy(Method::POST, legacy("/bump"))
                 .query(&[KEY, KEY_BASE64, TTL_MS, IF_REVISION, IF_VALUE, IF_VALUE_BASE64])
                 .headers(WRITE_HEADERS)

@@ -56,9 +56,8 @@ pub struct Networks {
 /// The node's rules for client addresses: permitted networks, trusted proxies and rate limits.
 pub struct AddressRules {
     networks: Arc<ArcSwap<Networks>>,
-    values: Option<AddressLimit>,
-    cache: Option<AddressLimit>,
-    system: Option<AddressLimit>,
+    /// By [`Class::index`].
+    limits: [Option<AddressLimit>; Class::ALL.len()],
 }
 
 /// The rate limit of each class, in requests per second and client address. 0 means unlimited.
@@ -74,7 +73,6 @@ pub struct AddressRates {
 
 struct AddressLimit {
     limiter: Limiter,
-    clock: QuantaClock,
     per_second: NonZeroU32,
 }
 
@@ -120,12 +118,7 @@ impl Networks {
 impl AddressRules {
     /// Creates the rules from the configured networks and rate limits.
     pub fn new(networks: Arc<ArcSwap<Networks>>, rates: AddressRates) -> Self {
-        Self {
-            networks,
-            values: AddressLimit::new(rates.values),
-            cache: AddressLimit::new(rates.cache),
-            system: AddressLimit::new(rates.system),
-        }
+        Self { networks, limits: [rates.values, rates.cache, rates.system].map(AddressLimit::new) }
     }
 
     /// The networks from the latest reload of the settings. Do not hold the guard across an `await`.
@@ -138,17 +131,12 @@ impl AddressRules {
     /// # Errors
     /// [`Error::AddressRateLimited`].
     pub fn take(&self, client: Client, class: Class) -> Result<(), Error> {
-        let limit = match class {
-            Class::Values => &self.values,
-            Class::Cache => &self.cache,
-            Class::System => &self.system,
-        };
-        limit.as_ref().map_or(Ok(()), |limit| limit.take(client))
+        self.limits[class.index()].as_ref().map_or(Ok(()), |limit| limit.take(client))
     }
 
     /// Drops the entries of addresses whose token bucket is full again. Called about once a second.
     pub fn sweep(&self) {
-        for limit in [&self.values, &self.cache, &self.system].into_iter().flatten() {
+        for limit in self.limits.iter().flatten() {
             limit.limiter.retain_recent();
         }
     }
@@ -157,9 +145,9 @@ impl AddressRules {
 impl AddressLimit {
     fn new(per_second: u32) -> Option<Self> {
         let per_second = NonZeroU32::new(per_second)?;
-        let clock = QuantaClock::default();
-        let limiter = RateLimiter::new(Quota::per_second(per_second), HashMapStateStore::default(), clock.clone());
-        Some(Self { limiter, clock, per_second })
+        let limiter =
+            RateLimiter::new(Quota::per_second(per_second), HashMapStateStore::default(), QuantaClock::default());
+        Some(Self { limiter, per_second })
     }
 
     fn take(&self, client: Client) -> Result<(), Error> {
@@ -168,7 +156,7 @@ impl AddressLimit {
         }
         self.limiter
             .check_key(&client.subscriber())
-            .map_err(|until| self.limited(until.wait_time_from(self.clock.now())))
+            .map_err(|until| self.limited(until.wait_time_from(self.limiter.clock().now())))
     }
 
     fn limited(&self, wait: Duration) -> Error {

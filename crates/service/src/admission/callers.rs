@@ -203,7 +203,6 @@ impl Callers {
             values: node.values().clone(),
             lease: node.lease(),
             rates: node.rates(),
-
             stats,
         }
     }
@@ -333,21 +332,16 @@ impl Callers {
 
     fn look_up(&self, hash: ApiKeyHash, control_version: u64) -> Result<Arc<KnownCaller>, Error> {
         let state = self.values.local();
-        let known = if let Some(caller) = state.caller(&hash)? {
-            let bucket = Some(self.rates.bucket(caller.entity.scope));
-            let meter = self.stats.meter(caller.entity.scope);
-            let journal = meter.journals.of(&caller, &self.stats.census);
-            KnownCaller { caller, kind: Kind::Tenant, hash, meter, journal, bucket, control_version }
+        let (kind, bucket, meter, caller) = if let Some(caller) = state.caller(&hash)? {
+            (Kind::Tenant, Some(self.rates.bucket(caller.entity.scope)), self.stats.meter(caller.entity.scope), caller)
         } else if let Some(operator) = state.operator(&hash)? {
-            let (kind, caller) = (Kind::Operator(operator.role), operator_caller(operator));
-            let meter = Arc::<Meter>::default();
-            let journal = meter.journals.of(&caller, &self.stats.census);
-            KnownCaller { caller, kind, hash, meter, journal, bucket: None, control_version }
+            (Kind::Operator(operator.role), None, Arc::default(), operator_caller(operator))
         } else {
             self.known.pin().remove(&hash);
             return Err(Error::Unauthorized);
         };
-        let known = Arc::new(known);
+        let journal = meter.journals.of(&caller, &self.stats.census);
+        let known = Arc::new(KnownCaller { caller, kind, hash, meter, journal, bucket, control_version });
         self.known.pin().insert(hash, known.clone());
         Ok(known)
     }

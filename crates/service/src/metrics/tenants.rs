@@ -7,6 +7,7 @@ use prometheus_client::{
     registry::{Registry, Unit},
 };
 
+use super::{register, register_in};
 use crate::{Error, Service, stats::Refusal};
 
 type Labels = Vec<(&'static str, String)>;
@@ -17,11 +18,7 @@ pub(super) fn registry(service: &Service, tenants_max: usize) -> Result<Registry
     if tenants_max == 0 {
         return Ok(registry);
     }
-    let mut family = |name, help| {
-        let family = Family::<Labels, Counter>::default();
-        registry.register(name, help, family.clone());
-        family
-    };
+    let mut family = |name, help| register::<Family<Labels, Counter>>(&mut registry, name, help);
     let families = [
         family("requests", "Data requests and Redis commands"),
         family("received_bytes", "Bytes of requests"),
@@ -31,20 +28,17 @@ pub(super) fn registry(service: &Service, tenants_max: usize) -> Result<Registry
         family("evicted_keys", "Keys that the Cache has evicted"),
     ];
     let refusals = family("refusals", "Refused requests");
-    let latency = Family::<Labels, Gauge<f64, AtomicU64>>::default();
-    registry.register_with_unit("latency", "In this minute and the one before", Unit::Seconds, latency.clone());
-    let [processor, waiting] =
-        [("processor", "Processor time"), ("waiting", "Time waited for the share of the processors")].map(
-            |(name, help)| {
-                let family = Family::<Labels, Counter<f64, AtomicU64>>::default();
-                registry.register_with_unit(name, help, Unit::Seconds, family.clone());
-                family
-            },
-        );
-    let [memory, connections, relayed] = <[Family<Labels, Gauge>; 3]>::default();
-    registry.register_with_unit("memory", "Reserved by connections and requests", Unit::Bytes, memory.clone());
-    registry.register("connections", "Open connections", connections.clone());
-    registry.register("relayed_connections", "Connections that are relayed to another cluster", relayed.clone());
+    let latency: Family<Labels, Gauge<f64, AtomicU64>> =
+        register_in(&mut registry, "latency", "In this minute and the one before", Unit::Seconds);
+    let [processor, waiting]: [Family<Labels, Counter<f64, AtomicU64>>; 2] = [
+        register_in(&mut registry, "processor", "Processor time", Unit::Seconds),
+        register_in(&mut registry, "waiting", "Time waited for the share of the processors", Unit::Seconds),
+    ];
+    let [memory, connections, relayed]: [Family<Labels, Gauge>; 3] = [
+        register_in(&mut registry, "memory", "Reserved by connections and requests", Unit::Bytes),
+        register(&mut registry, "connections", "Open connections"),
+        register(&mut registry, "relayed_connections", "Connections that are relayed to another cluster"),
+    ];
     let names = service.tenant_names()?;
     for (scope, ever, recently) in service.stats.busiest_meters(tenants_max) {
         let Some((id, name)) = names.get(&scope) else { continue };

@@ -11,7 +11,7 @@ use prometheus_client::{
     registry::{Registry, Unit},
 };
 
-type Label = [(&'static str, &'static str); 1];
+use super::{Label, register, register_in};
 
 /// The metrics of backups. Clones share the same counters.
 #[derive(Clone)]
@@ -25,23 +25,13 @@ pub struct BackupMetrics {
 
 impl BackupMetrics {
     pub(super) fn register(registry: &mut Registry) -> Self {
-        let (ended, last, failures) = (Family::<Label, Counter>::default(), Gauge::default(), Counter::default());
-        registry.register("backups", "Backups that were taken from this node", ended.clone());
-        registry.register_with_unit(
-            "last_backup_timestamp",
-            "When the last one was whole",
-            Unit::Seconds,
-            last.clone(),
-        );
-        registry.register("scheduled_backup_failures", "Scheduled backups that failed here", failures.clone());
+        let ended: Family<Label, Counter> = register(registry, "backups", "Backups that were taken from this node");
         let ended = ["whole", "cut off"].map(|outcome| ended.get_or_create(&[("outcome", outcome)]).clone());
-        let failed = Family::<Label, Gauge>::default();
-        registry.register_with_unit(
-            "scheduled_backup_failure_timestamp",
-            "When storing a scheduled backup, or deleting old ones, last failed here",
-            Unit::Seconds,
-            failed.clone(),
-        );
+        let last = register_in(registry, "last_backup_timestamp", "When the last one was whole", Unit::Seconds);
+        let failures = register(registry, "scheduled_backup_failures", "Scheduled backups that failed here");
+        let help = "When storing a scheduled backup, or deleting old ones, last failed here";
+        let failed: Family<Label, Gauge> =
+            register_in(registry, "scheduled_backup_failure_timestamp", help, Unit::Seconds);
         let [last_store_failure, last_retention_failure] =
             ["store", "retention"].map(|step| failed.get_or_create(&[("step", step)]).clone());
         Self { ended, last, scheduled_failures: failures, last_store_failure, last_retention_failure }
