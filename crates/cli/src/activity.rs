@@ -121,11 +121,7 @@ pub(crate) async fn run(command: Command, session: &mut Session) -> Result<Exit,
             Some(admin) => admin.kill_connections(&ids).await?,
             None => client.kill_connections(&ids).await?,
         };
-        if out.json {
-            out.json(&done)?
-        } else {
-            out.line(&format!("connections closed: {}", done.killed))?
-        }
+        out.json_or_line(&done, &format!("connections closed: {}", done.killed))?;
         return Ok(match done.killed {
             0 if activity.nodes_answered.min(done.nodes_answered) < done.nodes => Exit::Unknown,
             0 => Exit::Negative,
@@ -154,6 +150,5 @@ fn advise_operator(error: insidb_client::Error) -> Failure {
     if error.code() != Some(insidb_client::Code::Forbidden) {
         return error.into();
     }
-    let hint = Some("with an operator's key, pass --tenant NAME or --all".to_owned());
-    Failure::Unserved { message: error.to_string(), hint, exit: Exit::Refused }
+    Failure::new(error, "with an operator's key, pass --tenant NAME or --all", Exit::Refused)
 }

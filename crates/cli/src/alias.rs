@@ -44,12 +44,9 @@ pub(crate) async fn run(command: Command, session: &mut Session) -> Result<Exit,
                 (None, Some(rights)) => client.grant_alias(&rights).await?.alias,
                 (None, None) => client.create_alias().await?,
             };
-            if out.json {
-                out.json(&response::Alias { alias })?;
-            } else {
-                out.line(&alias)?;
-                out.remark("The alias is shown this once: keep it now.")?;
-            }
+            let created = response::Alias { alias };
+            out.json_or_line(&created, &created.alias)?;
+            out.remark("The alias is shown this once: keep it now.")?;
         }
         Command::Delete { alias } => {
             client.delete_alias(stdin.secret(alias)?).await?;

@@ -5,7 +5,7 @@ use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use crate::failure::{Failure, Listener};
 use crate::settings::Global;
 use crate::{
-    activity, alias, backup, bench, cluster, completions, keys, limits, lock, login, mistakes, operators, output, ping,
+    activity, alias, backup, bench, cluster, completions, keys, limits, lock, login, mistakes, operators, output,
     redis, store, top,
 };
 
@@ -138,7 +138,7 @@ pub(crate) enum Command {
     Lock(lock::Command),
 
     /// Check the connection and the API key
-    Ping(ping::Command),
+    Ping,
 
     Bench(Box<bench::Command>),
 
@@ -162,7 +162,7 @@ impl Command {
             | Self::Top(top::Command { own: true, .. })
             | Self::Alias(_)
             | Self::Lock(_)
-            | Self::Ping(_)
+            | Self::Ping
             | Self::Bench(_)
             | Self::Login(_)
             | Self::Completions(_) => Listener::Public,

@@ -105,14 +105,9 @@ async fn take(path: &Path, session: &mut Session) -> Result<Exit, Failure> {
         Err(Failure::Output(error)) => Err(cannot_write(error)),
         Err(failure) => Err(failure),
     };
-    match saved {
-        Ok(bytes) if session.out.json => session.out.json(&Saved { bytes })?,
-        Ok(bytes) => session.out.line(&format!("{} holds the backup, {}", path.display(), HumanBytes(bytes)))?,
-        Err(failure) => {
-            drop(fs::remove_file(&partial));
-            return Err(failure);
-        }
-    }
+    let bytes = saved.inspect_err(|_| drop(fs::remove_file(&partial)))?;
+    let line = format!("{} holds the backup, {}", path.display(), HumanBytes(bytes));
+    session.out.json_or_line(&serde_json::json!({ "bytes": bytes }), &line)?;
     Ok(Exit::Done)
 }
 
@@ -135,11 +130,6 @@ impl Write for Synced<'_> {
         self.unsynced_bytes = 0;
         self.file.sync_data()
     }
-}
-
-#[derive(Serialize)]
-struct Saved {
-    bytes: u64,
 }
 
 /// Syncs the completed file and durably renames it to `path`.

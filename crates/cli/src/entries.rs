@@ -78,11 +78,9 @@ pub(crate) async fn print_many<S: Keyspace>(many: Many, store: &Store<S>, out: &
         return Ok(exit);
     }
     for (key, entry) in many.keys.iter().zip(&found) {
-        match entry.as_ref().map(|entry| (entry, entry.text())) {
-            Some((_, Some(text))) => out.fields([key, text])?,
-            Some((entry, None)) => {
-                out.fields([key, &format!("({} bytes of binary data)", entry.value.len())])?;
-            }
+        match entry.as_ref().map(|entry| (entry.text(), entry.value.len())) {
+            Some((Some(text), _)) => out.fields([key, text])?,
+            Some((None, bytes)) => out.fields([key, &format!("({bytes} bytes of binary data)")])?,
             None => out.remark(&format!("no such key: {key}"))?,
         }
     }
@@ -106,20 +104,17 @@ pub(crate) async fn save<S: Keyspace>(
     Ok(Exit::Done)
 }
 
-/// Which entries to list.
-pub(crate) struct Listing {
-    pub(crate) prefix: String,
-    pub(crate) after: Option<String>,
-    pub(crate) entries_max: u64,
-}
-
 /// The most entries that are asked for at once.
 const PAGE_ENTRIES_MAX: u64 = 1_000;
 
-/// Lists entries page by page, so that only one page is in memory.
-pub(crate) async fn list<S: Keyspace>(store: &Store<S>, listing: Listing, out: &mut Output) -> Result<Exit, Failure> {
-    let (mut request, mut left) = (Iterate::default(), listing.entries_max);
-    (request.prefix, request.after, request.types) = (Some(listing.prefix), listing.after, Some("all".to_owned()));
+/// Lists up to `left` entries page by page, so that only one page is in memory.
+pub(crate) async fn list<S: Keyspace>(
+    store: &Store<S>,
+    mut request: Iterate,
+    mut left: u64,
+    out: &mut Output,
+) -> Result<Exit, Failure> {
+    request.types = Some("all".to_owned());
     if !out.json {
         out.line("   BYTES  REVISION      LEFT  KEY")?;
     }

@@ -145,10 +145,7 @@ impl Failure {
 
     /// Whether the API key's rate limit is 0, so that waiting does not help.
     fn is_shut_out(&self) -> bool {
-        self.client_error()
-            .and_then(Error::refusal)
-            .and_then(|refusal| refusal.rate_limit)
-            .is_some_and(RateLimit::refuses_all)
+        self.client_error().and_then(|error| error.refusal()?.rate_limit).is_some_and(RateLimit::refuses_all)
     }
 
     /// How long to wait before the next try, if the server says so and waiting helps.
@@ -222,14 +219,11 @@ impl Failure {
 
 /// Maps a refusal to an exit code.
 pub(crate) fn exit_of(status: u16, code: Option<Code>) -> Exit {
-    code.map_or_else(|| exit_of_status(status), exit_of_code)
-}
-
-fn exit_of_status(status: u16) -> Exit {
-    match status {
-        401 | 403 | 421 | 429 => Exit::Refused,
-        500.. => Exit::Unknown,
-        _ => Exit::Usage,
+    match (code, status) {
+        (Some(code), _) => exit_of_code(code),
+        (None, 401 | 403 | 421 | 429) => Exit::Refused,
+        (None, 500..) => Exit::Unknown,
+        (None, _) => Exit::Usage,
     }
 }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 use indicatif::HumanBytes;
 use insidb_client::{
-    Admin, ApiKey, Client, access, account,
+    Admin, ApiKey, access, account,
     moves::{Move, MoveState},
     response,
 };
@@ -157,12 +157,12 @@ pub(crate) fn named(key: String, stdin: &mut Stdin) -> Result<ApiKey, Failure> {
 }
 
 pub(crate) async fn run(command: Command, session: &mut Session) -> Result<Exit, Failure> {
-    let client = session.settings.client(&mut session.stdin)?;
+    let admin = session.settings.client(&mut session.stdin)?.admin();
     let Session { stdin, out, .. } = session;
     match command {
         Command::Create { name, expires_at, once } => {
             let has_expired = expires_at.as_deref().is_some_and(is_past);
-            let created = once.apply(client.admin()).create_key(name, expires_at).await?;
+            let created = once.apply(admin).create_key(name, expires_at).await?;
             print_created(&created, out)?;
             if has_expired {
                 out.notice(&format!(
@@ -174,38 +174,36 @@ pub(crate) async fn run(command: Command, session: &mut Session) -> Result<Exit,
         Command::Delete { which, if_moved, confirmation } => {
             let key = which.resolve(stdin)?;
             if if_moved {
-                check_unused_copy(&client.admin(), key.clone()).await?;
+                check_unused_copy(&admin, key.clone()).await?;
             }
-            return delete(&client.admin(), key, &confirmation, out).await;
+            return delete(&admin, key, &confirmation, out).await;
         }
         Command::Rotate { which, grace, delete_aliases, once } => {
-            let admin = once.apply(client.admin());
-            print_rotated(&admin.rotate_key(which.resolve(stdin)?, grace, delete_aliases).await?, out)?;
+            print_rotated(&once.apply(admin).rotate_key(which.resolve(stdin)?, grace, delete_aliases).await?, out)?;
         }
         Command::Expiry { which, expires_at } => {
             let expires_at = (!expires_at.eq_ignore_ascii_case("never")).then_some(expires_at);
-            client.admin().set_key_expiry(which.resolve(stdin)?, expires_at).await?;
+            admin.set_key_expiry(which.resolve(stdin)?, expires_at).await?;
             out.ok()?;
         }
         Command::Rights { which, restriction, all } => {
             let key = which.resolve(stdin)?;
             if let Some(rights) = restriction.rights(out)?.or(all.then(access::Rights::all)) {
-                client.admin().set_rights(key.clone(), rights).await?;
+                admin.set_rights(key.clone(), rights).await?;
             }
-            rights::print(&client.admin().rights(key).await?, out)?;
+            rights::print(&admin.rights(key).await?, out)?;
         }
-        Command::Move(command) => return moving::run(command, client.admin(), session).await,
-        Command::List => print_list(&all(&client).await?, out)?,
+        Command::Move(command) => return moving::run(command, admin, session).await,
+        Command::List => print_list(&all(&admin).await?, out)?,
         Command::Show(Show { alias: Some(alias), .. }) => {
-            let entity = client.admin().account_by_alias(stdin.secret(alias)?).await?;
-            print_one(&entity, out)?;
+            print_one(&admin.account_by_alias(stdin.secret(alias)?).await?, out)?;
         }
         Command::Show(Show { key, alias: None }) => {
             let key = named(key.expect("required without an alias"), stdin)?;
-            let entity = client.admin().account(key).await?;
+            let entity = admin.account(key).await?;
             print_one(&entity, out)?;
             if entity.move_state == Some(MoveState::Moved) && !out.json {
-                match relaying::connections(&client.admin(), &entity.key_uuid).await {
+                match relaying::connections(&admin, &entity.key_uuid).await {
                     Ok(count) => out.line(&format!("relayed  {count} Redis connections"))?,
                     Err(_) => out.notice("cannot count its relayed Redis connections; `insic top` shows the cause")?,
                 }
@@ -237,8 +235,7 @@ async fn check_unused_copy(admin: &Admin, key: ApiKey) -> Result<(), Failure> {
             ),
         },
     };
-    let message = format!("{cause}; nothing was deleted");
-    Err(Failure::Unserved { message, hint: Some(hint.to_owned()), exit: Exit::Negative })
+    Err(Failure::new(format!("{cause}; nothing was deleted"), hint, Exit::Negative))
 }
 
 async fn delete(admin: &Admin, key: ApiKey, confirmation: &Confirmation, out: &mut Output) -> Result<Exit, Failure> {
@@ -271,11 +268,11 @@ fn describe(entity: &response::Entity) -> String {
     format!("API key `{key_name}` ({key_uuid}) with {aliases}, {disk} in the Value Store and {memory} in the Cache")
 }
 
-async fn all(client: &Client) -> Result<Vec<account::Entity>, Failure> {
+async fn all(admin: &Admin) -> Result<Vec<account::Entity>, Failure> {
     const PAGE: u64 = 1000;
     let mut entities = Vec::new();
     loop {
-        let page = client.admin().accounts(entities.len() as u64, Some(PAGE)).await?;
+        let page = admin.accounts(entities.len() as u64, Some(PAGE)).await?;
         let is_last = (page.len() as u64) < PAGE;
         entities.extend(page);
         if is_last {

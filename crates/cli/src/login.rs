@@ -37,9 +37,7 @@ pub(crate) async fn run(command: Command, session: &mut Session) -> Result<Exit,
     if profile.url.is_empty() {
         return Err(ConfigError::NoUrl.into());
     }
-    if let Some(ca) = profile.ca.take() {
-        profile.ca = Some(std::path::absolute(&ca).unwrap_or(ca));
-    }
+    profile.ca = profile.ca.map(|ca| std::path::absolute(&ca).unwrap_or(ca));
     let key = obtain_key(key, &mut session.stdin)?;
     profile.key = Some(key.clone());
     // Building the client validates the settings, even with `--no-check`.

@@ -98,7 +98,7 @@ async fn dispatch(command: Command, session: &mut Session) -> Result<Exit, Failu
         Command::Reload => reload::run(session).await,
         Command::Bench(command) => bench::run(*command, session).await,
         Command::Lock(command) => lock::run(command, session).await,
-        Command::Ping(command) => ping::run(command, session).await,
+        Command::Ping => ping::run(session).await,
         Command::Login(command) => login::run(command, session).await,
         Command::Completions(command) => completions::run(command, Args::command(), session),
     }

@@ -51,7 +51,7 @@ pub(crate) async fn run(command: Command, session: &mut Session) -> Result<Exit,
                 Role::Admin => access::Role::Admin,
             };
             let created = once.apply(admin).create_operator(name, role, expires_at).await?;
-            if out.json { out.json(&created) } else { out.line(&created.key) }?;
+            out.json_or_line(&created, &created.key)?;
             out.remark("The key is shown this once: keep it now.")?;
         }
         Command::Delete { name } => {

@@ -95,6 +95,11 @@ impl<W: Write> Output<W> {
         self.stdout.write_all(b"\n")
     }
 
+    /// Prints `document` with `--json`, and the line `text` otherwise.
+    pub(crate) fn json_or_line(&mut self, document: &impl Serialize, text: &str) -> io::Result<()> {
+        if self.json { self.json(document) } else { self.line(text) }
+    }
+
     /// Part of a JSON document.
     pub(crate) fn json_part(&mut self, before: &str, part: &impl Serialize) -> io::Result<()> {
         self.stdout.write_all(before.as_bytes())?;
@@ -139,16 +144,10 @@ impl<W: Write> Output<W> {
     }
 }
 
-/// A notice, as `--json` says it.
-#[derive(Serialize)]
-struct Notice<'a> {
-    notice: &'a str,
-}
-
 /// Prints a notice on standard error: as text, or with `--json` as a JSON object.
 pub(crate) fn say_notice(text: &str, json: bool) {
     if json {
-        say(&escape::json(&Notice { notice: text }).expect("a plain struct"));
+        say(&escape::json(&serde_json::json!({ "notice": text })).expect("plain JSON"));
     } else {
         say(&escape::controls(text, &[]));
     }

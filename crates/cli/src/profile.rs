@@ -65,11 +65,8 @@ impl Profiles {
     pub(crate) fn named(&mut self, name: &str) -> Result<Profile, Failure> {
         self.remove(name).ok_or_else(|| {
             let known = self.0.keys().map(String::as_str).collect::<Vec<_>>().join(", ");
-            let hint = if known.is_empty() {
-                format!("none is saved yet: make it with `insic login --profile {name} --url URL`")
-            } else {
-                format!("there are {known}; make it with `insic login --profile {name} --url URL`")
-            };
+            let saved = if known.is_empty() { "none is saved yet:".to_owned() } else { format!("there are {known};") };
+            let hint = format!("{saved} make it with `insic login --profile {name} --url URL`");
             Failure::usage(format!("there is no profile `{name}`"), hint)
         })
     }

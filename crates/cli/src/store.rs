@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use clap::{Args, Subcommand};
-use insidb_client::{Answer, Entry, Error, Keyspace, Store, Value, WriteOptions};
-use serde::Serialize;
+use insidb_client::{Answer, Entry, Error, Keyspace, Store, Value, WriteOptions, many::Iterate};
+use serde_json::json;
 use text::duration;
 
 use crate::failure::{Exit, Failure};
@@ -157,16 +157,10 @@ pub(crate) struct List {
     long: bool,
 }
 
-/// The payload of get and bump: as in the HTTP API, `null` when there is none.
-#[derive(Serialize)]
-pub(crate) struct Data {
-    data: Option<String>,
-}
-
-/// The payload of a write: whether it was done.
-#[derive(Serialize)]
-struct Done {
-    done: bool,
+impl List {
+    fn keys_max(&self) -> u64 {
+        if self.all { u64::MAX } else { self.limit.unwrap_or(KEYS_LISTED) }
+    }
 }
 
 pub(crate) async fn run_values(command: ValueCommand, session: &mut Session) -> Result<Exit, Failure> {
@@ -180,7 +174,7 @@ pub(crate) async fn run_values(command: ValueCommand, session: &mut Session) -> 
             };
             let answer = answer.map(|sum| sum.map(|sum| sum.to_string()));
             if session.out.json {
-                session.out.json(&Report::from(answer.map(|data| Data { data })))?;
+                session.out.json(&Report::from(answer.map(|data| json!({ "data": data }))))?;
             } else if let Some(sum) = &answer.value {
                 session.out.line(sum)?;
             }
@@ -246,9 +240,9 @@ async fn run<S: Keyspace>(command: Command, store: &Store<S>, session: &mut Sess
             print_done(answer, "the condition does not hold; nothing was changed", out)
         }
         Command::Ls(list) if list.long => {
-            let List { prefix, limit, after, all, .. } = list;
-            let entries_max = if all { u64::MAX } else { limit.unwrap_or(KEYS_LISTED) };
-            entries::list(store, entries::Listing { prefix, after, entries_max }, out).await
+            let (mut request, keys_max) = (Iterate::default(), list.keys_max());
+            (request.prefix, request.after) = (Some(list.prefix), list.after);
+            entries::list(store, request, keys_max, out).await
         }
         Command::Ls(list) => print_keys(list, store, out).await,
         Command::Watch(watch) => watch::run(watch, store, out).await,
@@ -258,25 +252,23 @@ async fn run<S: Keyspace>(command: Command, store: &Store<S>, session: &mut Sess
 }
 
 async fn print_value<S: Keyspace>(store: &Store<S>, key: &str, out: &mut Output) -> Result<Exit, Failure> {
-    let answer = match store.get(key).await {
+    match store.get(key).await {
         // The node's `not_text`, which `Code` does not have.
         Err(Error::Refused(refusal)) if refusal.status == 400 && refusal.code.is_none() => {
-            return print_bytes(store.entry(key).await?, out);
+            print_bytes(store.entry(key).await?, out)
         }
-        answer => answer?,
-    };
-    print_text(answer, out)
+        answer => print_text(answer?, out),
+    }
 }
 
 fn print_text(answer: Answer<Option<String>>, out: &mut Output) -> Result<Exit, Failure> {
     let exit = if answer.value.is_some() { Exit::Done } else { Exit::Negative };
     if out.json {
-        out.json(&Report::from(answer.map(|data| Data { data })))?;
+        out.json(&Report::from(answer.map(|data| json!({ "data": data }))))?;
+    } else if let Some(value) = answer.value {
+        out.value(&value)?;
     } else {
-        match answer.value {
-            Some(value) => out.value(&value)?,
-            None => out.remark("no such key")?,
-        }
+        out.remark("no such key")?;
     }
     Ok(exit)
 }
@@ -285,7 +277,7 @@ fn print_text(answer: Answer<Option<String>>, out: &mut Output) -> Result<Exit, 
 fn print_bytes(answer: Answer<Option<Entry>>, out: &mut Output) -> Result<Exit, Failure> {
     let Some(entry) = &answer.value else { return print_text(answer.map(|_| None), out) };
     if out.json {
-        let data = serde_json::json!({ "data_base64": STANDARD.encode(&entry.value) });
+        let data = json!({ "data_base64": STANDARD.encode(&entry.value) });
         out.json(&Report { revision: Some(entry.revision), ..Report::from(answer.map(|_| data)) })?;
     } else if out.is_terminal {
         let message = format!("the value is {} bytes of binary data", entry.value.len());
@@ -299,7 +291,7 @@ fn print_bytes(answer: Answer<Option<Entry>>, out: &mut Output) -> Result<Exit, 
 pub(crate) fn print_done(answer: Answer<bool>, otherwise: &str, out: &mut Output) -> Result<Exit, Failure> {
     let exit = if answer.value { Exit::Done } else { Exit::Negative };
     if out.json {
-        out.json(&Report::from(answer.map(|done| Done { done })))?;
+        out.json(&Report::from(answer.map(|done| json!({ "done": done }))))?;
     } else if !answer.value {
         out.remark(otherwise)?;
     }
@@ -309,7 +301,7 @@ pub(crate) fn print_done(answer: Answer<bool>, otherwise: &str, out: &mut Output
 /// Prints page by page, so that memory holds one page however many there are. Each page is flushed before the next is
 /// requested, which may take a while.
 async fn print_keys<S: Keyspace>(list: List, store: &Store<S>, out: &mut Output) -> Result<Exit, Failure> {
-    let keys_max = if list.all { u64::MAX } else { list.limit.unwrap_or(KEYS_LISTED) };
+    let keys_max = list.keys_max();
     let mut cursor = store.keys(&list.prefix).page_keys(keys_max);
     if let Some(key) = list.after {
         cursor = cursor.after(key);

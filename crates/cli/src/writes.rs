@@ -161,21 +161,12 @@ pub(crate) struct Clear {
     confirmation: Confirmation,
 }
 
-#[derive(Serialize)]
-struct Cleared {
-    deleted: u64,
-}
-
 pub(crate) async fn run_clear<S: Keyspace>(clear: Clear, store: &Store<S>, out: &mut Output) -> Result<Exit, Failure> {
     if !clear.confirmation.ask(&format!("Delete all keys that begin with `{}`?", clear.prefix), out)? {
         return Ok(Exit::Negative);
     }
     let deleted = store.clear(&clear.prefix).await.map_err(Failure::of_steps)?;
-    if out.json {
-        out.json(&Cleared { deleted })?
-    } else {
-        out.line(&format!("{deleted} deleted"))?
-    }
+    out.json_or_line(&serde_json::json!({ "deleted": deleted }), &format!("{deleted} deleted"))?;
     Ok(Exit::Done)
 }
 

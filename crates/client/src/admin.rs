@@ -4,12 +4,14 @@ use std::time::Duration;
 
 use api::activity::{Activity, Killed};
 use api::{access, account, moves, operating, path, request, response, stats};
-use reqwest::Method;
+use reqwest::{Method, header::HeaderMap};
 
+use crate::answer::Answer;
 use crate::backup::Backup;
 use crate::call::{Call, Effect, Listener};
 use crate::client::{Client, refused};
 use crate::error::Error;
+use crate::transport::Success;
 
 /// The administration API: API keys, limits, operators, backups and cluster membership.
 #[derive(Clone)]
@@ -65,8 +67,7 @@ impl Admin {
     /// # Errors
     /// See [`Error`].
     pub async fn cluster(&self) -> Result<response::Cluster, Error> {
-        let call = Call::new(Listener::Private, Effect::Read, Method::GET, path::CLUSTER_STATUS);
-        self.client.read_json(&call).await
+        self.client.read_json(&get(path::CLUSTER_STATUS)).await
     }
 
     /// As [`Admin::cluster`], with the last scheduled backup and the nodes that run an old program.
@@ -74,7 +75,7 @@ impl Admin {
     /// # Errors
     /// See [`Error`].
     pub async fn cluster_status(&self) -> Result<operating::ClusterStatus, Error> {
-        self.client.read_json(&Call::new(Listener::Private, Effect::Read, Method::GET, path::CLUSTER_STATUS)).await
+        self.client.read_json(&get(path::CLUSTER_STATUS)).await
     }
 
     /// Reloads the settings and certificates of the node that answers.
@@ -90,8 +91,7 @@ impl Admin {
     /// # Errors
     /// `overloaded` while the node is taking another backup; see [`Error`].
     pub async fn backup(&self) -> Result<Backup, Error> {
-        let call = Call::new(Listener::Private, Effect::Read, Method::GET, path::ADMIN_BACKUP);
-        self.client.open_private(&call).await.map(Backup::new)
+        self.client.transport().open_private(&get(path::ADMIN_BACKUP)).await.map(Backup::new)
     }
 
     /// Adds the node at this peer address to the cluster. It joins as a learner, and becomes a voter when it has caught
@@ -223,8 +223,7 @@ impl Admin {
     /// # Errors
     /// See [`Error`].
     pub async fn operators(&self) -> Result<Vec<access::Operator>, Error> {
-        let call = Call::new(Listener::Private, Effect::Read, Method::GET, path::OPERATORS_LIST);
-        Ok(self.client.read_json::<access::Operators>(&call).await?.operators)
+        Ok(self.client.read_json::<access::Operators>(&get(path::OPERATORS_LIST)).await?.operators)
     }
 
     /// Changes an API key's limits; those that `limits` omits are kept.
@@ -277,7 +276,7 @@ impl Admin {
         };
         let detail =
             format!("the node runs an earlier release, and has ignored the limit `{name}`; upgrade the cluster first");
-        Err(refused(400, detail))
+        Err(refused(400, detail, Answer::new((), &HeaderMap::new())))
     }
 
     /// As [`Admin::limits`], and includes the Cache's eviction policy.
@@ -366,8 +365,7 @@ impl Admin {
     /// # Errors
     /// See [`Error`].
     pub async fn is_ready(&self) -> Result<bool, Error> {
-        let call = Call::new(Listener::Private, Effect::Read, Method::GET, path::READYZ).probe();
-        match self.client.send(&call).await {
+        match self.client.send(&get(path::READYZ).probe()).await {
             Ok(_) => Ok(true),
             Err(Error::Refused(refusal)) if refusal.status == 503 => Ok(false),
             Err(error) => Err(error),
@@ -379,8 +377,7 @@ impl Admin {
     /// # Errors
     /// See [`Error`]: [`Error::Unreachable`] is the usual one.
     pub async fn live(&self) -> Result<(), Error> {
-        let call = Call::new(Listener::Private, Effect::Read, Method::GET, path::LIVEZ).probe();
-        self.client.send(&call).await.map(drop)
+        self.client.send(&get(path::LIVEZ).probe()).await.map(drop)
     }
 
     /// The node's metrics, in Prometheus's text format. Needs no key.
@@ -388,14 +385,8 @@ impl Admin {
     /// # Errors
     /// See [`Error`].
     pub async fn metrics(&self) -> Result<String, Error> {
-        let call = Call::new(Listener::Private, Effect::Read, Method::GET, path::METRICS);
-        let success = self.client.send(&call).await?;
-        match String::from_utf8(success.body) {
-            Ok(text) => Ok(text),
-            Err(_) => {
-                Err(Error::UnexpectedAnswer { node: success.node, status: success.status, reason: "but not in UTF-8" })
-            }
-        }
+        let Success { body, node, status, .. } = self.client.send(&get(path::METRICS)).await?;
+        String::from_utf8(body).map_err(|_| Error::UnexpectedAnswer { node, status, reason: "but not in UTF-8" })
     }
 
     /// The statistics of the `limit` busiest tenants over the last 1 to 60 `minutes`, summed over the nodes.
@@ -403,8 +394,9 @@ impl Admin {
     /// # Errors
     /// See [`Error`].
     pub async fn stats(&self, minutes: u32, limit: usize) -> Result<stats::Stats, Error> {
-        let call = Call::new(Listener::Private, Effect::Read, Method::GET, path::ADMIN_STATS);
-        self.client.read_json(&call.query("minutes", minutes.to_string()).query("limit", limit.to_string())).await
+        self.client
+            .read_json(&get(path::ADMIN_STATS).query("minutes", minutes.to_string()).query("limit", limit.to_string()))
+            .await
     }
 
     /// The statistics of the API key with this public id, in each of the last 1 to 60 `minutes`, summed over the nodes.
@@ -412,8 +404,11 @@ impl Admin {
     /// # Errors
     /// See [`Error`].
     pub async fn stats_of(&self, key_uuid: &str, minutes: u32) -> Result<stats::Stats, Error> {
-        let call = Call::new(Listener::Private, Effect::Read, Method::GET, path::ADMIN_STATS);
-        self.client.read_json(&call.query("minutes", minutes.to_string()).query("key_uuid", key_uuid.to_owned())).await
+        self.client
+            .read_json(
+                &get(path::ADMIN_STATS).query("minutes", minutes.to_string()).query("key_uuid", key_uuid.to_owned()),
+            )
+            .await
     }
 
     /// As [`Client::activity`], for the API key with this public id, or for all. Keys and arguments are left out.
@@ -421,7 +416,7 @@ impl Admin {
     /// # Errors
     /// `api_key_not_found`; see [`Error`].
     pub async fn activity(&self, key_uuid: Option<&str>, limit: usize) -> Result<Activity, Error> {
-        let mut call = Call::new(Listener::Private, Effect::Read, Method::GET, path::ADMIN_ACTIVITY);
+        let mut call = get(path::ADMIN_ACTIVITY);
         if let Some(key_uuid) = key_uuid {
             call = call.query("key_uuid", key_uuid.to_owned());
         }
@@ -441,8 +436,12 @@ impl Admin {
     /// # Errors
     /// See [`Error`].
     pub async fn ops(&self) -> Result<response::Ops, Error> {
-        self.client.read_json(&Call::new(Listener::Private, Effect::Read, Method::GET, path::ADMIN_OPS)).await
+        self.client.read_json(&get(path::ADMIN_OPS)).await
     }
+}
+
+fn get(route: &str) -> Call {
+    Call::new(Listener::Private, Effect::Read, Method::GET, route)
 }
 
 /// A POST to the private listener. Most reads there use POST too, because they take a body.

@@ -50,7 +50,7 @@ impl Batch {
     pub fn set(self, key: &str, value: impl Into<Value>, options: WriteOptions) -> Self {
         let mut write = named(Op::Set, key);
         (write.value, write.value_base64) = value.into().into_fields();
-        self.with(write, options)
+        self.write(options.applied_to(write))
     }
 
     /// Creates a key, which must be absent.
@@ -58,13 +58,13 @@ impl Batch {
     pub fn setnx(self, key: &str, value: impl Into<Value>, options: WriteOptions) -> Self {
         let mut write = named(Op::SetNx, key);
         (write.value, write.value_base64) = value.into().into_fields();
-        self.with(write, options)
+        self.write(options.applied_to(write))
     }
 
     /// Deletes a key. A missing key is not an error.
     #[must_use]
     pub fn delete(self, key: &str, options: WriteOptions) -> Self {
-        self.with(named(Op::Delete, key), options)
+        self.write(options.applied_to(named(Op::Delete, key)))
     }
 
     /// Adds to an integer of the Value Store. A sum below 0 is stored as 0.
@@ -72,14 +72,13 @@ impl Batch {
     pub fn bump(self, key: &str, delta: i64, options: WriteOptions) -> Self {
         let mut write = named(Op::Bump, key);
         write.value = Some(delta.to_string());
-        self.with(write, options)
+        self.write(options.applied_to(write))
     }
 
     /// Sets the time to live of a key, which must exist. `None` removes the expiry.
     #[must_use]
     pub fn touch(self, key: &str, ttl: Option<Duration>, options: WriteOptions) -> Self {
-        let mut write = named(Op::Touch, key);
-        options.fill(&mut write);
+        let mut write = options.applied_to(named(Op::Touch, key));
         write.ttl_ms = Some(ttl.map(whole_ms));
         self.write(write)
     }
@@ -87,7 +86,7 @@ impl Batch {
     /// Requires the condition of `options` to hold for `key`, without changing the key.
     #[must_use]
     pub fn check(self, key: &str, options: WriteOptions) -> Self {
-        self.with(named(Op::Check, key), options)
+        self.write(options.applied_to(named(Op::Check, key)))
     }
 
     /// Adds a write in the form of the HTTP API.
@@ -95,11 +94,6 @@ impl Batch {
     pub fn write(mut self, write: BatchWrite) -> Self {
         self.writes.push(write);
         self
-    }
-
-    fn with(self, mut write: BatchWrite, options: WriteOptions) -> Self {
-        options.fill(&mut write);
-        self.write(write)
     }
 
     pub(crate) fn body(&self) -> write::Batch {

@@ -65,9 +65,8 @@ impl Builder {
     /// A node may redirect a write (307) to a leader that is not in this list. The client follows with the API key, but
     /// never from https to http. So list only nodes that you trust with the key, and use https on an untrusted network.
     #[must_use]
-    pub fn url(mut self, url: impl Into<String>) -> Self {
-        self.urls.push(url.into());
-        self
+    pub fn url(self, url: impl Into<String>) -> Self {
+        self.urls([url])
     }
 
     /// Adds the public listeners of several nodes.
@@ -79,9 +78,8 @@ impl Builder {
 
     /// Adds a node's private listener, for [`Client::admin`].
     #[must_use]
-    pub fn admin_url(mut self, url: impl Into<String>) -> Self {
-        self.admin_urls.push(url.into());
-        self
+    pub fn admin_url(self, url: impl Into<String>) -> Self {
+        self.admin_urls([url])
     }
 
     /// Adds the private listeners of several nodes.
@@ -93,31 +91,27 @@ impl Builder {
 
     /// The API key that every request carries.
     #[must_use]
-    pub fn key(mut self, key: impl Into<String>) -> Self {
-        self.key = Some(key.into());
-        self
+    pub fn key(self, key: impl Into<String>) -> Self {
+        Self { key: Some(key.into()), ..self }
     }
 
     /// Trusts these certificates (PEM, one or more) and no others, in place of those that the platform trusts.
     #[must_use]
-    pub fn ca_certificate(mut self, pem: impl Into<Vec<u8>>) -> Self {
-        self.ca_pem = Some(pem.into());
-        self
+    pub fn ca_certificate(self, pem: impl Into<Vec<u8>>) -> Self {
+        Self { ca_pem: Some(pem.into()), ..self }
     }
 
     /// The timeout of one try, including the response body. Default: 15 s, which is longer than a node takes by default
     /// to report that an outcome is unknown. It limits only the opening of a watch, not its stream.
     #[must_use]
-    pub fn timeout(mut self, timeout: Duration) -> Self {
-        self.timeout = timeout;
-        self
+    pub fn timeout(self, timeout: Duration) -> Self {
+        Self { timeout, ..self }
     }
 
     /// The timeout for establishing a connection. Default: 3 s.
     #[must_use]
-    pub fn connect_timeout(mut self, timeout: Duration) -> Self {
-        self.connect_timeout = timeout;
-        self
+    pub fn connect_timeout(self, timeout: Duration) -> Self {
+        Self { connect_timeout: timeout, ..self }
     }
 
     /// The maximum number of tries of one call, including the first. Every node is tried at least once. While nodes are
@@ -140,23 +134,20 @@ impl Builder {
     /// Makes a call that exceeds a rate limit wait for the node's `Retry-After` and try again, for up to `total_max` in
     /// total. `tell` is called before each wait. By default, and for a rate limit of 0, the call fails at once.
     #[must_use]
-    pub fn wait_for_rate_limit(mut self, total_max: Duration, tell: impl Fn(Duration) + Send + Sync + 'static) -> Self {
-        self.rate_limit_wait = Some(RateLimitWait { total_max, tell: Arc::new(tell) });
-        self
+    pub fn wait_for_rate_limit(self, total_max: Duration, tell: impl Fn(Duration) + Send + Sync + 'static) -> Self {
+        Self { rate_limit_wait: Some(RateLimitWait { total_max, tell: Arc::new(tell) }), ..self }
     }
 
     /// Calls `tell` with the names of the request fields that a node has ignored, as one of an earlier release may do.
     #[must_use]
-    pub fn tell_ignored_fields(mut self, tell: impl Fn(&str) + Send + Sync + 'static) -> Self {
-        self.tell_ignored = Some(Arc::new(tell));
-        self
+    pub fn tell_ignored_fields(self, tell: impl Fn(&str) + Send + Sync + 'static) -> Self {
+        Self { tell_ignored: Some(Arc::new(tell)), ..self }
     }
 
     /// The largest answer that is read, in bytes. Default: 1 GiB, a page of 1,000 keys of 1 MiB.
     #[must_use]
-    pub fn answer_bytes_max(mut self, bytes_max: usize) -> Self {
-        self.answer_bytes_max = bytes_max;
-        self
+    pub fn answer_bytes_max(self, bytes_max: usize) -> Self {
+        Self { answer_bytes_max: bytes_max, ..self }
     }
 
     /// Builds the client. It does not connect yet.
@@ -164,8 +155,8 @@ impl Builder {
     /// # Errors
     /// When a URL, the key or the certificate cannot be used.
     pub fn build(self) -> Result<Client, ConfigError> {
-        let public = parse_urls(&self.urls)?;
-        let private = parse_urls(&self.admin_urls)?;
+        let public = self.urls.iter().map(|text| parse_url(text)).collect::<Result<Vec<_>, _>>()?;
+        let private = self.admin_urls.iter().map(|text| parse_url(text)).collect::<Result<Vec<_>, _>>()?;
         let tls = tls::config(self.ca_pem.as_deref(), &[public.as_slice(), &private].concat())?;
         let http = reqwest::Client::builder()
             .tls_backend_preconfigured(tls)
@@ -209,25 +200,17 @@ fn headers(key: Option<&str>) -> Result<HeaderMap, ConfigError> {
     Ok(headers)
 }
 
-/// Parses URLs. Errors omit the URL, which could contain a password.
-fn parse_urls(texts: &[String]) -> Result<Vec<Url>, ConfigError> {
-    texts
-        .iter()
-        .map(|text| {
-            let url =
-                Url::parse(text.trim()).map_err(|_| ConfigError::Url("it must have the form http://HOST:PORT"))?;
-            if !matches!(url.scheme(), "http" | "https") {
-                return Err(ConfigError::Url("it must begin with http:// or https://"));
-            }
-            if !url.username().is_empty() || url.password().is_some() {
-                return Err(ConfigError::Url(
-                    "it must not contain a user name or password; give the API key separately",
-                ));
-            }
-            if url.query().is_some() || url.fragment().is_some() {
-                return Err(ConfigError::Url("it must not contain a query or a fragment"));
-            }
-            Ok(url)
-        })
-        .collect()
+/// Parses a URL. Errors omit the URL, which could contain a password.
+fn parse_url(text: &str) -> Result<Url, ConfigError> {
+    let url = Url::parse(text.trim()).map_err(|_| ConfigError::Url("it must have the form http://HOST:PORT"))?;
+    if !matches!(url.scheme(), "http" | "https") {
+        return Err(ConfigError::Url("it must begin with http:// or https://"));
+    }
+    if !url.username().is_empty() || url.password().is_some() {
+        return Err(ConfigError::Url("it must not contain a user name or password; give the API key separately"));
+    }
+    if url.query().is_some() || url.fragment().is_some() {
+        return Err(ConfigError::Url("it must not contain a query or a fragment"));
+    }
+    Ok(url)
 }

@@ -66,9 +66,8 @@ impl Call {
     }
 
     /// Marks the call as a probe, which is not retried.
-    pub(crate) fn probe(mut self) -> Self {
-        self.is_probe = true;
-        self
+    pub(crate) fn probe(self) -> Self {
+        Self { is_probe: true, ..self }
     }
 
     /// Marks the call as a probe that is sent once, to the first reachable node.
@@ -77,9 +76,8 @@ impl Call {
     }
 
     /// The same write with an idempotency key, so that it can be retried.
-    pub(crate) fn once(mut self, name: String) -> Self {
-        self.once = Some(name);
-        self
+    pub(crate) fn once(self, name: String) -> Self {
+        Self { once: Some(name), ..self }
     }
 
     /// The same watch, resumed after `revision`.

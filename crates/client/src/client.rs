@@ -33,7 +33,7 @@ impl Client {
     /// # Errors
     /// See [`Error`].
     pub async fn ping(&self) -> Result<response::Ping, Error> {
-        self.read_json(&Call::new(Listener::Public, Effect::Read, Method::GET, path::PING)).await
+        self.read_json(&get(path::PING)).await
     }
 
     /// The caller's usage and limits.
@@ -41,7 +41,7 @@ impl Client {
     /// # Errors
     /// See [`Error`].
     pub async fn limits(&self) -> Result<response::Limits, Error> {
-        self.read_json(&Call::new(Listener::Public, Effect::Read, Method::GET, path::LIMITS)).await
+        self.read_json(&get(path::LIMITS)).await
     }
 
     /// The caller's requests, refusals and latency in each of the last 1 to 60 `minutes`, summed over the nodes.
@@ -49,8 +49,7 @@ impl Client {
     /// # Errors
     /// See [`Error`].
     pub async fn stats(&self, minutes: u32) -> Result<api::stats::OwnStats, Error> {
-        let call = Call::new(Listener::Public, Effect::Read, Method::GET, path::STATS);
-        self.read_json(&call.query("minutes", minutes.to_string())).await
+        self.read_json(&get(path::STATS).query("minutes", minutes.to_string())).await
     }
 
     /// The caller's slow log, commands, busiest keys, last refusals and connections, with up to `limit` items in each list.
@@ -58,8 +57,7 @@ impl Client {
     /// # Errors
     /// See [`Error`].
     pub async fn activity(&self, limit: usize) -> Result<Activity, Error> {
-        let call = Call::new(Listener::Public, Effect::Read, Method::GET, path::ACTIVITY);
-        self.read_json(&call.query("limit", limit.to_string())).await
+        self.read_json(&get(path::ACTIVITY).query("limit", limit.to_string())).await
     }
 
     /// Closes connections of the caller, by their ids in [`Client::activity`].
@@ -82,7 +80,7 @@ impl Client {
     /// # Errors
     /// See [`Error`].
     pub async fn all_limits(&self) -> Result<account::Limits, Error> {
-        self.read_json(&Call::new(Listener::Public, Effect::Read, Method::GET, path::LIMITS)).await
+        self.read_json(&get(path::LIMITS)).await
     }
 
     /// Creates an alias: another API key with the caller's data, quotas and rate limit. Returns its secret, which cannot be
@@ -125,7 +123,7 @@ impl Client {
     /// # Errors
     /// See [`Error`].
     pub async fn rights(&self) -> Result<access::KeyRights, Error> {
-        self.read_json(&Call::new(Listener::Public, Effect::Read, Method::GET, path::RIGHTS)).await
+        self.read_json(&get(path::RIGHTS)).await
     }
 
     /// Deletes an alias, given its secret, its public id or its name.
@@ -142,12 +140,7 @@ impl Client {
     /// # Errors
     /// See [`Error`].
     pub async fn aliases(&self) -> Result<Vec<String>, Error> {
-        let call = Call::new(Listener::Public, Effect::Read, Method::GET, path::ALIAS_LIST);
-        Ok(self.read_json::<response::Aliases>(&call).await?.aliases)
-    }
-
-    pub(crate) async fn open_private(&self, call: &Call) -> Result<reqwest::Response, Error> {
-        self.transport.open(call, &self.transport.private).await
+        Ok(self.read_json::<response::Aliases>(&get(path::ALIAS_LIST)).await?.aliases)
     }
 
     pub(crate) async fn send(&self, call: &Call) -> Result<Success, Error> {
@@ -170,7 +163,7 @@ impl Client {
         if is_new {
             self.require_features().await?;
         }
-        let call = if self.has_features().await { call.once(self.new_name()) } else { call };
+        let call = if self.has_level(account::FEATURES_LEVEL).await { call.once(self.new_name()) } else { call };
         self.transport.send(&call, refusal).await
     }
 
@@ -189,12 +182,12 @@ impl Client {
         let mut has_level = self.has_level(level).await;
         if !has_level && !once.is_level_known() {
             // No node has answered. Ask with the usual retries, so that a failure names its real cause.
-            let ping = self.read_json::<account::Ping>(&ping_call()).await?;
+            let ping = self.read_json::<account::Ping>(&get(path::PING)).await?;
             has_level = once.has_level(level, async { Some(ping) }).await;
         }
         let detail =
             "the cluster runs an earlier release, or is being upgraded, and lacks this feature; nothing was done";
-        if has_level { Ok(()) } else { Err(refused(503, detail.to_owned())) }
+        if has_level { Ok(()) } else { Err(refused(503, detail.to_owned(), Answer::new((), &HeaderMap::new()))) }
     }
 
     /// Sends a request that issues a secret. It is repeated after a lost answer only if the cluster is known to honour its
@@ -208,15 +201,9 @@ impl Client {
         self.read_json(&call).await
     }
 
-    async fn has_features(&self) -> bool {
-        self.has_level(account::FEATURES_LEVEL).await
-    }
-
     async fn has_level(&self, level: u32) -> bool {
-        let ask = async {
-            // No retries: the write that asks must not be delayed.
-            self.read_json::<account::Ping>(&ping_call().probe_any()).await.ok()
-        };
+        // No retries: the write that asks must not be delayed.
+        let ask = async { self.read_json::<account::Ping>(&get(path::PING).probe_any()).await.ok() };
         self.transport.once.has_level(level, ask).await
     }
 
@@ -234,8 +221,8 @@ impl Client {
     }
 }
 
-fn ping_call() -> Call {
-    Call::new(Listener::Public, Effect::Read, Method::GET, path::PING)
+fn get(route: &str) -> Call {
+    Call::new(Listener::Public, Effect::Read, Method::GET, route)
 }
 
 /// The feature level from which requests that issue a secret honour `Idempotency-Key`.
@@ -243,8 +230,8 @@ const ISSUES_ONCE_LEVEL: u32 = 6;
 /// The feature level from which an alias can have a name.
 const ALIAS_NAMES_LEVEL: u32 = 6;
 
-/// A refusal that the client makes in place of a node of an earlier release.
-pub(crate) fn refused(status: u16, detail: String) -> Error {
+/// A refusal that the client makes in place of a node.
+pub(crate) fn refused(status: u16, detail: String, standing: Answer<()>) -> Error {
     Error::Refused(Box::new(Refusal {
         status,
         code: None,
@@ -253,7 +240,7 @@ pub(crate) fn refused(status: u16, detail: String) -> Error {
         usage: None,
         rate_limit: None,
         request_id: None,
-        standing: Answer::new((), &HeaderMap::new()),
+        standing,
     }))
 }
 

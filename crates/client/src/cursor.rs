@@ -40,17 +40,15 @@ impl<S: Keyspace> Store<S> {
 impl<S: Keyspace> Cursor<S> {
     /// Starts after `key`.
     #[must_use]
-    pub fn after(mut self, key: impl Into<String>) -> Self {
-        self.after = Some(key.into());
-        self
+    pub fn after(self, key: impl Into<String>) -> Self {
+        Self { after: Some(key.into()), ..self }
     }
 
     /// How many keys to ask for at once: 1..=1000, 1000 by default. Use fewer for long keys, because a whole page
     /// is held in memory.
     #[must_use]
-    pub fn page_keys(mut self, keys: u64) -> Self {
-        self.page_keys = keys.clamp(1, PAGE_KEYS_MAX);
-        self
+    pub fn page_keys(self, keys: u64) -> Self {
+        Self { page_keys: keys.clamp(1, PAGE_KEYS_MAX), ..self }
     }
 
     /// The next key; `None` after the last one. After an error, call it again to continue at the same key.

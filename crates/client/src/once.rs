@@ -28,12 +28,7 @@ impl Default for Once {
     fn default() -> Self {
         // A hasher's seed is the only source of randomness in std.
         let random = || RandomState::new().hash_one(0_u8);
-        Self {
-            level: AtomicU64::default(),
-            asked: Mutex::default(),
-            prefix: [random(), random()],
-            count: AtomicU64::default(),
-        }
+        Self { level: 0.into(), asked: Mutex::default(), prefix: [random(), random()], count: 0.into() }
     }
 }
 

@@ -72,40 +72,37 @@ impl WriteOptions {
 
     /// Sets the time to live: 1 ms to ten years. A bump applies it only if it creates the key.
     #[must_use]
-    pub fn ttl(mut self, ttl: Duration) -> Self {
-        self.ttl = Some(ttl);
-        self
+    pub fn ttl(self, ttl: Duration) -> Self {
+        Self { ttl: Some(ttl), ..self }
     }
 
     /// Keeps the key's current expiry.
     #[must_use]
-    pub fn keep_ttl(mut self) -> Self {
-        self.keep_ttl = true;
-        self
+    pub fn keep_ttl(self) -> Self {
+        Self { keep_ttl: true, ..self }
     }
 
     /// The write is done only if the key was last written at this revision; 0: if it does not exist.
     #[must_use]
-    pub fn if_revision(mut self, revision: u64) -> Self {
-        self.if_revision = Some(revision);
-        self
+    pub fn if_revision(self, revision: u64) -> Self {
+        Self { if_revision: Some(revision), ..self }
     }
 
     /// The write is done only if the key holds this value.
     #[must_use]
-    pub fn if_value(mut self, value: impl Into<Value>) -> Self {
-        self.if_value = Some(value.into());
-        self
+    pub fn if_value(self, value: impl Into<Value>) -> Self {
+        Self { if_value: Some(value.into()), ..self }
     }
 
     /// Writes the options into the fields of a write.
-    pub(crate) fn fill(self, write: &mut BatchWrite) {
+    pub(crate) fn applied_to(self, mut write: BatchWrite) -> BatchWrite {
         write.ttl_ms = self.ttl.map(|ttl| Some(whole_ms(ttl)));
         write.keep_ttl = self.keep_ttl.then_some(true);
         write.if_revision = self.if_revision;
         if let Some(value) = self.if_value {
             (write.if_value, write.if_value_base64) = value.into_fields();
         }
+        write
     }
 }
 

@@ -12,6 +12,7 @@ use crate::answer::Answer;
 use crate::call::{Call, Effect, Listener, fits_url};
 use crate::client::{Client, unreadable};
 use crate::error::Error;
+use crate::transport::Success;
 
 mod sealed {
     pub trait Sealed {}
@@ -103,9 +104,8 @@ impl<S: Keyspace> Store<S> {
     /// Makes reads use the node's own copy, without asking the leader. [`Answer::staleness`] says how old the copy
     /// may be. Without it every read is linearizable.
     #[must_use]
-    pub fn stale(mut self) -> Self {
-        self.stale = true;
-        self
+    pub fn stale(self) -> Self {
+        Self { stale: true, ..self }
     }
 
     /// Returns the value of `key`; `None` if the key is missing. Use [`Store::get_bytes`] for a value that is not text.
@@ -189,11 +189,7 @@ impl<S: Keyspace> Store<S> {
             ("after", after),
         ];
         let mut call = self.read(Method::GET, &route);
-        for (name, value) in parameters {
-            if let Some(value) = value {
-                call = call.query(name, value);
-            }
-        }
+        call.query.extend(parameters.into_iter().filter_map(|(name, value)| Some((name, value?))));
         call
     }
 
@@ -202,13 +198,16 @@ impl<S: Keyspace> Store<S> {
         if self.stale { call.query("consistency", "stale") } else { call }
     }
 
+    pub(crate) fn write_call(&self, method: Method, route: &str, body: &impl Serialize) -> Call {
+        Call::new(Listener::Public, Effect::Write, method, &format!("{}{route}", S::PATH)).json(body)
+    }
+
     pub(crate) fn client(&self) -> &Client {
         &self.client
     }
 
     async fn write(&self, method: Method, route: &str, body: &impl Serialize) -> Result<Answer<()>, Error> {
-        let call = Call::new(Listener::Public, Effect::Write, method, &format!("{}{route}", S::PATH)).json(body);
-        let success = self.client.write(call, false).await?;
+        let success = self.client.write(self.write_call(method, route, body), false).await?;
         Ok(Answer::new((), &success.headers))
     }
 
@@ -226,16 +225,15 @@ impl Store<Values> {
     /// # Errors
     /// `not_an_integer` when something else is stored, `sum_out_of_range` above `i64::MAX`; see [`Error`].
     pub async fn bump(&self, key: &str, delta: i64) -> Result<Answer<i64>, Error> {
-        let route = format!("{}{}", path::VS, path::BUMP);
-        let call = Call::new(Listener::Public, Effect::Write, Method::POST, &route)
-            .json(&request::Bump { key: key.to_owned(), value: delta.to_string() });
-        let success = self.client.write(call, false).await?;
-        let sum = serde_json::from_slice::<response::Data>(&success.body).ok().and_then(|body| body.data.parse().ok());
-        match sum {
-            Some(sum) => Ok(Answer::new(sum, &success.headers)),
-            None => Err(unreadable(Effect::Write, success)),
-        }
+        let body = request::Bump { key: key.to_owned(), value: delta.to_string() };
+        read_sum(self.client.write(self.write_call(Method::POST, path::BUMP, &body), false).await?)
     }
+}
+
+/// The sum in the answer to a bump.
+pub(crate) fn read_sum(success: Success) -> Result<Answer<i64>, Error> {
+    let sum = serde_json::from_slice::<response::Data>(&success.body).ok().and_then(|body| body.data.parse().ok());
+    sum.map(|sum| Answer::new(sum, &success.headers)).ok_or_else(|| unreadable(Effect::Write, success))
 }
 
 /// A page of keys. The routes return it in different JSON shapes.

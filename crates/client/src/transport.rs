@@ -161,7 +161,7 @@ impl Transport {
     /// that was not configured, but never from https to http.
     async fn follow(&self, call: &Call, url: &mut Url, refusal: &mut HeaderMap) -> Result<Success, Failure> {
         for _ in 0..=REDIRECTS_MAX {
-            let response = self.once(call, url).await?;
+            let response = self.request(call, url).send().await.map_err(|error| broken(call.effect, url, &error))?;
             if response.status() != StatusCode::TEMPORARY_REDIRECT {
                 return self.read(call.effect, url, response, refusal).await;
             }
@@ -176,9 +176,9 @@ impl Transport {
     }
 
     /// Starts a read with a streamed answer, at the first node that is reachable. The usual timeout does not apply.
-    pub(crate) async fn open(&self, call: &Call, nodes: &Nodes) -> Result<reqwest::Response, Error> {
+    pub(crate) async fn open_private(&self, call: &Call) -> Result<reqwest::Response, Error> {
         let (mut unreachable, mut failures) = (None, Failures::default());
-        for url in nodes.urls.iter().map(|base| call.url(base)) {
+        for url in self.private.urls.iter().map(|base| call.url(base)) {
             match self.open_at(call, &url).await {
                 Err(failure @ Failure { error: Error::Unreachable { .. }, .. }) => {
                     unreachable = Some(failures.record(node(&url), failure));
@@ -189,7 +189,7 @@ impl Transport {
         Err(unreachable.map_or_else(|| ConfigError::NoAdminUrl.into(), |error| failures.explain(error)))
     }
 
-    /// One try of [`Transport::open`].
+    /// One try of [`Transport::open_private`].
     pub(crate) async fn open_at(&self, call: &Call, url: &Url) -> Result<reqwest::Response, Failure> {
         let request = self.request(call, url).timeout(STREAM_TIME_MAX);
         let response = request.send().await.map_err(|error| broken(call.effect, url, &error))?;
@@ -203,10 +203,6 @@ impl Transport {
     /// The error for a streamed answer that was cut off.
     pub(crate) fn broken_off(url: &Url, error: &reqwest::Error) -> Error {
         broken(Effect::Read, url, error)
-    }
-
-    async fn once(&self, call: &Call, url: &Url) -> Result<reqwest::Response, Error> {
-        self.request(call, url).send().await.map_err(|error| broken(call.effect, url, &error))
     }
 
     fn request(&self, call: &Call, url: &Url) -> reqwest::RequestBuilder {
@@ -261,21 +257,18 @@ impl Transport {
         {
             return Err(referral(node, targets));
         }
-        if status.is_client_error() || status.is_server_error() {
+        let refusal = Refusal::read(status.as_u16(), response.headers(), &body);
+        let error = if status.is_client_error() || status.is_server_error() {
             refused.clone_from(response.headers());
-            return Err(
-                refusal_error(effect, node, Refusal::read(status.as_u16(), response.headers(), &body), &body).into()
-            );
-        }
-        if status == StatusCode::TEMPORARY_REDIRECT {
-            let refusal = Refusal::read(status.as_u16(), response.headers(), &body);
-            return Err(match refusal.code {
-                Some(_) => refusal_error(effect, node, refusal, &body),
-                None => unexpected(url, 307, "a redirect that cannot be followed"),
-            }
-            .into());
-        }
-        Err(unexpected(url, status.as_u16(), "which InsiDB never does").into())
+            refusal_error(effect, node, refusal, &body)
+        } else if status != StatusCode::TEMPORARY_REDIRECT {
+            unexpected(url, status.as_u16(), "which InsiDB never does")
+        } else if refusal.code.is_some() {
+            refusal_error(effect, node, refusal, &body)
+        } else {
+            unexpected(url, 307, "a redirect that cannot be followed")
+        };
+        Err(error.into())
     }
 }
 
@@ -294,15 +287,14 @@ fn broken(effect: Effect, url: &Url, error: &reqwest::Error) -> Error {
 
 /// Whether no byte of the request was sent: it had no connection yet, or the connection closed while it was queued.
 fn was_never_sent(error: &reqwest::Error) -> bool {
-    let mut cause = error.source();
-    while let Some(inner) = cause {
-        let had_no_connection = inner.downcast_ref::<legacy::Error>().is_some_and(|it| it.connect_info().is_none());
-        if had_no_connection || inner.downcast_ref::<hyper::Error>().is_some_and(hyper::Error::is_canceled) {
-            return true;
-        }
-        cause = inner.source();
-    }
-    false
+    causes(error).any(|cause| {
+        let had_no_connection = cause.downcast_ref::<legacy::Error>().is_some_and(|it| it.connect_info().is_none());
+        had_no_connection || cause.downcast_ref::<hyper::Error>().is_some_and(hyper::Error::is_canceled)
+    })
+}
+
+fn causes(error: &reqwest::Error) -> impl Iterator<Item = &(dyn std::error::Error + 'static)> {
+    std::iter::successors(error.source(), |&cause| cause.source())
 }
 
 /// The error for a node's error response. For a write, that may be an unknown outcome.
@@ -334,11 +326,7 @@ pub(crate) fn unexpected(url: &Url, status: u16, reason: &'static str) -> Error 
 
 /// The message of the innermost cause. The outer errors add nothing, and the outermost would show the URL with its key.
 fn root_cause(error: &reqwest::Error) -> String {
-    let Some(mut cause) = error.source() else { return "the request could not be sent".to_owned() };
-    while let Some(inner) = cause.source() {
-        cause = inner;
-    }
-    cause.to_string()
+    causes(error).last().map_or_else(|| "the request could not be sent".to_owned(), ToString::to_string)
 }
 
 /// A node's name in messages: scheme, host and port.

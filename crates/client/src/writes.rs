@@ -5,19 +5,18 @@ use std::time::Duration;
 
 use api::many::{Cleared, Entries, Iterate, Page, WriteResult, Written};
 use api::write::{BatchWrite, Clear, Op};
-use api::{header, path, request, response};
+use api::{header, path, request};
 use reqwest::{Method, header::HeaderMap};
 use serde::{Serialize, de::DeserializeOwned};
 
 use crate::answer::{Answer, number};
 use crate::batch::{Batch, Outcome, Unmet, named};
-use crate::call::{Call, Effect, Listener};
-use crate::client::unreadable;
+use crate::call::Effect;
+use crate::client::{refused, unreadable};
 use crate::entry::Entry;
 use crate::error::Error;
 use crate::options::{Value, WriteOptions, whole_ms};
-use crate::refusal::Refusal;
-use crate::store::{Keyspace, Store, Values};
+use crate::store::{Keyspace, Store, Values, read_sum};
 
 impl<S: Keyspace> Store<S> {
     /// Creates or replaces `key`. Returns `false` and changes nothing if the condition of `options` does not hold.
@@ -32,7 +31,7 @@ impl<S: Keyspace> Store<S> {
     ) -> Result<Answer<bool>, Error> {
         let mut write = named(Op::Set, key);
         (write.value, write.value_base64) = value.into().into_fields();
-        self.write_with("", write, options).await
+        self.write_with(Method::POST, "", options.applied_to(write)).await
     }
 
     /// As [`Store::setnx`], with a value of any bytes and an expiry.
@@ -47,7 +46,7 @@ impl<S: Keyspace> Store<S> {
     ) -> Result<Answer<bool>, Error> {
         let mut write = named(Op::SetNx, key);
         (write.value, write.value_base64) = value.into().into_fields();
-        self.write_with(path::SETNX, write, options).await
+        self.write_with(Method::POST, path::SETNX, options.applied_to(write)).await
     }
 
     /// As [`Store::cas`], with values of any bytes and an expiry.
@@ -64,7 +63,7 @@ impl<S: Keyspace> Store<S> {
         let mut write = named(Op::Cas, key);
         (write.old_value, write.old_value_base64) = old.into().into_fields();
         (write.new_value, write.new_value_base64) = new.into().into_fields();
-        self.write_with(path::CAS, write, options).await
+        self.write_with(Method::POST, path::CAS, options.applied_to(write)).await
     }
 
     /// Deletes `key`. Returns `false` if the condition of `options` does not hold. Without a condition it returns `true`,
@@ -73,11 +72,7 @@ impl<S: Keyspace> Store<S> {
     /// # Errors
     /// See [`Error`].
     pub async fn delete_with(&self, key: &str, options: WriteOptions) -> Result<Answer<bool>, Error> {
-        let mut write = named(Op::Delete, key);
-        options.fill(&mut write);
-        write.op = None;
-        let call = self.call(Effect::Write, Method::DELETE, "").json(&write);
-        held(self.client().write(call, true).await.map(|success| Answer::new(true, &success.headers)))
+        self.write_with(Method::DELETE, "", options.applied_to(named(Op::Delete, key))).await
     }
 
     /// Sets the time to live of `key`, and keeps its value and revision. `None` removes the expiry. Returns `false` if the
@@ -86,10 +81,9 @@ impl<S: Keyspace> Store<S> {
     /// # Errors
     /// See [`Error`].
     pub async fn touch(&self, key: &str, ttl: Option<Duration>, options: WriteOptions) -> Result<Answer<bool>, Error> {
-        let mut write = named(Op::Touch, key);
-        options.fill(&mut write);
+        let mut write = options.applied_to(named(Op::Touch, key));
         write.ttl_ms = Some(ttl.map(whole_ms));
-        self.write_with(path::TOUCH, write, None).await
+        self.write_with(Method::POST, path::TOUCH, write).await
     }
 
     /// Returns the value of `key` as bytes; `None` if the key is missing.
@@ -108,7 +102,9 @@ impl<S: Keyspace> Store<S> {
     pub async fn entry(&self, key: &str) -> Result<Answer<Option<Entry>>, Error> {
         let (answer, has_left_out) = self.get_entries(&[key]).await?;
         if has_left_out {
-            return Err(wrong_type(answer.map(|_| ())));
+            let detail =
+                "The key holds a hash, set, sorted set or list, or a stream. Use Redis commands for its members";
+            return Err(refused(409, detail.to_owned(), answer.map(|_| ())));
         }
         Ok(answer.map(|mut entries| entries.pop().flatten()))
     }
@@ -135,12 +131,8 @@ impl<S: Keyspace> Store<S> {
             return Err(unreadable(Effect::Read, success));
         };
         let answer = Answer::new(entries, &success.headers);
-        let entries = answer.value.entries.iter().map(|entry| entry.clone().map(Entry::read));
-        let entries = entries.map(|entry| match entry {
-            Some(None) => Err(not_insidbs()),
-            Some(Some(entry)) => Ok(Some(entry)),
-            None => Ok(None),
-        });
+        let read = |entry| Entry::read(entry).ok_or_else(not_insidbs);
+        let entries = answer.value.entries.iter().map(|entry| entry.clone().map(read).transpose());
         let entries = entries.collect::<Result<Vec<_>, _>>()?;
         Ok((answer.map(|_| entries), success.headers.contains_key(header::LEFT_OUT)))
     }
@@ -157,7 +149,7 @@ impl<S: Keyspace> Store<S> {
             page: &'a request::Iterate,
             entries: bool,
         }
-        let answer: Answer<Page> = self.ask(Method::POST, path::ITERATE, &WithEntries { page, entries: true }).await?;
+        let answer: Answer<Page> = self.ask(path::ITERATE, &WithEntries { page, entries: true }).await?;
         let entries = answer.value.entries.iter().cloned().map(|entry| Entry::read(entry).ok_or_else(not_insidbs));
         let entries = entries.collect::<Result<Vec<_>, _>>()?;
         Ok(answer.map(|page| (entries, page.next)))
@@ -169,7 +161,7 @@ impl<S: Keyspace> Store<S> {
     /// As [`Store::iterate`].
     pub async fn page(&self, mut page: Iterate) -> Result<Answer<Page>, Error> {
         page.entries = Some(true);
-        self.ask(Method::POST, path::ITERATE, &page).await
+        self.ask(path::ITERATE, &page).await
     }
 
     /// Applies all writes or none. [`Unmet`] names the write whose condition does not hold.
@@ -177,7 +169,7 @@ impl<S: Keyspace> Store<S> {
     /// # Errors
     /// See [`Error`]. If one write is at fault, the refusal's text names it, counting from 1.
     pub async fn batch(&self, batch: &Batch) -> Result<Answer<Result<Vec<Outcome>, Unmet>>, Error> {
-        let call = self.call(Effect::Write, Method::POST, path::BATCH).json(&batch.body());
+        let call = self.write_call(Method::POST, path::BATCH, &batch.body());
         let mut headers = HeaderMap::new();
         let success = match self.client().write_noting(call, true, &mut headers).await {
             Ok(success) => success,
@@ -215,7 +207,7 @@ impl<S: Keyspace> Store<S> {
         loop {
             // A step is sent as a read, so it is retried without an idempotency key. A repeat deletes only keys that
             // the clear covers.
-            let step: Answer<Cleared> = self.ask(Method::POST, path::CLEAR, &body).await?;
+            let step: Answer<Cleared> = self.ask(path::CLEAR, &body).await?;
             deleted += step.value.deleted;
             if step.value.done {
                 return Ok(deleted);
@@ -224,48 +216,20 @@ impl<S: Keyspace> Store<S> {
         }
     }
 
-    async fn write_with(
-        &self,
-        route: &str,
-        mut write: BatchWrite,
-        options: impl Into<Option<WriteOptions>>,
-    ) -> Result<Answer<bool>, Error> {
-        if let Some(options) = options.into() {
-            options.fill(&mut write);
-        }
+    /// Returns `false` for a failed condition or a missing key.
+    async fn write_with(&self, method: Method, route: &str, mut write: BatchWrite) -> Result<Answer<bool>, Error> {
         // The route names the operation.
         write.op = None;
-        let call = self.call(Effect::Write, Method::POST, route).json(&write);
-        held(self.client().write(call, true).await.map(|success| Answer::new(true, &success.headers)))
+        match self.client().write(self.write_call(method, route, &write), true).await {
+            Err(Error::Refused(refusal)) if matches!(refusal.status, 404 | 409) => Ok(refusal.standing.map(|()| false)),
+            result => Ok(Answer::new(true, &result?.headers)),
+        }
     }
 
-    fn call(&self, effect: Effect, method: Method, route: &str) -> Call {
-        Call::new(Listener::Public, effect, method, &format!("{}{route}", S::PATH))
-    }
-
-    async fn ask<T: DeserializeOwned>(
-        &self,
-        method: Method,
-        route: &str,
-        body: &impl Serialize,
-    ) -> Result<Answer<T>, Error> {
+    async fn ask<T: DeserializeOwned>(&self, route: &str, body: &impl Serialize) -> Result<Answer<T>, Error> {
         self.client().require_features().await?;
-        self.client().answer(&self.read(method, &format!("{}{route}", S::PATH)).json(body)).await
+        self.client().answer(&self.read(Method::POST, &format!("{}{route}", S::PATH)).json(body)).await
     }
-}
-
-fn wrong_type(standing: Answer<()>) -> Error {
-    Error::Refused(Box::new(Refusal {
-        status: 409,
-        code: None,
-        detail: "The key holds a hash, set, sorted set or list, or a stream. Use Redis commands for its members"
-            .to_owned(),
-        retry_after: None,
-        usage: None,
-        rate_limit: None,
-        request_id: None,
-        standing,
-    }))
 }
 
 impl Store<Values> {
@@ -276,27 +240,12 @@ impl Store<Values> {
     pub async fn bump_with(&self, key: &str, delta: i64, options: WriteOptions) -> Result<Answer<Option<i64>>, Error> {
         let mut write = named(Op::Bump, key);
         write.value = Some(delta.to_string());
-        options.fill(&mut write);
+        let mut write = options.applied_to(write);
         write.op = None;
-        let call = self.call(Effect::Write, Method::POST, path::BUMP).json(&write);
-        let success = match self.client().write(call, true).await {
-            Ok(success) => success,
-            Err(Error::Refused(refusal)) if refusal.status == 409 => return Ok(refusal.standing.map(|()| None)),
-            Err(error) => return Err(error),
-        };
-        let sum = serde_json::from_slice::<response::Data>(&success.body).ok().and_then(|body| body.data.parse().ok());
-        match sum {
-            Some(sum) => Ok(Answer::new(Some(sum), &success.headers)),
-            None => Err(unreadable(Effect::Write, success)),
+        match self.client().write(self.write_call(Method::POST, path::BUMP, &write), true).await {
+            Err(Error::Refused(refusal)) if refusal.status == 409 => Ok(refusal.standing.map(|()| None)),
+            result => Ok(read_sum(result?)?.map(Some)),
         }
-    }
-}
-
-/// Turns a failed condition or a missing key into `false`.
-fn held(answer: Result<Answer<bool>, Error>) -> Result<Answer<bool>, Error> {
-    match answer {
-        Err(Error::Refused(refusal)) if matches!(refusal.status, 404 | 409) => Ok(refusal.standing.map(|()| false)),
-        answer => answer,
     }
 }
 

@@ -74,16 +74,12 @@ impl Crew {
     /// # Errors
     /// If a thread cannot build its jobs.
     pub(crate) fn begin(self, shift: impl Fn(usize) -> Shift) -> impl Future<Output = Result<(), Failure>> {
-        let waits: Vec<_> = self
-            .0
-            .into_iter()
-            .enumerate()
-            .map(|(thread, member)| {
-                // If the thread has already exited, waiting on `done` below reports it.
-                let _ = member.begin.send(shift(thread));
-                member.done
-            })
-            .collect();
+        let mut waits = Vec::new();
+        for (thread, member) in self.0.into_iter().enumerate() {
+            // If the thread has already exited, waiting on `done` below reports it.
+            let _ = member.begin.send(shift(thread));
+            waits.push(member.done);
+        }
         async move {
             for done in waits {
                 let ended = done.await.unwrap_or_else(|_| Err(io::Error::other("a thread ended early")));

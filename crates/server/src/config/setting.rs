@@ -283,8 +283,7 @@ impl Setting for Vec<IpNet> {
     }
 
     fn to_toml(&self) -> String {
-        let networks: Vec<_> = self.iter().map(|network| quoted(&network.to_string())).collect();
-        format!("[{}]", networks.join(", "))
+        self.iter().map(IpNet::to_string).collect::<Vec<_>>().to_toml()
     }
 }
 
