@@ -79,6 +79,7 @@ export INSIDB_NO_SKIPS=1
 check sdk-interface .ci/sdk-interface.sh
 check time-bounds as_tested env INSIDB_TIME_BOUNDS=1 cargo nextest run --workspace --tests --locked --test-threads 1 \
     --filterset 'test(/_in_time$/)'
+check queues as_tested env INSIDB_QUEUE_KILLS=10 cargo nextest run --workspace --tests --locked --filterset 'test(/^clients::job_queues/)'
 check upgrade as_tested testing/upgrade.sh
 check upgrade-944e4c7 as_tested env INSIDB_UPGRADE_FROM=944e4c7 testing/upgrade.sh
 check macos testing/link-macos.sh

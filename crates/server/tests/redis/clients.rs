@@ -18,7 +18,7 @@ use insidb_oracle::History;
 use redis_rs::Commands;
 use tempfile::tempdir;
 
-use crate::harness::{Server, cluster::Cluster, wait_for};
+use crate::harness::{Server, cluster::Cluster, setting, wait_for};
 
 /// How long the clients work while leaders are killed, and the time from one kill to the next.
 const FAILOVER_SECONDS: u64 = 16;
@@ -206,18 +206,26 @@ fn libraries_that_need_collections_go_on_when_the_leader_dies() {
 #[test]
 fn job_queues_and_a_client_side_cache_lose_nothing_when_leaders_die() {
     let Some(mut program) = programs("../kill_queues").into_iter().next() else { return };
+    if Command::new("sidekiq").arg("--version").output().is_err() {
+        return crate::harness::skip("sidekiq is not installed; .ci/run lists the packages");
+    }
     let mut cluster = crate::batches::start();
-    let key = cluster.create_key(0, "queues").0;
+    let [key, patient_key] = ["queues", "patient"].map(|name| cluster.create_key(0, name).0);
+    let patience = r#"{"key_uuid":"patient","limits":{"patience_ms":30000}}"#;
+    assert_eq!(cluster.admin(0, "POST", "/admin/limits/set", patience).status, 200);
+    // The clients use node 0. While it runs, only those without patience may get errors. These then lose their connections.
+    let other_kills = setting("INSIDB_QUEUE_KILLS", 1) as usize;
+    let mut leaders = [1, 2].into_iter().cycle().take(other_kills).chain([0]);
     program.args(cluster.nodes.iter().map(|node| format!("--url=redis://:{key}@{}/0", node.resp)));
-    let mut child = program.arg("--kills=2").stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
-    // The clients use node 0. They get errors at the first kill, and lose their connections at the second.
-    let mut leaders = [1, 0].into_iter();
+    program.args([format!("--patient-key={patient_key}"), format!("--kills={}", other_kills + 1)]);
+    let mut child = program.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+    let mut killed = None;
     for line in BufReader::new(child.stdout.take().unwrap()).lines().map(Result::unwrap) {
         println!("{line}");
         if line == "kill" {
             let leader = leaders.next().unwrap();
-            if leader == 0 {
-                cluster.restart(1);
+            if let Some(node) = killed.replace(leader) {
+                cluster.restart(node);
             }
             crate::batches::elect(&cluster, leader);
             cluster.kill(leader);

@@ -1,8 +1,8 @@
-// Uses BullMQ, or node-redis with its client-side cache, until its standard input ends. See ../kill_queues.py.
+// Uses BullMQ on one of three clients, or node-redis with its client-side cache, until its standard input ends. See ../kill_queues.py.
 import assert from "node:assert/strict";
 import { setTimeout as sleep } from "node:timers/promises";
 
-const BACKLOG_MAX = 10, PAUSE_MS = 20, DELAY_MS = 300, ABANDONED_MS = 2000, STALE_MS = 30_000, CACHED_KEYS = 20;
+const BACKLOG_MAX = 4, PAUSE_MS = 100, DELAY_MS = 300, ABANDONED_MS = 2000, STALE_MS = 30_000, CACHED_KEYS = 20;
 const [url, library] = [process.env.REDIS_URL, process.argv[2]];
 let isRunning = true;
 process.stdin.on("end", () => (isRunning = false)).resume();
@@ -48,7 +48,12 @@ async function skipLeases(redis, queue, worker) {
 
 async function bullmq() {
   const [{ FlowProducer, Queue, Worker }, { Redis }] = [await import("bullmq"), await import("ioredis")];
-  const [queueName, options, jobs] = ["jobs", { connection: { url } }, []];
+  const connections = {
+    bullmq: async () => ({ url }),
+    "bullmq-iovalkey": async () => new (await import("iovalkey")).Redis(url, { maxRetriesPerRequest: null }),
+    "bullmq-node-redis": async () => (await import("redis")).createClient({ url }).on("error", disturbed).connect(),
+  };
+  const [queueName, options, jobs] = [library, { connection: await connections[library]() }, []];
   const [queue, flows, worker, redis] = [
     new Queue(queueName, options), new FlowProducer(options), new Worker(queueName, processJob, options), new Redis(url),
   ].map((client) => client.on("error", disturbed));
@@ -109,5 +114,5 @@ async function cache() {
   for (const key of keys) if ((await read(reader, key)) === "new") say("finished", key);
 }
 
-await (library === "bullmq" ? bullmq() : cache());
+await (library.startsWith("bullmq") ? bullmq() : cache());
 process.stdout.write("", () => process.exit());

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Enqueues jobs for the worker of RQ or taskiq until its standard input ends. See ../kill_queues.py."""
+"""Enqueues jobs for the worker of RQ, taskiq, Celery or BullMQ until its standard input ends. See ../kill_queues.py."""
 
 import asyncio
 import itertools
@@ -8,6 +8,7 @@ import select
 import subprocess
 import sys
 import time
+from collections import deque
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any
@@ -21,7 +22,7 @@ from taskiq_redis import RedisStreamBroker
 from queue_jobs import say, shout
 from rounds import PATIENCE_SECONDS, URL, require
 
-BACKLOG_MAX, PAUSE_SECONDS, ABANDONED_MS = 10, 0.02, 2000
+BACKLOG_MAX, PAUSE_SECONDS, ABANDONED_MS, RESULT_SECONDS = 4, 0.1, 2000, 60
 client: Any = redis.Redis.from_url(URL)
 broker = RedisStreamBroker(URL)
 
@@ -125,8 +126,54 @@ def check_rq(job: Any) -> None:
         say("stuck", job.id)
 
 
+def run_celery() -> None:
+    from tasks import report
+
+    spawn("celery", "--quiet", "--app", "tasks", "worker", "--concurrency", "1")
+    results: deque[Any] = deque()
+
+    def await_result() -> None:
+        result = results.popleft()
+        require(result.get(timeout=RESULT_SECONDS) == result.id.upper(), f"{result.id} has another result")
+        say("finished", result.id)
+
+    for name in names():
+        with attempt():
+            results.append(report.apply_async([name], task_id=name))
+            say("enqueued", name)
+            if len(results) >= BACKLOG_MAX:
+                await_result()
+    while results:
+        await_result()
+
+
+async def run_bullmq() -> None:
+    from bullmq import Queue, Worker
+
+    async def process(job: Any, _token: str) -> str:
+        return shout(job.id)
+
+    queue, worker = Queue("python", {"connection": URL}), Worker("python", process, {"connection": URL})
+    worker.on("stalled", lambda job: say("reclaimed", job))
+    numbers, jobs = names(), []
+    while await asyncio.to_thread(next, numbers, None):
+        with attempt():
+            if await queue.getWaitingCount() < BACKLOG_MAX:
+                jobs.append((await queue.add("plain", {})).id)
+                say("enqueued", jobs[-1])
+    while await queue.getJobCountByTypes("waiting", "active"):
+        await asyncio.sleep(0.1)
+    for name in jobs:
+        if job := await queue.getJob(name):
+            say("finished" if job.returnvalue else "stuck", name)
+    await asyncio.gather(worker.close(), queue.close())
+
+
 if __name__ == "__main__":
-    if sys.argv[1] == "rq":
-        run_rq()
-    else:
-        asyncio.run(run_taskiq())
+    match sys.argv[1]:
+        case "rq":
+            run_rq()
+        case "celery":
+            run_celery()
+        case name:
+            asyncio.run(run_taskiq() if name == "taskiq" else run_bullmq())

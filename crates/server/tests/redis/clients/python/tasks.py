@@ -1,8 +1,10 @@
-"""The Celery application of rounds.py."""
+"""The Celery application of rounds.py and queues.py."""
 
 import os
 
 from celery import Celery
+
+import queue_jobs
 
 app = Celery(broker=os.environ["REDIS_URL"], backend=os.environ["REDIS_URL"])
 
@@ -11,4 +13,4 @@ def upper(text: str) -> str:
     return text.upper()
 
 
-shout = app.task(upper)
+shout, report = app.task(upper), app.task(queue_jobs.shout)
