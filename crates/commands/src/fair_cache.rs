@@ -7,9 +7,9 @@ use std::{
     collections::{BTreeMap, HashMap, VecDeque},
     hash::Hash,
     mem,
-    sync::{Mutex, MutexGuard, PoisonError},
 };
 
+use parking_lot::Mutex;
 use state::ids::ScopeId;
 
 /// The estimated memory of an entry besides its value, in bytes.
@@ -35,14 +35,14 @@ impl<K: Copy + Eq + Hash, V: Clone + AsRef<[u8]>> FairCache<K, V> {
     }
 
     pub(crate) fn get(&self, scope: ScopeId, key: K) -> Option<V> {
-        let mut tenants = self.lock();
+        let mut tenants = self.tenants.lock();
         let (value, was_used) = tenants.get_mut(&scope)?.values.get_mut(&key)?;
         *was_used = true;
         Some(value.clone())
     }
 
     pub(crate) fn remember(&self, scope: ScopeId, key: K, value: V) {
-        let mut tenants = self.lock();
+        let mut tenants = self.tenants.lock();
         let own = tenants.entry(scope).or_insert(Entries { values: HashMap::new(), queue: VecDeque::new(), bytes: 0 });
         own.bytes += entry_bytes(&value);
         match own.values.insert(key, (value, true)) {
@@ -58,11 +58,7 @@ impl<K: Copy + Eq + Hash, V: Clone + AsRef<[u8]>> FairCache<K, V> {
 
     /// Removes all entries of one tenant.
     pub(crate) fn forget(&self, scope: ScopeId) {
-        let _freed_without_the_lock = self.lock().remove(&scope);
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<ScopeId, Entries<K, V>>> {
-        self.tenants.lock().unwrap_or_else(PoisonError::into_inner)
+        let _freed_without_the_lock = self.tenants.lock().remove(&scope);
     }
 }
 

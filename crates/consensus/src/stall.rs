@@ -4,7 +4,6 @@ use std::{pin::pin, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 
-pub use timing::STALL_DELAY_MAX as DELAY_MAX;
 use timing::{REQUEST_TIME_MAX, STALL_DELAY_MAX};
 use tokio::time::{Instant, timeout_at};
 

@@ -1,12 +1,9 @@
 //! The figures that `INFO` reports about one scope on this node.
 
-use std::{
-    collections::HashMap,
-    sync::{Mutex, MutexGuard, PoisonError, atomic::Ordering::Relaxed},
-    time::Duration,
-};
+use std::{collections::HashMap, sync::atomic::Ordering::Relaxed, time::Duration};
 
 use commands::Figures;
+use parking_lot::Mutex;
 use resp::Traffic;
 use service::{AnyReader, Error, Service};
 use state::{
@@ -78,7 +75,7 @@ impl Info {
         }
         let began = Instant::now();
         {
-            let mut counts = self.counts();
+            let mut counts = self.counts.lock();
             // Prune only when the map would have to grow, so that the cost is amortized.
             if counts.len() == counts.capacity() {
                 counts.retain(|_, (_, until)| began < *until);
@@ -91,12 +88,8 @@ impl Info {
             *until = began + COUNT_TIME_MAX;
         }
         let counted = fair::apart(|| count_expiring(reader, scope, SAMPLE_STEP, Some(began + COUNT_TIME_MAX)))?;
-        self.counts().insert((store, scope), (counted, began + began.elapsed() * COUNT_REUSE_FACTOR));
+        self.counts.lock().insert((store, scope), (counted, began + began.elapsed() * COUNT_REUSE_FACTOR));
         Ok(counted)
-    }
-
-    fn counts(&self) -> MutexGuard<'_, HashMap<(Store, ScopeId), (Expiring, Instant)>> {
-        self.counts.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -22,13 +22,11 @@
 // Proving that the futures are `Send` descends through the service into the types of Raft.
 #![recursion_limit = "256"]
 
-use std::{
-    cell::RefCell,
-    sync::{Arc, Mutex},
-};
+use std::{cell::RefCell, sync::Arc};
 
 use commands::{Caches, ErrorKind};
 use host::listen::Threads;
+use parking_lot::Mutex;
 use service::{
     Service,
     admission::callers::{KeyExpiry, KnownCaller},

@@ -3,11 +3,11 @@
 use std::{
     collections::{HashMap, VecDeque},
     future::poll_fn,
-    sync::{Mutex, MutexGuard, PoisonError},
     task::{Poll, Waker},
 };
 
 use commands::Step;
+use parking_lot::Mutex;
 use service::admission::callers::KnownCaller;
 
 use crate::job::{Job, QueueId};
@@ -34,7 +34,7 @@ impl Queues {
     /// Adds jobs of one scope and store to their queue. Returns that queue if the caller must start its worker.
     pub(crate) fn push(&self, jobs: impl IntoIterator<Item = Job>) -> Option<QueueId> {
         let mut jobs = jobs.into_iter().peekable();
-        let (id, mut queues) = (jobs.peek()?.queue_id(), self.lock());
+        let (id, mut queues) = (jobs.peek()?.queue_id(), self.0.lock());
         let queue = queues.entry(id).or_default();
         queue.jobs.extend(jobs);
         let (needs_worker, waker) = (queue.needs_worker(), queue.waker.take());
@@ -46,7 +46,7 @@ impl Queues {
     /// Lets the queue's worker wait for a job that it can run [ahead](crate::ahead).
     pub(crate) fn await_job(&self, id: QueueId) -> impl Future<Output = ()> {
         poll_fn(move |context| {
-            let mut queues = self.lock();
+            let mut queues = self.0.lock();
             let queue = queues.entry(id).or_default();
             queue.waker = queue.jobs.is_empty().then(|| context.waker().clone());
             if queue.waker.is_some() { Poll::Pending } else { Poll::Ready(()) }
@@ -55,7 +55,7 @@ impl Queues {
 
     /// Takes further jobs for a batch of this caller, unless the oldest job needs another batch.
     pub(crate) fn take_of(&self, id: QueueId, caller: &KnownCaller, steps_max: usize) -> Vec<Job> {
-        let mut queues = self.lock();
+        let mut queues = self.0.lock();
         let queue = queues.entry(id).or_default();
         let jobs = queue.take(steps_max);
         if jobs.first().is_none_or(|first| first.may_join(caller)) {
@@ -67,7 +67,7 @@ impl Queues {
 
     /// Records that a message to the leader has ended. Returns whether the caller must start the queue's worker.
     pub(crate) fn end_message(&self, id: QueueId) -> bool {
-        let mut queues = self.lock();
+        let mut queues = self.0.lock();
         let Some(queue) = queues.get_mut(&id) else { return false };
         queue.messages_in_flight -= 1;
         let needs_worker = queue.needs_worker();
@@ -79,7 +79,7 @@ impl Queues {
 
     /// Takes the jobs for one batch, or for one message if `forwards`. If there are none, the queue's worker must end.
     pub(crate) fn take(&self, id: QueueId, steps_max: usize, forwards: bool) -> Vec<Job> {
-        let mut queues = self.lock();
+        let mut queues = self.0.lock();
         let Some(queue) = queues.get_mut(&id) else { return Vec::new() };
         let is_blocked = forwards && queue.messages_in_flight >= MESSAGES_IN_FLIGHT_MAX;
         let jobs = if is_blocked { Vec::new() } else { queue.take(steps_max) };
@@ -93,20 +93,16 @@ impl Queues {
 
     /// Returns jobs that were taken and not executed to the front of their queue.
     pub(crate) fn put_back(&self, id: QueueId, jobs: impl DoubleEndedIterator<Item = Job>) {
-        let mut queues = self.lock();
+        let mut queues = self.0.lock();
         let queue = queues.entry(id).or_default();
         jobs.rev().for_each(|job| queue.jobs.push_front(job));
     }
 
     /// Lets the next job start a worker, after the queue's worker has panicked or was cancelled.
     pub(crate) fn lose_worker(&self, id: QueueId) {
-        if let Some(queue) = self.lock().get_mut(&id) {
+        if let Some(queue) = self.0.lock().get_mut(&id) {
             queue.has_worker = false;
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, HashMap<QueueId, Queue>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -8,13 +8,10 @@
 //!    run through the gap, and past the receipts after it.
 //! 5. A command that writes to the other store has an empty receipt in its own store, which sends repeats there too.
 
-use std::{
-    borrow::Cow,
-    collections::HashMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-};
+use std::{borrow::Cow, collections::HashMap, sync::Arc};
 
 use commands::{Outcome, Step};
+use parking_lot::Mutex;
 use serde_bytes::Bytes;
 use state::{
     applied::{FEATURE_LEVEL_EIGHTH, FEATURE_LEVEL_RECEIPTS},
@@ -62,7 +59,7 @@ impl Name {
         }
         // The store's time keeps the numbers ascending across restarts, with a million for each millisecond.
         let (least, node) = (service.now_ms(store).ok()? << 20, service.values().member().node.0);
-        let producers = &mut *lock(&executor.producers);
+        let producers = &mut *executor.producers.lock();
         producers.sequence = least.max(producers.sequence + 1);
         let (count, free) = producers.scopes.entry(scope).or_default();
         let number = free.pop().unwrap_or_else(|| std::mem::replace(count, *count + 1));
@@ -74,7 +71,7 @@ impl Name {
 impl Drop for Name {
     fn drop(&mut self) {
         let Some((producers, scope, number)) = &self.producer else { return };
-        let scopes = &mut lock(producers).scopes;
+        let scopes = &mut producers.lock().scopes;
         let (count, free) = scopes.entry(*scope).or_default();
         free.push(*number);
         if free.len() as u64 == *count {
@@ -85,10 +82,6 @@ impl Drop for Name {
 
 fn id(high: u64, low: u64) -> RequestId {
     RequestId((u128::from(high) << 64 | u128::from(low)).to_be_bytes())
-}
-
-fn lock(producers: &Mutex<Producers>) -> MutexGuard<'_, Producers> {
-    producers.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Progress {

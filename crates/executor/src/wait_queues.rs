@@ -17,11 +17,12 @@ use std::{
     collections::{BTreeMap, HashMap},
     hash::{BuildHasher, RandomState},
     ops::RangeBounds,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     time::Duration,
 };
 
 use commands::{QueueName, Ticket, Waiter};
+use parking_lot::Mutex;
 use timing::{QUEUE_ENTRY_TIME_MAX, WAITER_GRACE};
 use tokio::{sync::Notify, time::Instant};
 
@@ -57,14 +58,14 @@ impl WaitQueues {
 
     /// The ticket of a client that arrives at this node now.
     pub(crate) fn ticket(&self, now_ms: u64, node: u64) -> Ticket {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.tickets += 1;
         Ticket { since_ms: now_ms, number: state.tickets, node }
     }
 
     /// As [`commands::Host::is_next`].
     pub(crate) fn is_next(&self, id: WaitQueueId, waiter: Waiter, length: u64) -> bool {
-        let (now, mut state) = (Instant::now(), self.lock());
+        let (now, mut state) = (Instant::now(), self.state.lock());
         state.sweep(now);
         let entries = state.queues.entry(id).or_default();
         entries.insert(waiter.ticket, now + Duration::from_millis(waiter.wait_ms).min(QUEUE_ENTRY_TIME_MAX));
@@ -73,12 +74,16 @@ impl WaitQueues {
 
     /// As [`commands::Host::has_waiters`].
     pub(crate) fn has_waiters(&self, id: WaitQueueId, length: u64) -> bool {
-        self.lock().queues.get_mut(&id).is_some_and(|entries| give_notice(entries, .., length, Instant::now()) > 0)
+        self.state
+            .lock()
+            .queues
+            .get_mut(&id)
+            .is_some_and(|entries| give_notice(entries, .., length, Instant::now()) > 0)
     }
 
     /// Removes the waiter's entries.
     pub(crate) fn leave(&self, ids: impl IntoIterator<Item = WaitQueueId>, ticket: Ticket) {
-        let queues = &mut self.lock().queues;
+        let queues = &mut self.state.lock().queues;
         for id in ids {
             if queues.get_mut(&id).is_some_and(|entries| entries.remove(&ticket).is_some() && entries.is_empty()) {
                 queues.remove(&id);
@@ -88,15 +93,11 @@ impl WaitQueues {
 
     /// Lists a client of this node as asleep, until the result is dropped.
     pub(crate) fn sleep<'a>(&'a self, ids: &'a [WaitQueueId], ticket: Ticket) -> Sleeper<'a> {
-        let (notify, sleepers) = (Arc::new(Notify::new()), &mut self.lock().sleepers);
+        let (notify, sleepers) = (Arc::new(Notify::new()), &mut self.state.lock().sleepers);
         for id in ids {
             sleepers.entry(*id).or_default().insert(ticket, notify.clone());
         }
         Sleeper { queues: self, ids, ticket, notify }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -147,7 +148,7 @@ pub(crate) struct Sleeper<'a> {
 impl Sleeper<'_> {
     /// The positions of the keys that this client must follow, because it is their first sleeper.
     pub(crate) fn firsts(&self) -> Vec<usize> {
-        let sleepers = &self.queues.lock().sleepers;
+        let sleepers = &self.queues.state.lock().sleepers;
         let is_first = |at: &usize| sleepers[&self.ids[*at]].keys().next() == Some(&self.ticket);
         (0..self.ids.len()).filter(is_first).collect()
     }
@@ -160,7 +161,7 @@ impl Sleeper<'_> {
 
 impl Drop for Sleeper<'_> {
     fn drop(&mut self) {
-        let all = &mut self.queues.lock().sleepers;
+        let all = &mut self.queues.state.lock().sleepers;
         for id in self.ids {
             let Some(sleepers) = all.get_mut(id) else { continue };
             sleepers.remove(&self.ticket);

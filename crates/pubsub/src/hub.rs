@@ -3,9 +3,10 @@
 use std::{
     collections::{BTreeMap, HashMap},
     ops::Bound,
-    sync::{Arc, Mutex, MutexGuard, Weak},
+    sync::{Arc, Weak},
 };
 
+use parking_lot::{Mutex, MutexGuard};
 use service::{
     Error, Service,
     admission::callers::KnownCaller,
@@ -15,7 +16,7 @@ use state::ids::ScopeId;
 use tokio::sync::mpsc;
 
 use crate::{
-    Closed, Kind, Name, STEPS_PER_YIELD, lock,
+    Closed, Kind, Name, STEPS_PER_YIELD,
     mailbox::Mailbox,
     matches,
     relay::{CatchUp, Relay},
@@ -61,7 +62,7 @@ pub(crate) struct Index {
 
 impl Hubs {
     pub(crate) fn find(&self, scope: ScopeId) -> Option<Arc<Hub>> {
-        lock(&self.by_scope).get(&scope)?.upgrade()
+        self.by_scope.lock().get(&scope)?.upgrade()
     }
 
     /// Adds a connection to the hub of its caller's scope, and starts that hub if there is none.
@@ -71,7 +72,7 @@ impl Hubs {
         caller: &KnownCaller,
         (id, mailbox): (u64, &Arc<Mailbox>),
     ) -> Result<Arc<Hub>, Error> {
-        let (scope, mut by_scope) = (caller.scope(), lock(&self.by_scope));
+        let (scope, mut by_scope) = (caller.scope(), self.by_scope.lock());
         if let Some(hub) = by_scope.get(&scope).and_then(Weak::upgrade)
             && hub.admit(id, mailbox)
         {
@@ -121,7 +122,7 @@ impl Hubs {
 
 impl Hub {
     pub(crate) fn index(&self) -> MutexGuard<'_, Index> {
-        lock(&self.index)
+        self.index.lock()
     }
 
     fn admit(&self, id: u64, mailbox: &Arc<Mailbox>) -> bool {

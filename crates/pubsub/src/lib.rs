@@ -14,7 +14,7 @@
 // Proving that the futures are `Send` descends through the service into the types of Raft.
 #![recursion_limit = "256"]
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use commands::{channels::Kind, glob};
 use state::ids::Store;
@@ -54,8 +54,4 @@ fn matches(pattern: &[u8], channel: &[u8], steps: &mut usize, steps_max: usize) 
     });
     *steps += pattern.len() + taken;
     (taken <= steps_max).then_some(is_match)
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -1,19 +1,14 @@
 //! The messages that wait for one subscriber's connection to send them.
 
-use std::{
-    collections::VecDeque,
-    fmt, io,
-    ops::Range,
-    sync::{Arc, Mutex},
-    time::Duration,
-};
+use std::{collections::VecDeque, fmt, io, ops::Range, sync::Arc, time::Duration};
 
+use parking_lot::Mutex;
 use resp::reply::{Version, Writer};
 use service::ledger::Reservation;
 use state::kv::Key;
 use tokio::{sync::Notify, time::Instant};
 
-use crate::{Name, lock};
+use crate::Name;
 
 /// A subscriber with this many bytes in its mailbox is disconnected by the next message. Redis has the same limit.
 const QUEUED_BYTES_MAX: usize = 32 << 20;
@@ -155,7 +150,7 @@ impl Mailbox {
     }
 
     pub(crate) fn push(&self, delivery: Delivery) {
-        let mut guard = lock(&self.queue);
+        let mut guard = self.queue.lock();
         let Ok(queue) = &mut *guard else { return };
         let was_empty = queue.deliveries.is_empty();
         if queue.bytes >= QUEUED_BYTES_MAX {
@@ -171,7 +166,7 @@ impl Mailbox {
     }
 
     pub(crate) fn pop(&self) -> Result<Option<Delivery>, Closed> {
-        let mut guard = lock(&self.queue);
+        let mut guard = self.queue.lock();
         let Queue { deliveries, bytes, sending_since } = guard.as_mut().map_err(|closed| *closed)?;
         let oldest = deliveries.pop_front().inspect(|oldest| *bytes -= DELIVERY_BYTES + oldest.message.bytes());
         *sending_since = sending_since.or(oldest.as_ref().map(|oldest| oldest.message.arrived_at));
@@ -183,19 +178,19 @@ impl Mailbox {
 
     /// The number of queued deliveries.
     pub fn count(&self) -> Result<usize, Closed> {
-        lock(&self.queue).as_ref().map(|queue| queue.deliveries.len()).map_err(|closed| *closed)
+        self.queue.lock().as_ref().map(|queue| queue.deliveries.len()).map_err(|closed| *closed)
     }
 
     /// Records that the connection has sent all deliveries that it has taken.
     pub fn sent(&self) {
-        if let Ok(queue) = &mut *lock(&self.queue) {
+        if let Ok(queue) = &mut *self.queue.lock() {
             queue.sending_since = None;
         }
     }
 
     /// The queued bytes of a subscriber that has fallen behind. `None` if it is prompt.
     pub(crate) fn backlog_bytes(&self, now: Instant) -> Option<usize> {
-        let guard = lock(&self.queue);
+        let guard = self.queue.lock();
         let Queue { deliveries, bytes, sending_since } = guard.as_ref().ok()?;
         let since = sending_since.or(deliveries.front().map(|oldest| oldest.message.arrived_at))?;
         (*bytes > PROMPT_BYTES_MAX || now > since + PROMPT_TIME_MAX).then_some(*bytes)
@@ -203,7 +198,7 @@ impl Mailbox {
 
     /// Drops the queued messages, and tells the connection to end.
     pub(crate) fn close(&self, why: Closed) {
-        let mut queue = lock(&self.queue);
+        let mut queue = self.queue.lock();
         if queue.is_ok() {
             *queue = Err(why);
         }

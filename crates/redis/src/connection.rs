@@ -17,14 +17,14 @@ use std::{io, panic::AssertUnwindSafe, pin::Pin, sync::Arc, time::Duration};
 use commands::{ArgList, Command, Database, Op, connection::Local};
 use executor::Error;
 use futures_util::{FutureExt, future::Abortable};
-use host::listen::{Connection, FAREWELL_TIME_MAX, LINGER_TIME_MAX, Stream, Times, close, told_to_stop};
+use host::listen::{Connection, Stream, Times, close, told_to_stop};
 use resp::request::{Bounds, Next, Parser};
 use service::{
     admission::seat::Seat,
     journal::WaitsFor,
     ledger::{Held, Resource},
 };
-use timing::RETRY_PAUSE;
+use timing::{FAREWELL_TIME_MAX, LINGER_TIME_MAX, RETRY_PAUSE};
 use tokio::{
     sync::watch,
     time::{Instant, Sleep, sleep, timeout},

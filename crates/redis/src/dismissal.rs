@@ -9,12 +9,9 @@
 //!
 //! A dismissed connection answers the commands that it has, as at a shutdown.
 
-use std::{
-    collections::HashMap,
-    sync::{Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{collections::HashMap, time::Duration};
 
+use parking_lot::Mutex;
 use state::{
     api_keys::Entity,
     ids::{ApiKeyId, ScopeId, Store},
@@ -46,16 +43,12 @@ struct Signals {
 pub(super) struct Dismissals(Mutex<HashMap<Group, Signals>>);
 
 impl Dismissals {
-    fn lock(&self) -> MutexGuard<'_, HashMap<Group, Signals>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn dismiss(&self, is_due: impl Fn(&Group) -> bool) {
         // Logins do not wait while the state is read.
-        let groups: Vec<Group> = self.lock().keys().copied().collect();
+        let groups: Vec<Group> = self.0.lock().keys().copied().collect();
         for group in groups.into_iter().filter(is_due) {
             // Under the lock, a connection that changes its database gets either the old signal or the new one.
-            let mut groups = self.lock();
+            let mut groups = self.0.lock();
             if let Some(Signals { values, cache }) = groups.remove(&group) {
                 values.send_replace(true);
                 cache.send_replace(true);
@@ -64,7 +57,7 @@ impl Dismissals {
     }
 
     fn dismiss_from_cache(&self) {
-        for signals in self.lock().values_mut().filter(|signals| signals.cache.receiver_count() > 0) {
+        for signals in self.0.lock().values_mut().filter(|signals| signals.cache.receiver_count() > 0) {
             std::mem::take(&mut signals.cache).send_replace(true);
         }
     }
@@ -92,7 +85,7 @@ impl Redis {
 
     fn dismissal_in(&self, store: Store, entity: &Entity, is_from_relay: bool) -> watch::Receiver<bool> {
         let group = Group { tenant: (entity.id, entity.scope), can_fail_over: self.can_fail_over(is_from_relay) };
-        let mut groups = self.dismissals.lock();
+        let mut groups = self.dismissals.0.lock();
         if groups.len() == groups.capacity() {
             groups.retain(|_, signals| signals.values.receiver_count() + signals.cache.receiver_count() > 0);
         }

@@ -12,10 +12,11 @@
 use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 
 use futures_util::future::try_join_all;
-use host::listen::{LINGER_TIME_MAX, Stream, close, told_to_stop};
+use host::listen::{Stream, close, told_to_stop};
 use peer::names::{Names, SystemLookup};
 use service::admission::callers::KnownCaller;
 use state::moves::{Absence, Relay};
+use timing::LINGER_TIME_MAX;
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
     sync::watch,

@@ -66,7 +66,6 @@ pub use messages::Messages;
 pub use moves::{Bookmark, NoChunk};
 pub use read::{AnyReader, BothStores, Consistency};
 pub use streams::{Following, StreamSignal};
-pub use timing::OUTAGE_TIME_MAX;
 pub use ttl::Location;
 pub use write::{WriteError, WriteRequest, Written};
 

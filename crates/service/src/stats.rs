@@ -10,13 +10,14 @@
 use std::{
     cmp::Reverse,
     collections::{HashMap, VecDeque},
-    sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
+    sync::{Arc, Weak},
     time::Duration,
 };
 
 use api::stats::{MINUTES_MAX, TENANTS_MAX};
 use consensus::Group;
 use fair::Processors;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use state::{
     Fault,
@@ -149,7 +150,7 @@ impl Stats {
 
     /// The meter of a scope.
     pub fn meter(&self, scope: ScopeId) -> Arc<Meter> {
-        self.meter_in(&mut self.lock(), scope)
+        self.meter_in(&mut self.history.lock(), scope)
     }
 
     /// The meter of one scope if it has any, or those of all scopes.
@@ -174,7 +175,7 @@ impl Stats {
     /// Ends the running minute if its time is over.
     pub fn tick(&self, now: Duration) {
         let minute = u32::try_from(self.elapsed(now).as_secs() / 60).unwrap_or(u32::MAX);
-        let mut history = self.lock();
+        let mut history = self.history.lock();
         if minute > history.minute {
             let (next, oldest) = (history.minute + 1, (minute + 1).saturating_sub(MINUTES_MAX));
             history.scopes.retain(|_, scope| scope.end_minute(next, oldest));
@@ -186,7 +187,7 @@ impl Stats {
     /// The selected statistics.
     pub fn report(&self, selection: &Selection, now: Duration) -> Report {
         self.tick(now);
-        let (history, minutes) = (self.lock(), selection.minutes.clamp(1, MINUTES_MAX));
+        let (history, minutes) = (self.history.lock(), selection.minutes.clamp(1, MINUTES_MAX));
         let first = i64::from(history.minute) + 1 - i64::from(minutes);
         let scopes: HashMap<_, _> = match &selection.scopes {
             Some(scopes) => {
@@ -203,7 +204,7 @@ impl Stats {
     /// The `limit` busiest scopes of the last hour. Each has all that its meter has counted, and the counts of the last
     /// two minutes.
     pub(crate) fn busiest_meters(&self, limit: usize) -> Vec<(ScopeId, Counts, Counts)> {
-        let history = self.lock();
+        let history = self.history.lock();
         let minute = i64::from(history.minute);
         let counts = |(id, _)| {
             let scope = &history.scopes[&id];
@@ -216,7 +217,7 @@ impl Stats {
 
     /// Counts the keys that the Cache has evicted since the last call. The first call only reads where to count from.
     fn count_evictions<V: View>(&self, generation: u64, cache: &Reader<V>) -> Result<(), Fault> {
-        let (total, mut history) = (cache.evicted_keys_total()?, self.lock());
+        let (total, mut history) = (cache.evicted_keys_total()?, self.history.lock());
         if history.evicted.as_ref().is_some_and(|last| (last.generation, last.total) >= (generation, total)) {
             return Ok(());
         }
@@ -236,10 +237,6 @@ impl Stats {
     /// The time since the beginning of the first minute.
     fn elapsed(&self, now: Duration) -> Duration {
         now.saturating_sub(self.began) + self.phase
-    }
-
-    fn lock(&self) -> MutexGuard<'_, History> {
-        self.history.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

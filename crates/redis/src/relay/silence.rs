@@ -13,11 +13,12 @@ use std::{
     collections::HashMap,
     io,
     net::SocketAddr,
-    sync::{Arc, Mutex, PoisonError, Weak},
+    sync::{Arc, Weak},
     time::Duration,
 };
 
 use host::listen::Stream;
+use parking_lot::Mutex;
 use tokio::{
     sync::watch,
     time::{Instant, sleep, timeout},
@@ -42,11 +43,11 @@ impl Heard {
     }
 
     pub(super) fn note(&self, now: Instant) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = now;
+        *self.0.lock() = now;
     }
 
     fn is_before(&self, time: Instant) -> bool {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) < time
+        *self.0.lock() < time
     }
 }
 
@@ -64,7 +65,7 @@ impl Heartbeats {
     }
 
     fn of(&self, node: Node) -> Arc<Silence> {
-        let (key, mut all) = ((node.host.clone(), node.address), self.0.lock().unwrap_or_else(PoisonError::into_inner));
+        let (key, mut all) = ((node.host.clone(), node.address), self.0.lock());
         all.get(&key).and_then(Weak::upgrade).unwrap_or_else(|| {
             let (sender, silence) = watch::channel(None);
             tokio::spawn(async move {

@@ -43,8 +43,8 @@ fn history_is_bounded_and_an_idle_scope_is_dropped() {
     for minute in 1..200 {
         stats.tick(minute * MINUTE);
         request(&stats, 1, minute.into());
-        assert!(stats.lock().scopes[&scope(1)].copies.len() <= 61);
-        assert_eq!(stats.lock().scopes.contains_key(&scope(2)), minute < 60, "{minute}");
+        assert!(stats.history.lock().scopes[&scope(1)].copies.len() <= 61);
+        assert_eq!(stats.history.lock().scopes.contains_key(&scope(2)), minute < 60, "{minute}");
     }
     assert_eq!(requests_by_minute(&stats, 60, 199 * MINUTE), Vec::from_iter(140..200));
 }

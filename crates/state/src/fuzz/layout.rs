@@ -42,6 +42,7 @@ fn check(input: &[u8]) {
     record::<RequestCursor>(input);
     record::<CachePolicy>(input);
     record::<layout::Limit>(input);
+    record::<layout::LastReceipt>(input);
     record::<crate::moves::Relay>(input);
 }
 
