@@ -147,6 +147,11 @@ impl Response {
             .scan(0, |start, ended| Some((*ended, &self.replies[mem::replace(start, ended.end)..ended.end])))
     }
 
+    /// The first of them. The reply of [`Steps`](crate::Steps) always has one.
+    pub fn first(&self) -> (Ended, &[u8]) {
+        self.steps().next().expect("a step has ended")
+    }
+
     /// Ends the step whose reply was appended last.
     pub(crate) fn end_step(&mut self, outcome: Outcome, refusal: Option<Refusal>) {
         self.ended.push(Ended { end: self.replies.len(), outcome, refusal });

@@ -84,15 +84,15 @@ pub trait Operation<C>: Send {
 pub type Attempted<T> = Result<Option<T>, Error>;
 
 /// A function is an operation that needs no client.
-impl<C: Send, F, R, T> Operation<C> for F
+impl<C: Send, F, R, T, E: Into<Error>> Operation<C> for F
 where
     F: FnMut(&Attempt) -> R + Send,
-    R: Future<Output = Result<T, service::Error>> + Send,
+    R: Future<Output = Result<T, E>> + Send,
 {
     type Reply = T;
 
     async fn attempt(&mut self, _: &mut C, attempt: &mut Attempt) -> Attempted<T> {
-        Ok(Some(self(attempt).await?))
+        self(attempt).await.map(Some).map_err(E::into)
     }
 }
 

@@ -1,13 +1,16 @@
 //! The task that serves one queue: it forwards the jobs, or runs them in batches and commits each batch.
 
-use std::{mem, sync::Arc, time::Duration};
+use std::{mem, pin::pin, sync::Arc, time::Duration};
 
 use commands::{Abort, Part, Step};
 use consensus::WriteHold;
 use service::admission::callers::KeyExpiry;
 use state::command::{Atomic, Mode};
-use timing::COMMIT_TIME_MIN;
-use tokio::{task::yield_now, time::Instant};
+use timing::{COMMIT_TIME_MIN, REQUEST_TIME_MAX};
+use tokio::{
+    task::yield_now,
+    time::{Instant, sleep},
+};
 
 use crate::{
     Executor,
@@ -82,9 +85,19 @@ impl Worker {
         let (executor, id) = (self.executor.clone(), self.id);
         tokio::spawn(fair::task(async move {
             jobs.iter().take(1).for_each(|job| fair::charge_to(&job.caller.meter.share));
-            forward::send(&executor, &address, jobs).await;
+            let is_long = jobs.iter().any(|job| !job.request.commit_time.is_zero());
+            let mut sending = pin!(forward::send(&executor, &address, jobs));
+            // A message that waits for a silent leader must not keep later ones from its successor.
+            let has_ended = tokio::select! {
+                biased;
+                () = &mut sending => true,
+                () = async { sleep(REQUEST_TIME_MAX).await }, if is_long => false,
+            };
             if executor.queues.end_message(id) {
-                tokio::spawn(Self::new(executor, id).run());
+                tokio::spawn(Self::new(executor.clone(), id).run());
+            }
+            if !has_ended {
+                sending.await;
             }
         }));
     }

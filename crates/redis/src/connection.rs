@@ -301,6 +301,11 @@ impl Serving<'_> {
 
     /// Reads more input. Returns false when the connection should be closed.
     async fn receive(&mut self) -> io::Result<bool> {
+        // Tracking may have waited for a leader since the last command.
+        if !self.pipeline.link.early_input.is_empty() {
+            self.input.append(&mut self.pipeline.link.early_input);
+            return Ok(true);
+        }
         self.input.reserve(self.read_bytes);
         let free_bytes = self.input.capacity() - self.input.len();
         let is_stopping = *self.shutdown.borrow();

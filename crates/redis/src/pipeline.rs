@@ -144,8 +144,7 @@ impl<'a> Pipeline<'a> {
             Op::Invalid(error) => Err(error.clone().into()),
             Op::Local(local) => Box::pin(self.local(*local)).await,
             Op::Pop(pop) => Box::pin(self.pop(pop, command.args)).await,
-            // Only a flush in a transaction can have a receipt.
-            Op::Flush if !(self.keeps_receipts() && self.may_flush_in_transaction()?) => Box::pin(self.flush()).await,
+            Op::Flush => Box::pin(self.flush()).await,
             Op::Delete(names) if delete::is_bulk(names) => Box::pin(self.delete(names)).await,
             _ => self.route(command).await,
         }

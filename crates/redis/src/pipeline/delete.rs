@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use commands::{Args, BULK_KEYS_MIN, delete_time, deletes};
+use commands::{Args, Arguments, BULK_KEYS_MIN, Load, Part, delete_time, deletes};
 use executor::{Attempt, Error, Policy};
 use service::{AnyReader, Consistency, WriteRequest, admission::callers::KeyExpiry, audit::Delete, ledger::Held};
 use state::{
@@ -76,6 +76,16 @@ impl Pipeline<'_> {
         self.await_earlier().await?;
         self.views.clear();
         self.log_flush(self.session.database.store());
+        // Only a flush in a transaction can have a receipt.
+        if self.keeps_receipts() && self.may_flush_in_transaction()? {
+            let (request, policy) =
+                (self.request(Part::Command(Arguments::new(&[b"FLUSHDB"])), Load::Scan), self.policy());
+            let response =
+                self.submit(&mut self.steps(request, policy), policy).await.map_err(|error| error.of_delete(false))?;
+            let (ended, reply) = response.first();
+            self.take_reply(ended, reply);
+            return Ok(());
+        }
         match self.redis.service.await_level(FEATURE_LEVEL_COLLECTIONS, self.budget.deadline()).await {
             Ok(()) if self.flush_at_once().await.map_err(|error| error.of_delete(false))? => {}
             Ok(()) | Err(service::Error::UpgradeUnfinished(_)) => self.flush_in_steps().await?,

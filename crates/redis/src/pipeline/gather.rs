@@ -123,7 +123,7 @@ impl Order {
     }
 }
 
-impl Pipeline<'_> {
+impl<'a> Pipeline<'a> {
     /// Gathers a step of the current command for the executor.
     pub(super) fn gather(&mut self, step: Step, load: Load) {
         self.gathered.push(self.recorder.name, step, load, self.replies.bytes.len());
@@ -335,6 +335,16 @@ impl Pipeline<'_> {
         Ok(())
     }
 
+    /// A request for one step that is not gathered.
+    pub(super) fn request(&self, part: Part, load: Load) -> Request {
+        Request::new([Step::Single(part)].into(), self.session.database, self.session.version, load)
+    }
+
+    /// Prepares the submission of a request.
+    pub(super) fn steps(&self, request: Request, policy: Policy) -> Steps<'a> {
+        Steps::new(&self.redis.executor, request, policy.patience, self.session.published)
+    }
+
     async fn take_response(&mut self, response: Response, order: &mut Order) {
         let (running_ns, position) = response.timing.longest;
         order.longest = order.longest.max((running_ns, order.answered + position));
@@ -366,10 +376,9 @@ impl Pipeline<'_> {
     }
 
     /// Takes over all of a response but its replies.
-    pub(super) fn take_rest(&mut self, Response { selected, hits, misses, reserved, flushed, .. }: Response) {
+    pub(super) fn take_rest(&mut self, Response { hits, misses, reserved, flushed, .. }: Response) {
         flushed.into_iter().for_each(|store| self.log_flush(store));
         self.replies.reserved.extend(reserved);
-        self.session.database = selected.unwrap_or(self.session.database);
         self.recorder.traffic.hits += hits;
         self.recorder.traffic.misses += misses;
     }

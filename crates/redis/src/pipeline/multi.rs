@@ -66,7 +66,10 @@ impl Pipeline<'_> {
         let (name, library) = (self.session.name.clone(), self.session.library.clone());
         let parts = self.parts(queue).await;
         let gathered = parts.map(|parts| self.gather(Step::Exec { parts, watched }, queue.load));
-        if self.settle().await != Some(Outcome::Reply) {
+        if self.settle().await == Some(Outcome::Reply) {
+            // A receipt has only the reply.
+            self.session.database = queue.selected.unwrap_or(self.session.database);
+        } else {
             (self.session.name, self.session.library) = (name, library);
         }
         gathered

@@ -41,7 +41,7 @@ impl Client for Pipeline<'_> {
             return false;
         }
         self.send_replies().await;
-        self.release();
+        self.views.clear();
         let watch = async {
             // The end of a longer pipeline goes unnoticed, and the node executes the pipeline as Redis would.
             while self.link.early_input.len() < SMALL_INPUT_BYTES {

@@ -2,10 +2,16 @@
 //!
 //! The connection reads from its client all the while. A client that has gone makes no further attempt.
 
-use std::{future::pending, io, pin::pin};
+use std::{
+    future::{pending, ready},
+    io,
+    pin::pin,
+};
 
 use commands::{Args, Arguments, BlockingPop, Command, Load, Op, Outcome, Part, Step};
-use executor::{Attempt, Attempted, Blocked, Client, Error, Operation, Patience, Policy, Request, Response, Steps};
+use executor::{
+    Attempt, Attempted, Blocked, Class, Client, Error, Obstacle, Operation, Patience, Policy, Response, Steps,
+};
 use futures_util::FutureExt;
 use service::{
     journal::WaitsFor,
@@ -30,14 +36,15 @@ impl Operation<Pipeline<'_>> for Pop<'_> {
     type Reply = Response;
 
     async fn attempt(&mut self, pipeline: &mut Pipeline<'_>, attempt: &mut Attempt) -> Attempted<Response> {
-        self.blocked.confirm_leader().await?;
+        self.blocked.confirm_leader().await.inspect_err(|_| pipeline.release())?;
         // A client may send a long pipeline whose pops all find elements, so this does not read on without a bound.
         let bytes_max = if self.blocked.waiter().has_waited { usize::MAX } else { SMALL_INPUT_BYTES };
         pipeline.read_arrived(bytes_max)?.map_err(|error| pipeline.lose_link(error))?;
         pipeline.redis.executor.check_caller(pipeline.caller()?)?;
         pipeline.views.clear();
         self.steps.replace(step(self.blocked, self.args));
-        self.steps.attempt(pipeline, attempt).await
+        // A pop that waits through an outage holds no slot.
+        self.steps.attempt(pipeline, attempt).await.inspect_err(|_| pipeline.release())
     }
 }
 
@@ -53,7 +60,9 @@ impl Pipeline<'_> {
         let mut held = Held::default();
         self.hold(&mut held, args.iter().map(|key| WAITER_BYTES + key.len()).sum())?;
         let (store, scope) = (self.session.database.store(), self.session.caller()?.scope());
-        let mut blocked = Blocked::new(&self.redis.executor, store, scope, pop)?;
+        let (executor, policy) = (&self.redis.executor, Policy { deadline: Instant::now(), ..self.policy() });
+        let mut blocked =
+            self.submit(&mut |_: &Attempt| ready(Blocked::new(executor, store, scope, pop)), policy).await?;
         match self.pop_until_answered(&mut blocked, &Arguments::new(args)).await {
             // A client that has gone has not been refused.
             Err(error) if self.link.error.is_none() => {
@@ -98,12 +107,10 @@ impl Pipeline<'_> {
 
     async fn try_pop(&mut self, blocked: &Blocked<'_>, args: &Arguments) -> Result<Outcome, Error> {
         let policy = Policy { patience: self.patience_of_pop(blocked.until), ..self.policy() };
-        let request =
-            Request::new([step(blocked, args)].into(), self.session.database, self.session.version, Load::Light);
-        let mut steps = Steps::new(&self.redis.executor, request, policy.patience, self.session.published);
+        let mut steps = self.steps(self.request(Part::Pop(args.clone(), blocked.waiter()), Load::Light), policy);
         steps.only_reads = blocked.only_reads();
         let response = self.submit(&mut Pop { blocked, args, steps }, policy).await?;
-        let (ended, reply) = response.steps().next().expect("a step has ended");
+        let (ended, reply) = response.first();
         if ended.outcome != Outcome::WouldBlock {
             self.take_reply(ended, reply);
             self.take_rest(response);
@@ -134,7 +141,11 @@ impl Pipeline<'_> {
         self.session.connection.wait_for(WaitsFor::Reply);
         fair::restart_lap();
         self.check_may_block()?;
-        is_due
+        // The attempt waits for the store.
+        let waits = |error: &Error| {
+            error.class() == Class::TryAgain(Obstacle::Outage) && self.session.patience() != Patience::None
+        };
+        is_due.or_else(|error| if waits(&error) { Ok(true) } else { Err(error) })
     }
 
     /// A patient tenant's client stays at a node that has lost touch, until an attempt has used up the patience.

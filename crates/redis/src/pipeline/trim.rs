@@ -1,9 +1,7 @@
 //! Sends the portions of a [trim](commands::trimming) that is too large for one transaction.
 
-use std::sync::Arc;
-
-use commands::{Arguments, Load, Outcome, Part, Step, Trimmed};
-use executor::{Error, Policy, Request, Steps};
+use commands::{Arguments, Load, Outcome, Part, Trimmed};
+use executor::{Error, Policy};
 use timing::DELETE_STEP_TIME_MAX;
 use tokio::time::Instant;
 
@@ -13,20 +11,13 @@ impl Pipeline<'_> {
     pub(super) async fn trim(&mut self, args: &Arguments) -> Result<(), Error> {
         let mut trimmed: Option<Trimmed> = None;
         loop {
-            let step = Step::Single(Part::Trim(args.clone(), trimmed.unwrap_or_default()));
-            let request = Request::new(Arc::new([step]), self.session.database, self.session.version, Load::Light);
+            let request = self.request(Part::Trim(args.clone(), trimmed.unwrap_or_default()), Load::Light);
             let policy = Policy { deadline: Instant::now() + DELETE_STEP_TIME_MAX, ..self.policy() };
-            let portion = &mut Steps::new(
-                &self.redis.executor,
-                request.with_extra_time(),
-                policy.patience,
-                self.session.published,
-            );
-            let response = match self.submit(portion, policy).await {
+            let response = match self.submit(&mut self.steps(request.with_extra_time(), policy), policy).await {
                 Err(error) if trimmed.is_some() => return Err(Error::of_trim(&error.cause(), error.refusal())),
                 response => response?,
             };
-            let (ended, reply) = response.steps().next().expect("a step has ended");
+            let (ended, reply) = response.first();
             match ended.outcome {
                 Outcome::Continue(so_far) => trimmed = Some(so_far),
                 Outcome::Error if trimmed.is_some() => {

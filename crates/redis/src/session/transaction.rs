@@ -1,6 +1,6 @@
 //! The keys under `WATCH`, and the commands between `MULTI` and `EXEC`.
 
-use commands::{Args, Arguments, Command, Load, Op, Watched};
+use commands::{Args, Arguments, Command, Database, Load, Op, Watched};
 use executor::Error;
 use service::{Service, admission::callers::KnownCaller, ledger::Held};
 use state::bounds::{DELETE_KEY_BYTES_MAX, DELETE_KEYS_MAX};
@@ -22,6 +22,8 @@ pub(crate) struct Queue {
     pub(crate) load: Load,
     /// Whether a command reads or changes the connection or its node.
     pub(crate) concerns_connection: bool,
+    /// The database that the last `SELECT` names.
+    pub(crate) selected: Option<Database>,
     /// The size of the commands other than `DEL` and `UNLINK`.
     others: Size,
     /// The size of the `DEL` and `UNLINK` commands, which have larger bounds. It counts their keys.
@@ -68,6 +70,9 @@ impl Session {
         counted.inspect_err(|_| queue.is_spoilt = true)?;
         queue.load = queue.load.max(command.load());
         queue.concerns_connection |= matches!(command.op, Op::Local(_) | Op::Info(_) | Op::Select(_));
+        if let Op::Select(Ok(database)) = command.op {
+            queue.selected = Some(database);
+        }
         let needs_node =
             matches!(command.op, Op::Invalid(_) | Op::Local(_) | Op::Info(_) | Op::Eval(_) | Op::Publish(_));
         queue.commands.push((Arguments::new(command.args), needs_node || self.tracking.is_some()));
