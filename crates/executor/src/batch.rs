@@ -171,7 +171,7 @@ impl Batch {
         let has_written = ran.writers.last() == Some(&ran.responses.len());
         if leaves_store || has_written || (progress.records_reads && !response.ended.is_empty()) {
             ran.writes.add_receipt(progress.receipt(response));
-            ran.add_writer(job.deadline);
+            ran.add_writer(job.deadline + job.request.commit_time);
             ran.steps += usize::from(response.ended.is_empty());
         }
         Ok(goes_on && ran.steps < self.steps_max && !ran.writes.is_full())
@@ -240,8 +240,8 @@ impl Batch {
         response: &mut Response,
     ) -> Result<(), Abort> {
         let (request, start) = (&job.request, response.replies.len());
-        let work =
-            deadlines::work(job.deadline, request.has_extra_time.then(|| delete_time(DELETE_KEYS_MAX)), allowance);
+        let until = (now + REQUEST_TIME_MAX).clamp(job.deadline, job.deadline + request.commit_time);
+        let work = deadlines::work(until, request.has_extra_time.then(|| delete_time(DELETE_KEYS_MAX)), allowance);
         let context = Context {
             batch: Some(&ran.writes),
             clock_skew_ms: job.origin.clock_skew_ms(),

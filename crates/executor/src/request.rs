@@ -33,7 +33,7 @@ pub struct Request {
     /// Set if the request leaves a receipt. It travels in the trailer of the message.
     #[serde(skip)]
     pub progress: Option<Progress>,
-    /// How long its commit may take beyond the deadline. It travels after the trailer.
+    /// How long it may take beyond the deadline, once it has begun. It travels after the trailer.
     #[serde(skip)]
     pub commit_time: Duration,
     /// The memory for computing that the client's request holds on this node.

@@ -253,10 +253,13 @@ impl Attempt {
         if let Safeguard::Receipt(name) = &self.safeguard { Some(name.once) } else { None }
     }
 
-    /// How long the attempt's write waits for its commit beyond the deadline.
+    /// How long the attempt may take beyond its deadline, once it has begun in time.
     pub fn commit_time(&self) -> Duration {
+        // A script that begins late would be stopped early, with an error that is final.
+        let to_run = if self.load == Load::Light { Duration::ZERO } else { REQUEST_TIME_MAX };
         match (self.policy.patience, &self.safeguard) {
-            (Patience::Tenant(_), Safeguard::None) => self.until.saturating_duration_since(self.deadline),
+            (Patience::Tenant(_), Safeguard::None) => to_run.max(self.until.saturating_duration_since(self.deadline)),
+            (Patience::Tenant(_), _) => to_run,
             _ => Duration::ZERO,
         }
     }
