@@ -92,11 +92,6 @@ impl Error {
         })
     }
 
-    /// The command's own error, if this is one.
-    pub fn of_command(&self) -> Option<&commands::Error> {
-        if let Self::Command(error) = self { Some(error) } else { None }
-    }
-
     /// The error of a delete in steps. Once a step `has_begun`, no error may say that nothing was done.
     #[must_use]
     pub fn of_delete(self, has_begun: bool) -> Self {

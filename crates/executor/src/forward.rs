@@ -62,7 +62,11 @@ pub(crate) async fn send(executor: &Executor, address: &str, jobs: Vec<Job>) {
 
 /// Passes the leader's response on. Its replies are dropped if the tenant has too many unread replies on this node.
 fn respond(executor: &Executor, job: Job, mut response: Response) {
-    match executor.reserve_reply(job.caller.scope_in_flight(), response.replies.len()) {
+    match crate::reserve_reply(
+        &executor.service.in_flight.answer_bytes,
+        job.caller.scope_in_flight(),
+        response.replies.len(),
+    ) {
         Ok(reserved) => response.reserved.extend(reserved),
         Err(_) => response = Response::of(Failure::OutcomeUnknown),
     }

@@ -128,21 +128,13 @@ impl Executor {
             Err(commands::Error { kind, text: error::describe_service(&error).1 })
         }
     }
-
-    /// Counts a large reply as in flight, until the reservation is dropped.
-    ///
-    /// # Errors
-    /// If the node or the tenant has too many unread replies.
-    pub fn reserve_reply(
-        &self,
-        scope: Option<&Arc<ScopeInFlight>>,
-        bytes: usize,
-    ) -> Result<Option<Reservation>, Error> {
-        reserve_reply(&self.service.in_flight.answer_bytes, scope, bytes)
-    }
 }
 
-fn reserve_reply(
+/// Counts a large reply as in flight, until the reservation is dropped.
+///
+/// # Errors
+/// If the node or the tenant has too many unread replies.
+pub fn reserve_reply(
     pool: &Arc<Pool>,
     scope: Option<&Arc<ScopeInFlight>>,
     bytes: usize,

@@ -85,7 +85,7 @@ impl<'a> Pipeline<'a> {
         };
         if let Err(error) = done {
             // Other errors may skip the rest of the pipeline, which must not include the earlier commands.
-            if !error.of_command().is_some_and(commands::Error::fails_alone) {
+            if !matches!(&error, Error::Command(error) if error.fails_alone()) {
                 self.settle().await;
             }
             self.refuse(&error);

@@ -1,8 +1,8 @@
 //! The replies that a connection has not sent yet.
 
-use executor::{Error, Executor};
+use executor::{Error, reserve_reply};
 use resp::reply::{Version, Writer};
-use service::ledger::Reservation;
+use service::{Service, ledger::Reservation};
 
 use crate::session::Session;
 
@@ -27,8 +27,9 @@ impl Replies {
     }
 
     /// Reserves the memory of the reply that begins at `start`, or drops that reply.
-    pub(super) fn reserve(&mut self, start: usize, executor: &Executor, session: &Session) -> Result<(), Error> {
-        let reserved = executor.reserve_reply(session.scope_in_flight(), self.bytes.len() - start);
+    pub(super) fn reserve(&mut self, start: usize, service: &Service, session: &Session) -> Result<(), Error> {
+        let reserved =
+            reserve_reply(&service.in_flight.answer_bytes, session.scope_in_flight(), self.bytes.len() - start);
         let reserved = reserved.inspect_err(|_| self.discard(start))?;
         self.reserved.extend(reserved);
         Ok(())

@@ -175,14 +175,6 @@ impl Session {
     pub(super) fn scope_in_flight(&self) -> Option<&Arc<ScopeInFlight>> {
         self.caller.as_ref()?.scope_in_flight()
     }
-
-    /// The number by which `HELLO` names the protocol.
-    pub(super) fn protocol(&self) -> i64 {
-        match self.version {
-            Version::Resp2 => 2,
-            Version::Resp3 => 3,
-        }
-    }
 }
 
 pub(super) fn patience_of(caller: Option<&KnownCaller>) -> Patience {

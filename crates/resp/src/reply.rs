@@ -103,12 +103,6 @@ impl<'a> Writer<'a> {
         self.text(b',', double::Text::of(value).as_bytes());
     }
 
-    /// An integer of any length, in decimal digits.
-    pub fn big_number(&mut self, digits: &str) {
-        debug_assert!(digits.bytes().all(|digit| matches!(digit, b'-' | b'0'..=b'9')), "{digits:?} is no integer");
-        self.text(b'(', digits.as_bytes());
-    }
-
     /// A verbatim string: text that clients display without escaping.
     pub fn verbatim(&mut self, text: &str) {
         match self.version {

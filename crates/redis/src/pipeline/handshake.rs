@@ -7,7 +7,7 @@ use std::{
 
 use commands::connection::Hello;
 use executor::{Attempt, Client, Error, Policy};
-use resp::REDIS_VERSION;
+use resp::{REDIS_VERSION, reply::Version};
 use service::{
     Class,
     admission::callers::{Kind, KnownCaller},
@@ -26,7 +26,7 @@ pub(super) enum Login {
 
 impl Pipeline<'_> {
     pub(super) async fn hello(&mut self, Hello { version, key, name }: Hello<'_>) -> Result<(), Error> {
-        if version == Some(resp::reply::Version::Resp2) && self.session.tracking.is_some() {
+        if version == Some(Version::Resp2) && self.session.tracking.is_some() {
             return Err(NEEDS_RESP3.into());
         }
         match key {
@@ -102,14 +102,14 @@ impl Pipeline<'_> {
     }
 
     fn describe_server(&mut self) {
-        let (id, protocol, mut reply) = (self.session.connection.id, self.session.protocol(), self.reply());
+        let (id, version, mut reply) = (self.session.connection.id, self.session.version, self.reply());
         reply.map(7);
         reply.bytes(b"server");
         reply.bytes(b"redis");
         reply.bytes(b"version");
         reply.bytes(REDIS_VERSION.as_bytes());
         reply.bytes(b"proto");
-        reply.integer(protocol);
+        reply.integer(if version == Version::Resp3 { 3 } else { 2 });
         reply.bytes(b"id");
         reply.integer(i64::try_from(id).unwrap_or(i64::MAX));
         reply.bytes(b"mode");

@@ -64,13 +64,13 @@ impl Pipeline<'_> {
                 self.recorder.flush(&self.session);
                 self.recorder.publish_status(&self.session);
                 Inspector(&self.redis.service, &self.session).run(inspect, &mut self.replies).await?;
-                self.replies.reserve(start, &self.redis.executor, &self.session)?;
+                self.replies.reserve(start, &self.redis.service, &self.session)?;
             }
             Local::Census(topic, args) => {
                 let (start, caller) = (self.prepare_report().await?, self.session.caller()?);
                 let question = Question::new(topic, args, caller.scope(), &caller.caller.rights)?;
                 question.reply(self.redis.executor.census(&question).await, &mut self.reply())?;
-                self.replies.reserve(start, &self.redis.executor, &self.session)?;
+                self.replies.reserve(start, &self.redis.service, &self.session)?;
             }
         }
         Ok(())

@@ -87,7 +87,7 @@ impl Pipeline<'_> {
             let command = Command::parse(&args)?;
             self.track(&command);
             let part = match self.part_or_reply(&command).await {
-                Err(error) if error.of_command().is_some_and(commands::Error::spares_transaction) => error.to_part(),
+                Err(Error::Command(error)) if error.spares_transaction() => Error::from(error).to_part(),
                 part => part?,
             };
             if let Part::Answered(reply) = &part {

@@ -36,12 +36,16 @@ impl Client for Pipeline<'_> {
 
     async fn wait(&mut self, pause: Duration, is_in_doubt: bool) -> bool {
         // A client that loses its connection may send the command again, so a patient tenant's write stays until it is settled.
-        let stays = is_in_doubt && self.session.patience() != Patience::None;
-        if self.budget.skips_rest() || (self.is_leaving() && !stays) {
+        let is_patient = self.session.patience() != Patience::None;
+        if self.budget.skips_rest() || (self.is_leaving() && !(is_patient && is_in_doubt)) {
             return false;
         }
-        self.send_replies().await;
         self.views.clear();
+        if !is_patient {
+            sleep(pause).await;
+            return true;
+        }
+        self.send_replies().await;
         let watch = async {
             // The end of a longer pipeline goes unnoticed, and the node executes the pipeline as Redis would.
             while self.link.early_input.len() < SMALL_INPUT_BYTES {

@@ -36,15 +36,23 @@ impl Operation<Pipeline<'_>> for Pop<'_> {
     type Reply = Response;
 
     async fn attempt(&mut self, pipeline: &mut Pipeline<'_>, attempt: &mut Attempt) -> Attempted<Response> {
-        self.blocked.confirm_leader().await.inspect_err(|_| pipeline.release())?;
-        // A client may send a long pipeline whose pops all find elements, so this does not read on without a bound.
-        let bytes_max = if self.blocked.waiter().has_waited { usize::MAX } else { SMALL_INPUT_BYTES };
-        pipeline.read_arrived(bytes_max)?.map_err(|error| pipeline.lose_link(error))?;
-        pipeline.redis.executor.check_caller(pipeline.caller()?)?;
-        pipeline.views.clear();
-        self.steps.replace(step(self.blocked, self.args));
-        // A pop that waits through an outage holds no slot.
-        self.steps.attempt(pipeline, attempt).await.inspect_err(|_| pipeline.release())
+        let attempted = async {
+            self.blocked.confirm_leader().await?;
+            // A client may send a long pipeline whose pops all find elements, so this does not read on without a bound.
+            let bytes_max = if self.blocked.waiter().has_waited { usize::MAX } else { SMALL_INPUT_BYTES };
+            pipeline.read_arrived(bytes_max)?.map_err(|error| pipeline.lose_link(error))?;
+            pipeline.redis.executor.check_caller(pipeline.caller()?)?;
+            pipeline.views.clear();
+            self.steps.replace(step(self.blocked, self.args));
+            self.steps.attempt(pipeline, attempt).await
+        };
+        let attempted = attempted.await;
+        if attempted.is_err() {
+            // A pop that waits through an outage holds back nothing.
+            pipeline.send_replies().await;
+            pipeline.release();
+        }
+        attempted
     }
 }
 

@@ -110,7 +110,7 @@ impl Pipeline<'_> {
             replies.discard(start);
             return if let Abort::Error(error) = abort { Err(error.into()) } else { Ok(Some(abort)) };
         }
-        replies.reserve(start, &redis.executor, session)?;
+        replies.reserve(start, &redis.service, session)?;
         session.database = transaction.database;
         recorder.traffic.hits += transaction.hits;
         recorder.traffic.misses += transaction.misses;

@@ -10,7 +10,7 @@ fn written(version: Version, write: fn(&mut Writer<'_>)) -> String {
 #[test]
 fn each_type_is_sent_as_redis_sends_it() {
     type Case = (fn(&mut Writer<'_>), &'static str, &'static str);
-    let cases: [Case; 16] = [
+    let cases: [Case; 15] = [
         (|reply| reply.simple("OK"), "+OK\r\n", "+OK\r\n"),
         (|reply| reply.error("ERR", "no such key"), "-ERR no such key\r\n", "-ERR no such key\r\n"),
         (|reply| reply.integer(-12345), ":-12345\r\n", ":-12345\r\n"),
@@ -21,11 +21,6 @@ fn each_type_is_sent_as_redis_sends_it() {
         (|reply| reply.boolean(true), ":1\r\n", "#t\r\n"),
         (|reply| reply.boolean(false), ":0\r\n", "#f\r\n"),
         (|reply| reply.double(2.75), "$4\r\n2.75\r\n", ",2.75\r\n"),
-        (
-            |reply| reply.big_number("-12345678901234567890"),
-            "$21\r\n-12345678901234567890\r\n",
-            "(-12345678901234567890\r\n",
-        ),
         (|reply| reply.verbatim("a\nb"), "$3\r\na\nb\r\n", "=7\r\ntxt:a\nb\r\n"),
         (|reply| reply.array(3), "*3\r\n", "*3\r\n"),
         (|reply| reply.map(3), "*6\r\n", "%3\r\n"),
