@@ -48,9 +48,15 @@ pub(crate) struct Limits {
     /// The most connections on each node; 0 removes the limit
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(i64).range(0..))]
     connections: Option<i64>,
-    /// How long a Redis command waits through a failover or a slow commit, up to 30s; 0s removes the patience
-    #[arg(long, value_name = "TIME", value_parser = duration::parse)]
+    /// How long a Redis command waits through a failover or a slow commit, up to 30s; 0 removes the patience
+    #[arg(long, value_name = "TIME", value_parser = patience)]
     patience: Option<Duration>,
+}
+
+fn patience(text: &str) -> Result<Duration, &'static str> {
+    let time = if text == "0" { Some(Duration::ZERO) } else { duration::parse(text).ok() };
+    time.filter(|time| time.as_millis() <= state::bounds::PATIENCE_MS_MAX.into())
+        .ok_or("it must be 0, or a time of up to 30s with its unit, such as 5s")
 }
 
 #[derive(Clone, Copy, ValueEnum)]

@@ -150,6 +150,9 @@ async fn admit_and_operate<'a>(
     }
     event.audit = Audit::begin(route.audited, listener, client);
     let key = presented(&parts.headers)?;
+    if route.handler.takes_commands() && app.service.callers.check_lease().is_err() {
+        Box::pin(app.service.callers.await_lease(key)).await;
+    }
     let known = if route.needs_lease {
         app.service.callers.authenticate(key)
     } else {

@@ -189,6 +189,7 @@ impl<'a> Pipeline<'a> {
         // The client's next connection is relayed, or goes to another node.
         if (matches!(error, Error::Service(service::Error::Absent(_))) && self.has_relay())
             || (has_waited && self.is_leaving())
+            || self.session.is_sent_away
         {
             self.hang_up();
         }

@@ -50,6 +50,8 @@ pub(super) struct Session {
     /// Set by a login: its place among the tenant's connections, and the signal that dismisses it.
     pub(super) counted: Option<Counted>,
     pub(super) dismissal: Option<watch::Receiver<bool>>,
+    /// Whether a patient command has stopped waiting, because its client is better off at another node.
+    pub(super) is_sent_away: bool,
     pub(super) version: Version,
     pub(super) database: Database,
     /// Whether the last `SELECT` was refused. Some clients then go on as if it had succeeded.
@@ -111,6 +113,7 @@ impl Session {
             peer,
             client: service.addresses.networks().client(peer.ip(), std::iter::empty),
             is_http: false,
+            is_sent_away: false,
             seat: Seat::default(),
             relayed: None,
             began: Instant::now(),

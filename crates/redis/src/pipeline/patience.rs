@@ -13,7 +13,7 @@ use commands::{Load, Part, Step};
 use executor::{Class, Client, Error, Obstacle, Operation, Patience, Policy};
 use service::admission::callers::KnownCaller;
 use state::ids::Store;
-use timing::OUTAGE_PAUSE;
+use timing::{OUTAGE_PAUSE, OUTAGE_TIME_MAX};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::Pipeline;
@@ -37,7 +37,9 @@ impl Client for Pipeline<'_> {
     async fn wait(&mut self, pause: Duration, is_in_doubt: bool) -> bool {
         // A client that loses its connection may send the command again, so a patient tenant's write stays until it is settled.
         let is_patient = self.session.patience() != Patience::None;
-        if self.budget.skips_rest() || (self.is_leaving() && !(is_patient && is_in_doubt)) {
+        let leaves = self.is_leaving() && !(is_patient && is_in_doubt);
+        self.session.is_sent_away = leaves && is_patient;
+        if leaves || self.budget.skips_rest() {
             return false;
         }
         self.views.clear();
@@ -93,17 +95,19 @@ impl Pipeline<'_> {
                     && !steps.iter().any(|step| matches!(step, Step::Single(Part::Pop(..))))
             }
         };
-        match self.session.patience() {
-            Patience::None if outlasts => Patience::Outage,
-            of_tenant => of_tenant,
-        }
+        if outlasts { self.at_least(Patience::Outage) } else { self.session.patience() }
     }
 
     /// The patience of a blocking pop with this timeout.
     pub(super) fn patience_of_pop(&self, until: Option<Instant>) -> Patience {
+        self.at_least(Patience::Pop(until.filter(|_| !self.is_patient_redis_py())))
+    }
+
+    /// The patience of a command that outlasts a short outage even without its tenant's limit.
+    fn at_least(&self, usual: Patience) -> Patience {
         match self.session.patience() {
-            Patience::None => Patience::Pop(until.filter(|_| !self.is_patient_redis_py())),
-            of_tenant => of_tenant,
+            Patience::Tenant(time) => Patience::Tenant(time.max(OUTAGE_TIME_MAX)),
+            _ => usual,
         }
     }
 

@@ -241,6 +241,15 @@ impl Callers {
         Ok(known)
     }
 
+    /// Waits for this node's lease, for as long as the patience of the API key's tenant.
+    pub async fn await_lease(&self, key: &str) {
+        let patience_ms = self.identify(key).map_or(0, |known| known.caller.entity.patience_ms);
+        let until = tokio::time::Instant::now() + Duration::from_millis(patience_ms.into());
+        while self.check_lease().is_err() && tokio::time::Instant::now() < until {
+            sleep(timing::OUTAGE_PAUSE).await;
+        }
+    }
+
     /// Finds a tenant by one of its API keys, even if that has expired or is not served here. The caller must grant nothing.
     pub fn identify(&self, key: &str) -> Option<Arc<KnownCaller>> {
         self.find(hash_api_key(key)).ok()
