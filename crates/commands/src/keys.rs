@@ -103,16 +103,16 @@ impl Op<'_> {
 
     pub(crate) fn run(&self, tx: &mut Transaction<'_>, reply: &mut dyn Sink) -> Done {
         match *self {
-            Self::Type(key) => reply.simple(get(tx, key)?.as_ref().map_or("none", Entry::type_name)),
+            Self::Type(key) => reply.simple(peek(tx, key)?.as_ref().map_or("none", Entry::type_name)),
             Self::Encoding(key) => reply.optional(get(tx, key)?.map(|entry| encoding(&entry).as_bytes())),
             // This is what counts against the quota.
-            Self::MemoryUsage(key) => match get(tx, key)? {
+            Self::MemoryUsage(key) => match peek(tx, key)? {
                 Some(entry) => reply.count(key.len() + entry.content_bytes()),
                 None => reply.null(),
             },
             Self::Expire(key, expire) => reply.count(expire.run(&tx.key(key)?, tx)?),
             Self::Persist(key) => reply.count(expiry::persist(&tx.key(key)?, tx)?),
-            Self::Expiry(key, unit) => match get(tx, key)?.map(|entry| entry.expires_at_ms) {
+            Self::Expiry(key, unit) => match peek(tx, key)?.map(|entry| entry.expires_at_ms) {
                 None => reply.integer(-2),
                 Some(None) => reply.integer(-1),
                 Some(Some(at_ms)) => reply.count(unit.express(at_ms, tx)?),
@@ -125,7 +125,7 @@ impl Op<'_> {
                 reply.count(copy_key(&tx.key(from)?, (tx.key(to)?, target.unwrap_or(tx.database)), replaces, tx)?);
             }
             Self::Exist(keys) => {
-                let count = keys.iter().try_fold(0, |count, key| get(tx, key).map(|it| count + it.iter().len()))?;
+                let count = keys.iter().try_fold(0, |count, key| peek(tx, key).map(|it| count + it.iter().len()))?;
                 reply.count(count);
             }
             Self::GetMany(keys) => {
@@ -152,6 +152,10 @@ fn get(tx: &mut Transaction<'_>, key: &[u8]) -> Result<Option<Entry>, Abort> {
     tx.get(&tx.key(key)?)
 }
 
+fn peek(tx: &mut Transaction<'_>, key: &[u8]) -> Result<Option<Entry>, Abort> {
+    tx.peek(&tx.key(key)?)
+}
+
 /// The name of Redis's encoding that comes closest.
 fn encoding(entry: &Entry) -> &'static str {
     /// Redis allocates a string up to this length together with its object.
@@ -171,7 +175,7 @@ fn encoding(entry: &Entry) -> &'static str {
 /// Sets all keys or none, and returns whether it has set them.
 fn set_pairs(pairs: &[[&[u8]; 2]], if_absent: bool, tx: &mut Transaction<'_>) -> Result<bool, Abort> {
     for [key, _] in if if_absent { pairs } else { &[] } {
-        if get(tx, key)?.is_some() {
+        if peek(tx, key)?.is_some() {
             return Ok(false);
         }
     }
@@ -184,13 +188,13 @@ fn set_pairs(pairs: &[[&[u8]; 2]], if_absent: bool, tx: &mut Transaction<'_>) ->
 
 /// Returns whether the key was moved.
 fn rename(from: Key, to: Key, replaces: bool, tx: &mut Transaction<'_>) -> Result<bool, Abort> {
-    let entry = tx.get(&from)?.ok_or(Error::NO_SUCH_KEY)?;
-    if from == to || (!replaces && tx.get(&to)?.is_some()) {
+    let entry = tx.peek(&from)?.ok_or(Error::NO_SUCH_KEY)?;
+    if from == to || (!replaces && tx.peek(&to)?.is_some()) {
         return Ok(false);
     }
-    if entry.members().is_some() {
-        tx.rename_collection(&from, &to)?;
-    } else {
+    if entry.is_movable() {
+        tx.rename(&from, &to)?;
+    } else if let Some(entry) = tx.get(&from)? {
         tx.put(to, tx.value(entry.value())?, entry.expires_at_ms)?;
         tx.delete(&from)?;
     }
@@ -216,7 +220,7 @@ fn copy_key(
         let now_ms = tx.now_ms()?;
         let expires_at_ms = entry.expires_at_ms.map(|at_ms| now_ms + at_ms.saturating_sub(home_now_ms));
         match source {
-            _ if !replaces && tx.get(&to)?.is_some() => return Ok(false),
+            _ if !replaces && tx.peek(&to)?.is_some() => return Ok(false),
             Some(source) => copy_members(&source, &to, expires_at_ms, tx)?,
             None => tx.put(to, Value::new(entry.value(), usize::MAX)?, expires_at_ms)?,
         }

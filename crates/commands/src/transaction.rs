@@ -86,7 +86,9 @@ pub struct Transaction<'a> {
     cache: Rows,
     listed_values: Listed,
     listed_cache: Listed,
-    /// The renames of collections, each after the writes that it depends on. They precede the writes of the rows.
+    /// The size of the long values that were renamed. Replicas copy them for watchers.
+    renamed_bytes: usize,
+    /// The renames of collections and long values, each after the writes that it depends on. They precede the writes of the rows.
     renames: Vec<Write>,
     /// The messages to publish, each a [`Write::Publish`].
     messages: Vec<Write>,
@@ -113,6 +115,7 @@ impl<'a> Transaction<'a> {
             cache: Rows::new(),
             listed_values: Listed::default(),
             listed_cache: Listed::default(),
+            renamed_bytes: 0,
             renames: Vec::new(),
             messages: Vec::new(),
             watched: Vec::new(),
@@ -174,10 +177,31 @@ impl<'a> Transaction<'a> {
 
     /// Reads a key.
     pub(crate) fn get(&mut self, key: &Key) -> Result<Option<Entry>, Abort> {
+        let mut entry = self.peek(key)?;
+        let (views, store, scope) = (self.context.views, self.database.store(), self.scope());
+        if let Some(Entry { content, .. }) = &mut entry {
+            if matches!(content, Content::InView { .. })
+                && let Some(stored) = views.get(store, scope, key)?
+            {
+                *content = Content::Stored(stored);
+                self.context.work.item(content.value().len())?;
+            }
+            if let Content::Stored(stored) = content
+                && stored.is_long()
+            {
+                *stored = views.load_value(store, scope, stored.clone())?;
+                self.context.work.item(stored.value().len())?;
+            }
+        }
+        Ok(entry)
+    }
+
+    /// Reads a key for its type, size or expiry. The entry may lack its value.
+    pub(crate) fn peek(&mut self, key: &Key) -> Result<Option<Entry>, Abort> {
         self.permit_read(key.as_bytes())?;
         self.check_order(Some(key))?;
         let (views, batch, place) = (self.context.views, self.context.batch, (self.database.store(), self.scope()));
-        let mut entry = match self.rows().get(key) {
+        let entry = match self.rows().get(key) {
             Some(row) => row.entry.clone(),
             None if batch.is_none() => {
                 let entry = views.get(place.0, place.1, key)?.map(Entry::of).transpose()?;
@@ -191,11 +215,6 @@ impl<'a> Transaction<'a> {
                 entry
             }
         };
-        if let Some(Entry { content: content @ Content::InView { .. }, .. }) = &mut entry
-            && let Some(stored) = views.get(place.0, place.1, key)?
-        {
-            *content = Content::Stored(stored);
-        }
         self.count_lookup(entry.is_some());
         self.context.work.item(entry.as_ref().map_or(0, |entry| entry.value().len()))?;
         Ok(entry)
@@ -233,7 +252,7 @@ impl<'a> Transaction<'a> {
 
     /// Whether the key still has this version. If so, that becomes a condition of the batch.
     pub(crate) fn is_unchanged(&mut self, key: &Key, seen: Seen) -> Result<bool, Abort> {
-        self.get(key)?;
+        self.peek(key)?;
         self.watched.push(self.database.store());
         match self.rows().get(key).map(|row| row.base) {
             Some(Base::View(now)) => Ok(now == seen),
@@ -273,7 +292,7 @@ impl<'a> Transaction<'a> {
         if self.has_passed(expires_at_ms)? {
             return self.delete(key).map(drop);
         }
-        self.get(key)?;
+        self.peek(key)?;
         if let Some(row) = self.rows().get_mut(key)
             && let Some(entry) = &mut row.entry
         {

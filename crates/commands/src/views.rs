@@ -23,13 +23,14 @@ use crate::{
     work::Work,
 };
 
-/// A page of keys ends early when it has read this many bytes. A key's expiry is stored with its value, so the value is read too.
+/// A page of keys ends early when it has read this many bytes. A short value is in its key's row, and so is read too.
 const PAGE_BYTES_MAX: usize = 4 << 20;
 
 /// A [`Reader`] of either engine. Each method is the reader's method of that name.
 #[expect(missing_docs, reason = "see the reader")]
 pub trait StoreReader: RowSource + Send {
-    fn get(&self, scope: ScopeId, key: &Key) -> Result<Option<Stored>, Fault>;
+    fn peek(&self, scope: ScopeId, key: &Key) -> Result<Option<Stored>, Fault>;
+    fn load_value(&self, scope: ScopeId, stored: Stored) -> Result<Stored, Fault>;
     fn usage(&self, scope: ScopeId) -> Result<Usage, Fault>;
     fn receipt(&self, scope: ScopeId, once: Once) -> Result<Option<Receipt>, Fault>;
     fn listing(&self, scope: ScopeId, listed: Listed, now_ms: u64, budget: Budget) -> Result<Listing, Fault>;
@@ -41,8 +42,12 @@ pub trait StoreReader: RowSource + Send {
 type Visitor<'a> = dyn FnMut(&[u8], Stored) -> bool + 'a;
 
 impl<V: storage::View> StoreReader for Reader<V> {
-    fn get(&self, scope: ScopeId, key: &Key) -> Result<Option<Stored>, Fault> {
-        Reader::get(self, scope, key)
+    fn peek(&self, scope: ScopeId, key: &Key) -> Result<Option<Stored>, Fault> {
+        Reader::peek(self, scope, key)
+    }
+
+    fn load_value(&self, scope: ScopeId, stored: Stored) -> Result<Stored, Fault> {
+        Reader::load_value(self, scope, stored)
     }
 
     fn usage(&self, scope: ScopeId) -> Result<Usage, Fault> {
@@ -162,7 +167,7 @@ impl Views {
         let Some(witness) = self.witness.as_ref().filter(|_| self.older != Some(store)) else { return Ok(()) };
         let reader = &self.view(store)?.reader;
         let is_unchanged = match key {
-            Some(key) => Seen::of(witness.get(scope, key)?.as_ref()) == Seen::of(reader.get(scope, key)?.as_ref()),
+            Some(key) => Seen::of(witness.peek(scope, key)?.as_ref()) == Seen::of(reader.peek(scope, key)?.as_ref()),
             None => witness.usage(scope)? == reader.usage(scope)?,
         };
         // Align on the other store in the next try, since it may be written less often.
@@ -178,17 +183,22 @@ impl Views {
         Ok(self.view(store)?.now_ms)
     }
 
-    /// The key's entry. Returns `None` if the key is absent, or has expired by the time in the log. If it has expired
+    /// The key's entry, without a long value. Returns `None` if the key is absent, or has expired by the time in the log. If it has expired
     /// only by the leader's clock, this aborts with `Abort::HasExpired`. The current time is then committed and the
     /// command runs again, so that the key cannot reappear under a leader with a slower clock.
     pub(crate) fn get(&self, store: Store, scope: ScopeId, key: &Key) -> Result<Option<Stored>, Abort> {
         let View { reader, now_ms } = self.view(store)?;
-        let Some(stored) = reader.get(scope, key)? else { return Ok(None) };
+        let Some(stored) = reader.peek(scope, key)? else { return Ok(None) };
         match stored.slot().filter(|_| stored.has_expired(*now_ms)) {
             None => Ok(Some(stored)),
             Some(_) if stored.has_expired(reader.logged_ms()?) => Ok(None),
             Some(slot) => Err(Abort::HasExpired(store, slot)),
         }
+    }
+
+    /// Adds its long value to an entry.
+    pub(crate) fn load_value(&self, store: Store, scope: ScopeId, stored: Stored) -> Result<Stored, Abort> {
+        Ok(self.view(store)?.reader.load_value(scope, stored)?)
     }
 
     /// Where the members of the scope's collections are read.

@@ -14,7 +14,7 @@ use std::{future::pending, mem, sync::Arc, time::Duration};
 use commands::{BlockingPop, QueueName, Waiter};
 use feed::{Cursor, Feed, Filter};
 use futures_util::future::select_all;
-use service::{Consistency, StreamSignal};
+use service::{Consistency, StreamSignal, admission::callers::KnownCaller};
 use state::{
     collection::Source,
     ids::{ScopeId, Store},
@@ -85,7 +85,13 @@ impl<'a> Blocked<'a> {
     ///
     /// # Errors
     /// If a key is invalid, or the store is not running.
-    pub fn new(executor: &'a Executor, store: Store, scope: ScopeId, pop: &'a BlockingPop<'a>) -> Result<Self, Error> {
+    pub fn new(
+        executor: &'a Executor,
+        store: Store,
+        caller: &KnownCaller,
+        pop: &'a BlockingPop<'a>,
+    ) -> Result<Self, Error> {
+        let scope = caller.scope();
         let (Executor { service, wait_queues, .. }, kind, now) = (executor, pop.kind(), Instant::now());
         let bytes_max = service.bounds.value_bytes_max;
         let keys =
@@ -109,7 +115,7 @@ impl<'a> Blocked<'a> {
             is_idle: false,
             has_missed: false,
             following: None,
-            signal: service.stream_signal(),
+            signal: service.signal_for(caller),
         })
     }
 

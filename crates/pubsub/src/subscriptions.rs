@@ -55,7 +55,7 @@ impl Subscriptions {
             hearing_notifications: 0,
             tracked: None,
             checked: caller.clone(),
-            signal: service.stream_signal(),
+            signal: service.signal_for(caller),
             has_lease: true,
         })
     }

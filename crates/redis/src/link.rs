@@ -35,11 +35,14 @@ pub(super) enum Transport {
 }
 
 /// As [`timeout`], without the cost of a timer if the future is ready.
-async fn within<F: Future>(time: Duration, future: F) -> io::Result<F::Output> {
+async fn within<F: Future>(time: Duration, future: F, on_wait: impl FnOnce()) -> io::Result<F::Output> {
     let mut future = pin!(future);
     match future.as_mut().now_or_never() {
         Some(output) => Ok(output),
-        None => Ok(Box::pin(timeout(time, future)).await?),
+        None => {
+            on_wait();
+            Ok(Box::pin(timeout(time, future)).await?)
+        }
     }
 }
 
@@ -70,13 +73,19 @@ impl Transport {
         }
     }
 
-    /// Passes replies on. After an error, the client has only some of them.
-    pub(super) async fn write(&mut self, mut bytes: &[u8]) -> io::Result<()> {
+    /// Passes replies on, and calls `on_wait` before it waits for the client. After an error, the client has only some of them.
+    pub(super) async fn write(&mut self, mut bytes: &[u8], mut on_wait: impl FnMut()) -> io::Result<()> {
         match self {
             Self::Socket { .. } if bytes.is_empty() => Ok(()),
             Self::Socket { stream, write_stall_max } => {
                 while !bytes.is_empty() {
-                    match within(*write_stall_max, stream.write(&bytes[..bytes.len().min(WRITE_BYTES_MAX)])).await?? {
+                    match within(
+                        *write_stall_max,
+                        stream.write(&bytes[..bytes.len().min(WRITE_BYTES_MAX)]),
+                        &mut on_wait,
+                    )
+                    .await??
+                    {
                         0 => return Err(io::ErrorKind::WriteZero.into()),
                         count => bytes = &bytes[count..],
                     }
@@ -84,7 +93,7 @@ impl Transport {
                         fair::checkpoint();
                     }
                 }
-                within(*write_stall_max, stream.flush()).await?
+                within(*write_stall_max, stream.flush(), on_wait).await?
             }
             Self::Collected(replies, reserved) => {
                 let free_bytes = COLLECTED_BYTES_MAX - replies.len();

@@ -251,12 +251,13 @@ impl<'a> Pipeline<'a> {
 
     /// Sends the buffered replies, and releases their memory.
     pub(super) async fn send(&mut self) -> io::Result<()> {
-        let Self { link, session, replies, recorder, .. } = self;
+        let Self { link, session, replies, recorder, views, .. } = self;
         link.error.take().map_or(Ok(()), Err)?;
         recorder.flush(session);
         recorder.publish_status(session);
         session.connection.wait_for(WaitsFor::Read);
-        link.transport.write(replies.unsent()).await?;
+        // A view that waited for the client would keep the old versions of all tenants' rows.
+        link.transport.write(replies.unsent(), || views.clear()).await?;
         session.connection.wait_for(WaitsFor::Reply);
         recorder.traffic.output_bytes += replies.unsent().len() as u64;
         recorder.publish_traffic(session);

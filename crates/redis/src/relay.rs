@@ -118,7 +118,7 @@ impl Moved {
 
     /// Returns when the tenant was deleted at the source, is served here again, or is no longer relayed to `url`.
     async fn await_end(&self, redis: &Redis, url: &String) {
-        let (entity, mut signal) = (&self.caller.caller.entity, redis.service.stream_signal());
+        let (entity, mut signal) = (&self.caller.caller.entity, redis.service.signal_for(&self.caller));
         let relay = || redis.service.relay_of((entity.id, entity.scope));
         while matches!(relay(), Some((relay, Absence::Moved(_))) if relay.urls.contains(url))
             && signal.changed().await.is_ok()

@@ -19,7 +19,7 @@ pub use crate::resource::Resource;
 /// Responses up to this size, in bytes, need no reservation. They count as part of the connection's fixed overhead.
 pub const SMALL_ANSWER_BYTES: usize = 4 * 1024;
 /// A [`Held`] of up to this size needs no reservation either.
-const SMALL_HELD_BYTES: usize = 16 * 1024;
+pub const SMALL_HELD_BYTES: usize = 16 * 1024;
 /// No scope exceeds its fair share at the cost of this last part of a pool.
 const LAST_PART_DIVISOR: usize = 8;
 
@@ -70,6 +70,11 @@ impl Pool {
     /// exceeds its fair share.
     pub fn new(resource: Resource, total: usize, least: usize) -> Arc<Self> {
         Arc::new(Self { resource, total, left: AtomicUsize::new(total), least })
+    }
+
+    /// The size of the pool.
+    pub fn total(&self) -> usize {
+        self.total
     }
 
     /// The largest amount that one scope can hold.

@@ -42,6 +42,7 @@ mod clear;
 mod error;
 pub mod findings;
 pub mod journal;
+mod kept_view;
 mod leader;
 pub mod ledger;
 mod messages;
@@ -62,6 +63,7 @@ mod write;
 pub(crate) use access_counts::AccessedKeys;
 pub use class::Class;
 pub use error::Error;
+pub use kept_view::KeptView;
 pub use messages::Messages;
 pub use moves::{Bookmark, NoChunk};
 pub use read::{AnyReader, BothStores, Consistency};
@@ -137,7 +139,8 @@ pub struct Service {
     accessed: AccessedKeys,
     invalid_keys: throttle::Throttle,
     reclaimer: reclaim::Reclaimer,
-    streams: tokio::sync::watch::Sender<bool>,
+    signals: streams::Signals,
+    kept_views: kept_view::KeptViews,
     lost_touch: touch::LostTouch,
     findings: ArcSwapOption<findings::Findings>,
     watches: watch::WatchCounts,
@@ -167,7 +170,8 @@ impl Service {
             accessed: AccessedKeys::default(),
             invalid_keys: throttle::Throttle::default(),
             reclaimer: reclaim::Reclaimer::default(),
-            streams: Default::default(),
+            signals: streams::Signals::default(),
+            kept_views: kept_view::KeptViews::default(),
             lost_touch: touch::LostTouch::default(),
             findings: ArcSwapOption::empty(),
             watches: watch::WatchCounts::default(),

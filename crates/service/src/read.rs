@@ -22,6 +22,7 @@ pub enum Consistency {
 }
 
 /// A reader of either store.
+#[derive(Clone)]
 pub enum AnyReader {
     /// A reader of the Value Store.
     Values(Reader<DiskView>),
@@ -30,6 +31,10 @@ pub enum AnyReader {
 }
 
 impl AnyReader {
+    pub(crate) fn store(&self) -> Store {
+        if matches!(self, Self::Values(_)) { Store::Values } else { Store::Cache }
+    }
+
     /// The key's entry. It may have expired: the caller must check that.
     pub fn get(&self, scope: ScopeId, key: &Key) -> Result<Option<Stored>, Error> {
         match self {
@@ -72,6 +77,14 @@ impl AnyReader {
         }
     }
 
+    /// As [`Reader::load_value`].
+    pub fn load_value(&self, scope: ScopeId, stored: Stored) -> Result<Stored, Error> {
+        match self {
+            Self::Values(reader) => Ok(reader.load_value(scope, stored)?),
+            Self::Cache(reader) => Ok(reader.load_value(scope, stored)?),
+        }
+    }
+
     /// As [`Reader::visit_entries`]. Blocks while the disk reads.
     pub fn visit_entries<E: From<Fault>>(
         &self,
@@ -81,7 +94,9 @@ impl AnyReader {
     ) -> Result<(), E> {
         let mut pace = Pace::default();
         let visit = |key: &[u8], stored: Stored| {
-            pace.count(key.len() + stored.value().len());
+            pace.count(
+                key.len() + if stored.is_long() { stored.content_bytes() as usize } else { stored.value().len() },
+            );
             visit(key, stored)
         };
         match self {

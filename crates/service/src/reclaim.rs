@@ -36,6 +36,8 @@ const HEADROOM_DIVISOR: u64 = 256;
 /// The pause before a write that waits for reaping is tried again.
 const REAP_PAUSE: Duration = Duration::from_millis(10);
 
+const QUOTAS_INTERVAL: Duration = Duration::from_millis(500);
+
 /// Serializes eviction among the requests of this node.
 #[derive(Default)]
 pub(super) struct Reclaimer {
@@ -59,6 +61,20 @@ struct Victim {
 }
 
 impl Service {
+    /// Keeps telling the Cache the sum of the quotas, for which it holds memory back. Never returns.
+    pub async fn report_quotas(&self) {
+        let (mut summed_version, mut sum_bytes) = (None, 0);
+        loop {
+            let version = Some(self.values.control_version());
+            if std::mem::replace(&mut summed_version, version) != version {
+                // A state that cannot be read stops the node when it next applies an entry.
+                sum_bytes = self.values.local().cache_quotas().unwrap_or(0);
+            }
+            self.cache().iter().for_each(|cache| cache.group.set_quotas(sum_bytes));
+            sleep(QUOTAS_INTERVAL).await;
+        }
+    }
+
     /// Evicts keys to free memory for `command`, sparing the keys that it writes. Returns whether to retry the command.
     ///
     /// # Errors

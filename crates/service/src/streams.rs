@@ -1,22 +1,44 @@
 //! What all long-lived readers share: their access to the feeds, and the signal to check whether they may go on.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeMap, mem, sync::Arc, time::Duration};
 
 use feed::{Cursor, Feed, Filter};
-use state::ids::{ScopeId, Store};
+use parking_lot::Mutex;
+use state::{
+    api_keys::Caller,
+    ids::{ApiKeyHash, ApiKeyId, ScopeId, Store},
+    moves::{Absence, Relay},
+};
 use tokio::{
     sync::watch,
     time::{Instant, sleep},
 };
 
-use super::{AnyReader, Error, Service, touch::Outages};
+use super::{AnyReader, Error, Service, admission::callers::KnownCaller, touch::Outages};
 
 /// How often the node looks for a reason to end streams.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Changes whenever a stream may have to end: after a change of API keys or rights, of the node's lease, or of the
-/// Cache's generation, and when the node loses touch with a store. Its value is whether the node is stopping.
+/// Changes whenever a stream may have to end: after a change of the node's lease or of the Cache's generation, and when the
+/// node loses touch with a store. Its value is whether the node is stopping.
 pub type StreamSignal = watch::Receiver<bool>;
+
+/// The signal of the node, and one for each API key that has streams. So a change of one tenant wakes no client of another.
+#[derive(Default)]
+pub(crate) struct Signals {
+    node: watch::Sender<bool>,
+    /// Ordered, so that the simulator wakes clients in the same order in each run.
+    keys: Mutex<BTreeMap<ApiKeyHash, KeySignal>>,
+}
+
+struct KeySignal {
+    sender: watch::Sender<bool>,
+    tenant: (ApiKeyId, ScopeId),
+    standing: Standing,
+}
+
+/// All that decides whether an API key's streams may go on.
+type Standing = (Option<Caller>, Option<(Relay, Absence)>);
 
 /// A cursor that begins where a linearizable view ends.
 pub struct Following {
@@ -31,28 +53,68 @@ pub struct Following {
 }
 
 impl Service {
-    /// Subscribes to the signal.
+    /// Subscribes to the node's signal.
     pub fn stream_signal(&self) -> StreamSignal {
-        self.streams.subscribe()
+        self.signals.node.subscribe()
+    }
+
+    /// As [`Service::stream_signal`], but it also changes with the caller's API key, rights and relay.
+    pub fn signal_for(&self, known: &KnownCaller) -> StreamSignal {
+        let (tenant, mut keys) = ((known.caller.entity.id, known.scope()), self.signals.keys.lock());
+        let signal = keys.entry(known.hash).or_insert_with(|| {
+            let sender = watch::Sender::new(*self.signals.node.borrow());
+            KeySignal { sender, tenant, standing: self.standing(known.hash, tenant) }
+        });
+        signal.sender.subscribe()
     }
 
     /// Ends all streams, because the node is stopping.
     pub fn end_streams(&self) {
-        self.streams.send_replace(true);
+        self.signal_all(|is_stopping| *is_stopping = true);
     }
 
-    /// Raises the signal whenever there is a reason. Never returns.
+    /// Raises the signals whenever there is a reason, and checks the views that wait for clients. Never returns.
     pub async fn signal_streams(&self) {
-        let (mut last, mut outages) = (None, Outages::default());
+        let (mut last, mut last_version, mut outages) = (None, None, Outages::default());
         loop {
             let generation = self.cache().map(|cache| cache.generation);
             let lost_touch = self.poll_touch(&mut outages);
-            let now = Some((self.values.control_version(), self.callers.check_lease().is_ok(), generation, lost_touch));
-            if std::mem::replace(&mut last, now) != now {
-                self.streams.send_modify(|_| ());
+            let now = Some((self.callers.check_lease().is_ok(), generation, lost_touch));
+            if mem::replace(&mut last, now) != now {
+                self.signal_all(|_| ());
             }
+            let version = Some(self.values.control_version());
+            if mem::replace(&mut last_version, version) != version {
+                self.signal_changed_keys();
+            }
+            self.check_kept_views();
             sleep(CHECK_INTERVAL).await;
         }
+    }
+
+    fn signal_all(&self, change: fn(&mut bool)) {
+        self.signals.node.send_modify(change);
+        self.signals.keys.lock().values().for_each(|signal| signal.sender.send_modify(change));
+    }
+
+    fn signal_changed_keys(&self) {
+        // New streams do not wait while the state is read.
+        let keys: Vec<_> = {
+            let mut keys = self.signals.keys.lock();
+            keys.retain(|_, signal| signal.sender.receiver_count() > 0);
+            keys.iter().map(|(hash, signal)| (*hash, signal.tenant)).collect()
+        };
+        for (hash, tenant) in keys {
+            let standing = self.standing(hash, tenant);
+            if let Some(signal) = self.signals.keys.lock().get_mut(&hash).filter(|signal| signal.standing != standing) {
+                signal.standing = standing;
+                signal.sender.send_modify(|_| ());
+            }
+        }
+    }
+
+    fn standing(&self, hash: ApiKeyHash, tenant: (ApiKeyId, ScopeId)) -> Standing {
+        (self.values.local().caller(&hash).ok().flatten(), self.relay_of(tenant))
     }
 
     /// The store's feed on this node. `None` while no generation of the Cache is running here.

@@ -22,7 +22,7 @@ use tokio::{
 };
 
 use super::{
-    AnyReader, Error, Service,
+    Error, KeptView, Service,
     admission::callers::KnownCaller,
     permit,
     streams::{Following, StreamSignal},
@@ -34,8 +34,6 @@ pub const ALIVE_INTERVAL: Duration = Duration::from_secs(10);
 const EVENTS_BYTES_MAX: usize = 32 * 1024;
 /// The most keys that one step of a snapshot reads.
 const PAGE_KEYS: u32 = 256;
-/// A snapshot must be read within this time, because its view keeps old data from being freed.
-const SNAPSHOT_TIME_MAX: Duration = Duration::from_secs(300);
 
 /// What a client asks to watch.
 pub struct WatchRequest {
@@ -145,11 +143,10 @@ enum Phase {
 }
 
 struct Snapshot {
-    reader: AnyReader,
+    view: KeptView,
     has_all_types: bool,
     revision: u64,
     next: PageStart,
-    until: Instant,
 }
 
 impl Service {
@@ -161,7 +158,7 @@ impl Service {
         self.check_may_wait(store)?;
         let Some(counted) = Counted::new(self, caller.caller.id, watches_max) else { return Ok(None) };
         let after = if let WatchStart::After(after) = start { Some(after) } else { None };
-        let signal = self.stream_signal();
+        let signal = self.signal_for(&caller);
         let Following { feed, mut cursor, reader, revision } =
             self.follow((store, caller.scope()), filter.clone(), after, deadline).await?;
         if !has_all_types {
@@ -173,8 +170,8 @@ impl Service {
             WatchStart::After(after) if after <= revision => Phase::Opening(after),
             WatchStart::After(_) => Phase::Unknown,
             WatchStart::Snapshot => {
-                let (next, until) = (PageStart::Offset(0), now + SNAPSHOT_TIME_MAX);
-                Phase::Snapshot(Box::new(Snapshot { reader, has_all_types, revision, next, until }))
+                let (view, next) = (self.keep_view(reader, &caller)?, PageStart::Offset(0));
+                Phase::Snapshot(Box::new(Snapshot { view, has_all_types, revision, next }))
             }
         };
         Ok(Some(Watch { counted, caller, store, filter, feed, cursor, phase, signal, alive_at: now + ALIVE_INTERVAL }))
@@ -252,14 +249,13 @@ impl Watch {
 
     fn read_snapshot(&mut self, now_ms: u64) -> Result<Result<Vec<WatchEvent>, Reset>, Error> {
         let Phase::Snapshot(snapshot) = &mut self.phase else { return Ok(Ok(Vec::new())) };
-        if Instant::now() > snapshot.until {
-            return Ok(Err(Reset));
-        }
+        let Some(reader) = snapshot.view.reader() else { return Ok(Err(Reset)) };
         // A key counts as live until the log's time has passed its expiry. Until then a write may still extend it.
-        let (scope, logged_ms) = (self.caller.scope(), snapshot.reader.time_ms()?);
+        let (scope, logged_ms) = (self.caller.scope(), reader.time_ms()?);
         let has_all_types = snapshot.has_all_types;
         let (mut events, mut keys, mut bytes, mut last) = (Vec::new(), 0, 0, None);
         let mut visit = |key: &[u8], stored: Stored| {
+            let stored = if stored.value().is_empty() { reader.load_value(scope, stored)? } else { stored };
             (keys, bytes) = (keys + 1, bytes + key.len() + stored.value().len());
             last = (keys == PAGE_KEYS || bytes >= EVENTS_BYTES_MAX).then(|| key.to_vec());
             if !stored.has_expired(logged_ms) && (has_all_types || stored.is_plain(key)) {
@@ -270,10 +266,10 @@ impl Watch {
         match &self.filter {
             Filter::Prefix(prefix) => {
                 let page = Page::unbounded(&**prefix, snapshot.next.clone(), PAGE_KEYS);
-                snapshot.reader.visit_entries(scope, &page, visit)?;
+                reader.visit_entries(scope, &page, visit)?;
             }
             Filter::Exact(key) => {
-                let found = Key::new(&**key, usize::MAX).ok().map(|key| snapshot.reader.get(scope, &key));
+                let found = Key::new(&**key, usize::MAX).ok().map(|key| reader.get(scope, &key));
                 found.transpose()?.flatten().map(|stored| visit(key, stored)).transpose()?;
                 last = None;
             }

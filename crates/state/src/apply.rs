@@ -70,6 +70,16 @@ pub struct Shared<E: Engine> {
     derived: Arc<Derived>,
 }
 
+/// Bounds the memory that an older view keeps alive.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct Footprint {
+    /// The rows in memory now. A view keeps no more than there were when it was taken.
+    pub memory_bytes: u64,
+    /// Estimates the memory that all changes so far have replaced. A view keeps no more than was replaced after it was taken.
+    pub replaced_bytes: u64,
+}
+
 impl<E: Engine> StateMachine<E> {
     /// Opens the state in `engine`. An empty engine starts a new state of `store`, and stays empty until the first
     /// commit. Fails if the engine holds anything but a state of `store`, or a format of a later version.
@@ -187,6 +197,7 @@ impl<E: Engine> Shared<E> {
         pieces: impl Iterator<Item = std::io::Result<Vec<u8>>>,
     ) -> Result<Installed, snapshot::Error> {
         self.derived.set_may_have_flushed(true);
+        self.derived.replaced_bytes.fetch_add(self.footprint().memory_bytes, Ordering::Relaxed);
         let applied = snapshot::install(self.engine.as_ref(), self.store, pieces)?;
         self.derived.measure(&self.engine.view(), &applied)?;
         Ok(Installed(applied))
@@ -200,6 +211,12 @@ impl<E: Engine> Shared<E> {
     /// The memory of all rows of the Cache, with their indexes and overhead. It has no meaning in the Value Store.
     pub fn real_bytes(&self) -> u64 {
         self.derived.real_bytes.load(Ordering::Relaxed)
+    }
+
+    /// The present footprint.
+    pub fn footprint(&self) -> Footprint {
+        let memory_bytes = if self.store == Store::Cache { self.real_bytes() } else { self.engine.dirty_bytes() };
+        Footprint { memory_bytes, replaced_bytes: self.derived.replaced_bytes.load(Ordering::Relaxed) }
     }
 
     /// A counter for caches of API keys, aliases and limits. It is raised before the commit of a change to them
@@ -293,7 +310,9 @@ impl<'a, E: Engine> Applying<'a, E> {
         let mut open: Option<OpenScope> = None;
         for command in commands {
             self.rows.plants_trees = self.next.feature_level >= FEATURE_LEVEL_RECEIPTS;
-            self.rows.indexes_pending = self.next.feature_level >= FEATURE_LEVEL_EIGHTH;
+            let is_eighth = self.next.feature_level >= FEATURE_LEVEL_EIGHTH;
+            (self.rows.indexes_pending, self.rows.stores_bodies) = (is_eighth, is_eighth);
+            self.rows.counts_records = is_eighth && self.next.store == Store::Cache;
             let writes = command.writes().filter(|writes| data::is_for_group(writes, self.next.store));
             if let Some(ended) = open.take_if(|open| writes.is_none_or(|writes| writes.scope != open.scope())) {
                 ended.close(&mut self.rows)?;
@@ -363,13 +382,14 @@ impl<'a, E: Engine> Applying<'a, E> {
     pub fn commit(mut self) -> Result<Recorded, Fault> {
         self.next.state_hash = self.rows.hash();
         self.next.totals = self.rows.totals();
-        let Rows { may_have_flushed, real_growth, .. } = self.rows;
+        let Rows { may_have_flushed, real_growth, replaced_bytes, .. } = self.rows;
         let has_flushed = may_have_flushed && !Flushed::all(self.rows.read())?.is_empty();
         self.derived.set_may_have_flushed(may_have_flushed);
         let recorded = self.rows.commit(&layout::encode(&self.next))?;
         self.derived.set_may_have_flushed(has_flushed);
         // The sum wraps, so a negative growth subtracts.
         self.derived.real_bytes.fetch_add(real_growth.cast_unsigned(), Ordering::Relaxed);
+        self.derived.replaced_bytes.fetch_add(replaced_bytes, Ordering::Relaxed);
         self.derived.held_bytes.store(self.next.totals.bytes, Ordering::Release);
         *self.applied = self.next;
         if self.control_changed {

@@ -8,7 +8,7 @@ use crate::{
     applied::Totals,
     hash::StateHash,
     ids::{ScopeId, Slot, Store},
-    layout::{self, Deadline, Flushed, RequestList},
+    layout::{self, Body, Deadline, Flushed, RequestList},
     outcome::{Fault, RequestRecord},
     query::Reader,
     usage::{Account, Usage},
@@ -43,6 +43,7 @@ impl<V: View> Reader<V> {
         };
         self.check_accounts(usage)?;
         self.check_records_and_counts()?;
+        self.check_bodies()?;
         Ok(Recount { state_hash: self.rehash()?, totals })
     }
 
@@ -116,6 +117,23 @@ impl<V: View> Reader<V> {
             }
         }
         Ok(())
+    }
+
+    /// Checks that each long value has the body that it refers to, and that there is no other body.
+    fn check_bodies(&self) -> Result<(), Fault> {
+        let mut unowned: BTreeSet<Bytes> =
+            self.view().keys(KeyRange::prefix(&layout::body::BODY_PREFIX), 0).collect::<Result<_, _>>()?;
+        for row in self.view().scan(KeyRange::prefix(&layout::values_prefix(self.store()))) {
+            let (key, row) = row?;
+            let scope = ScopeId(layout::row_id(&key)?);
+            if let Some(body) = layout::decode_value(&row)?.body()
+                && !(unowned.remove(&Body::key(scope, body.id)[..])
+                    && Body::of(scope, body.id, &body.load(self.view(), scope)?) == body)
+            {
+                return Err(Fault::Unbalanced { scope });
+            }
+        }
+        unowned.first().map_or(Ok(()), |key| Err(Fault::Unbalanced { scope: ScopeId(layout::row_id(key)?) }))
     }
 
     /// Checks that every account matches its rows, and that every scope with rows has an account.

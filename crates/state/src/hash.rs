@@ -8,7 +8,7 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_128_with_seed};
 /// An order-independent hash of a set of rows: the sum of the rows' hashes, modulo 2^128. Changing a row requires
 /// hashing only that row. The hash detects bugs and corruption, but is not cryptographic.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct StateHash(u128);
+pub struct StateHash(pub(crate) u128);
 
 impl StateHash {
     /// Adds a row to the set.

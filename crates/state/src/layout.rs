@@ -43,6 +43,8 @@
 //! | `2b` | entity key's id | [`AdmittedRelay`], at the target of a move |
 //! | `2c` | entity key's id | the [`Limit`] that is its patience in milliseconds, if it has one |
 //! | `2d` | scope, producer (16 bytes) | [`LastReceipt`] |
+//! | `2e` | scope, id (8 bytes, big-endian) | a long value: see [`body`] |
+//! | `2f` | scope | [`RecordBytes`] |
 //!
 //! Ids, scopes and hashes are raw bytes of fixed length, so that no key of one tenant can look like another's. The
 //! value of a record is a version byte, then postcard. [`encode_value_into`] describes the encoding of a client's value.
@@ -51,6 +53,7 @@ use smallvec::SmallVec;
 use storage::{Bytes, KeyRange, Read};
 
 pub(crate) use self::{
+    body::Body,
     flushed::{Flushed, Horizon},
     head::Head,
     records::*,
@@ -62,6 +65,7 @@ use crate::{
     outcome::Fault,
 };
 
+pub(crate) mod body;
 mod flushed;
 mod head;
 pub(crate) mod members;
@@ -105,6 +109,7 @@ const TAG_RELAY: u8 = 0x2a;
 const TAG_ADMITTED_RELAY: u8 = 0x2b;
 const TAG_PATIENCE: u8 = 0x2c;
 const TAG_PRODUCER: u8 = 0x2d;
+const TAG_RECORD_BYTES: u8 = 0x2f;
 
 /// A tag and an id.
 pub(crate) type IdKey = [u8; 17];
@@ -398,6 +403,11 @@ pub(crate) fn kept_replies_key(scope: ScopeId) -> IdKey {
     id_key(TAG_KEPT_REPLIES, scope.0.as_bytes())
 }
 
+/// The key of a scope's [`RecordBytes`].
+pub(crate) fn record_bytes_key(scope: ScopeId) -> IdKey {
+    id_key(TAG_RECORD_BYTES, scope.0.as_bytes())
+}
+
 /// The key of a scope's [`RequestCursor`].
 pub(crate) fn request_cursor_key(scope: ScopeId) -> IdKey {
     id_key(TAG_REQUEST_CURSOR, scope.0.as_bytes())
@@ -479,6 +489,8 @@ const EXPIRES: u8 = 1;
 const EXTENDED: u8 = EXPIRES | 4;
 /// The value is a collection's [`Head`]. It combines with the other flags. Needs feature level 6.
 const COLLECTION: u8 = 2;
+/// The value is the reference to a [`Body`]. It combines with the flags of an expiry. Needs feature level 8.
+const LONG: u8 = 16;
 
 /// The size of the header of a value that never expires.
 pub(crate) const VALUE_HEADER_BYTES: usize = 10;
@@ -496,13 +508,15 @@ pub(crate) struct StoredValue<'a> {
     pub(crate) extended_from_ms: Option<u64>,
     /// Whether `value` is the head of a collection.
     pub(crate) is_collection: bool,
+    /// Whether `value` is the reference to a [`Body`].
+    pub(crate) is_long: bool,
     pub(crate) value: &'a [u8],
 }
 
 impl<'a> StoredValue<'a> {
     /// A value that has no revision yet.
     pub(crate) fn new(value: &'a [u8], expires_at_ms: Option<u64>) -> Self {
-        Self { revision: 0, expires_at_ms, extended_from_ms: None, is_collection: false, value }
+        Self { revision: 0, expires_at_ms, extended_from_ms: None, is_collection: false, is_long: false, value }
     }
 
     /// The type and size of a collection.
@@ -510,10 +524,27 @@ impl<'a> StoredValue<'a> {
         self.is_collection.then(|| Head::split(self.value).expect("it was decoded with the row").0.shown())
     }
 
+    pub(crate) fn body(&self) -> Option<Body> {
+        self.is_long.then(|| Body::decode(self.value).expect("it was decoded with the row"))
+    }
+
+    /// Calls `visit` with the value, wherever it is stored.
+    pub(crate) fn with_value<T>(
+        &self,
+        read: &impl Read,
+        scope: ScopeId,
+        visit: impl FnOnce(&[u8]) -> T,
+    ) -> Result<T, Fault> {
+        let body = self.body().map(|body| body.load(read, scope)).transpose()?;
+        Ok(visit(body.as_deref().unwrap_or(self.value)))
+    }
+
     /// The size of the key and its content, as `docs/api.md` section 4 counts it.
     #[inline]
     pub(crate) fn size_bytes(&self, key: &[u8]) -> u64 {
-        key.len() as u64 + self.summary().map_or(self.value.len() as u64, |summary| summary.bytes)
+        let elsewhere = || self.summary().map(|summary| summary.bytes).or(self.body().map(|body| body.bytes));
+        let is_inline = !(self.is_collection || self.is_long);
+        key.len() as u64 + if is_inline { self.value.len() as u64 } else { elsewhere().unwrap_or(0) }
     }
 
     /// The time under which the deadline index lists the key.
@@ -525,11 +556,14 @@ impl<'a> StoredValue<'a> {
 /// Encodes a client's value: version (1 byte), flags (1), revision (8, little-endian), the deadline if [`EXPIRES`] is
 /// set (8, little-endian), the earlier deadline if the flags are [`EXTENDED`] (8, little-endian), then the value's bytes.
 pub(crate) fn encode_value_into(stored: StoredValue<'_>, row: &mut Vec<u8>) {
-    let StoredValue { revision, expires_at_ms, extended_from_ms, is_collection, value } = stored;
+    let StoredValue { revision, expires_at_ms, extended_from_ms, is_collection, is_long, value } = stored;
     row.clear();
     row.reserve_exact(VALUE_HEADER_BYTES + 2 * EXPIRY_BYTES + value.len());
     let flags = expires_at_ms.map_or(NO_FLAGS, |_| extended_from_ms.map_or(EXPIRES, |_| EXTENDED));
-    row.extend_from_slice(&[VALUE_VERSION, flags | if is_collection { COLLECTION } else { NO_FLAGS }]);
+    row.extend_from_slice(&[
+        VALUE_VERSION,
+        flags | (u8::from(is_collection) * COLLECTION) | (u8::from(is_long) * LONG),
+    ]);
     row.extend_from_slice(&revision.to_le_bytes());
     if let Some(at_ms) = expires_at_ms {
         row.extend_from_slice(&at_ms.to_le_bytes());
@@ -556,9 +590,9 @@ fn unknown_value(version: u8, flags: u8) -> Fault {
 #[inline]
 pub(crate) fn decode_value(row: &[u8]) -> Result<StoredValue<'_>, Fault> {
     let cut_short = || damaged("a value", "its header is cut short");
-    let (flags, is_collection, mut rest) = match row {
-        [VALUE_VERSION, flags, rest @ ..] if matches!(flags & !COLLECTION, NO_FLAGS | EXPIRES | EXTENDED) => {
-            (flags & !COLLECTION, flags & COLLECTION != 0, rest)
+    let (flags, kind, mut rest) = match row {
+        [VALUE_VERSION, flags, rest @ ..] if matches!(flags & !(COLLECTION | LONG), NO_FLAGS | EXPIRES | EXTENDED) => {
+            (flags & !(COLLECTION | LONG), flags & (COLLECTION | LONG), rest)
         }
         [version, flags, ..] => return Err(unknown_value(*version, *flags)),
         _ => return Err(cut_short()),
@@ -571,15 +605,24 @@ pub(crate) fn decode_value(row: &[u8]) -> Result<StoredValue<'_>, Fault> {
     let revision = number()?;
     let expires_at_ms = if flags == NO_FLAGS { None } else { Some(number()?) };
     let extended_from_ms = if flags == EXTENDED { Some(number()?) } else { None };
-    if is_collection {
-        Head::split(rest)?;
+    match kind {
+        NO_FLAGS => {}
+        COLLECTION => Head::split(rest).map(drop)?,
+        LONG => Body::decode(rest).map(drop)?,
+        _ => return Err(unknown_value(VALUE_VERSION, flags | kind)),
     }
-    Ok(StoredValue { revision, expires_at_ms, extended_from_ms, is_collection, value: rest })
+    let (is_collection, is_long) = (kind == COLLECTION, kind == LONG);
+    Ok(StoredValue { revision, expires_at_ms, extended_from_ms, is_collection, is_long, value: rest })
 }
 
 /// Whether a row that [`decode_value`] accepts holds a collection.
 pub(crate) fn is_collection(row: &[u8]) -> bool {
     row[1] & COLLECTION != 0
+}
+
+/// Whether such a row refers to a [`Body`].
+pub(crate) fn is_long(row: &[u8]) -> bool {
+    row[1] & LONG != 0
 }
 
 /// Builds the fault for a row that cannot be decoded.

@@ -155,9 +155,10 @@ impl<V: View> Packer<'_, V> {
             head.inline().for_each(|(name, value)| edit.push(name, Some(value)));
             Content::Inline(edit.into())
         } else {
-            Content::Value(Value::new(stored.value, usize::MAX).expect("it has no bound"))
+            let value = stored.with_value(self.view, self.scope, |value| Value::new(value, usize::MAX))?;
+            Content::Value(value.expect("it has no bound"))
         };
-        self.spend(stored.value.len());
+        self.spend(stored.body().map_or(stored.value.len(), |body| body.bytes as usize));
         self.push(key, stored, content);
         Ok(())
     }

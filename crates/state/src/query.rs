@@ -15,7 +15,7 @@ use crate::{
     ids::{ScopeId, Slot, Store},
     kv::{Key, Page, PageStart},
     layout::{
-        self, CacheStart, EvictedKeys, Flushed, Horizon, StoredValue,
+        self, CacheStart, EvictedKeys, Flushed, Horizon, RecordBytes, StoredValue,
         members::{self, MemberCounts},
     },
     member::Summary,
@@ -33,27 +33,39 @@ pub(crate) use self::receipts::last_receipt;
 
 /// A stored value with its metadata. It shares the stored row without copying it.
 #[derive(Clone, Debug)]
-pub struct Stored(Bytes);
+pub struct Stored {
+    row: Bytes,
+    /// A long value, once it is [loaded](Reader::load_value).
+    body: Option<Bytes>,
+}
 
 impl Stored {
     fn of(row: Bytes) -> Result<Self, Fault> {
         layout::decode_value(&row)?;
-        Ok(Self(row))
+        Ok(Self { row, body: None })
     }
 
     fn parts(&self) -> StoredValue<'_> {
-        layout::decode_value(&self.0).expect("it was decoded when it was found")
+        layout::decode_value(&self.row).expect("it was decoded when it was found")
     }
 
-    /// The value. It is empty if the key holds a collection.
+    /// The value. It is empty if the key holds a collection, or a long value that is not [loaded](Reader::load_value).
     pub fn value(&self) -> &[u8] {
-        let stored = self.parts();
-        if stored.is_collection { &[] } else { stored.value }
+        if self.is_collection() || self.is_long() {
+            self.body.as_deref().unwrap_or_default()
+        } else {
+            self.parts().value
+        }
     }
 
     /// Whether the key holds a collection instead of a value.
     pub fn is_collection(&self) -> bool {
-        layout::is_collection(&self.0)
+        layout::is_collection(&self.row)
+    }
+
+    /// Whether the value has a row of its own.
+    pub fn is_long(&self) -> bool {
+        layout::is_long(&self.row)
     }
 
     /// Whether readers see it under `key` who know only keys in UTF-8 that hold values.
@@ -152,6 +164,20 @@ impl<V: View> Reader<V> {
 
     /// The value at `key`, if there is one. It may have expired.
     pub fn get(&self, scope: ScopeId, key: &Key) -> Result<Option<Stored>, Fault> {
+        self.peek(scope, key)?.map(|stored| self.load_value(scope, stored)).transpose()
+    }
+
+    /// Completes what [`Reader::peek`] has found in this view.
+    #[inline]
+    pub fn load_value(&self, scope: ScopeId, mut stored: Stored) -> Result<Stored, Fault> {
+        if stored.is_long() {
+            stored.body = stored.parts().body().map(|body| body.load(&self.view, scope)).transpose()?;
+        }
+        Ok(stored)
+    }
+
+    /// As [`Reader::get`], but does not read a [long](Stored::is_long) value.
+    pub fn peek(&self, scope: ScopeId, key: &Key) -> Result<Option<Stored>, Fault> {
         let Some(row) = self.view.get(&layout::value_key(self.store, scope, key.as_bytes()))? else {
             return Ok(None);
         };
@@ -165,7 +191,7 @@ impl<V: View> Reader<V> {
     }
 
     /// Calls `visit` with each key and value of the page, in byte order, until it returns false. Expired keys may be
-    /// included.
+    /// included. Long values are not [loaded](Reader::load_value).
     ///
     /// # Errors
     /// The errors of `visit`, and faults.
@@ -325,7 +351,20 @@ impl<V: View> Reader<V> {
         const OVERHEAD_BYTES: u64 = 96;
         let Usage { bytes, keys, .. } = self.usage(scope)?;
         let MemberCounts { members, unreaped_bytes } = self.load(&members::counts_key(scope))?.unwrap_or_default();
-        Ok(bytes + unreaped_bytes + (keys + members) * OVERHEAD_BYTES)
+        Ok(bytes + unreaped_bytes + (keys + members) * OVERHEAD_BYTES + self.record_bytes(scope)?)
+    }
+
+    /// The part of [`Reader::real_bytes`] that is idempotency records.
+    pub fn record_bytes(&self, scope: ScopeId) -> Result<u64, Fault> {
+        Ok(self.load::<RecordBytes>(&layout::record_bytes_key(scope))?.unwrap_or_default().0)
+    }
+
+    /// The sum of all tenants' quotas in the Cache. Only the Value Store has them.
+    pub fn cache_quotas(&self) -> Result<u64, Fault> {
+        self.view.scan(KeyRange::prefix(&layout::ACCOUNT_PREFIX)).try_fold(0_u64, |sum, row| {
+            let Account { limits, closed, .. } = layout::decode(&row?.1)?;
+            Ok(sum.saturating_add(limits.filter(|_| !closed).map_or(0, |limits| limits.bytes_in_memory)))
+        })
     }
 
     pub(crate) fn member_counts(&self) -> Result<Vec<(ScopeId, MemberCounts)>, Fault> {

@@ -10,7 +10,7 @@ use crate::{
     changes::{Mark, Recorded, Recorder},
     hash::StateHash,
     ids::ScopeId,
-    layout::{self, Horizon, Record, StoredValue},
+    layout::{self, Body, Horizon, Record, StoredValue},
     outcome::{Fault, Rejection},
     usage::Usage,
 };
@@ -19,6 +19,9 @@ use crate::{
 const ROW_OVERHEAD_BYTES: usize = 4;
 /// [`Rows::pace`] is called after each so many bytes of changed rows.
 const BYTES_PER_PACE: u64 = 16 * 1024;
+
+/// An insert or a removal copies a leaf of the engine's tree, if an older view has it. An overwrite counts twice.
+const COPIED_BYTES: u64 = 2_048;
 
 /// The memory that a row of the Cache takes.
 pub(crate) fn real_bytes(key: &[u8], value: &[u8]) -> u64 {
@@ -74,8 +77,14 @@ pub(crate) struct Rows<T: Transaction> {
     pub(crate) plants_trees: bool,
     /// Whether new streams get an [index](layout::pending), which follows from the feature level.
     pub(crate) indexes_pending: bool,
+    /// Whether long values get a [`Body`], which follows from the feature level.
+    pub(crate) stores_bodies: bool,
+    /// Whether scopes have [`layout::RecordBytes`], which follows from the feature level and the store.
+    pub(crate) counts_records: bool,
     /// The change of the [`real_bytes`] of all rows.
     pub(crate) real_growth: i64,
+    /// See [`Footprint::replaced_bytes`](crate::apply::Footprint::replaced_bytes).
+    pub(crate) replaced_bytes: u64,
     /// See [`Applying::pace`](crate::apply::Applying::pace).
     pub(crate) pace: fn(),
     unpaced_bytes: u64,
@@ -105,6 +114,9 @@ impl<T: Transaction> Rows<T> {
             may_have_flushed: true,
             plants_trees: false,
             indexes_pending: false,
+            stores_bodies: false,
+            counts_records: false,
+            replaced_bytes: 0,
             real_growth,
             pace: || (),
             unpaced_bytes,
@@ -174,6 +186,22 @@ impl<T: Transaction> Rows<T> {
         self.transaction.delete(key);
     }
 
+    /// Adds the row of a long value.
+    pub(crate) fn insert_body(&mut self, scope: ScopeId, body: Body, value: &[u8]) {
+        let key = Body::key(scope, body.id);
+        self.hash.0 = self.hash.0.wrapping_add(body.hash.0);
+        self.count_growth(real_bytes(&key, value));
+        self.transaction.put(&key, value);
+    }
+
+    /// Removes the row of a long value, without reading it.
+    pub(crate) fn remove_body(&mut self, scope: ScopeId, body: Body) {
+        let key = Body::key(scope, body.id);
+        self.hash.0 = self.hash.0.wrapping_sub(body.hash.0);
+        self.count_shrinkage(real_bytes(&key, &[]) + body.bytes);
+        self.transaction.delete(&key);
+    }
+
     /// Adds empty rows at the ascending `keys`, which must have none.
     pub(crate) fn insert_empty_sorted(&mut self, keys: &[Vec<u8>]) {
         keys.iter().for_each(|key| self.count_inserted(key, &[]));
@@ -191,25 +219,36 @@ impl<T: Transaction> Rows<T> {
     #[inline]
     fn count_inserted(&mut self, key: &[u8], value: &[u8]) {
         self.hash.insert(key, value);
-        self.real_growth += self.count_work(key, value);
+        self.count_growth(real_bytes(key, value));
     }
 
     #[inline]
     fn count_removed(&mut self, key: &[u8], value: &[u8]) {
         self.hash.remove(key, value);
-        self.real_growth -= self.count_work(key, value);
+        self.count_shrinkage(real_bytes(key, value));
     }
 
-    /// Counts the work on a row, and returns its [`real_bytes`].
     #[inline]
-    fn count_work(&mut self, key: &[u8], value: &[u8]) -> i64 {
-        let bytes = real_bytes(key, value);
+    fn count_growth(&mut self, bytes: u64) {
+        self.real_growth += bytes.cast_signed();
+        self.count_work(bytes);
+    }
+
+    #[inline]
+    fn count_shrinkage(&mut self, bytes: u64) {
+        self.real_growth -= bytes.cast_signed();
+        self.replaced_bytes += bytes;
+        self.count_work(bytes);
+    }
+
+    #[inline]
+    fn count_work(&mut self, bytes: u64) {
+        self.replaced_bytes += COPIED_BYTES;
         self.unpaced_bytes += bytes;
         if self.unpaced_bytes >= BYTES_PER_PACE {
             self.unpaced_bytes = 0;
             (self.pace)();
         }
-        bytes.cast_signed()
     }
 
     /// Inserts or overwrites a record.

@@ -46,7 +46,7 @@ impl Expire {
     /// Returns whether the expiry was set. A time in the past deletes the key.
     pub(super) fn run(self, key: &Key, tx: &mut Transaction<'_>) -> Result<bool, Abort> {
         let at_ms = self.time.at_ms(tx)?;
-        let is_set = tx.get(key)?.is_some_and(|entry| self.allows(entry.expires_at_ms, at_ms));
+        let is_set = tx.peek(key)?.is_some_and(|entry| self.allows(entry.expires_at_ms, at_ms));
         if is_set {
             tx.expire(key, Some(at_ms))?;
         }
@@ -65,7 +65,7 @@ impl Expire {
 
 /// Removes a key's expiry, and returns whether it had one.
 pub(super) fn persist(key: &Key, tx: &mut Transaction<'_>) -> Result<bool, Abort> {
-    let expires = tx.get(key)?.is_some_and(|entry| entry.expires_at_ms.is_some());
+    let expires = tx.peek(key)?.is_some_and(|entry| entry.expires_at_ms.is_some());
     if expires {
         tx.expire(key, None)?;
     }

@@ -64,6 +64,7 @@ pub struct Effects {
     pub(super) listing: Option<Listing>,
     /// An upper bound on the change of the scope's usage.
     pub(super) growth_bytes: i64,
+    pub(super) renamed_bytes: usize,
     /// Whether the writes include a message.
     pub publishes: bool,
 }
@@ -159,11 +160,14 @@ impl WriteBatch {
     }
 
     /// Appends the effects of the next transaction.
-    pub fn add(&mut self, Effects { mut writes, changed, listing, growth_bytes, publishes: _ }: Effects) {
+    pub fn add(
+        &mut self,
+        Effects { mut writes, changed, listing, growth_bytes, renamed_bytes, publishes: _ }: Effects,
+    ) {
         self.is_closed |= listing.is_some() || self.may_refuse(growth_bytes);
         self.listing = self.listing.take().or(listing);
         self.free_bytes = self.free_bytes.map(|free_bytes| free_bytes.saturating_sub(growth_bytes));
-        self.bytes += writes.iter().map(Write::weight_bytes).sum::<usize>();
+        self.bytes += writes.iter().map(Write::weight_bytes).sum::<usize>() + renamed_bytes;
         self.count += writes.len();
         self.writes.append(&mut writes);
         self.changed.extend(changed.into_iter().map(|(key, entry)| (key, (entry, self.commits.into()))));

@@ -55,7 +55,7 @@ impl<'a> Transaction<'a> {
 
     /// Opens the key's collection, of any type. An absent key gives an empty one of the type `default`.
     pub(crate) fn any_collection(&mut self, key: &Key, default: Kind) -> Result<Collection<'a>, Abort> {
-        match self.get(key)?.map(|entry| entry.content) {
+        match self.peek(key)?.map(|entry| entry.content) {
             Some(Content::Collection(members)) => self.copy_of(members, false),
             Some(Content::Stored(_) | Content::InView { .. } | Content::New(_)) => Err(Error::WRONG_TYPE.into()),
             None => self.new_collection(default),
@@ -118,7 +118,7 @@ impl<'a> Transaction<'a> {
         expires_at_ms: Option<u64>,
         event: &'static str,
     ) -> Done {
-        self.get(key)?;
+        self.peek(key)?;
         if collection.is_empty() {
             return self.delete(key).map(drop);
         }
@@ -126,13 +126,14 @@ impl<'a> Transaction<'a> {
         self.expire(key, expires_at_ms)
     }
 
-    /// Moves the collection at `from` to another key, without reading its members.
+    /// Moves the [movable](Entry::is_movable) content at `from` to another key, without reading it.
     ///
     /// The other writes of a transaction concern one key each, and their order does not matter. This one depends on
     /// those to both keys so far, so they are fixed first.
-    pub(crate) fn rename_collection(&mut self, from: &Key, to: &Key) -> Done {
-        let (entry, now_ms) = (self.get(from)?, self.now_ms()?);
-        self.get(to)?;
+    pub(crate) fn rename(&mut self, from: &Key, to: &Key) -> Done {
+        let (entry, now_ms) = (self.peek(from)?, self.now_ms()?);
+        self.peek(to)?;
+        self.renamed_bytes += entry.as_ref().filter(|entry| entry.members().is_none()).map_or(0, Entry::content_bytes);
         let mut writes = Vec::with_capacity(3);
         for (key, entry) in [(from, None), (to, entry)] {
             let row = self.rows().get_mut(key).expect("a transaction in a batch keeps each key that it reads");

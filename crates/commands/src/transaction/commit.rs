@@ -46,10 +46,11 @@ impl Transaction<'_> {
         self.database = Database::of(store);
         let now_ms = self.now_ms()?;
         let rows = mem::take(self.rows());
-        let mut effects = Effects { writes: mem::take(&mut self.renames), ..Effects::default() };
+        let mut effects =
+            Effects { writes: mem::take(&mut self.renames), renamed_bytes: self.renamed_bytes, ..Effects::default() };
         effects.writes.reserve_exact(rows.len());
         let renames = effects.writes.iter().map(|write| write.weight_bytes() + WRITE_OVERHEAD_BYTES);
-        let (mut keys, mut bytes) = (effects.writes.len(), renames.sum::<usize>());
+        let (mut keys, mut bytes) = (effects.writes.len(), renames.sum::<usize>() + self.renamed_bytes);
         for (key, row) in rows {
             self.context.work.tick();
             // Deletes have bounds of their own.

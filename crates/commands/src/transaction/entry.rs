@@ -29,6 +29,16 @@ pub(super) enum Content {
     Collection(Arc<Members>),
 }
 
+impl Content {
+    pub(super) fn value(&self) -> &[u8] {
+        match self {
+            Self::Stored(stored) => stored.value(),
+            Self::InView { .. } | Self::Collection(_) => &[],
+            Self::New(value) => value.as_bytes(),
+        }
+    }
+}
+
 impl Entry {
     pub(super) fn of(stored: Stored) -> Result<Self, Fault> {
         let expires_at_ms = seen::expires_at_ms(&stored);
@@ -39,11 +49,12 @@ impl Entry {
 
     /// The value. It is empty for a collection.
     pub(crate) fn value(&self) -> &[u8] {
-        match &self.content {
-            Content::Stored(stored) => stored.value(),
-            Content::InView { .. } | Content::Collection(_) => &[],
-            Content::New(value) => value.as_bytes(),
-        }
+        self.content.value()
+    }
+
+    /// Whether the content has rows of its own, or may have. A rename then leaves it where it is.
+    pub(crate) fn is_movable(&self) -> bool {
+        matches!(&self.content, Content::Stored(stored) if stored.is_long()) || self.members().is_some()
     }
 
     /// The collection, if the key holds one.
@@ -61,7 +72,8 @@ impl Entry {
         match &self.content {
             Content::InView { bytes } => *bytes,
             Content::Collection(members) => members.summary().bytes as usize,
-            Content::Stored(_) | Content::New(_) => self.value().len(),
+            Content::Stored(stored) => stored.content_bytes() as usize,
+            Content::New(value) => value.as_bytes().len(),
         }
     }
 

@@ -124,6 +124,16 @@ impl<E: Engine> Group<E> {
         self.memory_limit().need(command, self.shared())
     }
 
+    /// Tells the limit on memory the sum of the tenants' quotas.
+    pub fn set_quotas(&self, sum_bytes: u64) {
+        self.memory_limit().set_quotas(sum_bytes);
+    }
+
+    /// Bounds the memory that older views keep alive.
+    pub fn footprint(&self) -> state::apply::Footprint {
+        self.shared().footprint()
+    }
+
     /// Whether this member is the only voter.
     pub fn is_alone(&self) -> bool {
         crate::transport::contact::is_alone(&self.raft().metrics().borrow_watched())

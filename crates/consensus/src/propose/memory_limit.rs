@@ -6,6 +6,9 @@
 //!
 //! A second limit covers the real memory of the rows, which for short members is many times their bytes. Its last part is a
 //! reserve for small scopes: there, a scope may grow only while it holds less than remains free.
+//!
+//! While the quotas together fit the limit, each byte of a quota is promised its part of the overhead. A scope may always take
+//! what it was promised, and never what the others were.
 
 use std::{
     collections::BTreeMap,
@@ -27,6 +30,11 @@ use crate::Error;
 const COUNTER_BYTES_MAX: u64 = 20;
 /// The reserve is this part of the allowed overhead.
 const RESERVE_DIVISOR: u64 = 4;
+/// A scope's idempotency records may take this part of the allowed overhead even if it may not grow, so that it can still delete.
+const RECORDS_DIVISOR: u64 = 256;
+/// About the memory of an idempotency record, and of each write in it.
+const RECORD_BYTES: u64 = 128;
+const RECORDED_WRITE_BYTES: u64 = 12;
 
 /// The memory that a command needs, estimated from one member's state and limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,22 +57,29 @@ pub(crate) struct MemoryLimit {
     overhead_bytes_max: Option<u64>,
     /// An upper bound on the bytes that the writes in flight will add.
     reserved_bytes: AtomicU64,
+    /// The sum of the quotas, or 0 if they do not fit.
+    promised_bytes: AtomicU64,
 }
 
 impl MemoryLimit {
     pub(crate) fn new(bytes_max: u64, overhead_bytes_max: Option<u64>) -> Self {
-        Self { bytes_max, overhead_bytes_max, reserved_bytes: AtomicU64::new(0) }
+        Self { bytes_max, overhead_bytes_max, reserved_bytes: AtomicU64::new(0), promised_bytes: AtomicU64::new(0) }
+    }
+
+    pub(crate) fn set_quotas(&self, sum_bytes: u64) {
+        self.promised_bytes.store(if sum_bytes <= self.bytes_max { sum_bytes } else { 0 }, Ordering::Relaxed);
     }
 
     /// Estimates the memory that a command needs on top of `state`.
     pub(crate) fn need<E: Engine>(&self, command: &Writes, state: &Shared<E>) -> Result<MemoryNeed, Fault> {
         let (held_bytes, real_bytes) = (state.held_bytes(), state.real_bytes());
-        let growth_bytes = growth_bytes(command, &state.reader())?;
-        let real_excess_bytes = self.real_excess_bytes(command, state, real_bytes + growth_bytes)?;
+        let (growth_bytes, record_bytes) =
+            (growth_bytes(command, &state.reader())?, self.record_bytes(command, state)?);
+        let real_excess_bytes = self.real_excess_bytes(command, state, real_bytes + growth_bytes + record_bytes)?;
         // Eviction counts the bytes of keys and values, and frees their overhead with them.
         let to_evict = (real_excess_bytes as f64 * held_bytes.max(1) as f64 / real_bytes.max(1) as f64).ceil() as u64;
         let excess_bytes = (held_bytes + growth_bytes).saturating_sub(self.bytes_max).max(to_evict);
-        let missing_bytes = if growth_bytes == 0 { 0 } else { excess_bytes };
+        let missing_bytes = if growth_bytes > 0 { excess_bytes } else { to_evict.min(record_bytes) };
         Ok(MemoryNeed { growth_bytes, missing_bytes, lacks_real_memory: real_excess_bytes > 0 })
     }
 
@@ -72,24 +87,54 @@ impl MemoryLimit {
     fn real_excess_bytes<E: Engine>(&self, command: &Writes, state: &Shared<E>, real_bytes: u64) -> Result<u64, Fault> {
         let Some(overhead_bytes) = self.overhead_bytes_max else { return Ok(0) };
         let real_bytes_max = self.bytes_max.saturating_add(overhead_bytes);
-        let excess = |needed_free_bytes: u64| (real_bytes + needed_free_bytes).saturating_sub(real_bytes_max);
-        match excess(overhead_bytes / RESERVE_DIVISOR) {
-            0 => Ok(0),
-            in_reserve => Ok(in_reserve.min(excess(state.reader().real_bytes(command.scope)?))),
+        let excess =
+            |needed_free_bytes: u64| real_bytes.saturating_add(needed_free_bytes).saturating_sub(real_bytes_max);
+        let with_overhead = |bytes: u64| (bytes as f64 * real_bytes_max as f64 / self.bytes_max.max(1) as f64) as u64;
+        let promised_bytes = self.promised_bytes.load(Ordering::Relaxed);
+        let (reserve_bytes, unused_bytes) =
+            (overhead_bytes / RESERVE_DIVISOR, promised_bytes.saturating_sub(state.held_bytes()));
+        if excess(reserve_bytes.max(with_overhead(unused_bytes))) == 0 {
+            return Ok(0);
         }
+        let (reader, quota_bytes) = (state.reader(), command.quota_bytes.filter(|_| promised_bytes > 0).unwrap_or(0));
+        let own_bytes = reader.real_bytes(command.scope)?;
+        if own_bytes < with_overhead(quota_bytes) {
+            return Ok(excess(0));
+        }
+        let own_unused_bytes = quota_bytes.saturating_sub(reader.usage(command.scope)?.bytes);
+        Ok(excess(reserve_bytes.min(own_bytes).max(with_overhead(unused_bytes.saturating_sub(own_unused_bytes)))))
+    }
+
+    /// The real memory that the command's idempotency records need, if its scope has many.
+    fn record_bytes<E: Engine>(&self, command: &Writes, state: &Shared<E>) -> Result<u64, Fault> {
+        let (Mode::Atomic(atomic), Some(overhead_bytes)) = (&command.mode, self.overhead_bytes_max) else {
+            return Ok(0);
+        };
+        let records = atomic.once.iter().len() + atomic.receipts.len();
+        if records == 0 || state.reader().record_bytes(command.scope)? <= overhead_bytes / RECORDS_DIVISOR {
+            return Ok(0);
+        }
+        Ok(records as u64 * RECORD_BYTES + command.writes.len() as u64 * RECORDED_WRITE_BYTES)
     }
 
     /// Reserves memory for a command. The caller drops the reservation when the command has its outcome.
     ///
     /// The check is conservative: the stored bytes plus all writes in flight must fit, with each write counted as a new
     /// key. Only if that check fails are the current sizes of this command's keys looked up. So deletes, and writes
-    /// that do not grow their keys, are always accepted.
+    /// that do not grow their keys, are always accepted, unless they add to a scope's many idempotency records.
     ///
     /// # Errors
     /// [`Error::MemoryFull`]; [`Error::Stopped`] when the state cannot be read.
     pub(crate) fn reserve<E: Engine>(&self, command: &Command, state: &Shared<E>) -> Result<Reservation<'_>, Error> {
         let nothing = Reservation { limit: self, bytes: 0 };
         let Some(command) = command.writes() else { return Ok(nothing) };
+        let record_bytes = self.record_bytes(command, state).map_err(|_| Error::Stopped)?;
+        if record_bytes > 0
+            && self.real_excess_bytes(command, state, state.real_bytes() + record_bytes).map_err(|_| Error::Stopped)?
+                > 0
+        {
+            return Err(Error::MemoryFull);
+        }
         let bytes: u64 = command.writes.iter().map(bytes_of).sum();
         if bytes == 0 || self.bytes_max == u64::MAX {
             return Ok(nothing);
@@ -132,7 +177,7 @@ fn growth_bytes<V: View>(command: &Writes, state: &Reader<V>) -> Result<u64, Fau
     let mut sizes: BTreeMap<&Key, (u64, u64)> = BTreeMap::new();
     for write in &*command.writes {
         let key = write.key();
-        let stored = state.get(command.scope, key)?;
+        let stored = state.peek(command.scope, key)?;
         let key_bytes = key.as_bytes().len() as u64;
         let before = stored.as_ref().map_or(0, |stored| key_bytes + stored.content_bytes());
         let earlier = sizes.get(key).map(|(_, after)| *after);

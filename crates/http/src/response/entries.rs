@@ -43,7 +43,7 @@ pub(crate) fn entry(key: &[u8], stored: &Stored, now_ms: u64, has_value: bool) -
             (entry.kind, entry.length, entry.size) = (Some(kind.name().to_owned()), Some(length), Some(bytes));
         }
         None if has_value => (entry.value, entry.value_base64) = text_or_base64(stored.value()),
-        None => entry.size = Some(stored.value().len() as u64),
+        None => entry.size = Some(stored.content_bytes()),
     }
     entry
 }
@@ -119,8 +119,8 @@ fn read_page(
                     left_out += 1;
                     return Ok(true);
                 }
-                // Values count even if they are not returned, because they are read.
-                bytes += key.len() + stored.value().len();
+                // Values count even if they are not returned, because short ones are read.
+                bytes += key.len() + if stored.is_collection() { 0 } else { stored.content_bytes() as usize };
                 has_more = items >= page.limit() || (bytes > ANSWER_BYTES_MAX && items > 0);
                 if has_more {
                     return Ok(false);
@@ -132,7 +132,11 @@ fn read_page(
                         found.folders.extend(text);
                         found.folders_base64.extend(base64);
                     }
-                    None => found.entries.push(entry(key, &stored, now_ms.max(logged_ms), shape.has_values)),
+                    None => {
+                        let stored =
+                            if shape.has_values { reader.load_value(call.known.scope(), stored)? } else { stored };
+                        found.entries.push(entry(key, &stored, now_ms.max(logged_ms), shape.has_values));
+                    }
                 }
                 folder.unwrap_or(key).clone_into(&mut last);
                 (items, left_out_before_last, next_start) = (items + 1, left_out, past_folder(key));

@@ -1,7 +1,7 @@
 //! Streams a page of keys while it is read, since a valid page can hold 1 GiB.
 //!
 //! 1. The keys of one view are written as JSON, in pieces. The next piece is read when the client has taken the last.
-//! 2. `scans_max` limits the views that slow clients keep, and `answer_bytes_in_flight_max` their unread bytes.
+//! 2. `scans_max` limits the [views](KeptView) that slow clients keep, and `answer_bytes_in_flight_max` their unread bytes.
 //! 3. The legacy routes allow more than 1,000 keys in a page. Such a page is limited to the bytes of the largest normal
 //!    page.
 //! 4. A page that fits into one piece is sent with `Content-Length`. A longer one is streamed. If reading fails midway,
@@ -13,7 +13,7 @@ use axum::{body::Body, response::Response};
 use bytes::Bytes;
 use futures_util::stream;
 use service::{
-    AnyReader, Service,
+    AnyReader, KeptView, Service,
     admission::callers::KnownCaller,
     ledger::{Reservation, count_answer},
 };
@@ -50,7 +50,6 @@ pub(crate) enum IterateForm {
 struct Scan {
     service: Arc<Service>,
     caller: Arc<KnownCaller>,
-    reader: AnyReader,
     page: Page,
     /// Where the next piece begins. `None` after the last.
     next: Option<PageStart>,
@@ -89,36 +88,39 @@ pub(crate) async fn respond(
         IterateForm::LegacyData => (b"{\"data\":[", b"]}"),
     };
     // Keys that are not UTF-8 count neither for the offset nor for the limit.
-    let (next, skipped) = match page.start() {
-        PageStart::Offset(offset) => (Some(PageStart::Offset(0)), *offset),
-        start => (Some(start.clone()), 0),
+    let (start, skipped) = match page.start() {
+        PageStart::Offset(offset) => (PageStart::Offset(0), *offset),
+        start => (start.clone(), 0),
     };
     let mut scan =
-        Scan { service, caller, reader, page, next, skipped, deadline, keys: 0, key_bytes: 0, brackets, _slot: slot };
-    let first = scan.next().expect("a page has a piece")?;
+        Scan { service, caller, page, next: None, skipped, deadline, keys: 0, key_bytes: 0, brackets, _slot: slot };
+    let first = scan.piece(&reader, start)?;
     let body = if scan.next.is_none() {
         Body::from(first)
     } else {
-        let broken_off = |error| {
-            tracing::error!(reason = ?error, "a page of keys broke off");
-            io::Error::other("the page broke off")
-        };
-        Body::from_stream(stream::iter([Ok(first)].into_iter().chain(scan.map(move |piece| piece.map_err(broken_off)))))
+        let view = scan.service.keep_view(reader, &scan.caller)?;
+        let rest = std::iter::from_fn(move || {
+            let start = scan.next.take()?;
+            Some(scan.later_piece(&view, start).inspect_err(|_| scan.next = None))
+        });
+        Body::from_stream(stream::iter([Ok(first)].into_iter().chain(rest)))
     };
     Ok(super::typed(body, "application/json"))
 }
 
-impl Iterator for Scan {
-    type Item = Result<Bytes, Error>;
-
-    fn next(&mut self) -> Option<Self::Item> {
-        let start = self.next.take()?;
-        Some(self.piece(start).inspect_err(|_| self.next = None))
-    }
-}
-
 impl Scan {
-    fn piece(&mut self, start: PageStart) -> Result<Bytes, Error> {
+    fn later_piece(&mut self, view: &KeptView, start: PageStart) -> io::Result<Bytes> {
+        let Some(reader) = view.reader() else {
+            tracing::warn!(caller = %self.caller.caller.id, "a page of keys broke off, because its client reads too slowly");
+            return Err(io::Error::other("the page broke off"));
+        };
+        self.piece(&reader, start).map_err(|error| {
+            tracing::error!(reason = ?error, "a page of keys broke off");
+            io::Error::other("the page broke off")
+        })
+    }
+
+    fn piece(&mut self, reader: &AnyReader, start: PageStart) -> Result<Bytes, Error> {
         let (mut json, scope) = (std::mem::take(&mut self.brackets.0).to_vec(), self.caller.scope());
         let key_bytes_max = bounds::PAGE_KEYS_MAX as usize * self.service.bounds.value_bytes_max;
         let mut add = |key: &[u8]| -> Result<bool, Error> {
@@ -145,7 +147,7 @@ impl Scan {
             Ok(has_more && self.next.is_none())
         };
         let mut goes_on = Ok(true);
-        self.reader.visit_keys(scope, &Page::unbounded(self.page.prefix(), start, u32::MAX), |key| {
+        reader.visit_keys(scope, &Page::unbounded(self.page.prefix(), start, u32::MAX), |key| {
             goes_on = add(key);
             matches!(goes_on, Ok(true))
         })?;

@@ -128,7 +128,7 @@ impl Pipeline<'_> {
             // A large message is sent from the bytes that all its receivers share.
             if let Some(message) = large {
                 self.recorder.traffic.output_bytes += message.tail.len() as u64;
-                self.link.transport.write(&message.tail).await?;
+                self.link.transport.write(&message.tail, || self.views.clear()).await?;
             }
             mailbox.sent();
         }

@@ -14,6 +14,8 @@ pub(super) struct Derived {
     pub(super) real_bytes: AtomicU64,
     /// See [`Shared::held_bytes`](super::Shared::held_bytes).
     pub(super) held_bytes: AtomicU64,
+    /// See [`Footprint::replaced_bytes`](super::Footprint::replaced_bytes).
+    pub(super) replaced_bytes: AtomicU64,
     /// Odd from before the engine may show a flushed row until after it shows none. It only grows.
     flush_epoch: AtomicU64,
 }

@@ -13,7 +13,7 @@ use crate::{
     bounds::{MEMBERS_MAX_LEAST, PURGE_BYTES_MAX, PURGE_ROWS_MAX, QUOTA_BYTES_PER_MEMBER, UNREAPED_BYTES_MAX_LEAST},
     changes::{Effect, Removal},
     ids::ScopeId,
-    kv::Key,
+    kv::{Key, Value},
     layout::{
         Head, StoredValue,
         members::{Collection, MemberCounts, MemberRows, ReadRows, unreaped_key},
@@ -185,7 +185,7 @@ impl Writer {
         if before.kind != edit.kind {
             return Err(Rejection::WrongType.into());
         }
-        guarded.apply(&mut head, (self.scope, self.usage.revision + 1), edit)?;
+        guarded.apply(&mut head, (self.scope, self.next_id()), edit)?;
         if head.summary.length == 0 {
             return Err(Rejection::KeyAbsent.into());
         }
@@ -213,7 +213,7 @@ impl Writer {
         if is_within { Ok(()) } else { Err(Rejection::TooManyMembers { members_max }) }
     }
 
-    /// Moves the collection at `from` to the key `to`, with its expiry. Its members' rows stay as they are.
+    /// Moves the collection or the long value at `from` to the key `to`, with its expiry. Its other rows stay as they are.
     pub(super) fn rename<T: Transaction>(
         &mut self,
         rows: &mut Rows<T>,
@@ -223,7 +223,7 @@ impl Writer {
     ) -> Result<(), Abort> {
         let source = self.target(rows, from)?;
         let moved = source.stored()?.ok_or(Rejection::KeyAbsent)?;
-        if !moved.is_collection {
+        if !(moved.is_collection || moved.is_long) {
             return Err(Rejection::WrongType.into());
         }
         if from == to {
@@ -236,9 +236,18 @@ impl Writer {
         usage.replace(self.scope, Some(freed_bytes), Some(moved.size_bytes(to.as_bytes())), self.quota_bytes)?;
         let quota_bytes = self.quota_bytes.take();
         self.unlink(rows, from, &source, Removal::Requested)?;
-        rows.recorder.announce(self.scope, self.usage.revision, || "rename_from".into());
-        self.store_head(rows, to, row, (moved.value, None), moved.expires_at_ms)?;
-        rows.recorder.announce(self.scope, self.usage.revision, || "rename_to".into());
+        if moved.is_collection {
+            rows.recorder.announce(self.scope, self.usage.revision, || "rename_from".into());
+            self.store_head(rows, to, row, (moved.value, None), moved.expires_at_ms)?;
+            rows.recorder.announce(self.scope, self.usage.revision, || "rename_to".into());
+        } else {
+            // Only watchers need the value.
+            let copy =
+                rows.recorder.watches(self.scope).then(|| moved.with_value(rows.read(), self.scope, <[u8]>::to_vec));
+            let value = Value::new(copy.transpose()?.unwrap_or_default(), usize::MAX).expect("it has no bound");
+            let expires_at_ms = moved.expires_at_ms;
+            self.replace(rows, to, row, moved, |keeps_expiry| Effect::Set { value, expires_at_ms, keeps_expiry })?;
+        }
         self.quota_bytes = quota_bytes;
         Ok(self.release(rows, row.stored()?)?)
     }
@@ -262,7 +271,7 @@ impl Writer {
         })
     }
 
-    /// Queues the rows of a collection for reaping, after its head was removed or replaced.
+    /// Gives up the members or the body of a key whose row was removed or replaced.
     pub(super) fn release<T: Transaction>(
         &self,
         rows: &mut Rows<T>,

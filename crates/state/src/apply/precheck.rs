@@ -38,7 +38,7 @@ impl<V: View> Reader<V> {
             let target = Target::read(read, store, command.scope, write.key())?;
             let has_expired = target.expires_at_ms()?.is_some_and(|at_ms| layout::has_passed(at_ms, now_ms()));
             match write.condition() {
-                Some(condition) if !has_expired => target.refusal(condition),
+                Some(condition) if !has_expired => target.refusal(read, command.scope, condition),
                 Some(_) | None => Ok(None),
             }
         };

@@ -16,7 +16,7 @@ use crate::{
     rows::Rows,
 };
 
-/// Queues the members' rows, if `old` is the head of a collection that has any.
+/// Queues the members' rows, if `old` is the head of a collection that has any. The body of a long value is removed at once.
 #[inline]
 pub(super) fn release<T: Transaction>(
     rows: &mut Rows<T>,
@@ -24,7 +24,9 @@ pub(super) fn release<T: Transaction>(
     scope: ScopeId,
     old: StoredValue<'_>,
 ) -> Result<(), Fault> {
-    if old.is_collection
+    if let Some(body) = old.body() {
+        rows.remove_body(scope, body);
+    } else if old.is_collection
         && let (Head { id: Some(id), summary, .. }, _) = Head::split(old.value)?
     {
         rows.store(&members::unreaped_key(scope, id), &Unreaped { kind: summary.kind, cursor: Vec::new() })?;

@@ -14,9 +14,9 @@ use super::{
 };
 use crate::{
     bounds::PURGE_BYTES_MAX,
-    changes::{Effect, Removal},
+    changes::Removal,
     ids::{ScopeId, Store},
-    layout::{self, Head, StoredValue, pending},
+    layout::{self, Head, body::INLINE_BYTES_MAX, pending},
     member::Edit,
     moves::{Arrival, Chunk, Content, Item},
     outcome::{Rejection, RequestRecord},
@@ -25,7 +25,7 @@ use crate::{
     usage::Usage,
 };
 
-/// No revision comes near this. The ids of copied collections begin here, because other ids are revisions.
+/// No revision comes near this. The ids of copied collections and long values begin here, because other ids are revisions.
 const REVISION_END: u64 = 1 << 62;
 
 /// Returns the scope's new usage. The caller rolls a refused chunk back.
@@ -79,9 +79,9 @@ impl Writer {
         let (edit, has_rows) = match &item.content {
             Content::Absent => return self.delete(rows, key, row, Removal::Requested),
             Content::Value(value) => {
-                let effect = |keeps_expiry| Effect::Set { value: value.clone(), expires_at_ms, keeps_expiry };
-                self.replace(rows, key, &row, StoredValue::new(value.as_bytes(), expires_at_ms), effect)?;
-                return Ok(self.release(rows, row.stored()?)?);
+                arrival.collections += u64::from(rows.stores_bodies && value.as_bytes().len() > INLINE_BYTES_MAX);
+                let id = REVISION_END + arrival.collections;
+                return self.put(rows, key, &row, (value.as_bytes(), || value.clone()), (expires_at_ms, id));
             }
             Content::Inline(edit) => (edit, false),
             Content::Rows(edit) => (edit, true),

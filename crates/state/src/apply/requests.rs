@@ -5,6 +5,7 @@
 //!    are sorted by age.
 //! 3. An expired record is ignored, and is deleted later together with its list. Each new list deletes expired lists
 //!    until about twice as many records are gone as it adds. The removal of expired keys deletes the rest.
+//! 4. In the Cache, the records count as their scope's real memory.
 
 use std::collections::BTreeSet;
 
@@ -15,7 +16,7 @@ use crate::{
     bounds::{REQUEST_KEPT_MS, REQUEST_KEPT_WRITES},
     command::{Once, Receipt},
     ids::{RequestId, ScopeId, Slot},
-    layout::{self, RequestCursor, RequestList},
+    layout::{self, RecordBytes, RequestCursor, RequestList},
     outcome::{Accepted, Fault, Rejection, RequestRecord, WriteOutcome, WritesOutcome},
     query,
     rows::{Abort, Rows},
@@ -63,7 +64,7 @@ impl IdempotencyRecords {
             was_absent: accepted.was_absent,
             writes: accepted.applied().collect(),
         };
-        rows.store(&layout::request_record_key(self.scope, once.request), &record)
+        counted(rows, self.scope, |rows| rows.store(&layout::request_record_key(self.scope, once.request), &record))
     }
 
     /// Refuses receipts unless all are new. Unlike other records, a receipt counts until it is deleted.
@@ -95,7 +96,8 @@ impl IdempotencyRecords {
     ) -> Result<(), Fault> {
         let commands = WriteOutcome { revision: self.revision, sum: Some(receipt.commands.into()), changed: false };
         self.insert(rows, receipt.once, index, &Accepted::of(vec![Ok(commands)]))?;
-        receipts::keep(rows, self.scope, index, receipt.once.request, receipt.replies.as_bytes())
+        let (id, replies) = (receipt.once.request, receipt.replies.as_bytes());
+        counted(rows, self.scope, |rows| receipts::keep(rows, self.scope, index, id, replies))
     }
 
     /// Lists the records that the log entry `index` has added, and deletes some expired records.
@@ -110,7 +112,8 @@ impl IdempotencyRecords {
         // The scope's commands need not be consecutive, so the entry may have a list already.
         let mut listed: RequestList = rows.load(&row_key)?.unwrap_or_default();
         listed.ids.extend(ids);
-        rows.store(&row_key, &RequestList { at_ms: self.now_ms, revision: self.revision, ids: listed.ids })?;
+        let listed = RequestList { at_ms: self.now_ms, revision: self.revision, ids: listed.ids };
+        counted(rows, self.scope, |rows| rows.store(&row_key, &listed))?;
         rows.add_slot(Slot::of(self.now_ms + REQUEST_KEPT_MS), self.scope)?;
         self.delete_expired(rows, deleted_max)?;
         Ok(())
@@ -132,6 +135,7 @@ pub(super) fn delete_all<T: Transaction>(rows: &mut Rows<T>, scope: ScopeId, req
         delete_while(rows, scope, requests_max, |_| true)? && producers::delete_all(rows, scope, requests_max)?;
     if is_done {
         rows.discard(&layout::request_cursor_key(scope))?;
+        rows.discard(&layout::record_bytes_key(scope))?;
     }
     Ok(is_done)
 }
@@ -157,17 +161,38 @@ fn delete_while<T: Transaction>(
         if left == 0 {
             return Ok(false);
         }
-        for id in &listed.ids {
-            let row_key = layout::request_record_key(scope, *id);
-            // A request that was repeated after its record expired has a new record, which belongs to a later list.
-            if rows.load::<RequestRecord>(&row_key)?.is_some_and(|first| first.index == index) {
-                rows.discard(&row_key)?;
+        counted(rows, scope, |rows| {
+            for id in &listed.ids {
+                let row_key = layout::request_record_key(scope, *id);
+                // A request that was repeated after its record expired has a new record, which belongs to a later list.
+                if rows.load::<RequestRecord>(&row_key)?.is_some_and(|first| first.index == index) {
+                    rows.discard(&row_key)?;
+                }
+                receipts::discard(rows, scope, &layout::replies_key(scope, index, *id))?;
             }
-            receipts::discard(rows, scope, &layout::replies_key(scope, index, *id))?;
-        }
+            rows.discard(&layout::request_list_key(scope, index))
+        })?;
         left = left.saturating_sub(listed.ids.len() as u64);
-        rows.discard(&layout::request_list_key(scope, index))?;
         rows.store(&layout::request_cursor_key(scope), &RequestCursor { index: index + 1 })?;
     }
     Ok(true)
+}
+
+/// Changes a scope's records, and keeps its [`RecordBytes`] up to date.
+fn counted<T: Transaction>(
+    rows: &mut Rows<T>,
+    scope: ScopeId,
+    change: impl FnOnce(&mut Rows<T>) -> Result<(), Fault>,
+) -> Result<(), Fault> {
+    let before = rows.real_growth;
+    change(rows)?;
+    if !rows.counts_records {
+        return Ok(());
+    }
+    let key = layout::record_bytes_key(scope);
+    let RecordBytes(bytes) = rows.load(&key)?.unwrap_or_default();
+    match bytes.saturating_add_signed(rows.real_growth - before) {
+        0 => rows.discard(&key),
+        bytes => rows.store(&key, &RecordBytes(bytes)),
+    }
 }

@@ -13,7 +13,7 @@ use crate::{
     command::{Condition, Counter, Eviction, Expiry, Write},
     ids::{ScopeId, Store},
     kv::{Key, Value},
-    layout::{self, Deadline, StoredValue, ValueKey},
+    layout::{self, Body, Deadline, StoredValue, ValueKey, body::INLINE_BYTES_MAX},
     outcome::{Fault, Rejection},
     rows::{Abort, Rows},
     usage::Usage,
@@ -74,12 +74,12 @@ impl Writer {
         let row = self.target(rows, key)?;
         match write {
             Write::Put { value, condition, expiry, .. } => {
-                row.check(condition)?;
+                self.check(rows, &row, condition)?;
                 let expires_at_ms = self.deadline(&row, *expiry)?;
-                self.put(rows, key, row, (value.as_bytes(), || value.clone()), expires_at_ms)?;
+                self.put(rows, key, &row, (value.as_bytes(), || value.clone()), (expires_at_ms, self.next_id()))?;
             }
             Write::Edit { edit, condition, expiry, .. } => {
-                row.check(condition)?;
+                self.check(rows, &row, condition)?;
                 let before = self.usage.revision;
                 if edit.is_delete() {
                     self.delete(rows, key, row, Removal::Requested)?;
@@ -90,22 +90,22 @@ impl Writer {
             }
             Write::Rename { from, .. } => self.rename(rows, from, key, &row)?,
             Write::Delete { condition, .. } => {
-                row.check(condition)?;
+                self.check(rows, &row, condition)?;
                 self.delete(rows, key, row, Removal::Requested)?;
             }
             Write::Add { delta, counter: Counter::Signed, .. } => {
-                let sum = add(row.value()?, *delta)?;
+                let sum = row.with_value(rows.read(), self.scope, |value| add(value, *delta))?;
                 return self.store_sum(rows, key, row, sum, None);
             }
             Write::Add { delta, counter: Counter::Clamped { condition, ttl_ms }, .. } => {
-                row.check(condition)?;
+                self.check(rows, &row, condition)?;
                 return self.bump(rows, key, row, *delta, *ttl_ms);
             }
             Write::Touch { condition, ttl_ms, .. } => {
-                row.check(condition)?;
+                self.check(rows, &row, condition)?;
                 self.touch(rows, key, &row, *ttl_ms)?;
             }
-            Write::Check { condition, .. } => row.check(condition)?,
+            Write::Check { condition, .. } => self.check(rows, &row, condition)?,
             Write::DeleteUpTo { revision, .. } => {
                 if row.stored()?.is_some_and(|stored| stored.revision <= *revision) {
                     self.delete(rows, key, row, Removal::Requested)?;
@@ -167,7 +167,7 @@ impl Writer {
         delta: i64,
         ttl_ms: Option<u64>,
     ) -> Result<Option<i64>, Abort> {
-        let sum = bump(row.value()?, delta)?;
+        let sum = row.with_value(rows.read(), self.scope, |value| bump(value, delta))?;
         self.store_sum(rows, key, row, sum, ttl_ms)
     }
 
@@ -186,29 +186,45 @@ impl Writer {
         };
         let text = sum.to_string();
         let shared = || Value::new(text.as_bytes(), usize::MAX).expect("it has no bound");
-        self.put(rows, key, row, (text.as_bytes(), shared), expires_at_ms)?;
+        self.put(rows, key, &row, (text.as_bytes(), shared), (expires_at_ms, self.next_id()))?;
         Ok(Some(sum))
     }
 
-    /// Stores a value. `shared` returns the same value, if the change is recorded.
-    fn put<T: Transaction>(
+    fn check<T: Transaction>(&self, rows: &Rows<T>, row: &Target, condition: &Condition) -> Result<(), Abort> {
+        row.refusal(rows.read(), self.scope, condition)?.map_or(Ok(()), |rejection| Err(rejection.into()))
+    }
+
+    /// The id of a collection or a body that the next write creates.
+    pub(super) fn next_id(&self) -> u64 {
+        self.usage.revision + 1
+    }
+
+    /// Stores a value. `shared` returns the same value, if the change is recorded. A long one gets a body with this id.
+    pub(super) fn put<T: Transaction>(
         &mut self,
         rows: &mut Rows<T>,
         key: &Key,
-        row: Target,
+        row: &Target,
         (value, shared): (&[u8], impl FnOnce() -> Value),
-        expires_at_ms: Option<u64>,
+        (expires_at_ms, id): (Option<u64>, u64),
     ) -> Result<(), Abort> {
         let effect = |keeps_expiry| Effect::Set { value: shared(), expires_at_ms, keeps_expiry };
-        self.replace(rows, key, &row, StoredValue::new(value, expires_at_ms), effect)?;
-        if row.is_collection() {
+        let new = StoredValue::new(value, expires_at_ms);
+        if value.len() > INLINE_BYTES_MAX && rows.stores_bodies {
+            let body = Body::of(self.scope, id, value);
+            self.replace(rows, key, row, StoredValue { is_long: true, value: &body.encode(), ..new }, effect)?;
+            rows.insert_body(self.scope, body, value);
+        } else {
+            self.replace(rows, key, row, new, effect)?;
+        }
+        if row.has_other_rows() {
             self.release(rows, row.stored()?)?;
         }
         Ok(())
     }
 
     /// Stores a value or a head under the next revision. `effect` is told whether the key keeps its expiry. The caller
-    /// releases a collection that this replaces.
+    /// releases the content that this replaces.
     #[inline]
     pub(super) fn replace<T: Transaction>(
         &mut self,
@@ -248,7 +264,14 @@ impl Writer {
         rows.recorder
             .change(self.scope, self.usage.revision, (key, !stored.is_collection), || Effect::Touch { expires_at_ms });
         let extended_from_ms = self.schedule(rows, key, stored.indexed_at_ms(), expires_at_ms)?;
-        row.rewrite(rows, StoredValue { expires_at_ms, extended_from_ms, ..stored });
+        let new = StoredValue { expires_at_ms, extended_from_ms, ..stored };
+        if stored.value.len() > INLINE_BYTES_MAX && !stored.is_collection && rows.stores_bodies {
+            let body = Body::of(self.scope, self.usage.revision, stored.value);
+            row.rewrite(rows, StoredValue { is_long: true, value: &body.encode(), ..new });
+            rows.insert_body(self.scope, body, stored.value);
+        } else {
+            row.rewrite(rows, new);
+        }
         Ok(())
     }
 
@@ -260,13 +283,13 @@ impl Writer {
         why: Removal,
     ) -> Result<(), Abort> {
         self.unlink(rows, key, &row, why)?;
-        if row.is_collection() {
+        if row.has_other_rows() {
             self.release(rows, row.stored()?)?;
         }
         Ok(())
     }
 
-    /// Removes a key's own row, and leaves the rows of its members.
+    /// Removes a key's own row, and leaves its members or its body.
     pub(super) fn unlink<T: Transaction>(
         &mut self,
         rows: &mut Rows<T>,
@@ -372,12 +395,22 @@ impl Target {
         self.stored.as_deref().is_some_and(layout::is_collection)
     }
 
-    /// The key's value. A collection is refused.
-    fn value(&self) -> Result<Option<&[u8]>, Abort> {
-        match self.stored()? {
-            Some(stored) if stored.is_collection => Err(Rejection::WrongType.into()),
-            stored => Ok(stored.map(|stored| stored.value)),
-        }
+    fn has_other_rows(&self) -> bool {
+        self.stored.as_deref().is_some_and(|row| layout::is_collection(row) || layout::is_long(row))
+    }
+
+    /// Computes something from the key's value. A collection is refused.
+    fn with_value<A>(
+        &self,
+        read: &impl Read,
+        scope: ScopeId,
+        compute: impl FnOnce(Option<&[u8]>) -> Result<A, Rejection>,
+    ) -> Result<A, Abort> {
+        Ok(match self.stored()? {
+            Some(stored) if stored.is_collection => Err(Rejection::WrongType),
+            Some(stored) => stored.with_value(read, scope, |value| compute(Some(value)))?,
+            None => compute(None),
+        }?)
     }
 
     /// Returns the key's deadline, or `None` if the key does not exist or never expires.
@@ -385,12 +418,13 @@ impl Target {
         Ok(self.stored()?.and_then(|stored| stored.expires_at_ms))
     }
 
-    fn check(&self, condition: &Condition) -> Result<(), Abort> {
-        self.refusal(condition)?.map_or(Ok(()), |rejection| Err(rejection.into()))
-    }
-
     /// Returns the rejection for a write under `condition`, or `None` if the condition holds.
-    pub(super) fn refusal(&self, condition: &Condition) -> Result<Option<Rejection>, Fault> {
+    pub(super) fn refusal(
+        &self,
+        read: &impl Read,
+        scope: ScopeId,
+        condition: &Condition,
+    ) -> Result<Option<Rejection>, Fault> {
         let stored = self.stored()?;
         let revision = || stored.map_or(0, |stored| stored.revision);
         let (holds, rejection) = match condition {
@@ -398,7 +432,10 @@ impl Target {
             Condition::Absent => (stored.is_none(), Rejection::KeyExists),
             Condition::ValueIs(_) if self.is_collection() => (false, Rejection::WrongType),
             Condition::ValueIs(expected) => {
-                (stored.is_some_and(|stored| stored.value == expected.as_bytes()), Rejection::ValueDiffers)
+                let expected = expected.as_bytes();
+                let alike = stored.filter(|stored| stored.size_bytes(&[]) == expected.len() as u64);
+                let is_equal = alike.map(|stored| stored.with_value(read, scope, |value| value == expected));
+                (is_equal.transpose()? == Some(true), Rejection::ValueDiffers)
             }
             Condition::RevisionIs(expected) => {
                 (stored.is_some_and(|stored| stored.revision == *expected), Rejection::ValueDiffers)

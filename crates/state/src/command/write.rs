@@ -81,11 +81,12 @@ pub enum Write {
         /// When the key expires; `None` if it never does.
         expiry: Option<Expiry>,
     },
-    /// Moves a collection and its expiry to another key, which it replaces. Needs feature level 6.
+    /// Moves a collection and its expiry to another key, which it replaces. Needs feature level 6. It also moves a
+    /// value that [is long](crate::query::Stored::is_long).
     Rename {
         /// The new key.
         key: Key,
-        /// The key of the collection.
+        /// The old key.
         from: Key,
     },
 }

@@ -72,8 +72,14 @@ fn value(input: &[u8]) {
         assert_eq!(&*layout::encode_value(stored), input, "a value's row is what it was");
     }
     for expires_at_ms in [None, Some(9)] {
-        let stored =
-            StoredValue { revision: 7, expires_at_ms, extended_from_ms: None, is_collection: false, value: input };
+        let stored = StoredValue {
+            revision: 7,
+            expires_at_ms,
+            extended_from_ms: None,
+            is_collection: false,
+            is_long: false,
+            value: input,
+        };
         let row = layout::encode_value(stored);
         assert_eq!(layout::decode_value(&row).expect("what was encoded is decoded"), stored);
     }
@@ -123,6 +129,7 @@ fn seeds() -> Vec<Vec<u8>> {
             expires_at_ms: None,
             extended_from_ms: None,
             is_collection: false,
+            is_long: false,
             value: b"value",
         }),
         layout::encode_value(StoredValue {
@@ -130,6 +137,7 @@ fn seeds() -> Vec<Vec<u8>> {
             expires_at_ms: Some(5),
             extended_from_ms: None,
             is_collection: false,
+            is_long: false,
             value: b"value",
         }),
         layout::encode_value(StoredValue {
@@ -137,6 +145,7 @@ fn seeds() -> Vec<Vec<u8>> {
             expires_at_ms: Some(5),
             extended_from_ms: Some(3),
             is_collection: false,
+            is_long: false,
             value: b"v",
         }),
     ];

@@ -153,6 +153,10 @@ pub(crate) struct RequestCursor {
     pub(crate) index: u64,
 }
 
+/// The memory that a scope's idempotency records take in the Cache. Records from before feature level 8 are not counted.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct RecordBytes(pub(crate) u64);
+
 /// The receipt of a producer's last request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct LastReceipt {
@@ -218,6 +222,7 @@ records! {
     EvictionCursor => "the cursor of a scope's eviction",
     EvictedKeys => "a count of evicted keys",
     KeptReplies => "the size of a scope's kept replies",
+    RecordBytes => "the size of a scope's idempotency records",
     LastReceipt => "the last receipt of a producer",
     RequestRecord => "the answer to a request",
     RequestList => "the requests of an entry",

@@ -108,6 +108,7 @@ fn formats_stand_as_they_are() {
         expires_at_ms: None,
         extended_from_ms: None,
         is_collection: false,
+        is_long: false,
         value: b"v",
     };
     assert_eq!(encode_value(stored)[..], [1, 0, 2, 1, 0, 0, 0, 0, 0, 0, b'v']);
@@ -117,6 +118,10 @@ fn formats_stand_as_they_are() {
     let row = encode_value(extended);
     assert_eq!(row[..], [1, 5, 2, 1, 0, 0, 0, 0, 0, 0, 4, 3, 0, 0, 0, 0, 0, 0, 9, 0, 0, 0, 0, 0, 0, 0, b'v']);
     assert_eq!(decode_value(&row).unwrap(), extended);
+    let body = Body { id: 3, bytes: 4, hash: crate::hash::StateHash(5) }.encode();
+    let row = encode_value(StoredValue { is_long: true, value: &body, ..stored });
+    assert_eq!(row, [&[1, 16, 2, 1][..], &[0; 6], &[3], &[0; 7], &[4], &[0; 7], &[5], &[0; 15]].concat());
+    assert_eq!(Body::key(ScopeId(id(7)), 3)[..], [[0x2e].as_slice(), &[7; 16], &[0; 7], &[3]].concat());
     let deadline = Deadline { scope: ScopeId(id(7)), at_ms: 0x0102, key: b"k" };
     assert_eq!(deadline_key(deadline), [[8].as_slice(), &[7; 16], &[0, 0, 0, 0, 0, 0, 1, 2], b"k"].concat());
     let slot_key = slot_key(Slot::of(0x0102 << 14), ScopeId(id(7)));
@@ -132,6 +137,7 @@ fn a_value_of_a_later_version_is_refused() {
         expires_at_ms: Some(5),
         extended_from_ms: None,
         is_collection: false,
+        is_long: false,
         value: b"value",
     });
     for changed in 0..2 {
@@ -147,7 +153,7 @@ fn a_value_of_a_later_version_is_refused() {
 proptest! {
     #[test]
     fn values_come_back(revision in any::<u64>(), expires_at_ms in any::<Option<u64>>(), value in vec(any::<u8>(), 0..64)) {
-        let stored = StoredValue { revision, expires_at_ms, extended_from_ms: None, is_collection: false, value: &value };
+        let stored = StoredValue { revision, expires_at_ms, extended_from_ms: None, is_collection: false, is_long: false, value: &value };
         let row = encode_value(stored);
         prop_assert_eq!(decode_value(&row).unwrap(), stored);
     }

@@ -34,9 +34,9 @@ pub(crate) fn digest(
         }
         let header = (key, stored.revision, stored.expires_at_ms.is_some(), stored.is_collection);
         let header = xxh3_128(&postcard::to_stdvec(&header).expect("bytes always serialize")).to_le_bytes();
-        bytes += OVERHEAD_BYTES + key.len() + if stored.is_collection { 0 } else { stored.value.len() };
+        bytes += OVERHEAD_BYTES + key.len() + if stored.is_collection { 0 } else { stored.size_bytes(&[]) as usize };
         if !stored.is_collection {
-            hash.insert(&header, stored.value);
+            stored.with_value(read, scope, |value| hash.insert(&header, value))?;
             continue;
         }
         let mut head = Head::decode(stored.value)?;

@@ -11,7 +11,7 @@ use crate::{
     applied::Totals,
     hash::StateHash,
     ids::{ScopeId, Store},
-    layout::{self, Head, members},
+    layout::{self, Body, Head, members},
 };
 
 /// A summary of a snapshot.
@@ -37,12 +37,17 @@ pub fn contents(pieces: impl Iterator<Item = io::Result<Vec<u8>>>) -> Result<Con
     let mut contents = Contents { totals: applied.totals, expiring_keys: 0, data_hash: StateHash::default() };
     // The large collections without a deadline. Their heads come before all members.
     let mut lasting = BTreeMap::new();
+    // The row keys of the long values without a deadline, by the keys of their bodies.
+    let mut long = BTreeMap::new();
     for row in without_flushed(import) {
         let (key, row) = row?;
         if key.starts_with(&layout::values_prefix(Store::Values)) {
             let stored = layout::decode_value(&row)?;
             match stored.expires_at_ms {
                 Some(_) => contents.expiring_keys += 1,
+                None if let Some(body) = stored.body() => {
+                    long.insert(Body::key(ScopeId(layout::row_id(&key)?), body.id), key.clone());
+                }
                 None => {
                     contents.data_hash.insert(&key, stored.value);
                     if stored.is_collection {
@@ -53,6 +58,8 @@ pub fn contents(pieces: impl Iterator<Item = io::Result<Vec<u8>>>) -> Result<Con
                     }
                 }
             }
+        } else if let Some(owner) = long.remove(&*key) {
+            contents.data_hash.insert(&owner, &row);
         } else if key.starts_with(&members::MEMBER_PREFIX)
             && let Some(collection) = lasting.get(&members::owner(&key)?)
             && let Some(name) = collection.name(&key)?

@@ -9,7 +9,7 @@ use super::{
 };
 use crate::{
     ids::{ApiKeyId, ScopeId, Store},
-    layout::{self, EntityRow, Head, members},
+    layout::{self, Body, EntityRow, Head, members},
     member::{Kind, Member},
 };
 
@@ -57,20 +57,26 @@ struct Large {
 #[derive(Default)]
 struct Collections {
     large: HashMap<u64, Large>,
+    /// The key and the deadline of each long value, by the key of its body, which comes later too.
+    long: HashMap<[u8; 25], (Vec<u8>, Option<u64>)>,
     part: Vec<Member<'static>>,
     part_bytes: usize,
 }
 
 impl Collections {
-    /// Visits the key of a row, unless its members come later.
+    /// Visits the key of a row, unless its content comes later.
     fn read_key<E: From<Error>>(
         &mut self,
         (key, row): (&[u8], &[u8]),
         mut visit: impl FnMut(Entry<'_>) -> Result<(), E>,
     ) -> Result<(), E> {
         let stored = layout::decode_value(row).map_err(Error::from)?;
+        let scope = ScopeId(layout::row_id(key).map_err(Error::from)?);
         let (key, expires_at_ms) = (layout::client_key(key).map_err(Error::from)?, stored.expires_at_ms);
-        if !stored.is_collection {
+        if let Some(body) = stored.body() {
+            self.long.insert(Body::key(scope, body.id), (key.to_vec(), expires_at_ms));
+            return Ok(());
+        } else if !stored.is_collection {
             return visit(Entry { key, content: Content::Value(stored.value), expires_at_ms });
         }
         let head = Head::decode(stored.value).map_err(Error::from)?;
@@ -143,6 +149,8 @@ pub fn visit_entries<E: From<Error>>(
             if key.starts_with(&layout::scope_prefix(Store::Values, scope)) {
                 collections.read_key((&key, &row), &mut visit)?;
             }
+        } else if let Some((key, expires_at_ms)) = collections.long.remove(&*key) {
+            visit(Entry { key: &key, content: Content::Value(&row), expires_at_ms })?;
         } else if key.starts_with(&members::MEMBER_PREFIX)
             && let [(_, scope)] = wanted[..]
             && members::owner(&key).map_err(Error::from)?.0 == scope

@@ -11,6 +11,7 @@ mod engine;
 mod eviction;
 mod grouping;
 mod host;
+mod long_values;
 mod model;
 mod moves;
 mod opening;

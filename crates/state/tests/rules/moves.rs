@@ -172,7 +172,7 @@ impl Pair {
             }
             Step::Set(name, value, ttl_ms) => Write::Put {
                 key: key(name),
-                value: parse_value(&value.to_string()),
+                value: parse_value(&value.to_string().repeat(if value % 3 == 0 { 5_000 } else { 1 })),
                 condition,
                 expiry: ttl_ms.map(Expiry::After),
             },
