@@ -47,7 +47,7 @@ pub(crate) struct Cursors(FairCache<(Store, u64), Resume>);
 
 impl Default for Cursors {
     fn default() -> Self {
-        Self(FairCache::new(CACHE_BYTES_MAX))
+        Self(FairCache::new(CACHE_BYTES_MAX, CACHE_BYTES_MAX))
     }
 }
 

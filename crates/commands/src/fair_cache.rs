@@ -18,7 +18,13 @@ const OVERHEAD_BYTES: usize = 128;
 /// Values by scope and key. A tenant can find only its own.
 pub(crate) struct FairCache<K, V> {
     bytes_max: usize,
-    tenants: Mutex<BTreeMap<ScopeId, Entries<K, V>>>,
+    tenant_bytes_max: usize,
+    tenants: Mutex<Tenants<K, V>>,
+}
+
+struct Tenants<K, V> {
+    entries: BTreeMap<ScopeId, Entries<K, V>>,
+    bytes: usize,
 }
 
 /// One tenant's entries.
@@ -30,35 +36,44 @@ struct Entries<K, V> {
 }
 
 impl<K: Copy + Eq + Hash, V: Clone + AsRef<[u8]>> FairCache<K, V> {
-    pub(crate) fn new(bytes_max: usize) -> Self {
-        Self { bytes_max, tenants: Mutex::default() }
+    pub(crate) fn new(bytes_max: usize, tenant_bytes_max: usize) -> Self {
+        Self { bytes_max, tenant_bytes_max, tenants: Mutex::new(Tenants { entries: BTreeMap::new(), bytes: 0 }) }
     }
 
     pub(crate) fn get(&self, scope: ScopeId, key: K) -> Option<V> {
         let mut tenants = self.tenants.lock();
-        let (value, was_used) = tenants.get_mut(&scope)?.values.get_mut(&key)?;
+        let (value, was_used) = tenants.entries.get_mut(&scope)?.values.get_mut(&key)?;
         *was_used = true;
         Some(value.clone())
     }
 
     pub(crate) fn remember(&self, scope: ScopeId, key: K, value: V) {
-        let mut tenants = self.tenants.lock();
-        let own = tenants.entry(scope).or_insert(Entries { values: HashMap::new(), queue: VecDeque::new(), bytes: 0 });
+        let Tenants { entries, bytes } = &mut *self.tenants.lock();
+        let own = entries.entry(scope).or_insert(Entries { values: HashMap::new(), queue: VecDeque::new(), bytes: 0 });
+        *bytes -= own.bytes;
         own.bytes += entry_bytes(&value);
         match own.values.insert(key, (value, true)) {
             Some((old, _)) => own.bytes -= entry_bytes(&old),
             None => own.queue.push_back(key),
         }
-        while let Some(excess @ 1..) = tenants.values().map(|it| it.bytes).sum::<usize>().checked_sub(self.bytes_max)
-            && let Some(largest) = tenants.values_mut().max_by_key(|it| it.bytes)
+        own.shrink_to(self.tenant_bytes_max);
+        *bytes += own.bytes;
+        while let Some(excess @ 1..) = bytes.checked_sub(self.bytes_max)
+            && let Some(largest) = entries.values_mut().max_by_key(|it| it.bytes)
         {
+            *bytes -= largest.bytes;
             largest.shrink_to(largest.bytes.saturating_sub(excess));
+            *bytes += largest.bytes;
         }
     }
 
     /// Removes all entries of one tenant.
     pub(crate) fn forget(&self, scope: ScopeId) {
-        let _freed_without_the_lock = self.tenants.lock().remove(&scope);
+        let mut tenants = self.tenants.lock();
+        let forgotten = tenants.entries.remove(&scope);
+        tenants.bytes -= forgotten.as_ref().map_or(0, |entries| entries.bytes);
+        // They are freed without the lock.
+        drop(tenants);
     }
 }
 
@@ -93,7 +108,7 @@ mod tests {
 
     #[test]
     fn a_flood_of_entries_evicts_only_its_tenants_unused_ones() {
-        let (cache, text) = (FairCache::new(32 << 20), vec![0; 256 * 1024]);
+        let (cache, text) = (FairCache::new(32 << 20, 32 << 20), vec![0; 256 * 1024]);
         let (quiet, careless) = (ScopeId::ROOT, ScopeId(uuid::Uuid::max()));
         cache.remember(quiet, 0, &text);
         for number in 0..=u8::MAX {

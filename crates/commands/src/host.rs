@@ -60,10 +60,11 @@ pub struct Caches {
 }
 
 impl Caches {
-    /// Empty caches. All random numbers follow from `seed`.
-    pub fn new(seed: u64) -> Self {
-        const SCRIPTS_BYTES_MAX: usize = 32 << 20;
-        let ((cursors, interpreters), scripts) = (Default::default(), FairCache::new(SCRIPTS_BYTES_MAX));
+    /// Empty caches, whose size follows from the node's memory for computing. All random numbers follow from `seed`.
+    pub fn new(work_bytes_max: usize, seed: u64) -> Self {
+        const TENANT_SCRIPTS_BYTES_MAX: usize = 32 << 20;
+        let scripts = FairCache::new((work_bytes_max / 16).max(TENANT_SCRIPTS_BYTES_MAX), TENANT_SCRIPTS_BYTES_MAX);
+        let (cursors, interpreters) = (Cursors::default(), Interpreters::new(work_bytes_max / 8));
         Self { cursors, scripts, interpreters, draws: seed.into() }
     }
 

@@ -47,7 +47,7 @@ impl Node {
             caller: Caller::root(),
             has_waiters: false,
             stores,
-            caches: Caches::new(seed),
+            caches: Caches::new(1 << 28, seed),
             began: Instant::now(),
         };
         node.append(Store::Cache, Payload::Membership(&[]));

@@ -86,7 +86,8 @@ pub struct Executor {
 impl Executor {
     /// Creates the executor of a node. Until it is dropped, it executes the commands that other nodes forward, on `threads`.
     pub fn new(service: Arc<Service>, threads: Threads) -> Arc<Self> {
-        let (caches, info) = (Caches::new(service.env.random_u64()), figures::Info::new(service.env.random_u64()));
+        let caches = Caches::new(service.in_flight.work_bytes.total(), service.env.random_u64());
+        let info = figures::Info::new(service.env.random_u64());
         let (inbox, (hubs, producers, queues, wait_queues)) = (service.peer_service().open_inbox(), Default::default());
         let executor = Arc::new(Self { service, hubs, info, producers, threads, caches, queues, wait_queues });
         tokio::spawn(intake::serve_peers(Arc::downgrade(&executor), inbox));

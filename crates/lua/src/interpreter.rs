@@ -7,8 +7,9 @@
 //!    interpreter is discarded.
 
 use std::{
-    collections::HashMap,
+    collections::{BTreeMap, HashMap},
     sync::{Arc, OnceLock},
+    time::{Duration, Instant},
 };
 
 use mlua::{
@@ -34,8 +35,10 @@ const SANDBOX: &[u8] = include_bytes!("sandbox.lua");
 /// The bytecode of `SANDBOX`.
 static COMPILED_SANDBOX: OnceLock<Vec<u8>> = OnceLock::new();
 
-/// How many idle interpreters a node keeps, for all tenants together.
-const KEPT_MAX: usize = 32;
+/// An interpreter that has been idle this long is freed. A full cache gives up one that has been idle for the shorter time. If it
+/// gave up any, tenants that take turns would always lose theirs just before they need it.
+const IDLE_MAX: Duration = Duration::from_secs(60);
+const IDLE_MIN: Duration = Duration::from_secs(2);
 /// An interpreter that uses more than this many bytes is discarded after its run.
 const KEPT_BYTES_MAX: usize = 1 << 20;
 /// How many compiled scripts an interpreter keeps.
@@ -50,15 +53,35 @@ const GARBAGE_PERCENT: i32 = 150;
 const STEP_PERCENT: i32 = 10_000;
 /// Each interpreter keeps a string of this size. It makes the live heap larger, and so collections rarer, and the
 /// collector need not look into it.
-const BALLAST_BYTES: usize = 192 * 1024;
+const BALLAST_BYTES: usize = 64 * 1024;
 
 type Outcome<T> = std::result::Result<T, crate::Error>;
 
-/// The idle interpreters, from the least to the most recently used.
+/// The idle interpreters.
+pub struct Interpreters {
+    bytes_max: usize,
+    kept: Mutex<Kept>,
+}
+
 #[derive(Default)]
-pub struct Interpreters(Mutex<Vec<(u128, Interpreter)>>);
+struct Kept {
+    by_tenant: BTreeMap<u128, Vec<Idle>>,
+    bytes: usize,
+    swept_at: Option<Instant>,
+}
+
+struct Idle {
+    interpreter: Interpreter,
+    bytes: usize,
+    since: Instant,
+}
 
 impl Interpreters {
+    /// An empty cache for interpreters of so many bytes together.
+    pub fn new(bytes_max: usize) -> Self {
+        Self { bytes_max, kept: Mutex::default() }
+    }
+
     /// Checks that the code compiles. The tenant's interpreter keeps the compiled script.
     ///
     /// # Errors
@@ -93,29 +116,37 @@ impl Interpreters {
             return Err(stop);
         }
         if matches!(result, Ok(_) | Err(Error::SyntaxError { .. })) {
-            self.put(tenant, interpreter);
+            self.put(tenant, interpreter, (bounds.clock)());
         }
         result.map_err(refusal)
     }
 
     /// Removes an idle interpreter of this tenant from the cache, if there is one.
     fn take(&self, tenant: u128) -> Option<Interpreter> {
-        let mut kept = self.0.lock();
-        let index = kept.iter().rposition(|(owner, _)| *owner == tenant)?;
-        Some(kept.remove(index).1)
+        let mut kept = self.kept.lock();
+        let Idle { interpreter, bytes, .. } = kept.by_tenant.get_mut(&tenant)?.pop()?;
+        kept.bytes -= bytes;
+        Some(interpreter)
     }
 
     /// Keeps an interpreter for the tenant's next script.
-    fn put(&self, tenant: u128, interpreter: Interpreter) {
-        if interpreter.lua.used_memory() > KEPT_BYTES_MAX {
-            return;
+    fn put(&self, tenant: u128, interpreter: Interpreter, now: Instant) {
+        let bytes = interpreter.lua.used_memory();
+        // Freeing an interpreter is slow, so these outlive the lock.
+        let mut ended = Vec::new();
+        let kept = &mut *self.kept.lock();
+        if kept.swept_at.is_none_or(|at| now > at + IDLE_MIN) {
+            let idle_max = if kept.bytes + bytes > self.bytes_max { IDLE_MIN } else { IDLE_MAX };
+            kept.by_tenant.retain(|_, own| {
+                ended.extend(own.extract_if(.., |idle| now > idle.since + idle_max));
+                !own.is_empty()
+            });
+            (kept.bytes, kept.swept_at) = (kept.bytes - ended.iter().map(|idle| idle.bytes).sum::<usize>(), Some(now));
         }
-        let mut kept = self.0.lock();
-        let oldest = (kept.len() == KEPT_MAX).then(|| kept.remove(0));
-        kept.push((tenant, interpreter));
-        // Freeing an interpreter is slow, so the lock is released first.
-        drop(kept);
-        drop(oldest);
+        if bytes <= KEPT_BYTES_MAX && kept.bytes + bytes <= self.bytes_max {
+            kept.bytes += bytes;
+            kept.by_tenant.entry(tenant).or_default().push(Idle { interpreter, bytes, since: now });
+        }
     }
 }
 
@@ -286,4 +317,23 @@ fn compiled_sandbox(lua: &Lua) -> Result<Function> {
         return Ok(compiled);
     };
     lua.load(&bytecode[..]).set_mode(ChunkMode::Binary).into_function()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn tenants_that_take_turns_keep_as_many_interpreters_as_fit() {
+        static NOW: OnceLock<Instant> = OnceLock::new();
+        let clock = || *NOW.get_or_init(Instant::now);
+        let bounds = Bounds { deadline: clock() + IDLE_MAX, clock, value_bytes_max: 1 };
+        let interpreters = Interpreters::new(32 << 20);
+        (0..300).for_each(|tenant| interpreters.compile(tenant, bounds, Digest::of(b""), b"").unwrap());
+        let kept = Vec::from_iter(interpreters.kept.lock().by_tenant.keys().copied());
+        assert!((100..300).contains(&kept.len()) && kept.iter().copied().eq(0..kept.len() as u128), "{kept:?}");
+
+        interpreters.put(999, Interpreter::new(Limits::new(bounds)).unwrap(), clock() + 2 * IDLE_MIN);
+        assert!(interpreters.kept.lock().by_tenant.keys().eq(&[999]));
+    }
 }
