@@ -3,48 +3,57 @@
 //! This emulates generalized processor sharing (Parekh and Gallager, 1993): the node's capacity is divided equally among the
 //! tenants that have debt. So a tenant that needs less than an equal part gets all it needs, and the others share the rest.
 
+use std::collections::{BTreeSet, HashMap};
+
 use crate::MILLISECOND;
 
 /// The debt that a tenant may have without waiting. It covers the longest script, so that a tenant's occasional costly
 /// request runs at full speed.
 pub(crate) const BURST_NS: u64 = 250 * MILLISECOND;
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Debts {
     /// The capacity, in percent of one processor.
-    capacity_percent: u64,
+    pub(crate) capacity_percent: u64,
     repaid_at_ns: u64,
-    /// The id and the debt of each tenant that has any.
-    debtors: Vec<(u64, u64)>,
+    /// What a tenant would have repaid that had always been in debt. So repaying changes one number.
+    level_ns: u64,
+    /// For each tenant that has debt, the level at which it has repaid it. The set has the same pairs, the smallest debt first.
+    free_at_ns: HashMap<u64, u64>,
+    debtors: BTreeSet<(u64, u64)>,
 }
 
 impl Debts {
     pub(crate) fn new(capacity_percent: u64) -> Self {
-        Self { capacity_percent, repaid_at_ns: 0, debtors: Vec::new() }
+        Self { capacity_percent, ..Self::default() }
     }
 
     /// Adds to a tenant's debt, and returns how long the tenant must wait.
     pub(crate) fn add(&mut self, tenant: u64, used_ns: u64, now_ns: u64) -> u64 {
         self.repay(now_ns);
-        let at = self.debtors.iter().position(|(id, _)| *id == tenant).unwrap_or_else(|| {
-            self.debtors.push((tenant, 0));
-            self.debtors.len() - 1
-        });
-        self.debtors[at].1 += used_ns;
-        let excess_ns = self.debtors[at].1.saturating_sub(BURST_NS);
+        let free_at_ns = self.free_at_ns.entry(tenant).or_insert(self.level_ns);
+        self.debtors.remove(&(*free_at_ns, tenant));
+        *free_at_ns += used_ns;
+        self.debtors.insert((*free_at_ns, tenant));
+        let excess_ns = (*free_at_ns - self.level_ns).saturating_sub(BURST_NS);
         // Meanwhile every other tenant repays as much, or all that it owes.
-        self.debtors.iter().map(|(_, debt_ns)| excess_ns.min(*debt_ns)).sum::<u64>() * 100 / self.capacity_percent
+        let debts = self.debtors.iter().map(|(free_at_ns, _)| free_at_ns - self.level_ns);
+        let unneeded_ns: u64 = debts.map_while(|debt_ns| excess_ns.checked_sub(debt_ns)).sum();
+        (excess_ns * self.debtors.len() as u64 - unneeded_ns) * 100 / self.capacity_percent
     }
 
     fn repay(&mut self, now_ns: u64) {
         let mut left_ns = now_ns.saturating_sub(self.repaid_at_ns).saturating_mul(self.capacity_percent) / 100;
         self.repaid_at_ns = self.repaid_at_ns.max(now_ns);
-        while let Some(each_ns @ 1..) = left_ns.checked_div(self.debtors.len() as u64) {
-            self.debtors.retain_mut(|(_, debt_ns)| {
-                let repaid_ns = each_ns.min(*debt_ns);
-                (*debt_ns, left_ns) = (*debt_ns - repaid_ns, left_ns - repaid_ns);
-                *debt_ns > 0
-            });
+        while let Some(&(free_at_ns, tenant)) = self.debtors.first() {
+            let count = self.debtors.len() as u64;
+            let each_ns = (left_ns / count).min(free_at_ns - self.level_ns);
+            (self.level_ns, left_ns) = (self.level_ns + each_ns, left_ns - each_ns * count);
+            if self.level_ns < free_at_ns {
+                break;
+            }
+            self.debtors.pop_first();
+            self.free_at_ns.remove(&tenant);
         }
     }
 }

@@ -16,8 +16,10 @@ use tokio::{
     task::block_in_place,
 };
 
-/// The most detached polls of a process. A runtime has up to 512 threads, and would stall without one for its tasks.
-const THREADS_MAX: usize = 256;
+/// The most detached polls of a process.
+const THREADS_MAX: usize = 2_048;
+/// The blocking threads that a runtime must allow. It would stall without one for its tasks.
+pub const RUNTIME_THREADS: usize = THREADS_MAX + 256;
 /// How long a poll waits for another thread to take over. The system may refuse to start one.
 const TAKEOVER_TIME_MAX: Duration = Duration::from_millis(10);
 

@@ -7,6 +7,7 @@
 //!    tasks to a new thread, and the poll goes on alone.
 //! 4. Time used becomes *debt*, which all tenants repay at the same rate (`debts.rs`). A tenant with too much debt waits, in
 //!    its lanes and at its checkpoints.
+//! 5. A task waits in its lane only until its client must be answered. It then gets a [`Turn`] in which it may have to refuse.
 //!
 //! A tenant that is alone on the node has no debt, and its lanes do not yield. A task can ask where its time has gone ([`Lap`]).
 
@@ -23,11 +24,12 @@ mod task;
 mod tests;
 
 pub use self::{
+    detach::RUNTIME_THREADS,
     lap::Lap,
-    share::{Processors, Share},
+    share::{Processors, Share, Turn},
     task::{
         Pace, apart, charge_to, checkpoint, edit_lap, exempt, grow, lap, measure, paced, restart_lap,
-        restart_lap_after, task, work_for,
+        restart_lap_after, task, turn, work_for,
     },
 };
 

@@ -1,6 +1,7 @@
 //! The processors of a node, and each tenant's share of them.
 
 use std::{
+    pin::pin,
     sync::{
         Arc,
         atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed},
@@ -12,7 +13,7 @@ use parking_lot::Mutex;
 use tokio::{
     runtime::{Handle, Id},
     sync::Notify,
-    time::{Instant, sleep},
+    time::{Instant, sleep, timeout},
 };
 
 use crate::{MILLISECOND, debts::Debts, lane::Lane, nanos};
@@ -22,13 +23,32 @@ const ALONE_AFTER_NS: u64 = 10_000 * MILLISECOND;
 /// A tenant takes the lock on the debts once it has used this much, or else at this interval.
 const UNSETTLED_NS_MAX: u64 = MILLISECOND / 4;
 const SETTLE_INTERVAL_NS: u64 = 100 * MILLISECOND;
-/// A tenant's lanes stop while it has this many detached polls. Beside other tenants it gets one for each processor.
-const DETACHED_MAX: usize = 8;
+/// A tenant's lanes stop while it has a detached poll for each processor, or this many if that is more.
+const DETACHED_MIN: usize = 2;
+const LONE_DETACHED_MIN: usize = 8;
+/// Overdue polls may take this part of a processor beyond the tenant's share, and save it up for a second.
+const OVERDRAFT_DIVISOR: u64 = 50;
+const OVERDRAFT_SAVED_NS: u64 = 1_000 * MILLISECOND;
+
+/// What a poll may begin, from the least to the most.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Turn {
+    /// Nothing. The tenant is far beyond its share, and the task must refuse its client.
+    Denied,
+    /// Only work that is known to be short, because the tenant may have no further thread.
+    Brief,
+    /// Any work, although the tenant is beyond its share.
+    Overdue,
+    /// Any work.
+    Due,
+}
 
 /// The processors of a node.
 #[derive(Debug)]
 pub struct Processors {
-    count: usize,
+    /// How many the node sees, and how many it [gets](Processors::observe).
+    visible: usize,
+    count: AtomicUsize,
     began: Instant,
     next_id: AtomicU64,
     /// Until when more than one tenant counts as present.
@@ -44,18 +64,29 @@ struct Books {
 }
 
 impl Processors {
-    /// Busy tenants leave one of `count` processors to Raft and to the other tenants, or a quarter of fewer than four.
-    pub fn new(count: usize) -> Arc<Self> {
-        let percent = 100 * count.max(1) as u64;
-        let books = Mutex::new(Books { debts: Debts::new(percent - (percent / 4).min(100)), last: None });
-        Arc::new(Self { count, began: Instant::now(), next_id: 0.into(), shared_until_ns: 0.into(), books })
+    /// The processors of a node that sees so many.
+    pub fn new(visible: usize) -> Arc<Self> {
+        let books = Mutex::new(Books { debts: Debts::new(capacity_percent(visible)), last: None });
+        let (count, began) = (visible.into(), Instant::now());
+        Arc::new(Self { visible, count, began, next_id: 0.into(), shared_until_ns: 0.into(), books })
+    }
+
+    /// Learns how long the node's threads have run in an interval, and how long they have waited for a processor. If they wait
+    /// much, other programs have the processors, and the tenants share only those that the node gets.
+    pub fn observe(&self, interval: Duration, ran: Duration, waited: Duration) {
+        let (got, count) = (ran.div_duration_f64(interval), self.count.load(Relaxed));
+        let is_crowded = got >= 0.5 && waited > ran / 2;
+        let count = if is_crowded { (got.ceil() as usize).max(count / 2).max(2) } else { count + count.div_ceil(4) };
+        let count = count.min(self.visible);
+        self.count.store(count, Relaxed);
+        self.books.lock().debts.capacity_percent = capacity_percent(count);
     }
 
     /// The share of a further tenant.
     pub fn share(self: &Arc<Self>) -> Share {
         let (processors, id) = (self.clone(), self.next_id.fetch_add(1, Relaxed));
-        let (used_ns, waited_ns, unsettled_ns, settle_at_ns, resume_at_ns, detached, attached, lanes) =
-            Default::default();
+        let (used_ns, waited_ns, unsettled_ns, settle_at_ns, resume_at_ns, overdrawn_until_ns) = Default::default();
+        let (detached, attached, lanes) = Default::default();
         Share {
             processors,
             id,
@@ -64,11 +95,18 @@ impl Processors {
             unsettled_ns,
             settle_at_ns,
             resume_at_ns,
+            overdrawn_until_ns,
             detached,
             attached,
             lanes,
         }
     }
+}
+
+/// Busy tenants leave one processor to Raft and to the other tenants, or a quarter of fewer than four.
+fn capacity_percent(count: usize) -> u64 {
+    let percent = 100 * count.max(1) as u64;
+    percent - (percent / 4).min(100)
 }
 
 /// One tenant's use of the processors.
@@ -83,6 +121,8 @@ pub struct Share {
     settle_at_ns: AtomicU64,
     /// When the tenant has repaid enough to run again.
     resume_at_ns: AtomicU64,
+    /// When its overdue polls are paid for.
+    overdrawn_until_ns: AtomicU64,
     /// The number of its detached polls, and the signal that one has ended.
     detached: AtomicUsize,
     attached: Notify,
@@ -198,9 +238,34 @@ impl Share {
             || (!self.is_alone_at(now_ns) && (lane.has_used_slice(now_ns) || self.delay(now_ns).is_some()))
     }
 
-    /// Waits until a task may run in this lane.
-    pub(crate) async fn await_turn(self: Arc<Self>, lane: Arc<Lane>) {
-        let (began, now_ns) = (Instant::now(), || self.time_ns(Instant::now()));
+    /// Waits until a task may run in this lane. Beside other tenants it waits at most for `wait_max`.
+    pub(crate) async fn await_turn(self: Arc<Self>, lane: Arc<Lane>, wait_max: Duration) -> Turn {
+        let (began, mut entering) = (Instant::now(), pin!(self.enter(&lane)));
+        let turn = loop {
+            let has_entered = timeout(wait_max, &mut entering).await.is_ok();
+            let now_ns = self.time_ns(Instant::now());
+            if has_entered {
+                break Turn::Due;
+            } else if self.is_alone_at(now_ns) {
+                continue;
+            } else if self.overdrawn_until_ns.load(Relaxed) > now_ns + OVERDRAFT_SAVED_NS {
+                break Turn::Denied;
+            }
+            break if self.lacks_threads(now_ns) { Turn::Brief } else { Turn::Overdue };
+        };
+        self.count_wait(began.elapsed());
+        turn
+    }
+
+    /// Counts the time of a poll that has not waited for its turn.
+    pub(crate) fn overdraw(&self, used_ns: u64, now_ns: u64) {
+        self.overdrawn_until_ns.fetch_max(now_ns, Relaxed);
+        self.overdrawn_until_ns
+            .fetch_add(used_ns.min(OVERDRAFT_SAVED_NS / OVERDRAFT_DIVISOR) * OVERDRAFT_DIVISOR, Relaxed);
+    }
+
+    async fn enter(&self, lane: &Lane) {
+        let now_ns = || self.time_ns(Instant::now());
         let _first = lane.enter().await;
         if let Some(delay) = self.delay(now_ns()) {
             sleep(delay).await;
@@ -213,12 +278,13 @@ impl Share {
             }
             attached.await;
         }
-        self.count_wait(began.elapsed());
     }
 
     /// Any poll may turn out to be long, so none begins unless it could detach.
     fn lacks_threads(&self, now_ns: u64) -> bool {
         let detached = self.detached.load(Relaxed);
-        detached >= DETACHED_MAX || (detached >= self.processors.count.max(2) && !self.is_alone_at(now_ns))
+        detached >= DETACHED_MIN
+            && detached >= self.processors.count.load(Relaxed)
+            && (detached >= LONE_DETACHED_MIN || !self.is_alone_at(now_ns))
     }
 }

@@ -22,7 +22,7 @@ use crate::{
     lane::Lane,
     lap::{Lap, Laps},
     nanos,
-    share::Share,
+    share::{Share, Turn},
     stopwatch::processor_ns,
 };
 
@@ -33,6 +33,8 @@ const LONE_SLICE_NS: u64 = 4 * MILLISECOND;
 /// A tenant owes the time for which it has kept a thread, also while that waited for a processor. So busy tenants slow down when
 /// the node gets fewer processors than it counts on. This bounds the effect of one long pause, as a multiple of the time used.
 const STRETCH_MAX: u64 = 16;
+/// The most time that a tenant is charged for what a task did before it knew its tenant, such as a TLS handshake.
+const UNBILLED_NS_MAX: u64 = 20 * MILLISECOND;
 
 thread_local! {
     static RUNNING: RefCell<Option<Running>> = const { RefCell::new(None) };
@@ -42,8 +44,9 @@ thread_local! {
 struct Tenant {
     share: Arc<Share>,
     lane: Arc<Lane>,
-    /// Whether the task waits in the lane before each poll.
-    waits: bool,
+    /// The longest wait in the lane before each poll, if the task waits there.
+    wait_max: Option<Duration>,
+    turn: Turn,
 }
 
 /// One poll.
@@ -54,6 +57,7 @@ struct Running {
     /// The slice is not used up before this time, which spares most checkpoints a subtraction.
     check_at: Instant,
     used_ns: u64,
+    unbilled_ns: u64,
     thread: Option<OwnThread>,
     laps: Laps,
 }
@@ -63,12 +67,14 @@ struct Resting {
     tenant: Option<Tenant>,
     /// The start of the time that is in no lap yet.
     since: Instant,
+    /// The processor time before the task had a tenant.
+    unbilled_ns: u64,
     laps: Laps,
 }
 
 impl Resting {
     fn new() -> Self {
-        Self { tenant: None, since: Instant::now(), laps: Laps::default() }
+        Self { tenant: None, since: Instant::now(), unbilled_ns: 0, laps: Laps::default() }
     }
 }
 
@@ -97,6 +103,7 @@ impl Running {
             since: task.since,
             check_at: task.since,
             used_ns: 0,
+            unbilled_ns: task.unbilled_ns,
             thread: None,
             laps: task.laps,
         }));
@@ -104,7 +111,12 @@ impl Running {
         mem::forget(unwind);
         let mut running = RUNNING.take().expect("tasks are not nested");
         running.charge(Instant::now());
-        *task = Resting { tenant: running.tenant, since: running.since, laps: running.laps };
+        *task = Resting {
+            tenant: running.tenant,
+            since: running.since,
+            unbilled_ns: running.unbilled_ns,
+            laps: running.laps,
+        };
         (output, running.used_ns)
     }
 
@@ -113,12 +125,14 @@ impl Running {
         let used_ns = processor_ns(elapsed_ns);
         self.used_ns += used_ns;
         self.laps.end_slice(elapsed_ns);
-        if let Some(Tenant { share, lane, .. }) = &self.tenant {
-            let now_ns = share.time_ns(now);
-            share.charge_at(used_ns, elapsed_ns.min(STRETCH_MAX * used_ns), now_ns);
-            if !self.thread.as_ref().is_some_and(|own| own.0.is_detached()) {
-                lane.count(elapsed_ns, now_ns);
-            }
+        let Some(Tenant { share, lane, turn, .. }) = &self.tenant else { return self.unbilled_ns += used_ns };
+        let (now_ns, earlier_ns) = (share.time_ns(now), mem::take(&mut self.unbilled_ns).min(UNBILLED_NS_MAX));
+        share.charge_at(earlier_ns + used_ns, earlier_ns + elapsed_ns.min(STRETCH_MAX * used_ns), now_ns);
+        if matches!(turn, Turn::Overdue | Turn::Brief) {
+            share.overdraw(used_ns, now_ns);
+        }
+        if !self.thread.as_ref().is_some_and(|own| own.0.is_detached()) {
+            lane.count(elapsed_ns, now_ns);
         }
     }
 
@@ -158,17 +172,19 @@ impl Running {
         self.laps.current.waiting_ns += nanos(self.since - now);
     }
 
-    fn bind(&mut self, share: &Arc<Share>, waits: bool) -> &Tenant {
+    fn bind(&mut self, share: &Arc<Share>, wait_max: Option<Duration>) -> &Tenant {
         self.tenant.take_if(|tenant| !Arc::ptr_eq(&tenant.share, share));
-        let tenant = self.tenant.get_or_insert_with(|| Tenant { share: share.clone(), lane: share.lane(), waits });
-        tenant.waits = waits;
+        let new = || Tenant { share: share.clone(), lane: share.lane(), wait_max, turn: Turn::Due };
+        let tenant = self.tenant.get_or_insert_with(new);
+        tenant.wait_max = wait_max;
         tenant
     }
 }
 
 impl Tenant {
-    fn must_wait(&self, now: Instant) -> bool {
-        self.waits && self.share.must_wait(&self.lane, self.share.time_ns(now))
+    /// The longest wait, if the task must wait before it runs.
+    fn wait(&self, now: Instant) -> Option<Duration> {
+        self.wait_max.filter(|_| self.share.must_wait(&self.lane, self.share.time_ns(now)))
     }
 }
 
@@ -181,7 +197,7 @@ pin_project! {
         #[pin]
         future: F,
         resting: Resting,
-        turn: Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
+        turn: Option<Pin<Box<dyn Future<Output = Turn> + Send>>>,
     }
 }
 
@@ -190,17 +206,18 @@ impl<F: Future> Future for Task<F> {
 
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<F::Output> {
         let (task, now) = (self.project(), Instant::now());
-        let (Resting { tenant, since, laps }, mut turn_ns) = (&mut *task.resting, 0);
+        let (Resting { tenant, since, laps, .. }, mut turn_ns, mut granted) = (&mut *task.resting, 0, Turn::Due);
         if task.turn.is_none() {
             laps.current.idle_ns += nanos(now - mem::replace(since, now));
-            if let Some(tenant) = tenant.as_ref().filter(|tenant| tenant.must_wait(now)) {
-                *task.turn = Some(Box::pin(tenant.share.clone().await_turn(tenant.lane.clone())));
+            if let Some((tenant, wait_max)) = tenant.as_ref().and_then(|tenant| Some((tenant, tenant.wait(now)?))) {
+                *task.turn = Some(Box::pin(tenant.share.clone().await_turn(tenant.lane.clone(), wait_max)));
             }
         }
         if let Some(turn) = task.turn {
-            ready!(turn.as_mut().poll(context));
+            granted = ready!(turn.as_mut().poll(context));
             (*task.turn, turn_ns) = (None, nanos(now - mem::replace(since, now)));
         }
+        tenant.iter_mut().for_each(|tenant| tenant.turn = granted);
         laps.begin_poll(turn_ns);
         #[cfg(feature = "probe")]
         let _counting = crate::probe::Counting::set(true);
@@ -219,12 +236,15 @@ pub fn measure<T>(work: impl FnOnce() -> T) -> (T, Duration) {
     (output, Duration::from_nanos(used_ns))
 }
 
-/// Charges the current task to a tenant, and makes it wait in the tenant's lane, now and before each later poll.
-pub fn work_for(share: &Arc<Share>) -> impl Future<Output = ()> + use<> {
+/// Charges the current task to a tenant, and makes it wait in the tenant's lane, now and before each later poll. After `wait_max`
+/// the task runs anyway, and must ask for its [`turn`] before it begins new work.
+pub fn work_for(share: &Arc<Share>, wait_max: Duration) -> impl Future<Output = ()> + use<> {
     let mut must_wait = with_running(|running| {
-        let has_waited = running.tenant.as_ref().is_some_and(|it| it.waits && Arc::ptr_eq(&it.share, share));
+        let has_waited =
+            running.tenant.as_ref().is_some_and(|it| it.wait_max.is_some() && Arc::ptr_eq(&it.share, share));
         let since = running.since;
-        !has_waited && running.bind(share, true).must_wait(since)
+        let tenant = running.bind(share, Some(wait_max));
+        !has_waited && tenant.wait(since).is_some()
     });
     poll_fn(move |context| {
         if must_wait.take() != Some(true) {
@@ -235,14 +255,20 @@ pub fn work_for(share: &Arc<Share>) -> impl Future<Output = ()> + use<> {
     })
 }
 
+/// What the current poll may begin.
+#[inline]
+pub fn turn() -> Turn {
+    with_running(|running| running.tenant.as_ref().map(|tenant| tenant.turn)).flatten().unwrap_or(Turn::Due)
+}
+
 /// Charges the current task to a tenant. It does not wait in a lane, so it must yield and [repay](Share::repay) by itself.
 pub fn charge_to(share: &Arc<Share>) {
-    with_running(|running| _ = running.bind(share, false));
+    with_running(|running| _ = running.bind(share, None));
 }
 
 /// Lets the current task bypass its lane until the next [`work_for`], because another tenant may be waiting for it.
 pub fn exempt() {
-    with_running(|running| running.tenant.as_mut().map(|tenant| tenant.waits = false));
+    with_running(|running| running.tenant.as_mut().map(|tenant| tenant.wait_max = None));
 }
 
 /// Detaches a long poll, and pauses it while its tenant has too much debt. Returns the time. The caller must hold no lock that

@@ -12,7 +12,7 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-use crate::{Processors, Share, checkpoint, debts::BURST_NS, task, work_for};
+use crate::{Processors, Share, Turn, checkpoint, debts::BURST_NS, task, turn, work_for};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -28,7 +28,7 @@ fn neighbours() -> [Arc<Share>; 2] {
 
 async fn time_to_run(share: &Arc<Share>) -> Duration {
     let began = Instant::now();
-    task(async { work_for(share).await }).await;
+    task(async { work_for(share, Duration::MAX).await }).await;
     began.elapsed()
 }
 
@@ -50,14 +50,14 @@ async fn many_ready_tasks_let_a_neighbour_run() {
     for _ in 0..50 {
         let (busy, done) = (busy.clone(), done.clone());
         tasks.spawn(task(async move {
-            work_for(&busy).await;
+            work_for(&busy, Duration::MAX).await;
             let began = Instant::now();
             while began.elapsed() < SECOND / 1_000 {}
             done.fetch_add(1, SeqCst);
         }));
     }
     let last = tokio::spawn(task(async move {
-        work_for(&quiet).await;
+        work_for(&quiet, Duration::MAX).await;
         done.load(SeqCst)
     }));
     assert!(last.await.unwrap() < 25);
@@ -72,7 +72,7 @@ async fn endless_polls_leave_their_thread_and_are_bounded() {
     for _ in 0..20 {
         let (share, begun, start, stop) = (share.clone(), begun.clone(), start.clone(), stop.clone());
         tasks.spawn(task(async move {
-            work_for(&share).await;
+            work_for(&share, Duration::MAX).await;
             start.wait().await;
             begun.fetch_add(1, SeqCst);
             while !stop.load(SeqCst) {
@@ -102,7 +102,7 @@ async fn a_lap_tells_the_wait_for_a_share_from_other_waits() {
     let (share, other) = (Arc::new(processors.share()), processors.share());
     let (second, now) = (Duration::from_secs(1), tokio::time::Instant::now);
     let laps = task(async {
-        work_for(&share).await;
+        work_for(&share, Duration::MAX).await;
         tokio::time::sleep(second).await;
         let free = crate::lap(now());
         other.charge(Duration::ZERO);
@@ -115,4 +115,47 @@ async fn a_lap_tells_the_wait_for_a_share_from_other_waits() {
     let tenths =
         laps.await.map(|lap| [lap.waiting_ns, lap.running_ns, lap.idle_ns].map(|ns| (ns + 50_000_000) / 100_000_000));
     assert_eq!(tenths, [[0, 0, 10], [20, 0, 0]]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_task_in_deep_debt_runs_in_time_and_is_denied_once_its_overdraft_is_used() {
+    let [busy, _quiet] = neighbours();
+    busy.charge(9 * SECOND);
+    let wait = async || {
+        let began = Instant::now();
+        work_for(&busy, SECOND / 2).await;
+        (began.elapsed(), turn())
+    };
+    assert_eq!(task(wait()).await, (SECOND / 2, Turn::Overdue));
+    (0..2).for_each(|_| busy.begin_detached());
+    assert_eq!(task(wait()).await, (SECOND / 2, Turn::Brief));
+    (0..2).for_each(|_| busy.overdraw(u64::MAX, busy.time_ns(Instant::now())));
+    assert_eq!(task(wait()).await, (SECOND / 2, Turn::Denied));
+}
+
+#[tokio::test(start_paused = true)]
+async fn tenants_share_the_processors_that_the_node_gets() {
+    let processors = Processors::new(64);
+    let [busy, quiet] = [(); 2].map(|()| Arc::new(processors.share()));
+    let debt = Duration::from_nanos(BURST_NS) + 3 * SECOND;
+    for (waited, expected) in [(5 * SECOND, 2 * SECOND), (Duration::ZERO, 3 * SECOND / 63)] {
+        (0..20).for_each(|_| processors.observe(SECOND, 2 * SECOND, waited));
+        quiet.charge(Duration::ZERO);
+        busy.charge(debt);
+        assert!(time_to_run(&busy).await.abs_diff(expected) < SECOND / 100);
+        sleep(SECOND).await;
+    }
+}
+
+#[tokio::test]
+async fn a_tenant_pays_for_the_work_before_its_login() {
+    let share = Arc::<Share>::default();
+    task(async {
+        let began = platform::thread_processor_time();
+        while platform::thread_processor_time() < began + SECOND / 100 {}
+        yield_now().await;
+        work_for(&share, SECOND).await;
+    })
+    .await;
+    assert!(share.used() >= SECOND / 200, "{:?}", share.used());
 }

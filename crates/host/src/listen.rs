@@ -72,6 +72,8 @@ pub struct Times {
 pub struct Options {
     /// The connection limit.
     pub connections_max: usize,
+    /// How many surplus connections may wait for a decision, beyond the few that always may.
+    pub surplus_max: usize,
     /// The timeouts of each connection.
     pub times: Times,
     /// TLS, when there is a certificate.
@@ -141,7 +143,7 @@ pub async fn serve(
         let (times, shutdown) = (options.times, shutdown.clone());
         let connection = Connection { peer, surplus: surplus.clone(), slots: slots.clone(), times, shutdown };
         let (thread, guard) = threads.least_loaded();
-        let (protocol, options) = (protocol.clone(), options.clone());
+        let (protocol, surplus_max, options) = (protocol.clone(), options.surplus_max, options.clone());
         let served = async move {
             if let Ok(socket) = TcpStream::from_std(socket) {
                 run(&*protocol, socket, connection, &options).await;
@@ -150,7 +152,7 @@ pub async fn serve(
         };
         let task = connections.spawn_on(fair::task(served), thread);
         if let Some(surplus) = surplus {
-            surpluses.push(surplus, task);
+            surpluses.push(surplus, task, surplus_max);
         }
     }
     drop(listener);

@@ -55,6 +55,7 @@ pub(crate) struct Route {
     pub(crate) has_head: bool,
     pub(crate) is_probe: bool,
     pub(crate) needs_lease: bool,
+    pub(crate) is_brief: bool,
     /// The names of all URL parameters that the handler reads, including those that it refuses.
     pub(crate) query_names: Vec<&'static str>,
     pub(crate) unknown_parameters: Unknown,
@@ -87,6 +88,7 @@ impl Route {
             has_head: true,
             is_probe: false,
             needs_lease: true,
+            is_brief: false,
             query_names: Vec::new(),
             unknown_parameters: Unknown::Ignore,
             tail: &[],
@@ -142,6 +144,11 @@ impl Route {
     /// Marks a health check or a metrics scrape, which even an overloaded node serves.
     pub(crate) fn probe(self) -> Self {
         Self { is_probe: true, ..self }
+    }
+
+    /// Serves the route even to a tenant that is beyond its share of the processors.
+    pub(crate) fn brief(self) -> Self {
+        Self { is_brief: true, ..self }
     }
 
     /// Serves the route even on a node that has no lease. For routes that operators need when the cluster is unavailable.

@@ -16,7 +16,11 @@
 
 mod request_log;
 
-use std::{future::ready, panic::AssertUnwindSafe, time::Instant};
+use std::{
+    future::ready,
+    panic::AssertUnwindSafe,
+    time::{Duration, Instant},
+};
 
 use api::header;
 use axum::{
@@ -30,9 +34,14 @@ use axum::{
     response::Response,
 };
 use consensus::env::boottime_ns;
+use fair::Turn;
 use futures_util::{FutureExt, future::Either};
 use hyper::body::Body as _;
-use service::{Class, admission::callers::Kind, ledger::Reservation};
+use service::{
+    Class,
+    admission::callers::Kind,
+    ledger::{Reservation, Resource},
+};
 use state::{api_keys::Role, moves::Absence};
 
 use crate::{
@@ -56,6 +65,9 @@ static IGNORED_FIELDS: HeaderName = HeaderName::from_static(header::IGNORED_FIEL
 
 /// A request's connection, or the reason why the connection refuses the request.
 pub(crate) type Admission<'a> = Result<&'a Origin, ConnectionRefusal>;
+
+/// How long a brief request waits for its tenant's share of the processors.
+const BRIEF_WAIT_MAX: Duration = Duration::from_millis(100);
 
 /// Handles one request, from admission to its log event.
 pub(crate) async fn answer(
@@ -171,7 +183,12 @@ async fn admit_and_operate<'a>(
     }
     if listener == Listener::Public {
         origin.seat(&app.service.in_flight, &known, (route.name, &parts.headers))?;
-        fair::work_for(&known.meter.share).await;
+        // A slowed tenant can still read what it costs. Any other request may wait once more, for its reply.
+        let wait_max = if route.is_brief { BRIEF_WAIT_MAX } else { app.service.bounds.request_time_max / 2 };
+        fair::work_for(&known.meter.share, wait_max).await;
+        if fair::turn() < if route.is_brief { Turn::Brief } else { Turn::Overdue } {
+            return Err(service::Error::Exhausted(Resource::ProcessorTime).into());
+        }
     }
     if let Some(query) = parts.uri.query() {
         parameters::check(query, &route.query_names, route.unknown_parameters, payload)?;

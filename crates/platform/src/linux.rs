@@ -114,6 +114,16 @@ pub fn usage() -> Usage {
     }
 }
 
+/// How long each thread of this process has run, and how long it has waited for a processor, by its id.
+pub fn thread_times() -> Vec<(u64, [Duration; 2])> {
+    let read = |task: fs::DirEntry| {
+        let stat = fs::read_to_string(task.path().join("schedstat")).ok()?;
+        let mut times = stat.split(' ').map_while(|ns| ns.parse().ok()).map(Duration::from_nanos);
+        Some((task.file_name().to_str()?.parse().ok()?, [times.next()?, times.next()?]))
+    };
+    fs::read_dir("/proc/self/task").into_iter().flatten().flatten().filter_map(read).collect()
+}
+
 /// Prepares [`is_executable_replaced`] when the process starts. Linux needs no preparation.
 pub fn note_executable() {}
 

@@ -77,6 +77,12 @@ pub fn usage() -> Usage {
     Usage { processor_seconds, open_files: crate::count_entries("/dev/fd"), ..Usage::default() }
 }
 
+/// The system does not tell how long threads wait for a processor.
+#[cfg(not(target_os = "linux"))]
+pub fn thread_times() -> Vec<(u64, [Duration; 2])> {
+    Vec::new()
+}
+
 /// Prepares [`is_executable_replaced`] when the process starts.
 pub fn note_executable() {
     LazyLock::force(&EXECUTABLE);

@@ -95,7 +95,7 @@ impl Relay {
 
     /// Runs until the hub has no members, or until a message may have been missed.
     pub(crate) async fn run(mut self, share: Arc<fair::Share>, mut requests: mpsc::UnboundedReceiver<CatchUp>) {
-        fair::work_for(&share).await;
+        fair::work_for(&share, std::time::Duration::MAX).await;
         let mut signal = self.service.stream_signal();
         loop {
             let changed = async |database: usize| match &self.changes {

@@ -4,7 +4,7 @@
 //! 2. Replies are sent when no more commands are waiting, when the buffer is full, or when the oldest reply has waited
 //!    too long. Nothing more is read until they are sent. So a pipeline may have any length, and a slow client costs
 //!    only one buffer.
-//! 3. An authenticated connection has no idle timeout. It releases its buffers while it is idle.
+//! 3. A connection has no idle timeout while its API key is valid. It releases its buffers while it is idle.
 //! 4. A subscriber is sent its messages while the connection waits for commands.
 //! 5. At a shutdown a connection is served once more, since the client may be sending a command. It is closed after
 //!    the replies to that pipeline or transaction, or after a short silence. Clients do not repeat what is half answered.
@@ -16,15 +16,19 @@ use std::{io, panic::AssertUnwindSafe, pin::Pin, sync::Arc, time::Duration};
 
 use commands::{ArgList, Command, Database, Op, connection::Local};
 use executor::Error;
-use futures_util::{FutureExt, future::Abortable};
+use futures_util::{
+    FutureExt,
+    future::{Abortable, OptionFuture},
+};
 use host::listen::{Connection, Stream, Times, close, told_to_stop};
 use resp::request::{Bounds, Next, Parser};
 use service::{
+    StreamSignal,
     admission::seat::Seat,
     journal::WaitsFor,
-    ledger::{Held, Resource},
+    ledger::{Held, Resource, SMALL_HELD_BYTES},
 };
-use timing::{FAREWELL_TIME_MAX, LINGER_TIME_MAX, RETRY_PAUSE};
+use timing::{FAREWELL_TIME_MAX, LINGER_TIME_MAX, REQUEST_TIME_MAX, RETRY_PAUSE};
 use tokio::{
     sync::watch,
     time::{Instant, Sleep, sleep, timeout},
@@ -142,7 +146,8 @@ impl Serving<'_> {
         let mut database = Database::default();
         loop {
             if let Some(known) = &self.pipeline.session.caller {
-                fair::work_for(&known.meter.share).await;
+                let patience = Duration::from_millis(known.caller.entity.patience_ms.into());
+                fair::work_for(&known.meter.share, patience.max(REQUEST_TIME_MAX)).await;
             }
             let silent_since = fair::checkpoint();
             self.pipeline.recorder.await_client(&self.pipeline.session);
@@ -309,14 +314,15 @@ impl Serving<'_> {
         self.input.reserve(self.read_bytes);
         let free_bytes = self.input.capacity() - self.input.len();
         let is_stopping = *self.shutdown.borrow();
-        let mut wait_max = if is_stopping { FAREWELL_TIME_MAX } else { IDLE_AFTER };
-        let mut silence = Duration::ZERO;
+        let wait_max = if is_stopping { FAREWELL_TIME_MAX } else { IDLE_AFTER };
+        let (began, mut login): (_, Option<StreamSignal>) = (Instant::now(), None);
+        self.silence.as_mut().reset(began + wait_max);
         let count = loop {
-            self.silence.as_mut().reset(Instant::now() + wait_max);
             let read = tokio::select! {
                 biased;
                 read = self.pipeline.link.transport.read(&mut self.input) => Some(read),
                 () = &mut self.silence => None,
+                Some(_) = OptionFuture::from(login.as_mut().map(|signal| Box::pin(signal.changed()))) => None,
                 () = told_to_stop(&mut self.shutdown), if !is_stopping => {
                     // A command that is already on its way still gets its reply.
                     timeout(FAREWELL_TIME_MAX, self.pipeline.link.transport.read(&mut self.input)).await.ok()
@@ -325,11 +331,16 @@ impl Serving<'_> {
             if let Some(count) = read {
                 break count?;
             }
-            silence += wait_max;
-            if *self.shutdown.borrow() || !self.may_be_silent(silence) {
+            let (service, caller) = (&self.redis.service, &self.pipeline.session.caller);
+            login = caller.as_ref().map(|known| service.signal_for(known));
+            let has_ended =
+                |known| matches!(service.callers.renew(&mut Arc::clone(known)), Err(service::Error::Unauthorized));
+            let is_logged_in = !caller.as_ref().is_none_or(has_ended);
+            if *self.shutdown.borrow() || !self.may_be_silent(began.elapsed(), is_logged_in) {
                 return Ok(false);
             }
-            wait_max = self.release_buffers();
+            let wait_max = self.release_buffers(is_logged_in);
+            self.silence.as_mut().reset(Instant::now() + wait_max);
         };
         self.pipeline.recorder.traffic.input_bytes += count as u64;
         self.read_bytes = if count == free_bytes { (4 * free_bytes).min(READ_BYTES_MAX) } else { self.read_bytes };
@@ -353,26 +364,28 @@ impl Serving<'_> {
     }
 
     /// Whether `silence` is within the timeout that applies: for a partial command, or for an unauthenticated client.
-    fn may_be_silent(&self, silence: Duration) -> bool {
+    fn may_be_silent(&self, silence: Duration, is_logged_in: bool) -> bool {
         if self.pipeline.session.seat.is_surplus() {
             false
         } else if !self.input.is_empty() {
             silence < self.times.head_max
         } else {
-            self.pipeline.session.caller.is_some() || silence < self.times.idle_max
+            is_logged_in || silence < self.times.idle_max
         }
     }
 
     /// Frees the buffers of an idle connection. Returns the timeout for the next read.
-    fn release_buffers(&mut self) -> Duration {
+    fn release_buffers(&mut self, is_logged_in: bool) -> Duration {
+        self.pipeline.rest();
         if self.input.is_empty() {
             self.input = Vec::with_capacity(READ_BYTES_MIN / 4);
             self.read_bytes = READ_BYTES_MIN;
-            self.pipeline.rest();
             self.parser.rest();
-            if self.pipeline.session.caller.is_some() {
+            if is_logged_in {
                 return IDLE_POLL_INTERVAL;
             }
+        } else if self.reserved.bytes() == 0 {
+            self.input.shrink_to(self.input.len() + READ_BYTES_MIN);
         }
         self.times.idle_max.min(self.times.head_max)
     }
@@ -380,7 +393,8 @@ impl Serving<'_> {
     /// Reserves memory for the rest of a large command, from a pool that all connections share. If the pool is
     /// exhausted, it waits, and finally closes the connection with an error.
     async fn reserve_input(&mut self, missing_bytes: usize) -> io::Result<()> {
-        if self.input.len() + missing_bytes <= READ_BYTES_MAX {
+        let bytes = self.input.len() + missing_bytes + ARG_OVERHEAD_BYTES * self.parser.pending_args();
+        if bytes <= SMALL_HELD_BYTES {
             if std::mem::take(&mut self.reserved).bytes() > 0 {
                 self.input.shrink_to(READ_BYTES_MAX);
                 self.read_bytes = self.read_bytes.min(READ_BYTES_MAX);
@@ -389,7 +403,6 @@ impl Serving<'_> {
             return Ok(());
         }
         let (pool, until) = (&self.redis.service.in_flight.body_bytes, Instant::now() + self.times.head_max);
-        let bytes = self.input.len() + missing_bytes + ARG_OVERHEAD_BYTES * self.parser.pending_args();
         let bytes = bytes.min(pool.share_max()).max(self.reserved.bytes());
         while let Err(error) = self.reserved.resize(pool, self.pipeline.session.scope_in_flight(), bytes) {
             if Instant::now() > until {

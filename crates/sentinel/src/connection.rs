@@ -1,16 +1,9 @@
 //! A client's connection: its admission, its commands, and the messages that it has subscribed to.
-//!
-//! Nobody authenticates here, so connections are bounded for each client address. Like Redis Sentinel, this closes no idle one.
 
-use std::{
-    collections::HashMap,
-    future::pending,
-    io,
-    sync::{Arc, Weak},
-};
+use std::{future::pending, io};
 
+use futures_util::future::OptionFuture;
 use host::listen::{Connection, Stream, close, told_to_stop};
-use parking_lot::Mutex;
 use resp::request::{Bounds, Next, Parser};
 use service::{Class, admission::addresses::Client};
 use timing::LINGER_TIME_MAX;
@@ -20,42 +13,34 @@ use tokio::{
     time::timeout,
 };
 
-use crate::{Sentinel, session::Session};
+use crate::{Sentinel, places::Place, session::Session};
 
 const BOUNDS: Bounds = Bounds { args_max: 128, arg_bytes_max: 4_096, request_bytes_max: 8_192, authenticated: true };
 const READ_BYTES: usize = 512;
 
-/// Counts the connections of each client address, as the holders of one `Arc`.
-pub(crate) struct Addresses {
-    connections_max: usize,
-    counters: Mutex<HashMap<Client, Weak<()>>>,
-}
-
-impl Addresses {
-    pub(crate) fn new(connections_max: usize) -> Self {
-        Self { connections_max, counters: Mutex::default() }
-    }
-
-    /// Counts a connection until the result is dropped. `None` if the address may have no more.
-    fn count(&self, client: Client) -> Option<Arc<()>> {
-        let mut counters = self.counters.lock();
-        if counters.len() == counters.capacity() {
-            counters.retain(|_, counter| counter.strong_count() > 0);
-        }
-        let known = counters.entry(client.subscriber()).or_default();
-        let counter = known.upgrade().unwrap_or_default();
-        *known = Arc::downgrade(&counter);
-        (Arc::strong_count(&counter) <= self.connections_max).then_some(counter)
+/// Serves a connection until it is closed, or must make room for another.
+pub(crate) async fn serve(sentinel: &Sentinel, stream: Box<dyn Stream>, connection: Connection) -> io::Result<()> {
+    let client = sentinel.service.addresses.networks().client(connection.peer.ip(), std::iter::empty);
+    let mut place = sentinel.places.take(client);
+    // The places bound the connections, also those beyond the listener's limit.
+    let is_admitted =
+        connection.surplus.as_ref().is_none_or(|surplus| surplus.decide(place.is_some())) && place.is_some();
+    tokio::select! {
+        biased;
+        served = converse(sentinel, stream, connection, client, is_admitted) => served,
+        Some(()) = OptionFuture::from(place.as_mut().map(Place::await_loss)) => Err(io::Error::other("it has made room for another")),
     }
 }
 
-/// Serves a connection until it is closed.
-pub(crate) async fn serve(sentinel: &Sentinel, mut stream: Box<dyn Stream>, connection: Connection) -> io::Result<()> {
-    let Connection { peer, surplus, times, mut shutdown, .. } = connection;
-    let client = sentinel.service.addresses.networks().client(peer.ip(), std::iter::empty);
+async fn converse(
+    sentinel: &Sentinel,
+    mut stream: Box<dyn Stream>,
+    Connection { peer, times, mut shutdown, .. }: Connection,
+    client: Client,
+    is_admitted: bool,
+) -> io::Result<()> {
     let mut session = Session::new(sentinel.service.env.random_u64() >> 32, peer);
-    let counted = sentinel.addresses.count(client).filter(|_| surplus.is_none_or(|surplus| surplus.decide(false)));
-    if counted.is_none() {
+    if !is_admitted {
         refuse(&mut session, "max number of clients reached");
     }
     let (mut parser, mut input) = (Parser::default(), Vec::new());

@@ -15,11 +15,12 @@ use host::listen::{Connection, Protocol, Stream};
 use service::Service;
 use tokio::time::timeout;
 
-use self::{connection::Addresses, events::Events, roster::Roster};
+use self::{events::Events, places::Places, roster::Roster};
 
 mod connection;
 mod events;
 mod master;
+mod places;
 mod probe;
 mod replies;
 mod roster;
@@ -37,14 +38,14 @@ pub struct Sentinel {
     names: Vec<String>,
     roster: Roster,
     events: Events,
-    addresses: Addresses,
+    places: Places,
 }
 
 impl Sentinel {
-    /// A Sentinel that lets one client address have `connections_max` connections.
+    /// A Sentinel for up to `connections_max` connections.
     pub fn new(service: Arc<Service>, names: Vec<String>, connections_max: usize) -> Arc<Self> {
-        let (roster, addresses) = (Roster::new(service.clone()), Addresses::new(connections_max));
-        Arc::new(Self { service, names, roster, events: Events::default(), addresses })
+        let (roster, places) = (Roster::new(service.clone()), Places::new(connections_max));
+        Arc::new(Self { service, names, roster, events: Events::default(), places })
     }
 
     /// Follows the cluster, and announces its changes. Never returns.

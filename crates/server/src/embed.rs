@@ -154,7 +154,12 @@ impl Embedded {
         let service = app.service.clone();
         let dismissing = redis.clone();
         let periodic = async move {
-            tokio::join!(app.service.report_accesses(), app.service.signal_streams(), dismissing.dismiss_connections())
+            tokio::join!(
+                app.service.report_accesses(),
+                app.service.report_quotas(),
+                app.service.signal_streams(),
+                dismissing.dismiss_connections()
+            )
         };
         let telling = Task(tokio::spawn(periodic).abort_handle());
         Ok(Self { node, public, private, redis, service, times, _telling: telling })

@@ -67,8 +67,6 @@ const GROUP_THREADS: usize = 1;
 const PEER_THREADS: usize = 2;
 /// The threads of the private listener's runtime.
 const OPERATOR_THREADS: usize = 1;
-/// One client address may have this part of the connections to the Sentinel.
-const SENTINEL_SHARE_DIVISOR: usize = 8;
 
 /// The inputs of [`run`].
 pub(crate) struct Start {
@@ -123,7 +121,7 @@ pub(crate) fn run(start: Start) -> anyhow::Result<()> {
 
 fn runtime(name: &str, threads: usize) -> anyhow::Result<Runtime> {
     let mut builder = Builder::new_multi_thread();
-    builder.worker_threads(threads).thread_name(name).enable_all();
+    builder.worker_threads(threads).max_blocking_threads(fair::RUNTIME_THREADS).thread_name(name).enable_all();
     // tokio panics when the operating system refuses a worker thread.
     let built = catch_unwind(AssertUnwindSafe(|| builder.build()));
     let built = built
@@ -184,9 +182,14 @@ async fn serve(
     let listeners = 2 + u64::from(resp.is_some()) + u64::from(sentinel_socket.is_some());
     let has_peers = config.peer_address.is_some();
     platform::note_executable();
-    let connections_max =
-        open_files::connections_max(open_files::raise_limit(), has_peers, listeners, config.connections_max);
-    let public_options = Arc::new(listen_options(&config, connections_max.tenants, certificates.public));
+    let connections_max = open_files::connections_max(
+        open_files::raise_limit(),
+        (has_peers, processors()),
+        listeners,
+        config.connections_max,
+    );
+    let public_options = listen_options(&config, connections_max.tenants, certificates.public);
+    let public_options = Arc::new(listen::Options { surplus_max: connections_max.waiting, ..public_options });
     let private_options = Arc::new(listen_options(&config, connections_max.private, certificates.private));
     let peer = match config.peer_address {
         Some(address) => Some(bind("peer_address", address)?),
@@ -249,8 +252,7 @@ async fn serve(
         ));
     }
     let sentinel = sentinel_socket.map(|socket| {
-        let of_address = connections_max.tenants.div_ceil(SENTINEL_SHARE_DIVISOR);
-        let sentinel = Sentinel::new(app.service.clone(), config.sentinel_names.clone(), of_address);
+        let sentinel = Sentinel::new(app.service.clone(), config.sentinel_names.clone(), connections_max.tenants);
         for_redis.spawn(listen::serve(socket, sentinel.listener(), public_options, stopping.clone(), requests));
         sentinel
     });

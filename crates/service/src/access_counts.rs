@@ -26,8 +26,8 @@ use super::Service;
 const PAUSE: Duration = Duration::from_millis(20);
 /// The most keys of one scope in a report. Further keys are dropped: a popular key is read again soon.
 const KEYS_MAX: usize = 4_096;
-/// The most scopes in a report.
-const SCOPES_MAX: usize = 1_024;
+/// Many scopes get equal parts of this number instead.
+const SHARED_KEYS_MAX: usize = 1 << 20;
 /// Longer keys are not reported, so that a few long keys cannot fill the log.
 const KEY_BYTES_MAX: usize = 1_024;
 /// The timeout of one command.
@@ -48,11 +48,9 @@ impl Service {
             return;
         }
         let mut scopes = self.accessed.scopes.lock();
-        if scopes.len() >= SCOPES_MAX && !scopes.contains_key(&scope) {
-            return;
-        }
+        let keys_max = KEYS_MAX.min(SHARED_KEYS_MAX / (scopes.len() + 1));
         let keys = scopes.entry(scope).or_default();
-        if keys.len() < KEYS_MAX && !keys.contains(key) {
+        if keys.len() < keys_max && !keys.contains(key) {
             keys.insert(key.clone());
             self.accessed.added.notify_one();
         }

@@ -139,6 +139,11 @@ impl Stats {
         Self { processors: Processors::new(count), ..self }
     }
 
+    /// The processors that the scopes share.
+    pub fn processors(&self) -> &Processors {
+        &self.processors
+    }
+
     /// Charges each scope for the time that a group takes to apply its commands.
     pub(crate) fn charge_applying<E: Engine>(self: &Arc<Self>, group: &Group<E>) {
         let stats = self.clone();

@@ -7,8 +7,8 @@ use std::{
 
 use tokio::task::AbortHandle;
 
-/// The most surplus connections at a time that are not admitted.
-const SURPLUS_MAX: usize = 64;
+/// So many surplus connections at a time may always be there without being admitted.
+const SURPLUS_MIN: usize = 64;
 
 /// A connection beyond the limit. Until it is admitted, a newer one may evict it.
 #[derive(Clone, Debug, Default)]
@@ -28,10 +28,10 @@ impl Surplus {
 pub(super) struct Surpluses(VecDeque<(Surplus, AbortHandle)>);
 
 impl Surpluses {
-    pub(super) fn push(&mut self, surplus: Surplus, task: AbortHandle) {
+    pub(super) fn push(&mut self, surplus: Surplus, task: AbortHandle, more_max: usize) {
         self.0.retain(|(surplus, task)| !task.is_finished() && surplus.0.get() != Some(&true));
         let refused = self.0.iter().position(|(surplus, _)| surplus.0.get().is_some());
-        if self.0.len() == SURPLUS_MAX
+        if self.0.len() == SURPLUS_MIN + more_max
             && let Some((evicted, task)) = self.0.remove(refused.unwrap_or(0))
             && !evicted.decide(false)
         {

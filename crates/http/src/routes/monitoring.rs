@@ -41,6 +41,7 @@ pub(super) fn routes() -> Vec<Route> {
             .on_both_listeners()
             .doc(to("Get this description").gives_content(Content::AnyJson)),
         Route::new(Method::GET, path::STATS, Tenant, handler(|call| Box::pin(stats::own(call))))
+            .brief()
             .query(&[MINUTES])
             .doc(to("Get the caller's statistics").gives::<OwnStats>()),
         Route::new(Method::GET, path::ADMIN_STATS, Observer, handler(|call| Box::pin(stats::admin(call))))

@@ -2,7 +2,7 @@
 
 use consensus::env::boottime_ns;
 use executor::{Attempt, Attempted, Error, Operation, Policy};
-use service::ledger::Reservation;
+use service::ledger::{Reservation, Resource};
 use timing::RETRY_PAUSE;
 use tokio::time::{Instant, sleep};
 
@@ -28,6 +28,9 @@ impl Pipeline<'_> {
     pub(crate) async fn admit(&mut self) -> Result<(), Error> {
         if self.budget.skips_rest() {
             return Err(Error::Skipped);
+        }
+        if fair::turn() < fair::Turn::Overdue {
+            return Err(service::Error::Exhausted(Resource::ProcessorTime).into());
         }
         if self.slot.is_none() {
             // Check the address once per batch of received commands: a reload may have changed the permitted networks.

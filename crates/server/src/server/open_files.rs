@@ -6,6 +6,9 @@
 
 /// The descriptors reserved for the node's own files, and for excess connections while they are being refused.
 const OWN_FILES: u64 = 256;
+/// The descriptors of each processor's runtime. Those of the first few are among the node's own.
+const RUNTIME_FILES: u64 = 4;
+const RUNTIMES_IN_OWN_FILES: usize = 4;
 
 /// The additional descriptors that a large store and log need. Compaction keeps the store below 3,500 files.
 const LARGE_STORE_FILES: u64 = 4_096;
@@ -24,6 +27,8 @@ pub(crate) struct ConnectionsMax {
     pub(crate) private: usize,
     /// For tenants that have few connections, when a listener is full.
     pub(crate) reserve: usize,
+    /// For each full listener: the connections that may wait for their login, to take a place in the reserve.
+    pub(crate) waiting: usize,
 }
 
 /// Raises the limit on open files as far as the system allows, and returns the limit in force.
@@ -33,11 +38,17 @@ pub(crate) fn raise_limit() -> u64 {
 }
 
 /// The most connections for each listener, up to `wanted`, when the process may open `files` files.
-pub(crate) fn connections_max(files: u64, has_peers: bool, listeners: u64, wanted: usize) -> ConnectionsMax {
+pub(crate) fn connections_max(
+    files: u64,
+    (has_peers, processors): (bool, usize),
+    listeners: u64,
+    wanted: usize,
+) -> ConnectionsMax {
     let peers = if has_peers { peer::CONNECTIONS_MAX as u64 } else { 0 };
+    let least = OWN_FILES + peers + RUNTIME_FILES * processors.saturating_sub(RUNTIMES_IN_OWN_FILES) as u64;
     // With a low limit, assume a small store, and leave most descriptors to connections.
-    let with_large_store = (OWN_FILES + peers + LARGE_STORE_FILES).min(files / 4);
-    let own = (OWN_FILES + peers).min(files / 4 * 3).max(with_large_store);
+    let with_large_store = (least + LARGE_STORE_FILES).min(files / 4);
+    let own = least.min(files / 4 * 3).max(with_large_store);
     let (all, of_tenants) = (usize::try_from(files - own).unwrap_or(usize::MAX), listeners as usize - 1);
     let each = (all / (of_tenants + 1)).max(1);
     let private = if each >= wanted { wanted } else { each.min(PRIVATE_CONNECTIONS_WHEN_SHORT) };
@@ -53,7 +64,8 @@ pub(crate) fn connections_max(files: u64, has_peers: bool, listeners: u64, wante
             "the system's limit of open files leaves fewer connections"
         );
     }
-    ConnectionsMax { tenants, private: private - reserve.saturating_sub(spare), reserve }
+    let waiting = reserve.min(spare.saturating_sub(reserve) / of_tenants);
+    ConnectionsMax { tenants, private: private - reserve.saturating_sub(spare), reserve, waiting }
 }
 
 #[cfg(test)]
@@ -73,8 +85,12 @@ mod tests {
             (256, false, 2, 8_192, (32, 28, 4)),
             (1_024, false, 2, 10, (10, 10, 2)),
         ] {
-            let ConnectionsMax { tenants, private, reserve } = connections_max(files, has_peers, listeners, wanted);
+            let ConnectionsMax { tenants, private, reserve, .. } =
+                connections_max(files, (has_peers, 2), listeners, wanted);
             assert_eq!((tenants, private, reserve), expected, "{files} files, {listeners} listeners");
         }
+        assert_eq!(connections_max(1_024, (false, 64), 2, 8_192).tenants, 264);
+        let waiting = [32_768, 20_000].map(|files| connections_max(files, (false, 2), 3, 8_192).waiting);
+        assert_eq!(waiting, [896, 0]);
     }
 }

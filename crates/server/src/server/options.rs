@@ -43,6 +43,7 @@ pub(crate) fn processors() -> usize {
 pub(crate) fn listen_options(config: &Config, connections_max: usize, tls: Option<Acceptor>) -> listen::Options {
     listen::Options {
         connections_max,
+        surplus_max: 0,
         times: Times {
             head_max: Duration::from_millis(config.header_timeout_ms),
             idle_max: Duration::from_millis(config.idle_timeout_ms),

@@ -1,17 +1,35 @@
 //! The server's periodic background tasks.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use service::Service;
-use tokio::time::{MissedTickBehavior, interval};
+use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 
 /// How often idle callers are dropped from memory, in seconds.
 const SWEEP_TICKS: u64 = 60;
+const OBSERVE_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Proposes the Cache's access counts, tells streams when to end, samples the metrics, and drops the state of idle
 /// callers and client addresses. Runs until the task is aborted.
 pub(crate) async fn run_periodic_tasks(service: Arc<Service>) {
-    tokio::join!(service.report_accesses(), service.signal_streams(), sample_and_sweep(&service));
+    let (accesses, quotas, streams) = (service.report_accesses(), service.report_quotas(), service.signal_streams());
+    tokio::join!(accesses, quotas, streams, observe_processors(&service), sample_and_sweep(&service));
+}
+
+/// Tells the tenants' shares how much processor time the node gets. They never count on fewer than two processors.
+async fn observe_processors(service: &Service) {
+    let (mut last, mut last_at) = (HashMap::<u64, [Duration; 2]>::new(), Instant::now());
+    if super::options::processors() <= 2 {
+        return;
+    }
+    loop {
+        sleep(OBSERVE_INTERVAL).await;
+        let (times, now): (HashMap<_, _>, _) = (platform::thread_times().into_iter().collect(), Instant::now());
+        let [ran, waited] = [0, 1]
+            .map(|at| times.iter().filter_map(|(thread, times)| times[at].checked_sub(last.get(thread)?[at])).sum());
+        service.stats.processors().observe(now - last_at, ran, waited);
+        (last, last_at) = (times, now);
+    }
 }
 
 async fn sample_and_sweep(service: &Service) {

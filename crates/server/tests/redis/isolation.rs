@@ -10,13 +10,13 @@ use crate::{
 
 const MIB: usize = 1 << 20;
 
-fn try_login(server: &Server, key: &str) -> Result<Redis, String> {
+pub(crate) fn try_login(server: &Server, key: &str) -> Result<Redis, String> {
     let mut redis = Redis::connect(server.resp.unwrap());
     let reply = redis.ask(&["AUTH", key]);
     if reply == "OK" { Ok(redis) } else { Err(reply) }
 }
 
-fn set_limits(server: &Server, key: &str, limits: Value) {
+pub(crate) fn set_limits(server: &Server, key: &str, limits: Value) {
     let answer = server.admin("POST", "/admin/limits/set", &json!({"api_key": key, "limits": limits}).to_string());
     assert_eq!(answer.status, 200, "{}", answer.text());
 }

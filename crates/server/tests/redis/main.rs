@@ -25,6 +25,7 @@ mod script_limits;
 mod scripts;
 mod select;
 mod sentinel;
+mod sharing;
 mod stores;
 mod streams;
 mod tracking;
