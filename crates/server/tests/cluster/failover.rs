@@ -238,3 +238,19 @@ fn a_node_that_lost_its_log_and_store_alone_does_not_come_back_as_itself() {
     cluster.await_whole();
     assert_ne!(cluster.id(2), old);
 }
+
+#[test]
+fn a_patient_command_over_http_waits_for_its_nodes_lease() {
+    let mut cluster = Cluster::start(3);
+    let (key, _) = cluster.create_key(0, "patient");
+    let patience = r#"{"key_uuid":"patient","limits":{"patience_ms":30000}}"#;
+    wait_for("the feature level", || {
+        (cluster.admin(0, "POST", "/admin/limits/set", patience).status == 200).then_some(())
+    });
+    [1, 2].into_iter().for_each(|node| cluster.kill(node));
+    let mut client = cluster.client(0, &key);
+    wait_for("the lease to end", || (client.get("/stats").status == 503).then_some(()));
+    let sending = thread::spawn(move || client.request("POST", "/redis/0", r#"["INCR","n"]"#));
+    [1, 2].into_iter().for_each(|node| cluster.spawn(node));
+    assert_eq!(sending.join().unwrap().text(), r#"{"result":1}"#);
+}

@@ -174,15 +174,18 @@ fn a_refusal_names_the_limit_and_a_burst_through_one_node_is_all_of_it() {
 #[test]
 fn a_client_below_its_limit_is_not_refused_at_another_node() {
     let cluster = Cluster::start(NODES);
-    // Requests wait briefly for an exchange of rate shares, which a pause of the machine can delay.
-    undisturbed(|| {
+    let round = || {
         let tenant = tenant(&cluster, "tenant", 100);
         let burst = |node, requests| {
             let mut client = cluster.client(node, &tenant.key);
             (0..requests).all(|_| client.get("/vs?key=k").status == 404)
         };
         (burst(0, 25) && burst(1, 12) && burst(2, 12)).then_some(()).ok_or("a request was refused".to_owned())
-    });
+    };
+    // Nodes that have just joined have no tokens yet.
+    wait_for("the first shares", || round().ok());
+    // Requests wait briefly for an exchange of rate shares, which a pause of the machine can delay.
+    undisturbed(round);
 }
 
 #[test]
