@@ -27,7 +27,7 @@ pub use self::{
     portion::Trimmed,
     seen::Seen,
     server::info::info,
-    step::{Outcome, Part, Step, Watched},
+    step::{Outcome, Part, Step, Watched, trimming},
     transaction::{Answer, Context, Effects, Transaction, WriteBatch},
     views::{StoreReader, Views},
     work::{Allowance, BULK_KEYS_MIN, Work, delete_time},
@@ -69,6 +69,5 @@ mod strings;
 pub mod testing;
 mod time;
 mod transaction;
-pub mod trimming;
 mod views;
 mod work;

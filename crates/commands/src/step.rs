@@ -20,11 +20,11 @@ use crate::{
     script::Invocation,
     seen::Seen,
     transaction::{Effects, Transaction},
-    trimming,
 };
 
 mod outcome;
 mod script;
+pub mod trimming;
 
 pub use self::outcome::Outcome;
 

@@ -167,7 +167,7 @@ impl Error {
         } else {
             ("text/plain; charset=utf-8", text.into_owned().into_bytes())
         };
-        let mut response = crate::response::typed(body, content_type);
+        let mut response = crate::typed::typed(body, content_type);
         *response.status_mut() = status;
         response.extensions_mut().insert(code);
         self.add_headers(code, response.headers_mut());

@@ -35,6 +35,7 @@ pub(crate) mod response;
 pub mod routes;
 pub mod settings;
 mod timestamp;
+mod typed;
 
 pub use self::app::App;
 pub(crate) use self::call::{Call, KnownCall};

@@ -15,12 +15,11 @@ use service::{
 use state::ids::ScopeId;
 use tokio::sync::mpsc;
 
-use crate::{
-    Closed, Kind, Name, STEPS_PER_YIELD,
-    mailbox::Mailbox,
-    matches,
-    relay::{CatchUp, Relay},
-};
+pub(crate) use self::relay::CatchUp;
+use self::relay::Relay;
+use crate::{Closed, Kind, Name, STEPS_PER_YIELD, mailbox::Mailbox, matches};
+
+mod relay;
 
 /// The memory of a subscription beside its name.
 const SUBSCRIPTION_OVERHEAD_BYTES: usize = 512;

@@ -30,7 +30,6 @@ pub use self::{
 mod census;
 mod hub;
 mod mailbox;
-mod relay;
 mod subscriptions;
 mod tracked;
 

@@ -13,9 +13,8 @@ use tokio::{
 
 use crate::{
     Closed, Kind, Name, STORES,
-    hub::{Hub, Hubs},
+    hub::{CatchUp, Hub, Hubs},
     mailbox::{Cause, Delivery, Mailbox},
-    relay::CatchUp,
     tracked::Tracked,
 };
 
