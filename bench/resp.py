@@ -54,11 +54,12 @@ class Load:
     pipeline: int = 1
     # For a load whose requests depend on replies.
     driver: "type[Connections] | None" = None
+    keys: int = KEYS
 
     def requests(self) -> Iterable[bytes]:
         """Pipelines that together use every key number once, in random order."""
         parts = b"".join(command.encode() for command in self.commands).split(NUMBER.encode())
-        operations = [(b"%012d" % number).join(parts) for number in random.sample(range(KEYS), KEYS)]
+        operations = [(b"%012d" % number).join(parts) for number in random.sample(range(self.keys), self.keys)]
         return [b"".join(pipeline) for pipeline in zip(*[iter(operations)] * self.pipeline)]
 
     def lines(self) -> int:
@@ -73,8 +74,10 @@ class Target:
     processes: Sequence[Any]
     api_key: str = ""
     tls: ssl.SSLContext | None = None
+    # In place of `api_key`, if each connection is another tenant's.
+    tenants: Sequence[str] = ()
 
-    def connect(self, address: str, database: int) -> Redis:
+    def connect(self, address: str, database: int, number: int = 0) -> Redis:
         client = Redis(address)
         client.socket.settimeout(REPLY_TIMEOUT_S)
         client.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
@@ -82,8 +85,8 @@ class Target:
             client.answers.close()
             client.socket = self.tls.wrap_socket(client.socket, server_hostname=address.rsplit(":", 1)[0])
             client.answers = client.socket.makefile("rb")
-        if self.api_key:
-            client.ask("AUTH", self.api_key)
+        if api_key := self.tenants[number] if self.tenants else self.api_key:
+            client.ask("AUTH", api_key)
         client.ask("SELECT", str(database))
         return client
 
@@ -158,8 +161,8 @@ def drive(target: Target, load: Load, connections: int, seconds: float) -> Run:
     with contextlib.ExitStack() as stack:
         # Addresses alternate, so that none gets a head start.
         sockets = {}
-        for address in list(target.addresses) * (connections // len(target.addresses)):
-            client = target.connect(address, load.database)
+        for number, address in enumerate(list(target.addresses) * (connections // len(target.addresses))):
+            client = target.connect(address, load.database, number)
             stack.enter_context(client.answers)
             sockets[client.socket.fileno()] = stack.enter_context(client.socket)
         clients = (load.driver or Connections)(list(sockets), stack.enter_context(select.epoll()), load)
