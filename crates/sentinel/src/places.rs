@@ -95,7 +95,8 @@ mod tests {
         let mut modest = take(0).unwrap();
         let mut leaked: Vec<_> = (1..20).flat_map(|machine| (0..20).filter_map(move |_| take(machine))).collect();
         assert!(take(99).is_some());
-        assert_eq!(leaked.iter_mut().filter_map(|place| place.await_loss().now_or_never()).count(), 190 - 78);
+        leaked.retain_mut(|place| place.await_loss().now_or_never().is_none());
+        assert_eq!(leaked.len(), 78);
         assert!(modest.await_loss().now_or_never().is_none());
     }
 }

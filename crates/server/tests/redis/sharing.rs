@@ -52,11 +52,11 @@ fn a_long_value_follows_its_key_through_a_transaction_and_a_restart() {
 #[test]
 fn a_slow_snapshot_keeps_old_versions_only_as_its_tenants_memory() {
     let dir = tempdir().unwrap();
-    let server = Server::start_with(dir.path(), &[], &[("INSIDB_WORK_BYTES_IN_FLIGHT_MAX", "128MiB")]);
+    let server = Server::start_with(dir.path(), &[], &[("INSIDB_WORK_BYTES_IN_FLIGHT_MAX", "256MiB")]);
     let [slow, neighbour] = ["slow", "neighbour"].map(|name| server.create_key(name));
     let [mut own, mut other] = [&slow, &neighbour].map(|key| in_cache(&server, key));
     fill(&mut own, 30, "a");
-    fill(&mut other, 60, "a");
+    fill(&mut other, 120, "a");
     let held_mib = || server.client(&slow).get("/stats").json()["memory_bytes"].as_u64().unwrap() >> 20;
     let mut watcher = Client::connect(server.public);
     let request = format!("GET {BASE}/cache/watch?snapshot=true HTTP/1.1\r\nHost: x\r\nAuthorization: {slow}\r\n\r\n");
@@ -64,14 +64,14 @@ fn a_slow_snapshot_keeps_old_versions_only_as_its_tenants_memory() {
     wait_for("an unread event", || (held_mib() > 0).then_some(()));
 
     // The neighbour's writes cost nothing while the tenant's own keys are unchanged.
-    fill(&mut other, 60, "b");
+    fill(&mut other, 30, "b");
     assert!(held_mib() < 10);
     assert_eq!(own.ask(&["SET", "k29", "new"]), "OK");
     wait_for("the old versions to be charged", || {
         fill(&mut other, 2, "c");
         (held_mib() >= 10).then_some(())
     });
-    fill(&mut other, 60, "d");
+    fill(&mut other, 130, "d");
     wait_for("the view to be dropped", || (held_mib() < 10).then_some(()));
     let events = String::from_utf8(watcher.read_to_close()).unwrap();
     assert!(events.contains("event: reset") && !events.contains("event: live"));
