@@ -6,7 +6,10 @@
 use insidb_harness::{BASE, setting, wait_for};
 use serde_json::json;
 
-use crate::node::Node;
+use crate::{
+    neighbours::{Neighbours, check_long_values},
+    node::Node,
+};
 
 /// The keys, each with the command that adds the member `#` to it, and the one that tells its size.
 const KEYS: [(&str, &str, &str); 6] = [
@@ -125,6 +128,20 @@ fn check_commands(part: usize) {
         list.lines().filter(|line| line.starts_with(char::is_alphabetic) && !line.contains('|')).collect();
     assert!(names.len() > 150, "{list}");
     let all: Vec<_> = names.iter().skip(part).step_by(2).map(|name| (name, accepted_forms(&mut node, name))).collect();
+    let neighbours = Neighbours::new(&mut node);
+    for (name, (form, at)) in all.iter().map(|(name, forms)| (name, forms[0])) {
+        let (what, args) = (format!("{name} {form}"), arguments(name, form, KEYS[at].0, &SMALL));
+        let (args, restore) = (borrow(&args), |node: &mut Node| restore(node, KEYS[at], &SMALL));
+        let script = [&["EVAL", "return redis.pcall(unpack(ARGV))", "0"], &args[..]].concat();
+        neighbours.check_crowd(&mut node, &what, restore, |node| {
+            drop(node.redis(&what, &[&["MULTI"], &args, &script, &["EXEC"]]))
+        });
+        restore(&mut node);
+        neighbours.check_unread_command(&mut node, &what, &args);
+        if at == 0 && form.contains('K') {
+            check_long_values(&mut node, &what, |key| arguments(name, form, key, &SMALL));
+        }
+    }
     for (name, forms) in &all {
         for (form, at) in forms {
             let (key, what) = (KEYS[*at], format!("{name} {form}"));

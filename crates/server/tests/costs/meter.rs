@@ -28,11 +28,36 @@ static RESERVED_BYTES: AtomicI64 = AtomicI64::new(0);
 static UNRESERVED_BYTES: AtomicI64 = AtomicI64::new(0);
 static SLICE_STEPS: AtomicU64 = AtomicU64::new(0);
 
+/// The large allocations of the measured requests, and those of all other threads.
+pub(crate) static COPIES: [AtomicU64; 2] = [const { AtomicU64::new(0) }; 2];
+const COPY_BYTES_MIN: usize = 1 << 20;
+/// The stored values of each [marked](marked_bytes) length that are alive.
+pub(crate) static MARKED: [AtomicI64; 8] = [const { AtomicI64::new(0) }; 8];
+const MARKED_BYTES_MIN: usize = 70_000;
+
+/// A length that nothing else has.
+pub(crate) fn marked_bytes(mark: usize) -> usize {
+    MARKED_BYTES_MIN + 64 * mark
+}
+
+/// A stored value is allocated together with the two counts of its `Arc`.
+fn count_marked(allocated_bytes: usize, change: i64) {
+    let beyond = allocated_bytes.wrapping_sub(MARKED_BYTES_MIN + 2 * size_of::<usize>());
+    if let Some(count) = MARKED.get(beyond / 64).filter(|_| beyond.is_multiple_of(64)) {
+        count.fetch_add(change, Relaxed);
+    }
+}
+
 struct Tracker;
 
 impl AllocationTracker for Tracker {
     fn allocated(&self, _: usize, bytes: usize, _: usize, group: AllocationGroupId) {
-        if group.as_usize().get() != GROUP.load(Relaxed) {
+        let is_elsewhere = group.as_usize().get() != GROUP.load(Relaxed);
+        count_marked(bytes, 1);
+        if bytes >= COPY_BYTES_MIN {
+            COPIES[usize::from(is_elsewhere)].fetch_add(1, Relaxed);
+        }
+        if is_elsewhere {
             return;
         }
         let steps = 1 + (bytes / STEP_BYTES) as u64;
@@ -53,6 +78,7 @@ impl AllocationTracker for Tracker {
     }
 
     fn deallocated(&self, _: usize, bytes: usize, _: usize, group: AllocationGroupId, _: AllocationGroupId) {
+        count_marked(bytes, -1);
         if group.as_usize().get() == GROUP.load(Relaxed) {
             LIVE_BYTES.fetch_sub(bytes as i64, Relaxed);
         }

@@ -22,13 +22,14 @@ const SECRET: &str = "the secret of the test of costs";
 const KEPT_BYTES: u64 = 64 * 1024;
 
 pub(crate) struct Node {
-    embedded: Arc<Embedded>,
-    key: String,
+    pub(crate) embedded: Arc<Embedded>,
+    /// The API key of the next requests.
+    pub(crate) key: String,
     /// The requests that have exceeded a bound.
-    faults: Vec<String>,
+    pub(crate) faults: Vec<String>,
     /// The work of the last request.
     pub(crate) steps: u64,
-    requests: Runtime,
+    pub(crate) requests: Runtime,
     _raft: Runtime,
     _dir: TempDir,
 }
@@ -46,19 +47,23 @@ impl Node {
         let embedded = Arc::new(raft.block_on(Embedded::start(&settings, SECRET, world)).unwrap());
         wait_for("the node to serve", || raft.block_on(embedded.missing()).is_none().then_some(()));
         let requests = Builder::new_current_thread().enable_time().build().unwrap();
-        let mut node = Self {
-            embedded,
-            key: embed::root_key(SECRET),
-            faults: Vec::new(),
-            steps: 0,
-            requests,
-            _raft: raft,
-            _dir: dir,
-        };
-        let (_, made) =
-            node.http("setup", "POST", &format!("{BASE}/admin/api/create"), json!({"key_name": "tenant"}).to_string());
-        node.key = serde_json::from_str::<Value>(&made).unwrap()["key"].as_str().unwrap().to_owned();
+        let mut node =
+            Self { embedded, key: String::new(), faults: Vec::new(), steps: 0, requests, _raft: raft, _dir: dir };
+        node.key = node.create_key();
         node
+    }
+
+    pub(crate) fn create_key(&mut self) -> String {
+        let (path, body) = (format!("{BASE}/admin/api/create"), json!({"key_name": "tenant"}).to_string());
+        let (_, made) = self.with_key(&embed::root_key(SECRET), |node| node.http("setup", "POST", &path, body));
+        serde_json::from_str::<Value>(&made).unwrap()["key"].as_str().unwrap().to_owned()
+    }
+
+    pub(crate) fn with_key<T>(&mut self, key: &str, requests: impl FnOnce(&mut Self) -> T) -> T {
+        let own = std::mem::replace(&mut self.key, key.to_owned());
+        let output = requests(self);
+        self.key = own;
+        output
     }
 
     /// Returns the status and the start of the body.

@@ -3,7 +3,7 @@
 use insidb_harness::BASE;
 use serde_json::{Value, json};
 
-use crate::node::Node;
+use crate::{neighbours::Neighbours, node::Node};
 
 const MIB: usize = 1 << 20;
 const QUERIES: [&str; 8] = [
@@ -64,7 +64,7 @@ fn every_route_reserves_its_memory_and_works_in_slices() {
     let description: Value = serde_json::from_str(include_str!("../../../../openapi.json")).unwrap();
     fill(&mut node, "small", 30_000, "v");
     let paths = description["paths"].as_object().unwrap().iter();
-    let mut has_large = false;
+    let (mut has_large, neighbours) = (false, Neighbours::new(&mut node));
     for (path, methods) in paths.filter(|(path, _)| path.starts_with(BASE) && !path.contains("/admin/")) {
         for (method, route) in methods.as_object().unwrap().iter().filter(|(_, route)| route["responses"].is_object()) {
             fill(&mut node, "large", if has_large { 1 } else { 16 }, &large_value());
@@ -76,11 +76,22 @@ fn every_route_reserves_its_memory_and_works_in_slices() {
                 }
                 None => QUERIES.map(|query| (query, "")).into(),
             };
+            let (query, body) = requests.iter().min_by_key(|(query, body)| (query.is_empty(), body.len())).unwrap();
+            let small = format!("{path}?{query}");
+            neighbours.check_crowd(
+                &mut node,
+                &small,
+                |_| (),
+                |node| drop(node.http(&small, &method, &small, (*body).to_owned())),
+            );
             let mut is_served = route["tags"][0] == "system";
             for (query, body) in requests {
                 let what = format!("{method} {path}?{query} {body:.40}");
                 let (status, _) = node.http(&what, &method, &format!("{path}?{query}"), body.to_owned());
                 is_served |= matches!(status, 200..300 | 409 | 412);
+                if method == "GET" && status == 200 {
+                    neighbours.check_unread_response(&mut node, &format!("{path}?{query}"));
+                }
             }
             never_served.extend((!is_served).then(|| format!("{method} {path}")));
         }
