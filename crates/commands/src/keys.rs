@@ -192,7 +192,7 @@ fn rename(from: Key, to: Key, replaces: bool, tx: &mut Transaction<'_>) -> Resul
     if from == to || (!replaces && tx.peek(&to)?.is_some()) {
         return Ok(false);
     }
-    if entry.is_movable() {
+    if tx.may_move(&entry) {
         tx.rename(&from, &to)?;
     } else if let Some(entry) = tx.get(&from)? {
         tx.put(to, tx.value(entry.value())?, entry.expires_at_ms)?;

@@ -28,8 +28,8 @@ pub use self::{
     lap::Lap,
     share::{Processors, Share, Turn},
     task::{
-        Pace, apart, charge_to, checkpoint, edit_lap, exempt, grow, lap, measure, paced, restart_lap,
-        restart_lap_after, task, turn, work_for,
+        Pace, apart, charge_to, checkpoint, edit_lap, exempt, grow, lap, may_begin, measure, paced, restart_lap,
+        restart_lap_after, task, work_for,
     },
 };
 

@@ -29,13 +29,15 @@ const LONE_DETACHED_MIN: usize = 8;
 /// Overdue polls may take this part of a processor beyond the tenant's share, and save it up for a second.
 const OVERDRAFT_DIVISOR: u64 = 50;
 const OVERDRAFT_SAVED_NS: u64 = 1_000 * MILLISECOND;
+/// Brief work has a further second, which other work cannot use up.
+const BRIEF_SAVED_NS: u64 = 3 * OVERDRAFT_SAVED_NS;
 
 /// What a poll may begin, from the least to the most.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Turn {
     /// Nothing. The tenant is far beyond its share, and the task must refuse its client.
     Denied,
-    /// Only work that is known to be short, because the tenant may have no further thread.
+    /// Only work that is known to be short.
     Brief,
     /// Any work, although the tenant is beyond its share.
     Overdue,
@@ -244,24 +246,27 @@ impl Share {
         let turn = loop {
             let has_entered = timeout(wait_max, &mut entering).await.is_ok();
             let now_ns = self.time_ns(Instant::now());
-            if has_entered {
-                break Turn::Due;
-            } else if self.is_alone_at(now_ns) {
-                continue;
-            } else if self.overdrawn_until_ns.load(Relaxed) > now_ns + OVERDRAFT_SAVED_NS {
-                break Turn::Denied;
-            }
-            break if self.lacks_threads(now_ns) { Turn::Brief } else { Turn::Overdue };
+            let (lacks_threads, overdrawn_ns) =
+                (self.lacks_threads(now_ns), self.overdrawn_until_ns.load(Relaxed).saturating_sub(now_ns));
+            break match overdrawn_ns {
+                _ if has_entered => Turn::Due,
+                _ if self.is_alone_at(now_ns) => continue,
+                _ if !lacks_threads && self.delay(now_ns).is_none() => Turn::Due,
+                ..=OVERDRAFT_SAVED_NS if !lacks_threads => Turn::Overdue,
+                ..=BRIEF_SAVED_NS => Turn::Brief,
+                _ => Turn::Denied,
+            };
         };
         self.count_wait(began.elapsed());
         turn
     }
 
     /// Counts the time of a poll that has not waited for its turn.
-    pub(crate) fn overdraw(&self, used_ns: u64, now_ns: u64) {
-        self.overdrawn_until_ns.fetch_max(now_ns, Relaxed);
-        self.overdrawn_until_ns
-            .fetch_add(used_ns.min(OVERDRAFT_SAVED_NS / OVERDRAFT_DIVISOR) * OVERDRAFT_DIVISOR, Relaxed);
+    pub(crate) fn overdraw(&self, turn: Turn, used_ns: u64, now_ns: u64) {
+        let most_ns =
+            now_ns + OVERDRAFT_SAVED_NS + if turn == Turn::Brief { BRIEF_SAVED_NS } else { OVERDRAFT_SAVED_NS };
+        let add = |until_ns: u64| until_ns.max((until_ns.max(now_ns) + used_ns * OVERDRAFT_DIVISOR).min(most_ns));
+        self.overdrawn_until_ns.update(Relaxed, Relaxed, add);
     }
 
     async fn enter(&self, lane: &Lane) {

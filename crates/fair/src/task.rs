@@ -47,6 +47,8 @@ struct Tenant {
     /// The longest wait in the lane before each poll, if the task waits there.
     wait_max: Option<Duration>,
     turn: Turn,
+    /// Whether the poll has begun work although it is not due.
+    overdraws: bool,
 }
 
 /// One poll.
@@ -125,11 +127,13 @@ impl Running {
         let used_ns = processor_ns(elapsed_ns);
         self.used_ns += used_ns;
         self.laps.end_slice(elapsed_ns);
-        let Some(Tenant { share, lane, turn, .. }) = &self.tenant else { return self.unbilled_ns += used_ns };
+        let Some(Tenant { share, lane, turn, overdraws, .. }) = &self.tenant else {
+            return self.unbilled_ns += used_ns;
+        };
         let (now_ns, earlier_ns) = (share.time_ns(now), mem::take(&mut self.unbilled_ns).min(UNBILLED_NS_MAX));
         share.charge_at(earlier_ns + used_ns, earlier_ns + elapsed_ns.min(STRETCH_MAX * used_ns), now_ns);
-        if matches!(turn, Turn::Overdue | Turn::Brief) {
-            share.overdraw(used_ns, now_ns);
+        if *overdraws {
+            share.overdraw(*turn, used_ns, now_ns);
         }
         if !self.thread.as_ref().is_some_and(|own| own.0.is_detached()) {
             lane.count(elapsed_ns, now_ns);
@@ -174,7 +178,7 @@ impl Running {
 
     fn bind(&mut self, share: &Arc<Share>, wait_max: Option<Duration>) -> &Tenant {
         self.tenant.take_if(|tenant| !Arc::ptr_eq(&tenant.share, share));
-        let new = || Tenant { share: share.clone(), lane: share.lane(), wait_max, turn: Turn::Due };
+        let new = || Tenant { share: share.clone(), lane: share.lane(), wait_max, turn: Turn::Due, overdraws: false };
         let tenant = self.tenant.get_or_insert_with(new);
         tenant.wait_max = wait_max;
         tenant
@@ -217,7 +221,7 @@ impl<F: Future> Future for Task<F> {
             granted = ready!(turn.as_mut().poll(context));
             (*task.turn, turn_ns) = (None, nanos(now - mem::replace(since, now)));
         }
-        tenant.iter_mut().for_each(|tenant| tenant.turn = granted);
+        tenant.iter_mut().for_each(|tenant| (tenant.turn, tenant.overdraws) = (granted, false));
         laps.begin_poll(turn_ns);
         #[cfg(feature = "probe")]
         let _counting = crate::probe::Counting::set(true);
@@ -237,7 +241,7 @@ pub fn measure<T>(work: impl FnOnce() -> T) -> (T, Duration) {
 }
 
 /// Charges the current task to a tenant, and makes it wait in the tenant's lane, now and before each later poll. After `wait_max`
-/// the task runs anyway, and must ask for its [`turn`] before it begins new work.
+/// the task runs anyway, and must ask whether it [may begin](may_begin) new work.
 pub fn work_for(share: &Arc<Share>, wait_max: Duration) -> impl Future<Output = ()> + use<> {
     let mut must_wait = with_running(|running| {
         let has_waited =
@@ -255,10 +259,14 @@ pub fn work_for(share: &Arc<Share>, wait_max: Duration) -> impl Future<Output = 
     })
 }
 
-/// What the current poll may begin.
+/// Whether the current poll may begin work that needs this turn.
 #[inline]
-pub fn turn() -> Turn {
-    with_running(|running| running.tenant.as_ref().map(|tenant| tenant.turn)).flatten().unwrap_or(Turn::Due)
+pub fn may_begin(needed: Turn) -> bool {
+    let claim = |tenant: &mut Tenant| {
+        tenant.overdraws |= (needed..Turn::Due).contains(&tenant.turn);
+        tenant.turn >= needed
+    };
+    with_running(|running| running.tenant.as_mut().is_none_or(claim)).unwrap_or(true)
 }
 
 /// Charges the current task to a tenant. It does not wait in a lane, so it must yield and [repay](Share::repay) by itself.

@@ -12,7 +12,7 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-use crate::{Processors, Share, Turn, checkpoint, debts::BURST_NS, task, turn, work_for};
+use crate::{Processors, Share, Turn, checkpoint, debts::BURST_NS, may_begin, task, work_for};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -124,13 +124,14 @@ async fn a_task_in_deep_debt_runs_in_time_and_is_denied_once_its_overdraft_is_us
     let wait = async || {
         let began = Instant::now();
         work_for(&busy, SECOND / 2).await;
-        (began.elapsed(), turn())
+        assert_eq!(began.elapsed(), SECOND / 2);
+        [Turn::Overdue, Turn::Brief].map(may_begin)
     };
-    assert_eq!(task(wait()).await, (SECOND / 2, Turn::Overdue));
-    (0..2).for_each(|_| busy.begin_detached());
-    assert_eq!(task(wait()).await, (SECOND / 2, Turn::Brief));
-    (0..2).for_each(|_| busy.overdraw(u64::MAX, busy.time_ns(Instant::now())));
-    assert_eq!(task(wait()).await, (SECOND / 2, Turn::Denied));
+    assert_eq!(task(wait()).await, [true, true]);
+    for (turn, expected) in [(Turn::Overdue, [false, true]), (Turn::Brief, [false, false])] {
+        busy.overdraw(turn, BURST_NS, busy.time_ns(Instant::now()));
+        assert_eq!(task(wait()).await, expected);
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -186,7 +186,7 @@ async fn admit_and_operate<'a>(
         // A slowed tenant can still read what it costs. Any other request may wait once more, for its reply.
         let wait_max = if route.is_brief { BRIEF_WAIT_MAX } else { app.service.bounds.request_time_max / 2 };
         fair::work_for(&known.meter.share, wait_max).await;
-        if fair::turn() < if route.is_brief { Turn::Brief } else { Turn::Overdue } {
+        if !fair::may_begin(if route.is_brief { Turn::Brief } else { Turn::Overdue }) {
             return Err(service::Error::Exhausted(Resource::ProcessorTime).into());
         }
     }

@@ -146,6 +146,9 @@ impl Subscriptions {
 
     /// Checks the caller again, and updates it. Returns whether messages may be delivered now.
     pub fn check(&mut self, service: &Service, caller: &mut Arc<KnownCaller>) -> Result<bool, Closed> {
+        if caller.hash != self.checked.hash {
+            self.signal = service.signal_for(caller);
+        }
         self.signal.mark_unchanged();
         check_may_wait(service).map_err(|_| Closed::LostTouch)?;
         self.has_lease = match service.callers.renew(caller) {

@@ -24,11 +24,14 @@ use host::listen::{Connection, Stream, Times, close, told_to_stop};
 use resp::request::{Bounds, Next, Parser};
 use service::{
     StreamSignal,
-    admission::seat::Seat,
+    admission::{
+        callers::{KeyExpiry, KnownCaller},
+        seat::Seat,
+    },
     journal::WaitsFor,
     ledger::{Held, Resource, SMALL_HELD_BYTES},
 };
-use timing::{FAREWELL_TIME_MAX, LINGER_TIME_MAX, REQUEST_TIME_MAX, RETRY_PAUSE};
+use timing::{FAREWELL_TIME_MAX, LINGER_TIME_MAX, RETRY_PAUSE};
 use tokio::{
     sync::watch,
     time::{Instant, Sleep, sleep, timeout},
@@ -146,8 +149,7 @@ impl Serving<'_> {
         let mut database = Database::default();
         loop {
             if let Some(known) = &self.pipeline.session.caller {
-                let patience = Duration::from_millis(known.caller.entity.patience_ms.into());
-                fair::work_for(&known.meter.share, patience.max(REQUEST_TIME_MAX)).await;
+                fair::work_for(&known.meter.share, self.pipeline.session.share_wait_max(known)).await;
             }
             let silent_since = fair::checkpoint();
             self.pipeline.recorder.await_client(&self.pipeline.session);
@@ -333,8 +335,11 @@ impl Serving<'_> {
             }
             let (service, caller) = (&self.redis.service, &self.pipeline.session.caller);
             login = caller.as_ref().map(|known| service.signal_for(known));
-            let has_ended =
-                |known| matches!(service.callers.renew(&mut Arc::clone(known)), Err(service::Error::Unauthorized));
+            let has_ended = |known: &Arc<KnownCaller>| {
+                let mut known = known.clone();
+                matches!(service.callers.renew_with(&mut known, KeyExpiry::Checked), Err(service::Error::Unauthorized))
+                    || known.caller.has_expired(|| service.env.unix_ms())
+            };
             let is_logged_in = !caller.as_ref().is_none_or(has_ended);
             if *self.shutdown.borrow() || !self.may_be_silent(began.elapsed(), is_logged_in) {
                 return Ok(false);

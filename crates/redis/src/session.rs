@@ -174,6 +174,14 @@ impl Session {
         }
     }
 
+    /// How long the connection waits for its tenant's share of the processors. No deadline applies to a subscriber's messages.
+    pub(super) fn share_wait_max(&self, known: &KnownCaller) -> Duration {
+        if self.subscriptions.is_some() && self.tracking.is_none() {
+            return Duration::MAX;
+        }
+        timing::REQUEST_TIME_MAX.max(Duration::from_millis(known.caller.entity.patience_ms.into()))
+    }
+
     /// The tenant that is charged for the connection's memory.
     pub(super) fn scope_in_flight(&self) -> Option<&Arc<ScopeInFlight>> {
         self.caller.as_ref()?.scope_in_flight()

@@ -3,8 +3,10 @@
 //! 1. While its scope is unchanged, it is replaced by the newest view, and so keeps nothing.
 //! 2. Otherwise its tenant is charged for what was replaced since, from `work_bytes_in_flight_max`. Views of one tenant share
 //!    their versions, so each is charged only up to the next newer one.
-//! 3. It is dropped if that memory is refused, or after [`AGE_MAX`]. A view of the Value Store also keeps files that compaction has
-//!    replaced, and is dropped when the disk is full.
+//! 3. It is dropped if that memory is refused or exceeds half of the tenant's share, unless it is young and its client keeps
+//!    reading. The charge is an estimate, which is far too high if few keys change often.
+//! 4. It is dropped after [`AGE_MAX`]. A view of the Value Store also keeps files that compaction has replaced, and is dropped
+//!    when the disk is full.
 
 use std::{
     collections::HashMap,
@@ -24,6 +26,9 @@ use tokio::time::Instant;
 use crate::{AnyReader, Error, Service, admission::callers::KnownCaller, ledger::Held};
 
 const AGE_MAX: Duration = Duration::from_secs(300);
+/// A view outlives a refusal up to this age, while its client pauses no longer than this.
+const YOUTH: Duration = Duration::from_secs(30);
+const PAUSE_MAX: Duration = Duration::from_secs(1);
 
 /// One scope's data at one moment, for as long as the node can afford it.
 pub struct KeptView(Arc<Mutex<Option<Kept>>>);
@@ -40,13 +45,24 @@ struct Kept {
     feed: Arc<Feed>,
     footprint: Footprint,
     taken_at: Instant,
+    read_at: Instant,
     held: Held,
+}
+
+struct Newer {
+    /// [`Footprint::replaced_bytes`] at the oldest of them.
+    replaced_bytes: u64,
+    /// What further views may hold.
+    free_bytes: u64,
 }
 
 impl KeptView {
     /// A reader for one step, or `None` if the view was dropped.
     pub fn reader(&self) -> Option<AnyReader> {
-        self.0.lock().as_ref().map(|kept| kept.reader.clone())
+        let mut kept = self.0.lock();
+        let Kept { reader, read_at, .. } = kept.as_mut()?;
+        *read_at = Instant::now();
+        Some(reader.clone())
     }
 }
 
@@ -55,7 +71,8 @@ impl Service {
     pub fn keep_view(&self, reader: AnyReader, caller: &Arc<KnownCaller>) -> Result<KeptView, Error> {
         let (store, usage, caller) = (reader.store(), reader.usage(caller.scope())?, caller.clone());
         let (feed, footprint) = self.feed(store).zip(self.footprint(store)).ok_or(Error::NoLeader)?;
-        let kept = Kept { reader, caller, usage, feed, footprint, taken_at: Instant::now(), held: Held::default() };
+        let now = Instant::now();
+        let kept = Kept { reader, caller, usage, feed, footprint, taken_at: now, read_at: now, held: Held::default() };
         let kept = Arc::new(Mutex::new(Some(kept)));
         self.kept_views.0.lock().push(Arc::downgrade(&kept));
         Ok(KeptView(kept))
@@ -65,16 +82,14 @@ impl Service {
     pub(crate) fn check_kept_views(&self) {
         let mut views = Vec::new();
         self.kept_views.0.lock().retain(|view| view.upgrade().map(|view| views.push(view)).is_some());
-        // The newest views get their memory first.
-        views.iter().for_each(|view| view.lock().iter_mut().for_each(|kept| kept.held = Held::default()));
         let mut newer = HashMap::new();
         for view in views.iter().rev() {
             let _freed_without_the_lock = view.lock().take_if(|kept| self.check_view(kept, &mut newer).is_none());
         }
     }
 
-    /// Returns `None` if the view must go. `newer` has the replaced bytes at each scope's next newer view.
-    fn check_view(&self, kept: &mut Kept, newer: &mut HashMap<(ScopeId, Store), u64>) -> Option<()> {
+    /// Returns `None` if the view must go. `newer` tells of each scope's newer views.
+    fn check_view(&self, kept: &mut Kept, newer: &mut HashMap<(ScopeId, Store), Newer>) -> Option<()> {
         let (scope, store) = (kept.caller.scope(), kept.reader.store());
         let (now, newest) = (self.footprint(store)?, self.local_reader(store)?);
         self.has_feed(store, &kept.feed).then_some(())?;
@@ -86,10 +101,15 @@ impl Service {
             return None;
         }
         let Footprint { memory_bytes, replaced_bytes, .. } = kept.footprint;
-        let until_bytes = newer.get(&(scope, store)).unwrap_or(&now.replaced_bytes);
-        let bytes = memory_bytes.min(until_bytes.saturating_sub(replaced_bytes)) as usize;
-        kept.held.resize(&self.in_flight.work_bytes, kept.caller.scope_in_flight(), bytes).ok()?;
-        newer.insert((scope, store), replaced_bytes);
+        let pool = &self.in_flight.work_bytes;
+        let none = Newer { replaced_bytes: now.replaced_bytes, free_bytes: pool.share_max() as u64 / 2 };
+        let newer = newer.entry((scope, store)).or_insert(none);
+        let bytes = memory_bytes.min(newer.replaced_bytes.saturating_sub(replaced_bytes));
+        let charged_bytes = bytes.min(newer.free_bytes);
+        let is_held = kept.held.resize(pool, kept.caller.scope_in_flight(), charged_bytes as usize).is_ok();
+        let is_excused = kept.taken_at.elapsed() < YOUTH && kept.read_at.elapsed() < PAUSE_MAX;
+        ((is_held && charged_bytes == bytes) || is_excused).then_some(())?;
+        *newer = Newer { replaced_bytes, free_bytes: newer.free_bytes - charged_bytes };
         Some(())
     }
 

@@ -110,7 +110,8 @@ impl Service {
         // The index is read before the scopes, so that the fence of any later change refuses the eviction.
         let control_index = self.control_index();
         let others = if has_level { evicting.current(self)? } else { &[] };
-        let victims = victims(cache, caller, others, has_level, need.lacks_real_memory)?;
+        let mut victims = victims(cache, caller, others, has_level, need.lacks_real_memory)?;
+        victims.retain(|victim| !need.is_promised || victim.scope == command.scope);
         if victims.iter().map(|victim| victim.bytes_max).sum::<u64>() < missing_bytes {
             return Ok(false);
         }

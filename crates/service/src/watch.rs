@@ -146,6 +146,8 @@ struct Snapshot {
     view: KeptView,
     has_all_types: bool,
     revision: u64,
+    /// The log's time at that revision.
+    logged_ms: u64,
     next: PageStart,
 }
 
@@ -170,8 +172,9 @@ impl Service {
             WatchStart::After(after) if after <= revision => Phase::Opening(after),
             WatchStart::After(_) => Phase::Unknown,
             WatchStart::Snapshot => {
-                let (view, next) = (self.keep_view(reader, &caller)?, PageStart::Offset(0));
-                Phase::Snapshot(Box::new(Snapshot { view, has_all_types, revision, next }))
+                let (logged_ms, view, next) =
+                    (reader.time_ms()?, self.keep_view(reader, &caller)?, PageStart::Offset(0));
+                Phase::Snapshot(Box::new(Snapshot { view, has_all_types, revision, logged_ms, next }))
             }
         };
         Ok(Some(Watch { counted, caller, store, filter, feed, cursor, phase, signal, alive_at: now + ALIVE_INTERVAL }))
@@ -251,7 +254,7 @@ impl Watch {
         let Phase::Snapshot(snapshot) = &mut self.phase else { return Ok(Ok(Vec::new())) };
         let Some(reader) = snapshot.view.reader() else { return Ok(Err(Reset)) };
         // A key counts as live until the log's time has passed its expiry. Until then a write may still extend it.
-        let (scope, logged_ms) = (self.caller.scope(), reader.time_ms()?);
+        let (scope, logged_ms) = (self.caller.scope(), snapshot.logged_ms);
         let has_all_types = snapshot.has_all_types;
         let (mut events, mut keys, mut bytes, mut last) = (Vec::new(), 0, 0, None);
         let mut visit = |key: &[u8], stored: Stored| {

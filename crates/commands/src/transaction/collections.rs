@@ -9,7 +9,7 @@ use state::{
     kv::Key,
 };
 
-use super::{Base, Change, Content, Entry, Row, Transaction};
+use super::{Base, Change, Content, Context, Entry, Row, Transaction};
 use crate::{
     collection::Collection,
     error::{Abort, Done, Error},
@@ -126,7 +126,13 @@ impl<'a> Transaction<'a> {
         self.expire(key, expires_at_ms)
     }
 
-    /// Moves the [movable](Entry::is_movable) content at `from` to another key, without reading it.
+    /// Whether a rename leaves the content where it is. Beyond a bound, a transaction copies long values, and is limited by that.
+    pub(crate) fn may_move(&self, entry: &Entry) -> bool {
+        let is_long = matches!(&entry.content, Content::Stored(stored) if stored.is_long());
+        entry.members().is_some() || (is_long && self.renamed_bytes < self.reply_bytes_max())
+    }
+
+    /// Moves the [movable](Transaction::may_move) content at `from` to another key, without reading it.
     ///
     /// The other writes of a transaction concern one key each, and their order does not matter. This one depends on
     /// those to both keys so far, so they are fixed first.
@@ -134,17 +140,14 @@ impl<'a> Transaction<'a> {
         let (entry, now_ms) = (self.peek(from)?, self.now_ms()?);
         self.peek(to)?;
         self.renamed_bytes += entry.as_ref().filter(|entry| entry.members().is_none()).map_or(0, Entry::content_bytes);
-        let mut writes = Vec::with_capacity(3);
+        let (mut writes, place) = (Vec::with_capacity(3), (self.database.store(), self.scope()));
+        let Context { views, batch, .. } = self.context;
         for (key, entry) in [(from, None), (to, entry)] {
             let row = self.rows().get_mut(key).expect("a transaction in a batch keeps each key that it reads");
-            let moved = Row {
-                base: Base::Batch,
-                before: row.before,
-                entry,
-                change: Change::Renamed,
-                was_renamed: true,
-                ..Row::default()
-            };
+            let before =
+                if matches!(row.base, Base::Unread) { Row::find(views, batch, place, key)?.before } else { row.before };
+            let moved =
+                Row { base: Base::Batch, before, entry, change: Change::Renamed, was_renamed: true, ..Row::default() };
             let old = mem::replace(&mut **row, moved);
             writes.extend(if key == from { old.into_write(key.clone(), now_ms) } else { old.into_check(key.clone()) });
         }

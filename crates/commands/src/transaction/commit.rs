@@ -50,7 +50,7 @@ impl Transaction<'_> {
             Effects { writes: mem::take(&mut self.renames), renamed_bytes: self.renamed_bytes, ..Effects::default() };
         effects.writes.reserve_exact(rows.len());
         let renames = effects.writes.iter().map(|write| write.weight_bytes() + WRITE_OVERHEAD_BYTES);
-        let (mut keys, mut bytes) = (effects.writes.len(), renames.sum::<usize>() + self.renamed_bytes);
+        let (mut keys, mut bytes) = (effects.writes.len(), renames.sum::<usize>());
         for (key, row) in rows {
             self.context.work.tick();
             // Deletes have bounds of their own.

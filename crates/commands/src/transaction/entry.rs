@@ -52,11 +52,6 @@ impl Entry {
         self.content.value()
     }
 
-    /// Whether the content has rows of its own, or may have. A rename then leaves it where it is.
-    pub(crate) fn is_movable(&self) -> bool {
-        matches!(&self.content, Content::Stored(stored) if stored.is_long()) || self.members().is_some()
-    }
-
     /// The collection, if the key holds one.
     pub(crate) fn members(&self) -> Option<&Members> {
         if let Content::Collection(members) = &self.content { Some(members) } else { None }

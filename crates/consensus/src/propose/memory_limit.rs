@@ -46,6 +46,8 @@ pub struct MemoryNeed {
     pub missing_bytes: u64,
     /// Whether it is real memory that is missing.
     pub lacks_real_memory: bool,
+    /// Whether that memory is free, but promised to other scopes. Evicting their keys would not help.
+    pub is_promised: bool,
 }
 
 /// The memory limit of a group's state, and the bytes reserved for writes in flight.
@@ -75,34 +77,43 @@ impl MemoryLimit {
         let (held_bytes, real_bytes) = (state.held_bytes(), state.real_bytes());
         let (growth_bytes, record_bytes) =
             (growth_bytes(command, &state.reader())?, self.record_bytes(command, state)?);
-        let real_excess_bytes = self.real_excess_bytes(command, state, real_bytes + growth_bytes + record_bytes)?;
+        let (real_excess_bytes, is_promised) =
+            self.real_excess(command, state, real_bytes + growth_bytes + record_bytes)?;
         // Eviction counts the bytes of keys and values, and frees their overhead with them.
         let to_evict = (real_excess_bytes as f64 * held_bytes.max(1) as f64 / real_bytes.max(1) as f64).ceil() as u64;
         let excess_bytes = (held_bytes + growth_bytes).saturating_sub(self.bytes_max).max(to_evict);
         let missing_bytes = if growth_bytes > 0 { excess_bytes } else { to_evict.min(record_bytes) };
-        Ok(MemoryNeed { growth_bytes, missing_bytes, lacks_real_memory: real_excess_bytes > 0 })
+        Ok(MemoryNeed { growth_bytes, missing_bytes, lacks_real_memory: real_excess_bytes > 0, is_promised })
     }
 
-    /// The real memory that must be freed before the command's scope may grow.
-    fn real_excess_bytes<E: Engine>(&self, command: &Writes, state: &Shared<E>, real_bytes: u64) -> Result<u64, Fault> {
-        let Some(overhead_bytes) = self.overhead_bytes_max else { return Ok(0) };
+    /// The real memory that must be freed before the command's scope may grow, and whether it is promised to others.
+    fn real_excess<E: Engine>(
+        &self,
+        command: &Writes,
+        state: &Shared<E>,
+        real_bytes: u64,
+    ) -> Result<(u64, bool), Fault> {
+        let Some(overhead_bytes) = self.overhead_bytes_max else { return Ok((0, false)) };
         let real_bytes_max = self.bytes_max.saturating_add(overhead_bytes);
         let excess =
             |needed_free_bytes: u64| real_bytes.saturating_add(needed_free_bytes).saturating_sub(real_bytes_max);
         let with_overhead = |bytes: u64| (bytes as f64 * real_bytes_max as f64 / self.bytes_max.max(1) as f64) as u64;
-        let promised_bytes = self.promised_bytes.load(Ordering::Relaxed);
+        // The root key has no quota, and is bound by no promise.
+        let promised_bytes = command.quota_bytes.map_or(0, |_| self.promised_bytes.load(Ordering::Relaxed));
         let (reserve_bytes, unused_bytes) =
             (overhead_bytes / RESERVE_DIVISOR, promised_bytes.saturating_sub(state.held_bytes()));
         if excess(reserve_bytes.max(with_overhead(unused_bytes))) == 0 {
-            return Ok(0);
+            return Ok((0, false));
         }
         let (reader, quota_bytes) = (state.reader(), command.quota_bytes.filter(|_| promised_bytes > 0).unwrap_or(0));
         let own_bytes = reader.real_bytes(command.scope)?;
         if own_bytes < with_overhead(quota_bytes) {
-            return Ok(excess(0));
+            return Ok((excess(0), false));
         }
         let own_unused_bytes = quota_bytes.saturating_sub(reader.usage(command.scope)?.bytes);
-        Ok(excess(reserve_bytes.min(own_bytes).max(with_overhead(unused_bytes.saturating_sub(own_unused_bytes)))))
+        let in_reserve = excess(reserve_bytes.min(own_bytes));
+        let in_promises = excess(with_overhead(unused_bytes.saturating_sub(own_unused_bytes)));
+        Ok((in_reserve.max(in_promises), in_promises > in_reserve))
     }
 
     /// The real memory that the command's idempotency records need, if its scope has many.
@@ -129,10 +140,9 @@ impl MemoryLimit {
         let nothing = Reservation { limit: self, bytes: 0 };
         let Some(command) = command.writes() else { return Ok(nothing) };
         let record_bytes = self.record_bytes(command, state).map_err(|_| Error::Stopped)?;
-        if record_bytes > 0
-            && self.real_excess_bytes(command, state, state.real_bytes() + record_bytes).map_err(|_| Error::Stopped)?
-                > 0
-        {
+        let real_excess_bytes =
+            |real_bytes| self.real_excess(command, state, real_bytes).map(|(bytes, _)| bytes).or(Err(Error::Stopped));
+        if record_bytes > 0 && real_excess_bytes(state.real_bytes() + record_bytes)? > 0 {
             return Err(Error::MemoryFull);
         }
         let bytes: u64 = command.writes.iter().map(bytes_of).sum();
@@ -143,8 +153,7 @@ impl MemoryLimit {
         let reservation = Reservation { limit: self, bytes };
         let (held_bytes, real_bytes) = (state.held_bytes(), state.real_bytes());
         let excess_bytes = held_bytes.saturating_add(reserved_bytes).saturating_sub(self.bytes_max);
-        let real_excess_bytes = self.real_excess_bytes(command, state, real_bytes + reserved_bytes);
-        let excess_bytes = excess_bytes.max(real_excess_bytes.map_err(|_| Error::Stopped)?);
+        let excess_bytes = excess_bytes.max(real_excess_bytes(real_bytes + reserved_bytes)?);
         if excess_bytes == 0 {
             return Ok(reservation);
         }
@@ -185,12 +194,13 @@ fn growth_bytes<V: View>(command: &Writes, state: &Reader<V>) -> Result<u64, Fau
             Write::Add { delta, .. } if earlier.is_none() => key_bytes + sum_bytes(stored.as_ref(), *delta),
             Write::Add { .. } | Write::Put { .. } | Write::Delete { .. } => bytes_of(write),
             Write::Edit { edit, .. } => key_bytes + edit.bytes_after,
-            // A rename adds at most the difference between the lengths of two keys.
-            Write::Touch { .. }
-            | Write::Check { .. }
-            | Write::DeleteUpTo { .. }
-            | Write::Publish { .. }
-            | Write::Rename { .. } => continue,
+            Write::Rename { from, .. } => {
+                let from_bytes = from.as_bytes().len() as u64;
+                let stored_bytes = state.peek(command.scope, from)?.map_or(0, |it| from_bytes + it.content_bytes());
+                let (_, moved_bytes) = sizes.entry(from).or_insert((stored_bytes, stored_bytes));
+                key_bytes + std::mem::take(moved_bytes).saturating_sub(from_bytes)
+            }
+            Write::Touch { .. } | Write::Check { .. } | Write::DeleteUpTo { .. } | Write::Publish { .. } => continue,
         };
         sizes.insert(key, (before, if is_atomic { after } else { after.max(earlier.unwrap_or(before)) }));
     }

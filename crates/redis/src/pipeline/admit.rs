@@ -29,7 +29,7 @@ impl Pipeline<'_> {
         if self.budget.skips_rest() {
             return Err(Error::Skipped);
         }
-        if fair::turn() < fair::Turn::Overdue {
+        if !fair::may_begin(fair::Turn::Overdue) {
             return Err(service::Error::Exhausted(Resource::ProcessorTime).into());
         }
         if self.slot.is_none() {

@@ -74,7 +74,7 @@ impl Pipeline<'_> {
             return Err(error);
         }
         // Commands that came with the handshake wait for their share too.
-        fair::work_for(&caller.meter.share, timing::REQUEST_TIME_MAX).await;
+        fair::work_for(&caller.meter.share, self.session.share_wait_max(&caller)).await;
         if moved.is_some() {
             self.moved = moved;
             return Ok(Login::Relayed);

@@ -47,6 +47,7 @@ fn a_long_value_follows_its_key_through_a_transaction_and_a_restart() {
         ["0", "1", "5001", "v!"]
     );
     assert!(redis.ask(&["GET", "c"]) == long);
+    assert_eq!(redis.pipeline(&["MULTI", "SET d x", "RENAME c d", "DBSIZE", "EXEC"]).pop().unwrap(), "[OK OK 1]");
 }
 
 #[test]
@@ -56,7 +57,7 @@ fn a_slow_snapshot_keeps_old_versions_only_as_its_tenants_memory() {
     let [slow, neighbour] = ["slow", "neighbour"].map(|name| server.create_key(name));
     let [mut own, mut other] = [&slow, &neighbour].map(|key| in_cache(&server, key));
     fill(&mut own, 30, "a");
-    fill(&mut other, 120, "a");
+    fill(&mut other, 60, "a");
     let held_mib = || server.client(&slow).get("/stats").json()["memory_bytes"].as_u64().unwrap() >> 20;
     let mut watcher = Client::connect(server.public);
     let request = format!("GET {BASE}/cache/watch?snapshot=true HTTP/1.1\r\nHost: x\r\nAuthorization: {slow}\r\n\r\n");
@@ -71,7 +72,7 @@ fn a_slow_snapshot_keeps_old_versions_only_as_its_tenants_memory() {
         fill(&mut other, 2, "c");
         (held_mib() >= 10).then_some(())
     });
-    fill(&mut other, 130, "d");
+    fill(&mut other, 70, "d");
     wait_for("the view to be dropped", || (held_mib() < 10).then_some(()));
     let events = String::from_utf8(watcher.read_to_close()).unwrap();
     assert!(events.contains("event: reset") && !events.contains("event: live"));
