@@ -11,6 +11,8 @@ use crate::{Head, TITLE, TITLE_WITHOUT_RIGHTS};
 const PIECE_BYTES: usize = 256 * 1024;
 /// After this many bytes the decoder has accepted or refused the header of a Zstandard frame.
 const FRAME_HEADER_BYTES_MAX: u64 = 18;
+/// The first bytes of a Zstandard frame.
+const FRAME_MAGIC: [u8; 4] = [0x28, 0xb5, 0x2f, 0xfd];
 /// The maximum length of the title line and of the head's line.
 const LINE_BYTES_MAX: u64 = 64 * 1024;
 
@@ -50,7 +52,7 @@ impl<R: Read> Backup<R> {
     /// # Errors
     /// If the source cannot be read, is not a backup, has an unknown format version, or is damaged at its start.
     pub fn open(source: R) -> Result<Self, Error> {
-        let counted = Counted { source, bytes: 0, error: None };
+        let counted = Counted { source, bytes: 0, start: Vec::new(), error: None };
         let decoder = Decoder::new(counted).map_err(Error::Source)?;
         let mut pieces = Pieces(BufReader::with_capacity(PIECE_BYTES, decoder));
         let title = pieces.line()?;
@@ -71,7 +73,7 @@ impl<R: Read> Pieces<R> {
     fn line(&mut self) -> Result<String, Error> {
         let mut line = Vec::new();
         if let Err(error) = (&mut self.0).take(LINE_BYTES_MAX).read_until(b'\n', &mut line) {
-            if error.kind() == io::ErrorKind::UnexpectedEof && self.counted().bytes >= FRAME_HEADER_BYTES_MAX {
+            if self.counted().start == FRAME_MAGIC && self.counted().bytes >= FRAME_HEADER_BYTES_MAX {
                 return Err(self.damaged(&error));
             }
             // Either the file does not start with a Zstandard frame, or reading the source failed.
@@ -120,12 +122,15 @@ impl<R: Read> Iterator for Pieces<R> {
 struct Counted<R> {
     source: R,
     bytes: u64,
+    /// As many first bytes as [`FRAME_MAGIC`] has.
+    start: Vec<u8>,
     error: Option<io::ErrorKind>,
 }
 
 impl<R: Read> Read for Counted<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let read = self.source.read(buffer).inspect_err(|error| self.error = Some(error.kind()))?;
+        self.start.extend(buffer[..read].iter().take(FRAME_MAGIC.len() - self.start.len()));
         self.bytes += read as u64;
         Ok(read)
     }
