@@ -1,6 +1,6 @@
 //! `PUBSUB`: counts a scope's subscriptions on all nodes.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
 use commands::{Args, channels::Topic, glob};
 use resp::reply::Writer;
@@ -26,7 +26,7 @@ pub struct Question {
     scope: ScopeId,
     topic: Topic,
     /// The arguments after the subcommand.
-    args: Vec<ByteBuf>,
+    args: Arc<[ByteBuf]>,
 }
 
 /// The number of subscribers of each channel or pattern that has any. `None` if they are too costly to list.
@@ -60,7 +60,7 @@ impl Question {
             }
             Topic::NumSub => {
                 reply.array(2 * self.args.len());
-                for channel in fair::paced(&self.args) {
+                for channel in fair::paced(&*self.args) {
                     reply.bytes(channel);
                     reply.integer(counts.get(channel).map_or(0, |count| count.cast_signed()));
                 }
