@@ -240,7 +240,7 @@ fn patience_is_set_and_shown_and_a_node_that_ignores_it_is_noticed() {
     insic.run(&["limits", "set", "shop", "--patience", "5s"]).is(2, "").says("has ignored the limit `patience_ms`");
     insic.run(&["limits", "set", "shop", "--connections", "5"]).is(2, "").says("has ignored the limit `connections`");
     insic.run(&["limits", "set", "shop", "--patience", "0s"]).is(0, "");
-    insic.run(&["limits", "set", "shop", "--patience", "5"]).is(2, "").says("a time with its unit");
+    insic.run(&["limits", "set", "shop", "--patience", "5"]).is(2, "").says("up to 30s with its unit");
 }
 
 #[test]

@@ -148,7 +148,7 @@ pub(crate) fn parse_key(text: &str) -> Key {
 }
 
 pub(crate) fn parse_value(text: &str) -> Value {
-    Value::new(text, 1_024).unwrap()
+    Value::new(text, usize::MAX).unwrap()
 }
 
 pub(crate) fn limits(quota: Option<u64>) -> Limits {
