@@ -235,6 +235,8 @@ pub enum Abort {
     OtherStore,
     /// It has turned out to be long, and its client does not wait long enough for that.
     NeedsTime,
+    /// Its script needs more than a small heap.
+    NeedsMemory,
     /// It would pop an element that a blocked client has waited for.
     Overtakes,
 }

@@ -2,7 +2,8 @@
 //!
 //! 1. The node that receives a script compiles it, and keeps its source in a cache. An [`Invocation`] has the source and
 //!    the arguments, so the executor can run it on any node.
-//! 2. The crate [`lua`] runs the script in a sandbox, with limits on its instructions, memory and time.
+//! 2. The crate [`lua`] runs the script in a sandbox, with limits on its instructions, memory and time. Its heap is reserved before it
+//!    starts. So the heap is small at first, and a script that needs more runs again.
 //! 3. The script's commands share one transaction, like those of an `EXEC` (`step/script.rs`). So a script is atomic, and
 //!    only its writes are replicated. If the data that it read has changed by the time of the commit, the script runs again.
 //! 4. If the script raises an error, its earlier writes are committed, as in Redis. If it is stopped at a limit, or fails at
@@ -10,8 +11,8 @@
 
 use std::sync::Arc;
 
-use lua::Bounds;
 pub use lua::Digest;
+use lua::{Bounds, Heap};
 use serde::{Deserialize, Serialize};
 use state::ids::ScopeId;
 
@@ -106,11 +107,23 @@ impl Source {
     /// If the script does not compile.
     pub fn compile(&self, host: &dyn Host, scope: ScopeId, work: &Work<'_>) -> Result<(), Error> {
         let (caches, (code, _)) = (host.caches(), first_line(&self.text)?);
-        let bounds = bounds(host, work);
-        let compile = || caches.interpreters.compile(scope.0.as_u128(), bounds, self.digest(), code);
-        work.in_script(bounds.memory_bytes(), compile)?.map_err(refusal)?;
+        let compile = |heap| {
+            work.in_script(heap, || {
+                caches.interpreters.compile(scope.0.as_u128(), bounds(work, heap), self.digest(), code)
+            })
+        };
+        match compile(Heap::Small)? {
+            Err(lua::Error::TooLarge) => compile(full_heap(host))?,
+            compiled => compiled,
+        }
+        .map_err(refusal)?;
         caches.scripts.remember(scope, self.digest(), self.text.clone());
         Ok(())
+    }
+
+    /// Whether compiling it may take longer than a task's slice.
+    pub fn is_long(&self) -> bool {
+        self.text.len() > 4 * 1024
     }
 
     /// The SHA-1.
@@ -165,8 +178,12 @@ pub(crate) fn first_line(text: &[u8]) -> Result<(&[u8], bool), Error> {
     Ok((&text[end..], is_readonly))
 }
 
-pub(crate) fn bounds(host: &dyn Host, work: &Work<'_>) -> Bounds {
-    Bounds { deadline: work.deadline, clock: work.clock, value_bytes_max: host.value_bytes_max() }
+pub(crate) fn bounds(work: &Work<'_>, heap: Heap) -> Bounds {
+    Bounds { deadline: work.deadline, clock: work.clock, heap }
+}
+
+pub(crate) fn full_heap(host: &dyn Host) -> Heap {
+    Heap::Full { value_bytes_max: host.value_bytes_max() }
 }
 
 pub(crate) fn refusal(error: lua::Error) -> Error {

@@ -9,7 +9,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use lua::Clock;
+use lua::{Clock, Heap};
 use state::bounds::{DELETE_KEY_BYTES_MAX, DELETE_KEYS_MAX};
 
 use crate::{
@@ -60,6 +60,8 @@ pub struct Work<'a> {
     pub(crate) deadline: Instant,
     /// How long after the deadline other commands are stopped, if the client waits longer than usual.
     overtime: Option<Duration>,
+    /// Whether scripts get a small heap, and end with [`Abort::NeedsMemory`] if they need more.
+    pub saves_memory: bool,
     spent_bytes: Cell<usize>,
     next_check_bytes: Cell<usize>,
     ticks: Cell<usize>,
@@ -85,6 +87,7 @@ impl<'a> Work<'a> {
             clock,
             deadline,
             overtime,
+            saves_memory: false,
             spent_bytes: 0.into(),
             next_check_bytes: BYTES_PER_CHECK.into(),
             began: None.into(),
@@ -111,9 +114,9 @@ impl<'a> Work<'a> {
         (self.clock)() >= self.deadline
     }
 
-    /// Runs a script whose interpreter may take `memory_bytes`. The deadline then applies inside its commands too.
-    pub(crate) fn in_script<T>(&self, memory_bytes: usize, run: impl FnOnce() -> T) -> Result<T, Error> {
-        self.script_bytes.set(memory_bytes);
+    /// Runs a script with this heap. The deadline then applies inside its commands too.
+    pub(crate) fn in_script<T>(&self, heap: Heap, run: impl FnOnce() -> T) -> Result<T, Error> {
+        self.script_bytes.set(heap.memory_bytes());
         self.is_in_script.set(true);
         self.reserve()?;
         let result = run();

@@ -196,7 +196,11 @@ impl Batch {
             }
             let start = response.replies.len();
             let position = response.ended.len();
-            let done = self.run_step(node, (job, step), now, ran, response);
+            let mut done = self.run_step(node, (job, step), (now, true), ran, response);
+            if matches!(done, Err(Abort::NeedsMemory)) {
+                response.replies.truncate(start);
+                done = self.run_step(node, (job, step), (now, false), ran, response);
+            }
             now = fair::checkpoint();
             response.timing.add_step(position, fair::lap(now).running_ns);
             if let Err(abort) = done {
@@ -235,13 +239,14 @@ impl Batch {
         &self,
         (host, replies, allowance): Node<'_>,
         (job, step): (&Job, &Step),
-        now: Instant,
+        (now, saves_memory): (Instant, bool),
         ran: &mut Ran,
         response: &mut Response,
     ) -> Result<(), Abort> {
         let (request, start) = (&job.request, response.replies.len());
         let until = (now + REQUEST_TIME_MAX).clamp(job.deadline, job.deadline + request.commit_time);
-        let work = deadlines::work(until, request.has_extra_time.then(|| delete_time(DELETE_KEYS_MAX)), allowance);
+        let mut work = deadlines::work(until, request.has_extra_time.then(|| delete_time(DELETE_KEYS_MAX)), allowance);
+        work.saves_memory = saves_memory;
         let context = Context {
             batch: Some(&ran.writes),
             clock_skew_ms: job.origin.clock_skew_ms(),

@@ -283,10 +283,17 @@ fn host_table(lua: &Lua, limits: &Arc<Limits>, call_site: &Arc<CallSite>) -> Res
     table.set("redis_version", REDIS_VERSION)?;
     table.set("redis_version_number", api::version_number())?;
     let (site, own) = (call_site.clone(), limits.clone());
-    let relocate = move |lua: &Lua, error| site.relocate(lua, error).map_err(|_| own.halt(crate::Error::TooLarge));
+    let relocate = move |lua: &Lua, error| {
+        own.check_caught(&error)?;
+        site.relocate(lua, error).map_err(|_| own.halt(crate::Error::TooLarge))
+    };
     table.set("relocate", lua.create_function(relocate)?)?;
-    let site = call_site.clone();
+    let own = limits.clone();
+    table.set("check_caught", lua.create_function(move |_, error| own.check_caught(&error))?)?;
+    let (site, own) = (call_site.clone(), limits.clone());
     let handle_error = move |lua: &Lua, error| {
+        // A coroutine passes a failed allocation on as an ordinary error. The stop is recorded, and a handler must not fail.
+        drop(own.check_caught(&error));
         let line = Value::Number(site.failed_line(lua) as f64);
         lua.create_sequence_from([site.relocate(lua, error)?, line])
     };
@@ -327,7 +334,7 @@ mod tests {
     fn tenants_that_take_turns_keep_as_many_interpreters_as_fit() {
         static NOW: OnceLock<Instant> = OnceLock::new();
         let clock = || *NOW.get_or_init(Instant::now);
-        let bounds = Bounds { deadline: clock() + IDLE_MAX, clock, value_bytes_max: 1 };
+        let bounds = Bounds { deadline: clock() + IDLE_MAX, clock, heap: crate::Heap::Small };
         let interpreters = Interpreters::new(32 << 20);
         (0..300).for_each(|tenant| interpreters.compile(tenant, bounds, Digest::of(b""), b"").unwrap());
         let kept = Vec::from_iter(interpreters.kept.lock().by_tenant.keys().copied());

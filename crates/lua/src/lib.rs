@@ -86,8 +86,21 @@ pub struct Bounds {
     pub deadline: Instant,
     /// The clock of the deadline.
     pub clock: Clock,
-    /// The size of the largest value in the store. A script's memory limit grows with it.
-    pub value_bytes_max: usize,
+    /// The memory that the script may use.
+    pub heap: Heap,
+}
+
+/// The size limit of a script's heap, and of each buffer that Rust fills for it.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Heap {
+    /// Enough for most scripts. One that needs more is stopped even if it catches the error, so that it can run again with a
+    /// full heap.
+    Small,
+    /// The documented limit, which grows with the size of the largest value.
+    Full {
+        /// That size.
+        value_bytes_max: usize,
+    },
 }
 
 /// Why a script produced no reply.

@@ -6,14 +6,15 @@
 
 use std::{
     mem,
+    sync::atomic::{AtomicUsize, Ordering::Relaxed},
     time::{Duration, Instant},
 };
 
-use mlua::Lua;
+use mlua::{Lua, Value};
 use parking_lot::Mutex;
 use timing::LUA_TIME_MAX;
 
-use crate::{Bounds, Clock, Error};
+use crate::{Bounds, Clock, Error, Heap};
 
 /// The maximum number of Lua instructions in one run.
 const INSTRUCTIONS_MAX: u64 = 50_000_000;
@@ -22,7 +23,8 @@ const INSTRUCTIONS_MAX: u64 = 50_000_000;
 pub(super) const INSTRUCTIONS_PER_CHECK: u32 = 32;
 /// A loop in Rust over short items checks the time after this many.
 pub(super) const ITEMS_PER_CHECK: usize = 256;
-/// A script's memory limit is `MEMORY_BYTES_MIN` plus `MEMORY_VALUES` times the maximum value size.
+const SMALL_HEAP_BYTES: usize = 2 << 20;
+/// A full heap has `MEMORY_BYTES_MIN` plus `MEMORY_VALUES` times the maximum value size.
 const MEMORY_BYTES_MIN: usize = 16 << 20;
 const MEMORY_VALUES: usize = 4;
 /// Extra memory that the allocator allows for the arguments of a call: see [`Limits::limit_heap`].
@@ -30,9 +32,8 @@ const STACK_RESERVE_BYTES: usize = 1 << 20;
 
 /// The limits of an interpreter's current run.
 pub(super) struct Limits {
-    /// The size limit of the Lua heap, not counting `KEYS` and `ARGV`. It also limits each buffer that Rust fills for
-    /// the script.
-    memory_bytes_max: usize,
+    /// The size of the [`Heap`]. `KEYS` and `ARGV` do not count.
+    memory_bytes_max: AtomicUsize,
     budget: Mutex<Budget>,
 }
 
@@ -54,27 +55,39 @@ struct Budget {
     refusal: Option<Error>,
 }
 
-impl Bounds {
+impl Heap {
     /// The most memory of a run: its heap, which may briefly take twice its limit, and one buffer outside it.
-    pub fn memory_bytes(&self) -> usize {
-        3 * self.heap_bytes()
+    pub fn memory_bytes(self) -> usize {
+        3 * self.bytes() + STACK_RESERVE_BYTES
     }
 
-    fn heap_bytes(&self) -> usize {
-        MEMORY_BYTES_MIN + MEMORY_VALUES * self.value_bytes_max
+    /// The size limit.
+    pub fn bytes(self) -> usize {
+        match self {
+            Self::Small => SMALL_HEAP_BYTES,
+            Self::Full { value_bytes_max } => MEMORY_BYTES_MIN + MEMORY_VALUES * value_bytes_max,
+        }
     }
 }
 
 impl Limits {
     /// The limits of a run that begins now.
     pub(super) fn new(bounds: Bounds) -> Self {
-        let memory_bytes_max = bounds.heap_bytes();
-        Self { memory_bytes_max, budget: Mutex::new(Budget::new(bounds)) }
+        Self { memory_bytes_max: bounds.heap.bytes().into(), budget: Mutex::new(Budget::new(bounds)) }
     }
 
     /// Resets the limits for the interpreter's next run.
     pub(super) fn renew(&self, bounds: Bounds) {
+        self.memory_bytes_max.store(bounds.heap.bytes(), Relaxed);
         *self.budget.lock() = Budget::new(bounds);
+    }
+
+    /// Stops a script with a small heap that has caught a failed allocation. Lua reports that only by its text, and mlua as its
+    /// own error. A script that imitates the text merely runs again.
+    pub(super) fn check_caught(&self, error: &Value) -> mlua::Result<()> {
+        let is_lack =
+            error.is_error() || error.as_string().is_some_and(|it| it.as_bytes().ends_with(b"not enough memory"));
+        if is_lack { self.check_buffer(SMALL_HEAP_BYTES + 1) } else { Ok(()) }
     }
 
     /// Notes the end of a command, after which the run may exceed its time limit and its deadline by `extra`.
@@ -100,7 +113,7 @@ impl Limits {
     /// The hook enforces this limit. The allocator's own limit is twice as high, so that a C function can always double
     /// a stack. Lua would exit the process if a coroutine's stack, or mlua's stack of references, failed to grow.
     pub(super) fn limit_heap(&self, lua: &Lua, extra_bytes: usize) -> mlua::Result<()> {
-        let bytes_max = self.memory_bytes_max + extra_bytes;
+        let bytes_max = self.memory_bytes_max.load(Relaxed) + extra_bytes;
         self.budget.lock().heap_bytes_max = bytes_max;
         lua.set_memory_limit(2 * bytes_max + STACK_RESERVE_BYTES).map(drop)
     }
@@ -134,7 +147,7 @@ impl Limits {
 
     /// Stops the script if a buffer of `bytes` bytes outside the Lua heap would exceed its memory limit.
     pub(super) fn check_buffer(&self, bytes: usize) -> mlua::Result<()> {
-        if bytes <= self.memory_bytes_max { Ok(()) } else { Err(self.halt(Error::TooLarge)) }
+        if bytes <= self.memory_bytes_max.load(Relaxed) { Ok(()) } else { Err(self.halt(Error::TooLarge)) }
     }
 
     /// Runs a command or a conversion without charging its time to the script's time limit. Only the deadline applies,

@@ -200,8 +200,9 @@ local function compile(code, name)
   collectgarbage("stop")
   local compiled, problem = load(read, sub(name, 1, NAME_BYTES_MAX))
   collectgarbage("restart")
-  if not compiled then return nil, problem end
-  return setfenv(compiled, environment)
+  if compiled then return setfenv(compiled, environment) end
+  host.check_caught(problem)
+  return nil, problem
 end
 
 function globals.loadstring(...)

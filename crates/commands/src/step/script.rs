@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-use lua::{CallError, Script};
+use lua::{CallError, Heap, Script};
 use resp::reply::{Sink, Version};
 
 use crate::{
     arguments::Args,
     command::Command,
     error::{Abort, Done, Error},
-    script::{Invocation, bounds, first_line, refusal},
+    script::{Invocation, bounds, first_line, full_heap, refusal},
     transaction::Transaction,
 };
 
@@ -21,6 +21,8 @@ pub(super) fn run(invocation: &Invocation, tx: &mut Transaction<'_>, version: Ve
     tx.context.work.items(args.len(), invocation.args.bytes())?;
     let (keys, args) = args.split_at_checked(invocation.keys).ok_or(Error::SYNTAX)?;
     let (host, work, scope, database) = (tx.context.host, tx.context.work, tx.scope(), tx.database);
+    let is_small = work.saves_memory && invocation.args.bytes() < Heap::Small.bytes() / 8;
+    let heap = if is_small { Heap::Small } else { full_heap(host) };
     let script = Script {
         digest: invocation.source.digest(),
         code,
@@ -28,16 +30,16 @@ pub(super) fn run(invocation: &Invocation, tx: &mut Transaction<'_>, version: Ve
         args,
         random_seed: host.caches().random(),
         reply_version: version,
-        reply_bytes_max: tx.reply_bytes_max(),
+        reply_bytes_max: if is_small { heap.bytes() } else { tx.reply_bytes_max() },
     };
     let mut calls = Calls { tx, is_readonly: is_readonly || invocation.is_readonly, abort: None, refusal: None };
-    let (interpreters, bounds) = (&host.caches().interpreters, bounds(host, work));
-    let reply =
-        work.in_script(bounds.memory_bytes(), || interpreters.run(scope.0.as_u128(), bounds, &script, &mut calls))?;
+    let run = || host.caches().interpreters.run(scope.0.as_u128(), bounds(work, heap), &script, &mut calls);
+    let reply = work.in_script(heap, run)?;
     // The script may have selected another database.
     calls.tx.database = database;
     reply.map_err(|error| match (error, calls.abort.or(calls.refusal.map(Abort::Error))) {
         (lua::Error::Aborted, Some(abort)) => abort,
+        (lua::Error::TooLarge | lua::Error::ReplyTooLarge, _) if is_small => Abort::NeedsMemory,
         (error, _) => refusal(error).into(),
     })
 }

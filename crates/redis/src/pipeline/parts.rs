@@ -49,8 +49,8 @@ impl Pipeline<'_> {
         };
         let (executor, held) = (&*self.redis.executor, RefCell::default());
         let allowance = executor.allowance(self.session.caller()?, &held, self.session.request_bytes);
-        // The compiler has no checkpoints.
-        fair::apart(|| source.compile(executor, scope, &deadlines::work(self.budget.deadline(), None, &allowance)))?;
+        let compile = || source.compile(executor, scope, &deadlines::work(self.budget.deadline(), None, &allowance));
+        if source.is_long() { fair::apart(compile) } else { compile() }?;
         Ok(source)
     }
 }

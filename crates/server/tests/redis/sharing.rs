@@ -158,3 +158,45 @@ fn a_deleted_tenants_idle_connections_end_and_wake_nobody_else() {
     });
     assert_eq!(subscriber.ask(&["PING"]), "[pong ]");
 }
+
+#[test]
+fn the_scripts_of_many_tenants_run_at_once() {
+    let dir = tempdir().unwrap();
+    let server = Server::start_with(dir.path(), &[], &[("INSIDB_WORK_BYTES_IN_FLIGHT_MAX", "256MiB")]);
+    let tenants =
+        Vec::from_iter((0..12).map(|number| Redis::login(&server, &server.create_key(&format!("t{number}")))));
+    std::thread::scope(|threads| {
+        for mut redis in tenants {
+            threads.spawn(move || {
+                for _ in 0..3 {
+                    let reply = redis.ask(&["EVAL", "for _ = 1, 300000 do end return 1", "0"]);
+                    assert!(!reply.contains("work_bytes_in_flight_max"), "{reply}");
+                }
+            });
+        }
+    });
+}
+
+#[test]
+fn a_script_that_outgrows_a_small_heap_takes_effect_once() {
+    let dir = tempdir().unwrap();
+    let server = Server::start(dir.path());
+    let key = server.create_key("tenant");
+    set_limits(&server, &key, json!({"patience_ms": 30_000}));
+    let mut redis = Redis::login(&server, &key);
+    let grow =
+        "local function grow() local s = ('x'):rep(1e6) return #(s..s..s..s..s..s) end redis.call('INCR', 'runs')";
+    let ends = [
+        "return grow()",
+        "return select(2, pcall(grow))",
+        "return select(2, xpcall(grow, tostring))",
+        "return select(2, coroutine.resume(coroutine.create(grow)))",
+        "return coroutine.wrap(grow)()",
+        "local size load(function() size = grow() end) return size",
+    ];
+    for (runs, end) in (1..).zip(ends) {
+        assert_eq!(redis.ask(&["EVAL", &format!("{grow} {end}"), "0"]), "6000000", "{end}");
+        assert_eq!(redis.ask(&["GET", "runs"]), runs.to_string());
+    }
+    assert!(redis.ask(&["EVAL", "local s = ('x'):rep(1e6) return {s, s, s}", "0"]).len() > 3_000_000);
+}
