@@ -91,6 +91,18 @@ impl Queues {
         jobs
     }
 
+    /// Returns true if no job waits. The queue's worker must then end.
+    pub(crate) fn dismiss_idle_worker(&self, id: QueueId) -> bool {
+        let mut queues = self.0.lock();
+        let Some(queue) = queues.get_mut(&id) else { return true };
+        queue.has_worker = !queue.jobs.is_empty();
+        let is_idle = !queue.has_worker;
+        if queue.is_unused() {
+            queues.remove(&id);
+        }
+        is_idle
+    }
+
     /// Returns jobs that were taken and not executed to the front of their queue.
     pub(crate) fn put_back(&self, id: QueueId, jobs: impl DoubleEndedIterator<Item = Job>) {
         let mut queues = self.0.lock();

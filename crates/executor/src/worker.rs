@@ -33,8 +33,9 @@ pub(crate) struct Worker {
     id: QueueId,
     /// The most steps of the next batch. It falls after a refusal, to find the step that caused it, and then grows again.
     steps_max: usize,
-    /// Whether the last commit was its scope's only change. Otherwise a batch that ran ahead would probably be dropped.
-    is_undisturbed: bool,
+    /// Whether the last commit was its scope's only change. Otherwise a batch that ran ahead would probably be dropped. `None`
+    /// before the first commit.
+    is_undisturbed: Option<bool>,
     /// Whether the queue knows that it has no worker any more.
     has_ended: bool,
 }
@@ -53,7 +54,7 @@ enum Attempt {
 
 impl Worker {
     pub(crate) fn new(executor: Arc<Executor>, id: QueueId) -> Self {
-        Self { executor, id, steps_max: STEPS_MAX, is_undisturbed: true, has_ended: false }
+        Self { executor, id, steps_max: STEPS_MAX, is_undisturbed: None, has_ended: false }
     }
 
     pub(crate) fn run(self) -> impl Future<Output = ()> {
@@ -77,6 +78,9 @@ impl Worker {
                     }
                 }
                 None => self.run_batches(jobs).await,
+            }
+            if self.executor.queues.dismiss_idle_worker(self.id) {
+                return self.has_ended = true;
             }
         }
     }
@@ -189,26 +193,35 @@ impl Worker {
             batch.jobs.iter().for_each(Job::release);
             return Ok(Attempt::Again);
         }
-        let may_overlap = self.is_undisturbed && hold.is_none() && self.steps_max == STEPS_MAX && batch.may_go_on(&ran);
+        // A tenant with one command at a time has nothing to run ahead, and its view would only keep old versions.
+        let is_promising = self.is_undisturbed.unwrap_or(batch.jobs.len() > 1);
+        let may_overlap = is_promising && hold.is_none() && self.steps_max == STEPS_MAX && batch.may_go_on(&ran);
         let commit = Commit {
             jobs: mem::take(&mut batch.jobs),
             responses: ran.responses,
             ..self.commit(batch, ran.deadline, hold)
         };
         let (mut committing, mut ahead) = (Box::pin(commit.submit(writes, mode)), None);
-        let outcome = tokio::select! {
-            biased;
-            outcome = &mut committing => outcome,
-            () = self.executor.queues.await_job(self.id), if may_overlap => {
-                let ahead = ahead.insert(Ahead::after(batch, ran.writes));
-                // The jobs of a task that has panicked get an unknown outcome, and those that ran ahead a refusal.
-                ahead.run_during(&self.executor, tokio::spawn(committing)).await.or(Err(service::Error::Overloaded))?
+        let outcome = if may_overlap {
+            tokio::select! {
+                biased;
+                outcome = &mut committing => outcome,
+                () = self.executor.queues.await_job(self.id) => {
+                    let ahead = ahead.insert(Box::new(Ahead::after(batch, ran.writes)));
+                    let committed = Box::pin(ahead.run_during(&self.executor, tokio::spawn(committing))).await;
+                    // The jobs of a task that has panicked get an unknown outcome, and those that ran ahead a refusal.
+                    committed.or(Err(service::Error::Overloaded))?
+                }
             }
+        } else {
+            batch.views.clear();
+            drop(ran.writes);
+            committing.await
         };
         let undisturbed = outcome.as_ref().ok().copied().filter(|committed| committed.is_all_since(ran.revision));
-        self.is_undisturbed = undisturbed.is_some();
+        self.is_undisturbed = Some(undisturbed.is_some());
         let next = match ahead {
-            Some(ahead) => ahead.confirm(&self.executor, undisturbed).await,
+            Some(ahead) => Box::pin(ahead.confirm(&self.executor, undisturbed)).await,
             None => None,
         };
         let Err((error, Commit { jobs, responses, .. })) = outcome else {
