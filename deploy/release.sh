@@ -27,6 +27,8 @@ build() {
 if [ -n "$programs" ]; then
     install -D -t "$work/$name" "$programs"/{insid,insic}
 else
+    RUSTFLAGS=$(deploy/optimize.sh)
+    export RUSTFLAGS
     build "$work/$name" -C target-feature=+crt-static
     # The package uses the system's C library, and so gets its security updates and name services.
     programs=$work/dynamic

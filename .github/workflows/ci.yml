@@ -50,7 +50,7 @@ jobs:
       matrix:
         runner: [ubuntu-24.04, ubuntu-24.04-arm]
     runs-on: ${{ matrix.runner }}
-    timeout-minutes: 90
+    timeout-minutes: 150
     # The package runs on this Debian and later ones. Buildah needs the privileges.
     container:
       image: rust:1.95-bookworm
