@@ -1,6 +1,7 @@
 //! Creates Lua interpreters, caches them per tenant, and runs scripts in them.
 //!
-//! 1. Creating an interpreter takes longer than most scripts run, so it is kept for the tenant's next script.
+//! 1. Creating an interpreter takes longer than most scripts run, so it is kept for the tenant's next script. A tenant that has
+//!    none borrows a *spare* one, from which all that its last tenant has left is collected first.
 //! 2. `sandbox.lua` builds the globals. They are read-only, so no state passes from one script to the next.
 //! 3. The script's commands go through [`Commands`].
 //! 4. The script's result or error becomes the reply. A script that was [stopped](super::limits) has no reply, and its
@@ -39,6 +40,11 @@ static COMPILED_SANDBOX: OnceLock<Vec<u8>> = OnceLock::new();
 /// gave up any, tenants that take turns would always lose theirs just before they need it.
 const IDLE_MAX: Duration = Duration::from_secs(60);
 const IDLE_MIN: Duration = Duration::from_secs(2);
+/// At most one tenant in this time keeps an interpreter that it did not have. So a thousand tenants that begin at once do not wait for
+/// a thousand new ones.
+const ADOPTION_PAUSE: Duration = Duration::from_millis(3);
+/// The most spare interpreters.
+const SPARES_MAX: usize = 8;
 /// An interpreter that uses more than this many bytes is discarded after its run.
 const KEPT_BYTES_MAX: usize = 1 << 20;
 /// How many compiled scripts an interpreter keeps.
@@ -68,6 +74,9 @@ struct Kept {
     by_tenant: BTreeMap<u128, Vec<Idle>>,
     bytes: usize,
     swept_at: Option<Instant>,
+    adopted_at: Option<Instant>,
+    /// Each with the tenant that has used it last.
+    spares: Vec<(u128, Interpreter)>,
 }
 
 struct Idle {
@@ -106,17 +115,16 @@ impl Interpreters {
 
     /// Runs `work` in the tenant's interpreter, under the limits of one run.
     fn with<T>(&self, tenant: u128, bounds: Bounds, work: impl FnOnce(&mut Interpreter) -> Result<T>) -> Outcome<T> {
-        let mut interpreter = match self.take(tenant) {
-            Some(interpreter) => interpreter,
-            None => Interpreter::new(Limits::new(bounds)).map_err(refusal)?,
-        };
+        let own = self.take(tenant);
+        let is_own = own.is_some();
+        let mut interpreter = own.map_or_else(|| self.borrow(tenant, bounds), Ok).map_err(refusal)?;
         interpreter.limits.renew(bounds);
         let result = work(&mut interpreter);
         if let Some(stop) = interpreter.limits.take_stop() {
             return Err(stop);
         }
         if matches!(result, Ok(_) | Err(Error::SyntaxError { .. })) {
-            self.put(tenant, interpreter, (bounds.clock)());
+            self.put((tenant, is_own), interpreter, (bounds.clock)());
         }
         result.map_err(refusal)
     }
@@ -129,8 +137,20 @@ impl Interpreters {
         Some(interpreter)
     }
 
-    /// Keeps an interpreter for the tenant's next script.
-    fn put(&self, tenant: u128, interpreter: Interpreter, now: Instant) {
+    /// Takes a spare interpreter, or creates one.
+    fn borrow(&self, tenant: u128, bounds: Bounds) -> Result<Interpreter> {
+        let spare = self.kept.lock().spares.pop();
+        let Some((last, mut interpreter)) = spare else { return Interpreter::new(Limits::new(bounds)) };
+        if last != tenant {
+            // Lua has each string once, so the size of the heap would tell a script whether the last tenant had a string.
+            interpreter.compiled.clear();
+            interpreter.lua.gc_collect()?;
+        }
+        Ok(interpreter)
+    }
+
+    /// Keeps an interpreter for the tenant's next script, or as a spare.
+    fn put(&self, (tenant, is_own): (u128, bool), interpreter: Interpreter, now: Instant) {
         let bytes = interpreter.lua.used_memory();
         // Freeing an interpreter is slow, so these outlive the lock.
         let mut ended = Vec::new();
@@ -143,9 +163,16 @@ impl Interpreters {
             });
             (kept.bytes, kept.swept_at) = (kept.bytes - ended.iter().map(|idle| idle.bytes).sum::<usize>(), Some(now));
         }
-        if bytes <= KEPT_BYTES_MAX && kept.bytes + bytes <= self.bytes_max {
+        if bytes > KEPT_BYTES_MAX {
+            return;
+        }
+        let may_keep = is_own || kept.adopted_at.is_none_or(|at| now >= at + ADOPTION_PAUSE);
+        if may_keep && kept.bytes + bytes <= self.bytes_max {
             kept.bytes += bytes;
+            kept.adopted_at = if is_own { kept.adopted_at } else { Some(now) };
             kept.by_tenant.entry(tenant).or_default().push(Idle { interpreter, bytes, since: now });
+        } else if kept.spares.len() < SPARES_MAX {
+            kept.spares.push((tenant, interpreter));
         }
     }
 }
@@ -330,17 +357,36 @@ fn compiled_sandbox(lua: &Lua) -> Result<Function> {
 mod tests {
     use super::*;
 
-    #[test]
-    fn tenants_that_take_turns_keep_as_many_interpreters_as_fit() {
+    fn bounds() -> Bounds {
         static NOW: OnceLock<Instant> = OnceLock::new();
         let clock = || *NOW.get_or_init(Instant::now);
-        let bounds = Bounds { deadline: clock() + IDLE_MAX, clock, heap: crate::Heap::Small };
-        let interpreters = Interpreters::new(32 << 20);
-        (0..300).for_each(|tenant| interpreters.compile(tenant, bounds, Digest::of(b""), b"").unwrap());
-        let kept = Vec::from_iter(interpreters.kept.lock().by_tenant.keys().copied());
-        assert!((100..300).contains(&kept.len()) && kept.iter().copied().eq(0..kept.len() as u128), "{kept:?}");
+        Bounds { deadline: clock() + IDLE_MAX, clock, heap: crate::Heap::Small }
+    }
 
-        interpreters.put(999, Interpreter::new(Limits::new(bounds)).unwrap(), clock() + 2 * IDLE_MIN);
+    #[test]
+    fn tenants_that_take_turns_keep_as_many_interpreters_as_fit() {
+        let (interpreters, began) = (Interpreters::new(32 << 20), Instant::now());
+        let put = |tenant, now| interpreters.put((tenant, false), interpreters.borrow(tenant, bounds()).unwrap(), now);
+        (0..300_u32).for_each(|tenant| put(u128::from(tenant), began + ADOPTION_PAUSE * tenant));
+        let kept = Vec::from_iter(interpreters.kept.lock().by_tenant.keys().copied());
+        assert!((100..300).contains(&kept.len()) && kept[..100].iter().copied().eq(0..100), "{kept:?}");
+
+        put(999, began + 2 * IDLE_MIN);
         assert!(interpreters.kept.lock().by_tenant.keys().eq(&[999]));
+    }
+
+    #[test]
+    fn tenants_that_begin_at_once_share_a_spare_that_keeps_nothing_of_them() {
+        let interpreters = Interpreters::new(32 << 20);
+        let code = format!("return '{}'", "secret".repeat(10_000));
+        let mut sizes = (0..100).map(|tenant| {
+            let before = interpreters.with(tenant, bounds(), |it| Ok(it.lua.used_memory())).unwrap();
+            interpreters.compile(tenant, bounds(), Digest::of(code.as_bytes()), code.as_bytes()).unwrap();
+            before
+        });
+        let new = sizes.next().unwrap();
+        assert!(sizes.all(|bytes| bytes < new + code.len() / 2));
+        let kept = interpreters.kept.lock();
+        assert_eq!((kept.by_tenant.len(), kept.spares.len()), (1, 1));
     }
 }
