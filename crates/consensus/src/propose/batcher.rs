@@ -21,7 +21,7 @@ use tokio::{
 };
 
 use super::{
-    fair_queue::FairQueue,
+    fair_queue::{FairQueue, Permits},
     pending_command::{CommandResult, Failed, PendingCommand},
 };
 use crate::{
@@ -79,7 +79,7 @@ impl<E: Engine> Batcher<E> {
         term: u64,
         entry: Vec<PendingCommand>,
         permit: OwnedSemaphorePermit,
-        heavy: Option<OwnedSemaphorePermit>,
+        heavy: Option<Permits>,
     ) {
         let resting =
             heavy.map(|heavy| rest_after(heavy, entry.iter().map(|pending| pending.command.weight_bytes()).sum()));
@@ -117,15 +117,21 @@ impl<E: Engine> Batcher<E> {
 }
 
 /// Keeps the next heavy command waiting until the result is dropped, and then for up to twice as long again. The disk needs
-/// that time for the log's next segment, without which all tenants would wait.
-fn rest_after(heavy: OwnedSemaphorePermit, bytes: usize) -> oneshot::Sender<()> {
+/// that time for the log's next segment, without which all tenants would wait. After a huge command, the writes that
+/// have waited for it need time too.
+fn rest_after((heavy, huge): Permits, bytes: usize) -> oneshot::Sender<()> {
     const REST_MAX: Duration = Duration::from_millis(20);
+    const HUGE_REST_MAX: Duration = Duration::from_millis(400);
     let ((ending, ended), began) = (oneshot::channel(), Instant::now());
     let factor = 2.0 * bytes.min(BATCH_BYTES_MAX) as f64 / BATCH_BYTES_MAX as f64;
     tokio::spawn(async move {
         drop(ended.await);
-        sleep(began.elapsed().mul_f64(factor).min(REST_MAX)).await;
+        let rest = began.elapsed().mul_f64(factor);
+        sleep(rest.min(REST_MAX)).await;
         drop(heavy);
+        if huge.is_some() {
+            sleep(rest.min(HUGE_REST_MAX)).await;
+        }
     });
     ending
 }

@@ -8,6 +8,7 @@
 //!
 //! A command also waits for the entries that are in flight before it. So while several tenants write, a scope gets only
 //! [`HEAVY_BYTES`] of an entry. A command of that cost is *heavy*. It gets an entry to itself, and only one is in flight.
+//! After a *huge* one, the next huge one waits for longer (`batcher.rs`).
 //!
 //! While the disk is behind (`backpressure.rs`), a tenant that has sent [`RATION_BYTES`] waits until it has caught up.
 
@@ -37,11 +38,13 @@ const SORTED_COMMANDS_MAX: usize = 16_384;
 
 /// The cost that takes about a millisecond to apply.
 const HEAVY_BYTES: usize = 128 * 1024;
+/// Several times the largest value of the default limits.
+const HUGE_BYTES: usize = 4 << 20;
 /// A heavy command with less time left is refused, because its outcome would probably be unknown.
 const HEAVY_TIME_MIN: Duration = Duration::from_millis(50);
 /// The cost of one large value, or of two thousand small writes.
 const RATION_BYTES: usize = 1 << 20;
-/// How often a tenant that has used its ration checks whether it may go on.
+/// How often a tenant that has used its ration, or has a huge command, checks whether it may go on.
 const RATION_POLL: Duration = Duration::from_millis(2);
 /// A tenant is alone once no other has written for this long.
 const ALONE_AFTER: Duration = Duration::from_secs(10);
@@ -64,10 +67,17 @@ impl ScopeQueue {
     fn is_heavy(&self, is_shared: bool) -> bool {
         is_shared && self.commands[0].bytes >= HEAVY_BYTES && self.commands[0].command.scope().is_some()
     }
+
+    fn is_huge(&self, is_shared: bool) -> bool {
+        self.is_heavy(is_shared) && self.commands[0].bytes >= HUGE_BYTES
+    }
 }
 
-/// Commands that go together. The caller keeps the permit of a heavy command while that is in flight.
-pub(crate) type Taken = (Vec<PendingCommand>, Option<OwnedSemaphorePermit>);
+/// Commands that go together. The caller keeps the permits of a heavy command while that is in flight.
+pub(crate) type Taken = (Vec<PendingCommand>, Option<Permits>);
+
+/// The permit of a heavy command, and a further one if it is huge.
+pub(crate) type Permits = (OwnedSemaphorePermit, Option<OwnedSemaphorePermit>);
 
 /// The receiving end of a [`CommandQueue`](super::pending_command::CommandQueue).
 pub(crate) struct FairQueue {
@@ -84,6 +94,7 @@ pub(crate) struct FairQueue {
     /// Until when several tenants count as writing.
     shared_until: Option<Instant>,
     heavy: Arc<Semaphore>,
+    huge: Arc<Semaphore>,
     rations: Rations,
 }
 
@@ -106,7 +117,8 @@ impl Rations {
 impl FairQueue {
     pub(crate) fn new(arriving: mpsc::Receiver<PendingCommand>) -> Self {
         let (scopes, round, sorted, spare, last, shared_until, rations) = Default::default();
-        Self { arriving, scopes, round, sorted, spare, last, shared_until, heavy: Arc::new(Semaphore::new(1)), rations }
+        let [heavy, huge] = [(); 2].map(|()| Arc::new(Semaphore::new(1)));
+        Self { arriving, scopes, round, sorted, spare, last, shared_until, heavy, huge, rations }
     }
 
     /// Begins or ends rationing.
@@ -124,7 +136,7 @@ impl FairQueue {
                 tokio::select! {
                     biased;
                     _ = self.heavy.acquire(), if self.has_next(true) => break,
-                    () = sleep(RATION_POLL), if self.rations.0.is_some() => break,
+                    () = sleep(RATION_POLL), if self.rations.0.is_some() || self.scopes.values().any(|it| it.is_huge(true)) => break,
                     Some(pending) = self.arriving.recv() => Some(pending),
                 }
             };
@@ -154,7 +166,9 @@ impl FairQueue {
                 // The send fails only if the caller has stopped waiting.
                 drop(late.answer.send(Err(Error::Overloaded.into())));
             }
-            return (heavy, Some(permit));
+            let huge =
+                heavy.iter().find(|it| it.bytes >= HUGE_BYTES).and_then(|_| self.huge.clone().try_acquire_owned().ok());
+            return (heavy, Some((permit, huge)));
         }
         (self.take_up_to(BATCH_COMMANDS_MAX, false), None)
     }
@@ -162,7 +176,9 @@ impl FairQueue {
     /// Whether the next command of any scope is heavy, or is light.
     fn has_next(&self, heavy: bool) -> bool {
         let is_shared = self.shared_until.is_some();
-        self.scopes.iter().any(|(scope, queue)| queue.is_heavy(is_shared) == heavy && !self.rations.is_used_up(*scope))
+        let may_go = |queue: &ScopeQueue| !queue.is_huge(is_shared) || self.huge.available_permits() > 0;
+        let is_next = |queue: &ScopeQueue| queue.is_heavy(is_shared) == heavy && may_go(queue);
+        self.scopes.iter().any(|(scope, queue)| is_next(queue) && !self.rations.is_used_up(*scope))
     }
 
     /// Takes only heavy or only light commands, in the order of the round robin.
@@ -176,6 +192,7 @@ impl FairQueue {
             let next_bytes = queue.commands[0].bytes;
             if queue.is_heavy(is_shared) != heavy
                 || (is_shared && queue.taken_bytes >= HEAVY_BYTES)
+                || (queue.is_huge(is_shared) && self.huge.available_permits() == 0)
                 || self.rations.is_used_up(scope)
             {
                 skipped.extend(self.round.pop_front());
@@ -296,6 +313,17 @@ mod tests {
         assert!(futures_util::FutureExt::now_or_never(fair.wait()).is_none(), "a second large one may go");
         drop(in_flight);
         assert_eq!(take(&mut fair), [(1, 1 << 20)]);
+    }
+
+    #[test]
+    fn the_rest_after_a_huge_command_keeps_only_huge_ones_waiting() {
+        let (queue, mut fair) = queue_of([pending(1, HUGE_BYTES), pending(2, HUGE_BYTES), pending(1, HUGE_BYTES)]);
+        let resting = fair.take().1.unwrap().1;
+        assert_eq!(take(&mut fair), []);
+        queue.try_send(pending(3, 1 << 20)).unwrap_or_else(|_| panic!("the queue is full"));
+        assert_eq!(take(&mut fair), [(3, 1 << 20)]);
+        drop(resting);
+        assert_eq!(take(&mut fair)[0].1, HUGE_BYTES);
     }
 
     #[test]
