@@ -35,6 +35,9 @@ pub trait LocalLog: Send + Sync + 'static {
     /// current one is reserved for `vital` entries and for votes.
     fn has_space_for(&self, bytes: u64, vital: bool) -> bool;
 
+    /// Prepares for commands of this size, so that the first of them does not wait for that.
+    fn expect_commands(&self, _bytes: u64) {}
+
     /// Frees the disk space that the log has preallocated only for speed. Called when another writer finds the disk
     /// full.
     fn release_spare_space(&self);

@@ -134,6 +134,19 @@ impl<E: Engine> Group<E> {
         self.shared().footprint()
     }
 
+    /// As [`LocalLog::expect_commands`](crate::log::LocalLog::expect_commands).
+    pub fn expect_commands(&self, bytes: u64) {
+        self.log().expect_commands(bytes);
+    }
+
+    /// The fewest voters that have a committed entry.
+    pub fn quorum(&self) -> usize {
+        let metrics = self.raft().metrics();
+        let voters =
+            metrics.borrow_watched().membership_config.membership().get_joint_config().iter().map(|it| it.len()).min();
+        voters.unwrap_or(1) / 2 + 1
+    }
+
     /// Whether this member is the only voter.
     pub fn is_alone(&self) -> bool {
         crate::transport::contact::is_alone(&self.raft().metrics().borrow_watched())

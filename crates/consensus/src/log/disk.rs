@@ -89,7 +89,7 @@ pub struct Setup {
     /// The identity of the log's owner.
     pub identity: Identity,
     /// The size of new segments: a multiple of 4096 from [`SEGMENT_BYTES_MIN`] to [`SEGMENT_BYTES_MAX`]. See
-    /// [`segment_bytes`]. An entry that does not fit into a segment stops the log with an error.
+    /// [`segment_bytes`]. They grow for an entry that does not fit.
     pub segment_bytes: u64,
     /// The most bytes of entries cached in memory. Entries that are not durable yet are kept even beyond this.
     pub cache_bytes_max: usize,
@@ -103,7 +103,7 @@ pub fn segment_bytes(least: u64, command_bytes_max: u64) -> u64 {
     /// An allowance for the framing around the commands of an entry, and around the entries of an append.
     const FRAME_BYTES: u64 = 64 << 10;
     let together_bytes = BATCH_BYTES_MAX.max(READ_BYTES_MAX) as u64 + FRAME_BYTES;
-    least.max(4 * command_bytes_max.max(together_bytes)).next_multiple_of(segment::PAGE_BYTES)
+    least.max(4 * command_bytes_max.max(together_bytes)).next_multiple_of(segment::PAGE_BYTES).min(SEGMENT_BYTES_MAX)
 }
 
 /// A durable log. Clones share it; when the last one is dropped, the log closes by itself in the background.
@@ -112,7 +112,6 @@ pub struct DiskLog {
     shared: Arc<Shared>,
     threads: Arc<Threads>,
     env: Arc<dyn Env>,
-    segment_bytes: u64,
     tail_bytes: u64,
 }
 
@@ -167,7 +166,7 @@ impl DiskLog {
             state,
         );
         let threads = Arc::new(Threads { shared: Arc::clone(&shared), running: Mutex::default() });
-        let log = Self { shared, threads, env: Arc::clone(&env), segment_bytes, tail_bytes };
+        let log = Self { shared, threads, env: Arc::clone(&env), tail_bytes };
         log.start(&*env, writer).map_err(|source| {
             log.shared.stop();
             Error::io("start the threads of", &dir, source)
@@ -242,8 +241,9 @@ impl LocalLog for DiskLog {
         }
         // A leader may accept larger values than this node does. Without this cap, an entry larger than a segment would
         // wait forever.
-        let bytes = bytes.min(self.segment_bytes / 2);
-        let kept_bytes = self.segment_bytes / if vital { KEPT_FOR_VOTES } else { KEPT_FOR_VITAL };
+        let segment_bytes = self.shared.files.segment_bytes();
+        let bytes = bytes.min(segment_bytes / 2);
+        let kept_bytes = segment_bytes / if vital { KEPT_FOR_VOTES } else { KEPT_FOR_VITAL };
         let (free_bytes, queued_bytes) = {
             let live = self.shared.live();
             (live.free_bytes, live.queued_bytes)
@@ -251,8 +251,12 @@ impl LocalLog for DiskLog {
         // Count the next segment only once it exists, because the disk may turn out to be full. Deduct a quarter, the
         // size of the largest entry, for the unused end of the current segment. Check it after reading `free_bytes`, so
         // that a segment switch in between underestimates the space.
-        let next_bytes = if self.shared.files.has_next() { self.segment_bytes / 4 * 3 } else { 0 };
+        let next_bytes = if self.shared.files.has_next() { segment_bytes / 4 * 3 } else { 0 };
         free_bytes.saturating_add(next_bytes) >= queued_bytes.saturating_add(bytes).saturating_add(kept_bytes)
+    }
+
+    fn expect_commands(&self, bytes: u64) {
+        self.shared.files.grow(segment_bytes(0, bytes));
     }
 
     fn release_spare_space(&self) {

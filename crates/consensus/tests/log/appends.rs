@@ -54,14 +54,18 @@ fn a_hole_ends_the_log_before_it_is_written() {
 }
 
 #[test]
-fn an_entry_that_fits_no_segment_ends_the_log() {
+fn segments_grow_for_an_entry_that_fits_none() {
     logs::runtime().block_on(async {
         let disk = FaultyDisk::new();
         let mut log = logs::open(&disk).unwrap();
-        let error = logs::append(&mut log, vec![logs::entry(1, 0, 70_000)]).await.unwrap_err();
-        assert!(error.to_string().contains("does not fit a log segment"), "{error}");
-        let _ = log.close();
-        assert_eq!(entries(&mut logs::open(&disk).unwrap()).await, []);
+        let all = Vec::from_iter(
+            (0..).zip([10, 70_000, 10, 6_000_000, 10]).map(|(index, bytes)| logs::entry(1, index, bytes)),
+        );
+        for entry in &all {
+            logs::append(&mut log, vec![entry.clone()]).await.unwrap();
+        }
+        log.close().unwrap();
+        assert!(entries(&mut logs::open(&disk).unwrap()).await == all);
     });
 }
 

@@ -20,7 +20,7 @@ use std::{
     path::PathBuf,
     sync::{
         Arc,
-        atomic::{AtomicBool, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::Duration,
 };
@@ -46,7 +46,8 @@ pub(super) struct Files {
     disk: Arc<dyn Disk>,
     dir: PathBuf,
     identity: Identity,
-    segment_bytes: u64,
+    /// The size of new segments. It only grows.
+    segment_bytes: AtomicU64,
     full: AtomicBool,
     /// Whether a write of the sync thread has failed for lack of disk space.
     starved: AtomicBool,
@@ -95,7 +96,19 @@ impl Files {
         let wanted = if next.is_some() { None } else { Some(active + 1) };
         let pool = Mutex::new(Pool { next, wanted, ..Pool::default() });
         let (full, starved) = (AtomicBool::new(false), AtomicBool::new(false));
-        Self { disk, dir, identity, segment_bytes, full, starved, pool, work, ready }
+        Self { disk, dir, identity, segment_bytes: segment_bytes.into(), full, starved, pool, work, ready }
+    }
+
+    /// The size of new segments.
+    pub(super) fn segment_bytes(&self) -> u64 {
+        self.segment_bytes.load(Ordering::Relaxed)
+    }
+
+    /// Raises that size. A next segment that is smaller is made anew.
+    pub(super) fn grow(&self, bytes: u64) {
+        if self.segment_bytes.fetch_max(bytes, Ordering::Relaxed) < bytes {
+            self.work.raise();
+        }
     }
 
     /// Whether the disk has no space for the next segment.
@@ -142,9 +155,9 @@ impl Files {
         }
     }
 
-    /// Takes the next segment, or returns `None` if it is not ready.
-    pub(super) fn try_next(&self) -> Option<Segment> {
-        self.pool.lock().next.take()
+    /// Takes the next segment, or returns `None` if none of at least `bytes` is ready.
+    pub(super) fn try_next(&self, bytes: u64) -> Option<Segment> {
+        self.pool.lock().next.take_if(|next| next.bytes >= bytes)
     }
 
     /// Whether the next segment is ready.
@@ -159,9 +172,9 @@ impl Files {
     }
 
     /// Like [`Files::try_next`], but waits for the segment. Fails only if the log is closing.
-    pub(super) fn wait_next(&self) -> io::Result<Segment> {
+    pub(super) fn wait_next(&self, bytes: u64) -> io::Result<Segment> {
         loop {
-            if let Some(next) = self.try_next() {
+            if let Some(next) = self.try_next(bytes) {
                 return Ok(next);
             }
             let pool = self.pool.lock();
@@ -175,7 +188,7 @@ impl Files {
 
     /// Queues fully purged segments for recycling or removal. They must be ordered oldest first.
     pub(super) fn retire(&self, segments: Vec<Arc<Segment>>) {
-        let spares_max = usize::try_from(SPARE_BYTES_MAX / self.segment_bytes).unwrap_or(usize::MAX).max(1);
+        let spares_max = usize::try_from(SPARE_BYTES_MAX / self.segment_bytes()).unwrap_or(usize::MAX).max(1);
         let mut pool = self.pool.lock();
         pool.spares_wanted = segments.len().max(pool.spares_wanted.saturating_sub(1)).clamp(1, spares_max);
         pool.retired.extend(segments);
@@ -207,6 +220,13 @@ impl Files {
         if pool.stopped {
             return Task::Stop;
         }
+        if let Some(small) = pool.next.take_if(|next| next.bytes < self.segment_bytes()) {
+            // Its file stays until the new one replaces it.
+            pool.wanted = Some(small.seq);
+        }
+        if let Some(small) = pool.spares.iter().position(|spare| spare.bytes < self.segment_bytes()) {
+            return Task::Remove(pool.spares.remove(small));
+        }
         match pool.wanted {
             // Retire a segment first if that yields a spare, because a spare becomes the next segment with just a
             // rename.
@@ -225,10 +245,10 @@ impl Files {
             (pool.spares.pop(), pool.gave_up)
         };
         if spare.is_none() && gave_up {
-            segment::probe(&*self.disk, &self.dir, seq, 2 * self.segment_bytes)?;
+            segment::probe(&*self.disk, &self.dir, seq, 2 * self.segment_bytes())?;
         }
         let next = match spare {
-            None => segment::create(&*self.disk, &self.dir, &self.identity, seq, self.segment_bytes)?,
+            None => segment::create(&*self.disk, &self.dir, &self.identity, seq, self.segment_bytes())?,
             Some(spare) => self.revive(seq, spare)?,
         };
         {
@@ -259,7 +279,7 @@ impl Files {
             pool.spares.len() < pool.spares_wanted || (pool.wanted.is_some() && pool.spares.is_empty())
         };
         match Arc::try_unwrap(retired) {
-            Ok(segment) if is_wanted && segment.bytes == self.segment_bytes => {
+            Ok(segment) if is_wanted && segment.bytes == self.segment_bytes() => {
                 let spare = Name::Spare(segment.seq).path(&self.dir);
                 self.outlast_full_disk(|| self.disk.rename(&path, &spare))?;
                 self.pool.lock().spares.push(Segment { path: spare, ..segment });

@@ -25,7 +25,7 @@ use super::{
     identity::Identity,
     observer::Observer,
     record::{self, LogOffset, SEALED_FRAME_BYTES, State},
-    segment::{Header, PAGE_BYTES, Segment},
+    segment::{Header, PAGE_BYTES, SEGMENT_BYTES_MAX, Segment},
     shared::{Live, Op, PoisonOnPanic, Queue, Shared},
     slot::{EntryState, Location},
     witness::Witness,
@@ -266,7 +266,7 @@ impl Writer {
         body(&mut self.buffer);
         if !self.fits() {
             let frame = self.buffer.split_off(begin);
-            self.rotate()?;
+            self.rotate(frame.len() as u64)?;
             begin = self.buffer.len();
             self.buffer.extend_from_slice(&frame);
             if !self.fits() {
@@ -290,16 +290,22 @@ impl Writer {
         self.synced.offset + (self.buffer.len() + SEALED_FRAME_BYTES) as u64 <= self.active.bytes
     }
 
-    /// Seals and syncs the active segment, and starts the next one. It seals only once the next segment exists.
-    fn rotate(&mut self) -> io::Result<()> {
-        let next = match self.shared.files.try_next() {
+    /// Seals and syncs the active segment, and starts the next one. It seals only once the next segment exists, and can take
+    /// a record of `frame_bytes`.
+    fn rotate(&mut self, frame_bytes: u64) -> io::Result<()> {
+        // A page is left for what begins and ends the segment.
+        let bytes = SEGMENT_BYTES_MAX.min(frame_bytes + PAGE_BYTES);
+        if bytes > self.shared.files.segment_bytes() {
+            self.shared.files.grow(super::segment_bytes(0, frame_bytes));
+        }
+        let next = match self.shared.files.try_next(bytes) {
             Some(next) => next,
             None => {
                 // The wait can last until disk space is freed, so first flush the buffered records and notify their
                 // waiters.
                 self.flush()?;
                 self.shared.busy.begin(self.env.monotonic());
-                let next = self.shared.files.wait_next();
+                let next = self.shared.files.wait_next(bytes);
                 self.shared.busy.end();
                 next?
             }
