@@ -22,6 +22,35 @@ pub enum CacheWhenFull {
     Evict,
 }
 
+/// A set of database numbers, each below 16. It is an array in JSON.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(inline))]
+#[serde(try_from = "Vec<u8>", into = "Vec<u8>")]
+#[non_exhaustive]
+pub struct DatabaseNumbers(u16);
+
+impl DatabaseNumbers {
+    /// The numbers, in order.
+    pub fn iter(self) -> impl Iterator<Item = u8> {
+        (0..16).filter(move |number| self.0 >> number & 1 == 1)
+    }
+}
+
+impl TryFrom<Vec<u8>> for DatabaseNumbers {
+    type Error = &'static str;
+
+    fn try_from(numbers: Vec<u8>) -> Result<Self, Self::Error> {
+        let all = numbers.into_iter().try_fold(0, |all, number| Some(all | 1_u16.checked_shl(number.into())?));
+        all.map(Self).ok_or("a database number must be 0 to 15")
+    }
+}
+
+impl From<DatabaseNumbers> for Vec<u8> {
+    fn from(numbers: DatabaseNumbers) -> Self {
+        numbers.iter().collect()
+    }
+}
+
 request! {
     /// New limits. An absent field leaves its limit unchanged.
     #[derive(Copy)]
@@ -38,6 +67,12 @@ request! {
         connections?: i64,
         /// How long a Redis command waits through a failover or a slow commit, up to 30,000 milliseconds. 0 removes the patience.
         patience_ms?: i64,
+        /// The size of the largest value, member or message, up to 16,777,216 bytes. It never lowers the node's limit. 0 removes it.
+        max_value_size?: i64,
+        /// The number of Redis databases, 1 to 16. Only an empty database can be taken away.
+        databases?: i64,
+        /// The databases that are in the Cache. All others are in the Value Store. Only an empty database can change its store.
+        cache_databases?: DatabaseNumbers,
     }
 }
 
@@ -68,6 +103,12 @@ response! {
         connections?: u64,
         /// How long a Redis command waits through a failover or a slow commit, in milliseconds. Absent without patience.
         patience_ms?: u64,
+        /// The API key's own limit on values, in bytes. Absent if only the node's applies.
+        max_value_size?: u64,
+        /// The number of Redis databases. Absent until they are chosen: there are then two, of which 1 is in the Cache.
+        databases?: u64,
+        /// The databases that are in the Cache. Absent until they are chosen.
+        cache_databases?: DatabaseNumbers,
     }
 }
 
@@ -137,10 +178,26 @@ fn first_level() -> u32 {
     1
 }
 
+impl LimitsPatch {
+    /// The limits of an application that was written for Redis: sixteen durable databases, values of 16 MiB, and five seconds of
+    /// patience.
+    #[must_use]
+    pub fn for_redis() -> Self {
+        let (databases, cache_databases) = (Some(16), Some(DatabaseNumbers::default()));
+        Self { databases, cache_databases, max_value_size: Some(16 << 20), patience_ms: Some(5_000), ..Self::default() }
+    }
+}
+
 impl MaxLimits {
+    /// The number of databases, and those in the Cache, whether or not they were chosen.
+    #[must_use]
+    pub fn layout(&self) -> (u64, DatabaseNumbers) {
+        (self.databases.unwrap_or(2), self.cache_databases.unwrap_or(DatabaseNumbers(1 << 1)))
+    }
+
     /// The limits of an API key.
     #[must_use]
     pub fn new(numbers: response::MaxLimits, cache_when_full: CacheWhenFull) -> Self {
-        Self { numbers, cache_when_full: Some(cache_when_full), connections: None, patience_ms: None }
+        Self { numbers, cache_when_full: Some(cache_when_full), ..Self::default() }
     }
 }

@@ -130,5 +130,7 @@ answer! {
         attention: Vec<Attention>,
         /// The addresses of each node that has reported them.
         endpoints: Vec<Endpoints>,
+        /// The cluster's feature level. 0 if the answering node is below level 8.
+        feature_level: u32,
     }
 }

@@ -31,6 +31,8 @@ pub const ITERATE: &str = "/iterate";
 pub const ITERATE_ALL: &str = "/iterate/prefix";
 /// After [`VS`] or [`CACHE`]: a get with the key in the body, for keys that are too long for a URL.
 pub const GET: &str = "/get";
+/// Followed by `/` and the number of one of the API key's databases. Below that are the routes of a store, and [`REDIS`].
+pub const DATABASES: &str = "/databases";
 /// Followed by `/0` for the Value Store or `/1` for the Cache: executes one Redis command.
 pub const REDIS: &str = "/redis";
 /// After [`REDIS`] and the database: executes several commands in order.

@@ -2,6 +2,7 @@
 
 mod extract;
 
+use std::collections::BTreeSet;
 use std::{
     fs::{self, File},
     io::{self, BufReader, IsTerminal, Read, Write, stdin, stdout},
@@ -56,6 +57,12 @@ enum Part {
         #[command(flatten)]
         printer: Printer,
     },
+}
+
+impl Command {
+    pub(crate) fn is_extract(&self) -> bool {
+        self.part.is_some()
+    }
 }
 
 pub(crate) async fn run(command: Command, session: &mut Session) -> Result<Exit, Failure> {
@@ -198,17 +205,27 @@ fn extract(
     session: &mut Session,
 ) -> Result<Exit, Failure> {
     let (out, mut extractor) = (&mut session.out, Extractor::new(printer));
-    let mut has_output_failed = false;
+    let (database, mut others, mut has_output_failed) = (session.settings.database, BTreeSet::new(), false);
+    let mut is_empty = true;
     let found = ::backup::visit_entries(open(file)?, whose, |entry, unix_offset_ms| {
         if !entry.key.starts_with(prefix.as_bytes()) {
             return Ok(());
+        } else if entry.database != database.unwrap_or(0) {
+            others.insert(entry.database);
+            return Ok(());
         }
+        is_empty = false;
         extractor.add(entry, unix_offset_ms, out).inspect_err(|_| has_output_failed = true)
     });
     let found = found.inspect_err(|_| extractor.break_off(out)).map_err(|error| match error {
         ::backup::Error::Source(error) if has_output_failed => Failure::Output(error),
         error => unusable(file, &error),
     })?;
+    if database.is_none() {
+        crate::export::mention_databases(others, out)?;
+    } else if is_empty && found.len() == 1 {
+        out.notice("warning: the backup has no such keys in this database. It has none of a database in the Cache")?;
+    }
     let list = "`insic keys list` shows names and public ids";
     match &found[..] {
         [_] => extractor.finish(out),

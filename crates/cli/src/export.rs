@@ -7,7 +7,8 @@ use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
 use clap::Args;
 use insidb_client::{
-    Keyspace, Reply, Store,
+    Client, Keyspace, Reply, Store,
+    account::{Limits, MaxLimits},
     many::{Entry, Iterate, Page},
 };
 
@@ -82,6 +83,29 @@ pub(crate) async fn export<S: Keyspace>(export: Export, store: &Store<S>, out: &
         )?;
     }
     printer.finish(out)
+}
+
+/// Warns that these databases have keys too.
+pub(crate) fn mention_databases(numbers: impl IntoIterator<Item = u8>, out: &mut Output) -> Result<(), Failure> {
+    let Some(all) = numbers.into_iter().map(|it| it.to_string()).reduce(|all, number| format!("{all}, {number}"))
+    else {
+        return Ok(());
+    };
+    Ok(out.notice(&format!(
+        "warning: these databases have keys that are not in this output: {all}. Get each with --database"
+    ))?)
+}
+
+/// The databases with keys that neither `insic export` nor `insic cache export` prints. Empty if the node does not tell.
+pub(crate) async fn further_databases(client: &Client) -> Vec<u8> {
+    let Ok(Limits { max_limits: limits @ MaxLimits { databases: Some(_), .. }, .. }) = client.all_limits().await else {
+        return Vec::new();
+    };
+    let replies = read(vec![vec!["INFO".into(), "keyspace".into()]], &client.values()).await;
+    let Ok([Reply::Bytes(info)]) = replies.as_deref() else { return Vec::new() };
+    let is_home = |number: u8| number == u8::from(limits.layout().1.iter().any(|in_cache| in_cache == number));
+    let number = |line: &str| line.strip_prefix("db")?.split_once(':')?.0.parse().ok();
+    String::from_utf8_lossy(info).lines().filter_map(number).filter(|number| !is_home(*number)).collect()
 }
 
 /// The keys with a prefix, page by page.

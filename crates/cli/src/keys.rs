@@ -15,6 +15,7 @@ use insidb_client::{
 use text::duration;
 use tokio::time::timeout;
 
+use crate::application::{self, Application};
 use crate::confirm::Confirmation;
 use crate::failure::{Exit, Failure};
 use crate::input::Stdin;
@@ -29,6 +30,7 @@ const LOOKUP_WAIT_MAX: Duration = Duration::from_secs(5);
 #[derive(Subcommand)]
 pub(crate) enum Command {
     /// Create an API key for a new tenant, and print its secret once
+    #[command(group = clap::ArgGroup::new("given").multiple(true))]
     Create {
         /// Its name; names need not be unique
         #[arg(allow_hyphen_values = true)]
@@ -36,6 +38,8 @@ pub(crate) enum Command {
         /// When the key expires, in RFC 3339, such as 2030-12-31T00:00:00Z
         #[arg(long, value_name = "TIME")]
         expires_at: Option<String>,
+        #[command(flatten)]
+        application: Application,
         #[command(flatten)]
         once: Once,
     },
@@ -160,10 +164,25 @@ pub(crate) async fn run(command: Command, session: &mut Session) -> Result<Exit,
     let admin = session.settings.client(&mut session.stdin)?.admin();
     let Session { stdin, out, .. } = session;
     match command {
-        Command::Create { name, expires_at, once } => {
+        Command::Create { name, expires_at, application, once } => {
             let has_expired = expires_at.as_deref().is_some_and(is_past);
-            let created = once.apply(admin).create_key(name, expires_at).await?;
+            let patch = Some(application.patch()?).filter(|patch| *patch != Default::default());
+            if patch.is_some() {
+                admin.require_upgraded().await?;
+            }
+            let created = once.apply(admin.clone()).create_key(name, expires_at).await?;
+            // The secret is shown this once, so also if the limits fail.
+            let limited = match patch {
+                Some(patch) => admin.set_all_limits(ApiKey::Uuid(created.key_uuid.clone()), patch).await,
+                None => Ok(()),
+            };
             print_created(&created, out)?;
+            if let Err(error) = limited {
+                let advice =
+                    format!("Before you use it, give the same options to `insic limits set {}`", created.key_uuid);
+                out.notice(&format!("warning: the API key exists, but may lack its limits. {advice}"))?;
+                return Err(error.into());
+            }
             if has_expired {
                 out.notice(&format!(
                     "warning: --expires-at is in the past, so the key does not work. Change that with `insic keys expiry {} TIME`",
@@ -344,8 +363,8 @@ fn print_one(entity: &account::Entity, out: &mut Output) -> Result<(), Failure> 
     out.line(&format!("disk     {}", of(usage.bytes_on_disk, max_limits.bytes_on_disk, out)))?;
     out.line(&format!("memory   {}", of(usage.bytes_in_memory, max_limits.bytes_in_memory, out)))?;
     out.line(&format!("rate/s   {}", limit(max_limits.rate_per_second_data_limit, |rate| rate.to_string())))?;
-    if let Some(ms) = entity.usage.max_limits.patience_ms {
-        out.line(&format!("patience {}", duration::show(Duration::from_millis(ms))))?;
+    for (name, text) in application::optional(&entity.usage.max_limits) {
+        out.line(&format!("{name:8} {text}"))?;
     }
     if let Some(state) = entity.move_state {
         out.line(&format!("move     {}", describe_move(state)))?;

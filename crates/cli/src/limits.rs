@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
-use clap::{Args, Subcommand, ValueEnum};
+use clap::{ArgGroup, Args, Subcommand, ValueEnum};
 use insidb_client::account::{self, CacheWhenFull};
 use text::duration;
 
+use crate::application::{Application, explain, optional};
 use crate::failure::{Exit, Failure};
 use crate::keys::{Which, limit, named};
 use crate::output::Output;
@@ -31,26 +32,29 @@ pub(crate) enum Command {
 }
 
 #[derive(Args)]
-#[group(required = true, multiple = true)]
+#[group(skip)]
+#[command(group = ArgGroup::new("given").required(true).multiple(true))]
 pub(crate) struct Limits {
     /// The quota in the Value Store, in bytes, or as 1GiB or 10MB
-    #[arg(long, value_name = "BYTES", value_parser = size::parse)]
+    #[arg(long, value_name = "BYTES", value_parser = size::parse, group = "given")]
     bytes_on_disk: Option<i64>,
     /// The quota in the Cache, in bytes, or as 250MiB or 10MB
-    #[arg(long, value_name = "BYTES", value_parser = size::parse)]
+    #[arg(long, value_name = "BYTES", value_parser = size::parse, group = "given")]
     bytes_in_memory: Option<i64>,
     /// Data operations per second; 0 refuses all
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(i64).range(0..))]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(i64).range(0..), group = "given")]
     rate_per_second: Option<i64>,
     /// What to do when a write would exceed the quota in the Cache
-    #[arg(long, value_name = "POLICY")]
+    #[arg(long, value_name = "POLICY", group = "given")]
     cache_when_full: Option<WhenFull>,
     /// The most connections on each node; 0 removes the limit
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(i64).range(0..))]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(i64).range(0..), group = "given")]
     connections: Option<i64>,
     /// How long a Redis command waits through a failover or a slow commit, up to 30s; 0 removes the patience
-    #[arg(long, value_name = "TIME", value_parser = patience)]
+    #[arg(long, value_name = "TIME", value_parser = patience, group = "given")]
     patience: Option<Duration>,
+    #[command(flatten)]
+    application: Application,
 }
 
 fn patience(text: &str) -> Result<Duration, &'static str> {
@@ -74,15 +78,19 @@ pub(crate) async fn run(command: Command, session: &mut Session) -> Result<Exit,
         Command::Show { key: None } => print(&client.all_limits().await?, out)?,
         Command::Show { key: Some(key) } => print(&client.admin().all_limits(named(key, stdin)?).await?, out)?,
         Command::Set { which, limits } => {
-            let mut patch = account::LimitsPatch::default();
+            let mut patch = limits.application.patch()?;
             (patch.bytes_on_disk, patch.bytes_in_memory) = (limits.bytes_on_disk, limits.bytes_in_memory);
             (patch.rate_per_second_data_limit, patch.connections) = (limits.rate_per_second, limits.connections);
-            patch.patience_ms = limits.patience.map(|time| time.as_millis().try_into().unwrap_or(i64::MAX));
+            patch.patience_ms =
+                limits.patience.map(|time| time.as_millis().try_into().unwrap_or(i64::MAX)).or(patch.patience_ms);
             patch.cache_when_full = limits.cache_when_full.map(|when_full| match when_full {
                 WhenFull::Refuse => CacheWhenFull::Refuse,
                 WhenFull::Evict => CacheWhenFull::Evict,
             });
-            client.admin().set_all_limits(which.resolve(stdin)?, patch).await?;
+            let (admin, key) = (client.admin(), which.resolve(stdin)?);
+            let before = if patch.databases.is_some() { Some(admin.all_limits(key.clone()).await?) } else { None };
+            admin.set_all_limits(key, patch).await?;
+            before.map(|before| explain(&before.max_limits, &patch, out)).transpose()?;
             out.ok()?;
         }
     }
@@ -94,7 +102,8 @@ fn print(limits: &account::Limits, out: &mut Output) -> Result<(), Failure> {
         return Ok(out.json(limits)?);
     }
     let account::Limits { usage, max_limits, .. } = limits;
-    let account::MaxLimits { numbers: max_limits, cache_when_full, connections, patience_ms, .. } = *max_limits;
+    let optional = optional(max_limits);
+    let account::MaxLimits { numbers: max_limits, cache_when_full, connections, .. } = *max_limits;
     let bytes = |name: &str, used: u64, max| [name.to_owned(), used.to_string(), limit(max, size::show)];
     let mut rows = vec![
         bytes("disk", usage.bytes_on_disk, max_limits.bytes_on_disk),
@@ -105,8 +114,6 @@ fn print(limits: &account::Limits, out: &mut Output) -> Result<(), Failure> {
         rows.push(["when full".to_owned(), "-".to_owned(), "the Cache evicts".to_owned()]);
     }
     rows.extend(connections.map(|max| ["connections".to_owned(), "-".to_owned(), format!("{max} on each node")]));
-    rows.extend(
-        patience_ms.map(|ms| ["patience".to_owned(), "-".to_owned(), duration::show(Duration::from_millis(ms))]),
-    );
+    rows.extend(optional.map(|(name, text)| [name.to_owned(), "-".to_owned(), text]));
     Ok(out.table(["", "USED", "LIMIT"], rows)?)
 }

@@ -8,6 +8,7 @@
 
 mod activity;
 mod alias;
+mod application;
 mod args;
 mod backup;
 mod bench;
@@ -83,6 +84,15 @@ async fn run(args: Args) -> Result<Exit, Failure> {
 }
 
 async fn dispatch(command: Command, session: &mut Session) -> Result<Exit, Failure> {
+    let has_database = match &command {
+        Command::Values(_) | Command::Redis(_) => true,
+        Command::Backup(command) => command.is_extract(),
+        _ => false,
+    };
+    if session.settings.database.is_some() && !has_database {
+        let hint = "it is for get, set, export and the other data commands, `redis`, and `backup extract`";
+        return Err(Failure::usage("this command takes no --database", hint));
+    }
     match command {
         Command::Values(command) => store::run_values(command, session).await,
         Command::Cache(command) => store::run_cache(command, session).await,

@@ -13,8 +13,8 @@ use crate::session::Session;
 
 #[derive(Args)]
 pub(crate) struct Command {
-    /// The database: 0 is the Value Store, and 1 is the Cache
-    #[arg(short = 'n', long, value_name = "N", default_value_t = 0, value_parser = value_parser!(u8).range(..=1))]
+    /// The store: 0 is the Value Store, and 1 is the Cache. For an API key's own numbers, use --database
+    #[arg(short = 'n', long, value_name = "N", default_value_t = 0, value_parser = value_parser!(u8).range(..=1), conflicts_with = "database")]
     db: u8,
     /// Read the last argument from standard input
     #[arg(short = 'x', long)]
@@ -30,9 +30,10 @@ pub(crate) async fn run(command: Command, session: &mut Session) -> Result<Exit,
     if command.stdin {
         words.push(session.stdin.value("-".to_owned())?);
     }
-    let mut replies = match command.db {
-        0 => client.values().pipeline([words]).await?,
-        _ => client.cache().pipeline([words]).await?,
+    let mut replies = match (session.settings.database, command.db) {
+        (Some(number), _) => client.database(number).pipeline([words]).await?,
+        (None, 0) => client.values().pipeline([words]).await?,
+        (None, _) => client.cache().pipeline([words]).await?,
     };
     match replies.remove(0) {
         Reply::Error(message) => {

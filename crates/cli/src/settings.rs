@@ -45,6 +45,10 @@ pub(crate) struct Global {
     #[arg(long, global = true, value_name = "NAME")]
     pub(crate) profile: Option<String>,
 
+    /// Use the database that Redis clients select by this number, in place of the Value Store
+    #[arg(long, global = true, value_name = "N", value_parser = clap::value_parser!(u8).range(..16))]
+    pub(crate) database: Option<u8>,
+
     /// Print JSON
     #[arg(long, global = true)]
     pub(crate) json: bool,
@@ -57,11 +61,13 @@ pub(crate) struct Settings {
     profile: Option<String>,
     json: bool,
     listener: Listener,
+    pub(crate) database: Option<u8>,
 }
 
 impl Settings {
     pub(crate) fn new(global: Global, listener: Listener) -> Self {
         Self {
+            database: global.database,
             flags: Profile { url: global.url, admin_url: global.admin_url, key: global.api_key, ca: global.ca },
             environment: Profile {
                 url: environment_list("INSIDB_URL"),

@@ -164,10 +164,22 @@ impl List {
 }
 
 pub(crate) async fn run_values(command: ValueCommand, session: &mut Session) -> Result<Exit, Failure> {
-    let values = session.settings.client(&mut session.stdin)?.values();
-    match command {
-        ValueCommand::Common(command) => run(command, &values, session).await,
-        ValueCommand::Bump { key, delta, ttl } => {
+    let client = session.settings.client(&mut session.stdin)?;
+    let values = client.values();
+    match (command, session.settings.database) {
+        (ValueCommand::Common(command), Some(number)) => run(command, &client.database(number), session).await,
+        (ValueCommand::Common(command), None) => {
+            let is_export = matches!(command, Command::Export(_));
+            let exit = run(command, &values, session).await?;
+            if is_export {
+                crate::export::mention_databases(crate::export::further_databases(&client).await, &mut session.out)?;
+            }
+            Ok(exit)
+        }
+        (ValueCommand::Bump { .. }, Some(_)) => {
+            Err(Failure::usage("bump takes no --database", "use `insic --database N redis INCRBY`"))
+        }
+        (ValueCommand::Bump { key, delta, ttl }, None) => {
             let answer = match ttl {
                 Some(_) => values.bump_with(&key, delta, writes::expiring(ttl)).await?,
                 None => values.bump(&key, delta).await?.map(Some),

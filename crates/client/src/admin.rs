@@ -260,23 +260,42 @@ impl Admin {
     ///
     /// # Errors
     /// `invalid_parameter` for a limit out of range, `api_key_not_found`; see [`Error`]. A node of an earlier release may
-    /// ignore `connections` or `patience_ms`, and set the other limits. That is a refusal with status 400 and no code.
+    /// ignore a later limit, and set the others. That is a refusal with status 400 and no code. With databases or a limit on
+    /// values, this first calls [`Admin::require_upgraded`].
     pub async fn set_all_limits(&self, key: ApiKey, limits: account::LimitsPatch) -> Result<(), Error> {
+        let names_databases = limits.databases.is_some() || limits.cache_databases.is_some();
+        if names_databases || limits.max_value_size > Some(0) {
+            self.require_upgraded().await?;
+        }
         let mut body = account::SetLimits::default();
         ((body.api_key, body.key_uuid), body.limits) = (key.clone().parts(), limits);
         self.client.send(&call(Effect::Write, path::ADMIN_LIMITS_SET).json(&body)).await?;
-        if limits.connections.max(limits.patience_ms) <= Some(0) {
+        if !names_databases && limits.connections.max(limits.patience_ms).max(limits.max_value_size) <= Some(0) {
             return Ok(());
         }
         let kept = self.all_limits(key).await?.max_limits;
-        let name = match (kept.connections, kept.patience_ms) {
-            (None, _) if limits.connections > Some(0) => "connections",
-            (_, None) if limits.patience_ms > Some(0) => "patience_ms",
-            _ => return Ok(()),
+        let name = match () {
+            () if limits.connections > Some(0) && kept.connections.is_none() => "connections",
+            () if limits.patience_ms > Some(0) && kept.patience_ms.is_none() => "patience_ms",
+            () if limits.max_value_size > Some(0) && kept.max_value_size.is_none() => "max_value_size",
+            () if names_databases && kept.databases.is_none() => "databases",
+            () => return Ok(()),
         };
-        let detail =
-            format!("the node runs an earlier release, and has ignored the limit `{name}`; upgrade the cluster first");
-        Err(refused(400, detail, Answer::new((), &HeaderMap::new())))
+        Err(outdated(&format!("the node runs an earlier release, and has ignored the limit `{name}`")))
+    }
+
+    /// Checks that all nodes know an API key's databases and its limit on values, which came with feature level 8.
+    ///
+    /// # Errors
+    /// A refusal with status 400 and no code if they do not; see [`Error`].
+    pub async fn require_upgraded(&self) -> Result<(), Error> {
+        const LEVEL: u32 = 8;
+        let status = self.cluster_status().await?;
+        // A cluster that has just been founded is about to reach the level.
+        if status.feature_level >= LEVEL || (status.feature_level > 0 && status.outdated_nodes.is_empty()) {
+            return Ok(());
+        }
+        Err(outdated("a node runs an earlier release, which has no such limits; nothing was done"))
     }
 
     /// As [`Admin::limits`], and includes the Cache's eviction policy.
@@ -447,4 +466,8 @@ fn get(route: &str) -> Call {
 /// A POST to the private listener. Most reads there use POST too, because they take a body.
 fn call(effect: Effect, route: &str) -> Call {
     Call::new(Listener::Private, effect, Method::POST, route)
+}
+
+fn outdated(cause: &str) -> Error {
+    refused(400, format!("{cause}; upgrade the cluster first"), Answer::new((), &HeaderMap::new()))
 }

@@ -95,7 +95,10 @@ impl<S: Keyspace> Store<S> {
             return Ok(Vec::new());
         }
         self.client().require_level(COMMANDS_LEVEL).await?;
-        let route = format!("{}/{}{form}", path::REDIS, S::DATABASE);
+        let route = match self.number() {
+            Some(_) => self.path(&[path::REDIS, form].concat()),
+            None => format!("{}/{}{form}", path::REDIS, S::DATABASE),
+        };
         let call = Call::new(Listener::Public, Effect::Write, Method::POST, &route).json(&commands);
         let call = Call { wants_base64: true, ..call };
         let success = match self.client().send(&call.clone().once(self.client().new_name())).await {

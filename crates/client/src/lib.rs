@@ -68,5 +68,5 @@ pub use lock::Lock;
 pub use mirror::{Mirror, MirrorEntry, MirrorView};
 pub use options::{Value, WriteOptions};
 pub use refusal::{RateLimit, Refusal, Usage};
-pub use store::{Cache, Keyspace, Store, Values};
+pub use store::{Cache, Keyspace, Numbered, Store, Values};
 pub use watch::{Change, ChangeKind, Watch, WatchEvent, WatchOptions};

@@ -36,8 +36,14 @@ pub enum Values {}
 #[derive(Debug)]
 pub enum Cache {}
 
+/// One of the API key's numbered databases, in either store: see [`Client::database`].
+#[derive(Debug)]
+#[non_exhaustive]
+pub enum Numbered {}
+
 impl sealed::Sealed for Values {}
 impl sealed::Sealed for Cache {}
+impl sealed::Sealed for Numbered {}
 impl Keyspace for Values {
     const PATH: &str = path::VS;
     const ALL_KEYS_PATH: &str = "";
@@ -48,12 +54,19 @@ impl Keyspace for Cache {
     const ALL_KEYS_PATH: &str = path::CACHE;
     const DATABASE: u8 = 1;
 }
+impl Keyspace for Numbered {
+    const PATH: &str = path::DATABASES;
+    const ALL_KEYS_PATH: &str = path::DATABASES;
+    const DATABASE: u8 = u8::MAX;
+}
 
 /// The caller's data in one store. Keys are non-empty text, and values are any bytes. Both may be as large as the node's
 /// `max_value_size`, 1 MiB by default.
 pub struct Store<S> {
     client: Client,
     stale: bool,
+    /// The number of a [`Numbered`] database.
+    number: Option<u8>,
     store: PhantomData<S>,
 }
 
@@ -65,7 +78,7 @@ impl<S> fmt::Debug for Store<S> {
 
 impl<S> Clone for Store<S> {
     fn clone(&self) -> Self {
-        Self { client: self.client.clone(), stale: self.stale, store: PhantomData }
+        Self { client: self.client.clone(), stale: self.stale, number: self.number, store: PhantomData }
     }
 }
 
@@ -81,11 +94,28 @@ impl Client {
     pub fn cache(&self) -> Store<Cache> {
         Store::new(self.clone())
     }
+
+    /// The database that Redis clients select by this number. It needs a cluster with feature level 8.
+    #[must_use]
+    pub fn database(&self, number: u8) -> Store<Numbered> {
+        Store { number: Some(number), ..Store::new(self.clone()) }
+    }
 }
 
 impl<S: Keyspace> Store<S> {
     fn new(client: Client) -> Self {
-        Self { client, stale: false, store: PhantomData }
+        Self { client, stale: false, number: None, store: PhantomData }
+    }
+
+    /// The number of the database, if it was opened by [`Client::database`].
+    #[must_use]
+    pub fn number(&self) -> Option<u8> {
+        self.number
+    }
+
+    /// The path of one of the store's routes.
+    pub(crate) fn path(&self, route: &str) -> String {
+        self.number.map_or_else(|| [S::PATH, route].concat(), |number| format!("{}/{number}{route}", S::PATH))
     }
 
     /// The bytes that the caller uses in this store, and its quota. The root key has none.
@@ -93,8 +123,11 @@ impl<S: Keyspace> Store<S> {
     /// # Errors
     /// See [`Error`].
     pub async fn usage(&self) -> Result<(u64, Option<u64>), Error> {
-        let api::response::Limits { usage, max_limits } = self.client.limits().await?;
-        Ok(if S::PATH == path::CACHE {
+        let api::account::Limits { usage, max_limits, .. } = self.client.all_limits().await?;
+        let is_in_cache =
+            S::PATH == path::CACHE || max_limits.layout().1.iter().any(|number| Some(number) == self.number);
+        let max_limits = max_limits.numbers;
+        Ok(if is_in_cache {
             (usage.bytes_in_memory, max_limits.bytes_in_memory)
         } else {
             (usage.bytes_on_disk, max_limits.bytes_on_disk)
@@ -114,10 +147,9 @@ impl<S: Keyspace> Store<S> {
     /// See [`Error`].
     pub async fn get(&self, key: &str) -> Result<Answer<Option<String>>, Error> {
         let call = if fits_url(&[key]) {
-            self.read(Method::GET, S::PATH).query("key", key)
+            self.read(Method::GET, &self.path("")).query("key", key)
         } else {
-            self.read(Method::POST, &format!("{}{}", S::PATH, path::GET))
-                .json(&request::KeyOnly { key: key.to_owned() })
+            self.read(Method::POST, &self.path(path::GET)).json(&request::KeyOnly { key: key.to_owned() })
         };
         let answer = self.client.answer::<response::Data>(&call).await.map(|answer| answer.map(|body| Some(body.data)));
         expecting(Code::KeyNotFound, None, answer)
@@ -173,10 +205,12 @@ impl<S: Keyspace> Store<S> {
     fn iterate_call(&self, page: &request::Iterate) -> Call {
         let prefix = page.prefix.as_deref().unwrap_or_default();
         // The store's own route allows an empty prefix only for the root key, so use the route for all keys.
-        let route = if prefix.is_empty() {
+        let route = if prefix.is_empty() && self.number.is_some() {
+            self.path(path::ITERATE_ALL)
+        } else if prefix.is_empty() {
             format!("{}{}", S::ALL_KEYS_PATH, path::ITERATE_ALL)
         } else {
-            format!("{}{}", S::PATH, path::ITERATE)
+            self.path(path::ITERATE)
         };
         if !fits_url(&[prefix, page.after.as_deref().unwrap_or_default()]) {
             return self.read(Method::POST, &route).json(page);
@@ -199,7 +233,7 @@ impl<S: Keyspace> Store<S> {
     }
 
     pub(crate) fn write_call(&self, method: Method, route: &str, body: &impl Serialize) -> Call {
-        Call::new(Listener::Public, Effect::Write, method, &format!("{}{route}", S::PATH)).json(body)
+        Call::new(Listener::Public, Effect::Write, method, &self.path(route)).json(body)
     }
 
     pub(crate) fn client(&self) -> &Client {

@@ -157,7 +157,7 @@ impl<S: Keyspace> Store<S> {
         if transport.public.count() == 0 {
             return Err(ConfigError::NoUrl.into());
         }
-        let route = format!("{}{}", S::PATH, api::path::WATCH);
+        let route = self.path(api::path::WATCH);
         let mut call = Call::new(Listener::Public, Effect::Read, Method::GET, &route).query("prefix", prefix);
         if options.is_exact {
             call = call.query("exact", "true");

@@ -125,8 +125,7 @@ impl<S: Keyspace> Store<S> {
         }
         let keys = Keys { keys: keys.iter().map(AsRef::as_ref).collect() };
         self.client().require_features().await?;
-        let success =
-            self.client().send(&self.read(Method::POST, &format!("{}{}", S::PATH, path::GET)).json(&keys)).await?;
+        let success = self.client().send(&self.read(Method::POST, &self.path(path::GET)).json(&keys)).await?;
         let Ok(entries) = serde_json::from_slice::<Entries>(&success.body) else {
             return Err(unreadable(Effect::Read, success));
         };
@@ -228,7 +227,7 @@ impl<S: Keyspace> Store<S> {
 
     async fn ask<T: DeserializeOwned>(&self, route: &str, body: &impl Serialize) -> Result<Answer<T>, Error> {
         self.client().require_features().await?;
-        self.client().answer(&self.read(Method::POST, &format!("{}{route}", S::PATH)).json(body)).await
+        self.client().answer(&self.read(Method::POST, &self.path(route)).json(body)).await
     }
 }
 

@@ -2,17 +2,17 @@
 
 use resp::reply::Sink;
 use serde::{Deserialize, Serialize};
-use state::{collection::Kind, command::Write, kv::Key, rights::Rights};
+use state::{api_keys::Entity, collection::Kind, command::Write, rights::Rights};
 
-use self::describe::Describe;
 pub use self::spec::Spec;
+use self::{describe::Describe, spec::Access};
 use crate::{
-    algebra,
+    Database, algebra,
     arguments::Args,
     blocking::BlockingPop,
     channels::Publish,
     connection::{Control, Local},
-    database::Database,
+    database::select,
     error::{Abort, Done, Error},
     hashes, hyperloglog,
     keys::{self, deletes},
@@ -22,7 +22,7 @@ use crate::{
     sort::Sort,
     sorted_sets, streams,
     strings::{self, bitmaps, bits},
-    transaction::{Answer, Transaction},
+    transaction::{Answer, Sizes, Transaction},
 };
 
 mod describe;
@@ -78,6 +78,8 @@ pub enum Op<'a> {
     Delete(Args<'a>),
     /// `FLUSHDB`
     Flush,
+    /// `FLUSHALL`
+    FlushAll,
     /// A blocking pop.
     Pop(Box<BlockingPop<'a>>),
     /// A pop from several keys, or a read of streams, that does not wait.
@@ -87,7 +89,7 @@ pub enum Op<'a> {
     /// `EVAL` and its variants.
     Eval(Eval<'a>),
     /// `SELECT`. A connection remembers that it was refused.
-    Select(Result<Database, Error>),
+    Select(Result<i64, Error>),
     /// `PING`, with its message.
     Ping(Option<&'a [u8]>),
     /// `INFO`, with the names of its sections.
@@ -153,6 +155,19 @@ impl<'a> Command<'a> {
         }
     }
 
+    /// Refuses `FLUSHALL` unless the tenant has chosen its databases. For the others it is an unknown command, because their
+    /// applications may share them.
+    ///
+    /// # Errors
+    /// The error of an unknown command.
+    pub fn check_offered(&self, entity: &Entity) -> Result<(), Error> {
+        if entity.databases.chosen.is_none() && self.spec.name == "flushall" {
+            Err(lookup::unknown(self.args))
+        } else {
+            Ok(())
+        }
+    }
+
     /// The keys among its arguments, and whether the command itself writes each.
     pub fn keys(&self) -> impl Iterator<Item = (&'a [u8], bool)> {
         self.spec.keys(self.args)
@@ -178,7 +193,7 @@ impl<'a> Command<'a> {
     pub fn load(&self) -> Load {
         match &self.op {
             Op::Eval(_) => Load::Script,
-            Op::Flush => Load::Scan,
+            Op::Flush | Op::FlushAll => Load::Scan,
             Op::Keys(op) if op.is_scan() => Load::Scan,
             _ => Load::Light,
         }
@@ -188,17 +203,16 @@ impl<'a> Command<'a> {
     ///
     /// # Errors
     /// If a key or a value is invalid. Nothing is appended then.
-    pub fn writes(&self, value_bytes_max: usize, writes: &mut Vec<Write>) -> Result<Answer, Error> {
+    pub fn writes(&self, (database, sizes): (Database, Sizes), writes: &mut Vec<Write>) -> Result<Answer, Error> {
         match &self.op {
             Op::String(op) => {
-                let key = Key::new(self.args[1], value_bytes_max).map_err(Error::within(value_bytes_max))?;
-                let (write, answer) = op.write(key, value_bytes_max)?;
+                let (write, answer) = op.write(sizes.key(database, self.args[1])?, sizes.value_bytes_max)?;
                 writes.push(write);
                 Ok(answer)
             }
             Op::Delete(names) => {
                 let start = writes.len();
-                let appended = deletes(names, value_bytes_max).try_for_each(|write| write.map(|it| writes.push(it)));
+                let appended = deletes(names, database, sizes).try_for_each(|write| write.map(|it| writes.push(it)));
                 appended.inspect_err(|_| writes.truncate(start)).map(|()| Answer::Integer)
             }
             _ => unreachable!("the command is on another route"),
@@ -229,17 +243,25 @@ impl<'a> Command<'a> {
             Op::Server(op) => op.run(tx, reply),
             Op::Describe(op) => op.run(self.spec, reply)?,
             Op::Delete(names) => {
-                let (writes, mut count) = (deletes(names, tx.value_bytes_max()).inspect(|_| tx.context.work.tick()), 0);
+                let (writes, mut count) =
+                    (deletes(names, tx.database, tx.sizes()).inspect(|_| tx.context.work.tick()), 0);
                 for write in writes.collect::<Result<Vec<_>, _>>()? {
                     count += tx.apply(write)?.unwrap_or(0);
                 }
                 Answer::Integer.write(Some(count), reply);
             }
             Op::Flush => keys::scan::flush(tx).map(|()| reply.ok())?,
+            Op::FlushAll => {
+                self.check_offered(&tx.context.caller.entity)?;
+                keys::scan::flush_all(tx).map(|()| reply.ok())?;
+            }
             Op::Pop(pop) | Op::TryPop(pop) => _ = pop.run(None, tx, reply)?,
-            Op::Publish(publish) => publish.run(tx.context.host.receivers(tx.scope(), publish.channel), tx, reply)?,
-            Op::Select(database) => {
-                tx.database = database.clone()?;
+            Op::Publish(publish) => {
+                let is_sharded = publish.kind == crate::channels::Kind::Shard;
+                publish.run(tx.context.host.receivers(tx.scope(), is_sharded, publish.channel), tx, reply)?
+            }
+            Op::Select(number) => {
+                tx.database = select(tx.databases(), number.clone()?)?;
                 reply.ok();
             }
             Op::Ping(None) => reply.simple("PONG"),
@@ -258,7 +280,11 @@ impl<'a> Command<'a> {
         tx.context.work.items(self.args.len(), self.args.iter().map(|arg| arg.len()).sum())?;
         tx.check_size()?;
         self.check_rights(&tx.context.caller.rights)?;
-        tx.counts_lookups = self.spec.is_readonly();
+        if self.spec.uses_database() {
+            tx.databases().admit(tx.database)?;
+        }
+        (tx.counts_lookups, tx.is_taking) = (self.spec.is_readonly(), self.spec.access == Access::Takes);
+        tx.reads.iter_mut().for_each(|reads| reads.record(self.keys(), self.spec.is_readonly()));
         Ok(tx)
     }
 }

@@ -8,6 +8,7 @@ use crate::{
     error::{Error, ErrorKind},
     inspect::Inspect,
     options::Options,
+    tracking::Tracking,
 };
 
 /// The maximum length of a connection's name and of a library's name or version, in bytes.
@@ -33,25 +34,14 @@ pub enum Control<'a> {
     Discard,
     /// `WATCH`
     Watch(Args<'a>),
-    /// `SUBSCRIBE` and `PSUBSCRIBE`.
+    /// `SUBSCRIBE`, `PSUBSCRIBE` and `SSUBSCRIBE`.
     Subscribe(Kind, Args<'a>),
-    /// `UNSUBSCRIBE` and `PUNSUBSCRIBE`.
+    /// `UNSUBSCRIBE`, `PUNSUBSCRIBE` and `SUNSUBSCRIBE`.
     Unsubscribe(Kind, Args<'a>),
     /// `CLIENT TRACKING`. `None` turns it off.
-    Track(Option<Tracking>),
+    Track(Option<Box<Tracking>>),
     /// `CLIENT CACHING`. `None` is neither yes nor no.
     Caching(Option<bool>),
-}
-
-/// The reads whose keys a connection tracks.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Tracking {
-    /// All.
-    All,
-    /// Those after `CLIENT CACHING YES`.
-    OptIn,
-    /// All but those after `CLIENT CACHING NO`.
-    OptOut,
 }
 
 /// A command that reads or changes the connection or its node. After `MULTI` it runs when `EXEC` arrives.
@@ -69,6 +59,12 @@ pub enum Local<'a> {
     SetLibraryName(&'a str),
     /// `CLIENT SETINFO LIB-VER`
     SetLibraryVersion(&'a str),
+    /// `CLIENT GETREDIR`
+    GetRedirect,
+    /// `CLIENT TRACKINGINFO`
+    TrackingInfo,
+    /// `WAITAOF`
+    SyncedCopies,
     /// `UNWATCH`
     Unwatch,
     /// `SCRIPT LOAD`
@@ -124,24 +120,6 @@ impl<'a> Hello<'a> {
     }
 }
 
-/// `CLIENT TRACKING <ON | OFF> [OPTIN | OPTOUT]`
-pub(crate) fn tracking(args: Args<'_>) -> Result<Control<'_>, Error> {
-    let (mut tracking, mut options) = (Tracking::All, Options::new(&args[3..]));
-    while options.advance() {
-        tracking = match options.name() {
-            b"OPTIN" if tracking != Tracking::OptOut => Tracking::OptIn,
-            b"OPTOUT" if tracking != Tracking::OptIn => Tracking::OptOut,
-            b"OPTIN" | b"OPTOUT" => return Err(Error::text("You can't use both OPTIN and OPTOUT")),
-            name @ (b"BCAST" | b"PREFIX" | b"REDIRECT" | b"NOLOOP") => {
-                let (name, hint) = (name.escape_ascii(), "use RESP3, plain or with OPTIN or OPTOUT");
-                return Err(Error::invalid(format!("CLIENT TRACKING does not support {name}: {hint}")));
-            }
-            _ => return Err(Error::SYNTAX),
-        };
-    }
-    choice(args[2], [("ON", Some(tracking)), ("OFF", None)]).map(Control::Track).ok_or(Error::SYNTAX)
-}
-
 /// `CLIENT CACHING <YES | NO>`
 pub(crate) fn caching(args: Args<'_>) -> Control<'_> {
     Control::Caching(choice(args[2], [("YES", true), ("NO", false)]))
@@ -167,13 +145,13 @@ pub(crate) fn flush_scripts(args: Args<'_>) -> Result<Local<'_>, Error> {
     is_flush_mode(&args[2..]).then_some(Local::FlushScripts).ok_or(error)
 }
 
-/// `PUBSUB CHANNELS [pattern]`
-pub(crate) fn channels(args: Args<'_>) -> Result<Local<'_>, Error> {
+/// `PUBSUB <CHANNELS | SHARDCHANNELS> [pattern]`
+pub(crate) fn channels(args: Args<'_>, topic: Topic) -> Result<Local<'_>, Error> {
     if args.len() > 3 {
         return Err(Error::subcommand(args));
     }
     args[2..].iter().try_for_each(|pattern| Kind::Pattern.check(pattern, 0))?;
-    Ok(Local::Census(Topic::Channels, &args[2..]))
+    Ok(Local::Census(topic, &args[2..]))
 }
 
 /// Accepts only printable ASCII without spaces, because `CLIENT INFO` separates its fields with spaces.

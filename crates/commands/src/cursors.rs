@@ -6,6 +6,7 @@
 //! keys twice, but misses none.
 
 use state::ids::{ScopeId, Store};
+use state::space::Space;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::fair_cache::FairCache;
@@ -22,9 +23,9 @@ pub(crate) fn leading_to(key: &[u8]) -> u64 {
     (xxh3_64(key) >> (u64::BITS - BITS)).max(1)
 }
 
-/// The key of the cursor cache: scope, store and cursor. Two tenants may hold the same cursor number, and must not see
+/// The key of the cursor cache: scope, database and cursor. Two tenants may hold the same cursor number, and must not see
 /// or change each other's position.
-pub(crate) type CursorId = (ScopeId, Store, u64);
+pub(crate) type CursorId = (ScopeId, (Store, Space), u64);
 
 /// The cached position of a cursor.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -43,7 +44,7 @@ impl AsRef<[u8]> for Resume {
 }
 
 /// The node's cache of recent cursors.
-pub(crate) struct Cursors(FairCache<(Store, u64), Resume>);
+pub(crate) struct Cursors(FairCache<((Store, Space), u64), Resume>);
 
 impl Default for Cursors {
     fn default() -> Self {
@@ -53,13 +54,13 @@ impl Default for Cursors {
 
 impl Cursors {
     /// Caches the position of a cursor. Returns false if the key is too long to be cached.
-    pub(crate) fn remember(&self, (scope, store, cursor): CursorId, resume: Resume) -> bool {
-        (resume.as_ref().len() <= KEY_BYTES_MAX).then(|| self.0.remember(scope, (store, cursor), resume)).is_some()
+    pub(crate) fn remember(&self, (scope, database, cursor): CursorId, resume: Resume) -> bool {
+        (resume.as_ref().len() <= KEY_BYTES_MAX).then(|| self.0.remember(scope, (database, cursor), resume)).is_some()
     }
 
     /// Returns the cached position of a cursor.
-    pub(crate) fn find(&self, (scope, store, cursor): CursorId) -> Option<Resume> {
-        self.0.get(scope, (store, cursor))
+    pub(crate) fn find(&self, (scope, database, cursor): CursorId) -> Option<Resume> {
+        self.0.get(scope, (database, cursor))
     }
 }
 

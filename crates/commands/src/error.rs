@@ -11,6 +11,9 @@ use state::{
 /// The result of running a command.
 pub type Done = Result<(), Abort>;
 
+const LARGER_VALUES: &str = ". For larger values: insic limits set NAME --max-value-size 16MiB";
+pub(crate) const MORE_DATABASES: &str = ". For more databases: insic limits set NAME --databases 16";
+
 /// The error reply of a command. Its `Display` is the whole reply, with the code.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Error {
@@ -97,8 +100,10 @@ impl Error {
     pub const NO_SUCH_KEY: Self = Self::text("no such key");
     pub const REPLY_TOO_LARGE: Self = Self::too_large("the reply would be over 16 MiB: ask for less at a time");
     pub const TOO_MUCH_AT_ONCE: Self = Self::too_large(TOO_MUCH);
-    pub const TWO_DATABASES: Self =
-        Self::text("a transaction writes to one database, and watches keys of that one only; nothing was done");
+    pub const TWO_DATABASES: Self = Self::text(
+        "a transaction writes to one database, and watches keys of that one only; nothing was done. The databases of one \
+         store count as one",
+    );
     pub const WRONG_TYPE: Self =
         Self::new(ErrorKind::WrongType, "Operation against a key holding the wrong kind of value");
     pub const NOT_PERMITTED: Self =
@@ -145,12 +150,28 @@ impl Error {
 
     /// Converts the error of a key or value that may have `bytes_max` bytes.
     pub fn within(bytes_max: usize) -> impl Fn(Invalid) -> Self {
-        move |invalid| match invalid {
-            Invalid::EmptyKey => invalid.into(),
-            Invalid::KeyTooLarge | Invalid::ValueTooLarge => {
-                Self::of(ErrorKind::TooLarge, format!("{invalid}: the limit is {bytes_max} bytes (max_value_size)"))
+        move |invalid| {
+            let text = format!("{invalid}: the limit is {bytes_max} bytes (max_value_size)");
+            match invalid {
+                Invalid::EmptyKey => invalid.into(),
+                Invalid::KeyTooLarge => Self::of(ErrorKind::TooLarge, text),
+                Invalid::ValueTooLarge => Self::over(text, bytes_max),
             }
         }
+    }
+
+    /// The error of something that a tenant's limit on values refuses. It says how to lift the limit, if that can be higher.
+    pub fn over(text: String, value_bytes_max: usize) -> Self {
+        let can_rise = value_bytes_max < state::bounds::VALUE_BYTES_MAX_LIMIT;
+        let advice = if can_rise { LARGER_VALUES } else { "" };
+        Self::of(ErrorKind::TooLarge, text + advice)
+    }
+
+    /// Says that the transaction was undone. Advice on a limit stays last, because programs may match the text before it.
+    pub(crate) fn add_that_nothing_was_done(&mut self) {
+        let bare = [LARGER_VALUES, MORE_DATABASES].iter().find_map(|advice| self.text.find(advice));
+        let at = bare.unwrap_or(self.text.len());
+        self.text.to_mut().insert_str(at, "; nothing was done");
     }
 
     const fn stopped(text: &'static str) -> Self {

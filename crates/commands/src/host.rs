@@ -12,9 +12,11 @@ use lua::{Digest, Interpreters};
 use resp::Traffic;
 use serde::{Deserialize, Serialize};
 use state::{
+    api_keys::Entity,
     collection::Kind,
     ids::{ScopeId, Store},
     kv::Key,
+    space::Space,
 };
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -22,7 +24,7 @@ use crate::{cursors::Cursors, error::Error, fair_cache::FairCache};
 
 /// The node on which a command runs.
 pub trait Host: Sync {
-    /// The size of the largest key, value and member.
+    /// The node's limit on keys and values. A tenant may have a [higher one](crate::Sizes).
     fn value_bytes_max(&self) -> usize;
     /// The cluster's feature level.
     fn feature_level(&self) -> u32;
@@ -35,12 +37,14 @@ pub trait Host: Sync {
     /// Records a read of a key of the Cache, for eviction.
     fn record_access(&self, scope: ScopeId, key: &Key);
     /// The number of subscriptions on this node that match a channel.
-    fn receivers(&self, scope: ScopeId, channel: &[u8]) -> usize;
-    /// A scope's figures on this node, for `INFO`. Counting the keys that expire may be slow.
+    fn receivers(&self, scope: ScopeId, is_sharded: bool, channel: &[u8]) -> usize;
+    /// How many nodes have each acknowledged write of a store at least.
+    fn quorum(&self, store: Store) -> usize;
+    /// A tenant's figures on this node, for `INFO`. Counting the keys that expire may be slow.
     ///
     /// # Errors
     /// If a store is damaged.
-    fn figures(&self, scope: ScopeId, counts_expiring: bool) -> Result<Figures, Error>;
+    fn figures(&self, tenant: &Entity, counts_expiring: bool) -> Result<Figures, Error>;
     /// Enters the waiter into a wait queue, or renews its entry. Returns whether one of the key's `length` elements is
     /// for this waiter.
     fn is_next(&self, queue: QueueName<'_>, waiter: Waiter, length: u64) -> bool;
@@ -91,6 +95,8 @@ pub struct QueueName<'a> {
     pub scope: ScopeId,
     /// The key's store.
     pub store: Store,
+    /// The key's space.
+    pub space: Space,
     /// The type that the clients pop from.
     pub kind: Kind,
     /// The key.
@@ -122,7 +128,7 @@ pub struct Waiter {
 }
 
 /// What `INFO` reports about one scope on one node.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Figures {
     /// Changes when the node restarts. StackExchange.Redis then sends its scripts again.
     pub run_id: u64,
@@ -138,15 +144,17 @@ pub struct Figures {
     pub traffic: Traffic,
     /// The keys that the Cache has evicted.
     pub evicted_keys: u64,
-    /// The databases 0 and 1.
-    pub databases: [DatabaseFigures; 2],
+    /// The bytes that count against the quota of each store.
+    pub used_bytes: [u64; 2],
+    /// The databases that have keys, in order.
+    pub databases: Vec<DatabaseFigures>,
 }
 
 /// What `INFO` reports about one database of a scope.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct DatabaseFigures {
-    /// The bytes that count against the quota.
-    pub bytes: u64,
+    /// Its number.
+    pub number: u8,
     /// The number of keys.
     pub keys: u64,
     /// The number of keys that have an expiry.

@@ -9,12 +9,14 @@ use state::{
 
 use self::{expiry::Expire, scan::Scan};
 use crate::{
+    Database,
     arguments::{Args, integer, is},
     collection::Collection,
-    database::Database,
+    database::select,
     error::{Abort, Done, Error},
     options::Options,
     time::Unit,
+    transaction::Sizes,
     transaction::{Entry, Transaction},
 };
 
@@ -38,7 +40,7 @@ pub enum Op<'a> {
     Copy {
         from: &'a [u8],
         to: &'a [u8],
-        target: Option<Database>,
+        target: Option<i64>,
         replaces: bool,
     },
     /// `EXISTS` and `TOUCH`. A key that is given several times is counted each time.
@@ -72,7 +74,7 @@ pub(crate) fn copy(args: Args<'_>) -> Parsed<'_> {
     while options.advance() {
         match options.name() {
             b"REPLACE" => replaces = true,
-            b"DB" => target = Some(Database::parse(options.value()?)?),
+            b"DB" => target = Some(crate::arguments::integer(options.value()?)?),
             _ => return Err(Error::SYNTAX),
         }
     }
@@ -88,11 +90,12 @@ pub(crate) fn set_many(args: Args<'_>, if_absent: bool) -> Parsed<'_> {
 }
 
 /// The writes of `DEL` and `UNLINK`.
-pub fn deletes(names: Args<'_>, key_bytes_max: usize) -> impl Iterator<Item = Result<Write, Error>> + Clone {
-    names.iter().map(move |name| {
-        let key = Key::new(*name, key_bytes_max).map_err(Error::within(key_bytes_max))?;
-        Ok(Write::Delete { key, condition: Condition::Always })
-    })
+pub fn deletes(
+    names: Args<'_>,
+    database: Database,
+    sizes: Sizes,
+) -> impl Iterator<Item = Result<Write, Error>> + Clone {
+    names.iter().map(move |name| Ok(Write::Delete { key: sizes.key(database, name)?, condition: Condition::Always }))
 }
 
 impl Op<'_> {
@@ -122,7 +125,9 @@ impl Op<'_> {
                 is_renamed => reply.count(is_renamed),
             },
             Self::Copy { from, to, target, replaces } => {
-                reply.count(copy_key(&tx.key(from)?, (tx.key(to)?, target.unwrap_or(tx.database)), replaces, tx)?);
+                let target = target.map_or(Ok(tx.database), |number| select(tx.databases(), number))?;
+                tx.databases().admit(target)?;
+                reply.count(copy_key(&tx.key(from)?, (tx.sizes().key(target, to)?, target), replaces, tx)?);
             }
             Self::Exist(keys) => {
                 let count = keys.iter().try_fold(0, |count, key| peek(tx, key).map(|it| count + it.iter().len()))?;
@@ -209,7 +214,7 @@ fn copy_key(
     tx: &mut Transaction<'_>,
 ) -> Result<bool, Abort> {
     let home = tx.database;
-    if *from == to && target == home {
+    if *from == to && target.store() == home.store() {
         return Err(Error::text("source and destination objects are the same").into());
     }
     let Some(entry) = tx.get(from)? else { return Ok(false) };

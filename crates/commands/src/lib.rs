@@ -16,11 +16,13 @@
 //! To add a command, give the `Op` of its type's module a variant, a parser and an arm in `run`, and add a row to the
 //! table. To add a type, write such a module, and add its variants to `command.rs`.
 
+pub use state::databases::Database;
+
 pub use self::{
     arguments::{Arena, ArgList, Args, Arguments},
     blocking::BlockingPop,
     command::{Command, Load, Op, Route, Spec},
-    database::Database,
+    database::select,
     error::{Abort, Done, Error, ErrorKind},
     host::{Caches, DatabaseFigures, Figures, Host, QueueName, Ticket, Waiter},
     keys::deletes,
@@ -28,7 +30,7 @@ pub use self::{
     seen::Seen,
     server::info::info,
     step::{Outcome, Part, Step, Watched, trimming},
-    transaction::{Answer, Context, Effects, Transaction, WriteBatch},
+    transaction::{Answer, Context, Effects, Sizes, Transaction, WriteBatch},
     views::{StoreReader, Views},
     work::{Allowance, BULK_KEYS_MIN, Work, delete_time},
 };
@@ -68,6 +70,7 @@ mod strings;
 #[cfg(feature = "testing")]
 pub mod testing;
 mod time;
+pub mod tracking;
 mod transaction;
 mod views;
 mod work;

@@ -44,13 +44,24 @@ pub struct ScanOptions<'a> {
     pub(crate) count: usize,
     /// The type that the keys must have.
     pub(crate) type_name: Option<&'a [u8]>,
+    /// Whether the reply has no values or scores.
+    only_names: bool,
 }
 
 impl<'a> ScanOptions<'a> {
-    pub(crate) fn parse(args: Args<'a>) -> Result<Self, Error> {
+    /// `only_names` is the option that leaves the values out, if the command has one.
+    pub(crate) fn parse(args: Args<'a>, only_names: Option<&[u8]>) -> Result<Self, Error> {
         let (mut scan, mut options) =
-            (Self { pattern: b"*", count: COUNT_DEFAULT, type_name: None }, Options::new(args));
+            (Self { pattern: b"*", count: COUNT_DEFAULT, type_name: None, only_names: false }, Options::new(args));
         while options.advance() {
+            if Some(options.name()) == only_names {
+                scan.only_names = true;
+                continue;
+            } else if let Some((option, command)) =
+                [("NOVALUES", "HSCAN"), ("NOSCORES", "ZSCAN")].iter().find(|it| is(options.given, it.0))
+            {
+                return Err(Error::invalid(format!("{option} option can only be used in {command}")));
+            }
             let value = options.value()?;
             match options.name() {
                 b"MATCH" => scan.pattern = value,
@@ -69,9 +80,9 @@ pub(crate) fn cursor(text: &[u8]) -> Result<u64, Error> {
     text.iter().try_fold(0, digit).ok_or(Error::text("invalid cursor"))
 }
 
-/// `<HSCAN | SSCAN | ZSCAN> key cursor [MATCH pattern] [COUNT count]`
-pub(crate) fn scan(args: Args<'_>) -> Result<Op<'_>, Error> {
-    let options = ScanOptions::parse(&args[3..]);
+/// `<HSCAN | SSCAN | ZSCAN> key cursor [MATCH pattern] [COUNT count] [NOVALUES | NOSCORES]`
+pub(crate) fn scan<'a>(args: Args<'a>, only_names: Option<&[u8]>) -> Result<Op<'a>, Error> {
+    let options = ScanOptions::parse(&args[3..], only_names);
     Ok(Op::Scan(cursor(args[2])?, options.and_then(|it| it.type_name.is_none().then_some(it).ok_or(Error::SYNTAX))))
 }
 
@@ -111,10 +122,11 @@ impl Op<'_> {
             Self::Random(Some(count), shape) => {
                 write_members(kind, &draw(&collection, count, shape, tx)?, shape, reply)
             }
-            Self::Scan(_, _) if collection.is_empty() => write_page(kind, 0, &[], reply),
+            Self::Scan(_, _) if collection.is_empty() => write_page(kind, 0, (&[], true), reply),
             Self::Scan(start, ref options) => {
-                let (next, page) = page(&collection, start, options.clone()?)?;
-                write_page(kind, next, &page, reply);
+                let options = options.clone()?;
+                let (next, page) = page(&collection, start, options)?;
+                write_page(kind, next, (&page, options.only_names), reply);
             }
         }
         Ok(())
@@ -174,8 +186,8 @@ fn page<'c>(
     Ok((next, collection.work.matching(options.pattern, page)?))
 }
 
-fn write_page(kind: Kind, next: u64, page: &[Member<'_>], reply: &mut dyn Sink) {
+fn write_page(kind: Kind, next: u64, (page, only_names): (&[Member<'_>], bool), reply: &mut dyn Sink) {
     reply.array(2);
     reply.bytes(next.to_string().as_bytes());
-    write_members(kind, page, if kind == Kind::Set { Shape::Names } else { Shape::FlatText }, reply);
+    write_members(kind, page, if only_names || kind == Kind::Set { Shape::Names } else { Shape::FlatText }, reply);
 }

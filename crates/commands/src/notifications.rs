@@ -2,7 +2,7 @@
 
 use state::changes::{Change, Effect, Removal};
 
-use crate::database::Database;
+use crate::Database;
 
 /// The value of `notify-keyspace-events`: all events, on both kinds of channel.
 pub(crate) const SETTING: &str = "AKE";
@@ -41,7 +41,7 @@ fn generic_events(effect: &Effect) -> &'static [&'static str] {
 
 /// The two messages of one event, each as its channel and its payload.
 pub fn messages<'a>(database: Database, key: &'a [u8], event: &'a str) -> [(Vec<u8>, &'a [u8]); 2] {
-    let ([keyspace, keyevent], event) = (PREFIXES, event.as_bytes());
-    let channel = |prefix: &[u8], name: &[u8]| [prefix, &[b'0' + database.number()], b"__:", name].concat();
+    let ([keyspace, keyevent], event, number) = (PREFIXES, event.as_bytes(), database.number().to_string());
+    let channel = |prefix: &[u8], name: &[u8]| [prefix, number.as_bytes(), b"__:", name].concat();
     [(channel(keyspace, key), event), (channel(keyevent, event), key)]
 }

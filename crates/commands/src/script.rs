@@ -113,7 +113,7 @@ impl Source {
             })
         };
         match compile(Heap::Small)? {
-            Err(lua::Error::TooLarge) => compile(full_heap(host))?,
+            Err(lua::Error::TooLarge) => compile(Heap::Full { value_bytes_max: host.value_bytes_max() })?,
             compiled => compiled,
         }
         .map_err(refusal)?;
@@ -180,10 +180,6 @@ pub(crate) fn first_line(text: &[u8]) -> Result<(&[u8], bool), Error> {
 
 pub(crate) fn bounds(work: &Work<'_>, heap: Heap) -> Bounds {
     Bounds { deadline: work.deadline, clock: work.clock, heap }
-}
-
-pub(crate) fn full_heap(host: &dyn Host) -> Heap {
-    Heap::Full { value_bytes_max: host.value_bytes_max() }
 }
 
 pub(crate) fn refusal(error: lua::Error) -> Error {

@@ -1,4 +1,4 @@
-//! The commands that use no key: `PING`, `ECHO`, `TIME`, `ROLE` and `CONFIG`. [`info`] has `INFO`.
+//! The commands that use no key: `PING`, `ECHO`, `TIME`, `ROLE`, `WAIT` and `CONFIG`. [`info`] has `INFO`.
 
 use resp::reply::Sink;
 use state::{
@@ -7,7 +7,7 @@ use state::{
 };
 
 use crate::{
-    arguments::{Args, is},
+    arguments::{Args, integer, is},
     error::Error,
     glob, notifications,
     options::Options,
@@ -25,6 +25,8 @@ pub enum Op<'a> {
     Echo(&'a [u8]),
     Time,
     Role,
+    /// `WAIT`. A write has its copies when it is acknowledged, so this waits for nothing.
+    Copies,
     /// `CONFIG GET`, with its patterns.
     Settings(Args<'a>),
 }
@@ -50,6 +52,25 @@ pub(crate) fn config_set(args: Args<'_>) -> Result<Op<'_>, Error> {
     Ok(Op::Accept)
 }
 
+/// `WAIT replicas timeout` and `WAITAOF local replicas timeout`
+pub(crate) fn check_wait(args: Args<'_>) -> Result<(), Error> {
+    let timeout = integer(args[args.len() - 1]).map_err(|_| Error::text("timeout is not an integer or out of range"));
+    match args[1..] {
+        [replicas, _] => _ = integer(replicas)?,
+        [local, ..] if !(0..=1).contains(&integer(local)?) => {
+            return Err(Error::text("value is out of range, value must between 0 and 1"));
+        }
+        _ if !integer(args[2]).is_ok_and(|count| count >= 0) => {
+            return Err(Error::text("value is out of range, must be positive"));
+        }
+        _ => {}
+    }
+    if timeout? < 0 {
+        return Err(Error::text("timeout is negative"));
+    }
+    Ok(())
+}
+
 impl Op<'_> {
     pub(crate) fn run(&self, tx: &Transaction<'_>, reply: &mut dyn Sink) {
         match *self {
@@ -69,6 +90,7 @@ impl Op<'_> {
                 reply.integer(0);
                 reply.array(0);
             }
+            Self::Copies => reply.count(tx.context.host.quorum(tx.database.store()) - 1),
             Self::Settings(patterns) => write_settings(patterns, tx, reply),
         }
     }
@@ -77,10 +99,11 @@ impl Op<'_> {
 fn write_settings(patterns: Args<'_>, tx: &Transaction<'_>, reply: &mut dyn Sink) {
     let Quotas { memory_bytes, policy, .. } = Quotas::of(tx.context.caller);
     let (memory_bytes, value_bytes_max) = (memory_bytes.to_string(), tx.value_bytes_max().to_string());
+    let databases = tx.databases().layout().count().to_string();
     let mut settings = vec![
         ("save", ""),
         ("appendonly", "yes"),
-        ("databases", "2"),
+        ("databases", &databases),
         ("maxmemory", &memory_bytes),
         ("maxmemory-policy", policy),
         ("proto-max-bulk-len", &value_bytes_max),

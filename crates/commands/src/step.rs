@@ -11,9 +11,9 @@ use state::{
 };
 
 use crate::{
+    Database,
     arguments::{ArgList, Arguments},
     command::{Command, Op},
-    database::Database,
     error::{Abort, Error, ErrorKind},
     host::Waiter,
     portion::Trimmed,
@@ -151,7 +151,7 @@ impl Step {
             Ok(outcome) => outcome,
             Err(Abort::Error(mut error)) if error.fails_alone() => {
                 if error.is_own_bound() && matches!(self, Self::Exec { .. } | Self::Single(Part::Script(_))) {
-                    error.text.to_mut().push_str("; nothing was done");
+                    error.add_that_nothing_was_done();
                 }
                 return Ok((tx.checks()?, Err(error)));
             }
@@ -236,7 +236,8 @@ fn exec(
     let (home, start) = (tx.database, out.len());
     for Watched { database, key, seen } in watched {
         tx.database = *database;
-        let is_unchanged = tx.is_unchanged(key, *seen)?;
+        // The key's number may lead to another store by now.
+        let is_unchanged = tx.databases().admit(*database).is_ok() && tx.is_unchanged(key, *seen)?;
         tx.database = home;
         if !is_unchanged {
             Writer::new(out, version).null_array();

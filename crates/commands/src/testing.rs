@@ -137,11 +137,15 @@ impl Host for Node {
 
     fn record_access(&self, _: ScopeId, _: &Key) {}
 
-    fn receivers(&self, _: ScopeId, _: &[u8]) -> usize {
+    fn receivers(&self, _: ScopeId, _: bool, _: &[u8]) -> usize {
         0
     }
 
-    fn figures(&self, _: ScopeId, _: bool) -> Result<Figures, Error> {
+    fn quorum(&self, _: Store) -> usize {
+        1
+    }
+
+    fn figures(&self, _: &state::api_keys::Entity, _: bool) -> Result<Figures, Error> {
         Ok(Figures::default())
     }
 

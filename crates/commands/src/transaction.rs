@@ -8,7 +8,9 @@ use std::collections::btree_map;
 
 use state::{
     api_keys::{Caller, WhenFull},
+    applied::FEATURE_LEVEL_ACCESS,
     command::Write,
+    databases::Databases,
     ids::{ScopeId, Store},
     kv::{Key, Value},
     listing::Listed,
@@ -17,6 +19,7 @@ use state::{
 pub(crate) use self::entry::Entry;
 pub use self::{
     batch::{Effects, WriteBatch},
+    limits::Sizes,
     writes::Answer,
 };
 use self::{
@@ -24,10 +27,11 @@ use self::{
     row::{Base, Change, Row, Rows},
 };
 use crate::{
-    database::Database,
+    Database,
     error::{Abort, Done, Error},
     host::Host,
     seen::Seen,
+    tracking::Reads,
     views::Views,
     work::Work,
 };
@@ -40,6 +44,9 @@ mod limits;
 mod listing;
 mod row;
 mod writes;
+
+/// So many keys that a delete finds absent are each a condition of the commit. For more, the whole scope must be unchanged.
+const ABSENT_KEYS_MAX: usize = 10_000;
 
 /// What a transaction runs on.
 #[derive(Clone, Copy)]
@@ -80,8 +87,15 @@ pub struct Transaction<'a> {
     pub misses: u64,
     /// The store that `FLUSHDB` has emptied, if any.
     pub flushed: Option<Store>,
+    /// Set by a caller who wants to know the keys that are read.
+    pub reads: Option<Reads>,
     /// Whether the current command only reads, so that its lookups count as hits and misses.
     pub(crate) counts_lookups: bool,
+    /// Whether the current command delivers or removes members, and whether such a command has changed any.
+    pub(crate) is_taking: bool,
+    has_taken: bool,
+    /// The keys that a delete has found absent.
+    absent_keys: usize,
     values: Rows,
     cache: Rows,
     listed_values: Listed,
@@ -110,7 +124,11 @@ impl<'a> Transaction<'a> {
             hits: 0,
             misses: 0,
             flushed: None,
+            reads: None,
             counts_lookups: false,
+            is_taking: false,
+            has_taken: false,
+            absent_keys: 0,
             values: Rows::new(),
             cache: Rows::new(),
             listed_values: Listed::default(),
@@ -128,6 +146,11 @@ impl<'a> Transaction<'a> {
     /// The caller's scope.
     pub(crate) fn scope(&self) -> ScopeId {
         self.context.caller.entity.scope
+    }
+
+    /// The caller's databases.
+    pub(crate) fn databases(&self) -> &'a Databases {
+        &self.context.caller.entity.databases
     }
 
     fn rows(&mut self) -> &mut Rows {
@@ -308,16 +331,25 @@ impl<'a> Transaction<'a> {
         self.permit_read(key.as_bytes())?;
         self.check_order(Some(key))?;
         let (views, batch, place) = (self.context.views, self.context.batch, (self.database.store(), self.scope()));
+        let keeps_absent =
+            self.absent_keys < ABSENT_KEYS_MAX || self.context.host.feature_level() < FEATURE_LEVEL_ACCESS;
         let row = match self.rows().entry(key.clone()) {
             btree_map::Entry::Occupied(row) => row.into_mut(),
-            btree_map::Entry::Vacant(row) => row.insert(Box::new(Row::find(views, batch, place, key)?)),
+            btree_map::Entry::Vacant(row) => match Row::find(views, batch, place, key)? {
+                found if found.entry.is_some() || keeps_absent => row.insert(Box::new(found)),
+                _ => return self.depend_on_all().and_then(|()| self.context.work.miss()).map(|()| false),
+            },
         };
-        let existed = row.entry.take().is_some();
+        let (existed, is_first) = (row.entry.take().is_some(), !std::mem::replace(&mut row.was_deleted, true));
+        let is_counted = existed && !std::mem::replace(&mut row.is_counted, true);
         if existed {
             row.change = Change::Value;
         }
-        if !std::mem::replace(&mut row.was_deleted, true) {
+        if is_counted {
             self.context.work.delete(key.as_bytes().len())?;
+        } else if is_first {
+            self.absent_keys += 1;
+            self.context.work.miss()?;
         }
         Ok(existed)
     }
@@ -328,7 +360,8 @@ impl<'a> Transaction<'a> {
         let row = self.rows().entry(key).or_default();
         row.entry = None;
         row.change = Change::Value;
-        if !std::mem::replace(&mut row.was_deleted, true) {
+        row.was_deleted = true;
+        if !std::mem::replace(&mut row.is_counted, true) {
             self.context.work.delete(key_bytes)?;
         }
         Ok(())

@@ -14,6 +14,7 @@ use state::{
     kv::{Key, Page},
     listing::{Budget, Listed, Listing},
     query::{Reader, Stored},
+    space::Space,
     usage::Usage,
 };
 
@@ -32,6 +33,7 @@ pub trait StoreReader: RowSource + Send {
     fn peek(&self, scope: ScopeId, key: &Key) -> Result<Option<Stored>, Fault>;
     fn load_value(&self, scope: ScopeId, stored: Stored) -> Result<Stored, Fault>;
     fn usage(&self, scope: ScopeId) -> Result<Usage, Fault>;
+    fn usage_in(&self, scope: ScopeId, space: Space) -> Result<Usage, Fault>;
     fn receipt(&self, scope: ScopeId, once: Once) -> Result<Option<Receipt>, Fault>;
     fn listing(&self, scope: ScopeId, listed: Listed, now_ms: u64, budget: Budget) -> Result<Listing, Fault>;
     fn visit_entries(&self, scope: ScopeId, page: &Page, visit: &mut Visitor<'_>) -> Result<(), Fault>;
@@ -52,6 +54,10 @@ impl<V: storage::View> StoreReader for Reader<V> {
 
     fn usage(&self, scope: ScopeId) -> Result<Usage, Fault> {
         Reader::usage(self, scope)
+    }
+
+    fn usage_in(&self, scope: ScopeId, space: Space) -> Result<Usage, Fault> {
+        Reader::usage_in(self, scope, space)
     }
 
     fn receipt(&self, scope: ScopeId, once: Once) -> Result<Option<Receipt>, Fault> {
@@ -84,7 +90,7 @@ pub(crate) type KeyPage = (Vec<Vec<u8>>, Option<Vec<u8>>);
 /// At most one view of each store.
 #[derive(Default)]
 pub struct Views {
-    /// The views, by the number of their database.
+    /// The view of each store.
     views: [Option<View>; 2],
     /// Which view was taken first, while there are two.
     older: Option<Store>,
@@ -194,6 +200,11 @@ impl Views {
             Some(_) if stored.has_expired(reader.logged_ms()?) => Ok(None),
             Some(slot) => Err(Abort::HasExpired(store, slot)),
         }
+    }
+
+    /// The number of keys in a space.
+    pub(crate) fn keys_in(&self, store: Store, scope: ScopeId, space: Space) -> Result<u64, Abort> {
+        Ok(self.view(store)?.reader.usage_in(scope, space)?.keys)
     }
 
     /// Adds its long value to an entry.

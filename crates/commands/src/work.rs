@@ -77,6 +77,8 @@ pub struct Work<'a> {
     walk_until: Cell<Option<Instant>>,
     deleted_keys: Cell<usize>,
     deleted_bytes: Cell<usize>,
+    /// The keys that a delete has found absent. They take time, but no room in the log.
+    missed_keys: Cell<usize>,
 }
 
 impl<'a> Work<'a> {
@@ -99,6 +101,7 @@ impl<'a> Work<'a> {
             walk_until: None.into(),
             deleted_keys: 0.into(),
             deleted_bytes: 0.into(),
+            missed_keys: 0.into(),
         }
     }
 
@@ -106,7 +109,7 @@ impl<'a> Work<'a> {
     /// it has used. A long walk may have used up the usual budget, and so counts too.
     pub fn extra_time(&self) -> Duration {
         let members = self.changes.get().max(self.steps.get().min(CHANGES_MAX / 5));
-        delete_time(self.deleted_keys.get() + if self.overtime.is_some() { members } else { 0 })
+        delete_time(self.named_keys() + if self.overtime.is_some() { members } else { 0 })
     }
 
     /// Whether the deadline has come.
@@ -184,11 +187,25 @@ impl<'a> Work<'a> {
         if keys > DELETE_KEYS_MAX || bytes > DELETE_KEY_BYTES_MAX {
             return Err(Error::TOO_MANY_DELETES.into());
         }
-        if keys > BULK_KEYS_MIN { self.need_extra_time() } else { Ok(()) }
+        self.allow_for_deletes()
+    }
+
+    /// Reports the delete of a key that does not exist.
+    pub(crate) fn miss(&self) -> Done {
+        add(&self.missed_keys, 1);
+        self.allow_for_deletes()
+    }
+
+    fn allow_for_deletes(&self) -> Done {
+        if self.named_keys() > BULK_KEYS_MIN { self.need_extra_time() } else { Ok(()) }
+    }
+
+    fn named_keys(&self) -> usize {
+        self.deleted_keys.get() + self.missed_keys.get()
     }
 
     pub(crate) fn is_bulk_delete(&self) -> bool {
-        self.deleted_keys.get() >= BULK_KEYS_MIN
+        self.named_keys() >= BULK_KEYS_MIN
     }
 
     /// Reports the reading of one member.

@@ -5,7 +5,10 @@
 
 use std::{cell::RefCell, mem, sync::Arc, time::Duration};
 
-use commands::{Abort, Allowance, Context, Host, Outcome, Step, Transaction, Views, WriteBatch, delete_time};
+use commands::{
+    Abort, Allowance, Context, Host, Outcome, Step, Transaction, Views, WriteBatch, delete_time, tracking::Reads,
+};
+use pubsub::Footprint;
 use service::{
     admission::callers::KnownCaller,
     ledger::{Held, Pool, Reservation},
@@ -111,7 +114,8 @@ impl Batch {
         ran.responses.reserve(jobs.len());
         for job in jobs {
             let now = fair::checkpoint();
-            if ran.steps > 0 && now > began + BATCH_TIME_MAX {
+            let is_observed = job.request.is_observed;
+            if (ran.steps > 0 && now > began + BATCH_TIME_MAX) || (is_observed && !ran.writers.is_empty()) {
                 return Ok(false);
             }
             let ended = Vec::with_capacity(job.request.steps.len());
@@ -120,7 +124,7 @@ impl Batch {
             if !response.ended.is_empty() || response.failure.is_some() {
                 ran.responses.push(response);
             }
-            if !goes_on {
+            if !goes_on || (is_observed && !ran.writers.is_empty()) {
                 return Ok(false);
             }
         }
@@ -255,8 +259,9 @@ impl Batch {
             ..Context::for_reading(host, &self.views, &self.caller.caller, &work)
         };
         let mut transaction = Transaction::new(context, request.database);
+        transaction.reads = request.is_observed.then(Reads::default);
         let (effects, outcome) = step.run(&mut transaction, &mut response.replies, request.version)?;
-        let Transaction { database: selected, hits, misses, flushed, .. } = transaction;
+        let Transaction { database: selected, hits, misses, flushed, reads, .. } = transaction;
         let outcome = match outcome {
             Ok(outcome) => outcome,
             Err(error) => {
@@ -283,6 +288,7 @@ impl Batch {
         ran.writes.add(effects);
         response.end_step(outcome, None);
         response.flushed = flushed.or(response.flushed);
+        response.footprint = reads.map(|reads| Box::new(Footprint { reads, commit: None }));
         response.selected = (selected != request.database).then_some(selected);
         response.hits += hits;
         response.misses += misses;

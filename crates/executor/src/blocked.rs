@@ -11,7 +11,7 @@
 
 use std::{future::pending, mem, sync::Arc, time::Duration};
 
-use commands::{BlockingPop, QueueName, Waiter};
+use commands::{BlockingPop, Database, QueueName, Sizes, Waiter};
 use feed::{Cursor, Feed, Filter};
 use futures_util::future::select_all;
 use service::{Consistency, StreamSignal, admission::callers::KnownCaller};
@@ -87,15 +87,14 @@ impl<'a> Blocked<'a> {
     /// If a key is invalid, or the store is not running.
     pub fn new(
         executor: &'a Executor,
-        store: Store,
+        database: Database,
         caller: &KnownCaller,
         pop: &'a BlockingPop<'a>,
     ) -> Result<Self, Error> {
-        let scope = caller.scope();
+        let (scope, store, space) = (caller.scope(), database.store(), database.space());
         let (Executor { service, wait_queues, .. }, kind, now) = (executor, pop.kind(), Instant::now());
-        let bytes_max = service.bounds.value_bytes_max;
-        let keys =
-            fair::paced(pop.keys).map(|key| Key::new(*key, bytes_max).map_err(commands::Error::within(bytes_max)));
+        let sizes = Sizes::of(&caller.caller.entity, service.bounds.value_bytes_max);
+        let keys = fair::paced(pop.keys).map(|key| sizes.key(database, key));
         let ticket = wait_queues.ticket(service.now_ms(store)?, service.values().member().node.0);
         // All plain readers of a stream get its entries, so each has queues of its own.
         let own = ticket.number.to_be_bytes();
@@ -107,7 +106,7 @@ impl<'a> Blocked<'a> {
             pop,
             keys: keys.collect::<Result<_, _>>()?,
             queues: fair::paced(pop.keys)
-                .map(|key| wait_queues.id(QueueName { scope, store, kind, key, group }))
+                .map(|key| wait_queues.id(QueueName { scope, store, space, kind, key, group }))
                 .collect(),
             waiter: Waiter { ticket, wait_ms: 0, has_waited: false },
             until: pop.timeout.and_then(|timeout| now.checked_add(timeout)),

@@ -8,7 +8,7 @@ use service::{
     admission::callers::{KeyExpiry, KnownCaller},
 };
 use state::{
-    command::{Mode, Write},
+    command::{Atomic, Mode, Write},
     ids::Store,
 };
 use tokio::time::Instant;
@@ -39,17 +39,17 @@ pub(crate) struct Committed {
 pub(crate) type Outcome = Result<Committed, (service::Error, Commit)>;
 
 impl Commit {
-    pub(crate) async fn submit(mut self, writes: Arc<[Write]>, mode: Mode) -> Outcome {
+    pub(crate) async fn submit(mut self, (writes, mode, has_grace): (Arc<[Write]>, Mode, bool)) -> Outcome {
         let request = WriteRequest {
-            caller: &mut self.caller,
-            store: self.store,
-            deadline: self.deadline,
-            follows_redirects: false,
             hold: self.hold.as_deref(),
             key_expiry: KeyExpiry::Checked,
+            has_grace,
+            ..WriteRequest::new(&mut self.caller, self.store, self.deadline)
         };
         // A single write has no result that tells this.
         let changes_min = usize::from(writes.first().is_some_and(Write::always_changes));
+        let is_observed = self.jobs.last().is_some_and(|last| last.request.is_observed);
+        let mode = if is_observed && matches!(mode, Mode::Plain) { Mode::Atomic(Atomic::default()) } else { mode };
         let written = match self.executor.service.write(request, writes, mode).await {
             Ok(written) => written,
             Err(failed) => {
@@ -59,12 +59,17 @@ impl Commit {
                 return Err((failed.error, self));
             }
         };
+        let changes = written.results.iter().flatten().filter(|result| result.changed).count().max(changes_min) as u64;
+        // An observed step that writes is the last of its batch, and the only one that writes.
+        let footprint = self.responses.last_mut().and_then(|last| last.footprint.as_mut());
+        if let Some(footprint) = footprint.filter(|_| changes > 0) {
+            footprint.commit = Some((self.store, written.revision + 1 - changes..=written.revision));
+        }
         for (job, mut response) in self.jobs.into_iter().zip(self.responses) {
             response.published = response.published.map(|_| position_of_messages(&written));
             job.respond(response);
         }
-        let changes = written.results.iter().flatten().filter(|result| result.changed).count();
-        Ok(Committed { revision: written.revision, changes: changes.max(changes_min) as u64 })
+        Ok(Committed { revision: written.revision, changes })
     }
 }
 

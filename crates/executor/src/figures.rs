@@ -2,19 +2,20 @@
 
 use std::{collections::HashMap, sync::atomic::Ordering::Relaxed, time::Duration};
 
-use commands::Figures;
+use commands::{DatabaseFigures, Figures};
 use parking_lot::Mutex;
 use resp::Traffic;
 use service::{AnyReader, Error, Service};
 use state::{
+    api_keys::Entity,
     ids::{ScopeId, Store},
-    query::Usage,
+    space::Space,
 };
 use tokio::time::Instant;
 
-/// In a database with at most this many keys, every `INFO` counts the expiring keys afresh.
+/// In a store with at most this many keys, every `INFO` counts the expiring keys afresh.
 const SMALL_KEYS_MAX: u64 = 1_000;
-/// In a larger database, the mean expiry is that of one in this many expiring keys.
+/// In a larger store, the mean expiry is that of one in this many expiring keys.
 const SAMPLE_STEP: u64 = 64;
 /// The time limit for counting expiring keys. A count that reaches it is reported incomplete.
 const COUNT_TIME_MAX: Duration = Duration::from_millis(250);
@@ -23,18 +24,21 @@ const COUNT_REUSE_FACTOR: u32 = 20;
 /// The number of expiring keys that are counted between two checks of the time limit.
 const DEADLINES_PER_CHECK: u64 = 1_024;
 
-/// Statistics on the keys of a database that have an expiry.
+/// The keys that have an expiry, by their space.
+type Expiring = HashMap<Space, Expiries>;
+
 #[derive(Clone, Copy, Debug, Default)]
-struct Expiring {
+struct Expiries {
     keys: u64,
-    /// The mean expiry time of these keys, in milliseconds of the store's time.
-    mean_at_ms: u64,
+    /// The number and the sum of those times that were looked up, in milliseconds of the store's time.
+    samples: u64,
+    sum_ms: u128,
 }
 
 /// What a node keeps for `INFO`.
 pub(crate) struct Info {
     run_id: u64,
-    /// The last counts of expiring keys in large databases, and until when each is cached.
+    /// The last counts of expiring keys in large stores, and until when each is cached.
     counts: Mutex<HashMap<(Store, ScopeId), (Expiring, Instant)>>,
 }
 
@@ -44,7 +48,8 @@ impl Info {
     }
 
     /// As [`commands::Host::figures`].
-    pub(crate) fn figures(&self, service: &Service, scope: ScopeId, counts_expiring: bool) -> Result<Figures, Error> {
+    pub(crate) fn figures(&self, service: &Service, tenant: &Entity, counts_expiring: bool) -> Result<Figures, Error> {
+        let scope = tenant.scope;
         let (redis, uptime) = (&service.stats.meter(scope).redis, service.env.monotonic());
         let [connected, blocked, connections] =
             [&redis.connected, &redis.blocked, &redis.connections].map(|it| it.load(Relaxed));
@@ -52,22 +57,37 @@ impl Info {
             redis.traffic.each().map(|it| it.load(Relaxed));
         let (run_id, traffic) = (self.run_id, Traffic { commands, errors, hits, misses, input_bytes, output_bytes });
         let mut figures = Figures { run_id, uptime, connected, blocked, connections, traffic, ..Figures::default() };
-        for (store, database) in [Store::Values, Store::Cache].into_iter().zip(&mut figures.databases) {
+        for store in [Store::Values, Store::Cache] {
             let Some(reader) = service.local_reader(store) else { continue };
-            Usage { bytes: database.bytes, keys: database.keys, .. } = reader.usage(scope)?;
+            let usage = reader.usage(scope)?;
+            figures.used_bytes[store as usize] = usage.bytes;
             if let AnyReader::Cache(reader) = &reader {
                 figures.evicted_keys = reader.evicted_keys(scope)?;
             }
-            if counts_expiring && database.keys > 0 {
-                let Expiring { keys, mean_at_ms } = self.expiring(&reader, (store, scope), database.keys)?;
-                database.expiring_keys = keys;
-                database.mean_ttl_ms = service.now_ms(store).map_or(0, |now_ms| mean_at_ms.saturating_sub(now_ms));
+            if !counts_expiring || usage.keys == 0 {
+                continue;
+            }
+            let expiring = self.expiring(&reader, (store, scope), usage.keys)?;
+            for database in tenant.databases.layout().iter().filter(|database| database.store() == store) {
+                let (number, keys) = (database.number(), reader.usage_in(scope, database.space())?.keys);
+                let of_space = expiring.get(&database.space()).copied().unwrap_or_default();
+                let mean_at_ms =
+                    u64::try_from(of_space.sum_ms / u128::from(of_space.samples.max(1))).unwrap_or(u64::MAX);
+                let mean_ttl_ms = service.now_ms(store).map_or(0, |now_ms| mean_at_ms.saturating_sub(now_ms));
+                let expiring_keys = of_space.keys.min(keys);
+                figures.databases.extend((keys > 0).then_some(DatabaseFigures {
+                    number,
+                    keys,
+                    expiring_keys,
+                    mean_ttl_ms,
+                }));
             }
         }
+        figures.databases.sort_by_key(|database| database.number);
         Ok(figures)
     }
 
-    /// Counts the expiring keys of a database that has `keys` keys in total. The state machine does not maintain this
+    /// Counts the expiring keys of a store that has `keys` keys in total. The state machine does not maintain this
     /// count, so this scans the expiry index.
     fn expiring(&self, reader: &AnyReader, (store, scope): (Store, ScopeId), keys: u64) -> Result<Expiring, Error> {
         if keys <= SMALL_KEYS_MAX {
@@ -82,13 +102,13 @@ impl Info {
             }
             let (last, until) = counts.entry((store, scope)).or_insert((Expiring::default(), began));
             if began < *until {
-                return Ok(Expiring { keys: last.keys.min(keys), ..*last });
+                return Ok(last.clone());
             }
             // Other connections reuse the last count while this one is under way.
             *until = began + COUNT_TIME_MAX;
         }
         let counted = fair::apart(|| count_expiring(reader, scope, SAMPLE_STEP, Some(began + COUNT_TIME_MAX)))?;
-        self.counts.lock().insert((store, scope), (counted, began + began.elapsed() * COUNT_REUSE_FACTOR));
+        self.counts.lock().insert((store, scope), (counted.clone(), began + began.elapsed() * COUNT_REUSE_FACTOR));
         Ok(counted)
     }
 }
@@ -98,15 +118,15 @@ fn count_expiring(reader: &AnyReader, scope: ScopeId, step: u64, until: Option<I
         AnyReader::Values(reader) => Box::new(reader.expiries(scope, step)?),
         AnyReader::Cache(reader) => Box::new(reader.expiries(scope, step)?),
     };
-    let (mut keys, mut sum_ms) = (0_u64, 0_u128);
-    for at_ms in deadlines {
-        (keys, sum_ms) = (keys + 1, sum_ms + u128::from(at_ms?.unwrap_or(0)));
-        if keys % DEADLINES_PER_CHECK == 0 && until.is_some_and(|until| Instant::now() >= until) {
+    let mut expiring = Expiring::new();
+    for (count, deadline) in (1_u64..).zip(deadlines) {
+        let (space, at_ms) = deadline?;
+        let Expiries { keys, samples, sum_ms } = expiring.entry(space).or_default();
+        (*keys, *samples, *sum_ms) =
+            (*keys + 1, *samples + u64::from(at_ms.is_some()), *sum_ms + u128::from(at_ms.unwrap_or(0)));
+        if count % DEADLINES_PER_CHECK == 0 && until.is_some_and(|until| Instant::now() >= until) {
             break;
         }
     }
-    Ok(Expiring {
-        keys,
-        mean_at_ms: u64::try_from(sum_ms / u128::from(keys.div_ceil(step).max(1))).unwrap_or(u64::MAX),
-    })
+    Ok(expiring)
 }

@@ -1,7 +1,8 @@
 //! This node as the host of commands.
 
-use commands::{Caches, ErrorKind, Figures, Host, QueueName, Ticket, Waiter};
+use commands::{Caches, ErrorKind, Figures, Host, QueueName, Ticket, Waiter, channels::Kind};
 use state::{
+    api_keys::Entity,
     ids::{ScopeId, Store},
     kv::Key,
 };
@@ -33,13 +34,17 @@ impl Host for Executor {
         self.service.record_access(scope, key);
     }
 
-    fn receivers(&self, scope: ScopeId, channel: &[u8]) -> usize {
-        self.hubs.receivers(scope, channel)
+    fn receivers(&self, scope: ScopeId, is_sharded: bool, channel: &[u8]) -> usize {
+        self.hubs.receivers(scope, if is_sharded { Kind::Shard } else { Kind::Channel }, channel)
     }
 
-    fn figures(&self, scope: ScopeId, counts_expiring: bool) -> Result<Figures, commands::Error> {
+    fn quorum(&self, store: Store) -> usize {
+        self.service.quorum(store)
+    }
+
+    fn figures(&self, tenant: &Entity, counts_expiring: bool) -> Result<Figures, commands::Error> {
         let fault = |error| commands::Error { kind: ErrorKind::Fault, text: format!("{error:?}").into() };
-        self.info.figures(&self.service, scope, counts_expiring).map_err(fault)
+        self.info.figures(&self.service, tenant, counts_expiring).map_err(fault)
     }
 
     fn is_next(&self, queue: QueueName<'_>, waiter: Waiter, length: u64) -> bool {

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use commands::{Part, Step, Views};
-use service::{WriteRequest, Written, admission::callers::KeyExpiry};
+use commands::{Database, Part, Step, Views};
+use service::{WriteRequest, Written};
 use state::{
     command::{Atomic, Mode, Write},
     ids::{ScopeId, Store},
@@ -20,13 +20,14 @@ use crate::{
 };
 
 /// Writes that read nothing first, and go straight into the log. With a receipt they are atomic, whatever their mode.
-pub struct Writes<'a>(pub &'a Executor, pub Arc<[Write]>, pub Mode);
+pub struct Writes<'a>(pub &'a Executor, pub Database, pub Arc<[Write]>, pub Mode);
 
 impl<C: Client> Operation<C> for Writes<'_> {
     type Reply = Written;
 
     async fn attempt(&mut self, client: &mut C, attempt: &mut Attempt) -> Attempted<Written> {
-        let (Self(executor, writes, mode), caller, store) = (self, client.caller()?, attempt.policy.store);
+        let (Self(executor, database, writes, mode), caller, store) = (self, client.caller()?, attempt.policy.store);
+        caller.caller.entity.databases.admit(*database).map_err(commands::Error::from)?;
         let once = attempt.name(executor, caller.scope(), store);
         let mode = if once.is_some() { Mode::Atomic(Atomic { once, ..Atomic::default() }) } else { mode.clone() };
         let deadline = attempt.deadline + attempt.commit_time();
@@ -34,8 +35,7 @@ impl<C: Client> Operation<C> for Writes<'_> {
         if Instant::now() + RETRY_PAUSE >= deadline {
             return Err(service::Error::Overloaded.into());
         }
-        let key_expiry = KeyExpiry::Unchecked;
-        let request = WriteRequest { caller, store, deadline, follows_redirects: false, hold: None, key_expiry };
+        let request = WriteRequest::new(caller, store, deadline);
         let written = executor.service.write(request, writes.clone(), mode).await.map_err(|failed| failed.error);
         // The receipt has the refusal too, so no earlier attempt takes effect.
         attempt.is_in_doubt &= !matches!(written, Err(service::Error::Refused { .. }));
@@ -54,6 +54,8 @@ pub struct Steps<'a> {
     pub published: [u64; 2],
     /// Whether the steps certainly change nothing.
     pub only_reads: bool,
+    /// Whether a step has asked for another store than that of the selected database.
+    pub has_changed_store: bool,
 }
 
 impl<'a> Steps<'a> {
@@ -64,7 +66,7 @@ impl<'a> Steps<'a> {
         if all.progress.is_none() && patience == Patience::None && all.steps.iter().all(is_message) {
             all.store = Store::Cache;
         }
-        Self { executor, next: all.clone(), all, answered: 0, published, only_reads: false }
+        Self { executor, next: all.clone(), all, answered: 0, published, only_reads: false, has_changed_store: false }
     }
 
     /// Replaces the only step, as for the next attempt of a blocking pop.
@@ -88,7 +90,7 @@ impl<'a> Steps<'a> {
                     return Err(Error::Contended);
                 }
                 attempt.is_in_doubt &= !has_own_name;
-                self.next.store = Views::other(self.next.store);
+                (self.next.store, self.has_changed_store) = (Views::other(self.next.store), true);
             }
             (Failure::NeedsTime, _) if !self.next.has_extra_time => self.next = self.next.clone().with_extra_time(),
             // An earlier process of this node has used a higher number.

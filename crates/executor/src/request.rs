@@ -5,6 +5,7 @@
 use std::{mem, sync::Arc, time::Duration};
 
 use commands::{Database, Load, Outcome, Step};
+use pubsub::Footprint;
 use resp::reply::{Version, Writer};
 use serde::{Deserialize, Serialize};
 use service::{ledger::Reservation, stats::Refusal};
@@ -19,14 +20,14 @@ pub struct Request {
     pub steps: Arc<[Step]>,
     /// The database that is selected when each step begins.
     pub database: Database,
-    /// The store that the steps may write. It differs from that of `database` only after [`Failure::OtherStore`].
+    /// The store that the steps may write. It differs from that of `database` only after `Failure::OtherStore`.
     pub store: Store,
     #[serde(with = "VersionForm")]
     /// The protocol of the replies.
     pub version: Version,
     /// The highest load of the steps.
     pub load: Load,
-    /// Whether the connection waits long enough for a delete of many keys. Set after [`Failure::NeedsTime`].
+    /// Whether the connection waits long enough for a delete of many keys. Set after `Failure::NeedsTime`.
     pub has_extra_time: bool,
     /// The position of the connection's last message in the log of the other store, which its next ones must follow.
     pub published_before: u64,
@@ -36,6 +37,10 @@ pub struct Request {
     /// How long it may take beyond the deadline, once it has begun. It travels after the trailer.
     #[serde(skip)]
     pub commit_time: Duration,
+    /// Whether the response must have a [`Footprint`]. The request has one step, which shares its commit with no other. This needs
+    /// feature level 8, and travels with the commit time.
+    #[serde(skip)]
+    pub is_observed: bool,
     /// The memory for computing that the client's request holds on this node.
     #[serde(skip)]
     pub held_bytes: usize,
@@ -65,11 +70,12 @@ impl Request {
             published_before: 0,
             progress: None,
             commit_time: Duration::ZERO,
+            is_observed: false,
             held_bytes: 0,
         }
     }
 
-    /// The same request after [`Failure::NeedsTime`].
+    /// The same request after `Failure::NeedsTime`.
     #[must_use]
     pub fn with_extra_time(self) -> Self {
         Self { load: self.load.max(Load::Scan), has_extra_time: true, ..self }
@@ -102,12 +108,14 @@ pub struct Response {
     pub misses: u64,
     /// The memory that large replies take on this node.
     pub reserved: Vec<Reservation>,
-    /// The share whose exhaustion on this node has caused [`Failure::Overloaded`].
+    /// The share whose exhaustion on this node has caused `Failure::Overloaded`.
     pub exhausted: Option<service::ledger::Resource>,
     /// Where the time has gone.
     pub timing: Timing,
     /// The store that a step has flushed.
     pub flushed: Option<Store>,
+    /// What an observed step has done. A receipt does not have it.
+    pub footprint: Option<Box<Footprint>>,
 }
 
 /// How one step of a response has ended.
@@ -191,7 +199,7 @@ impl Response {
     }
 }
 
-/// Why steps have no reply. They were not executed, except after [`Failure::OutcomeUnknown`].
+/// Why steps have no reply. They were not executed, except after `Failure::OutcomeUnknown`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Failure {
     /// The next step writes to the other store.

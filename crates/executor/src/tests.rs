@@ -46,7 +46,7 @@ fn job_of(caller: Arc<KnownCaller>, commands: &str) -> (Job, Submitter) {
         false => Step::Single(part(text)),
     };
     let request =
-        Request::new(commands.split(';').map(step).collect(), Database::of(STORE), Version::Resp2, Load::Light);
+        Request::new(commands.split(';').map(step).collect(), Database::home(STORE), Version::Resp2, Load::Light);
     Job::new(request, caller, Instant::now() + REQUEST_TIME_MAX, Origin::Connection)
 }
 
@@ -87,7 +87,7 @@ fn commit(node: &Node, jobs: &[&str]) -> Vec<String> {
 
 fn commit_batch(node: &Node, batch: &mut Batch) -> Vec<String> {
     let Ran { mut writes, responses, .. } = run(node, batch);
-    if let Some((writes, mode)) = writes.take_commit() {
+    if let Some((writes, mode, _)) = writes.take_commit() {
         node.write(STORE, writes, mode).result.unwrap();
     }
     said(&responses)
@@ -107,7 +107,7 @@ async fn a_batch_commits_only_if_what_it_has_read_is_unchanged() {
     let mut ran = run(&node, &mut batch_of(&["SET a 1", "GET b"]));
     assert_eq!(ran.writers, [0]);
     commit(&node, &["SET b 1"]);
-    let (writes, mode) = ran.writes.take_commit().unwrap();
+    let (writes, mode, _) = ran.writes.take_commit().unwrap();
     let rejection = node.write(STORE, writes, mode).result.unwrap_err().rejection;
     assert!(is_failed_condition(&service::Error::Refused { rejection, store: STORE, revision: None }));
     assert!(run(&node, &mut batch_of(&["GET a", "GET b"])).writes.take_commit().is_none(), "reads need no commit");
@@ -241,7 +241,14 @@ async fn jobs_wait_while_too_many_messages_are_on_their_way() {
 }
 
 fn wait_queue(queues: &WaitQueues, key: &[u8]) -> WaitQueueId {
-    queues.id(QueueName { scope: ScopeId::ROOT, store: STORE, kind: Kind::List, key, group: &[] })
+    queues.id(QueueName {
+        scope: ScopeId::ROOT,
+        store: STORE,
+        space: Default::default(),
+        kind: Kind::List,
+        key,
+        group: &[],
+    })
 }
 
 #[tokio::test(start_paused = true)]
@@ -328,7 +335,7 @@ fn only_a_failure_of_the_first_step_of_a_delete_says_that_nothing_was_done() {
 fn ahead(node: &Node, first: &str, next: Vec<Job>) -> Result<Ran, Abort> {
     let mut batch = batch_of(&[first]);
     let mut writes = run(node, &mut batch).writes;
-    let (commit, mode) = writes.take_commit().unwrap();
+    let (commit, mode, _) = writes.take_commit().unwrap();
     go_on(node, &Batch { jobs: next, ..batch }, Ran::new(writes, node.write(STORE, commit, mode).revision))
 }
 
@@ -354,7 +361,7 @@ async fn a_batch_that_ran_ahead_commits_only_if_nothing_came_between() {
         commit(&node, &[before]);
         let is_confirmed = confirm(&node, &mut ran);
         commit(&node, &[after]);
-        let (writes, mode) = ran.writes.take_commit().unwrap();
+        let (writes, mode, _) = ran.writes.take_commit().unwrap();
         assert_eq!(
             (is_confirmed, is_confirmed && node.write(STORE, writes, mode).result.is_ok()),
             expected,

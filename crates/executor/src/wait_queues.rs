@@ -52,8 +52,8 @@ struct State {
 }
 
 impl WaitQueues {
-    pub(crate) fn id(&self, QueueName { scope, store, kind, key, group }: QueueName<'_>) -> WaitQueueId {
-        WaitQueueId(self.hasher.hash_one((scope, store, kind as u8, key, group)))
+    pub(crate) fn id(&self, QueueName { scope, store, space, kind, key, group }: QueueName<'_>) -> WaitQueueId {
+        WaitQueueId(self.hasher.hash_one((scope, store, space, kind as u8, key, group)))
     }
 
     /// The ticket of a client that arrives at this node now.

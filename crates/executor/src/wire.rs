@@ -7,7 +7,7 @@ use std::time::Duration;
 use commands::{Database, Outcome};
 use serde::{Deserialize, Serialize};
 use service::stats::Refusal;
-use state::ids::{ApiKeyHash, Store};
+use state::ids::ApiKeyHash;
 
 use crate::request::{Ended, Failure, Progress, Request, Response, Timing};
 
@@ -15,7 +15,8 @@ use crate::request::{Ended, Failure, Progress, Request, Response, Timing};
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Message {
     /// Requests for the leader, each with the milliseconds until its deadline. The caller is the hash of an API key, or `None` for
-    /// the root key. A [`Trailer`] follows from feature level 7 on, and from level 8 on the commit times if there are any.
+    /// the root key. A [`Trailer`] follows from feature level 7 on, and from level 8 on each request's commit time and whether it
+    /// is observed, if any has either.
     Execute(Option<ApiKeyHash>, Vec<(Request, u64)>),
     /// A question about this node's subscribers.
     Census(pubsub::Question),
@@ -28,8 +29,8 @@ pub(crate) struct Trailer {
     progress: Vec<Option<Progress>>,
 }
 
-/// A [`Response`]. The timings of all responses follow from feature level 7 on, and from level 8 on the position and the store of each
-/// that has flushed one.
+/// A [`Response`]. The timings of all responses follow from feature level 7 on, and from level 8 on the position, the flushed store and the
+/// footprint of each that has either.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct ResponseForm {
     #[serde(with = "serde_bytes")]
@@ -49,10 +50,11 @@ pub(crate) fn encode(message: &impl Serialize) -> Vec<u8> {
 }
 
 pub(crate) fn encode_requests(caller: Option<ApiKeyHash>, requests: Vec<(Request, u64)>, sent_unix_ms: u64) -> Vec<u8> {
-    let (progress, commit_times): (_, Vec<_>) = requests.iter().map(|(it, _)| (it.progress, it.commit_time)).unzip();
+    let (progress, extras): (_, Vec<_>) =
+        requests.iter().map(|(it, _)| (it.progress, (it.commit_time, it.is_observed))).unzip();
     let mut bytes = encode(&(Message::Execute(caller, requests), Trailer { sent_unix_ms, progress }));
-    if commit_times.iter().any(|time| !time.is_zero()) {
-        bytes.extend(encode(&commit_times));
+    if extras.iter().any(|extra| *extra != Default::default()) {
+        bytes.extend(encode(&extras));
     }
     bytes
 }
@@ -65,9 +67,10 @@ pub(crate) fn decode_message(bytes: &[u8]) -> Option<(Message, Option<u64>)> {
     else {
         return Some((message, None));
     };
-    let mut commit_times = postcard::from_bytes::<Vec<Duration>>(rest).unwrap_or_default().into_iter();
+    let mut extras = postcard::from_bytes::<Vec<(Duration, bool)>>(rest).unwrap_or_default().into_iter();
     for ((request, _), progress) in requests.iter_mut().zip(progress) {
-        (request.progress, request.commit_time) = (progress, commit_times.next().unwrap_or_default());
+        request.progress = progress;
+        (request.commit_time, request.is_observed) = extras.next().unwrap_or_default();
     }
     Some((message, Some(sent_unix_ms)))
 }
@@ -81,7 +84,11 @@ pub(crate) fn encode_responses(responses: &mut [Response]) -> Vec<u8> {
         },
     );
     let mut bytes = encode(&(Vec::from_iter(forms), Vec::from_iter(responses.iter().map(|response| response.timing))));
-    bytes.extend(responses.iter().enumerate().filter_map(|(at, it)| Some(encode(&(at, it.flushed?)))).flatten());
+    for (at, Response { flushed, footprint, .. }) in responses.iter().enumerate() {
+        if flushed.is_some() || footprint.is_some() {
+            bytes.extend(encode(&(at, flushed, footprint)));
+        }
+    }
     bytes
 }
 
@@ -92,8 +99,9 @@ pub(crate) fn decode_responses(bytes: &[u8], requests: &[&Request]) -> Option<Ve
     let decoded = forms.into_iter().zip(requests).map(|(form, request)| form.decode(request));
     let mut responses = decoded.collect::<Option<Vec<_>>>()?;
     responses.iter_mut().zip(timings).for_each(|(response, timing)| response.timing = timing);
-    while let Ok(((at, store), later)) = postcard::take_from_bytes::<(usize, Store)>(rest) {
-        (responses.get_mut(at)?.flushed, rest) = (Some(store), later);
+    while let Ok(((at, flushed, footprint), later)) = postcard::take_from_bytes::<(usize, _, _)>(rest) {
+        let response = responses.get_mut(at)?;
+        (response.flushed, response.footprint, rest) = (flushed, footprint, later);
     }
     (responses.len() == requests.len()).then_some(responses)
 }

@@ -180,7 +180,7 @@ impl Worker {
         };
         self.keep_first(batch, ran.responses.len());
         batch.end_waits(&mut ran.responses);
-        let Some((writes, mode)) = ran.writes.take_commit() else {
+        let Some(writes) = ran.writes.take_commit() else {
             // The view was linearizable, and was taken after the jobs had arrived. So the replies need no log entry.
             self.steps_max = STEPS_MAX.min(2 * self.steps_max);
             return Ok(Attempt::Done(ran.responses));
@@ -201,7 +201,7 @@ impl Worker {
             responses: ran.responses,
             ..self.commit(batch, ran.deadline, hold)
         };
-        let (mut committing, mut ahead) = (Box::pin(commit.submit(writes, mode)), None);
+        let (mut committing, mut ahead) = (Box::pin(commit.submit(writes)), None);
         let outcome = if may_overlap {
             tokio::select! {
                 biased;
@@ -299,7 +299,7 @@ impl Worker {
     async fn await_queued_writes(&self, batch: &Batch, hold: &Arc<WriteHold>) {
         let commit = self.commit(batch, batch.jobs[0].deadline, Some(hold));
         // After a failure, the next attempt conflicts again or reports the same error.
-        drop(Box::pin(commit.submit(Arc::default(), Mode::Atomic(Atomic::default()))).await);
+        drop(Box::pin(commit.submit((Arc::default(), Mode::Atomic(Atomic::default()), false))).await);
     }
 
     /// A commit without jobs.

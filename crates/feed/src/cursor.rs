@@ -3,6 +3,7 @@
 use std::sync::{Arc, atomic::Ordering::Relaxed};
 
 use state::changes::Change;
+use state::space::Space;
 
 use crate::{Filter, History, history::bytes_of, waiters::Waiter};
 
@@ -24,12 +25,27 @@ pub struct Event {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Reset;
 
+/// The changes that a cursor reads, among those of the names that it follows.
+#[derive(Clone, Copy, Debug)]
+pub struct Selection {
+    /// The space of their keys.
+    pub space: Space,
+    /// Whether they need not be [plain](Change::is_plain).
+    pub has_all_types: bool,
+}
+
+impl Selection {
+    fn has(self, change: &Change) -> bool {
+        change.key.space() == self.space && (self.has_all_types || change.is_plain())
+    }
+}
+
 /// Reads the changes of some keys, each once and in order.
 pub struct Cursor {
     history: Arc<History>,
     filter: Filter,
-    /// Whether it selects only [plain](Change::is_plain) changes.
-    is_plain: bool,
+    /// `None` selects all.
+    selection: Option<Selection>,
     /// The revision at which the cursor began.
     began_at: u64,
     /// The revision up to which it has examined the changes.
@@ -44,12 +60,12 @@ impl Cursor {
     /// A cursor for the changes after `revision`.
     pub fn new(history: Arc<History>, filter: Filter, revision: u64) -> Self {
         history.cursors.fetch_add(1, Relaxed);
-        Self { history, filter, is_plain: false, began_at: revision, revision, held: None, waiter: None }
+        Self { history, filter, selection: None, began_at: revision, revision, held: None, waiter: None }
     }
 
-    /// Selects only [plain](Change::is_plain) changes from now on.
-    pub fn select_plain(&mut self) {
-        self.is_plain = true;
+    /// Reads only these changes from now on.
+    pub fn select(&mut self, selection: Selection) {
+        self.selection = Some(selection);
     }
 
     /// Returns the next events, and stops once they have `bytes_max`. There may be none, although the cursor is not
@@ -71,7 +87,7 @@ impl Cursor {
         }
         let (mut events, mut bytes) = (Vec::new(), 0);
         for change in ring.after(self.revision).ok_or(Reset)?.take(SCANNED_MAX) {
-            if self.filter.matches(change.key.as_bytes()) && (!self.is_plain || change.is_plain()) {
+            if self.filter.matches(change.key.as_bytes()) && self.selection.is_none_or(|it| it.has(change)) {
                 if bytes >= bytes_max {
                     break;
                 }

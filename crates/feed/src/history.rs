@@ -13,7 +13,7 @@ use state::changes::{Change, Effect};
 use tokio::time::Instant;
 
 use crate::{
-    SCOPE_BYTES_MAX,
+    LARGE_BYTES, SCOPE_BYTES_MAX,
     waiters::{Waiter, Waiters, wake},
 };
 
@@ -31,14 +31,21 @@ pub(crate) struct Ring {
     changes: VecDeque<Change>,
     /// The revision before the first change. `None` until it is known.
     start: Option<u64>,
+    /// The room for two changes of the largest size so far, if that is large.
+    extra_bytes: usize,
     renewed_at: Instant,
     pub(crate) waiters: Waiters,
 }
 
 impl Default for History {
     fn default() -> Self {
-        let ring =
-            Ring { changes: VecDeque::new(), start: None, renewed_at: Instant::now(), waiters: Waiters::default() };
+        let ring = Ring {
+            changes: VecDeque::new(),
+            start: None,
+            extra_bytes: 0,
+            renewed_at: Instant::now(),
+            waiters: Waiters::default(),
+        };
         Self { ring: Mutex::new(ring), bytes: AtomicUsize::new(0), cursors: AtomicUsize::new(0) }
     }
 }
@@ -94,10 +101,14 @@ impl History {
             }
             ring.waiters.take_matching(change.key.as_bytes(), change.revision, &mut woken);
             added_bytes += bytes_of(&change);
+            if bytes_of(&change) > LARGE_BYTES {
+                ring.extra_bytes = ring.extra_bytes.max(2 * bytes_of(&change));
+            }
             self.bytes.fetch_add(bytes_of(&change), Relaxed);
             ring.changes.push_back(change);
         }
-        self.drop_oldest(&mut ring, SCOPE_BYTES_MAX.max(added_bytes));
+        let bytes_max = added_bytes.max(SCOPE_BYTES_MAX + ring.extra_bytes);
+        self.drop_oldest(&mut ring, bytes_max);
         drop(ring);
         wake(woken);
     }

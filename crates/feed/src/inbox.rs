@@ -6,7 +6,7 @@ use parking_lot::Mutex;
 use state::changes::Message;
 use tokio::sync::Notify;
 
-use crate::{Reset, SCOPE_BYTES_MAX};
+use crate::{LARGE_BYTES, Reset, SCOPE_BYTES_MAX};
 
 /// The memory of a message beside its channel and its payload.
 const MESSAGE_OVERHEAD_BYTES: usize = 2 * size_of::<Message>() + 64;
@@ -62,5 +62,5 @@ impl Inbox {
 }
 
 fn bytes_of(message: &Message) -> usize {
-    MESSAGE_OVERHEAD_BYTES + message.channel.as_bytes().len() + message.payload.as_bytes().len()
+    LARGE_BYTES.min(MESSAGE_OVERHEAD_BYTES + message.channel.as_bytes().len() + message.payload.as_bytes().len())
 }

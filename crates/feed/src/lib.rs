@@ -28,7 +28,7 @@ use tokio::{
 };
 
 pub use self::{
-    cursor::{Cursor, Event, Reset},
+    cursor::{Cursor, Event, Reset, Selection},
     history::History,
     inbox::Inbox,
     waiters::Filter,
@@ -43,6 +43,8 @@ mod waiters;
 
 /// The most bytes of one scope's history in one store. The changes of the newest transaction may exceed it.
 pub const SCOPE_BYTES_MAX: usize = 16 << 20;
+/// A larger change or message gets room of its own, so that the next one does not push it out before anybody has read it.
+const LARGE_BYTES: usize = SCOPE_BYTES_MAX / 2;
 /// The most bytes of all histories of one store on a node.
 pub const FEED_BYTES_MAX: usize = 64 << 20;
 /// How long a scope's changes are still recorded after its last watcher has left.

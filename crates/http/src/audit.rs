@@ -78,9 +78,10 @@ impl Audit {
             Admin::SetConnections(key, patch, when_full, connections) => {
                 (id_of(key), Some(format!("{patch:?}, {when_full:?}, connections: {connections}")))
             }
-            Admin::SetPatience(key, patch, when_full, connections, ms) => {
-                (id_of(key), Some(format!("{patch:?}, {when_full:?}, connections: {connections:?}, patience_ms: {ms}")))
+            Admin::SetAllowances(key, patch, when_full, connections, allowances) => {
+                (id_of(key), Some(format!("{patch:?}, {when_full:?}, connections: {connections:?}, {allowances:?}")))
             }
+            Admin::FenceDatabases(key, numbers) => (id_of(key), Some(format!("{numbers:?}"))),
             Admin::SetCachePolicy(key, patch, when_full) => (id_of(key), Some(format!("{patch:?}, {when_full:?}"))),
             // Prefixes are parts of stored keys, which no log holds.
             Admin::CreateAlias { id, .. } | Admin::GrantAlias { id, .. } => (Some(id.to_string()), None),

@@ -11,7 +11,10 @@ use service::{
 };
 use state::{
     command::Admin,
+    databases::Database,
+    ids::Store,
     kv::{Key, Value},
+    space::Space,
 };
 use tokio::time::Instant;
 
@@ -60,7 +63,23 @@ impl<'a> Call<'a> {
     /// # Errors
     /// See [`Payload::read`].
     pub(crate) async fn text(&mut self) -> Result<String, Error> {
-        self.text_within(self.app.body_bounds).await
+        self.text_within(self.body_bounds()).await
+    }
+
+    /// The size of the tenant's largest value.
+    pub(crate) fn value_bytes_max(&self) -> usize {
+        self.payload.sizes(&self.app.service).value_bytes_max
+    }
+
+    /// The bounds of an ordinary body. For a tenant with large values it is capped at the tenant's share of all bodies.
+    pub(crate) fn body_bounds(&self) -> BodyBounds {
+        let share_bytes = self.app.service.in_flight.body_bytes.share_max();
+        BodyBounds { bytes_max: BodyBounds::bytes_max(self.value_bytes_max()).min(share_bytes), ..self.app.body_bounds }
+    }
+
+    /// The space of the request's keys.
+    pub(crate) fn space(&self) -> Space {
+        self.payload.database.map_or(Space::HOME, Database::space)
     }
 
     /// As [`Call::text`], for a route with bounds of its own.
@@ -124,7 +143,7 @@ impl<'a> Call<'a> {
         if self.payload.bytes_read() > 0 {
             self.payload.first_key.get_or_init(|| service::journal::shorten(&bytes).into());
         }
-        Ok(Key::new(bytes, self.app.service.bounds.value_bytes_max)?)
+        Ok(Key::within(self.space(), &bytes, self.app.service.bounds.value_bytes_max)?)
     }
 
     /// Validates `bytes` as a value.
@@ -132,7 +151,7 @@ impl<'a> Call<'a> {
     /// # Errors
     /// 400 when it is too large.
     pub(crate) fn value(&self, bytes: impl Into<Vec<u8>>) -> Result<Value, Error> {
-        Ok(Value::new(bytes, self.app.service.bounds.value_bytes_max)?)
+        Ok(Value::new(bytes, self.value_bytes_max())?)
     }
 }
 
@@ -199,6 +218,12 @@ impl KnownCall<'_> {
     /// # Errors
     /// 401 when the API key is not valid any more. 503 when the node has no lease.
     pub(crate) fn renew_caller(&mut self) -> Result<(), Error> {
-        Ok(self.call.app.service.callers.renew(&mut self.known)?)
+        self.call.app.service.callers.renew(&mut self.known)?;
+        self.call.payload.admit(&self.known)
+    }
+
+    /// The database of a route of this store.
+    pub(crate) fn database(&self, store: Store) -> Database {
+        self.call.payload.database.unwrap_or_else(|| self.known.caller.entity.databases.home(store))
     }
 }

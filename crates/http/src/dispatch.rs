@@ -1,4 +1,5 @@
-//! Routes a request by its path. That is one hash lookup, except for the few paths that have a variable tail.
+//! Routes a request by its path. That is one hash lookup, except for the few paths that have a variable tail, and for
+//! those below a numbered database, which are the routes of its store.
 
 use std::{net::IpAddr, sync::Arc};
 
@@ -10,7 +11,13 @@ use crate::{
     layers::{self, Admission},
     origin::Origin,
     path::Path,
+    request::authorization::presented,
     routes::{Listener, console_rows, rows},
+};
+use api::path;
+use state::{
+    databases::{DATABASES_MAX, Database},
+    ids::Store,
 };
 
 /// The routes of one listener. It looks up a request's path, and passes the request to `layers::answer`.
@@ -41,7 +48,8 @@ impl Router {
 
     pub(crate) async fn answer(&self, admission: Admission<'_>, request: Request<Body>) -> Response {
         // Boxed, so that an idle connection does not hold the memory of a request's future.
-        Box::pin(layers::answer(&self.app, self.listener, self.path(&request), admission, request)).await
+        let found = self.path(&request).map(|path| (path, None)).or_else(|| self.numbered(&request));
+        Box::pin(layers::answer(&self.app, self.listener, found, admission, request)).await
     }
 
     /// Whether a request may go on although its connection is beyond the limit: it is a health check or a metrics scrape, or
@@ -52,7 +60,30 @@ impl Router {
     }
 
     fn path<B>(&self, request: &Request<B>) -> Option<&Path> {
-        let path = request.uri().path();
+        self.find(request.uri().path())
+    }
+
+    fn find(&self, path: &str) -> Option<&Path> {
         self.paths.get(path).or_else(|| self.paths.get(&self.tails.iter().find(|(base, _)| path.starts_with(base))?.1))
+    }
+
+    /// Finds the route below `/databases/N`, and that database. It is checked again once the caller is authenticated.
+    fn numbered<B>(&self, request: &Request<B>) -> layers::Found<'_> {
+        let (base, rest) = request.uri().path().split_once(path::DATABASES)?;
+        let rest = rest.strip_prefix('/')?;
+        let (number, below) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
+        let number = (0..DATABASES_MAX).find(|it| it.to_string() == number)?;
+        let known = presented(request.headers()).ok().and_then(|key| self.app.service.callers.identify(key));
+        let selected = known.and_then(|known| known.caller.entity.databases.select(number));
+        let database = selected.unwrap_or(Database::new(Store::Values, number));
+        let find = |store: &str, below: &str| self.find(&[base, store, below].concat());
+        let found = match (below.strip_prefix(path::REDIS), database.store()) {
+            (Some(form), store) => find(&format!("{}/{}", path::REDIS, store as u8), form),
+            // The listing of all keys has no path below `/vs`.
+            (None, Store::Values) if below == path::ITERATE_ALL => find("", below),
+            (None, Store::Values) => find(path::VS, below),
+            (None, Store::Cache) => find(path::CACHE, below),
+        };
+        Some((found?, Some(database)))
     }
 }

@@ -156,12 +156,15 @@ impl Error {
         Self::OfWrite(at, Box::new(self))
     }
 
-    /// Builds the response. `value_bytes_max` is the setting `max_value_size`.
-    pub(crate) fn respond(&self, form: Form, value_bytes_max: usize) -> Response {
+    /// Builds the response.
+    pub(crate) fn respond(&self, form: Form, sizes: commands::Sizes) -> Response {
         let Described { code, text } = self.describe();
         let status = self.status(code);
-        let is_too_large = matches!(code, Reason::Code(Code::KeyTooLarge | Code::ValueTooLarge));
-        let max_value_size = is_too_large.then_some(value_bytes_max);
+        let max_value_size = match code {
+            Reason::Code(Code::KeyTooLarge) => Some(sizes.key_bytes_max),
+            Reason::Code(Code::ValueTooLarge) => Some(sizes.value_bytes_max),
+            _ => None,
+        };
         let (content_type, body) = if form != Form::Text {
             ("application/problem+json", problem(code, status, &text, max_value_size, form))
         } else {
@@ -351,7 +354,7 @@ mod tests {
 ";
         let mut table = String::new();
         for error in errors {
-            let response = error.respond(Form::Text, 100);
+            let response = error.respond(Form::Text, commands::Sizes { key_bytes_max: 100, value_bytes_max: 100 });
             let Described { code, text } = error.describe();
             assert_eq!(response.headers()[CONTENT_TYPE], "text/plain; charset=utf-8");
             table += &format!("{} {code} {text}", response.status().as_u16());

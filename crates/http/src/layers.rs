@@ -42,6 +42,7 @@ use service::{
     admission::callers::Kind,
     ledger::{Reservation, Resource},
 };
+use state::databases::Database;
 use state::{api_keys::Role, moves::Absence};
 
 use crate::{
@@ -66,6 +67,9 @@ static IGNORED_FIELDS: HeaderName = HeaderName::from_static(header::IGNORED_FIEL
 /// A request's connection, or the reason why the connection refuses the request.
 pub(crate) type Admission<'a> = Result<&'a Origin, ConnectionRefusal>;
 
+/// A request's route, and the numbered database that its path names.
+pub(crate) type Found<'a> = Option<(&'a Path, Option<Database>)>;
+
 /// How long a brief request waits for its tenant's share of the processors.
 const BRIEF_WAIT_MAX: Duration = Duration::from_millis(100);
 
@@ -73,14 +77,16 @@ const BRIEF_WAIT_MAX: Duration = Duration::from_millis(100);
 pub(crate) async fn answer(
     app: &App,
     listener: Listener,
-    path: Option<&Path>,
+    found: Found<'_>,
     admission: Admission<'_>,
     request: Request<Body>,
 ) -> Response {
+    let path = found.map(|(path, _)| path);
     let start = Instant::now();
     let (parts, body) = request.into_parts();
     let id = app.request_ids.of(&parts.headers);
     let mut payload = Payload::new(&parts.headers, body, &app.service.in_flight.body_bytes);
+    payload.database = found.and_then(|(_, database)| database);
     let class = path.map_or(Class::System, Path::class);
     let mut event = RequestEvent::begin(app, &id, path, &parts, start);
 
@@ -93,7 +99,7 @@ pub(crate) async fn answer(
     let answered = outlast_freeze(app, answered, &parts).await;
     let mut response = answered.unwrap_or_else(|error| {
         event.note_error(&error, &payload);
-        refuse(app, &error, path, &parts)
+        refuse(app, &error, path, (&parts, &payload))
     });
     if !payload.settle().await {
         response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
@@ -177,6 +183,7 @@ async fn admit_and_operate<'a>(
     })?;
     event.note_caller(&known, route, (origin, client));
     authorize(route.permission, known.kind)?;
+    payload.admit(&known)?;
     if let (Some(slot), Some(scope_in_flight)) = (&mut slot, known.scope_in_flight()) {
         slot.charge_to(scope_in_flight.clone())?;
         payload.charge_to(scope_in_flight.clone())?;
@@ -276,12 +283,12 @@ fn outlast_freeze<'a>(
 }
 
 /// Builds the response for an error. The cause of an internal error goes only to the log.
-fn refuse(app: &App, error: &Error, path: Option<&Path>, parts: &Parts) -> Response {
+fn refuse(app: &App, error: &Error, path: Option<&Path>, (parts, payload): (&Parts, &Payload)) -> Response {
     if let Error::Service(service::Error::Internal(reason)) = error {
         tracing::error!(reason, "request failed");
     }
     let form = if path.is_some_and(Path::takes_commands) { Form::Command } else { Form::accepted_by(&parts.headers) };
-    let mut response = error.respond(form, app.service.bounds.value_bytes_max);
+    let mut response = error.respond(form, payload.sizes(&app.service));
     if let Error::Service(service::Error::Redirect(base)) = error {
         let rest = parts.uri.path_and_query().map_or("/", |rest| rest.as_str());
         // If the leader's URL is not a valid header value, the 307 has no `Location`.
@@ -318,9 +325,7 @@ mod tests {
 
     use super::*;
 
-    fn future_bytes<'a, F: Future>(
-        _: fn(&'a App, Listener, Option<&'a Path>, Admission<'a>, Request<Body>) -> F,
-    ) -> usize {
+    fn future_bytes<'a, F: Future>(_: fn(&'a App, Listener, Found<'a>, Admission<'a>, Request<Body>) -> F) -> usize {
         size_of::<F>()
     }
 
@@ -333,7 +338,8 @@ mod tests {
     #[tokio::test]
     async fn a_panic_is_an_internal_error() {
         let panicking = catch_panic(async { panic!("the reason is for the log alone") }).await;
-        let answer = panicking.unwrap_err().respond(Form::Text, 1);
+        let answer =
+            panicking.unwrap_err().respond(Form::Text, commands::Sizes { key_bytes_max: 1, value_bytes_max: 1 });
         assert_eq!(
             (answer.status().as_u16(), answer.extensions().get::<Reason>()),
             (500, Some(&Code::Internal.into()))

@@ -23,7 +23,8 @@ mod schemas;
 const INTRODUCTION: &str = "A multi-tenant key-value service with a durable Value Store (`vs`) and an in-memory Cache \
     (`cache`). Any node serves any request. Tenants use the public listener, and operators the private one. Errors are \
     problem documents if `Accept` names JSON, and one line of text otherwise. So give a generated client the header \
-    `Accept: application/json`.";
+    `Accept: application/json`. For one of a tenant's numbered databases, replace `/vs` or `/cache` in a path by \
+    `/databases/N`, and `/redis/0` by `/databases/N/redis`.";
 
 #[test]
 fn the_description_is_that_of_the_routes_and_types() {

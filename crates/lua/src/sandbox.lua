@@ -410,6 +410,7 @@ globals.struct = readonly(wrap_all({}, host.struct))
 globals.coroutine = readonly(coroutine)
 globals.math = readonly(wrap_all(math, host.math))
 globals.redis = readonly(redis)
+globals.server = globals.redis
 globals.string = readonly(string)
 globals.table = readonly(table)
 getmetatable("").__metatable = readonly({ __index = globals.string })

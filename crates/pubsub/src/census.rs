@@ -36,8 +36,10 @@ impl Question {
     /// Checks that the caller may read all channels that it asks about. `args` follow the subcommand.
     pub fn new(topic: Topic, args: Args<'_>, scope: ScopeId, rights: &Rights) -> Result<Self, commands::Error> {
         let is_permitted = match topic {
-            Topic::NumSub => args.iter().all(|channel| rights.may_read(channel)),
-            Topic::Channels | Topic::NumPat => rights.may_read(args.first().map_or(b"", |it| glob::literal_prefix(it))),
+            Topic::NumSub | Topic::ShardNumSub => args.iter().all(|channel| rights.may_read(channel)),
+            Topic::Channels | Topic::ShardChannels | Topic::NumPat => {
+                rights.may_read(args.first().map_or(b"", |it| glob::literal_prefix(it)))
+            }
         };
         let args = fair::paced(args).map(|arg| ByteBuf::from(*arg)).collect();
         if is_permitted { Ok(Self { scope, topic, args }) } else { Err(commands::Error::NOT_PERMITTED) }
@@ -54,11 +56,11 @@ impl Question {
                 .for_each(|(name, count)| *counts.entry(name).or_default() += count);
         }
         match self.topic {
-            Topic::Channels => {
+            Topic::Channels | Topic::ShardChannels => {
                 reply.array(counts.len());
                 counts.keys().for_each(|channel| reply.bytes(channel));
             }
-            Topic::NumSub => {
+            Topic::NumSub | Topic::ShardNumSub => {
                 reply.array(2 * self.args.len());
                 for channel in fair::paced(&*self.args) {
                     reply.bytes(channel);
@@ -73,11 +75,15 @@ impl Question {
     /// Counts the subscriptions on this node.
     pub async fn answer(&self, hubs: &Hubs) -> Counts {
         let Some(hub) = hubs.find(self.scope) else { return Some(BTreeMap::new()) };
+        let kind =
+            if matches!(self.topic, Topic::ShardChannels | Topic::ShardNumSub) { Kind::Shard } else { Kind::Channel };
         match self.topic {
-            Topic::Channels => list(&hub, Kind::Channel, self.args.first().map_or(b"*", |pattern| pattern)).await,
+            Topic::Channels | Topic::ShardChannels => {
+                list(&hub, kind, self.args.first().map_or(b"*", |pattern| pattern)).await
+            }
             Topic::NumPat => list(&hub, Kind::Pattern, b"*").await,
-            Topic::NumSub => {
-                let count = |name: &ByteBuf| Some((name.clone(), hub.index().channels.get(&name[..])?.len() as u64));
+            Topic::NumSub | Topic::ShardNumSub => {
+                let count = |name: &ByteBuf| Some((name.clone(), hub.index().of(kind).get(&name[..])?.len() as u64));
                 Some(self.args.iter().filter_map(count).collect())
             }
         }

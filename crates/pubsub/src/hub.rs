@@ -16,10 +16,11 @@ use state::ids::ScopeId;
 use tokio::sync::mpsc;
 
 pub(crate) use self::relay::CatchUp;
-use self::relay::Relay;
+use self::{relay::Relay, tracked::Trackers};
 use crate::{Closed, Kind, Name, STEPS_PER_YIELD, mailbox::Mailbox, matches};
 
 mod relay;
+pub(crate) mod tracked;
 
 /// The memory of a subscription beside its name.
 const SUBSCRIPTION_OVERHEAD_BYTES: usize = 512;
@@ -53,8 +54,8 @@ pub(crate) struct Index {
     pub(crate) notified: Mailboxes,
     pub(crate) channels: BTreeMap<Name, Mailboxes>,
     pub(crate) patterns: BTreeMap<Name, Mailboxes>,
-    /// The members that must hear of a key's next change.
-    pub(crate) tracked: BTreeMap<Name, Mailboxes>,
+    shards: BTreeMap<Name, Mailboxes>,
+    pub(crate) trackers: Trackers,
     /// Whether the relay has ended. The hub then takes no new member.
     has_ended: bool,
 }
@@ -97,11 +98,19 @@ impl Hubs {
         Ok(hub)
     }
 
+    /// Whether a connection of this scope has subscriptions on this node, or tracks keys.
+    pub fn has_member(&self, scope: ScopeId, id: u64) -> bool {
+        self.find(scope).is_some_and(|hub| hub.index().members.contains_key(&id))
+    }
+
     /// The number of subscriptions on this node that match a channel. It leaves out the patterns that are not reached
-    /// within [`COUNT_STEPS_MAX`].
-    pub fn receivers(&self, scope: ScopeId, channel: &[u8]) -> usize {
+    /// within `COUNT_STEPS_MAX`.
+    pub fn receivers(&self, scope: ScopeId, kind: Kind, channel: &[u8]) -> usize {
         let Some(hub) = self.find(scope) else { return 0 };
-        let (mut count, mut steps, mut last) = (hub.index().channels.get(channel).map_or(0, Mailboxes::len), 0, None);
+        let (mut count, mut steps, mut last) = (hub.index().of(kind).get(channel).map_or(0, Mailboxes::len), 0, None);
+        if kind == Kind::Shard {
+            return count;
+        }
         loop {
             let pause_at = steps + STEPS_PER_YIELD;
             last = hub.index().after(Kind::Pattern, last).find_map(|(pattern, mailboxes)| {
@@ -162,6 +171,7 @@ impl Index {
         match kind {
             Kind::Channel => &mut self.channels,
             Kind::Pattern => &mut self.patterns,
+            Kind::Shard => &mut self.shards,
         }
     }
 
@@ -171,20 +181,9 @@ impl Index {
     }
 
     pub(crate) fn remove(&mut self, kind: Kind, name: &[u8], id: u64) {
-        remove(self.of(kind), name, id);
+        let all = self.of(kind);
+        if all.get_mut(name).is_some_and(|mailboxes| mailboxes.remove(&id).is_some() && mailboxes.is_empty()) {
+            all.remove(name);
+        }
     }
-
-    /// Returns whether the member was still to hear of the key.
-    pub(crate) fn untrack(&mut self, key: &[u8], id: u64) -> bool {
-        remove(&mut self.tracked, key, id)
-    }
-}
-
-fn remove(all: &mut BTreeMap<Name, Mailboxes>, name: &[u8], id: u64) -> bool {
-    let Some(mailboxes) = all.get_mut(name) else { return false };
-    let was_there = mailboxes.remove(&id).is_some();
-    if mailboxes.is_empty() {
-        all.remove(name);
-    }
-    was_there
 }

@@ -21,24 +21,25 @@ use state::ids::Store;
 
 pub use self::{
     census::{Counts, Question},
-    hub::Hubs,
+    hub::{
+        Hubs,
+        tracked::{Footprint, Tracked},
+    },
     mailbox::{Closed, Delivery, Encoded, Mailbox},
     subscriptions::Subscriptions,
-    tracked::Tracked,
 };
 
 mod census;
 mod hub;
 mod mailbox;
 mod subscriptions;
-mod tracked;
 
 /// The most steps that one pattern may take to match one channel.
 const MATCH_STEPS_MAX: usize = 1 << 24;
 /// A task that matches patterns yields after this many steps.
 const STEPS_PER_YIELD: usize = 1 << 16;
 
-/// Both stores, in the order of their database numbers.
+/// Both stores.
 const STORES: [Store; 2] = [Store::Values, Store::Cache];
 
 /// A channel or a pattern.

@@ -3,12 +3,12 @@
 use std::{collections::VecDeque, fmt, io, ops::Range, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
-use resp::reply::{Version, Writer};
+use resp::reply::{Sink, Version, Writer};
 use service::ledger::Reservation;
-use state::kv::Key;
+use state::{databases::Database, kv::Key};
 use tokio::{sync::Notify, time::Instant};
 
-use crate::Name;
+use crate::{Kind, Name};
 
 /// A subscriber with this many bytes in its mailbox is disconnected by the next message. Redis has the same limit.
 const QUEUED_BYTES_MAX: usize = 32 << 20;
@@ -28,34 +28,45 @@ pub struct Encoded {
     channel: Range<usize>,
     /// The key that a notification or an invalidation names.
     pub(crate) key: Option<Key>,
+    /// The database that a notification names.
+    pub(crate) database: Option<Database>,
     arrived_at: Instant,
     /// The message's memory, as unread answer bytes. It is released when the last receiver has sent the message.
     pub(crate) reserved: Option<Reservation>,
 }
 
 impl Encoded {
-    pub(crate) fn new(channel: &[u8], payload: &[u8], key: Option<&Key>) -> Self {
+    pub(crate) fn new(channel: &[u8], payload: &[u8], key: Option<(Database, &Key)>) -> Self {
+        let (database, key) = key.unzip();
         const FRAMING_BYTES_MAX: usize = 32;
         let mut tail = Vec::with_capacity(channel.len() + payload.len() + FRAMING_BYTES_MAX);
         Writer::new(&mut tail, Version::Resp2).bytes(channel);
         let channel_end = tail.len() - b"\r\n".len();
         Writer::new(&mut tail, Version::Resp2).bytes(payload);
         let channel = channel_end - channel.len()..channel_end;
-        Self { tail, channel, key: key.cloned(), arrived_at: Instant::now(), reserved: None }
+        Self { tail, channel, key: key.cloned(), database, arrived_at: Instant::now(), reserved: None }
     }
 
-    /// The invalidation of a key, or of all keys.
+    /// The invalidation of a key, or of all keys. That has no tail, because its null depends on the protocol.
     pub(crate) fn invalidation(key: Option<&Key>) -> Self {
-        let mut tail = Vec::new();
-        let mut writer = Writer::new(&mut tail, Version::Resp3);
-        match key {
-            Some(key) => {
-                writer.array(1);
-                writer.bytes(key.as_bytes());
-            }
-            None => writer.null(),
+        let mut encoded = Self { key: key.cloned(), ..Self::empty() };
+        if let Some(key) = key {
+            let mut writer = Writer::new(&mut encoded.tail, Version::Resp2);
+            writer.array(1);
+            writer.bytes(key.as_bytes());
         }
-        Self { tail, channel: 0..0, key: key.cloned(), arrived_at: Instant::now(), reserved: None }
+        encoded
+    }
+
+    /// The id of a connection.
+    pub(crate) fn id(id: u64) -> Self {
+        let mut encoded = Self::empty();
+        Writer::new(&mut encoded.tail, Version::Resp2).integer(id.cast_signed());
+        encoded
+    }
+
+    fn empty() -> Self {
+        Self { tail: Vec::new(), channel: 0..0, key: None, database: None, arrived_at: Instant::now(), reserved: None }
     }
 
     pub(crate) fn channel(&self) -> &[u8] {
@@ -82,21 +93,35 @@ pub struct Delivery {
 
 /// Why a connection gets a message.
 pub(crate) enum Cause {
-    Channel,
+    Channel(Kind),
     Pattern(Name),
     Tracking,
+    /// Another connection tracks keys for this one.
+    Redirect,
+    /// The connection for which this one tracks keys does not listen.
+    Broken,
 }
 
 impl Delivery {
     /// Writes the push up to the message's [tail](Encoded::tail).
     pub fn write_head(&self, reply: &mut Writer<'_>) {
         let (length, head): (_, &[&[u8]]) = match &self.cause {
-            Cause::Channel => (3, &[b"message"]),
+            Cause::Channel(Kind::Shard) => (3, &[b"smessage"]),
+            Cause::Channel(_) => (3, &[b"message"]),
             Cause::Pattern(pattern) => (4, &[b"pmessage", pattern]),
-            Cause::Tracking => (2, &[b"invalidate"]),
+            Cause::Redirect if reply.version() == Version::Resp2 => (3, &[b"message", b"__redis__:invalidate"]),
+            Cause::Tracking | Cause::Redirect => (2, &[b"invalidate"]),
+            Cause::Broken => (2, &[b"tracking-redir-broken"]),
         };
         reply.push(length);
         head.iter().for_each(|element| reply.bytes(element));
+        if self.is_flush() {
+            reply.null();
+        }
+    }
+
+    fn is_flush(&self) -> bool {
+        self.message.tail.is_empty()
     }
 }
 
@@ -153,6 +178,9 @@ impl Mailbox {
         let mut guard = self.queue.lock();
         let Ok(queue) = &mut *guard else { return };
         let was_empty = queue.deliveries.is_empty();
+        if delivery.is_flush() && queue.deliveries.back().is_some_and(Delivery::is_flush) {
+            return;
+        }
         if queue.bytes >= QUEUED_BYTES_MAX {
             drop(guard);
             return self.close(Closed::TooSlow);

@@ -2,10 +2,11 @@
 
 use std::{collections::BTreeMap, future::pending, sync::Arc, time::Duration};
 
+use resp::reply::Version;
 use service::{
     AnyReader, Consistency, Error, Service, StreamSignal, admission::callers::KnownCaller, ledger::Reservation,
 };
-use state::{ids::ScopeId, rights::Rights};
+use state::{api_keys::Caller, ids::ScopeId};
 use tokio::{
     sync::oneshot,
     time::{Instant, sleep, timeout_at},
@@ -13,11 +14,11 @@ use tokio::{
 
 use crate::{
     Closed, Kind, Name, STORES,
-    hub::{CatchUp, Hub, Hubs},
+    hub::{CatchUp, Hub, Hubs, tracked::Tracked},
     mailbox::{Cause, Delivery, Mailbox},
-    tracked::Tracked,
 };
 
+const KINDS: [Kind; 3] = [Kind::Channel, Kind::Pattern, Kind::Shard];
 /// How often a subscriber is checked while its node has no lease, or if its API key has an expiry.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -28,8 +29,8 @@ pub struct Subscriptions {
     hub: Arc<Hub>,
     /// The messages that wait to be sent.
     pub mailbox: Arc<Mailbox>,
-    /// The channels and the patterns, indexed by [`Kind`], each with its memory.
-    names: [BTreeMap<Name, Reservation>; 2],
+    /// The channels and patterns, indexed by [`Kind`], each with its memory.
+    names: [BTreeMap<Name, Reservation>; 3],
     /// How many of them can match keyspace notifications.
     hearing_notifications: usize,
     /// Set while the connection tracks keys.
@@ -74,6 +75,12 @@ impl Subscriptions {
         self.names.iter().map(BTreeMap::len).sum()
     }
 
+    /// The number that a confirmation of this kind reports. Sharded channels are counted apart from the others.
+    pub fn count_beside(&self, kind: Kind) -> usize {
+        let shards = self.names(Kind::Shard).len();
+        if kind == Kind::Shard { shards } else { self.count() - shards }
+    }
+
     /// Waits until the mailbox has everything that was acknowledged before this call. The relay also gets ready for the
     /// subscriptions that are `planned`.
     pub async fn catch_up(
@@ -109,9 +116,10 @@ impl Subscriptions {
         }
     }
 
-    /// Begins to track keys. The relay follows their changes after the next [`Subscriptions::catch_up`].
-    pub fn track(&mut self) {
-        self.tracked = Some(Tracked::new(self.id, self.hub.clone(), self.mailbox.clone()));
+    /// Tracks keys from now on. The relay follows their changes after the next [`Subscriptions::catch_up`].
+    pub fn track(&mut self) -> &mut Tracked {
+        let Self { id, hub, mailbox, checked, tracked, .. } = self;
+        tracked.get_or_insert_with(|| Tracked::new(*id, hub.clone(), mailbox.clone(), checked.clone()))
     }
 
     /// Subscribes to all of `names`, or to none. Returns the number of subscriptions after each name.
@@ -124,7 +132,7 @@ impl Subscriptions {
                 self.hearing_notifications += usize::from(kind.hears_notifications(&name));
                 self.hub.index().of(kind).entry(name).or_default().insert(self.id, self.mailbox.clone());
             }
-            self.count()
+            self.count_beside(kind)
         };
         Ok(fair::paced(names).zip(reserved).map(add).collect())
     }
@@ -162,8 +170,7 @@ impl Subscriptions {
         if !Arc::ptr_eq(caller, &self.checked) {
             let rights = &caller.caller.rights;
             let is_permitted = |kind: Kind| self.names(kind).all(|name| kind.is_permitted(name, rights));
-            if *rights != self.checked.caller.rights
-                && !(self.tracked.is_none() && is_permitted(Kind::Channel) && is_permitted(Kind::Pattern))
+            if *rights != self.checked.caller.rights && !(self.tracked.is_none() && KINDS.into_iter().all(is_permitted))
             {
                 return Err(Closed::NotPermitted);
             }
@@ -172,17 +179,19 @@ impl Subscriptions {
         Ok(true)
     }
 
-    /// Takes the oldest delivery from the mailbox. Returns it unless its subscription has ended, or `rights` hide it.
-    pub fn take(&mut self, rights: &Rights) -> Result<Option<Delivery>, Closed> {
+    /// Takes the oldest delivery from the mailbox. Returns it unless its subscription has ended, or the caller cannot see it.
+    pub fn take(&self, Caller { rights, entity, .. }: &Caller, version: Version) -> Result<Option<Delivery>, Closed> {
         Ok(self.mailbox.pop()?.filter(|Delivery { message, cause }| {
             let is_subscribed = match cause {
                 Cause::Pattern(pattern) => self.names[Kind::Pattern as usize].contains_key(pattern),
-                Cause::Channel => self.names[Kind::Channel as usize].contains_key(message.channel()),
-                Cause::Tracking => {
-                    return self.tracked.as_mut().map(|keys| keys.forget(message.key.as_ref())).is_some();
-                }
+                Cause::Channel(kind) => self.names[*kind as usize].contains_key(message.channel()),
+                Cause::Tracking | Cause::Broken => return self.tracked.is_some() && version == Version::Resp3,
+                Cause::Redirect if version == Version::Resp2 && self.count() == 0 => false,
+                Cause::Redirect => return message.key.is_none() || rights.may_read(message.subject()),
             };
-            is_subscribed && rights.may_read(message.subject())
+            // No number may lead to a home space.
+            let has_number = message.database.is_none_or(|it| entity.databases.select(it.number()) == Some(it));
+            is_subscribed && has_number && rights.may_read(message.subject())
         }))
     }
 
@@ -209,7 +218,7 @@ fn check_may_wait(service: &Service) -> Result<(), Error> {
 
 impl Drop for Subscriptions {
     fn drop(&mut self) {
-        for kind in [Kind::Channel, Kind::Pattern] {
+        for kind in KINDS {
             fair::paced(self.names(kind)).for_each(|name| self.hub.index().remove(kind, name, self.id));
         }
         let mut index = self.hub.index();

@@ -300,9 +300,10 @@ impl Serving<'_> {
     /// The most bytes of an ordinary command, and the bounds of one that takes many keys.
     fn bounds(&self) -> (usize, Bounds) {
         let service = &self.redis.service;
-        let command_bytes_max = 3 * service.bounds.value_bytes_max + SYNTAX_BYTES_MAX;
-        let request_bytes_max =
-            MANY_KEYS_BYTES_MAX.min(service.in_flight.body_bytes.share_max()).max(command_bytes_max);
+        let share_bytes = service.in_flight.body_bytes.share_max();
+        let command_bytes_max =
+            share_bytes.min(3 * self.pipeline.session.sizes(service).value_bytes_max) + SYNTAX_BYTES_MAX;
+        let request_bytes_max = MANY_KEYS_BYTES_MAX.min(share_bytes).max(command_bytes_max);
         (command_bytes_max, Bounds { args_max: ARGS_MAX, request_bytes_max, ..Bounds::REDIS })
     }
 

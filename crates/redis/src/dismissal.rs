@@ -5,7 +5,7 @@
 //! | all | the node stops | goes to another node |
 //! | those of a tenant with a relay | the tenant has moved | is relayed |
 //! | all if Sentinel is on, and those from a relay | the node is out of touch with the Value Store | goes to another node |
-//! | those in database 1, if Sentinel is on | the node is out of touch with the Cache, and the master is not | goes to the master |
+//! | those in the Cache, if Sentinel is on | the node is out of touch with the Cache, and the master is not | goes to the master |
 //!
 //! A dismissed connection answers the commands that it has, as at a shutdown.
 
@@ -32,7 +32,7 @@ struct Group {
     can_fail_over: bool,
 }
 
-/// The signals of a group's connections, by their database.
+/// The signals of a group's connections, by the store of their database.
 #[derive(Default)]
 struct Signals {
     values: watch::Sender<bool>,
@@ -69,7 +69,7 @@ impl Redis {
         self.options.has_sentinel || is_from_relay
     }
 
-    /// A signal that becomes true when a connection of this tenant in database 0 is dismissed.
+    /// A signal that becomes true when a connection of this tenant in the Value Store is dismissed.
     pub(super) fn dismissal(&self, entity: &Entity, is_from_relay: bool) -> watch::Receiver<bool> {
         self.dismissal_in(Store::Values, entity, is_from_relay)
     }

@@ -123,13 +123,16 @@ impl<'a> Pipeline<'a> {
                 .and_then(|()| session.check_database(redis, command))
                 .inspect_err(|_| session.spoil_queue())?;
         }
-        if session.tracking.is_some() {
-            session.decide_caching(command);
-            if session.queue.is_none() {
-                self.track(command);
+        if session.subscriptions.is_some() {
+            if session.restrict(command, replies.writer(session.version))? {
+                return Ok(());
             }
-        } else if session.subscriptions.is_some() && session.restrict(command, replies.writer(session.version))? {
-            return Ok(());
+            session.decide_caching(command);
+            let is_observed = self.observes(command);
+            match &mut self.session.queue {
+                Some(queue) => queue.is_observed |= is_observed,
+                None => self.track(command, is_observed),
+            }
         }
         if let Op::Control(control) = &command.op {
             return Box::pin(self.control(control.clone())).await;
@@ -145,6 +148,7 @@ impl<'a> Pipeline<'a> {
             Op::Local(local) => Box::pin(self.local(*local)).await,
             Op::Pop(pop) => Box::pin(self.pop(pop, command.args)).await,
             Op::Flush => Box::pin(self.flush()).await,
+            Op::FlushAll => Box::pin(self.flush_all()).await,
             Op::Delete(names) if delete::is_bulk(names) => Box::pin(self.delete(names)).await,
             _ => self.route(command).await,
         }
@@ -160,7 +164,13 @@ impl<'a> Pipeline<'a> {
                 return Box::pin(self.read_on_new_view(command)).await;
             }
             Route::Read => self.gathered.push_read(command, offset),
-            Route::Write => self.gathered.push_write(command, service.bounds.value_bytes_max, offset)?,
+            _ if self.observes(command) => {
+                let step = Step::Single(self.part(command)?);
+                Box::pin(self.observe(step, command.load())).await;
+            }
+            Route::Write => {
+                self.gathered.push_write(command, (self.session.database, self.session.sizes(service)), offset)?
+            }
             Route::Executor => {
                 let step = Step::Single(self.part(command)?);
                 self.gather(step, command.load());
@@ -205,12 +215,12 @@ impl<'a> Pipeline<'a> {
     pub(super) async fn refuse_too_large(&mut self, bytes_max: usize) {
         self.settle().await;
         self.session.spoil_queue();
-        let value_bytes_max = self.redis.service.bounds.value_bytes_max;
+        let value_bytes_max = self.session.sizes(&self.redis.service).value_bytes_max;
         let text = format!(
             "the command is over {bytes_max} bytes: a value may have {value_bytes_max} bytes (max_value_size), \
              and a long list of keys must be split"
         );
-        self.refuse(&commands::Error::of(ErrorKind::TooLarge, text).into());
+        self.refuse(&commands::Error::over(text, value_bytes_max).into());
         self.recorder.flush(&self.session);
     }
 

@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use commands::{Database, connection::Tracking};
+use commands::{Database, Sizes, tracking::Tracking};
 use executor::{Error, Patience};
 use pubsub::Subscriptions;
 use resp::reply::Version;
@@ -50,10 +50,12 @@ pub(super) struct Session {
     /// Set by a login: its place among the tenant's connections, and the signal that dismisses it.
     pub(super) counted: Option<Counted>,
     pub(super) dismissal: Option<watch::Receiver<bool>>,
-    /// Whether a patient command has stopped waiting, because its client is better off at another node.
+    /// Whether the client must connect again: it is better off at another node, or its database has changed.
     pub(super) is_sent_away: bool,
     pub(super) version: Version,
     pub(super) database: Database,
+    /// Whether it may have written to the Cache, apart from the selected database.
+    pub(super) has_used_cache: bool,
     /// Whether the last `SELECT` was refused. Some clients then go on as if it had succeeded.
     lacks_database: bool,
     pub(super) name: String,
@@ -63,9 +65,9 @@ pub(super) struct Session {
     pub(super) queue: Option<Queue>,
     /// `None` while the connection has no subscription, and tracks no keys.
     pub(super) subscriptions: Option<Box<Subscriptions>>,
-    pub(super) tracking: Option<Tracking>,
+    pub(super) tracking: Option<Arc<Tracking>>,
     /// Whether the client caches the reply of this command or transaction, and what it has said about the next.
-    caches: bool,
+    pub(super) caches: bool,
     caches_next: Option<bool>,
     /// The position of the connection's last message in the log of each store, or 0.
     pub(super) published: [u64; 2],
@@ -122,6 +124,7 @@ impl Session {
             dismissal: None,
             version: Version::default(),
             database: Database::default(),
+            has_used_cache: false,
             lacks_database: false,
             name: String::new(),
             library: Library::default(),
@@ -159,6 +162,13 @@ impl Session {
     /// A connection from a relay serves one tenant.
     pub(super) fn may_serve(&self, caller: &KnownCaller) -> bool {
         self.relayed.is_none_or(|relayed| relayed.tenant == caller.caller.entity.id)
+    }
+
+    /// The sizes of the tenant's largest key and value.
+    pub(super) fn sizes(&self, service: &Service) -> Sizes {
+        let bytes_max = service.bounds.value_bytes_max;
+        let of_node = Sizes { key_bytes_max: bytes_max, value_bytes_max: bytes_max };
+        self.caller.as_ref().map_or(of_node, |known| Sizes::of(&known.caller.entity, bytes_max))
     }
 
     /// The tenant's patience.

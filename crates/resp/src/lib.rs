@@ -16,7 +16,7 @@ pub mod reply;
 pub mod request;
 
 /// The Redis version that InsiDB reports to clients and scripts.
-pub const REDIS_VERSION: &str = "7.0.15";
+pub const REDIS_VERSION: &str = "7.2.4";
 
 /// Counters of Redis traffic.
 #[derive(Clone, Copy, Debug, Default)]

@@ -138,7 +138,8 @@ settings! {
     /// How long the Cache may lack a leader with a majority before it is discarded and restarts empty.
     cache_reset_after_ms: u64 = 3_000;
 
-    /// The maximum size of a key, and of a value: up to 16777216. Use the same value on every node.
+    /// The maximum size of a key, and of a value: up to 16777216. Use the same value on every node. To give only some API keys
+    /// larger values, leave it, and run `insic limits set NAME --max-value-size 16MiB`.
     max_value_size: Bytes<usize> = Bytes(bounds::VALUE_BYTES_MAX_DEFAULT);
     /// The maximum bytes of keys and values in the Cache. At the limit, keys are evicted from tenants that allow
     /// eviction. If that frees too little, the Cache refuses new data (503 memory_full).
@@ -156,7 +157,7 @@ settings! {
     /// times as much from the log.
     checkpoint_bytes: Bytes<u64> = Bytes(48 << 20);
     /// The minimum size of a Raft log segment. It is raised to fit the largest batch of writes: 4.3 MiB, or 12 times
-    /// max_value_size. One more segment is always preallocated.
+    /// max_value_size, and grows for an API key with larger values. One more segment is always preallocated.
     log_segment_bytes: Bytes<u64> = Bytes(16 << 20);
     /// How much of the Raft log a cluster keeps from before the last checkpoint. A node that has missed less than this
     /// catches up from the log. Otherwise it receives a snapshot of the whole store.

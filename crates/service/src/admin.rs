@@ -52,10 +52,12 @@ impl Takes {
             Admin::SetLimits(_, LimitsPatch { bytes_in_memory: None, .. }) => Self::Nothing,
             Admin::SetLimits(key, LimitsPatch { bytes_in_memory: Some(_), .. }) => Self::Part(key.clone()),
             // A write that evicts other keys under the old policy may have to be rejected under the new one.
-            Admin::SetCachePolicy(key, ..) | Admin::SetConnections(key, ..) | Admin::SetPatience(key, ..) => {
+            Admin::SetCachePolicy(key, ..) | Admin::SetConnections(key, ..) | Admin::SetAllowances(key, ..) => {
                 Self::Part(key.clone())
             }
-            Admin::SetRights(key, _) | Admin::SetExpiry(key, _) => Self::Part(key.clone()),
+            Admin::SetRights(key, _) | Admin::SetExpiry(key, _) | Admin::FenceDatabases(key, _) => {
+                Self::Part(key.clone())
+            }
             Admin::RotateKey { hash, .. } => Self::Part(KeyRef::Hash(*hash)),
             Admin::DeleteAlias { .. } => Self::Alias,
             Admin::DeleteKey(_) => Self::Scope,

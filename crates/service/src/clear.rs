@@ -4,6 +4,7 @@ use state::{
     command::Write,
     ids::ScopeId,
     kv::{Key, Page, PageStart},
+    space::Space,
 };
 
 use super::{AnyReader, Error};
@@ -24,22 +25,31 @@ pub struct ClearStep {
 impl AnyReader {
     /// Returns the next batch of keys under `prefix` that were last written at or before `revision`. Blocks on disk
     /// reads.
-    pub fn clear_step(&self, scope: ScopeId, prefix: Vec<u8>, revision: u64) -> Result<ClearStep, Error> {
+    pub fn clear_step(
+        &self,
+        (scope, space): (ScopeId, Space),
+        prefix: Vec<u8>,
+        revision: u64,
+    ) -> Result<ClearStep, Error> {
         let mut step = ClearStep { writes: Vec::new(), is_last: true };
         let mut bytes = 0;
-        self.visit_entries(scope, &Page::unbounded(prefix, PageStart::Offset(0), u32::MAX), |key, stored| {
-            if stored.revision() > revision {
-                return Ok::<_, Error>(true);
-            }
-            if step.writes.len() >= STEP_KEYS_MAX || bytes >= STEP_BYTES_MAX {
-                step.is_last = false;
-                return Ok(false);
-            }
-            bytes += key.len();
-            let key = Key::new(key, usize::MAX).map_err(|error| Error::Internal(error.to_string()))?;
-            step.writes.push(Write::DeleteUpTo { key, revision });
-            Ok(true)
-        })?;
+        self.visit_entries(
+            scope,
+            &Page::unbounded(prefix, PageStart::Offset(0), u32::MAX).within(space),
+            |key, stored| {
+                if stored.revision() > revision {
+                    return Ok::<_, Error>(true);
+                }
+                if step.writes.len() >= STEP_KEYS_MAX || bytes >= STEP_BYTES_MAX {
+                    step.is_last = false;
+                    return Ok(false);
+                }
+                bytes += key.len();
+                let key = Key::within(space, key, usize::MAX).map_err(|error| Error::Internal(error.to_string()))?;
+                step.writes.push(Write::DeleteUpTo { key, revision });
+                Ok(true)
+            },
+        )?;
         Ok(step)
     }
 }

@@ -227,6 +227,11 @@ impl Journal {
         self.entries.lock()
     }
 
+    /// One of the API key's connections to this node.
+    pub fn connection(&self, id: u64) -> Option<Arc<Connection>> {
+        self.connections.lock().get(&id).cloned()
+    }
+
     pub(crate) fn connections(&self) -> Vec<Arc<Connection>> {
         self.connections.lock().values().cloned().collect()
     }

@@ -5,7 +5,7 @@
 
 use serde::{Deserialize, Deserializer, Serialize};
 use state::{
-    api_keys::Entity,
+    api_keys::{Allowances, Entity},
     applied::{FEATURE_LEVEL_COLLECTIONS, FEATURE_LEVEL_EIGHTH, FEATURE_LEVEL_RECEIPTS},
     bounds::EXPIRE_KEYS_MAX,
     changes::{Change, Effect},
@@ -40,14 +40,28 @@ fn level_or_sixth<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u32, D::
     u32::deserialize(deserializer).or(Ok(FEATURE_LEVEL_COLLECTIONS))
 }
 
+/// A chunk on its way to the target.
+#[derive(Serialize, Deserialize)]
+pub struct Parcel {
+    /// The chunk.
+    pub chunk: Chunk,
+    /// The limits that a handover lacks. They come last, because earlier releases omit them as a source and ignore them as a target.
+    #[serde(deserialize_with = "allowances_or_none")]
+    allowances: Allowances,
+}
+
+fn allowances_or_none<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Allowances, D::Error> {
+    Allowances::deserialize(deserializer).or(Ok(Allowances::default()))
+}
+
 /// Why the source cannot continue a copy.
 pub enum NoChunk {
     /// This node does not have the changes since the bookmark.
     FellBehind,
     /// The tenant has a stream, and the target's feature level is below 7.
     TargetLacksStreams,
-    /// The tenant has patience, and the target's feature level is below 8.
-    TargetLacksPatience,
+    /// The tenant has [`Allowances`], and the target's feature level is below 8.
+    TargetLacksLimits,
 }
 
 impl Service {
@@ -69,11 +83,13 @@ impl Service {
         Bookmark { move_id, progress, feature_level }: Bookmark,
         freezes: bool,
         deadline: Instant,
-    ) -> Result<Result<Chunk, NoChunk>, Error> {
-        let Entity { scope, patience_ms, .. } = self.entity(&KeyRef::Id(key), deadline).await?;
-        if patience_ms > 0 && feature_level < FEATURE_LEVEL_EIGHTH {
-            return Ok(Err(NoChunk::TargetLacksPatience));
-        }
+    ) -> Result<Result<Parcel, NoChunk>, Error> {
+        let lacks_limits =
+            |entity: &Entity| feature_level < FEATURE_LEVEL_EIGHTH && entity.allowances() != Allowances::default();
+        let scope = match self.entity(&KeyRef::Id(key), deadline).await? {
+            entity if lacks_limits(&entity) => return Ok(Err(NoChunk::TargetLacksLimits)),
+            entity => entity.scope,
+        };
         let history = self.peer_service().watch(&self.values, scope).await?;
         let lacks_streams = feature_level < FEATURE_LEVEL_RECEIPTS;
         // The earlier chunks had no stream, so only the changes since can have one. A stream that is committed between
@@ -92,6 +108,9 @@ impl Service {
             Some(Residence::Leaving(id)) if id == move_id && !freezes => {}
             _ => return Err(conflict()),
         }
+        if lacks_limits(&entity) {
+            return Ok(Err(NoChunk::TargetLacksLimits));
+        }
         let changes = progress.revision.map(|revision| history.changes_after(revision, CHUNK_CHANGES_MAX));
         let Some(changes) = changes.unwrap_or(Some(Vec::new())) else { return Ok(Err(NoChunk::FellBehind)) };
         let pack = move || {
@@ -99,7 +118,10 @@ impl Service {
             if let Some(cache_revision) = cache_revision.filter(|_| chunk.is_current) {
                 chunk.handover = Some(reader.handover(&entity, cache_revision)?);
             }
-            Ok(if lacks_streams && chunk.has_stream() { Err(NoChunk::TargetLacksStreams) } else { Ok(chunk) })
+            if lacks_streams && chunk.has_stream() {
+                return Ok(Err(NoChunk::TargetLacksStreams));
+            }
+            Ok(Ok(Parcel { chunk, allowances: entity.allowances() }))
         };
         consensus::env::blocking(&*self.env, pack).await
     }
@@ -120,7 +142,7 @@ impl Service {
     }
 
     /// Stores a chunk of an arriving tenant. One with a handover makes this cluster serve the tenant.
-    pub async fn write_chunk(&self, chunk: Chunk, deadline: Instant) -> Result<(), Error> {
+    pub async fn write_chunk(&self, Parcel { chunk, allowances }: Parcel, deadline: Instant) -> Result<(), Error> {
         self.check_target(chunk.move_id)?;
         if chunk.has_stream() {
             self.await_level(FEATURE_LEVEL_RECEIPTS, deadline).await?;
@@ -128,7 +150,9 @@ impl Service {
         let Some(handover) = &chunk.handover else { return self.commit_move(Move::Receive(chunk), deadline).await };
         let Entity { scope, .. } = self.entity(&KeyRef::Id(chunk.key), deadline).await?;
         self.tell_cache(&Command::Move(Move::StartCache(scope, handover.cache_revision).into()), deadline).await?;
-        self.step_move(Move::Receive(chunk), deadline).await
+        let step =
+            if allowances == Allowances::default() { Move::Receive(chunk) } else { Move::TakeOver(chunk, allowances) };
+        self.step_move(step, deadline).await
     }
 
     /// Refuses a move that another cluster has issued.
@@ -137,9 +161,12 @@ impl Service {
     }
 
     async fn commit_move(&self, step: Move, deadline: Instant) -> Result<(), Error> {
-        let is_of_relay = matches!(step, Move::Relay(..) | Move::Admit(..));
-        self.await_level(if is_of_relay { FEATURE_LEVEL_RECEIPTS } else { FEATURE_LEVEL_COLLECTIONS }, deadline)
-            .await?;
+        let level = match step {
+            Move::TakeOver(..) => FEATURE_LEVEL_EIGHTH,
+            Move::Relay(..) | Move::Admit(..) => FEATURE_LEVEL_RECEIPTS,
+            _ => FEATURE_LEVEL_COLLECTIONS,
+        };
+        self.await_level(level, deadline).await?;
         self.commit_admin(Command::Move(step.into()), deadline).await.map(drop)
     }
 }

@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use fair::Pace;
-use state::{api_keys::Entity, collection::RowSource, command::KeyRef, ids::ScopeId, kv::Page, query::Usage};
+use state::{
+    api_keys::Entity, collection::RowSource, command::KeyRef, ids::ScopeId, kv::Page, query::Usage, space::Space,
+};
 use storage::View;
 
 use super::{Error, Instant, Key, Reader, Service, Store, Stored};
@@ -56,6 +58,14 @@ impl AnyReader {
         match self {
             Self::Values(reader) => Ok(reader.usage(scope)?),
             Self::Cache(reader) => Ok(reader.usage(scope)?),
+        }
+    }
+
+    /// As [`Reader::usage_in`].
+    pub fn usage_in(&self, scope: ScopeId, space: Space) -> Result<Usage, Error> {
+        match self {
+            Self::Values(reader) => Ok(reader.usage_in(scope, space)?),
+            Self::Cache(reader) => Ok(reader.usage_in(scope, space)?),
         }
     }
 
@@ -169,11 +179,6 @@ impl Service {
             Store::Values => Some(AnyReader::Values(self.values().local())),
             Store::Cache => self.cache().map(|cache| AnyReader::Cache(cache.group.local())),
         }
-    }
-
-    /// The scope's usage in this node's replica. It is zero for the Cache while no generation is running.
-    pub fn local_usage(&self, store: Store, scope: ScopeId) -> Result<Usage, Error> {
-        self.local_reader(store).map_or(Ok(Usage::default()), |reader| reader.usage(scope))
     }
 
     /// An upper bound on the age of this node's replica, for a stale read.

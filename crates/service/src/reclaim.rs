@@ -61,7 +61,8 @@ struct Victim {
 }
 
 impl Service {
-    /// Keeps telling the Cache the sum of the quotas, for which it holds memory back. Never returns.
+    /// Keeps telling the Cache the sum of the quotas, for which it holds memory back, and the log the size of the largest
+    /// value. Never returns.
     pub async fn report_quotas(&self) {
         let (mut summed_version, mut sum_bytes) = (None, 0);
         loop {
@@ -69,6 +70,9 @@ impl Service {
             if std::mem::replace(&mut summed_version, version) != version {
                 // A state that cannot be read stops the node when it next applies an entry.
                 sum_bytes = self.values.local().cache_quotas().unwrap_or(0);
+                if let Ok(bytes @ 1..) = self.values.local().highest_value_limit() {
+                    self.values.expect_commands(bytes);
+                }
             }
             self.cache().iter().for_each(|cache| cache.group.set_quotas(sum_bytes));
             sleep(QUOTAS_INTERVAL).await;

@@ -74,6 +74,14 @@ impl Service {
         self.leads(store) && self.touch_age(store).is_some_and(|age| age < QUORUM_AGE_MAX)
     }
 
+    /// How many nodes have each acknowledged write of a store at least.
+    pub fn quorum(&self, store: Store) -> usize {
+        match store {
+            Store::Values => self.values.quorum(),
+            Store::Cache => self.cache.load().as_ref().map_or(1, |cache| cache.group.quorum()),
+        }
+    }
+
     fn touch_age(&self, store: Store) -> Option<Duration> {
         match store {
             Store::Values => self.values.touch_age(),

@@ -8,11 +8,12 @@
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
-use feed::{Cursor, Event, Feed, Filter, Reset};
+use feed::{Cursor, Event, Feed, Filter, Reset, Selection};
 use parking_lot::Mutex;
 use state::{
     changes::Effect,
-    ids::{ApiKeyId, Store},
+    databases::Database,
+    ids::ApiKeyId,
     kv::{Key, Page, PageStart},
     query::Stored,
 };
@@ -39,8 +40,8 @@ const PAGE_KEYS: u32 = 256;
 pub struct WatchRequest {
     /// The caller.
     pub caller: Arc<KnownCaller>,
-    /// The store.
-    pub store: Store,
+    /// The database.
+    pub database: Database,
     /// The keys.
     pub filter: Filter,
     /// Whether the stream includes collections, and keys that are not UTF-8.
@@ -123,7 +124,7 @@ impl Drop for Counted {
 pub struct Watch {
     counted: Counted,
     caller: Arc<KnownCaller>,
-    store: Store,
+    database: Database,
     filter: Filter,
     feed: Arc<Feed>,
     cursor: Cursor,
@@ -155,7 +156,8 @@ impl Service {
     /// Opens a stream. It has every write that begins after this returns. Returns `None` if the API key has its
     /// `watches_max` streams on this node already.
     pub async fn watch(self: &Arc<Self>, request: WatchRequest) -> Result<Option<Watch>, Error> {
-        let WatchRequest { caller, store, filter, has_all_types, start, watches_max, deadline } = request;
+        let WatchRequest { caller, database, filter, has_all_types, start, watches_max, deadline } = request;
+        let store = database.store();
         permit(caller.caller.rights.may_read(filter.as_bytes()))?;
         self.check_may_wait(store)?;
         let Some(counted) = Counted::new(self, caller.caller.id, watches_max) else { return Ok(None) };
@@ -163,9 +165,7 @@ impl Service {
         let signal = self.signal_for(&caller);
         let Following { feed, mut cursor, reader, revision } =
             self.follow((store, caller.scope()), filter.clone(), after, deadline).await?;
-        if !has_all_types {
-            cursor.select_plain();
-        }
+        cursor.select(Selection { space: database.space(), has_all_types });
         let now = Instant::now();
         let phase = match start {
             WatchStart::Now => Phase::Opening(revision),
@@ -177,7 +177,17 @@ impl Service {
                 Phase::Snapshot(Box::new(Snapshot { view, has_all_types, revision, logged_ms, next }))
             }
         };
-        Ok(Some(Watch { counted, caller, store, filter, feed, cursor, phase, signal, alive_at: now + ALIVE_INTERVAL }))
+        Ok(Some(Watch {
+            counted,
+            caller,
+            database,
+            filter,
+            feed,
+            cursor,
+            phase,
+            signal,
+            alive_at: now + ALIVE_INTERVAL,
+        }))
     }
 
     /// The number of open streams on this node.
@@ -227,12 +237,13 @@ impl Watch {
         if matches!(self.phase, Phase::Ended) {
             return None;
         }
-        if !service.has_feed(self.store, &self.feed) {
+        if !service.has_feed(self.database.store(), &self.feed) {
             // Whether the changes are lost, or only this node has left the Cache's group, shows when the client resumes.
-            let is_replaced = service.feed(self.store).is_some_and(|new| new.revision(0) != self.feed.revision(0));
+            let is_replaced =
+                service.feed(self.database.store()).is_some_and(|new| new.revision(0) != self.feed.revision(0));
             return is_replaced.then_some(Err(Reset));
         }
-        let now_ms = service.now_ms(self.store).ok()?;
+        let now_ms = service.now_ms(self.database.store()).ok()?;
         Some(match self.phase {
             Phase::Opening(revision) => {
                 self.phase = Phase::Changes;
@@ -268,11 +279,11 @@ impl Watch {
         };
         match &self.filter {
             Filter::Prefix(prefix) => {
-                let page = Page::unbounded(&**prefix, snapshot.next.clone(), PAGE_KEYS);
+                let page = Page::unbounded(&**prefix, snapshot.next.clone(), PAGE_KEYS).within(self.database.space());
                 reader.visit_entries(scope, &page, visit)?;
             }
             Filter::Exact(key) => {
-                let found = Key::new(&**key, usize::MAX).ok().map(|key| reader.get(scope, &key));
+                let found = Key::within(self.database.space(), key, usize::MAX).ok().map(|key| reader.get(scope, &key));
                 found.transpose()?.flatten().map(|stored| visit(key, stored)).transpose()?;
                 last = None;
             }
@@ -292,8 +303,9 @@ impl Watch {
         let service = &self.counted.0;
         !*self.signal.borrow()
             && service.callers.renew(&mut self.caller).is_ok()
+            && self.caller.caller.entity.databases.admit(self.database).is_ok()
             && self.caller.caller.rights.may_read(self.filter.as_bytes())
-            && service.check_may_wait(self.store).is_ok()
+            && service.check_may_wait(self.database.store()).is_ok()
     }
 }
 

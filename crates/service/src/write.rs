@@ -10,13 +10,14 @@ use std::{iter, slice, sync::Arc, time::Duration};
 use consensus::{OnFollower, WriteHold};
 use state::{
     api_keys::{Caller, WhenFull},
-    applied::{FEATURE_LEVEL_COLLECTIONS, FEATURE_LEVEL_FIRST, FEATURE_LEVEL_RECEIPTS},
-    bounds::{DELETE_KEY_BYTES_MAX, DELETE_KEYS_MAX},
+    applied::{FEATURE_LEVEL_COLLECTIONS, FEATURE_LEVEL_EIGHTH, FEATURE_LEVEL_FIRST, FEATURE_LEVEL_RECEIPTS},
+    bounds::{DELETE_KEY_BYTES_MAX, DELETE_KEYS_MAX, grace_bytes},
     command::{Command, Eviction, Flush, Mode, Write, Writes},
     ids::Store,
     kv::{Page, PageStart},
     moves::Absence,
     outcome::{Accepted, Done, Outcome, Rejection, WriteOutcome, WritesOutcome},
+    space::Space,
 };
 use tokio::time::Instant;
 
@@ -48,6 +49,23 @@ pub struct WriteRequest<'a> {
     pub hold: Option<&'a WriteHold>,
     /// Whether the expiry of the caller's API key has been checked.
     pub key_expiry: KeyExpiry,
+    /// Whether the writes may exceed the quota by its [grace](grace_bytes).
+    pub has_grace: bool,
+}
+
+impl<'a> WriteRequest<'a> {
+    /// A request without options.
+    pub fn new(caller: &'a mut Arc<KnownCaller>, store: Store, deadline: Instant) -> Self {
+        Self {
+            caller,
+            store,
+            deadline,
+            follows_redirects: false,
+            hold: None,
+            key_expiry: KeyExpiry::Unchecked,
+            has_grace: false,
+        }
+    }
 }
 
 /// The results of writes that were not refused as a whole.
@@ -108,16 +126,16 @@ impl Service {
         Box::pin(admitted.write_those_that_fit(&command)).await
     }
 
-    /// Deletes all keys of the caller's scope. Returns false, with nothing done, if they are too many for one log entry.
+    /// Deletes all keys of one space of the caller's scope. Returns false, with nothing done, if they are too many for one log entry.
     ///
     /// # Errors
     /// Nothing was deleted, unless the error is [`Error::OutcomeUnknown`].
-    pub async fn flush(&self, request: WriteRequest<'_>) -> Result<bool, Error> {
+    pub async fn flush(&self, request: WriteRequest<'_>, space: Space) -> Result<bool, Error> {
         let (store, admitted) = (request.store, self.admit(request)?);
         let Admitted { caller, control_index, deadline, .. } = admitted;
         permit(caller.rights.may_write(b""))?;
         self.await_level(FEATURE_LEVEL_COLLECTIONS, deadline).await?;
-        let flush = Flush { scope: caller.entity.scope, api_key: caller.id, control_index };
+        let flush = Flush { scope: caller.entity.scope, api_key: caller.id, control_index, space };
         let Some(command) = self.choose_flush(store, flush)? else { return Ok(false) };
         match admitted.submit(command).await? {
             Outcome::Done(Done::Accepted) => Ok(true),
@@ -130,7 +148,7 @@ impl Service {
     /// The command for a flush, or `None` if the names of the keys are too long to announce in one step.
     fn choose_flush(&self, store: Store, flush: Flush) -> Result<Option<Command>, Error> {
         let reader = self.local_reader(store).ok_or(Error::NoLeader)?;
-        let (usage, mut key_bytes) = (reader.usage(flush.scope)?, 0);
+        let (usage, mut key_bytes) = (reader.usage_in(flush.scope, flush.space)?, 0);
         let is_small = usage.keys <= SMALL_FLUSH_KEYS && usage.bytes <= SMALL_FLUSH_BYTES;
         if is_small || !self.peer_service().has_level(FEATURE_LEVEL_RECEIPTS) {
             return Ok(Some(Command::Flush(flush)));
@@ -138,7 +156,7 @@ impl Service {
         if usage.bytes > DELETE_KEY_BYTES_MAX as u64 {
             reader.visit_keys(
                 flush.scope,
-                &Page::unbounded([], PageStart::Offset(0), DELETE_KEYS_MAX as u32),
+                &Page::unbounded([], PageStart::Offset(0), DELETE_KEYS_MAX as u32).within(flush.space),
                 |key| {
                     key_bytes += key.len();
                     key_bytes <= DELETE_KEY_BYTES_MAX
@@ -160,17 +178,31 @@ impl Service {
     /// The index comes second, so that the check sees all changes up to that index. A later change that revokes
     /// anything commits a fence with a higher index before it is acknowledged, and the fence refuses the write.
     fn admit<'a>(&'a self, request: WriteRequest<'a>) -> Result<Admitted<'a>, Error> {
-        let WriteRequest { caller, store, deadline, follows_redirects, hold, key_expiry } = request;
+        let WriteRequest { caller, store, deadline, follows_redirects, hold, key_expiry, has_grace } = request;
+        let epoch = caller.caller.entity.databases.epoch;
         let (cache, control_index) = match store {
-            Store::Values => (None, 0),
+            Store::Values => (None, epoch),
             Store::Cache => {
                 let cache = self.cache().ok_or(Error::NoLeader)?;
                 (Some(cache), self.control_index())
             }
         };
         self.callers.renew_with(caller, key_expiry)?;
+        // The keys were built for the databases that the caller had before.
+        if caller.caller.entity.databases.epoch != epoch {
+            return Err(Error::Fenced);
+        }
         let on_follower = if follows_redirects { self.cluster.on_follower } else { OnFollower::Forward };
-        Ok(Admitted { service: self, cache, control_index, caller: &caller.caller, deadline, on_follower, hold })
+        Ok(Admitted {
+            service: self,
+            cache,
+            control_index,
+            caller: &caller.caller,
+            deadline,
+            on_follower,
+            hold,
+            has_grace,
+        })
     }
 }
 
@@ -184,6 +216,7 @@ struct Admitted<'a> {
     deadline: Instant,
     on_follower: OnFollower,
     hold: Option<&'a WriteHold>,
+    has_grace: bool,
 }
 
 impl Admitted<'_> {
@@ -193,11 +226,22 @@ impl Admitted<'_> {
         if let Some(at) = writes.iter().position(|write| !write.is_allowed_by(&caller.rights)) {
             return Err(WriteError { write: at.try_into().ok(), error: Error::NotPermitted });
         }
-        let quota_bytes = if self.cache.is_some() { quota_in_memory(caller) } else { None };
+        let quota_bytes = self.stamped_quota();
         let mut command =
             Writes { scope: caller.entity.scope, api_key: caller.id, control_index, quota_bytes, writes, mode };
         self.choose_eviction(&mut command);
         Ok(command)
+    }
+
+    /// As [`Writes::quota_bytes`]. A tenant that evicts makes room instead of exceeding its quota.
+    fn stamped_quota(&self) -> Option<u64> {
+        let entity = &self.caller.entity;
+        if self.cache.is_none() {
+            let has_grace = self.has_grace && self.service.peer_service().has_level(FEATURE_LEVEL_EIGHTH);
+            return has_grace.then(|| grace_bytes(entity.limits.bytes_on_disk));
+        }
+        let has_grace = self.has_grace && entity.cache_when_full == WhenFull::Refuse;
+        quota_in_memory(self.caller).map(|bytes| bytes.saturating_add(if has_grace { grace_bytes(bytes) } else { 0 }))
     }
 
     /// Sets the best eviction that the scope's policy and the cluster's present feature level allow.

@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     bounds::defaults,
+    databases::{Databases, Layout},
     ids::{ApiKeyId, ScopeId},
     rights::Rights,
 };
@@ -61,6 +62,33 @@ impl LimitsPatch {
     }
 }
 
+/// A change of the limits that feature level 8 has added. An absent field keeps its value.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Allowances {
+    /// See [`Entity::patience_ms`].
+    pub patience_ms: Option<u32>,
+    /// See [`Entity::value_bytes_max`].
+    pub value_bytes_max: Option<u32>,
+    /// The databases. Any layout opens the numbers that are closed.
+    pub layout: Option<Layout>,
+    /// With a layout: the [epoch](Databases::epoch) in which the numbers that it changes were found empty.
+    pub epoch: u64,
+}
+
+impl Entity {
+    /// The change that gives a new API key the same such limits.
+    pub fn allowances(&self) -> Allowances {
+        let [patience_ms, value_bytes_max] = [self.patience_ms, self.value_bytes_max].map(|it| (it > 0).then_some(it));
+        Allowances { patience_ms, value_bytes_max, layout: self.databases.chosen, epoch: 0 }
+    }
+
+    /// The size of the tenant's largest value, on a node that has this limit.
+    #[inline]
+    pub fn value_bytes_max_at(&self, node_bytes_max: usize) -> usize {
+        node_bytes_max.max(self.value_bytes_max as usize)
+    }
+}
+
 /// An entity key as shown to operators. It contains no secret.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Entity {
@@ -79,6 +107,11 @@ pub struct Entity {
     /// How long its Redis commands wait through a failover or a slow commit; 0 for no patience, and at most
     /// [`crate::bounds::PATIENCE_MS_MAX`].
     pub patience_ms: u32,
+    /// Its own limit on values, which holds if the node's is lower; 0 for none, and at most
+    /// [`crate::bounds::VALUE_BYTES_MAX_LIMIT`].
+    pub value_bytes_max: u32,
+    /// Its databases.
+    pub databases: Databases,
     /// When the API key expires, in milliseconds since the Unix epoch.
     pub expires_at_unix_ms: Option<u64>,
     /// When the API key was created, in milliseconds of the group's time. That time starts at the Unix time of the
@@ -136,6 +169,8 @@ impl Caller {
                 cache_when_full: WhenFull::default(),
                 connections_max: None,
                 patience_ms: 0,
+                value_bytes_max: 0,
+                databases: Databases::default(),
                 expires_at_unix_ms: None,
                 created_at_unix_ms: 0,
                 aliases: Vec::new(),

@@ -24,7 +24,8 @@ pub const FEATURE_LEVEL_COLLECTIONS: u32 = 6;
 /// Adds receipts for Redis commands over HTTP, the events of changed collections, lazy flushes, limits on
 /// connections, streams, the trees of sorted sets, and relays.
 pub const FEATURE_LEVEL_RECEIPTS: u32 = 7;
-/// Adds the index of a stream's pending entries by consumer, the patience of tenants, and the receipts of producers.
+/// Adds the index of a stream's pending entries by consumer, the receipts of producers, the bodies of long values, and a tenant's
+/// patience, databases and limit on values.
 pub const FEATURE_LEVEL_EIGHTH: u32 = 8;
 /// The highest feature level that this release supports.
 pub const FEATURE_LEVEL: u32 = FEATURE_LEVEL_EIGHTH;

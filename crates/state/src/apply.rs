@@ -311,9 +311,10 @@ impl<'a, E: Engine> Applying<'a, E> {
         for command in commands {
             self.rows.plants_trees = self.next.feature_level >= FEATURE_LEVEL_RECEIPTS;
             let is_eighth = self.next.feature_level >= FEATURE_LEVEL_EIGHTH;
-            (self.rows.indexes_pending, self.rows.stores_bodies) = (is_eighth, is_eighth);
+            (self.rows.indexes_pending, self.rows.stores_bodies, self.rows.has_spaces) =
+                (is_eighth, is_eighth, is_eighth);
             self.rows.counts_records = is_eighth && self.next.store == Store::Cache;
-            let writes = command.writes().filter(|writes| data::is_for_group(writes, self.next.store));
+            let writes = command.writes().filter(|writes| is_eighth || data::is_for_group(writes, self.next.store));
             if let Some(ended) = open.take_if(|open| writes.is_none_or(|writes| writes.scope != open.scope())) {
                 ended.close(&mut self.rows)?;
             }
@@ -405,7 +406,7 @@ fn written_rows<'a>(store: Store, batches: impl Iterator<Item = &'a Batch>) -> i
         .flat_map(|batch| &batch.commands)
         .filter_map(Command::writes)
         .flat_map(|Writes { scope, writes, .. }| writes.iter().map(|write| (*scope, write.key())))
-        .map(move |(scope, key)| layout::value_key(store, scope, key.as_bytes()).into_vec())
+        .map(move |(scope, key)| layout::value_key(store, scope, key.stored()).into_vec())
 }
 
 fn outcome(decided: Result<Done, Abort>) -> Result<Outcome, Fault> {

@@ -8,9 +8,10 @@ use crate::{
     applied::Totals,
     hash::StateHash,
     ids::{ScopeId, Slot, Store},
-    layout::{self, Body, Deadline, Flushed, RequestList},
+    layout::{self, Body, Deadline, Flushed, Horizon, RequestList, SpaceUsage, spaces::SPACE_USAGE_PREFIX},
     outcome::{Fault, RequestRecord},
     query::Reader,
+    space::Space,
     usage::{Account, Usage},
 };
 
@@ -62,13 +63,15 @@ impl<V: View> Reader<V> {
     fn recount_usage(&self) -> Result<BTreeMap<ScopeId, Usage>, Fault> {
         let mut usage: BTreeMap<ScopeId, Usage> = BTreeMap::new();
         let mut flushed: BTreeMap<_, _> = Flushed::all(self.view())?.into_iter().collect();
+        let mut spaces: BTreeMap<ScopeId, SpaceUsage> = BTreeMap::new();
         let deadlines = self.view().scan(KeyRange::prefix(&layout::DEADLINE_PREFIX)).map(|row| Ok(row?.0));
         let mut deadlines = deadlines.collect::<Result<BTreeSet<Bytes>, Fault>>()?;
         for row in self.view().scan(KeyRange::prefix(&layout::values_prefix(self.store()))) {
             let (key, row) = row?;
             let stored = layout::decode_value(&row)?;
             let (scope, key) = (ScopeId(layout::row_id(&key)?), layout::client_key(&key)?);
-            match flushed.get_mut(&scope).filter(|flushed| flushed.horizon().hides(&row)) {
+            let is_flushed = flushed.contains_key(&scope) && Horizon::of(self.view(), scope)?.hides(&row);
+            match flushed.get_mut(&scope).filter(|_| is_flushed) {
                 Some(flushed) if key <= &flushed.cursor[..] => return Err(Fault::Unbalanced { scope }),
                 Some(Flushed { keys, bytes, .. }) => {
                     (*keys, *bytes) = (keys.wrapping_sub(1), bytes.wrapping_sub(stored.size_bytes(key)))
@@ -78,6 +81,10 @@ impl<V: View> Reader<V> {
                     sum.bytes += stored.size_bytes(key);
                     sum.keys += 1;
                     sum.revision = sum.revision.max(stored.revision);
+                    if let Some(number) = stored.space.and_then(Space::number) {
+                        let (keys, bytes) = &mut spaces.entry(scope).or_default().0[usize::from(number)];
+                        (*keys, *bytes) = (*keys + 1, *bytes + stored.size_bytes(key));
+                    }
                 }
             }
             if let Some(at_ms) = stored.indexed_at_ms() {
@@ -87,6 +94,16 @@ impl<V: View> Reader<V> {
                     return Err(Fault::Unbalanced { scope });
                 }
             }
+        }
+        for row in self.view().scan(KeyRange::prefix(&SPACE_USAGE_PREFIX)) {
+            let (key, row) = row?;
+            let scope = ScopeId(layout::row_id(&key)?);
+            if spaces.remove(&scope) != Some(layout::decode(&row)?) {
+                return Err(Fault::Unbalanced { scope });
+            }
+        }
+        if let Some((scope, _)) = spaces.pop_first() {
+            return Err(Fault::Unbalanced { scope });
         }
         if let Some((scope, _)) = flushed.into_iter().find(|(_, left)| (left.keys, left.bytes) != (0, 0)) {
             return Err(Fault::Unbalanced { scope });

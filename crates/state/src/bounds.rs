@@ -66,6 +66,11 @@ pub const QUOTA_BYTES_PER_MEMBER: u64 = 8;
 pub const MEMBERS_MAX_LEAST: u64 = 100_000;
 /// A scope's collections cannot grow while its unreaped bytes exceed both its quota and this.
 pub const UNREAPED_BYTES_MAX_LEAST: u64 = 64 * 1_048_576;
+/// The bytes by which a transaction that takes members may exceed a quota, so that a full queue can be emptied.
+pub fn grace_bytes(quota_bytes: u64) -> u64 {
+    (quota_bytes / 100).max(64 * 1024)
+}
+
 /// How long an idempotency record is kept.
 pub const REQUEST_KEPT_MS: u64 = timing::RECEIPT_KEPT.as_millis() as u64;
 /// An idempotency record is dropped early once its scope's revision has grown by more than this.

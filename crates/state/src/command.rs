@@ -16,6 +16,7 @@ use crate::{
     ids::{ApiKeyId, NodeId, Position, ScopeId, Slot},
     kv::Key,
     moves::Move,
+    space::Space,
 };
 
 mod admin;
@@ -103,6 +104,9 @@ pub struct Flush {
     pub api_key: ApiKeyId,
     /// As in [`Writes`].
     pub control_index: u64,
+    /// The space whose keys end. Any other than the home space needs feature level 8.
+    #[serde(skip)]
+    pub space: Space,
 }
 
 /// The cluster's newest scheduled backup. A new leader reads it, so that a cluster makes each backup once.
@@ -291,7 +295,7 @@ impl Command {
             Self::Accessed(Accessed { keys, .. })
             | Self::Evict(Evict { spared: keys, .. })
             | Self::Reclaim(Reclaim { step: Evict { spared: keys, .. }, .. }) => {
-                OVERHEAD_BYTES + keys.iter().map(|key| key.as_bytes().len()).sum::<usize>()
+                OVERHEAD_BYTES + keys.iter().map(|key| key.stored().len()).sum::<usize>()
             }
             Self::AdminOnce(once) => 2 * OVERHEAD_BYTES + once.admin.weight_bytes(),
             Self::Admin(admin) => OVERHEAD_BYTES + admin.weight_bytes(),

@@ -43,6 +43,7 @@ use crate::{
     member::{Edit, Kind},
     moves::Move,
     outcome::{Accepted, Done, Outcome, Refusal, Rejection, WriteOutcome, WritesOutcome},
+    space::Space,
 };
 
 /// A [`Command`]. It borrows for encoding and owns after decoding. Each `u64` is a control index.
@@ -69,6 +70,7 @@ enum CommandForm<'a> {
     Move(Cow<'a, Box<Move>>),
     Receipted(Data<'a>, u64, Option<Once>, Eviction, Cow<'a, Option<Box<Listing>>>, Cow<'a, [Receipt]>),
     FlushLazily(Flush),
+    FlushSpace { flush: Flush, space: Space, is_lazy: bool },
 }
 
 /// The fields that all forms of [`Writes`] begin with.
@@ -183,6 +185,7 @@ impl Writes {
 
 fn write_level(write: &Write) -> u32 {
     let own = match write {
+        _ if write.key().space() != Space::HOME => FEATURE_LEVEL_EIGHTH,
         // Earlier releases would apply such a key, and then fail to list it.
         Write::Put { key, .. } | Write::Add { key, .. } if !is_text(key.as_bytes()) => FEATURE_LEVEL_COLLECTIONS,
         Write::Put { expiry: None, .. }
@@ -215,6 +218,11 @@ impl Serialize for Command {
         use Cow::Borrowed;
         let form = match self {
             Self::Writes(writes) => CommandForm::of(writes),
+            Self::Flush(flush) | Self::FlushLazily(flush) if flush.space != Space::HOME => CommandForm::FlushSpace {
+                flush: *flush,
+                space: flush.space,
+                is_lazy: matches!(self, Self::FlushLazily(_)),
+            },
             Self::Flush(flush) => CommandForm::Flush(*flush),
             Self::FlushLazily(flush) => CommandForm::FlushLazily(*flush),
             Self::Admin(admin) => CommandForm::Admin(Borrowed(admin)),
@@ -279,6 +287,8 @@ impl<'de> Deserialize<'de> for Command {
             CommandForm::Pipeline(data, index, eviction) => writes(data, index, Mode::Independent(eviction)),
             CommandForm::Flush(flush) => Self::Flush(flush),
             CommandForm::FlushLazily(flush) => Self::FlushLazily(flush),
+            CommandForm::FlushSpace { flush, space, is_lazy: false } => Self::Flush(Flush { space, ..flush }),
+            CommandForm::FlushSpace { flush, space, is_lazy: true } => Self::FlushLazily(Flush { space, ..flush }),
             CommandForm::Admin(admin) => Self::Admin(admin.into_owned()),
             CommandForm::AdminOnce(once) => Self::AdminOnce(once.into_owned()),
             CommandForm::Cleanup(cleanup) => Self::Cleanup(cleanup.into_owned()),

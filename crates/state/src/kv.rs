@@ -6,8 +6,11 @@ use bytes::Bytes;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error as _};
 use smallvec::SmallVec;
 
+use crate::space::Space;
+
 /// A tenant's key: not empty, and within the size bound in force when it was parsed. Any bytes are allowed here, and
-/// only HTTP requires text. `Debug` prints only the length, so that keys do not reach logs.
+/// only HTTP requires text. `Debug` prints only the length, so that keys do not reach logs. It holds its
+/// [stored form](crate::space), by which keys are compared and encoded.
 #[derive(PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Key(SmallVec<[u8; INLINE_KEY_BYTES]>);
 
@@ -34,20 +37,40 @@ pub enum Invalid {
 }
 
 impl Key {
-    /// A key of `1..=bytes_max` bytes.
-    pub fn new(bytes: impl AsRef<[u8]>, bytes_max: usize) -> Result<Self, Invalid> {
-        let bytes = bytes.as_ref();
-        match bytes.len() {
+    /// A key of `1..=bytes_max` bytes in the home space.
+    pub fn new(name: impl AsRef<[u8]>, bytes_max: usize) -> Result<Self, Invalid> {
+        Self::within(Space::HOME, name.as_ref(), bytes_max)
+    }
+
+    /// As [`Key::new`], in any space.
+    pub fn within(space: Space, name: &[u8], bytes_max: usize) -> Result<Self, Invalid> {
+        match name.len() {
             0 => Err(Invalid::EmptyKey),
             len if len > bytes_max => Err(Invalid::KeyTooLarge),
-            _ => Ok(Self(SmallVec::from_slice(bytes))),
+            _ => Ok(Self(space.store(name))),
         }
     }
 
-    /// The key's bytes.
+    pub(crate) fn of_stored(stored: &[u8]) -> Result<Self, Invalid> {
+        if stored.is_empty() { Err(Invalid::EmptyKey) } else { Ok(Self(SmallVec::from_slice(stored))) }
+    }
+
+    /// The key's name, as its client knows it.
     #[inline]
     pub fn as_bytes(&self) -> &[u8] {
+        Space::split(&self.0).1
+    }
+
+    /// Its name together with its space.
+    #[inline]
+    pub fn stored(&self) -> &[u8] {
         &self.0
+    }
+
+    /// Its space.
+    #[inline]
+    pub fn space(&self) -> Space {
+        Space::split(&self.0).0.unwrap_or_default()
     }
 }
 
@@ -81,7 +104,7 @@ impl Serialize for Key {
 impl<'de> Deserialize<'de> for Key {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let bytes: Cow<'de, [u8]> = serde_bytes::deserialize(deserializer)?;
-        Self::new(bytes, usize::MAX).map_err(D::Error::custom)
+        Self::of_stored(&bytes).map_err(D::Error::custom)
     }
 }
 
@@ -112,6 +135,7 @@ impl std::fmt::Debug for Value {
 /// A validated request for one page of keys: their prefix, the start and the limit.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Page {
+    space: Space,
     prefix: Vec<u8>,
     start: PageStart,
     limit: u32,
@@ -132,12 +156,23 @@ impl Page {
     /// Creates a page of `1..=`[`PAGE_KEYS_MAX`](crate::bounds::PAGE_KEYS_MAX) keys, or returns `None` if `limit` is
     /// out of range. An empty prefix selects all keys of the scope, and the caller decides whether to allow that.
     pub fn new(prefix: impl Into<Vec<u8>>, start: PageStart, limit: u32) -> Option<Self> {
-        (1..=crate::bounds::PAGE_KEYS_MAX).contains(&limit).then(|| Self { prefix: prefix.into(), start, limit })
+        (1..=crate::bounds::PAGE_KEYS_MAX).contains(&limit).then(|| Self::unbounded(prefix, start, limit))
     }
 
     /// Creates a page without checking `limit`. The caller must bound how much it reads.
     pub fn unbounded(prefix: impl Into<Vec<u8>>, start: PageStart, limit: u32) -> Self {
-        Self { prefix: prefix.into(), start, limit }
+        Self { space: Space::HOME, prefix: prefix.into(), start, limit }
+    }
+
+    /// The same page of another space.
+    #[must_use]
+    pub fn within(self, space: Space) -> Self {
+        Self { space, ..self }
+    }
+
+    /// The space of the page's keys.
+    pub fn space(&self) -> Space {
+        self.space
     }
 
     /// The prefix of the page's keys.

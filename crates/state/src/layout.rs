@@ -16,6 +16,7 @@
 //! | `09` | [`Slot`] (8 bytes, big-endian), scope | empty; a key or idempotency record of the scope may expire then |
 //! | `0a` | | [`CacheStart`] |
 //! | `0a` | scope | [`Flushed`]; it sorts before the values, so that a reader of a snapshot can skip the flushed ones |
+//! | `0a` | scope, a zero | [`FlushedSpaces`], beside the former |
 //! | `0b` | scope | [`ExpiryCursor`] |
 //! | `0c` | scope, client's key | the key's access count, for eviction (1 byte) |
 //! | `0d` | scope | [`EvictionCursor`] |
@@ -45,6 +46,11 @@
 //! | `2d` | scope, producer (16 bytes) | [`LastReceipt`] |
 //! | `2e` | scope, id (8 bytes, big-endian) | a long value: see [`body`] |
 //! | `2f` | scope | [`RecordBytes`] |
+//! | `30` | scope | [`SpaceUsage`] |
+//! | `31` | entity key's id | its [`Databases`](crate::databases::Databases), once they were changed |
+//! | `32` | entity key's id | the [`Limit`] on its values in bytes, if it has its own |
+//!
+//! A client's key is in its [stored form](crate::space).
 //!
 //! Ids, scopes and hashes are raw bytes of fixed length, so that no key of one tenant can look like another's. The
 //! value of a record is a version byte, then postcard. [`encode_value_into`] describes the encoding of a client's value.
@@ -54,15 +60,17 @@ use storage::{Bytes, KeyRange, Read};
 
 pub(crate) use self::{
     body::Body,
-    flushed::{Flushed, Horizon},
+    flushed::{Flushed, FlushedSpaces, Horizon},
     head::Head,
     records::*,
+    spaces::SpaceUsage,
 };
 use crate::{
     api_keys::Operator,
     ids::{ApiKeyHash, ApiKeyId, RequestId, ScopeId, Slot, Store},
     member::Summary,
     outcome::Fault,
+    space::{MARKED_BYTES, Space},
 };
 
 pub(crate) mod body;
@@ -72,6 +80,7 @@ pub(crate) mod members;
 pub(crate) mod pending;
 pub(crate) mod ranks;
 mod records;
+pub(crate) mod spaces;
 
 const TAG_APPLIED: u8 = 0x00;
 const TAG_ACCOUNT: u8 = 0x01;
@@ -110,6 +119,8 @@ const TAG_ADMITTED_RELAY: u8 = 0x2b;
 const TAG_PATIENCE: u8 = 0x2c;
 const TAG_PRODUCER: u8 = 0x2d;
 const TAG_RECORD_BYTES: u8 = 0x2f;
+const TAG_DATABASES: u8 = 0x31;
+const TAG_VALUE_LIMIT: u8 = 0x32;
 
 /// A tag and an id.
 pub(crate) type IdKey = [u8; 17];
@@ -128,6 +139,8 @@ pub(crate) const LAST_BACKUP_KEY: [u8; 1] = [TAG_LAST_BACKUP];
 pub(crate) const EVICTED_TOTAL_KEY: [u8; 1] = [TAG_EVICTED];
 /// The prefix of the keys of all [`CachePolicy`] rows.
 pub(crate) const CACHE_POLICY_PREFIX: [u8; 1] = [TAG_CACHE_POLICY];
+/// The key prefix of all limits on values.
+pub(crate) const VALUE_LIMIT_PREFIX: [u8; 1] = [TAG_VALUE_LIMIT];
 /// The key prefix of all operators.
 const OPERATOR_PREFIX: [u8; 1] = [TAG_OPERATOR];
 /// The key prefix of all accounts.
@@ -428,6 +441,16 @@ pub(crate) fn patience_key(id: ApiKeyId) -> IdKey {
     id_key(TAG_PATIENCE, id.0.as_bytes())
 }
 
+/// The key of an entity's [`Databases`](crate::databases::Databases).
+pub(crate) fn databases_key(id: ApiKeyId) -> IdKey {
+    id_key(TAG_DATABASES, id.0.as_bytes())
+}
+
+/// The key of the [`Limit`] on an entity's values.
+pub(crate) fn value_limit_key(id: ApiKeyId) -> IdKey {
+    id_key(TAG_VALUE_LIMIT, id.0.as_bytes())
+}
+
 /// The key of an entity's [`Relay`](crate::moves::Relay).
 pub(crate) fn relay_key(id: ApiKeyId) -> IdKey {
     id_key(TAG_RELAY, id.0.as_bytes())
@@ -491,6 +514,8 @@ const EXTENDED: u8 = EXPIRES | 4;
 const COLLECTION: u8 = 2;
 /// The value is the reference to a [`Body`]. It combines with the flags of an expiry. Needs feature level 8.
 const LONG: u8 = 16;
+/// The header ends with the key's space. It combines with all other flags. Needs feature level 8.
+const MARKED: u8 = 32;
 
 /// The size of the header of a value that never expires.
 pub(crate) const VALUE_HEADER_BYTES: usize = 10;
@@ -510,13 +535,23 @@ pub(crate) struct StoredValue<'a> {
     pub(crate) is_collection: bool,
     /// Whether `value` is the reference to a [`Body`].
     pub(crate) is_long: bool,
+    /// The key's space, if it is marked.
+    pub(crate) space: Option<Space>,
     pub(crate) value: &'a [u8],
 }
 
 impl<'a> StoredValue<'a> {
     /// A value that has no revision yet.
     pub(crate) fn new(value: &'a [u8], expires_at_ms: Option<u64>) -> Self {
-        Self { revision: 0, expires_at_ms, extended_from_ms: None, is_collection: false, is_long: false, value }
+        Self {
+            revision: 0,
+            expires_at_ms,
+            extended_from_ms: None,
+            is_collection: false,
+            is_long: false,
+            space: None,
+            value,
+        }
     }
 
     /// The type and size of a collection.
@@ -539,12 +574,13 @@ impl<'a> StoredValue<'a> {
         Ok(visit(body.as_deref().unwrap_or(self.value)))
     }
 
-    /// The size of the key and its content, as `docs/api.md` section 4 counts it.
+    /// The size of the stored key and its content, as `docs/api.md` section 4 counts it.
     #[inline]
     pub(crate) fn size_bytes(&self, key: &[u8]) -> u64 {
         let elsewhere = || self.summary().map(|summary| summary.bytes).or(self.body().map(|body| body.bytes));
         let is_inline = !(self.is_collection || self.is_long);
-        key.len() as u64 + if is_inline { self.value.len() as u64 } else { elsewhere().unwrap_or(0) }
+        let name_bytes = if self.space.is_some() { key.len().saturating_sub(MARKED_BYTES) } else { key.len() };
+        name_bytes as u64 + if is_inline { self.value.len() as u64 } else { elsewhere().unwrap_or(0) }
     }
 
     /// The time under which the deadline index lists the key.
@@ -554,15 +590,19 @@ impl<'a> StoredValue<'a> {
 }
 
 /// Encodes a client's value: version (1 byte), flags (1), revision (8, little-endian), the deadline if [`EXPIRES`] is
-/// set (8, little-endian), the earlier deadline if the flags are [`EXTENDED`] (8, little-endian), then the value's bytes.
+/// set (8, little-endian), the earlier deadline if the flags are [`EXTENDED`] (8, little-endian), the space if [`MARKED`]
+/// is set (1), then the value's bytes.
 pub(crate) fn encode_value_into(stored: StoredValue<'_>, row: &mut Vec<u8>) {
-    let StoredValue { revision, expires_at_ms, extended_from_ms, is_collection, is_long, value } = stored;
+    let StoredValue { revision, expires_at_ms, extended_from_ms, is_collection, is_long, space, value } = stored;
     row.clear();
-    row.reserve_exact(VALUE_HEADER_BYTES + 2 * EXPIRY_BYTES + value.len());
+    row.reserve_exact(VALUE_HEADER_BYTES + 2 * EXPIRY_BYTES + 1 + value.len());
     let flags = expires_at_ms.map_or(NO_FLAGS, |_| extended_from_ms.map_or(EXPIRES, |_| EXTENDED));
     row.extend_from_slice(&[
         VALUE_VERSION,
-        flags | (u8::from(is_collection) * COLLECTION) | (u8::from(is_long) * LONG),
+        flags
+            | (u8::from(is_collection) * COLLECTION)
+            | (u8::from(is_long) * LONG)
+            | (u8::from(space.is_some()) * MARKED),
     ]);
     row.extend_from_slice(&revision.to_le_bytes());
     if let Some(at_ms) = expires_at_ms {
@@ -570,6 +610,9 @@ pub(crate) fn encode_value_into(stored: StoredValue<'_>, row: &mut Vec<u8>) {
         if let Some(from_ms) = extended_from_ms {
             row.extend_from_slice(&from_ms.to_le_bytes());
         }
+    }
+    if let Some(space) = space {
+        row.push(space.byte());
     }
     row.extend_from_slice(value);
 }
@@ -590,9 +633,10 @@ fn unknown_value(version: u8, flags: u8) -> Fault {
 #[inline]
 pub(crate) fn decode_value(row: &[u8]) -> Result<StoredValue<'_>, Fault> {
     let cut_short = || damaged("a value", "its header is cut short");
+    const OTHERS: u8 = COLLECTION | LONG | MARKED;
     let (flags, kind, mut rest) = match row {
-        [VALUE_VERSION, flags, rest @ ..] if matches!(flags & !(COLLECTION | LONG), NO_FLAGS | EXPIRES | EXTENDED) => {
-            (flags & !(COLLECTION | LONG), flags & (COLLECTION | LONG), rest)
+        [VALUE_VERSION, flags, rest @ ..] if matches!(flags & !OTHERS, NO_FLAGS | EXPIRES | EXTENDED) => {
+            (flags & !OTHERS, flags & (COLLECTION | LONG), rest)
         }
         [version, flags, ..] => return Err(unknown_value(*version, *flags)),
         _ => return Err(cut_short()),
@@ -605,6 +649,13 @@ pub(crate) fn decode_value(row: &[u8]) -> Result<StoredValue<'_>, Fault> {
     let revision = number()?;
     let expires_at_ms = if flags == NO_FLAGS { None } else { Some(number()?) };
     let extended_from_ms = if flags == EXTENDED { Some(number()?) } else { None };
+    let space = match row[1] & MARKED {
+        NO_FLAGS => None,
+        _ => Some(
+            Space::try_from(*rest.split_off_first().ok_or_else(cut_short)?)
+                .map_err(|error| damaged("a value", error))?,
+        ),
+    };
     match kind {
         NO_FLAGS => {}
         COLLECTION => Head::split(rest).map(drop)?,
@@ -612,7 +663,7 @@ pub(crate) fn decode_value(row: &[u8]) -> Result<StoredValue<'_>, Fault> {
         _ => return Err(unknown_value(VALUE_VERSION, flags | kind)),
     }
     let (is_collection, is_long) = (kind == COLLECTION, kind == LONG);
-    Ok(StoredValue { revision, expires_at_ms, extended_from_ms, is_collection, is_long, value: rest })
+    Ok(StoredValue { revision, expires_at_ms, extended_from_ms, is_collection, is_long, space, value: rest })
 }
 
 /// Whether a row that [`decode_value`] accepts holds a collection.

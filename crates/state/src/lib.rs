@@ -20,6 +20,7 @@ pub mod bounds;
 pub mod changes;
 pub mod collection;
 pub mod command;
+pub mod databases;
 pub mod encoding;
 #[cfg(any(test, feature = "testing"))]
 pub mod fuzz;
@@ -37,6 +38,7 @@ pub mod registry;
 pub mod rights;
 mod rows;
 pub mod snapshot;
+pub mod space;
 pub mod usage;
 
 pub use outcome::Fault;

@@ -28,7 +28,7 @@ pub enum Budget {
     Bulk,
 }
 
-/// A range of consecutive keys.
+/// A range of consecutive keys, in their [stored form](crate::space).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Range {
     /// The common prefix of the keys.
@@ -73,6 +73,11 @@ impl Listed {
     /// Records that the scope's keys were counted.
     pub fn note_count(&mut self) {
         self.has_counted = true;
+    }
+
+    /// Records that the proposer depends on more than ranges can say.
+    pub fn note_all(&mut self) {
+        self.is_too_much = true;
     }
 
     /// Whether nothing was listed or counted.

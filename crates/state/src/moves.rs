@@ -29,7 +29,7 @@ use uuid::Uuid;
 
 pub use crate::api_keys::Absence;
 use crate::{
-    api_keys::{Limits, WhenFull},
+    api_keys::{Allowances, Limits, WhenFull},
     hash::StateHash,
     ids::{ApiKeyHash, ApiKeyId, RequestId, ScopeId},
     kv::{Key, Value},
@@ -41,7 +41,6 @@ use crate::{
 /// A step of a move. Needs feature level 6. The order of variants and fields, here and in the types below, is the
 /// format of the log and of rows.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[expect(clippy::large_enum_variant, reason = "a command holds it in a box")]
 pub enum Move {
     /// At the target: creates the API key with an empty, new scope, and begins a move. Replaces an arriving copy.
     Expect(Identity, ScopeId),
@@ -71,6 +70,8 @@ pub enum Move {
     Relay(ApiKeyId, Option<Relay>),
     /// At the target: accepts the tenant's connections from the relay whose token has this hash.
     Admit(ApiKeyId, ApiKeyHash),
+    /// As [`Move::Receive`], for the handover of a tenant with limits that an [`Identity`] lacks. Needs feature level 8.
+    TakeOver(Chunk, Allowances),
 }
 
 /// Where the source passes the Redis connections of a tenant that has moved.

@@ -99,9 +99,9 @@ impl<V: View> Packer<'_, V> {
                 break;
             }
             let key = &change.key;
-            let is_copied = self.progress.stage != Stage::Copying || key.as_bytes() < &self.progress.place.key[..];
+            let is_copied = self.progress.stage != Stage::Copying || key.stored() < &self.progress.place.key[..];
             if is_copied && !sent_whole.contains(key) {
-                let row = self.row(key.as_bytes())?;
+                let row = self.row(key.stored())?;
                 let stored = row.as_deref().map(layout::decode_value).transpose()?;
                 match (&change.effect, stored.map(|stored| self.large(stored)).transpose()?.flatten()) {
                     (Effect::Touch { .. }, Some(large)) => self.push_rows(key, large, large.edit()),
@@ -140,7 +140,7 @@ impl<V: View> Packer<'_, V> {
 
     /// Replaces the target's key. A large collection that does not fit goes on in the backlog.
     fn pack_whole(&mut self, key: &Key, stored: Option<StoredValue<'_>>) -> Result<(), Fault> {
-        self.progress.backlog.retain(|place| place.key != key.as_bytes());
+        self.progress.backlog.retain(|place| place.key != key.stored());
         let Some(stored) = stored else {
             self.push(key, StoredValue::new(&[], None), Content::Absent);
             return Ok(());
@@ -171,7 +171,7 @@ impl<V: View> Packer<'_, V> {
             let (row_key, value) = row?;
             if self.bytes_left == 0 && !edit.is_empty() {
                 let member = row_key[PREFIX_BYTES..].to_vec();
-                self.progress.backlog.push(Place { key: key.as_bytes().to_vec(), member });
+                self.progress.backlog.push(Place { key: key.stored().to_vec(), member });
                 break;
             }
             let member = large.collection.member(&row_key, &value)?;
@@ -187,7 +187,7 @@ impl<V: View> Packer<'_, V> {
             && let Some(Place { key, member }) = self.progress.backlog.pop()
         {
             // If the key holds no large collection any more, a later change says so.
-            if let (Some(row), Ok(key)) = (self.row(&key)?, Key::new(key, usize::MAX))
+            if let (Some(row), Ok(key)) = (self.row(&key)?, Key::of_stored(&key))
                 && let Some(large) = self.large(layout::decode_value(&row)?)?
             {
                 self.pack_rows(&key, large, &member)?;
@@ -205,7 +205,7 @@ impl<V: View> Packer<'_, V> {
                 self.progress.place.key = key.to_vec();
                 return Ok(());
             }
-            let key = Key::new(key, usize::MAX).map_err(|error| layout::damaged("a value's key", error))?;
+            let key = Key::of_stored(key).map_err(|error| layout::damaged("a value's key", error))?;
             self.pack_whole(&key, Some(layout::decode_value(&row)?))?;
         }
         (self.progress.stage, self.progress.place) = (Stage::Comparing, Place::default());
@@ -250,7 +250,7 @@ impl<V: View> Packer<'_, V> {
 
     fn push(&mut self, key: &Key, stored: StoredValue<'_>, content: Content) {
         let ttl_ms = stored.expires_at_ms.map(|at_ms| at_ms.saturating_sub(self.now_ms));
-        self.spend(key.as_bytes().len());
+        self.spend(key.stored().len());
         self.items.push(Item { key: key.clone(), revision: stored.revision, ttl_ms, content });
     }
 

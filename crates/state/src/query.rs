@@ -3,7 +3,10 @@
 //! A reader is immutable and never waits for the writer. The caller must make sure that the view is fresh enough. It
 //! also has the clock, so it must check whether an API key or a data key has expired.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::{
+    collections::{BTreeMap, VecDeque},
+    iter,
+};
 
 use storage::{Bytes, KeyRange, View};
 
@@ -15,12 +18,14 @@ use crate::{
     ids::{ScopeId, Slot, Store},
     kv::{Key, Page, PageStart},
     layout::{
-        self, CacheStart, EvictedKeys, Flushed, Horizon, RecordBytes, StoredValue,
+        self, CacheStart, EvictedKeys, Flushed, Horizon, RecordBytes, SpaceUsage, StoredValue,
         members::{self, MemberCounts},
+        spaces::own_parts,
     },
     member::Summary,
     outcome::Fault,
     registry::RegistryState,
+    space::Space,
     usage::Account,
 };
 
@@ -178,7 +183,7 @@ impl<V: View> Reader<V> {
 
     /// As [`Reader::get`], but does not read a [long](Stored::is_long) value.
     pub fn peek(&self, scope: ScopeId, key: &Key) -> Result<Option<Stored>, Fault> {
-        let Some(row) = self.view.get(&layout::value_key(self.store, scope, key.as_bytes()))? else {
+        let Some(row) = self.view.get(&layout::value_key(self.store, scope, key.stored()))? else {
             return Ok(None);
         };
         if self.horizon(scope)?.hides(&row) { Ok(None) } else { Stored::of(row).map(Some) }
@@ -186,7 +191,7 @@ impl<V: View> Reader<V> {
 
     /// Whether another read would raise the key's access count, which saturates. See `apply/evict.rs`.
     pub fn would_count_access(&self, scope: ScopeId, key: &Key) -> Result<bool, Fault> {
-        let row = self.view.get(&layout::access_count_key(scope, key.as_bytes()))?;
+        let row = self.view.get(&layout::access_count_key(scope, key.stored()))?;
         Ok(layout::access_count_of(row.as_deref())? < ACCESS_COUNT_MAX)
     }
 
@@ -204,30 +209,50 @@ impl<V: View> Reader<V> {
         let ((mut range, skip), horizon) = (self.range_of(scope, page), self.horizon(scope)?);
         if skip > 0 {
             // Skipping keys is faster than skipping whole rows.
-            match horizon.keys(&self.view, range.clone(), skip).next() {
+            match self.row_keys((scope, page.space()), range.clone(), skip)?.next() {
                 Some(first) => range.start = first.map_err(Fault::from)?,
                 None => return Ok(()),
             }
         }
-        for row in horizon.scan(&self.view, range).take(page.limit() as usize) {
+        let parts = own_parts(range, (self.store, scope), page.space()).into_iter().filter(|part| !part.is_empty());
+        for row in parts.flat_map(|part| horizon.scan(&self.view, part)).take(page.limit() as usize) {
             let (row_key, row) = row.map_err(Fault::from)?;
-            if !visit(layout::client_key(&row_key)?, Stored::of(row)?)? {
+            if !visit(Space::split(layout::client_key(&row_key)?).1, Stored::of(row)?)? {
                 break;
             }
         }
         Ok(())
     }
 
+    /// The row keys of a space within a range, after skipping so many.
+    fn row_keys(
+        &self,
+        (scope, space): (ScopeId, Space),
+        range: KeyRange,
+        skip: u64,
+    ) -> Result<impl Iterator<Item = storage::Result<Bytes>>, Fault> {
+        let (horizon, [below, above]) = (self.horizon(scope)?, own_parts(range, (self.store, scope), space));
+        let keys = move |part: &KeyRange, skip| {
+            (!part.is_empty()).then(|| horizon.keys(&self.view, part.clone(), skip)).into_iter().flatten()
+        };
+        let mut first = keys(&below, skip).peekable();
+        let skips_all = skip > 0 && first.peek().is_none();
+        let rest = move || match skips_all && keys(&above, 0).next().is_some() {
+            true => keys(&above, skip - keys(&below, 0).take(skip as usize).count() as u64),
+            false => keys(&above, 0),
+        };
+        Ok(first.chain(iter::once_with(rest).flatten()))
+    }
+
     /// Returns the key range of a page, and the number of keys to skip at its start.
     fn range_of(&self, scope: ScopeId, page: &Page) -> (KeyRange, u64) {
-        let prefix = layout::value_key(self.store, scope, page.prefix());
+        let row_key = |name: &[u8]| layout::value_key(self.store, scope, &page.space().stored(name));
+        let prefix = row_key(page.prefix());
         match page.start() {
             PageStart::Offset(offset) => (KeyRange::prefix(&prefix), *offset),
-            PageStart::After(after) => {
-                (KeyRange::prefix_after(&prefix, &layout::value_key(self.store, scope, after)), 0)
-            }
+            PageStart::After(after) => (KeyRange::prefix_after(&prefix, &row_key(after)), 0),
             PageStart::AfterPrefix(skipped) => {
-                let (mut range, skipped) = (KeyRange::prefix(&prefix), layout::value_key(self.store, scope, skipped));
+                let (mut range, skipped) = (KeyRange::prefix(&prefix), row_key(skipped));
                 let end = KeyRange::prefix(&skipped).end.expect("a row's key begins with a tag below 0xff");
                 range.start = range.start.max(end);
                 (range, 0)
@@ -263,13 +288,13 @@ impl<V: View> Reader<V> {
         }
     }
 
-    /// Returns one item for each key of the scope that expires. Every `step`-th item has the key's deadline, in the
+    /// Returns the space of each key of the scope that expires. Every `step`-th item has the key's deadline too, in the
     /// state machine's time, which costs a lookup.
     pub fn expiries(
         &self,
         scope: ScopeId,
         step: u64,
-    ) -> Result<impl Iterator<Item = Result<Option<u64>, Fault>>, Fault> {
+    ) -> Result<impl Iterator<Item = Result<(Space, Option<u64>), Fault>>, Fault> {
         let row_of = move |row_key: &[u8]| -> Result<_, Fault> {
             Ok(self.view.get(&layout::value_key(self.store, scope, layout::deadline_of(row_key)?.key))?)
         };
@@ -281,11 +306,12 @@ impl<V: View> Reader<V> {
         let row_keys = row_keys.filter(move |row_key| !row_key.as_ref().is_ok_and(is_flushed));
         Ok((0_u64..).zip(row_keys).map(move |(number, row_key)| {
             let row_key = row_key?;
+            let space = Space::split(layout::deadline_of(&row_key)?.key).0.unwrap_or_default();
             if !number.is_multiple_of(step) {
-                return Ok(None);
+                return Ok((space, None));
             }
             let row = row_of(&row_key)?;
-            Ok(row.as_deref().map(layout::decode_value).transpose()?.and_then(|stored| stored.expires_at_ms))
+            Ok((space, row.as_deref().map(layout::decode_value).transpose()?.and_then(|stored| stored.expires_at_ms)))
         }))
     }
 
@@ -294,12 +320,30 @@ impl<V: View> Reader<V> {
     /// after an error.
     pub fn keys(&self, scope: ScopeId, page: &Page) -> Keys<V> {
         let (range, skip) = self.range_of(scope, page);
-        Keys { reader: self.clone(), scope, range, skip, left: page.limit() as usize, read: VecDeque::new() }
+        Keys {
+            reader: self.clone(),
+            place: (scope, page.space()),
+            range,
+            skip,
+            left: page.limit() as usize,
+            read: VecDeque::new(),
+        }
     }
 
     /// Returns a scope's usage, which is zero if the scope does not exist.
     pub fn usage(&self, scope: ScopeId) -> Result<Usage, Fault> {
         Ok(self.account(scope)?.map_or_else(Usage::default, |account| account.usage))
+    }
+
+    /// The part of [`Reader::usage`] that one space has.
+    pub fn usage_in(&self, scope: ScopeId, space: Space) -> Result<Usage, Fault> {
+        SpaceUsage::part(&self.view, scope, space, self.usage(scope)?)
+    }
+
+    /// The highest limit on values that any tenant has of its own, or 0. Only the Value Store has them.
+    pub fn highest_value_limit(&self) -> Result<u64, Fault> {
+        let mut limits = self.view.scan(KeyRange::prefix(&layout::VALUE_LIMIT_PREFIX));
+        limits.try_fold(0, |highest, row| Ok(layout::decode::<layout::Limit>(&row?.1)?.0.max(highest)))
     }
 
     /// The number of a scope's keys that this generation of the Cache has evicted since feature level 6. Costs one row.
@@ -427,7 +471,7 @@ const READ_AHEAD_BYTES: usize = 262_144;
 /// The keys of one page; see [`Reader::keys`].
 pub struct Keys<V: View> {
     reader: Reader<V>,
-    scope: ScopeId,
+    place: (ScopeId, Space),
     range: KeyRange,
     skip: u64,
     /// The number of keys still to yield, including those that were read ahead.
@@ -438,10 +482,10 @@ pub struct Keys<V: View> {
 impl<V: View> Keys<V> {
     fn read_ahead(&mut self) -> Result<(), Fault> {
         let mut read_bytes = 0;
-        for row_key in self.reader.horizon(self.scope)?.keys(&self.reader.view, self.range.clone(), self.skip) {
+        for row_key in self.reader.row_keys(self.place, self.range.clone(), self.skip)? {
             let row_key = row_key?;
             read_bytes += row_key.len();
-            let key_start = row_key.len() - layout::client_key(&row_key)?.len();
+            let key_start = row_key.len() - Space::split(layout::client_key(&row_key)?).1.len();
             self.read.push_back(StoredKey { row_key, key_start });
             if self.read.len() >= self.left.min(READ_AHEAD_KEYS) || read_bytes >= READ_AHEAD_BYTES {
                 break;

@@ -10,8 +10,10 @@ use crate::{
     changes::{Mark, Recorded, Recorder},
     hash::StateHash,
     ids::ScopeId,
-    layout::{self, Body, Horizon, Record, StoredValue},
+    kv::Key,
+    layout::{self, Body, Horizon, Record, SpaceUsage, StoredValue},
     outcome::{Fault, Rejection},
+    space::Space,
     usage::Usage,
 };
 
@@ -79,6 +81,8 @@ pub(crate) struct Rows<T: Transaction> {
     pub(crate) indexes_pending: bool,
     /// Whether long values get a [`Body`], which follows from the feature level.
     pub(crate) stores_bodies: bool,
+    /// Whether a marked key belongs to its [space](crate::space), which follows from the feature level.
+    pub(crate) has_spaces: bool,
     /// Whether scopes have [`layout::RecordBytes`], which follows from the feature level and the store.
     pub(crate) counts_records: bool,
     /// The change of the [`real_bytes`] of all rows.
@@ -115,6 +119,7 @@ impl<T: Transaction> Rows<T> {
             plants_trees: false,
             indexes_pending: false,
             stores_bodies: false,
+            has_spaces: false,
             counts_records: false,
             replaced_bytes: 0,
             real_growth,
@@ -274,6 +279,40 @@ impl<T: Transaction> Rows<T> {
         };
         self.totals.bytes = moved(self.totals.bytes, before.bytes, after.bytes)?;
         self.totals.keys = moved(self.totals.keys, before.keys, after.keys)?;
+        Ok(())
+    }
+
+    /// The [`StoredValue::space`] of a key that is written now.
+    #[inline]
+    pub(crate) fn space_of(&self, key: &Key) -> Option<Space> {
+        Space::split(key.stored()).0.filter(|_| self.has_spaces)
+    }
+
+    /// Applies a change of keys and bytes to the usage of their space, if that is numbered.
+    #[inline]
+    pub(crate) fn count_in_space(
+        &mut self,
+        scope: ScopeId,
+        space: Option<Space>,
+        change: (i64, i64),
+    ) -> Result<(), Fault> {
+        match space.and_then(Space::number) {
+            Some(number) if change != (0, 0) => self.count_numbered(scope, number, change),
+            Some(_) | None => Ok(()),
+        }
+    }
+
+    fn count_numbered(&mut self, scope: ScopeId, number: u8, (keys, bytes): (i64, i64)) -> Result<(), Fault> {
+        let row_key = SpaceUsage::key(scope);
+        let old = self.get(&row_key)?;
+        let mut all: SpaceUsage = old.as_deref().map(layout::decode).transpose()?.unwrap_or_default();
+        let own = &mut all.0[usize::from(number)];
+        *own =
+            own.0.checked_add_signed(keys).zip(own.1.checked_add_signed(bytes)).ok_or(Fault::Unbalanced { scope })?;
+        match old {
+            Some(old) if all == SpaceUsage::default() => self.remove(&row_key, &old),
+            old => self.replace(&row_key, old.as_deref(), &layout::encode(&all)),
+        }
         Ok(())
     }
 

@@ -27,11 +27,11 @@ pub(crate) struct Account {
 }
 
 impl Account {
-    /// Returns the quota for writes to `store`. `stamped` is the quota that the command carries, which the Cache
-    /// uses.
+    /// Returns the quota for writes to `store`. `stamped` is what the command
+    /// [carries](crate::command::Writes::quota_bytes).
     pub(crate) fn quota_bytes(&self, store: Store, stamped: Option<u64>) -> Option<u64> {
         match store {
-            Store::Values => self.limits.map(|limits| limits.bytes_on_disk),
+            Store::Values => self.limits.map(|limits| limits.bytes_on_disk.saturating_add(stamped.unwrap_or(0))),
             Store::Cache => stamped,
         }
     }

@@ -22,7 +22,7 @@ use crate::{
 };
 
 mod again;
-mod careless;
+pub(crate) mod careless;
 mod expiries;
 mod freeze;
 pub(crate) mod queues;

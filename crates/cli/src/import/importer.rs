@@ -7,7 +7,7 @@
 use std::{mem, ops::Range, slice};
 
 use api::write::TTL_MS_MAX;
-use insidb_client::{Cache, Error, Keyspace, Store, Value};
+use insidb_client::{Error, Keyspace, Store, Value, Values};
 
 use super::{
     Options,
@@ -99,7 +99,7 @@ impl<'a, S: Keyspace> Importer<'a, S> {
     pub(super) async fn value_bytes_max(&mut self) -> usize {
         if self.value_bytes_max.is_none() {
             self.value_bytes_max = self.writer.value_bytes_max().await;
-            if S::DATABASE == Cache::DATABASE {
+            if S::DATABASE != Values::DATABASE {
                 self.evicted_keys = self.writer.evicted_keys().await;
             }
         }
@@ -380,7 +380,7 @@ impl<'a, S: Keyspace> Importer<'a, S> {
         if self.options.dry_run {
             let forecast = self.take_dry_run().await?.finish(&self.writer).await;
             self.tally.forecast = Some(forecast.map_err(|error| unwritten("the existing keys".to_owned(), error))?);
-        } else if S::DATABASE == Cache::DATABASE {
+        } else if S::DATABASE != Values::DATABASE {
             let (bytes, evicted_keys) = (self.tally.bytes, self.writer.evicted_keys().await);
             if let Some(count @ 1..) = evicted_keys.zip(self.evicted_keys).map(|(now, then)| now.saturating_sub(then)) {
                 self.warn(&format!("{count} keys were evicted from the Cache during the import"))?;

@@ -339,13 +339,11 @@ impl Mover {
         };
         let finish = |step: &mut Move| (step.move_id, step.urls) = (Some(id), self.urls.clone());
         let finished = self.source.step(MoveStep::Finish, finish).await?;
-        let Some(LimitsPatch { connections, patience_ms, .. }) = missing else { return Ok(finished) };
+        let Some(LimitsPatch { connections: Some(connections), .. }) = missing else { return Ok(finished) };
         let hint = format!(
             "the API key has moved, and lacks a limit at the target. To set the source's, run this against the target: \
-             insic limits set {}{}{}",
+             insic limits set {} --connections {connections}",
             target.id,
-            connections.map(|max| format!(" --connections {max}")).unwrap_or_default(),
-            patience_ms.map(|ms| format!(" --patience {ms}ms")).unwrap_or_default(),
         );
         if let Some(StepError(_, error)) = refusal {
             return Err(stopped(format!("the target: {error}"), &hint, Failure::from(error).exit()));
@@ -355,11 +353,11 @@ impl Mover {
         Ok(finished)
     }
 
-    /// The source's connection limit and patience, if the target has the tenant and lacks them. The chunks of a move do not
-    /// carry them, because earlier releases must be able to read the chunks.
+    /// The source's connection limit, if the target has the tenant and lacks it. The chunks of a move do not
+    /// carry it, because earlier releases must be able to read the chunks.
     async fn missing_limits(&self) -> Result<Option<LimitsPatch>, StepError> {
         let here = self.source.limits().await?;
-        if here.connections.or(here.patience_ms).is_none() {
+        if here.connections.is_none() {
             return Ok(None);
         }
         let there = match self.target.limits().await {
@@ -368,7 +366,6 @@ impl Mover {
         };
         let mut missing = LimitsPatch::default();
         missing.connections = here.connections.filter(|_| there.connections.is_none()).map(u64::cast_signed);
-        missing.patience_ms = here.patience_ms.filter(|_| there.patience_ms.is_none()).map(u64::cast_signed);
         Ok((missing != LimitsPatch::default()).then_some(missing))
     }
 

@@ -87,7 +87,7 @@ fn describe(reply: &mut dyn Sink, command: &Spec) {
     let access = match command.access {
         Access::Nothing | Access::Node | Access::Publishes | Access::Indirect => "",
         Access::Reads => "readonly ",
-        Access::Writes => "write ",
+        Access::Writes | Access::Takes => "write ",
     };
     let flags = [access, command.flags].concat();
     let flags = flags.split_whitespace();

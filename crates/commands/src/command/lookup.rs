@@ -104,7 +104,7 @@ const NAME_BYTES_MAX: usize = 32;
 const REPEATED_BYTES_MAX: usize = 128;
 
 /// The error for an unknown command. It uses Redis's wording, by which clients detect unsupported commands.
-fn unknown(args: Args<'_>) -> Error {
+pub(super) fn unknown(args: Args<'_>) -> Error {
     let cut =
         |bytes: &[u8], bytes_max: usize| String::from_utf8_lossy(&bytes[..bytes.len().min(bytes_max)]).into_owned();
     let mut repeated = String::new();
@@ -118,6 +118,9 @@ fn unknown(args: Args<'_>) -> Error {
     let lower = name.to_ascii_lowercase();
     let advice = match () {
         () if lower == "sentinel" => "(this is the Redis port; Sentinel's is in the setting sentinel_address)",
+        () if lower == "flushall" => {
+            "(it needs an API key with chosen databases: insic limits set NAME --databases 16)"
+        }
         () if is_left_out(args[0]) => ADVICE,
         () => "",
     };
@@ -130,10 +133,10 @@ fn not_found(name: &str, text: String) -> Error {
 
 /// Whether Redis has this command, which applications may use and InsiDB lacks.
 fn is_left_out(name: &[u8]) -> bool {
-    const NAMES: &str = "module dump restore migrate cluster asking spublish ssubscribe sunsubscribe move swapdb \
+    const NAMES: &str = "module dump restore migrate cluster asking move swapdb \
         geoadd geodist geohash geopos georadius georadius_ro georadiusbymember \
         georadiusbymember_ro geosearch geosearchstore function fcall fcall_ro hexpire hexpireat hexpiretime hpexpire \
-        hpexpireat hpexpiretime httl hpttl hpersist hgetex hgetdel hsetex flushall lcs";
+        hpexpireat hpexpiretime httl hpttl hpersist hgetex hgetdel hsetex lcs";
     NAMES.split(' ').any(|known| known.as_bytes().eq_ignore_ascii_case(name))
 }
 

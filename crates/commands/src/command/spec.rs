@@ -36,6 +36,8 @@ pub(super) enum Access {
     Indirect,
     Reads,
     Writes,
+    /// It writes, by delivering or removing members. So it may exceed a quota a little: see [`state::bounds::grace_bytes`].
+    Takes,
 }
 
 /// Where a command's keys are among its arguments.
@@ -78,7 +80,7 @@ impl Spec {
 
     /// Whether the command's effect depends on the selected database.
     pub fn uses_database(&self) -> bool {
-        matches!(self.access, Access::Indirect | Access::Reads | Access::Writes)
+        matches!(self.access, Access::Indirect | Access::Reads | Access::Writes | Access::Takes)
     }
 
     /// Whether the command names keys among its arguments.
@@ -93,7 +95,7 @@ impl Spec {
 
     /// Whether the command itself writes keys or publishes.
     pub(crate) fn writes(&self) -> bool {
-        matches!(self.access, Access::Writes | Access::Publishes)
+        matches!(self.access, Access::Writes | Access::Takes | Access::Publishes)
     }
 
     /// The keys among the arguments, and whether the command itself writes each.

@@ -1,4 +1,4 @@
-//! The commands that list keys: `KEYS`, `SCAN`, `RANDOMKEY`, and `FLUSHDB` inside a transaction.
+//! The commands that list keys: `KEYS`, `SCAN`, `RANDOMKEY`, and the flushes inside a transaction.
 
 use resp::reply::Sink;
 use state::kv::{Key, PageStart};
@@ -26,7 +26,7 @@ pub struct Scan<'a>(ScanOptions<'a>);
 
 /// `SCAN cursor [MATCH pattern] [COUNT count] [TYPE type]`
 pub(crate) fn scan(args: Args<'_>) -> Parsed<'_> {
-    Ok(Op::Scan(cursor(args[1])?, Scan(ScanOptions::parse(&args[2..])?)))
+    Ok(Op::Scan(cursor(args[1])?, Scan(ScanOptions::parse(&args[2..], None)?)))
 }
 
 /// Calls `visit` with each page of the keys that have this prefix.
@@ -46,9 +46,23 @@ fn for_each_page(
 
 /// Deletes all keys.
 pub(crate) fn flush(tx: &mut Transaction<'_>) -> Done {
-    for_each_page(b"", tx, |tx, keys| keys.into_iter().try_for_each(|key| tx.remove(Key::new(key, usize::MAX)?)))?;
+    for_each_page(b"", tx, |tx, keys| {
+        keys.into_iter().try_for_each(|key| tx.remove(Key::within(tx.database.space(), &key, usize::MAX)?))
+    })?;
     tx.flushed = Some(tx.database.store());
     Ok(())
+}
+
+/// Deletes the keys of all databases.
+pub(crate) fn flush_all(tx: &mut Transaction<'_>) -> Done {
+    let selected = tx.database;
+    let flushed = tx.databases().layout().iter().try_for_each(|database| {
+        tx.databases().admit(database)?;
+        tx.database = database;
+        flush(tx)
+    });
+    tx.database = selected;
+    flushed
 }
 
 /// Replies with all keys that match a pattern.
@@ -100,7 +114,7 @@ impl Scan<'_> {
 
     /// The next cursor, and the keys before it.
     fn page(self, mut start: PageStart, tx: &mut Transaction<'_>) -> Result<(u64, Vec<Vec<u8>>), Abort> {
-        let ScanOptions { pattern, count, type_name } = self.0;
+        let ScanOptions { pattern, count, type_name, .. } = self.0;
         let (prefix, mut found, mut examined) = (glob::literal_prefix(pattern), Vec::new(), 0);
         loop {
             let wanted = count.saturating_sub(found.len()).clamp(COUNT_DEFAULT, PAGE_KEYS as usize) as u32;
@@ -126,7 +140,7 @@ fn write_keys(keys: &[Vec<u8>], reply: &mut dyn Sink) {
 }
 
 fn has_type(tx: &mut Transaction<'_>, key: &[u8], name: &[u8]) -> Result<bool, Abort> {
-    Ok(tx.peek_type(&Key::new(key, usize::MAX)?)?.is_some_and(|found| is(name, found)))
+    Ok(tx.peek_type(&Key::within(tx.database.space(), key, usize::MAX)?)?.is_some_and(|found| is(name, found)))
 }
 
 /// Creates the cursor that continues after the key `last`. Returns 0 if no key follows.
@@ -144,7 +158,7 @@ fn cursor_after(tx: &mut Transaction<'_>, prefix: &[u8], last: Vec<u8>) -> Resul
 }
 
 fn cursor_id(tx: &Transaction<'_>, cursor: u64) -> cursors::CursorId {
-    (tx.scope(), tx.database.store(), cursor)
+    (tx.scope(), (tx.database.store(), tx.database.space()), cursor)
 }
 
 /// Finds the position at which a scan continues: see [`cursors`]. Returns `None` if the search for the cursor needs

@@ -24,7 +24,7 @@ pub fn info(names: Args<'_>, more: &[(&'static str, String)], tx: &Transaction<'
     };
     // An API key that is restricted to prefixes may not see statistics of its whole scope.
     let may_count = tx.context.caller.rights.may_read(b"");
-    let figures = tx.context.host.figures(tx.scope(), may_count && is_wanted("Keyspace"))?;
+    let figures = tx.context.host.figures(&tx.context.caller.entity, may_count && is_wanted("Keyspace"))?;
     let sections =
         sections(figures, Quotas::of(tx.context.caller), may_count, tx.context.host.feature_level()).into_iter();
     let wanted = sections
@@ -36,7 +36,8 @@ pub fn info(names: Args<'_>, more: &[(&'static str, String)], tx: &Transaction<'
 }
 
 fn sections(figures: Figures, quotas: Quotas, may_count: bool, level: u32) -> [(&'static str, String); 8] {
-    let Figures { run_id, uptime, connected, blocked, connections, traffic, evicted_keys, databases } = figures;
+    let Figures { run_id, uptime, connected, blocked, connections, traffic, evicted_keys, used_bytes, databases } =
+        figures;
     let Traffic { commands, errors, hits, misses, input_bytes, output_bytes } = traffic;
     let Quotas { memory_bytes, disk_bytes, policy } = quotas;
     let of_scope = |figures: &[(&str, u64)]| -> String {
@@ -53,7 +54,7 @@ fn sections(figures: Figures, quotas: Quotas, may_count: bool, level: u32) -> [(
         uptime.as_secs(),
     );
     let (disk, memory) =
-        (of_scope(&[("insidb_used_disk", databases[0].bytes)]), of_scope(&[("used_memory", databases[1].bytes)]));
+        (of_scope(&[("insidb_used_disk", used_bytes[0])]), of_scope(&[("used_memory", used_bytes[1])]));
     let stats = of_scope(&[
         ("total_connections_received", connections),
         ("total_commands_processed", commands),
@@ -64,8 +65,8 @@ fn sections(figures: Figures, quotas: Quotas, may_count: bool, level: u32) -> [(
         ("keyspace_misses", misses),
         ("total_error_replies", errors),
     ]);
-    let keyspace = databases.into_iter().enumerate().filter(|(_, database)| may_count && database.keys > 0).map(
-        |(number, DatabaseFigures { keys, expiring_keys, mean_ttl_ms, .. })| {
+    let keyspace = databases.into_iter().filter(|_| may_count).map(
+        |DatabaseFigures { number, keys, expiring_keys, mean_ttl_ms }| {
             format!("db{number}:keys={keys},expires={expiring_keys},avg_ttl={mean_ttl_ms}\r\n")
         },
     );

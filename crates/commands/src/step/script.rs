@@ -9,7 +9,7 @@ use crate::{
     arguments::Args,
     command::Command,
     error::{Abort, Done, Error},
-    script::{Invocation, bounds, first_line, full_heap, refusal},
+    script::{Invocation, bounds, first_line, refusal},
     transaction::Transaction,
 };
 
@@ -22,7 +22,7 @@ pub(super) fn run(invocation: &Invocation, tx: &mut Transaction<'_>, version: Ve
     let (keys, args) = args.split_at_checked(invocation.keys).ok_or(Error::SYNTAX)?;
     let (host, work, scope, database) = (tx.context.host, tx.context.work, tx.scope(), tx.database);
     let is_small = work.saves_memory && invocation.args.bytes() < Heap::Small.bytes() / 8;
-    let heap = if is_small { Heap::Small } else { full_heap(host) };
+    let heap = if is_small { Heap::Small } else { Heap::Full { value_bytes_max: tx.value_bytes_max() } };
     let script = Script {
         digest: invocation.source.digest(),
         code,

@@ -54,6 +54,8 @@ pub struct WriteBatch {
     /// A lower bound on the bytes that the quota has left after the writes so far. `None` if it refuses no write.
     free_bytes: Option<i64>,
     is_closed: bool,
+    /// Whether each transaction of the next commit has [taken members](Effects::has_taken), or only read.
+    only_takes: bool,
 }
 
 /// What one transaction adds to a batch.
@@ -65,6 +67,8 @@ pub struct Effects {
     /// An upper bound on the change of the scope's usage.
     pub(super) growth_bytes: i64,
     pub(super) renamed_bytes: usize,
+    /// Whether it has delivered or removed a member.
+    pub(super) has_taken: bool,
     /// Whether the writes include a message.
     pub publishes: bool,
 }
@@ -95,6 +99,7 @@ impl WriteBatch {
             receipts: Vec::new(),
             free_bytes,
             is_closed: false,
+            only_takes: true,
         }
     }
 
@@ -162,8 +167,9 @@ impl WriteBatch {
     /// Appends the effects of the next transaction.
     pub fn add(
         &mut self,
-        Effects { mut writes, changed, listing, growth_bytes, renamed_bytes, publishes: _ }: Effects,
+        Effects { mut writes, changed, listing, growth_bytes, renamed_bytes, has_taken, publishes: _ }: Effects,
     ) {
+        self.only_takes &= has_taken || changed.is_empty();
         self.is_closed |= listing.is_some() || self.may_refuse(growth_bytes);
         self.listing = self.listing.take().or(listing);
         self.free_bytes = self.free_bytes.map(|free_bytes| free_bytes.saturating_sub(growth_bytes));
@@ -186,9 +192,11 @@ impl WriteBatch {
         self.names.contains(&once)
     }
 
-    /// The writes that commit the batch, and their mode. `None` if no transaction needs a commit.
-    pub fn take_commit(&mut self) -> Option<(Arc<[Write]>, Mode)> {
+    /// The writes that commit the batch, their mode, and whether they may exceed the quota by its
+    /// [grace](state::bounds::grace_bytes). `None` if no transaction needs a commit.
+    pub fn take_commit(&mut self) -> Option<(Arc<[Write]>, Mode, bool)> {
         self.commits += 1;
+        let has_grace = mem::replace(&mut self.only_takes, true);
         let mode = match (self.writes.len(), self.listing.take(), self.receipts.len()) {
             (0, _, 0) => return None,
             (1, None, 0) => Mode::Plain,
@@ -198,6 +206,6 @@ impl WriteBatch {
                 ..Atomic::default()
             }),
         };
-        Some((self.writes.drain(..).collect(), mode))
+        Some((self.writes.drain(..).collect(), mode, has_grace))
     }
 }

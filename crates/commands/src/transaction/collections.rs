@@ -36,7 +36,14 @@ impl<'a> Transaction<'a> {
 
     /// Names the wait queue of a key of the selected database.
     pub(crate) fn queue_name<'k>(&self, key: &'k [u8], kind: Kind) -> QueueName<'k> {
-        QueueName { scope: self.scope(), store: self.database.store(), kind, key, group: &[] }
+        QueueName {
+            scope: self.scope(),
+            store: self.database.store(),
+            space: self.database.space(),
+            kind,
+            key,
+            group: &[],
+        }
     }
 
     /// Runs `change` on the key's collection, and stores it unless that fails.
@@ -84,6 +91,7 @@ impl<'a> Transaction<'a> {
         if if is_empty { self.rows().get(key).is_none_or(|row| row.entry.is_none()) } else { edit.is_empty() } {
             return Ok(());
         }
+        self.has_taken |= self.is_taking;
         self.count_added(edit.weight_bytes());
         self.announce(key, event);
         let Some(row) = self.rows().get_mut(key) else {

@@ -10,7 +10,7 @@ use state::{
 
 use super::{Change, Effects, Rows, Transaction};
 use crate::{
-    database::Database,
+    Database,
     error::{Abort, Error},
 };
 
@@ -43,7 +43,7 @@ impl Transaction<'_> {
             return Err(Error::TWO_DATABASES.into());
         }
         let batch = self.context.batch.filter(|batch| batch.store == store).ok_or(Abort::OtherStore)?;
-        self.database = Database::of(store);
+        self.database = Database::home(store);
         let now_ms = self.now_ms()?;
         let rows = mem::take(self.rows());
         let mut effects =
@@ -65,7 +65,7 @@ impl Transaction<'_> {
             }
             effects.writes.push(write);
         }
-        effects.publishes = !self.messages.is_empty();
+        (effects.publishes, effects.has_taken) = (!self.messages.is_empty(), self.has_taken);
         for message in self.messages.drain(..) {
             (keys, bytes) = (keys + 1, bytes + message.weight_bytes() + WRITE_OVERHEAD_BYTES);
             effects.writes.push(message);
@@ -89,7 +89,7 @@ impl Transaction<'_> {
         let Some(batch) = self.context.batch.filter(|batch| !batch.is_empty()) else {
             return Ok(Effects::default());
         };
-        self.database = Database::of(batch.store);
+        self.database = Database::home(batch.store);
         let rows = mem::take(self.rows());
         if rows.len() > KEYS_MAX {
             return Err(Abort::NeedsOwnBatch);

@@ -1,10 +1,13 @@
 //! The bounds on the sizes of a transaction: its keys and values, its rows, and its replies.
 
 use resp::reply::Sink;
-use state::kv::{Invalid, Key, Value};
+use state::{
+    api_keys::Entity,
+    kv::{Invalid, Key, Value},
+};
 
 use super::{Row, Transaction};
-use crate::{arguments::Args, error::Error};
+use crate::{Database, arguments::Args, error::Error};
 
 /// The maximum size of one reply, in bytes. The limit is raised to twice `value_bytes_max` if that is larger.
 const REPLY_BYTES_MAX: usize = 16 << 20;
@@ -13,15 +16,43 @@ const ROW_OVERHEAD_BYTES: usize = 128;
 /// The rows are measured again when this much has been added. Overwrites and deletes are not tracked in between.
 const ADDED_BYTES_MAX: usize = 4 << 20;
 
-impl Transaction<'_> {
-    pub(crate) fn value_bytes_max(&self) -> usize {
-        self.context.host.value_bytes_max()
+/// The sizes of a tenant's largest key and value.
+#[derive(Clone, Copy)]
+pub struct Sizes {
+    /// The node's limit, which also bounds channels.
+    pub key_bytes_max: usize,
+    /// It also bounds members and messages.
+    pub value_bytes_max: usize,
+}
+
+impl Sizes {
+    /// The sizes on a node with this `max_value_size`.
+    pub fn of(entity: &Entity, node_bytes_max: usize) -> Self {
+        Self { key_bytes_max: node_bytes_max, value_bytes_max: entity.value_bytes_max_at(node_bytes_max) }
     }
 
-    pub(crate) fn key(&self, bytes: &[u8]) -> Result<Key, Error> {
+    /// The key of a database that has this name.
+    ///
+    /// # Errors
+    /// If the name is empty or too long.
+    pub fn key(self, database: Database, name: &[u8]) -> Result<Key, Error> {
+        Key::within(database.space(), name, self.key_bytes_max).map_err(Error::within(self.key_bytes_max))
+    }
+}
+
+impl Transaction<'_> {
+    pub(crate) fn sizes(&self) -> Sizes {
+        Sizes::of(&self.context.caller.entity, self.context.host.value_bytes_max())
+    }
+
+    pub(crate) fn value_bytes_max(&self) -> usize {
+        self.sizes().value_bytes_max
+    }
+
+    /// A key of the selected database.
+    pub(crate) fn key(&self, name: &[u8]) -> Result<Key, Error> {
         self.context.work.tick();
-        let bytes_max = self.value_bytes_max();
-        Key::new(bytes, bytes_max).map_err(Error::within(bytes_max))
+        self.sizes().key(self.database, name)
     }
 
     pub(crate) fn value(&self, bytes: impl Into<Vec<u8>>) -> Result<Value, Error> {

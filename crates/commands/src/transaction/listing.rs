@@ -17,10 +17,16 @@ impl Transaction<'_> {
     /// The number of keys, including this transaction's changes. Expired keys count until they are removed.
     pub(crate) fn count(&mut self) -> Result<u64, Abort> {
         self.begin_listing(b"")?;
-        self.listed().note_count();
-        let (views, place) = (self.context.views, (self.database.store(), self.scope()));
-        let mut count = views.usage(place.0, place.1)?.keys;
-        for (key, row) in self.rows().iter_mut().filter(|(_, row)| row.change != Change::None) {
+        // The log has a condition only for the count of the whole scope.
+        if self.databases().chosen.is_some() {
+            self.listed().note_all()
+        } else {
+            self.listed().note_count()
+        }
+        let (views, place, space) = (self.context.views, (self.database.store(), self.scope()), self.database.space());
+        let mut count = views.keys_in(place.0, place.1, space)?;
+        for (key, row) in self.rows().iter_mut().filter(|(key, row)| row.change != Change::None && key.space() == space)
+        {
             if matches!(row.base, Base::Unread) {
                 // The count now depends on what a blind write has replaced.
                 Row { base: row.base, before: row.before, .. } = Row::find(views, None, place, key)?;
@@ -34,6 +40,15 @@ impl Transaction<'_> {
     /// batch's first write, so its transaction must be the first that writes.
     fn begin_listing(&mut self, prefix: &[u8]) -> Done {
         self.permit_read(prefix)?;
+        self.check_first()
+    }
+
+    /// Makes the commit depend on every key of the scope in the selected store.
+    pub(super) fn depend_on_all(&mut self) -> Done {
+        self.check_first().map(|()| self.listed().note_all())
+    }
+
+    fn check_first(&mut self) -> Done {
         self.check_order(None)?;
         if self.context.batch.is_some_and(|batch| !batch.is_new()) { Err(Abort::NeedsOwnBatch) } else { Ok(()) }
     }
@@ -42,12 +57,14 @@ impl Transaction<'_> {
     pub(crate) fn keys(&mut self, prefix: &[u8], start: PageStart, keys_max: u32) -> Result<KeyPage, Abort> {
         self.begin_listing(prefix)?;
         let after = if let PageStart::After(after) = &start { after.clone() } else { Vec::new() };
-        let page = Page::unbounded(prefix, start, keys_max);
+        let space = self.database.space();
+        let page = Page::unbounded(prefix, start, keys_max).within(space);
         let (mut keys, last) =
             self.context.views.keys(self.database.store(), self.scope(), &page, self.context.work)?;
-        let first = Key::new(prefix.max(&after), usize::MAX).map_or(Bound::Unbounded, Bound::Included);
+        let first = Key::within(space, prefix.max(&after), usize::MAX).map_or(Bound::Unbounded, Bound::Included);
         let is_here = |key: &[u8]| key.starts_with(prefix) && last.as_ref().is_none_or(|last| key <= &last[..]);
-        let here = self.rows().range((first, Bound::Unbounded)).take_while(|(key, _)| is_here(key.as_bytes()));
+        let here = self.rows().range((first, Bound::Unbounded)).filter(|(key, _)| key.space() == space);
+        let here = here.take_while(|(key, _)| is_here(key.as_bytes()));
         let changed = here.filter(|(key, row)| row.change != Change::None && key.as_bytes() > &after[..]);
         let changed: Vec<(Vec<u8>, bool)> =
             changed.map(|(key, row)| (key.as_bytes().to_vec(), row.entry.is_some())).collect();
@@ -58,7 +75,11 @@ impl Transaction<'_> {
                 (Ok(_), true) | (Err(_), false) => {}
             }
         }
-        self.listed().note_page(Range { prefix: prefix.to_vec(), after, last: last.clone() });
+        self.listed().note_page(Range {
+            prefix: space.stored(prefix),
+            after: space.stored(&after),
+            last: last.as_ref().map(|it| space.stored(it)),
+        });
         Ok((keys, last))
     }
 }

@@ -29,6 +29,8 @@ pub(super) struct Row {
     pub(super) was_read: bool,
     /// Whether a command has deleted the key, or found it absent when it tried to.
     pub(super) was_deleted: bool,
+    /// Whether it counts against the limit on deletes.
+    pub(super) is_counted: bool,
     /// Whether a collection was moved from or to the key, so that `before` no longer tells its expiry in the log.
     pub(super) was_renamed: bool,
     /// The changes that lead to the entry, if that is a collection.

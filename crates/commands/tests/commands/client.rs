@@ -126,7 +126,11 @@ impl<'n> Client<'n> {
 
     fn write(&self, command: &Command<'_>, reply: &mut dyn Sink) -> Result<(), Error> {
         let mut writes = Vec::new();
-        let answer = command.writes(self.node.value_bytes_max(), &mut writes)?;
+        let sizes = commands::Sizes {
+            key_bytes_max: self.node.value_bytes_max(),
+            value_bytes_max: self.node.value_bytes_max(),
+        };
+        let answer = command.writes((self.database, sizes), &mut writes)?;
         let result = match self.node.write(self.database.store(), writes.into(), Mode::Atomic(Atomic::default())).result
         {
             Ok(accepted) => Some(accepted.applied().map(|write| write.sum.unwrap_or(write.changed.into())).sum()),
@@ -167,7 +171,7 @@ impl<'n> Client<'n> {
                     (self.database, self.reserved_bytes) = (transaction.database, reserved_bytes.get());
                     writes.add(effects);
                     // A key that expires just now fails its condition.
-                    let outcome = writes.take_commit().map(|(writes, mode)| self.node.write(store, writes, mode));
+                    let outcome = writes.take_commit().map(|(writes, mode, _)| self.node.write(store, writes, mode));
                     if outcome.is_none_or(|outcome| outcome.result.is_ok()) {
                         return Ok(());
                     }

@@ -57,7 +57,8 @@ local function reachable()
     if type(value) ~= "table" then return end
     seen[value] = true
     for key, field in pairs(value) do
-      visit(name == "_G" and key or name .. "." .. key, field)
+      -- Redis 7.0 lacks this second name of `redis`.
+      if key ~= "server" then visit(name == "_G" and key or name .. "." .. key, field) end
     end
   end
   visit("_G", _G)

@@ -28,13 +28,16 @@ class Server:
         connection.settimeout(PATIENCE_SECONDS)
         return cls(connection.makefile("rb"), connection.makefile("wb"))
 
-    def ask(self, *words: str) -> Reply:
+    def send(self, *words: str) -> None:
         words = self.name + words
         request = f"*{len(words)}\r\n" + "".join(f"${len(word)}\r\n{word}\r\n" for word in words)
+        self.output.write(request.encode("latin-1"))
+        self.output.flush()
+
+    def ask(self, *words: str) -> Reply:
         deadline = time.monotonic() + PATIENCE_SECONDS
         while True:
-            self.output.write(request.encode("latin-1"))
-            self.output.flush()
+            self.send(*words)
             reply = self.read()
             # A busy machine can make any script miss its time limit.
             if not (reply[0].startswith(b"-") and b"nothing was done" in reply[0] and time.monotonic() < deadline):
@@ -51,7 +54,8 @@ class Server:
 
 
 @contextmanager
-def redis_server(program: str) -> Iterator[Server]:
+def redis_socket(program: str) -> Iterator[str]:
+    """Starts a server, and yields the path of its socket."""
     with tempfile.TemporaryDirectory() as directory, socket.socket(socket.AF_UNIX) as connection:
         path = f"{directory}/socket"
         command = [program, "--port", "0", "--unixsocket", path, "--save", "", "--dir", directory]
@@ -62,9 +66,16 @@ def redis_server(program: str) -> Iterator[Server]:
                     if process.poll() is not None or time.monotonic() > deadline:
                         sys.exit(f"{program} did not start")
                     time.sleep(0.01)
-                yield Server.on(connection)
+                yield path
             finally:
                 process.kill()
+
+
+@contextmanager
+def redis_server(program: str) -> Iterator[Server]:
+    with redis_socket(program) as path, socket.socket(socket.AF_UNIX) as connection:
+        connection.connect(path)
+        yield Server.on(connection)
 
 
 def options(description: str | None, calls: int) -> argparse.Namespace:

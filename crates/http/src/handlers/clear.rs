@@ -33,7 +33,7 @@ pub(crate) async fn clear(mut call: KnownCall<'_>, store: Store) -> Result<Respo
     let scope = call.known.scope();
     let now = reader.usage(scope)?.revision;
     let revision = up_to_revision.map_or(now, |revision| revision.min(now));
-    let step = reader.clear_step(scope, prefix, revision)?;
+    let step = reader.clear_step((scope, call.call.space()), prefix, revision)?;
     drop(reader);
     let mut held = Held::default();
     call.hold(&mut held, step.writes.iter().map(|write| size_of_val(write) + write.weight_bytes()).sum())?;

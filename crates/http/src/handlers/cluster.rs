@@ -100,7 +100,7 @@ pub(crate) async fn status(call: KnownCall<'_>) -> Result<Response, Error> {
     status.attention.extend(listeners::differences(&status, &listeners));
     status.attention.extend(listeners::own_warnings(warnings));
     status.attention.extend(turned_away::warnings(&status.cluster, &service.cluster_id.to_string(), &refused));
-    status.endpoints = endpoints;
+    (status.endpoints, status.feature_level) = (endpoints, service.peer_service().level());
     status.health = health.into_iter().map(describe_health).collect();
     Ok(json(&status))
 }

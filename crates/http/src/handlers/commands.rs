@@ -6,12 +6,12 @@ use api::{
 };
 use axum::{http::HeaderMap, response::Response};
 use base64::Engine as _;
-use commands::Database;
 use percent_encoding::percent_decode_str;
 use redis::{Collected, Commands};
 use serde_json::{from_str, value::RawValue};
 use service::ledger::Held;
 use sha2::{Digest, Sha256};
+use state::ids::Store;
 use state::{command::Once, ids::RequestId};
 
 use crate::{
@@ -31,11 +31,8 @@ const TOO_LARGE: &str = "ERR the commands were executed, but their replies need 
                          answer_bytes_in_flight_max leaves to one API key: ask for less at a time";
 
 /// `POST /redis/{0,1}`, and `/pipeline` and `/multi-exec` below it.
-pub(crate) async fn execute(
-    mut call: KnownCall<'_>,
-    database: Database,
-    form: CommandsForm,
-) -> Result<Response, Error> {
+pub(crate) async fn execute(mut call: KnownCall<'_>, store: Store, form: CommandsForm) -> Result<Response, Error> {
+    let database = call.database(store);
     let (headers, in_base64) = (call.call.headers, wants_base64(call.call.headers)?);
     let key = idempotency::key(headers)?;
     let text = call.call.text().await?;
@@ -52,11 +49,16 @@ pub(crate) async fn execute(
 }
 
 /// `GET /redis/{0,1}/COMMAND/ARGUMENT/…`.
-pub(crate) async fn read(call: KnownCall<'_>, database: Database) -> Result<Response, Error> {
+pub(crate) async fn read(call: KnownCall<'_>, store: Store) -> Result<Response, Error> {
+    let (database, is_numbered) = (call.database(store), call.call.payload.database.is_some());
     let (in_base64, (_, below)) =
         (wants_base64(call.call.headers)?, call.call.uri.path().split_once(path::REDIS).unwrap_or_default());
-    // The path goes on with a slash and the number of the database.
-    let commands = vec![Ok(below.split('/').skip(2).map(|argument| percent_decode_str(argument).collect()).collect())];
+    // The path goes on with a slash, and with the number of the store unless a database's came before.
+    let commands = vec![Ok(below
+        .split('/')
+        .skip(if is_numbered { 1 } else { 2 })
+        .map(|argument| percent_decode_str(argument).collect())
+        .collect())];
     let (caller, client, held) = (call.known.clone(), *call.call.client, Held::default());
     let commands =
         Commands { caller, client, database, commands, held, is_atomic: false, is_readonly: true, once: None };

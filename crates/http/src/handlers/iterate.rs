@@ -56,7 +56,7 @@ async fn respond_page(
         note_unused_shape(&mut call, query, &in_body, form)?;
         None
     };
-    let page = parse_page(query, in_body, form, call.known.is_root() || with_entries)?;
+    let page = parse_page(query, in_body, form, call.known.is_root() || with_entries)?.within(call.call.space());
     if shape.as_ref().is_some_and(|shape| shape.delimiter.is_some()) && matches!(page.start(), PageStart::Offset(1..)) {
         return Err(Error::invalid("With `delimiter`, page by `after` instead of `offset`"));
     }

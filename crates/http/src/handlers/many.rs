@@ -38,7 +38,7 @@ const SYNTAX_BYTES_MAX: usize = 512;
 
 /// Handles an atomic batch of writes.
 pub(crate) async fn batch(mut call: KnownCall<'_>, store: Store) -> Result<Response, Error> {
-    let bounds = call.call.app.body_bounds;
+    let bounds = call.call.body_bounds();
     let bytes_max = bounds.bytes_max + KEYS_MAX * SYNTAX_BYTES_MAX;
     let text = call.call.text_within(BodyBounds { bytes_max, ..bounds }).await?;
     let body: Batch = call.call.parse(text)?;
@@ -50,7 +50,7 @@ pub(crate) async fn batch(mut call: KnownCall<'_>, store: Store) -> Result<Respo
     let writes =
         (0..).zip(given).map(|(at, write)| parse(&call.call, store, write).map_err(|error| error.of_write(at)));
     let writes = writes.collect::<Result<Vec<_>, _>>()?;
-    if writes.iter().map(Write::weight_bytes).sum::<usize>() > 3 * call.call.app.service.bounds.value_bytes_max {
+    if writes.iter().map(Write::weight_bytes).sum::<usize>() > 3 * call.call.value_bytes_max() {
         return Err(kv::Invalid::ValueTooLarge.into());
     }
     let done = write_many(&mut call, store, writes, true).await?;
@@ -167,7 +167,7 @@ async fn look_up(
         fair::checkpoint();
         let stored = reader.get(call.known.scope(), key)?;
         bytes += key.as_bytes().len() + stored.as_ref().map_or(0, |stored| stored.value().len());
-        if bytes > ANSWER_BYTES_MAX {
+        if bytes > ANSWER_BYTES_MAX && keys.len() > 1 {
             return Err(Error::AnswerTooLarge);
         }
         all.push(stored);

@@ -5,11 +5,11 @@ use axum::response::Response;
 use base64::Engine as _;
 use consensus::env::random_bytes;
 use serde::{Serialize, de::DeserializeOwned};
-use service::{Bookmark, NoChunk, Service, admission::callers::hash_api_key};
+use service::{Bookmark, NoChunk, Parcel, Service, admission::callers::hash_api_key};
 use state::{
     command::KeyRef,
     ids::{ApiKeyId, ScopeId},
-    moves::{Chunk, Identity, Move, MoveId, Relay, Residence},
+    moves::{Identity, Move, MoveId, Relay, Residence},
     outcome::Rejection,
 };
 use tokio::time::Instant;
@@ -23,13 +23,14 @@ use crate::{
     response::json::json,
 };
 
-/// A chunk may exceed the bound of other bodies by this much, however small `max_value_size` is.
-const CHUNK_BYTES_EXTRA: usize = 4 << 20;
+/// A chunk may exceed the bound of other bodies by this much, however small `max_value_size` is. A tenant with the highest limit
+/// on values can have a stream's entry of twice that size.
+const CHUNK_BYTES_EXTRA: usize = 3 * state::bounds::VALUE_BYTES_MAX_LIMIT;
 
 const TARGET_LACKS_STREAMS: &str = "The tenant has a stream, which needs feature level 7, and the target's level is lower. \
     Upgrade all nodes of the target, or delete the tenant's streams";
-const TARGET_LACKS_PATIENCE: &str = "The tenant has patience, which needs feature level 8, and the target's level is lower. \
-    Upgrade all nodes of the target, or remove the limit with `insic limits set --patience 0s`";
+const TARGET_LACKS_LIMITS: &str = "The tenant has patience, its own databases or its own limit on values. These need feature \
+    level 8, and the target's level is lower. Upgrade all nodes of the target";
 
 pub(crate) async fn step(mut call: KnownCall<'_>) -> Result<Response, Error> {
     let (app, service) = (call.call.app, &*call.call.app.service);
@@ -70,17 +71,17 @@ async fn perform(
             let (bookmark, freezes) =
                 (decode("bookmark", &request.bookmark, |_| true)?, request.step == MoveStep::Freeze);
             match service.read_chunk(key, bookmark, freezes, deadline).await? {
-                Ok(chunk) => (status.is_current, status.parcel) = (chunk.is_current, Some(encode(&chunk))),
+                Ok(parcel) => (status.is_current, status.parcel) = (parcel.chunk.is_current, Some(encode(&parcel))),
                 Err(NoChunk::FellBehind) => {}
                 Err(NoChunk::TargetLacksStreams) => return Err(Error::MoveConflict(TARGET_LACKS_STREAMS)),
-                Err(NoChunk::TargetLacksPatience) => return Err(Error::MoveConflict(TARGET_LACKS_PATIENCE)),
+                Err(NoChunk::TargetLacksLimits) => return Err(Error::MoveConflict(TARGET_LACKS_LIMITS)),
             }
             return Ok(false);
         }
         MoveStep::Write => {
-            let chunk = decode("parcel", &request.parcel, |chunk: &Chunk| chunk.key == key)?;
-            let has_handover = chunk.handover.is_some();
-            service.write_chunk(chunk, deadline).await?;
+            let parcel = decode("parcel", &request.parcel, |parcel: &Parcel| parcel.chunk.key == key)?;
+            let has_handover = parcel.chunk.handover.is_some();
+            service.write_chunk(parcel, deadline).await?;
             return Ok(has_handover);
         }
         MoveStep::Expect => {

@@ -19,7 +19,7 @@ pub(crate) async fn watch(call: KnownCall<'_>, store: Store) -> Result<Response,
     let has_all_types = query.has_all_types(None)?;
     let request = WatchRequest {
         caller: call.known.clone(),
-        store,
+        database: call.database(store),
         filter: filter(&query)?,
         has_all_types,
         start: start(&query, call.call.headers)?,

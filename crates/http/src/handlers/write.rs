@@ -82,7 +82,7 @@ pub(crate) async fn put_raw(mut call: KnownCall<'_>, store: Store) -> Result<Res
     let key = call.call.key(query.bytes("key")?.ok_or_else(missing_key)?)?;
     let expiry = expiry(query.number("ttl_ms")?, query.truth("keep_ttl")?)?;
     let precondition = Precondition::parse(call.call.headers)?.map(Precondition::into_condition);
-    let bounds = BodyBounds { bytes_max: call.call.app.service.bounds.value_bytes_max, ..call.call.app.body_bounds };
+    let bounds = BodyBounds { bytes_max: call.call.value_bytes_max(), ..call.call.app.body_bounds };
     let body = call.call.payload.read_bytes(bounds).await?;
     let condition = precondition.clone().unwrap_or(Condition::Always);
     let write = Write::Put { key, value: call.call.value(body)?, condition, expiry };
@@ -175,6 +175,7 @@ fn request<'a>(call: &'a mut KnownCall<'_>, store: Store) -> WriteRequest<'a> {
         follows_redirects: !call.call.uri.path().starts_with(crate::console::API_BASE),
         hold: None,
         key_expiry: KeyExpiry::Unchecked,
+        has_grace: false,
     }
 }
 

@@ -9,7 +9,10 @@ use api::{
     write::{KEYS_MAX, TTL_MS_MAX},
 };
 use serde_json::{Map, Value, json};
-use state::bounds::{KEY_NAME_BYTES_MAX, PAGE_KEYS_MAX, PATIENCE_MS_MAX};
+use state::{
+    bounds::{KEY_NAME_BYTES_MAX, PAGE_KEYS_MAX, PATIENCE_MS_MAX},
+    databases::DATABASES_MAX,
+};
 
 /// Standard base64, with its padding.
 pub(super) const BASE64: &str = "^([A-Za-z0-9+/]{4})*([A-Za-z0-9+/][AQgw]==|[A-Za-z0-9+/]{2}[AEIMQUYcgkosw048]=)?$";
@@ -136,6 +139,9 @@ fn range(body: &str, field: &str) -> Value {
             json!({"minimum": 0})
         }
         ("LimitsPatch", "patience_ms") => json!({"minimum": 0, "maximum": PATIENCE_MS_MAX}),
+        ("LimitsPatch", "max_value_size") => json!({"minimum": 0, "maximum": state::bounds::VALUE_BYTES_MAX_LIMIT}),
+        ("LimitsPatch", "databases") => json!({"minimum": 1, "maximum": DATABASES_MAX}),
+        (_, "cache_databases") => json!({"items": {"type": "integer", "minimum": 0, "maximum": DATABASES_MAX - 1}}),
         _ if field.ends_with("_base64") => json!({"contentEncoding": "base64", "pattern": BASE64}),
         _ => Value::Null,
     }

@@ -43,8 +43,19 @@ impl Schemas {
             }
             (name, tidy(schema, ""))
         });
-        requests.chain(responses).collect()
+        requests.chain(responses).map(|(name, schema)| (name, as_enum(schema))).collect()
     }
+}
+
+/// Turns a choice among constants into an `enum`. A client from openapi-python-client accepts only the first of such a choice.
+fn as_enum(schema: Value) -> Value {
+    let Some(choices) = schema["oneOf"].as_array().filter(|all| all.iter().all(|it| it["const"].is_string())) else {
+        return schema;
+    };
+    let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
+    let meanings = choices.iter().map(|it| format!(" `{}`: {}", text(&it["const"]), text(&it["description"])));
+    let description = text(&schema["description"]) + &String::from_iter(meanings);
+    json!({"description": description, "type": "string", "enum": Vec::from_iter(choices.iter().map(|it| &it["const"]))})
 }
 
 /// Leaves the items of a reply's array open. openapi-typescript turns a union that contains itself into a circular type.

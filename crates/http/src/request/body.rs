@@ -21,11 +21,16 @@ use axum::{
     },
 };
 use bytes::Bytes;
+use commands::Sizes;
 use futures_util::FutureExt;
 use http_body_util::BodyExt;
 use hyper::body::Body as _;
-use service::ledger::{Held, Pool, Reservation, ScopeInFlight};
-use state::kv;
+use service::{
+    Service,
+    admission::callers::KnownCaller,
+    ledger::{Held, Pool, Reservation, ScopeInFlight},
+};
+use state::{api_keys::Entity, databases::Database, kv};
 use tokio::time::{Instant, timeout_at};
 
 use super::ignored::Ignored;
@@ -74,6 +79,10 @@ pub(crate) struct Payload {
     ignored: Option<Box<Ignored>>,
     /// The first key in the body, shortened for the tenant's journal.
     pub(crate) first_key: OnceLock<Box<str>>,
+    /// The database that the path names by its number.
+    pub(crate) database: Option<Database>,
+    /// The tenant's own limit on values, or 0.
+    value_bytes_max: u32,
 }
 
 /// How far a body has been read.
@@ -107,7 +116,29 @@ impl Payload {
             bytes_read: 0,
             ignored: None,
             first_key: OnceLock::new(),
+            database: None,
+            value_bytes_max: 0,
         }
+    }
+
+    /// Takes over the caller's limit on values, and checks that the caller has the request's database.
+    pub(crate) fn admit(&mut self, known: &KnownCaller) -> Result<(), Error> {
+        let Entity { databases, value_bytes_max, .. } = &known.caller.entity;
+        self.value_bytes_max = *value_bytes_max;
+        match self.database {
+            Some(database) if databases.select(database.number()).is_none() => Err(Error::invalid(format!(
+                "The API key has the databases 0 to {}. For more: insic limits set NAME --databases 16",
+                databases.layout().count() - 1
+            ))),
+            Some(database) => databases.admit(database).map_err(|_| service::Error::Fenced.into()),
+            None => Ok(()),
+        }
+    }
+
+    /// The sizes of the tenant's largest key and value.
+    pub(crate) fn sizes(&self, service: &Service) -> Sizes {
+        let key_bytes_max = service.bounds.value_bytes_max;
+        Sizes { key_bytes_max, value_bytes_max: key_bytes_max.max(self.value_bytes_max as usize) }
     }
 
     /// Counts the body against a tenant's share of the pool. Call this before reading.

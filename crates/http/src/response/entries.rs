@@ -110,7 +110,7 @@ fn read_page(
     while let Some(start) = next_start.take() {
         reader.visit_entries(
             call.known.scope(),
-            &kv::Page::unbounded(page.prefix(), start, u32::MAX),
+            &kv::Page::unbounded(page.prefix(), start, u32::MAX).within(page.space()),
             |key, stored| {
                 if stored.has_expired(logged_ms) {
                     return Ok::<_, Error>(true);

@@ -147,10 +147,14 @@ impl Scan {
             Ok(has_more && self.next.is_none())
         };
         let mut goes_on = Ok(true);
-        reader.visit_keys(scope, &Page::unbounded(self.page.prefix(), start, u32::MAX), |key| {
-            goes_on = add(key);
-            matches!(goes_on, Ok(true))
-        })?;
+        reader.visit_keys(
+            scope,
+            &Page::unbounded(self.page.prefix(), start, u32::MAX).within(self.page.space()),
+            |key| {
+                goes_on = add(key);
+                matches!(goes_on, Ok(true))
+            },
+        )?;
         goes_on?;
         if self.next.is_none() {
             json.extend_from_slice(self.brackets.1);

@@ -14,17 +14,16 @@ use crate::{
     request::parameters::Unknown,
 };
 
-/// The routes of the Redis database that is `store`.
+/// The routes of one store.
 pub(super) fn routes(store: Store) -> Vec<Route> {
-    let database = ::commands::Database::of(store);
-    let base = format!("{}/{}", path::REDIS, database.number());
+    let base = format!("{}/{}", path::REDIS, store as u8);
     let post = |path: &str, form, description: Description| {
-        let handler = Handler::commands(move |call| Box::pin(commands::execute(call, database, form)));
+        let handler = Handler::commands(move |call| Box::pin(commands::execute(call, store, form)));
         let route = Route::new(Method::POST, format!("{base}{path}"), Tenant, handler);
         route.headers(&[ENCODING, IDEMPOTENCY_KEY]).doc(description.fails(&[422]))
     };
     let several = |text| to(text).takes::<Vec<Vec<Argument>>>().gives::<Vec<Executed>>();
-    let read = Handler::commands(move |call| Box::pin(commands::read(call, database)));
+    let read = Handler::commands(move |call| Box::pin(commands::read(call, store)));
     vec![
         post("", CommandsForm::Single, to("Execute a Redis command").takes::<Vec<Argument>>().gives::<Executed>()),
         post(path::PIPELINE, CommandsForm::Pipeline, several("Execute Redis commands in order")),

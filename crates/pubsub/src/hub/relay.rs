@@ -25,7 +25,7 @@ use tokio::{
 
 use crate::{
     Closed, Kind, MATCH_STEPS_MAX, Name, STEPS_PER_YIELD, STORES,
-    hub::{Hub, Mailboxes},
+    hub::{Hub, Mailboxes, tracked::Changed},
     mailbox::{Cause, DELIVERY_BYTES, Delivery, Encoded, Mailbox},
     matches,
 };
@@ -75,7 +75,7 @@ type Receiver = (Arc<Mailbox>, Cause);
 /// What has woken the relay.
 enum Work {
     Message(Result<(Store, Message), Reset>),
-    /// The store with this database number may have changes.
+    /// The store at this place of [`STORES`] may have changes.
     Changes(usize),
     CatchUp(CatchUp),
     Signal,
@@ -98,8 +98,8 @@ impl Relay {
         fair::work_for(&share, std::time::Duration::MAX).await;
         let mut signal = self.service.stream_signal();
         loop {
-            let changed = async |database: usize| match &self.changes {
-                Some(changes) => changes[database].cursor.changed().await,
+            let changed = async |store: usize| match &self.changes {
+                Some(changes) => changes[store].cursor.changed().await,
                 None => pending().await,
             };
             let work = tokio::select! {
@@ -125,9 +125,9 @@ impl Relay {
         match work {
             Work::Message(next) => {
                 let (_, Message { channel, payload, .. }) = next?;
-                self.pass_on(hub, channel.as_bytes(), payload.as_bytes(), None).await;
+                self.pass_on(hub, (Kind::of(&channel), channel.as_bytes()), payload.as_bytes(), None).await;
             }
-            Work::Changes(database) => self.pass_on_changes(hub, database).await,
+            Work::Changes(store) => self.pass_on_changes(hub, store).await,
             Work::CatchUp(request) => {
                 if request.needs_changes
                     && self.changes.is_none()
@@ -168,13 +168,14 @@ impl Relay {
         Ok(())
     }
 
-    async fn pass_on_changes(&mut self, hub: &Hub, database: usize) {
+    async fn pass_on_changes(&mut self, hub: &Hub, store: usize) {
         let Some(changes) = &mut self.changes else { return };
-        let Changes { cursor, revision } = &mut changes[database];
+        let Changes { cursor, revision } = &mut changes[store];
         let events = match cursor.read(READ_BYTES_MAX) {
             Ok(_) if hub.index().notified.is_empty() => return self.changes = None,
             Ok(events) => events,
             Err(Reset) => {
+                hub.index().flush_redirected();
                 hub.index().notified.values().for_each(|mailbox| mailbox.close(Closed::Missed));
                 return self.changes = None;
             }
@@ -183,28 +184,43 @@ impl Relay {
         for feed::Event { change, .. } in events {
             let (trackers, has_subscriptions) = {
                 let mut index = hub.index();
-                (index.tracked.remove(change.key.as_bytes()), index.channels.len() + index.patterns.len() > 0)
+                let trackers = index.trackers.concerned(STORES[store], change.revision, change.key.as_bytes());
+                (trackers, index.channels.len() + index.patterns.len() > 0)
             };
-            if let Some(trackers) = trackers {
-                let receivers = trackers.into_values().map(|to| (to, Cause::Tracking)).collect();
-                self.post(hub, Encoded::invalidation(Some(&change.key)), receivers).await;
+            if !trackers.is_empty() {
+                let message = self.share(hub, Encoded::invalidation(Some(&change.key)), trackers.len());
+                let changed = Changed { store: STORES[store], revision: change.revision, message };
+                for id in trackers {
+                    hub.index().hear(id, &changed);
+                    self.count_steps(MESSAGE_STEPS).await;
+                }
             }
+            let database = Database::of(STORES[store], change.key.space());
             for event in notifications::events(&change).filter(|_| has_subscriptions) {
-                for (channel, payload) in
-                    notifications::messages(Database::of(STORES[database]), change.key.as_bytes(), event)
-                {
-                    self.pass_on(hub, &channel, payload, Some(&change.key)).await;
+                for (channel, payload) in notifications::messages(database, change.key.as_bytes(), event) {
+                    self.pass_on(hub, (Kind::Channel, &channel), payload, Some((database, &change.key))).await;
                 }
             }
         }
     }
 
     /// Adds a message to the mailbox of each subscription that matches. `key` is the key that a notification names.
-    async fn pass_on(&mut self, hub: &Hub, channel: &[u8], payload: &[u8], key: Option<&Key>) {
-        let mailboxes =
-            hub.index().channels.get(channel).map(|all| all.values().map(|to| (to.clone(), Cause::Channel)).collect());
+    async fn pass_on(
+        &mut self,
+        hub: &Hub,
+        (kind, channel): (Kind, &[u8]),
+        payload: &[u8],
+        key: Option<(Database, &Key)>,
+    ) {
+        let mailboxes = hub
+            .index()
+            .of(kind)
+            .get(channel)
+            .map(|all| all.values().map(|to| (to.clone(), Cause::Channel(kind))).collect());
         let (mut receivers, mut last): (Vec<Receiver>, _) = (mailboxes.unwrap_or_default(), None);
-        while let Some(pattern) = self.match_patterns(hub, channel, last, &mut receivers) {
+        while kind == Kind::Channel
+            && let Some(pattern) = self.match_patterns(hub, channel, last, &mut receivers)
+        {
             last = Some(pattern);
             self.count_steps(0).await;
         }
@@ -214,9 +230,13 @@ impl Relay {
         }
     }
 
-    async fn post(&mut self, hub: &Hub, mut message: Encoded, receivers: Vec<Receiver>) {
-        message.reserved = self.reserve(hub, message.bytes() + receivers.len() * DELIVERY_BYTES);
-        let message = Arc::new(message);
+    fn share(&mut self, hub: &Hub, mut message: Encoded, receivers: usize) -> Arc<Encoded> {
+        message.reserved = self.reserve(hub, message.bytes() + receivers * DELIVERY_BYTES);
+        Arc::new(message)
+    }
+
+    async fn post(&mut self, hub: &Hub, message: Encoded, receivers: Vec<Receiver>) {
+        let message = self.share(hub, message, receivers.len());
         for (mailbox, cause) in receivers {
             mailbox.push(Delivery { message: message.clone(), cause });
             self.count_steps(MESSAGE_STEPS).await;

@@ -1,4 +1,4 @@
-//! `DEL` and `UNLINK` of several keys, and `FLUSHDB`, outside of a transaction.
+//! `DEL` and `UNLINK` of several keys, `FLUSHDB` and `FLUSHALL`, outside of a transaction.
 //!
 //! They read nothing first, so concurrent writes cannot make them run again. Up to [`DELETE_KEYS_MAX`] keys are deleted
 //! by one log entry. More keys, or keys whose names exceed `DELETE_KEY_BYTES_MAX`, are deleted in small steps. That is
@@ -6,15 +6,16 @@
 
 use std::sync::Arc;
 
-use commands::{Args, Arguments, BULK_KEYS_MIN, Load, Part, delete_time, deletes};
-use executor::{Attempt, Error, Policy};
-use service::{AnyReader, Consistency, WriteRequest, admission::callers::KeyExpiry, audit::Delete, ledger::Held};
+use commands::{Args, Arguments, BULK_KEYS_MIN, Load, Outcome, Part, Sizes, delete_time, deletes};
+use executor::{Attempt, Client, Error, Policy};
+use service::{AnyReader, Consistency, WriteRequest, audit::Delete, ledger::Held};
 use state::{
     applied::FEATURE_LEVEL_COLLECTIONS,
     bounds::{DELETE_KEY_BYTES_MAX, DELETE_KEYS_MAX},
     command::{Atomic, Mode, Write},
     ids::Store,
     kv::{Page, PageStart},
+    usage::Usage,
 };
 use timing::DELETE_STEP_TIME_MAX;
 use tokio::time::Instant;
@@ -46,7 +47,7 @@ impl Pipeline<'_> {
     /// `DEL` and `UNLINK` of many keys.
     pub(super) async fn delete(&mut self, names: Args<'_>) -> Result<(), Error> {
         self.await_earlier().await?;
-        let mut writes = deletes(names, self.redis.service.bounds.value_bytes_max);
+        let mut writes = deletes(names, self.session.database, self.session.sizes(&self.redis.service));
         let count = if fits_one_entry(names) {
             let (mut held, pool) = (Held::default(), &self.redis.service.in_flight.work_bytes);
             held.resize(pool, self.session.scope_in_flight(), names.len() * WRITE_BYTES + bytes_of(names))?;
@@ -74,6 +75,36 @@ impl Pipeline<'_> {
     /// `FLUSHDB`
     pub(super) async fn flush(&mut self) -> Result<(), Error> {
         self.await_earlier().await?;
+        if self.flush_selected().await? {
+            self.reply().simple("OK");
+        }
+        Ok(())
+    }
+
+    /// `FLUSHALL`, which empties one database after the other.
+    pub(super) async fn flush_all(&mut self) -> Result<(), Error> {
+        self.await_earlier().await?;
+        self.send_replies().await;
+        let (selected, mut flushed) = (self.session.database, Ok(true));
+        for database in self.session.caller()?.caller.entity.databases.layout().iter() {
+            self.session.database = database;
+            self.budget.restart();
+            flushed = self.flush_selected().await.map_err(|error| error.of_delete(database.number() > 0));
+            if !matches!(flushed, Ok(true)) {
+                break;
+            }
+        }
+        self.session.database = selected;
+        if flushed? {
+            self.reply().simple("OK");
+        }
+        Ok(())
+    }
+
+    /// Empties the selected database. Returns false if it has answered the command with an error.
+    async fn flush_selected(&mut self) -> Result<bool, Error> {
+        let known = self.session.caller()?;
+        known.caller.entity.databases.admit(self.session.database).map_err(commands::Error::from)?;
         self.views.clear();
         self.log_flush(self.session.database.store());
         // Only a flush in a transaction can have a receipt.
@@ -83,16 +114,17 @@ impl Pipeline<'_> {
             let response =
                 self.submit(&mut self.steps(request, policy), policy).await.map_err(|error| error.of_delete(false))?;
             let (ended, reply) = response.first();
-            self.take_reply(ended, reply);
-            return Ok(());
+            if ended.outcome != Outcome::Reply {
+                self.take_reply(ended, reply);
+            }
+            return Ok(ended.outcome == Outcome::Reply);
         }
         match self.redis.service.await_level(FEATURE_LEVEL_COLLECTIONS, self.budget.deadline()).await {
             Ok(()) if self.flush_at_once().await.map_err(|error| error.of_delete(false))? => {}
             Ok(()) | Err(service::Error::UpgradeUnfinished(_)) => self.flush_in_steps().await?,
             Err(error) => return Err(error.into()),
         }
-        self.reply().simple("OK");
-        Ok(())
+        Ok(true)
     }
 
     pub(super) fn log_flush(&self, store: Store) {
@@ -103,26 +135,28 @@ impl Pipeline<'_> {
 
     /// Deletes all keys atomically. Returns false, with nothing done, if they are too many.
     async fn flush_at_once(&mut self) -> Result<bool, Error> {
-        let (service, store, caller) =
-            (&self.redis.service, self.session.database.store(), self.session.caller()?.clone());
-        let keys = service.local_usage(store, caller.scope())?.keys;
+        let (service, database, caller) = (&self.redis.service, self.session.database, self.session.caller()?.clone());
+        let keys = self.local_usage()?.keys;
         let deadline = self.budget.deadline_with(delete_time(usize::try_from(keys).unwrap_or(usize::MAX)));
         let mut flush = |attempt: &Attempt| {
             let (mut caller, deadline) = (caller.clone(), attempt.deadline + attempt.commit_time());
-            async move {
-                let (caller, key_expiry) = (&mut caller, KeyExpiry::Unchecked);
-                service
-                    .flush(WriteRequest { caller, store, deadline, follows_redirects: false, hold: None, key_expiry })
-                    .await
-            }
+            async move { service.flush(WriteRequest::new(&mut caller, database.store(), deadline), database.space()).await }
         };
         self.submit(&mut flush, Policy { deadline, ..self.policy() }).await
     }
 
     /// Whether the database is small enough for that by a wide margin, for this node may lag.
     pub(super) fn may_flush_in_transaction(&self) -> Result<bool, Error> {
-        let usage = self.redis.service.local_usage(self.session.database.store(), self.session.caller()?.scope())?;
+        let usage = self.local_usage()?;
         Ok(usage.keys <= DELETE_KEYS_MAX as u64 / 2 && usage.bytes <= DELETE_KEY_BYTES_MAX as u64 / 2)
+    }
+
+    /// The usage of the selected database, as far as this node knows.
+    fn local_usage(&self) -> Result<Usage, Error> {
+        let (database, scope) = (self.session.database, self.session.caller()?.scope());
+        let usage =
+            self.redis.service.local_reader(database.store()).map(|reader| reader.usage_in(scope, database.space()));
+        Ok(usage.transpose()?.unwrap_or_default())
     }
 
     /// Deletes the keys that exist now. They come from one view, so this ends however fast others write.
@@ -143,11 +177,13 @@ impl Pipeline<'_> {
 
     /// The deletes of the step that begins at `start`.
     fn list_step(&self, reader: &AnyReader, start: PageStart) -> Result<Option<Arc<[Write]>>, Error> {
-        let (scope, page) = (self.session.caller()?.scope(), Page::unbounded(Vec::new(), start, u32::MAX));
+        let (scope, database) = (self.session.caller()?.scope(), self.session.database);
+        let page = Page::unbounded(Vec::new(), start, u32::MAX).within(database.space());
+        let sizes = Sizes { key_bytes_max: usize::MAX, value_bytes_max: 0 };
         let (mut writes, mut bytes, keys_max) = (Vec::new(), 0, self.step_keys()?);
         reader.visit_keys(scope, &page, |key| {
             bytes += key.len();
-            writes.extend(deletes(&[key], usize::MAX));
+            writes.extend(deletes(&[key], database, sizes));
             writes.len() < keys_max && bytes < STEP_BYTES_MAX
         })?;
         next_step(&mut writes.into_iter(), keys_max)

@@ -9,7 +9,7 @@
 
 use std::{mem, sync::Arc};
 
-use commands::{Answer, Arena, Command, Load, Outcome, Part, Step};
+use commands::{Answer, Arena, Command, Database, Load, Outcome, Part, Sizes, Step};
 use executor::{Class, Client, Ended, Error, Policy, Progress, Request, Response, Steps, Writes, is_failed_condition};
 use service::{Written, journal::shorten_all, stats::Refusal};
 use state::command::{Eviction, Mode, Write};
@@ -55,8 +55,13 @@ impl Gathered {
         self.push_command(command, offset);
     }
 
-    pub(super) fn push_write(&mut self, command: &Command<'_>, bytes_max: usize, offset: usize) -> Result<(), Error> {
-        self.answers.push(command.writes(bytes_max, &mut self.writes)?);
+    pub(super) fn push_write(
+        &mut self,
+        command: &Command<'_>,
+        place: (Database, Sizes),
+        offset: usize,
+    ) -> Result<(), Error> {
+        self.answers.push(command.writes(place, &mut self.writes)?);
         self.push_command(command, offset);
         Ok(())
     }
@@ -262,8 +267,12 @@ impl<'a> Pipeline<'a> {
         deadline: Instant,
     ) -> Result<Written, Error> {
         self.views.clear();
-        let written =
-            self.submit(&mut Writes(&self.redis.executor, writes, mode), Policy { deadline, ..self.policy() }).await?;
+        let written = self
+            .submit(
+                &mut Writes(&self.redis.executor, self.session.database, writes, mode),
+                Policy { deadline, ..self.policy() },
+            )
+            .await?;
         // The results in a receipt may have been pushed out.
         if written.is_replay && written.results.is_empty() {
             Err(service::Error::OutcomeUnknown.into())
@@ -319,11 +328,13 @@ impl<'a> Pipeline<'a> {
         let (patience, session) = (self.patience_of(&rest, load), &self.session);
         let mut request = Request::new(rest, session.database, session.version, load);
         (request.progress, request.held_bytes) = (progress, session.request_bytes);
-        let mut steps = Steps::new(&self.redis.executor, request, patience, session.published);
+        request.is_observed = self.session.tracked().is_some_and(|tracked| tracked.is_holding());
+        let mut steps = Steps::new(&self.redis.executor, request, patience, self.session.published);
         while !order.is_done() {
             self.prepare_next(order).await?;
             let submitted = self.submit(&mut steps, Policy { patience, ..self.policy() }).await;
             self.session.published = steps.published;
+            self.session.has_used_cache |= steps.has_changed_store;
             match submitted {
                 Ok(response) => self.take_response(response, order).await,
                 Err(error) => {
@@ -376,7 +387,8 @@ impl<'a> Pipeline<'a> {
     }
 
     /// Takes over all of a response but its replies.
-    pub(super) fn take_rest(&mut self, Response { hits, misses, reserved, flushed, .. }: Response) {
+    pub(super) fn take_rest(&mut self, Response { hits, misses, reserved, flushed, footprint, .. }: Response) {
+        footprint.into_iter().for_each(|footprint| self.session.take_footprint(*footprint));
         flushed.into_iter().for_each(|store| self.log_flush(store));
         self.replies.reserved.extend(reserved);
         self.recorder.traffic.hits += hits;

@@ -26,7 +26,7 @@ pub(super) enum Login {
 
 impl Pipeline<'_> {
     pub(super) async fn hello(&mut self, Hello { version, key, name }: Hello<'_>) -> Result<(), Error> {
-        if version == Some(Version::Resp2) && self.session.tracking.is_some() {
+        if version == Some(Version::Resp2) && self.session.redirect() == 0 {
             return Err(NEEDS_RESP3.into());
         }
         match key {
@@ -87,6 +87,7 @@ impl Pipeline<'_> {
             self.session.counted = Some(Counted::new(&caller, |meter| &meter.redis.connected));
         }
         self.session.caller = Some(caller);
+        self.session.select_again();
         Ok(Login::Here)
     }
 

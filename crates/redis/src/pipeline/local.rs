@@ -10,6 +10,7 @@ use commands::{
 use executor::{Attempt, Error, Policy};
 use pubsub::Question;
 use resp::reply::{Sink, Writer};
+use state::ids::Store;
 use tokio::time::Instant;
 
 use super::Pipeline;
@@ -39,6 +40,15 @@ impl Pipeline<'_> {
             Local::SetName(name) => set(&mut session.name, name, reply),
             Local::SetLibraryName(name) => set(&mut session.library.name, name, reply),
             Local::SetLibraryVersion(version) => set(&mut session.library.version, version, reply),
+            Local::GetRedirect => reply.integer(session.redirect()),
+            Local::TrackingInfo => session.describe_tracking(reply),
+            Local::SyncedCopies => {
+                self.await_earlier().await?;
+                let is_durable = !self.session.has_used_cache && self.session.database.store() == Store::Values;
+                let copies = if is_durable { self.redis.service.quorum(Store::Values) as i64 } else { 0 };
+                self.reply().array(2);
+                [copies.min(1), 0.max(copies - 1)].into_iter().for_each(|count| self.reply().integer(count));
+            }
             // After `MULTI` this has no effect, because `EXEC` has taken the watched keys.
             Local::Unwatch => {
                 session.watched = Watch::default();

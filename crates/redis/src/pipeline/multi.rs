@@ -55,7 +55,7 @@ impl Pipeline<'_> {
 
     async fn gather_exec(&mut self, queue: &mut Queue, watched: Vec<Watched>) -> Result<(), Error> {
         self.admit().await?;
-        if !queue.concerns_connection {
+        if !queue.concerns_connection && !queue.is_observed {
             let parts = self.parts(queue).await?;
             self.gather(Step::Exec { parts, watched }, queue.load);
             self.settle_if_full().await;
@@ -64,15 +64,21 @@ impl Pipeline<'_> {
         // The connection's next commands may depend on this transaction, so it is executed now, and alone.
         self.settle_earlier().await;
         let (name, library) = (self.session.name.clone(), self.session.library.clone());
-        let parts = self.parts(queue).await;
-        let gathered = parts.map(|parts| self.gather(Step::Exec { parts, watched }, queue.load));
-        if self.settle().await == Some(Outcome::Reply) {
+        let outcome = match self.parts(queue).await.map(|parts| Step::Exec { parts, watched }) {
+            Ok(step) if queue.is_observed => Ok(self.observe(step, queue.load).await),
+            Ok(step) => {
+                self.gather(step, queue.load);
+                Ok(self.settle().await)
+            }
+            Err(error) => Err(error),
+        };
+        if matches!(outcome, Ok(Some(Outcome::Reply))) {
             // A receipt has only the reply.
             self.session.database = queue.selected.unwrap_or(self.session.database);
         } else {
             (self.session.name, self.session.library) = (name, library);
         }
-        gathered
+        outcome.map(drop)
     }
 
     async fn parts(&mut self, queue: &mut Queue) -> Result<Vec<Part>, Error> {
@@ -85,7 +91,7 @@ impl Pipeline<'_> {
             }
             let args = args.split();
             let command = Command::parse(&args)?;
-            self.track(&command);
+            self.track(&command, queue.is_observed);
             let part = match self.part_or_reply(&command).await {
                 Err(Error::Command(error)) if error.spares_transaction() => Error::from(error).to_part(),
                 part => part?,

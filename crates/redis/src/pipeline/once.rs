@@ -17,7 +17,14 @@ use crate::{recorder::UNKNOWN, session::Queue};
 enum Planned<'a> {
     Part(Part),
     /// A delete that is too large for a transaction. `None` deletes all keys.
-    Bulk(Option<Args<'a>>),
+    Bulk(Bulk<'a>),
+}
+
+#[derive(Clone, Copy)]
+enum Bulk<'a> {
+    Delete(Args<'a>),
+    Flush,
+    FlushAll,
 }
 
 impl Pipeline<'_> {
@@ -73,14 +80,19 @@ impl Pipeline<'_> {
         command.check_rights(&self.session.caller()?.caller.rights)?;
         self.session.check_database(self.redis, command)?;
         if let Some(queue) = transaction {
-            queue.count(command, &self.redis.service, self.session.caller.as_deref())?;
+            queue.count(
+                command,
+                (&self.redis.service, self.session.sizes(&self.redis.service)),
+                self.session.caller.as_deref(),
+            )?;
         }
         if is_atomic || command.spec.is_rate_limited() {
             self.admit().await?;
         }
         Ok(match command.op {
-            Op::Delete(names) if !is_atomic && !fits_one_entry(names) => Planned::Bulk(Some(names)),
-            Op::Flush if !is_atomic && !self.may_flush_in_transaction()? => Planned::Bulk(None),
+            Op::Delete(names) if !is_atomic && !fits_one_entry(names) => Planned::Bulk(Bulk::Delete(names)),
+            Op::Flush if !is_atomic && !self.may_flush_in_transaction()? => Planned::Bulk(Bulk::Flush),
+            Op::FlushAll if !is_atomic => Planned::Bulk(Bulk::FlushAll),
             _ => Planned::Part(match self.part_or_reply(command).await {
                 Err(Error::Command(error)) if error.spares_transaction() || (error.fails_alone() && !is_atomic) => {
                     self.refused(&error.into())
@@ -107,12 +119,16 @@ impl Pipeline<'_> {
         for (name, planned) in plan {
             match planned {
                 Planned::Part(part) => parts.push((name, part)),
-                Planned::Bulk(names) => {
+                Planned::Bulk(bulk) => {
                     self.settle_recorded(mem::take(&mut parts).into_iter().map(single).collect(), load, progress)
                         .await?;
                     self.recorder.name = name;
-                    self.delete_once(names, progress).await?;
-                    self.recorder.record_outcome(&self.session, 0, names.unwrap_or_default());
+                    self.delete_once(bulk, progress).await?;
+                    self.recorder.record_outcome(
+                        &self.session,
+                        0,
+                        if let Bulk::Delete(names) = bulk { names } else { &[] },
+                    );
                 }
             }
         }
@@ -132,14 +148,15 @@ impl Pipeline<'_> {
 
     /// Records a step without a reply first. Only the attempt that has done so goes on, and deletes. A repeat is told that
     /// the delete may be unfinished.
-    async fn delete_once(&mut self, names: Option<Args<'_>>, progress: &mut Progress) -> Result<(), Error> {
+    async fn delete_once(&mut self, bulk: Bulk<'_>, progress: &mut Progress) -> Result<(), Error> {
         self.send_replies().await;
         let begin = vec![(self.recorder.name, Step::Single(Part::Answered(Vec::new())))];
         let outcome = self.settle_recorded(begin, Load::Light, progress).await?;
-        let deleted = match names {
+        let deleted = match bulk {
             _ if !matches!(outcome, Some(Outcome::Continue(_))) => return Ok(()),
-            Some(names) => self.delete(names).await,
-            None => self.flush().await,
+            Bulk::Delete(names) => self.delete(names).await,
+            Bulk::Flush => self.flush().await,
+            Bulk::FlushAll => self.flush_all().await,
         };
         match deleted {
             Err(Error::Command(error)) if error.fails_alone() => self.refuse(&error.into()),

@@ -16,7 +16,8 @@ impl Pipeline<'_> {
         Ok(match &command.op {
             Op::Eval(eval) => Part::Script(eval.invocation(self.source(eval.script)?)),
             Op::Publish(publish) => {
-                let receivers = self.redis.executor.hubs.receivers(self.session.caller()?.scope(), publish.channel);
+                let receivers =
+                    self.redis.executor.hubs.receivers(self.session.caller()?.scope(), publish.kind, publish.channel);
                 Part::Publish(Arguments::new(command.args), receivers)
             }
             _ => Part::Command(self.gathered.arena.copy(command.args)),

@@ -67,10 +67,10 @@ impl Pipeline<'_> {
         }
         let mut held = Held::default();
         self.hold(&mut held, args.iter().map(|key| WAITER_BYTES + key.len()).sum())?;
-        let (store, caller) = (self.session.database.store(), self.session.caller()?.clone());
+        let (database, caller) = (self.session.database, self.session.caller()?.clone());
         let (executor, policy) = (&self.redis.executor, Policy { deadline: Instant::now(), ..self.policy() });
         let mut blocked =
-            self.submit(&mut |_: &Attempt| ready(Blocked::new(executor, store, &caller, pop)), policy).await?;
+            self.submit(&mut |_: &Attempt| ready(Blocked::new(executor, database, &caller, pop)), policy).await?;
         match self.pop_until_answered(&mut blocked, &Arguments::new(args)).await {
             // A client that has gone has not been refused.
             Err(error) if self.link.error.is_none() => {

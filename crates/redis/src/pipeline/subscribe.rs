@@ -1,10 +1,10 @@
-//! `SUBSCRIBE`, `UNSUBSCRIBE`, and their forms for patterns. Also sends a subscriber its messages.
+//! `SUBSCRIBE`, `UNSUBSCRIBE`, and their forms for patterns and sharded channels. Also sends a subscriber its messages.
 
 use std::io;
 
 use commands::{Args, channels::Kind};
 use executor::{Attempt, Attempted, Error, Operation};
-use pubsub::{Closed, Mailbox, Subscriptions};
+use pubsub::{Closed, Mailbox};
 use tokio::time::Instant;
 
 use super::Pipeline;
@@ -34,7 +34,7 @@ impl Pipeline<'_> {
         }
         self.admit().await?;
         let counts = self.submit(&mut Subscribe(kind, names), self.policy()).await?;
-        let verb = if kind == Kind::Channel { "subscribe" } else { "psubscribe" };
+        let verb = &format!("{}subscribe", kind.letter());
         fair::paced(names).zip(counts).for_each(|(name, count)| self.confirm(verb, Some(name), count));
         Ok(())
     }
@@ -60,8 +60,8 @@ impl Pipeline<'_> {
                 return drop(self.lose_link(error));
             }
         }
-        let verb = if kind == Kind::Channel { "unsubscribe" } else { "punsubscribe" };
-        let count = |this: &Self| this.session.subscriptions.as_deref().map_or(0, Subscriptions::count);
+        let verb = &format!("{}unsubscribe", kind.letter());
+        let count = |this: &Self| this.session.subscriptions.as_deref().map_or(0, |it| it.count_beside(kind));
         if names.is_empty() && all.is_empty() {
             self.confirm(verb, None, count(self));
         }
@@ -116,7 +116,7 @@ impl Pipeline<'_> {
             let mut large = None;
             while count > 0 && large.is_none() && self.replies.bytes.len() < REPLIES_BYTES {
                 count -= 1;
-                let Some(delivery) = subscriptions.take(&caller.caller.rights)? else { continue };
+                let Some(delivery) = subscriptions.take(&caller.caller, self.session.version)? else { continue };
                 delivery.write_head(&mut self.replies.writer(self.session.version));
                 if delivery.message.tail.len() < REPLIES_BYTES {
                     self.replies.bytes.extend_from_slice(&delivery.message.tail);

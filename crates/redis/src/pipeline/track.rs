@@ -1,14 +1,21 @@
 //! `CLIENT TRACKING`
 
-use commands::{Command, channels::Kind, connection::Tracking};
+use std::sync::Arc;
+
+use commands::{
+    Command, Host, Load, Op, Outcome, Route, Step,
+    channels::Kind,
+    tracking::{Reads, Tracking},
+};
 use executor::{Attempt, Attempted, Error, Operation};
-use pubsub::Closed;
+use pubsub::{Closed, Footprint};
 use resp::reply::Version;
+use state::applied::FEATURE_LEVEL_EIGHTH;
 
 use super::Pipeline;
 use crate::session::NEEDS_RESP3;
 
-struct StartTracking;
+struct StartTracking(Arc<Tracking>);
 
 impl Operation<Pipeline<'_>> for StartTracking {
     type Reply = ();
@@ -18,43 +25,91 @@ impl Operation<Pipeline<'_>> for StartTracking {
         let subscriptions = session.join_hub(redis)?.0;
         subscriptions.track();
         let caught_up = subscriptions.catch_up(&redis.service, (Kind::Channel, &[]), attempt.deadline).await;
-        Ok(Some(caught_up.inspect_err(|_| session.stop_tracking())?))
+        let started = caught_up.map_err(Error::from).and_then(|()| Ok(subscriptions.track().configure(&self.0)?));
+        Ok(Some(started.inspect_err(|_| session.stop_tracking())?))
     }
 }
 
 impl Pipeline<'_> {
-    pub(super) async fn set_tracking(&mut self, tracking: Option<Tracking>) -> Result<(), Error> {
-        const SWITCH: &str = "You can't switch OPTIN/OPTOUT mode before disabling tracking for this client, and then re-enabling \
-                              it with a different mode.";
-        match (self.session.tracking, tracking) {
-            (_, None) => self.session.stop_tracking(),
-            _ if self.session.version == Version::Resp2 => return Err(NEEDS_RESP3.into()),
-            (Some(Tracking::OptIn), Some(Tracking::OptOut)) | (Some(Tracking::OptOut), Some(Tracking::OptIn)) => {
-                return Err(commands::Error::text(SWITCH).into());
-            }
-            (Some(_), Some(_)) => {}
-            (None, Some(_)) => {
-                self.admit().await?;
-                self.submit(&mut StartTracking, self.policy()).await?;
-            }
+    pub(super) async fn set_tracking(&mut self, tracking: Option<Box<Tracking>>) -> Result<(), Error> {
+        let Some(mut tracking) = tracking else {
+            self.session.stop_tracking();
+            self.session.tracking = None;
+            return Ok(());
+        };
+        match tracking.redirect {
+            Some(target) => self.check_target(target)?,
+            None if self.session.version == Version::Resp2 => return Err(NEEDS_RESP3.into()),
+            None => {}
         }
-        self.session.tracking = tracking;
+        tracking.follow(self.session.tracking.as_deref())?;
+        let tracking = Arc::from(tracking);
+        if let Some(tracked) = self.session.tracked() {
+            tracked.configure(&tracking)?;
+        } else {
+            self.admit().await?;
+            self.submit(&mut StartTracking(tracking.clone()), self.policy()).await?;
+        }
+        self.session.tracking = Some(tracking);
         Ok(())
     }
 
+    /// Checks that invalidations can reach the target of a `REDIRECT`. Over RESP2 it may subscribe later.
+    fn check_target(&self, id: u64) -> Result<(), Error> {
+        let caller = self.session.caller()?;
+        if id == self.session.connection.id || self.redis.executor.hubs.has_member(caller.scope(), id) {
+            return Ok(());
+        }
+        Err(Error::from(commands::Error::text(match caller.journal.connection(id) {
+            Some(target) if target.status().protocol == "resp2" => return Ok(()),
+            Some(_) => "The client you want redirect to must subscribe to __redis__:invalidate first",
+            None => {
+                "The client ID you want redirect to does not exist on this node: both connections must reach the same node \
+                 with the same API key, so use Sentinel or one node's address"
+            }
+        })))
+    }
+
+    /// Whether tracking needs the [`Footprint`] of a command.
+    pub(super) fn observes(&self, command: &Command<'_>) -> bool {
+        let Some(tracking) = &self.session.tracking else { return false };
+        let needs_footprint = match command.op {
+            Op::Eval(_) => tracking.no_loop || self.session.caches,
+            _ => tracking.no_loop && command.route() != Route::Read,
+        };
+        needs_footprint && self.redis.executor.feature_level() >= FEATURE_LEVEL_EIGHTH
+    }
+
+    /// Executes a step alone, and tracks what it has read. Returns its outcome.
+    pub(super) async fn observe(&mut self, step: Step, load: Load) -> Option<Outcome> {
+        self.settle_earlier().await;
+        self.session.tracked()?.hold();
+        self.gather(step, load);
+        let outcome = self.settle().await;
+        if let Some(tracked) = self.session.tracked().filter(|tracked| tracked.is_holding()) {
+            tracked.release(Footprint { reads: Reads::default(), commit: None });
+            // The reply comes from a receipt.
+            if outcome == Some(Outcome::Reply) {
+                tracked.flush();
+            }
+        }
+        outcome
+    }
+
     /// As [`Session::track`](crate::session::Session::track).
-    pub(super) fn track(&mut self, command: &Command<'_>) {
+    pub(super) fn track(&mut self, command: &Command<'_>, is_observed: bool) {
         // The relay may have passed a change that an earlier view does not show.
-        if self.session.track(command) {
+        if self.session.track(command, is_observed) {
             self.views.clear();
         }
     }
 
     pub(super) async fn track_again(&mut self) -> Result<(), Closed> {
+        let tracking = self.session.tracking.clone().ok_or(Closed::Missed)?;
         self.session.stop_tracking();
         self.budget.restart();
-        self.submit(&mut StartTracking, self.policy()).await.map_err(|_| Closed::Missed)?;
-        self.session.subscriptions.iter_mut().flat_map(|it| &mut it.tracked).for_each(|tracked| tracked.flush());
+        self.submit(&mut StartTracking(tracking), self.policy()).await.map_err(|_| Closed::Missed)?;
+        self.session.tracked().iter().for_each(|tracked| tracked.flush());
         Ok(())
     }
 }

@@ -2,20 +2,17 @@
 
 use std::sync::Arc;
 
-use commands::{
-    Command, Op,
-    connection::{Control, Tracking},
-};
+use commands::{Command, Op, connection::Control, tracking::Mode};
 use executor::Error;
-use pubsub::{Closed, Subscriptions};
-use resp::reply::{Version, Writer};
+use pubsub::{Closed, Footprint, Subscriptions, Tracked};
+use resp::reply::{Sink, Version, Writer};
 use service::admission::callers::KnownCaller;
 
 use super::Session;
 use crate::Redis;
 
 pub(crate) const NEEDS_RESP3: commands::Error =
-    commands::Error::text("CLIENT TRACKING needs RESP3, because REDIRECT is not supported: use HELLO 3");
+    commands::Error::text("CLIENT TRACKING needs RESP3 or REDIRECT, to send its invalidations: use HELLO 3");
 
 impl Session {
     /// Applies the rules for a subscriber that speaks RESP2, whose client cannot tell most replies from messages. Returns
@@ -23,7 +20,9 @@ impl Session {
     pub(crate) fn restrict(&self, command: &Command<'_>, mut reply: Writer<'_>) -> Result<bool, commands::Error> {
         use Control::{Quit, Reset, Subscribe, Unsubscribe};
         match &command.op {
-            _ if self.version == Version::Resp3 => Ok(false),
+            _ if self.version == Version::Resp3 || self.subscriptions.as_ref().is_none_or(|it| it.count() == 0) => {
+                Ok(false)
+            }
             Op::Control(Subscribe(..) | Unsubscribe(..) | Quit | Reset) => Ok(false),
             Op::Invalid(error) if command.spec.name == "ping" => Err(error.clone()),
             Op::Ping(message) => {
@@ -56,19 +55,57 @@ impl Session {
         self.subscriptions.iter().for_each(|subscriptions| subscriptions.release_notifications());
     }
 
+    pub(crate) fn tracked(&mut self) -> Option<&mut Tracked> {
+        self.subscriptions.as_mut()?.tracked.as_mut()
+    }
+
     pub(crate) fn stop_tracking(&mut self) {
         self.subscriptions.iter_mut().for_each(|subscriptions| subscriptions.tracked = None);
         self.tidy_subscriptions();
     }
 
+    fn mode(&self) -> Option<Mode> {
+        self.tracking.as_ref().map(|tracking| tracking.mode)
+    }
+
+    /// `CLIENT GETREDIR`
+    pub(crate) fn redirect(&self) -> i64 {
+        self.tracking.as_ref().map_or(-1, |tracking| tracking.redirect.unwrap_or(0).cast_signed())
+    }
+
+    /// `CLIENT TRACKINGINFO`
+    pub(crate) fn describe_tracking(&mut self, reply: &mut dyn Sink) {
+        let (mode, tracking) = (self.mode(), self.tracking.clone().unwrap_or_default());
+        let flags = [
+            (if mode.is_some() { "on" } else { "off" }, true),
+            ("bcast", mode == Some(Mode::Broadcast)),
+            ("optin", mode == Some(Mode::OptIn)),
+            ("caching-yes", mode == Some(Mode::OptIn) && self.caches_next.is_some()),
+            ("optout", mode == Some(Mode::OptOut)),
+            ("caching-no", mode == Some(Mode::OptOut) && self.caches_next.is_some()),
+            ("noloop", tracking.no_loop),
+            ("broken_redirect", self.tracked().is_some_and(|tracked| tracked.is_broken())),
+        ];
+        let flags = Vec::from_iter(flags.into_iter().filter_map(|(flag, is_set)| is_set.then_some(flag)));
+        reply.map(3);
+        reply.bytes(b"flags");
+        reply.set(flags.len());
+        flags.iter().for_each(|flag| reply.bytes(flag.as_bytes()));
+        reply.bytes(b"redirect");
+        reply.integer(self.redirect());
+        reply.bytes(b"prefixes");
+        reply.array(tracking.prefixes.len());
+        fair::paced(&tracking.prefixes).for_each(|prefix| reply.bytes(prefix));
+    }
+
     /// `CLIENT CACHING`
     pub(crate) fn set_caching(&mut self, caches: Option<bool>) -> Result<(), commands::Error> {
-        Err(commands::Error::text(match (self.tracking, caches) {
+        Err(commands::Error::text(match (self.mode(), caches) {
             (None, _) => {
                 "CLIENT CACHING can be called only when the client is in tracking mode with OPTIN or OPTOUT mode enabled"
             }
             (_, None) => return Err(commands::Error::SYNTAX),
-            (Some(Tracking::OptIn), Some(true)) | (Some(Tracking::OptOut), Some(false)) => {
+            (Some(Mode::OptIn), Some(true)) | (Some(Mode::OptOut), Some(false)) => {
                 self.caches_next = caches;
                 return Ok(());
             }
@@ -80,30 +117,43 @@ impl Session {
     /// Applies the last `CLIENT CACHING` to a command outside a transaction. If that is `MULTI`, it covers the transaction.
     pub(crate) fn decide_caching(&mut self, command: &Command<'_>) {
         if self.queue.is_none() && !matches!(command.op, Op::Local(_) | Op::Control(Control::Caching(_))) {
-            self.caches = self.caches_next.take().unwrap_or(self.tracking != Some(Tracking::OptIn));
+            self.caches = self.caches_next.take().unwrap_or(matches!(self.mode(), Some(Mode::All | Mode::OptOut)));
         }
     }
 
     /// Tracks the keys that a command is about to read, and invalidates those that it is about to write. Returns whether it has
-    /// tracked any.
-    pub(crate) fn track(&mut self, command: &Command<'_>) -> bool {
-        let Some(tracked) = self.subscriptions.as_mut().and_then(|it| it.tracked.as_mut()) else { return false };
+    /// tracked any. A script without a footprint counts as reading the keys that it names.
+    pub(crate) fn track(&self, command: &Command<'_>, is_observed: bool) -> bool {
+        let tracked = self.subscriptions.as_ref().and_then(|it| it.tracked.as_ref());
+        let (Some(tracked), Some(tracking)) = (tracked, &self.tracking) else { return false };
+        let reads = if matches!(command.op, Op::Eval(_)) { !is_observed } else { command.spec.is_readonly() };
+        // The target of a redirect would be told before the write.
+        let tells_at_once = !tracking.no_loop && tracking.redirect.is_none();
         let mut has_tracked = false;
         // A script may name keys that its caller has no right to.
         let may_read = |key| self.caller.as_ref().is_some_and(|known| known.caller.rights.may_read(key));
-        if matches!(command.op, Op::Flush) {
+        if matches!(command.op, Op::Flush | Op::FlushAll) && tracking.redirect.is_none() {
             tracked.flush();
         }
         for (key, is_written) in fair::paced(command.keys()) {
-            if is_written {
+            if is_written && tells_at_once {
                 tracked.invalidate(key);
-            } else if self.caches && (command.spec.is_readonly() || matches!(command.op, Op::Eval(_))) && may_read(key)
-            {
+            } else if !is_written && self.caches && reads && may_read(key) {
                 tracked.add(key);
                 has_tracked = true;
             }
         }
         has_tracked
+    }
+
+    /// Tracks what an observed step has read.
+    pub(crate) fn take_footprint(&mut self, mut footprint: Footprint) {
+        if !self.caches {
+            footprint.reads.0.clear();
+        }
+        if let Some(tracked) = self.tracked() {
+            tracked.release(footprint);
+        }
     }
 
     /// Whether the relay has had a gap that a flush makes up for. A subscriber is disconnected instead.

@@ -1,9 +1,9 @@
 //! The keys under `WATCH`, and the commands between `MULTI` and `EXEC`.
 
-use commands::{Args, Arguments, Command, Database, Load, Op, Watched};
+use commands::{Args, Arguments, Command, Database, Load, Op, Sizes, Watched};
 use executor::Error;
 use service::{Service, admission::callers::KnownCaller, ledger::Held};
-use state::bounds::{DELETE_KEY_BYTES_MAX, DELETE_KEYS_MAX};
+use state::bounds::DELETE_KEY_BYTES_MAX;
 
 use super::Session;
 
@@ -22,12 +22,14 @@ pub(crate) struct Queue {
     pub(crate) load: Load,
     /// Whether a command reads or changes the connection or its node.
     pub(crate) concerns_connection: bool,
+    /// Whether tracking needs the footprint of a command.
+    pub(crate) is_observed: bool,
     /// The database that the last `SELECT` names.
     pub(crate) selected: Option<Database>,
     /// The size of the commands other than `DEL` and `UNLINK`.
     others: Size,
-    /// The size of the `DEL` and `UNLINK` commands, which have larger bounds. It counts their keys.
-    deletes: Size,
+    /// The bytes of the names in `DEL` and `UNLINK` commands. Their number has no bound here, because absent keys do not count.
+    deleted_bytes: usize,
     /// The memory of all commands, and its reservation.
     pub(crate) memory_bytes: usize,
     pub(crate) held: Held,
@@ -65,14 +67,13 @@ impl Session {
 
     /// Queues a command after `MULTI`.
     pub(crate) fn enqueue(&mut self, service: &Service, command: &Command<'_>) -> Result<(), Error> {
+        let (selected, sizes) = (self.selected_by(command), self.sizes(service));
         let queue = self.queue.get_or_insert_default();
-        let counted = queue.count(command, service, self.caller.as_deref());
+        let counted = queue.count(command, (service, sizes), self.caller.as_deref());
         counted.inspect_err(|_| queue.is_spoilt = true)?;
         queue.load = queue.load.max(command.load());
         queue.concerns_connection |= matches!(command.op, Op::Local(_) | Op::Info(_) | Op::Select(_));
-        if let Op::Select(Ok(database)) = command.op {
-            queue.selected = Some(database);
-        }
+        queue.selected = selected.or(queue.selected);
         let needs_node =
             matches!(command.op, Op::Invalid(_) | Op::Local(_) | Op::Info(_) | Op::Eval(_) | Op::Publish(_));
         queue.commands.push((Arguments::new(command.args), needs_node || self.tracking.is_some()));
@@ -98,12 +99,12 @@ impl Queue {
     pub(crate) fn count(
         &mut self,
         command: &Command<'_>,
-        service: &Service,
+        (service, sizes): (&Service, Sizes),
         caller: Option<&KnownCaller>,
     ) -> Result<(), Error> {
         match command.op {
             Op::Delete(keys) => self.count_delete(keys)?,
-            _ => self.count_other(command.args, 3 * service.bounds.value_bytes_max)?,
+            _ => self.count_other(command.args, 3 * sizes.value_bytes_max)?,
         }
         self.memory_bytes +=
             COMMAND_OVERHEAD_BYTES + command.args.iter().map(|arg| ARG_OVERHEAD_BYTES + arg.len()).sum::<usize>();
@@ -125,10 +126,8 @@ impl Queue {
     }
 
     fn count_delete(&mut self, keys: Args<'_>) -> Result<(), Error> {
-        let (size, bytes) = (&mut self.deletes, keys.iter().map(|key| key.len()).sum::<usize>());
-        size.count += keys.len();
-        size.bytes += bytes;
-        if size.count > DELETE_KEYS_MAX || size.bytes > DELETE_KEY_BYTES_MAX {
+        self.deleted_bytes += keys.iter().map(|key| key.len().max(1)).sum::<usize>();
+        if self.deleted_bytes > DELETE_KEY_BYTES_MAX {
             return Err(commands::Error::TOO_MANY_DELETES.into());
         }
         Ok(())

@@ -128,6 +128,9 @@ To use insic, paste this line into another terminal:
 
 Then try `insic get greeting` and `insic --help`.
 
+Database 1 of the root key is the volatile Cache. For an application that was written for Redis, make an API key with
+sixteen durable databases: `insic keys create NAME --for redis`.
+
 "
     )
 }

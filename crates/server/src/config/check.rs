@@ -43,10 +43,20 @@ impl Config {
         let value_bytes_max = self.max_value_size.0;
         let body_bytes_max = BodyBounds::bytes_max(value_bytes_max) as u64;
         let answer_bytes_max = BodyBounds::answer_bytes_max(value_bytes_max) as u64;
+        check_range("max_value_size", value_bytes_max as u64, 1, bounds::VALUE_BYTES_MAX_LIMIT as u64)?;
+        let pools = [
+            ("body_bytes_in_flight_max", self.body_bytes_in_flight_max.0 as u64, body_bytes_max),
+            ("answer_bytes_in_flight_max", self.answer_bytes_in_flight_max.0 as u64, answer_bytes_max),
+        ];
+        let too_small = pools.iter().filter(|(_, bytes, least)| bytes < least);
+        let needs = Vec::from_iter(too_small.map(|(name, _, least)| format!("`{name}` of at least {least}")));
+        if value_bytes_max > bounds::VALUE_BYTES_MAX_DEFAULT && !needs.is_empty() {
+            let advice = "To give only some API keys larger values, leave it, and run `insic limits set NAME --max-value-size 16MiB`";
+            return Err(("max_value_size", format!("{value_bytes_max} needs {}. {advice}", needs.join(", and "))));
+        }
         // The HTTP API represents limits as signed 64-bit integers.
         let limit_max = i64::MAX.unsigned_abs();
         for (name, value, min, max) in [
-            ("max_value_size", value_bytes_max as u64, 1, bounds::VALUE_BYTES_MAX_LIMIT as u64),
             ("cache_bytes_max", self.cache_bytes_max.0, MIB, u64::MAX),
             ("values_dirty_bytes_max", self.values_dirty_bytes_max.0, MIB, u64::MAX),
             ("values_page_cache_bytes", self.values_page_cache_bytes.0 as u64, MIB, u64::MAX),

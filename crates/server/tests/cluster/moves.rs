@@ -2,6 +2,7 @@
 //!
 //! `INSIDB_MOVE_KEYS` sets the size of the tenant.
 
+mod databases;
 mod interceptor;
 mod relay;
 mod upgrade;

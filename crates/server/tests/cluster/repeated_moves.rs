@@ -54,21 +54,21 @@ fn the_connection_limit_and_the_patience_arrive_once_however_the_move_ends() {
         for own in [[500, 600], [0, 600], [500, 0]] {
             set(&mut pair, "target", id, own);
             let printed = pair.succeed(id, &["--to-redis-url", &redis_url(&pair, TARGET)]);
-            let hints = ["--connections 5", "--patience 6ms"].map(|hint| printed.contains(hint));
-            assert_eq!((limits(&pair, key), hints), (own, own.map(|limit| limit == 0)), "{printed}");
+            assert_eq!((limits(&pair, key), printed.contains("--connections 5")), (own, own[0] == 0), "{printed}");
         }
     }
     // The target serves, and is changed, before the source knows of the takeover.
     let (key, id) = pair.clusters[SOURCE].create_key(0, "early");
     set(&mut pair, "source", &id, [5, 6]);
     pair.carry(&id, &[], Some((&["handover"], Fault::KillCommand)));
-    set(&mut pair, "target", &id, [7, 0]);
+    assert_eq!(limits(&pair, &key), [0, 6], "the patience comes with the takeover");
+    set(&mut pair, "target", &id, [7, 8]);
     pair.succeed(&id, &[]);
-    assert_eq!(limits(&pair, &key), [7, 6]);
+    assert_eq!(limits(&pair, &key), [7, 8]);
 
     let home = tempdir().unwrap();
     pair.replace_target(restored(&back_up(&pair, TARGET, home.path().join("backup"))));
-    assert_eq!(limits(&pair, &key), [7, 6]);
+    assert_eq!(limits(&pair, &key), [7, 8]);
 }
 
 #[test]

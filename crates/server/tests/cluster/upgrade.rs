@@ -233,7 +233,9 @@ impl Upgrade {
         let grant = cluster.client(0, key).post("/alias/grant", json!({"read": [""]}));
         let patient = json!({"api_key": key, "limits": {"patience_ms": 5_000}}).to_string();
         let patient = cluster.admin(0, "POST", "/admin/limits/set", &patient);
-        for (answer, needed_level) in [(expiring, 2), (grant, 5), (patient, 8)] {
+        let for_redis = json!({"api_key": key, "limits": {"databases": 16, "max_value_size": 16 << 20}}).to_string();
+        let for_redis = cluster.admin(0, "POST", "/admin/limits/set", &for_redis);
+        for (answer, needed_level) in [(expiring, 2), (grant, 5), (patient, 8), (for_redis, 8)] {
             let text = answer.text();
             if outdated.is_empty() || self.level >= needed_level {
                 assert_eq!(answer.status, 200, "{text}");
@@ -245,8 +247,24 @@ impl Upgrade {
         }
         if outdated.is_empty() {
             wait_for("the level of this release", || (feature_level(cluster) == LEVEL).then_some(()));
+            self.use_new_databases();
         } else {
             assert_eq!(feature_level(cluster), self.level, "the level was raised too early");
+        }
+    }
+
+    /// The nodes' logs were written by the earlier release, whose segments cannot hold the largest value.
+    fn use_new_databases(&self) {
+        let (key, _) = self.cluster.create_key(0, "application");
+        let limits = json!({"api_key": key, "limits": api::account::LimitsPatch::for_redis()}).to_string();
+        assert_eq!(self.cluster.admin(0, "POST", "/admin/limits/set", &limits).status, 200);
+        for number in 0..16 {
+            let (path, value) =
+                (format!("/databases/{number}/raw?key=k"), vec![b'a'; if number == 9 { 16 << 20 } else { number }]);
+            let put = || self.cluster.client(number % 3, &key).request_with("PUT", &path, "", &value).status;
+            wait_for("a write", || matches!(put(), 200 | 201).then_some(()));
+            let get = || Some(self.cluster.client((number + 1) % 3, &key).get(&path)).filter(|it| it.status == 200);
+            assert_eq!(wait_for("a read", get).text().len(), value.len());
         }
     }
 

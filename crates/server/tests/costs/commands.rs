@@ -25,7 +25,7 @@ const FORMS: &str = "\
     K 0 -1 WITHSCORES; K 0 -1; K -inf +inf; K +inf -inf; K - +; K + -; K -N; K N; K N V; K 1 V; K V; K N 1; \
     K BEFORE N V; K | #; K | # #; | k#; | k# #; to K K; to 2 K K; to K 0 -1; K to; K to 1; K; K 0 COUNT N; \
     K | GET u8 #; | k# 0.001; K to LEFT LEFT; K to LEFT LEFT 1; 0 COUNT N; *; return{KEYS,ARGV} 0 | #; to N; to; \
-    SETNAME to; EXISTS | #; NUMSUB | #; ; 1; GET *; USAGE K; ENCODING K; KILL ID | 1#; GET N; \
+    SETNAME to; EXISTS | #; NUMSUB | #; ; 1; 1 1; 1 1 1; GET *; USAGE K; ENCODING K; KILL ID | 1#; GET N; \
     2 K K WITHSCORES; 2 K K; 2 K to; 1 K LEFT COUNT N; 1 K MIN COUNT N; 1 1 K LEFT COUNT N; 1 1 K MIN COUNT N; XOR to K K; K 1; \
     K BY * GET * GET #; K DESC STORE to; to | #; GETKEYS MGET | k#; K * f V; K * | # #; K MAXLEN 1; K 9999999999999; STREAMS K 0; \
     GROUP g c STREAMS K 0; K g | #; K g - + N; K g d 0 | #; K g d 0 - COUNT N; DESTROY K g; STREAM K FULL COUNT 0";

@@ -56,7 +56,13 @@ impl Node {
     pub(crate) fn create_key(&mut self) -> String {
         let (path, body) = (format!("{BASE}/admin/api/create"), json!({"key_name": "tenant"}).to_string());
         let (_, made) = self.with_key(&embed::root_key(SECRET), |node| node.http("setup", "POST", &path, body));
-        serde_json::from_str::<Value>(&made).unwrap()["key"].as_str().unwrap().to_owned()
+        let key = serde_json::from_str::<Value>(&made).unwrap()["key"].as_str().unwrap().to_owned();
+        // Only a tenant that has chosen its databases has FLUSHALL.
+        let (path, body) = (format!("{BASE}/admin/limits/set"), json!({"api_key": key, "limits": {"databases": 2}}));
+        let (status, _) =
+            self.with_key(&embed::root_key(SECRET), |node| node.http("setup", "POST", &path, body.to_string()));
+        assert_eq!(status, 200);
+        key
     }
 
     pub(crate) fn with_key<T>(&mut self, key: &str, requests: impl FnOnce(&mut Self) -> T) -> T {

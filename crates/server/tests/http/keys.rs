@@ -293,7 +293,7 @@ fn patience_has_a_range_and_changes_only_when_it_is_named() {
     }
     assert_eq!((set(json!({"patience_ms": 0})).0, limit("patience_ms")), (200, None));
     let is_change =
-        |event: &Value| event["change"].as_str().is_some_and(|change| change.ends_with("patience_ms: 30000"));
+        |event: &Value| event["change"].as_str().is_some_and(|change| change.contains("patience_ms: Some(30000)"));
     wait_for("the audit event", || events(&log, "audit").into_iter().find(is_change));
 }
 

@@ -81,8 +81,8 @@ fn above_the_bound_a_transaction_deletes_nothing_and_a_single_command_deletes_al
     let refused = redis.pipeline(&["MULTI", "SET other 1", "FLUSHDB", "EXEC"]).remove(3);
     assert!(refused.starts_with("-ERR too many keys"), "{refused}");
     assert_eq!(redis.ask(&["MULTI"]), "OK");
-    assert!(del(&mut redis, &names).starts_with("-ERR too many keys"));
-    assert!(redis.ask(&["EXEC"]).starts_with("-EXECABORT"));
+    assert_eq!(del(&mut redis, &names), "QUEUED");
+    assert!(redis.ask(&["EXEC"]).starts_with("-ERR too many keys"));
     names.push(String::new());
     assert_eq!(del(&mut redis, &names), "-ERR Key is empty");
     assert_eq!(count(&mut redis), DELETE_KEYS_MAX + 1);

@@ -4,6 +4,7 @@
 #![allow(clippy::disallowed_methods, reason = "tests have real threads, and settings of their own")]
 
 mod activity;
+mod applications;
 mod audit;
 mod batches;
 mod bounds;

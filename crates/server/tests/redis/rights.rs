@@ -78,7 +78,7 @@ pub(crate) const REDIS_WRITES: &str = "set @ 2, set @ 2 get, setnx @ 2, setex @ 
     getex @ ex 99, append @ 2, setrange @ 0 2, delex @, delifeq @ 1, incr @, decr @, incrby @ 2, decrby @ 2, \
     incrbyfloat @ 2, mset jobs/b 2 @ 2, msetnx jobs/c 2 @ 2, del @, del jobs/a @, unlink @, rename @ jobs/b, \
     rename jobs/a @, renamenx @ jobs/d, copy config/a @ replace, expire @ 99, pexpire @ 99999, expireat @ 1, \
-    pexpireat @ 1, persist @, flushdb, publish @ 2, \
+    pexpireat @ 1, persist @, flushdb, publish @ 2, spublish @ 2, \
     setbit @ 0 1, bitfield @ set u1 0 1, hset @ a 1, hmset @ a 1, hsetnx @ a 1, hdel @ a, hincrby @ a 1, \
     hincrbyfloat @ a 1, sadd @ a, srem @ a, spop @, smove jobs/a @ a, sunionstore @ jobs/a, sinterstore @ jobs/a, \
     sdiffstore @ jobs/a, zadd @ 1 a, zincrby @ 1 a, zrem @ a, zpopmin @, zpopmax @, bzpopmin @ 0.01, bzpopmax @ \
@@ -92,10 +92,13 @@ pub(crate) const REDIS_WRITES: &str = "set @ 2, set @ 2 get, setnx @ 2, setex @ 
     xclaim @ g c 0 1, xautoclaim @ g c 0 0, xgroup create @ g 0, xgroup setid @ g 0, xgroup destroy @ g, \
     xgroup createconsumer @ g c, xgroup delconsumer @ g c";
 /// These cannot run in a script, and `pubsub.rs` tests their rights.
-const REDIS_CHANNELS: &str = "subscribe, psubscribe, unsubscribe, punsubscribe, pubsub";
+const REDIS_CHANNELS: &str = "subscribe, psubscribe, unsubscribe, punsubscribe, ssubscribe, sunsubscribe, pubsub";
 /// These touch no key by themselves.
 const REDIS_OTHERS: &str = "auth, hello, reset, quit, ping, echo, select, client, command, info, config, time, eval, \
-    evalsha, eval_ro, evalsha_ro, script, multi, exec, discard, unwatch, readonly, readwrite, role, slowlog";
+    evalsha, eval_ro, evalsha_ro, script, multi, exec, discard, unwatch, readonly, readwrite, role, slowlog, wait, \
+    waitaof";
+/// It exists only for a tenant that has chosen its databases.
+const FLUSHALL: &str = "flushall";
 
 pub(crate) fn grant(server: &Server, owner: &str, rights: &Value) -> String {
     server.client(owner).post("/alias/grant", rights.clone()).json()["alias"].as_str().unwrap().to_owned()
@@ -165,7 +168,7 @@ fn no_command_is_left_out_of_the_table() {
     let server = Server::start(dir.path());
     let name = |command: &str| command.split([' ', '|']).next().unwrap().to_owned();
     let listed: Vec<_> =
-        [REDIS_READS, REDIS_WRITES, REDIS_CHANNELS, REDIS_OTHERS].join(", ").split(", ").map(name).collect();
+        [REDIS_READS, REDIS_WRITES, REDIS_CHANNELS, REDIS_OTHERS, FLUSHALL].join(", ").split(", ").map(name).collect();
     for command in Redis::login(&server, &server.root_key).ask(&["command", "list"]).trim_matches(['[', ']']).split(' ')
     {
         assert!(listed.contains(&name(command)), "{command}");
@@ -192,6 +195,22 @@ fn a_prefix_key_learns_nothing_of_other_keys_by_detours() {
     redis.send(b"set jobs/b 1\r\nset secret 2\r\nincr jobs/b\r\n");
     let said = [(); 3].map(|()| redis.read().unwrap());
     assert!(said[0] == "OK" && said[1].starts_with("-NOPERM") && said[2] == "2", "{said:?}");
+}
+
+#[test]
+fn rights_cover_all_databases_and_sharded_channels() {
+    let dir = tempdir().unwrap();
+    let server = Server::start(dir.path());
+    let owner = server.create_key("owner");
+    assert_eq!(crate::applications::set_limits(&server, &owner, &json!({"databases": 3})).status, 200);
+    let alias = grant(&server, &owner, &json!({"write": ["jobs/"]}));
+    let mut redis = Redis::login(&server, &alias);
+    assert_eq!(redis.pipeline(&["select 2", "set jobs/a 1", "keys jobs/*"]), ["OK", "OK", "[jobs/a]"]);
+    for command in [FLUSHALL, "get secret", "copy jobs/a secret db 0", "keys *", "ssubscribe secret"] {
+        assert!(redis.pipeline(&[command])[0].starts_with("-NOPERM"), "{command}");
+    }
+    let statuses = ["jobs/a", "secret"].map(|key| server.client(&alias).get(&format!("/databases/2?key={key}")).status);
+    assert_eq!(statuses, [200, 403]);
 }
 
 #[test]

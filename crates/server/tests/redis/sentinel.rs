@@ -113,11 +113,12 @@ fn replies_have_the_fields_and_errors_of_redis_sentinel() {
             CLIENT GETNAME; CLIENT SETNAME worker; CLIENT GETNAME; CLIENT ID; HELLO 4; UNSUBSCRIBE; SUBSCRIBE +switch-master; \
             PSUBSCRIBE [-+]sdown; PING; ROLE; UNSUBSCRIBE; PUNSUBSCRIBE [-+]sdown; ROLE";
         for command in [version].into_iter().chain(commands.split("; ")) {
-            // Ids, ports and times differ.
+            // Ids, ports, times and the version differ.
             let shape = |word: &str| match word.trim_matches(['[', ']']) {
                 bare if !bare.is_empty() && bare.bytes().all(|byte| byte.is_ascii_hexdigit()) => {
                     word.replace(bare, "N")
                 }
+                bare if bare.starts_with("7.") => "7".to_owned(),
                 _ => word.to_owned(),
             };
             let [theirs, ours] = settled(

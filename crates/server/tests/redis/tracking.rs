@@ -16,15 +16,22 @@ fn tracking(mut redis: Redis, mode: &str) -> Redis {
     redis
 }
 
+/// Below this level, a script tracks the keys that it names, and `NOLOOP` hides nothing.
+fn await_level(server: &Server) {
+    let level = || server.client(&server.root_key).get("/ping").json()["feature_level"].clone();
+    wait_for("the feature level", || (level() == state::applied::FEATURE_LEVEL).then_some(()));
+}
+
 #[test]
 fn the_mode_decides_which_reads_are_invalidated_once() {
     let dir = tempdir().unwrap();
     let server = Server::start(dir.path());
+    await_level(&server);
     let (key, other) = (server.create_key("tenant"), server.create_key("other"));
     let mut writer = Redis::login(&server, &key);
     assert!(writer.pipeline(&["CLIENT TRACKING ON"])[0].contains("RESP3"));
     for (mode, reads, invalidated) in [
-        ("", "GET a; GETEX b; MULTI; GET c; EXEC; EVAL_RO return 1 e", "a c e"),
+        ("", "GET a; GETEX b; MULTI; GET c; EXEC; EVAL_RO return(redis.call('GET','e')) 1 d", "a c e"),
         (" OPTIN", "GET a; CLIENT CACHING YES; MULTI; GET b; GET c; EXEC; GET d; CLIENT CACHING YES; GET e", "b c e"),
         (" OPTOUT", "GET a; CLIENT CACHING NO; MULTI; GET b; GET c; EXEC; MGET d e", "a d e"),
     ] {
@@ -42,13 +49,97 @@ fn the_mode_decides_which_reads_are_invalidated_once() {
     assert_eq!(client.read().unwrap(), "[invalidate nil]");
 }
 
+/// The pushes that a client gets before the invalidation of the key `last`, which it reads now.
+fn pushes(client: &mut Redis, writer: &mut Redis) -> Vec<String> {
+    client.send(b"GET last\r\n");
+    let mut pushes = Vec::from_iter(std::iter::from_fn(|| client.read().filter(|it| it.starts_with('['))));
+    writer.ask(&["INCR", "last"]);
+    pushes.extend(std::iter::from_fn(|| client.read().filter(|it| it != "[invalidate [last]]")));
+    pushes
+}
+
+#[test]
+fn a_script_tracks_what_it_has_read_and_noloop_hides_only_a_connections_own_writes() {
+    let cluster = start();
+    let (leader, key) = (cluster.leader(), cluster.create_key(0, "tenant").0);
+    let mut writer = cluster.redis(leader, &key, 0);
+    for node in [leader, cluster.others(leader)[0]] {
+        let mut client = tracking(cluster.redis(node, &key, 0), "");
+        client.eval("redis.call('SET', 'a', 1) return redis.call('GET', 'a')", &["1", "b"]);
+        writer.ask(&["SET", "b", "1"]);
+        assert_eq!(pushes(&mut client, &mut writer), [""; 0]);
+        writer.ask(&["SET", "a", "2"]);
+        assert_eq!(pushes(&mut client, &mut writer), ["[invalidate [a]]"]);
+        client.eval("local old = redis.call('GET', 'a') redis.call('SET', 'a', 3) return old", &["0"]);
+        assert_eq!(pushes(&mut client, &mut writer), ["[invalidate [a]]"]);
+
+        let mut client = tracking(cluster.redis(node, &key, 0), " NOLOOP");
+        client.pipeline(&["MGET a b h", "SET a 4", "HSET h f 1", "MULTI", "DEL b", "INCR a", "EXEC", "DEL h"]);
+        assert_eq!(pushes(&mut client, &mut writer), [""; 0]);
+        writer.ask(&["SET", "a", "5"]);
+        assert_eq!(pushes(&mut client, &mut writer), ["[invalidate [a]]"]);
+    }
+}
+
+/// The client's writes share the leader's queue with another's to the same key, and each of those must be announced.
+#[test]
+fn noloop_hides_no_write_that_commits_beside_its_own() {
+    const WRITES: usize = 200;
+    let dir = tempdir().unwrap();
+    let server = Server::start(dir.path());
+    let key = server.create_key("tenant");
+    await_level(&server);
+    let [mut listener, mut client, mut writer] = [(); 3].map(|()| Redis::login(&server, &key));
+    let id = listener.pipeline(&["CLIENT ID", "SUBSCRIBE __redis__:invalidate"]).remove(0);
+    assert_eq!(client.pipeline(&[format!("CLIENT TRACKING ON REDIRECT {id} BCAST PREFIX h PREFIX z NOLOOP")]), ["OK"]);
+    meanwhile(
+        || drop(client.ask(&["HINCRBY", "h", "own", "1"])),
+        || (0..WRITES).for_each(|_| drop(writer.ask(&["HINCRBY", "h", "other", "1"]))),
+    );
+    writer.pipeline(&["SET other 1", "SET z 1"]);
+    let heard = Vec::from_iter(std::iter::from_fn(|| listener.read().filter(|it| !it.ends_with("[z]]"))));
+    assert_eq!(heard.len(), WRITES);
+    assert!(heard.iter().all(|it| it == "[message __redis__:invalidate [h]]"), "{heard:?}");
+}
+
+#[test]
+fn a_redirect_stays_within_its_tenant_and_node_and_ends_with_a_flush() {
+    let cluster = start();
+    let [key, other] = ["tenant", "other"].map(|name| cluster.create_key(0, name).0);
+    let [mut listener, mut client, mut writer] = [0, 0, 1].map(|node| cluster.redis(node, &key, 0));
+    let track = [format!("CLIENT TRACKING ON REDIRECT {}", listener.ask(&["CLIENT", "ID"]))];
+    for refused in [writer.pipeline(&track), cluster.redis(0, &other, 0).pipeline(&track)] {
+        assert!(refused[0].contains("must reach the same node"), "{refused:?}");
+    }
+    assert_eq!(client.pipeline(&track), ["OK"]);
+    listener.ask(&["SUBSCRIBE", "__redis__:invalidate"]);
+    client.ask(&["MGET", "a", "b"]);
+    writer.ask(&["SET", "a", "1"]);
+    assert_eq!(listener.read().unwrap(), "[message __redis__:invalidate [a]]");
+    drop(client);
+    assert_eq!(listener.read().unwrap(), "[message __redis__:invalidate nil]");
+
+    let mut client = tracking(cluster.redis(0, &key, 0), &track[0]["CLIENT TRACKING ON".len()..]);
+    listener.ask(&["UNSUBSCRIBE"]);
+    client.ask(&["GET", "a"]);
+    writer.ask(&["SET", "a", "2"]);
+    assert!(client.read().unwrap().starts_with("[tracking-redir-broken "));
+    assert!(client.ask(&["CLIENT", "TRACKINGINFO"]).contains("broken_redirect"));
+}
+
 #[test]
 fn an_alias_hears_nothing_of_keys_that_it_only_names() {
     let dir = tempdir().unwrap();
     let server = Server::start(dir.path());
     let key = server.create_key("tenant");
     let mut client = tracking(Redis::login(&server, &grant(&server, &key, &json!({"read": ["open"]}))), "");
-    client.pipeline(&["GET a", "EVAL_RO return 1 b", "MULTI", "EVAL return 2 c open", "EXEC"]);
+    client.pipeline(&[
+        "GET a",
+        "EVAL_RO return 1 b",
+        "MULTI",
+        "EVAL return(redis.call('GET','open')) 2 c open",
+        "EXEC",
+    ]);
     Redis::login(&server, &key).pipeline(&["SET a 1", "SET b 1", "SET c 1", "SET open 1"]);
     assert_eq!(client.read().unwrap(), "[invalidate [open]]");
 }

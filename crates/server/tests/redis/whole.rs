@@ -10,7 +10,8 @@ use crate::{
 };
 
 const VALUE_BYTES_MAX: usize = 65_536;
-const TOO_LARGE: &str = "-ERR Value is too large: the limit is 65536 bytes (max_value_size); nothing was done";
+const TOO_LARGE: &str = "-ERR Value is too large: the limit is 65536 bytes (max_value_size); nothing was done. For larger \
+    values: insic limits set NAME --max-value-size 16MiB";
 
 fn start() -> (TempDir, Server, Redis) {
     let dir = tempdir().unwrap();

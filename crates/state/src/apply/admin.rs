@@ -9,11 +9,12 @@ use storage::Transaction;
 
 use super::{accounts::Opened, operators};
 use crate::{
-    api_keys::{LimitsPatch, WhenFull},
+    api_keys::{Allowances, LimitsPatch, WhenFull},
     bounds::ALIASES_MAX,
     command::{Admin, KeyRef},
+    databases::{Databases, Layout, Numbers},
     ids::{ApiKeyHash, ApiKeyId, ScopeId, Store},
-    layout::{self, AliasRow, CachePolicy, Credential, Deletion, EntityRow, FormerSecret},
+    layout::{self, AliasRow, CachePolicy, Credential, Deletion, EntityRow, FenceRow, FormerSecret},
     moves::{Alias, Identity, Residence},
     outcome::{Done, Fault, Rejection},
     query::moves::residence,
@@ -44,14 +45,18 @@ pub(super) fn apply<T: Transaction>(
             create_key(rows, *id, &entity, Account { limits: Some(*limits), ..Account::default() })
         }
         Admin::DeleteKey(key) => delete_key(rows, key),
-        Admin::SetLimits(key, patch) => set_limits(rows, key, *patch, None, None, None),
-        Admin::SetCachePolicy(key, patch, when_full) => set_limits(rows, key, *patch, Some(*when_full), None, None),
-        Admin::SetConnections(key, patch, when_full, max) => {
-            set_limits(rows, key, *patch, *when_full, Some(*max), None)
+        Admin::SetLimits(key, patch) => set_limits(rows, key, *patch, None, None),
+        Admin::SetCachePolicy(key, patch, when_full) => set_limits(rows, key, *patch, Some(*when_full), None),
+        Admin::SetConnections(key, patch, when_full, max) => set_limits(rows, key, *patch, *when_full, Some(*max)),
+        Admin::SetAllowances(key, patch, when_full, max, allowances) => {
+            let id = find_entity(rows, key)?.0;
+            if let Some(layout) = allowances.layout {
+                check_layout(rows, id, layout, allowances.epoch)?;
+            }
+            set_allowances(rows, id, *allowances)?;
+            set_limits(rows, key, *patch, *when_full, *max)
         }
-        Admin::SetPatience(key, patch, when_full, max, ms) => {
-            set_limits(rows, key, *patch, *when_full, *max, Some(*ms))
-        }
+        Admin::FenceDatabases(key, numbers) => fence_databases(rows, key, *numbers),
         Admin::CreateAlias { owner, id, hash } => create_alias(rows, *owner, *id, *hash),
         Admin::DeleteAlias { owner, alias } => delete_alias(rows, *owner, alias),
         Admin::GrantAlias { asked_by, id, hash, rights } => {
@@ -159,6 +164,8 @@ pub(super) fn forget_identity<T: Transaction>(rows: &mut Rows<T>, id: ApiKeyId) 
     rows.discard(&layout::cache_policy_key(id))?;
     rows.discard(&layout::connection_limit_key(id))?;
     rows.discard(&layout::patience_key(id))?;
+    rows.discard(&layout::value_limit_key(id))?;
+    rows.discard(&layout::databases_key(id))?;
     rows.discard(&layout::rights_key(id))?;
     Ok(forget_former_secret(rows, id)?)
 }
@@ -179,6 +186,7 @@ pub(super) fn delete_key<T: Transaction>(rows: &mut Rows<T>, key: &KeyRef) -> Re
     }
     forget_identity(rows, id)?;
     rows.discard(&layout::residence_key(entity.scope))?;
+    rows.discard(&layout::fence_key(entity.scope))?;
     rows.discard(&layout::relay_key(id))?;
     rows.discard(&layout::admitted_relay_key(id))?;
     rows.count_entity_ended(entity.scope)?;
@@ -239,23 +247,56 @@ fn set_limits<T: Transaction>(
     patch: LimitsPatch,
     when_full: Option<WhenFull>,
     connections: Option<u64>,
-    patience_ms: Option<u32>,
 ) -> Result<Done, Abort> {
     let (id, entity) = find_entity(rows, key)?;
     when_full.map_or(Ok(()), |when_full| set_cache_policy(rows, id, when_full))?;
-    let optional =
-        [(layout::connection_limit_key(id), connections), (layout::patience_key(id), patience_ms.map(u64::from))];
-    for (row_key, limit) in optional {
-        match limit {
-            None => {}
-            Some(0) => rows.discard(&row_key)?,
-            Some(limit) => rows.store(&row_key, &layout::Limit(limit))?,
-        }
-    }
+    set_limit(rows, &layout::connection_limit_key(id), connections)?;
     let mut opened = account_of(rows, entity.scope)?;
     opened.account.limits = opened.account.limits.map(|limits| patch.apply(limits));
     opened.store(rows)?;
     Ok(Done::Accepted)
+}
+
+/// Changes a limit if it is given. 0 removes it.
+fn set_limit<T: Transaction>(rows: &mut Rows<T>, row_key: &[u8], limit: Option<u64>) -> Result<(), Fault> {
+    match limit {
+        None => Ok(()),
+        Some(0) => rows.discard(row_key),
+        Some(limit) => rows.store(row_key, &layout::Limit(limit)),
+    }
+}
+
+pub(super) fn set_allowances<T: Transaction>(
+    rows: &mut Rows<T>,
+    id: ApiKeyId,
+    allowances: Allowances,
+) -> Result<(), Fault> {
+    let Allowances { patience_ms, value_bytes_max, layout, epoch: _ } = allowances;
+    set_limit(rows, &layout::patience_key(id), patience_ms.map(u64::from))?;
+    set_limit(rows, &layout::value_limit_key(id), value_bytes_max.map(u64::from))?;
+    let Some(layout) = layout else { return Ok(()) };
+    let databases = Databases { chosen: Some(layout), closed: Numbers::default(), ..databases_of(rows, id)? };
+    rows.store(&layout::databases_key(id), &databases)
+}
+
+/// Refuses a layout if another change has come between its proposer's steps.
+fn check_layout<T: Transaction>(rows: &Rows<T>, id: ApiKeyId, new: Layout, epoch: u64) -> Result<(), Abort> {
+    let databases = databases_of(rows, id)?;
+    let are_closed = databases.layout().changed_by(new).iter().all(|number| databases.closed.contains(number));
+    if are_closed && epoch == databases.epoch { Ok(()) } else { Err(Rejection::NotReady.into()) }
+}
+
+fn fence_databases<T: Transaction>(rows: &mut Rows<T>, key: &KeyRef, closed: Numbers) -> Result<Done, Abort> {
+    let (id, entity) = find_entity(rows, key)?;
+    let before = databases_of(rows, id)?;
+    let epoch = before.epoch + 1;
+    rows.store(&layout::databases_key(id), &Databases { closed, epoch, ..before })?;
+    rows.store(&layout::fence_key(entity.scope), &FenceRow { control_index: epoch })?;
+    Ok(Done::Accepted)
+}
+
+fn databases_of<T: Transaction>(rows: &Rows<T>, id: ApiKeyId) -> Result<Databases, Fault> {
+    Ok(rows.load(&layout::databases_key(id))?.unwrap_or_default())
 }
 
 fn set_cache_policy<T: Transaction>(rows: &mut Rows<T>, id: ApiKeyId, when_full: WhenFull) -> Result<(), Abort> {

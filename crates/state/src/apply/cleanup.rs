@@ -73,10 +73,12 @@ fn purge<T: Transaction>(rows: &mut Rows<T>, store: Store, scope: ScopeId, rows_
             for (key, value) in &taken {
                 let client_key = layout::client_key(key)?;
                 let stored = layout::decode_value(value)?;
+                let bytes = stored.size_bytes(client_key);
                 if horizon.hides(value) {
-                    flush::count_removed(rows, store, scope, 1, stored.size_bytes(client_key))?;
+                    flush::count_removed(rows, store, scope, 1, bytes)?;
                 } else {
-                    opened.account.usage.replace(scope, Some(stored.size_bytes(client_key)), None, None)?;
+                    opened.account.usage.replace(scope, Some(bytes), None, None)?;
+                    rows.count_in_space(scope, stored.space, (-1, -bytes.cast_signed()))?;
                 }
                 flush::remove_references(rows, store, scope, client_key, stored)?;
                 deletion.cursor = client_key[..client_key.len().min(Deletion::CURSOR_BYTES_MAX)].to_vec();

@@ -2,7 +2,7 @@
 //!
 //! 1. The scope's account says whether the scope accepts writes and how much it uses. In the Value Store it also has
 //!    the quota.
-//! 2. The caller must still be valid. The Value Store looks up its API key, and the Cache checks the scope's fence.
+//! 2. The caller must still be valid. The Value Store looks up its API key, and both stores check the scope's fence.
 //! 3. Each write reads its row, checks its condition, and charges the difference in size to the account (`writer.rs`).
 //! 4. If an atomic write is refused, the earlier ones are rolled back (`writes.rs`). Expired keys stay removed.
 //! 5. The account is stored in the same transaction, once for all consecutive commands of the scope in an entry. This
@@ -32,8 +32,8 @@ use crate::{
     usage::{Account, Usage},
 };
 
-/// Whether the group of `store` applies the command. In every release the Value Store refuses plain writes that have
-/// a control index.
+/// Whether the group of `store` applies the command. Below feature level 8 the Value Store refuses plain writes that
+/// have a control index.
 pub(super) fn is_for_group(command: &Writes, store: Store) -> bool {
     command.control_index == 0 || store == Store::Cache || !matches!(command.mode, Mode::Plain)
 }
@@ -51,7 +51,8 @@ pub(super) struct OpenScope {
     first_revision: u64,
     /// As [`Writer::extends_lazily`].
     extends_lazily: bool,
-    has_producers: bool,
+    /// Whether the feature level is at least 8, which has producers and the grace beyond a quota.
+    is_eighth: bool,
     opened: Option<Opened>,
     /// The API key and the control index that were checked last.
     checked: Option<(ApiKeyId, u64)>,
@@ -74,7 +75,7 @@ impl OpenScope {
             now_ms: next.time_unix_ms,
             first_revision,
             extends_lazily: next.feature_level >= FEATURE_LEVEL_COLLECTIONS,
-            has_producers: next.feature_level >= FEATURE_LEVEL_EIGHTH,
+            is_eighth: next.feature_level >= FEATURE_LEVEL_EIGHTH,
             opened: Opened::find(rows, scope)?,
             checked: None,
             recorded: Vec::new(),
@@ -142,7 +143,7 @@ impl OpenScope {
         {
             return Err(Abort::from(Rejection::RevisionDiffers).into());
         }
-        self.records().check_new(rows, &options.receipts, self.has_producers)?;
+        self.records().check_new(rows, &options.receipts, self.is_eighth)?;
         let accepted = self.within_quota(rows, writer, writes, |rows, writer| write_atomic(rows, writer, writes))?;
         for receipt in &options.receipts {
             let listed = match self.is_sequenced(receipt.once) {
@@ -233,7 +234,7 @@ impl OpenScope {
 
     /// Whether a request belongs to a [producer](producers).
     fn is_sequenced(&self, once: Once) -> bool {
-        self.has_producers && once.sequence().is_some()
+        self.is_eighth && once.sequence().is_some()
     }
 
     /// Checks the scope and the caller, and returns the command's writer.
@@ -245,7 +246,8 @@ impl OpenScope {
             check_caller(rows.read(), store, scope, command.api_key, command.control_index)?;
             self.checked = Some((command.api_key, command.control_index));
         }
-        let quota_bytes = account.quota_bytes(store, command.quota_bytes);
+        let stamped = command.quota_bytes.filter(|_| store == Store::Cache || self.is_eighth);
+        let quota_bytes = account.quota_bytes(store, stamped);
         Ok(Writer {
             store,
             scope,
@@ -324,8 +326,8 @@ fn writable_account<'a, T: Transaction>(
     }
 }
 
-/// Repeats part of the proposer's check of the caller, which may be outdated. The Value Store only checks that the API
-/// key or alias still exists. The Cache refuses a `control_index` below the scope's fence.
+/// Repeats part of the proposer's check of the caller, which may be outdated. The Value Store checks that the API key or alias
+/// still exists. Both stores refuse a `control_index` below the scope's fence.
 pub(super) fn check_caller(
     read: &impl Read,
     store: Store,
@@ -333,16 +335,14 @@ pub(super) fn check_caller(
     id: ApiKeyId,
     control_index: u64,
 ) -> Result<(), Abort> {
-    let is_valid = match store {
-        Store::Values => {
-            id == ApiKeyId::ROOT
-                || layout::contains(read, &layout::entity_key(id))?
-                || layout::contains(read, &layout::alias_key(id))?
-        }
-        Store::Cache if super::fence::admits(read, scope, control_index)? => true,
-        Store::Cache => return Err(Rejection::Fenced.into()),
-    };
-    if is_valid { Ok(()) } else { Err(Rejection::KeyGone.into()) }
+    let is_valid = store == Store::Cache
+        || id == ApiKeyId::ROOT
+        || layout::contains(read, &layout::entity_key(id))?
+        || layout::contains(read, &layout::alias_key(id))?;
+    if !is_valid {
+        return Err(Rejection::KeyGone.into());
+    }
+    if super::fence::admits(read, scope, control_index)? { Ok(()) } else { Err(Rejection::Fenced.into()) }
 }
 
 /// Whether a scope without an account gets one by its first write. In the Value Store only the root scope does, because

@@ -230,10 +230,15 @@ impl Writer {
             return Ok(());
         }
         // Only the net effect of both steps must fit the quota.
-        let replaced_bytes = row.stored()?.map_or(0, |stored| stored.size_bytes(to.as_bytes()));
-        let freed_bytes = moved.size_bytes(from.as_bytes()) + replaced_bytes;
+        let replaced_bytes = row.stored()?.map_or(0, |stored| stored.size_bytes(to.stored()));
+        let freed_bytes = moved.size_bytes(from.stored()) + replaced_bytes;
         let mut usage = self.usage;
-        usage.replace(self.scope, Some(freed_bytes), Some(moved.size_bytes(to.as_bytes())), self.quota_bytes)?;
+        usage.replace(
+            self.scope,
+            Some(freed_bytes),
+            Some(StoredValue { space: rows.space_of(to), ..moved }.size_bytes(to.stored())),
+            self.quota_bytes,
+        )?;
         let quota_bytes = self.quota_bytes.take();
         self.unlink(rows, from, &source, Removal::Requested)?;
         if moved.is_collection {

@@ -122,7 +122,7 @@ fn evict_for_node<T: Transaction>(
     let mut bytes = step.bytes;
     if eviction == Eviction::ByUseAndAge {
         // The proposer may have seen an older state, in which the scope held more.
-        bytes = bytes.min(writer.evictable_bytes(rows, &step.spared.iter().map(Key::as_bytes).collect())?);
+        bytes = bytes.min(writer.evictable_bytes(rows, &step.spared.iter().map(Key::stored).collect())?);
     }
     writer.evict(rows, bytes, step.spared.iter())?;
     opened.account.usage = writer.usage;
@@ -140,7 +140,7 @@ pub(super) fn count_accesses<T: Transaction>(
         return Err(Rejection::WrongGroup.into());
     }
     for key in &accessed.keys {
-        if rows.contains(&layout::value_key(store, accessed.scope, key.as_bytes()))? {
+        if rows.contains(&layout::value_key(store, accessed.scope, key.stored()))? {
             count_access(rows, accessed.scope, key)?;
         }
     }
@@ -149,7 +149,7 @@ pub(super) fn count_accesses<T: Transaction>(
 
 /// Increments the access count of an existing key that was read or overwritten.
 pub(super) fn count_access<T: Transaction>(rows: &mut Rows<T>, scope: ScopeId, key: &Key) -> Result<(), Fault> {
-    let row_key = layout::access_count_key(scope, key.as_bytes());
+    let row_key = layout::access_count_key(scope, key.stored());
     let row = rows.get(&row_key)?;
     let count = layout::access_count_of(row.as_deref())?;
     if count < ACCESS_COUNT_MAX {
@@ -167,7 +167,7 @@ impl Writer {
         bytes: u64,
         spared: impl Iterator<Item = &'a Key>,
     ) -> Result<Freed, Abort> {
-        let spared: BTreeSet<&[u8]> = spared.map(Key::as_bytes).collect();
+        let spared: BTreeSet<&[u8]> = spared.map(Key::stored).collect();
         if self.evictable_bytes(rows, &spared)? < bytes {
             return Ok(Freed::Impossible);
         }
@@ -259,7 +259,7 @@ impl Writer {
     }
 
     fn remove<T: Transaction>(&mut self, rows: &mut Rows<T>, (row_key, row): Row) -> Result<(), Abort> {
-        let key = Key::new(layout::client_key(&row_key)?, usize::MAX);
+        let key = Key::of_stored(layout::client_key(&row_key)?);
         let key = key.map_err(|error| layout::damaged("a value's key", error))?;
         self.delete(rows, &key, Target::found(&row_key, row), Removal::Evicted)
     }

@@ -81,7 +81,7 @@ impl Writer {
                 break;
             }
             let deadline = layout::deadline_of(row_key)?;
-            let key = Key::new(deadline.key, usize::MAX).map_err(|error| layout::damaged("a deadline's key", error))?;
+            let key = Key::of_stored(deadline.key).map_err(|error| layout::damaged("a deadline's key", error))?;
             let row = Target::read(rows.read(), self.store, self.scope, &key)?;
             let stored = row.stored()?.ok_or_else(|| layout::damaged("a deadline", "its key is gone"))?;
             handled += 1;
@@ -92,7 +92,7 @@ impl Writer {
                 continue;
             }
             bytes += stored.size_bytes(deadline.key);
-            if horizon.hides_revision(stored.revision) {
+            if horizon.hides_value(&stored) {
                 flush::count_removed(rows, self.store, self.scope, 1, stored.size_bytes(deadline.key))?;
             } else {
                 self.count_end(rows, &key, stored, Removal::Expired)?;

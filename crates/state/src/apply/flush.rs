@@ -1,9 +1,9 @@
-//! Deletes all keys of a scope in one step.
+//! Deletes all keys of one space of a scope in one step.
 //!
 //! The proposer cannot do this with a list of deletes: a key that is created or renamed after the list was made would
 //! survive.
 //!
-//! A lazy flush changes no key's row. It empties the account, and stores the revision up to which keys have ended
+//! A lazy flush changes no key's row. It subtracts the space's usage from the account, and stores the revision up to which keys have ended
 //! ([`Flushed`]). Readers skip those rows. A write removes the one that it meets, and the reaper removes the rest.
 
 use storage::{KeyRange, Row, Transaction};
@@ -20,7 +20,7 @@ use crate::{
     command::Flush,
     ids::{ScopeId, Store},
     kv::Key,
-    layout::{self, Deadline, Flushed},
+    layout::{self, Deadline, Flushed, FlushedSpaces, SpaceUsage, spaces::own_parts},
     outcome::{Done, Fault, Rejection},
     rows::{Abort, Rows},
     usage::Usage,
@@ -37,11 +37,11 @@ pub(super) fn at_once<T: Transaction>(
     now_ms: u64,
     flush: Flush,
 ) -> Result<Done, Abort> {
-    let Some(mut opened) = open(rows, store, flush)? else { return Ok(Done::Accepted) };
+    let Some((mut opened, _)) = open(rows, store, flush)? else { return Ok(Done::Accepted) };
     let mut writer = Writer::unlimited(store, flush.scope, now_ms, opened.account.usage);
     let (savepoint, mut key_bytes) = (rows.savepoint(), 0);
-    let deleted = for_each_key(rows, store, flush.scope, |rows, key, (row_key, row)| {
-        key_bytes += key.as_bytes().len();
+    let deleted = for_each_key(rows, store, flush, |rows, key, (row_key, row)| {
+        key_bytes += key.stored().len();
         if key_bytes > DELETE_KEY_BYTES_MAX {
             return Err(Rejection::NotReady.into());
         }
@@ -59,27 +59,42 @@ pub(super) fn lazily<T: Transaction>(
     now_ms: u64,
     flush: Flush,
 ) -> Result<Done, Abort> {
-    let opened = open(rows, store, flush)?.filter(|opened| opened.account.usage.keys > 0);
-    let Some(mut opened) = opened else { return Ok(Done::Accepted) };
-    let (scope, usage) = (flush.scope, opened.account.usage);
-    let earlier: Flushed = rows.load(&Flushed::key(scope))?.unwrap_or_default();
+    let opened = open(rows, store, flush)?.filter(|(_, ended)| ended.keys > 0);
+    let Some((mut opened, ended)) = opened else { return Ok(Done::Accepted) };
+    let (Flush { scope, space, .. }, usage) = (flush, opened.account.usage);
+    let start = space.stored(b"");
+    let mut flushed =
+        rows.load(&Flushed::key(scope))?.unwrap_or(Flushed { cursor: start.clone(), ..Flushed::default() });
     // This bounds the rows that a scan must skip.
-    if earlier.keys > DELETE_KEYS_MAX as u64 {
+    if flushed.keys > DELETE_KEYS_MAX as u64 {
         return Err(Rejection::EvictionUnfinished.into());
     }
     if rows.recorder.watches(scope) {
         let mut writer = Writer::unlimited(store, scope, now_ms, usage);
-        for_each_key(rows, store, scope, |rows, key, (_, row)| {
-            writer.count_end(rows, key, layout::decode_value(&row)?, Removal::Requested)
+        for_each_key(rows, store, flush, |rows, key, (_, row)| {
+            writer.announce_end(rows, key, layout::decode_value(&row)?, Removal::Requested)
         })?;
     }
-    let (keys, bytes) = (earlier.keys + usage.keys, earlier.bytes + usage.bytes);
-    rows.store(&Flushed::key(scope), &Flushed { revision: usage.revision, keys, bytes, cursor: Vec::new() })?;
+    match space.number() {
+        None => flushed.revision = usage.revision,
+        Some(number) => {
+            let mut spaces: FlushedSpaces = rows.load(&FlushedSpaces::key(scope))?.unwrap_or_default();
+            spaces.0[usize::from(number)] = usage.revision;
+            rows.store(&FlushedSpaces::key(scope), &spaces)?;
+        }
+    }
+    let (keys, bytes, cursor) = (flushed.keys + ended.keys, flushed.bytes + ended.bytes, flushed.cursor.min(start));
+    rows.store(&Flushed::key(scope), &Flushed { revision: flushed.revision, keys, bytes, cursor })?;
     rows.may_have_flushed = true;
-    opened.account.usage = Usage { bytes: 0, keys: 0, revision: usage.revision + usage.keys };
+    rows.count_in_space(scope, Some(space), (-ended.keys.cast_signed(), -ended.bytes.cast_signed()))?;
+    opened.account.usage = Usage {
+        bytes: usage.bytes - ended.bytes,
+        keys: usage.keys - ended.keys,
+        revision: usage.revision + ended.keys,
+    };
     opened.store(rows)?;
     if store == Store::Cache {
-        rows.count_unreaped(scope, usage.bytes.cast_signed())?;
+        rows.count_unreaped(scope, ended.bytes.cast_signed())?;
     }
     Ok(Done::Accepted)
 }
@@ -97,7 +112,8 @@ pub(super) fn reap_step<T: Transaction>(
     let mut page = read_page(rows.scan(range).take(rows_max.div_ceil(ROWS_PER_KEY).max(1) as usize), PURGE_BYTES_MAX)?;
     flushed.cursor = layout::client_key(&page.last().ok_or(Fault::Unbalanced { scope })?.0)?.to_vec();
     rows.store(&Flushed::key(scope), &flushed)?;
-    page.retain(|(_, row)| flushed.horizon().hides(row));
+    let horizon = layout::Horizon::of(rows.read(), scope)?;
+    page.retain(|(_, row)| horizon.hides(row));
     remove(rows, store, scope, &page)?;
     Ok(Some(page.len() as u32))
 }
@@ -145,41 +161,46 @@ pub(super) fn count_removed<T: Transaction>(
 ) -> Result<(), Fault> {
     let before: Flushed = rows.load(&Flushed::key(scope))?.unwrap_or_default();
     match before.keys.checked_sub(keys).zip(before.bytes.checked_sub(bytes)).ok_or(Fault::Unbalanced { scope })? {
-        (0, 0) => rows.discard(&Flushed::key(scope))?,
+        (0, 0) => rows.discard(&Flushed::key(scope)).and_then(|()| rows.discard(&FlushedSpaces::key(scope)))?,
         (keys, bytes) => rows.store(&Flushed::key(scope), &Flushed { keys, bytes, ..before })?,
     }
     if store == Store::Cache { rows.count_unreaped(scope, -bytes.cast_signed()) } else { Ok(()) }
 }
 
-/// Checks the caller and the number of keys, and returns the scope's account if it has one.
-fn open<T: Transaction>(rows: &Rows<T>, store: Store, flush: Flush) -> Result<Option<Opened>, Abort> {
-    let Flush { scope, api_key, control_index } = flush;
+/// Checks the caller and the number of keys. Returns the scope's account if it has one, and the usage of the space.
+fn open<T: Transaction>(rows: &Rows<T>, store: Store, flush: Flush) -> Result<Option<(Opened, Usage)>, Abort> {
+    let Flush { scope, api_key, control_index, space } = flush;
     check_caller(rows.read(), store, scope, api_key, control_index)?;
-    match Opened::find(rows, scope)? {
-        Some(opened) if opened.account.closed => Err(super::moves::why_closed(rows.read(), scope)),
-        Some(opened) if opened.account.usage.keys > DELETE_KEYS_MAX as u64 => Err(Rejection::NotReady.into()),
-        opened => Ok(opened),
+    let Some(opened) = Opened::find(rows, scope)? else { return Ok(None) };
+    match SpaceUsage::part(rows.read(), scope, space, opened.account.usage)? {
+        _ if opened.account.closed => Err(super::moves::why_closed(rows.read(), scope)),
+        usage if usage.keys > DELETE_KEYS_MAX as u64 => Err(Rejection::NotReady.into()),
+        usage => Ok(Some((opened, usage))),
     }
 }
 
-/// Visits each key of the scope, and makes one batch of the changes that are recorded meanwhile.
+/// Visits each key of the space, and makes one batch of the changes that are recorded meanwhile.
 fn for_each_key<T: Transaction>(
     rows: &mut Rows<T>,
     store: Store,
-    scope: ScopeId,
+    Flush { scope, space, .. }: Flush,
     mut visit: impl FnMut(&mut Rows<T>, &Key, Row) -> Result<(), Abort>,
 ) -> Result<(), Abort> {
-    let (prefix, horizon, mark) = (layout::scope_prefix(store, scope), rows.horizon(scope)?, rows.recorder.mark());
-    let mut range = KeyRange::prefix(&prefix);
-    loop {
-        let page = read_page(rows.scan(range), PAGE_BYTES)?;
-        let Some((last, _)) = page.last() else { break };
-        range = KeyRange::prefix_after(&prefix, last);
-        for row in page.into_iter().filter(|(_, row)| !horizon.hides(row)) {
-            let key = Key::new(layout::client_key(&row.0)?, usize::MAX);
-            visit(rows, &key.map_err(|error| layout::damaged("a value's key", error))?, row)?;
+    let (horizon, mark) = (rows.horizon(scope)?, rows.recorder.mark());
+    let all = KeyRange::prefix(&layout::value_key(store, scope, &space.stored(b"")));
+    // Earlier releases have no numbered spaces to leave out.
+    let parts = if rows.has_spaces { own_parts(all, (store, scope), space).into() } else { vec![all] };
+    for mut range in parts {
+        while !range.is_empty() {
+            let page = read_page(rows.scan(range.clone()), PAGE_BYTES)?;
+            let Some((last, _)) = page.last() else { break };
+            range.start = [last, &[0][..]].concat().into();
+            for row in page.into_iter().filter(|(_, row)| !horizon.hides(row)) {
+                let key = Key::of_stored(layout::client_key(&row.0)?);
+                visit(rows, &key.map_err(|error| layout::damaged("a value's key", error))?, row)?;
+            }
+            (rows.pace)();
         }
-        (rows.pace)();
     }
     rows.recorder.join_since(mark);
     Ok(())

@@ -6,6 +6,7 @@ use storage::{Read, Transaction};
 
 use super::{accounts::Opened, admin, receive};
 use crate::{
+    api_keys::Allowances,
     applied::Applied,
     command::KeyRef,
     ids::{ApiKeyHash, ApiKeyId, ScopeId, Store},
@@ -29,7 +30,8 @@ pub(super) fn apply<T: Transaction>(
     let (index, savepoint) = (next.position.map_or(0, |position| position.index), rows.savepoint());
     let applied = match step {
         Move::Expect(identity, scope) => expect(rows, identity, *scope, index),
-        Move::Receive(chunk) => receive(rows, chunk, index, next.time_unix_ms),
+        Move::Receive(chunk) => receive(rows, (chunk, Allowances::default()), index, next.time_unix_ms),
+        Move::TakeOver(chunk, allowances) => receive(rows, (chunk, *allowances), index, next.time_unix_ms),
         Move::StartCache(scope, revision) => start_cache(rows, *scope, first_revision.max(*revision)),
         Move::Cancel { key, index, deletes } => cancel(rows, *key, *index, *deletes),
         Move::Leave(key, id) => depart(rows, *key, *id, |now| Some(now.or(Some(Residence::Leaving(*id))))),
@@ -86,7 +88,12 @@ fn expect<T: Transaction>(rows: &mut Rows<T>, identity: &Identity, scope: ScopeI
     Ok(set_residence(rows, scope, Some(Residence::Arriving(Arrival { index: Some(index), ..Arrival::default() })))?)
 }
 
-fn receive<T: Transaction>(rows: &mut Rows<T>, chunk: &Chunk, index: u64, now_ms: u64) -> Result<(), Abort> {
+fn receive<T: Transaction>(
+    rows: &mut Rows<T>,
+    (chunk, allowances): (&Chunk, Allowances),
+    index: u64,
+    now_ms: u64,
+) -> Result<(), Abort> {
     let running = arrival(rows, chunk.key)?.filter(|(_, arrival)| arrival.index == Some(chunk.move_id.index));
     let (scope, mut arrival) = running.ok_or(Rejection::MoveConflict)?;
     if chunk.progress.chunks != arrival.progress.chunks + 1 {
@@ -102,6 +109,7 @@ fn receive<T: Transaction>(rows: &mut Rows<T>, chunk: &Chunk, index: u64, now_ms
     }
     admin::forget_identity(rows, chunk.key)?;
     admin::store_identity(rows, &handover.identity, scope)?;
+    admin::set_allowances(rows, chunk.key, allowances)?;
     rows.replace(&layout::takeover_key(chunk.key, chunk.move_id.index), None, &[]);
     Ok(set_residence(rows, scope, None)?)
 }

@@ -235,8 +235,15 @@ impl Writer {
         effect: impl FnOnce(bool) -> Effect,
     ) -> Result<(), Abort> {
         let stored = row.stored()?;
-        let old_bytes = stored.map(|stored| stored.size_bytes(key.as_bytes()));
-        self.usage.replace(self.scope, old_bytes, Some(new.size_bytes(key.as_bytes())), self.quota_bytes)?;
+        let new = StoredValue { space: rows.space_of(key), ..new };
+        let (old_bytes, new_bytes) =
+            (stored.map(|stored| stored.size_bytes(key.stored())), new.size_bytes(key.stored()));
+        self.usage.replace(self.scope, old_bytes, Some(new_bytes), self.quota_bytes)?;
+        if new.space.is_some() {
+            let counted = old_bytes.filter(|_| stored.is_some_and(|stored| stored.space == new.space));
+            let growth = new_bytes.cast_signed() - counted.unwrap_or(0).cast_signed();
+            rows.count_in_space(self.scope, new.space, (counted.is_none().into(), growth))?;
+        }
         self.advance()?;
         let keeps_expiry = stored.and_then(|stored| stored.expires_at_ms) == new.expires_at_ms;
         let concerns_value = !new.is_collection || stored.is_some_and(|stored| !stored.is_collection);
@@ -312,11 +319,23 @@ impl Writer {
         stored: StoredValue<'_>,
         why: Removal,
     ) -> Result<(), Abort> {
+        let old_bytes = stored.size_bytes(key.stored());
+        self.usage.replace(self.scope, Some(old_bytes), None, self.quota_bytes)?;
+        rows.count_in_space(self.scope, stored.space, (-1, -old_bytes.cast_signed()))?;
+        self.announce_end(rows, key, stored, why)
+    }
+
+    /// As [`Writer::count_end`], but leaves the usage to the caller.
+    pub(super) fn announce_end<T: Transaction>(
+        &mut self,
+        rows: &mut Rows<T>,
+        key: &Key,
+        stored: StoredValue<'_>,
+        why: Removal,
+    ) -> Result<(), Abort> {
         // A flush or an eviction may find an expired key, whose watchers still wait for its expiry.
         let has_expired = stored.expires_at_ms.is_some_and(|at_ms| layout::has_passed(at_ms, self.now_ms));
         let why = if has_expired { Removal::Expired } else { why };
-        let old_bytes = stored.size_bytes(key.as_bytes());
-        self.usage.replace(self.scope, Some(old_bytes), None, self.quota_bytes)?;
         self.advance()?;
         rows.recorder.change(self.scope, self.usage.revision, (key, !stored.is_collection), || Effect::Delete(why));
         Ok(())
@@ -325,7 +344,7 @@ impl Writer {
     /// Removes the access count of a deleted key.
     pub(super) fn remove_access_count<T: Transaction>(&self, rows: &mut Rows<T>, key: &Key) -> Result<(), Abort> {
         if self.store == Store::Cache {
-            rows.discard(&layout::access_count_key(self.scope, key.as_bytes()))?;
+            rows.discard(&layout::access_count_key(self.scope, key.stored()))?;
         }
         Ok(())
     }
@@ -345,7 +364,7 @@ impl Writer {
         if self.extends_lazily && old_ms.is_some() && old_ms < new_ms {
             return Ok(old_ms);
         }
-        let deadline = |at_ms| Deadline { scope: self.scope, at_ms, key: key.as_bytes() };
+        let deadline = |at_ms| Deadline { scope: self.scope, at_ms, key: key.stored() };
         if let Some(at_ms) = old_ms {
             rows.remove_deadline(deadline(at_ms));
         }
@@ -372,7 +391,7 @@ impl Target {
     }
 
     pub(super) fn read(read: &impl Read, store: Store, scope: ScopeId, key: &Key) -> Result<Self, Fault> {
-        let key = layout::value_key(store, scope, key.as_bytes());
+        let key = layout::value_key(store, scope, key.stored());
         let stored = read.get(&key)?;
         Ok(Self { key, stored })
     }

@@ -4,11 +4,12 @@ use serde::{Deserialize, Serialize};
 
 use super::Once;
 use crate::{
-    api_keys::{Limits, LimitsPatch, Operator, Seed, WhenFull},
+    api_keys::{Allowances, Limits, LimitsPatch, Operator, Seed, WhenFull},
     applied::{
         FEATURE_LEVEL_ACCESS, FEATURE_LEVEL_COLLECTIONS, FEATURE_LEVEL_EIGHTH, FEATURE_LEVEL_FIRST, FEATURE_LEVEL_ONCE,
         FEATURE_LEVEL_RECEIPTS,
     },
+    databases::Numbers,
     ids::{ApiKeyHash, ApiKeyId, ScopeId},
     rights::Rights,
 };
@@ -110,8 +111,10 @@ pub enum Admin {
     },
     /// As [`Admin::SetCachePolicy`], whose policy is optional here, and sets the most connections on each node. 0 means no limit.
     SetConnections(KeyRef, LimitsPatch, Option<WhenFull>, u64),
-    /// As [`Admin::SetConnections`], whose limit is optional here, and sets the patience in milliseconds. 0 means none.
-    SetPatience(KeyRef, LimitsPatch, Option<WhenFull>, Option<u64>, u32),
+    /// As [`Admin::SetConnections`], whose limit is optional here, and changes the later limits too.
+    SetAllowances(KeyRef, LimitsPatch, Option<WhenFull>, Option<u64>, Allowances),
+    /// Closes these [databases](crate::databases) for a change, and opens all others.
+    FenceDatabases(KeyRef, Numbers),
 }
 
 /// A change that issues a secret, with the idempotency key of its request. Needs [`FEATURE_LEVEL_COLLECTIONS`].
@@ -142,7 +145,7 @@ impl Admin {
             | Self::DeleteOperator(_) => FEATURE_LEVEL_ACCESS,
             Self::SetExpiry(..) | Self::GrantNamedAlias { .. } => FEATURE_LEVEL_COLLECTIONS,
             Self::SetConnections(..) => FEATURE_LEVEL_RECEIPTS,
-            Self::SetPatience(..) => FEATURE_LEVEL_EIGHTH,
+            Self::SetAllowances(..) | Self::FenceDatabases(..) => FEATURE_LEVEL_EIGHTH,
         }
     }
 
@@ -160,7 +163,8 @@ impl Admin {
             | Self::DeleteAlias { .. }
             | Self::SetCachePolicy(..)
             | Self::SetConnections(..)
-            | Self::SetPatience(..)
+            | Self::SetAllowances(..)
+            | Self::FenceDatabases(..)
             | Self::RotateKey { .. }
             | Self::SetExpiry(..) => 0,
         }

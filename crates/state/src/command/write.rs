@@ -207,14 +207,14 @@ impl Write {
         let value_bytes = match self {
             Self::Put { value, .. } | Self::Publish { payload: value, .. } => value.as_bytes().len(),
             Self::Edit { edit, .. } => edit.weight_bytes(),
-            Self::Rename { from, .. } => from.as_bytes().len(),
+            Self::Rename { from, .. } => from.stored().len(),
             Self::Delete { .. }
             | Self::Add { .. }
             | Self::Touch { .. }
             | Self::Check { .. }
             | Self::DeleteUpTo { .. } => 0,
         };
-        self.key().as_bytes().len() + value_bytes + self.condition().map_or(0, Condition::weight_bytes)
+        self.key().stored().len() + value_bytes + self.condition().map_or(0, Condition::weight_bytes)
     }
 
     /// Whether `rights` allow the write. A [`Write::Check`] needs the right to read its key, and the right to write some

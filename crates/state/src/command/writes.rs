@@ -20,11 +20,11 @@ pub struct Writes {
     /// The API key of the caller: the scope's owner or one of its aliases.
     pub api_key: ApiKeyId,
     /// For the Cache: the index of the `values` log that the proposer had applied when it checked the caller. A
-    /// [`Fence`](super::Fence) with a higher index refuses the command. 0 for the Value Store, which looks up the API
-    /// key itself.
+    /// [`Fence`](super::Fence) with a higher index refuses the command. The Value Store looks up the API key itself, and
+    /// gets the [epoch](crate::databases::Databases::epoch) of the tenant's databases.
     pub control_index: u64,
-    /// For the Cache: the scope's quota in bytes, if it has one. The Value Store looks up its own quota and ignores
-    /// this.
+    /// For the Cache: the scope's quota in bytes, if it has one. The Value Store looks up its own quota. From
+    /// feature level 8 on, the writes may exceed that by so many bytes.
     pub quota_bytes: Option<u64>,
     /// The writes. They are shared, so that a proposer can keep the command for a retry without copying it.
     pub writes: Arc<[Write]>,

@@ -10,12 +10,14 @@ use uuid::Uuid;
 
 use super::Target;
 use crate::{
+    api_keys::Allowances,
     api_keys::{Limits, LimitsPatch, Operator, Role, Seed, WhenFull},
     apply::{Payload, StateMachine},
     command::{
         Accessed, Admin, AdminOnce, Atomic, Batch, Cleanup, Command, Condition, Counter, Evict, Eviction, Expire,
         Expiry, Fence, Flush, KeyRef, LastBackup, Mode, Once, RaiseLevel, Reclaim, Registry, Write, Writes,
     },
+    databases::{Layout, Numbers},
     hash::StateHash,
     ids::{ApiKeyHash, ApiKeyId, NodeId, Position, ScopeId, Slot, Store},
     kv::{Key, Value},
@@ -23,6 +25,7 @@ use crate::{
     member::{Edit, Kind, position},
     moves::{Move, MoveId},
     rights::Rights,
+    space::Space,
 };
 
 /// The fuzz target for decoding and applying commands.
@@ -138,7 +141,9 @@ fn seeds() -> Vec<Vec<u8>> {
         |listing| in_mode(&root, Mode::Atomic(Atomic { listing: Some(Box::new(listing)), ..Atomic::default() }));
     let guarded = guard(Listing::Keys { ranges, hash: StateHash::default(), count: Some(0) });
     let bulk = guard(Listing::BulkKeys { ranges: Vec::new(), hash: StateHash::default(), count: None });
-    let flush = Flush { scope: ScopeId::ROOT, api_key: ApiKeyId::ROOT, control_index: 3 };
+    let flush = Flush { scope: ScopeId::ROOT, api_key: ApiKeyId::ROOT, control_index: 3, space: Space::HOME };
+    let layout = Layout::new(4, Numbers::from_iter([1]));
+    let allowances = Allowances { patience_ms: Some(5_000), value_bytes_max: Some(1 << 24), layout, epoch: 0 };
     let edit = |kind, is_new, member: Option<&[u8]>| {
         let mut edit = Edit::new(kind, is_new);
         (0..3).for_each(|name| edit.push(&position(name), member));
@@ -168,7 +173,9 @@ fn seeds() -> Vec<Vec<u8>> {
             Command::Writes(data(scope, alias, &writes[..1])),
             Command::Admin(Admin::SetLimits(KeyRef::Id(entity), LimitsPatch::default())),
             Command::Admin(Admin::SetConnections(KeyRef::Id(entity), LimitsPatch::default(), None, 9)),
-            Command::Admin(Admin::SetPatience(KeyRef::Id(entity), LimitsPatch::default(), None, Some(0), 5_000)),
+            Command::Admin(Admin::SetAllowances(KeyRef::Id(entity), LimitsPatch::default(), None, Some(0), allowances)),
+            Command::Admin(Admin::FenceDatabases(KeyRef::Id(entity), Numbers::from_iter([1]))),
+            Command::FlushLazily(Flush { space: Space::numbered(2), ..flush }),
             Command::Admin(Admin::DeleteAlias { owner: entity, alias: KeyRef::Hash(ApiKeyHash([5; 32])) }),
         ],
         vec![

@@ -78,6 +78,7 @@ fn value(input: &[u8]) {
             extended_from_ms: None,
             is_collection: false,
             is_long: false,
+            space: None,
             value: input,
         };
         let row = layout::encode_value(stored);
@@ -130,6 +131,7 @@ fn seeds() -> Vec<Vec<u8>> {
             extended_from_ms: None,
             is_collection: false,
             is_long: false,
+            space: None,
             value: b"value",
         }),
         layout::encode_value(StoredValue {
@@ -138,6 +140,7 @@ fn seeds() -> Vec<Vec<u8>> {
             extended_from_ms: None,
             is_collection: false,
             is_long: false,
+            space: None,
             value: b"value",
         }),
         layout::encode_value(StoredValue {
@@ -146,6 +149,7 @@ fn seeds() -> Vec<Vec<u8>> {
             extended_from_ms: Some(3),
             is_collection: false,
             is_long: false,
+            space: None,
             value: b"v",
         }),
     ];

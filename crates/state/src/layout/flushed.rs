@@ -1,15 +1,21 @@
 //! The record by which the keys of a scope end before their rows are removed.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 use storage::{Bytes, KeyRange, Read, Row, View};
 
-use super::{IdKey, Record, TAG_CACHE_START, decode, decode_value, id_key, load, row_id};
-use crate::{ids::ScopeId, outcome::Fault};
+use super::{IdKey, Record, StoredValue, TAG_CACHE_START, decode, decode_value, id_key, load, row_id};
+use crate::{
+    ids::ScopeId,
+    outcome::Fault,
+    space::{NUMBERED, Space},
+};
 
 /// The rows of a scope's keys that a flush has ended, and that are not reaped yet. They count in no usage.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Flushed {
-    /// Every key that was last written at or before this revision has ended.
+    /// Every key of the home space that was last written at or before this revision has ended.
     pub(crate) revision: u64,
     /// The number of those rows, and the bytes that they counted against the quota.
     pub(crate) keys: u64,
@@ -30,7 +36,7 @@ impl Flushed {
 
     /// Decodes a row if it is such a record.
     pub(crate) fn of_row(key: &[u8], row: &[u8]) -> Result<Option<(ScopeId, Self)>, Fault> {
-        let [TAG_CACHE_START, _, ..] = key else { return Ok(None) };
+        let Ok([TAG_CACHE_START, ..]) = IdKey::try_from(key) else { return Ok(None) };
         Ok(Some((ScopeId(row_id(key)?), decode(row)?)))
     }
 
@@ -40,33 +46,57 @@ impl Flushed {
         rows.filter_map(|row| row.map_err(Fault::from).and_then(|(key, row)| Self::of_row(&key, &row)).transpose())
             .collect()
     }
+}
 
-    pub(crate) fn horizon(&self) -> Horizon {
-        Horizon(Some(self.revision))
+/// As [`Flushed::revision`], for each numbered space. The row goes with that one.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct FlushedSpaces(pub(crate) [u64; NUMBERED]);
+
+impl Record for FlushedSpaces {
+    const WHAT: &'static str = "the flushed databases of a scope";
+}
+
+impl FlushedSpaces {
+    pub(crate) fn key(scope: ScopeId) -> Vec<u8> {
+        [&Flushed::key(scope)[..], &[0]].concat()
     }
 }
 
 /// Tells a scope's flushed rows from those of its keys. The default is for a scope without flushed rows.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Horizon(Option<u64>);
+pub(crate) struct Horizon(Option<(u64, FlushedSpaces)>);
 
 impl Horizon {
     pub(crate) fn of(read: &impl Read, scope: ScopeId) -> Result<Self, Fault> {
-        Ok(Self(load::<Flushed>(read, &Flushed::key(scope))?.map(|flushed| flushed.revision)))
+        let Some(Flushed { revision, .. }) = load(read, &Flushed::key(scope))? else { return Ok(Self(None)) };
+        Ok(Self(Some((revision, load(read, &FlushedSpaces::key(scope))?.unwrap_or_default()))))
     }
 
-    pub(crate) fn hides_any(self) -> bool {
+    /// Adds a row to the horizons of all scopes, if it is part of one. The rows must come in order.
+    pub(crate) fn collect(all: &mut BTreeMap<ScopeId, Self>, key: &[u8], row: &[u8]) -> Result<(), Fault> {
+        if let Some((scope, flushed)) = Flushed::of_row(key, row)? {
+            all.insert(scope, Self(Some((flushed.revision, FlushedSpaces::default()))));
+        } else if let [TAG_CACHE_START, _, ..] = key
+            && let Some(Self(Some((_, spaces)))) = all.get_mut(&ScopeId(row_id(key)?))
+        {
+            *spaces = decode(row)?;
+        }
+        Ok(())
+    }
+
+    pub(crate) fn hides_any(&self) -> bool {
         self.0.is_some()
     }
 
     /// Whether a value's row is flushed. A damaged row is not hidden, so that its reader reports it.
     #[inline]
-    pub(crate) fn hides(self, row: &[u8]) -> bool {
-        self.hides_any() && decode_value(row).is_ok_and(|stored| self.hides_revision(stored.revision))
+    pub(crate) fn hides(&self, row: &[u8]) -> bool {
+        self.hides_any() && decode_value(row).is_ok_and(|stored| self.hides_value(&stored))
     }
 
-    pub(crate) fn hides_revision(self, revision: u64) -> bool {
-        Some(revision) <= self.0
+    pub(crate) fn hides_value(&self, stored: &StoredValue<'_>) -> bool {
+        let Some((home, FlushedSpaces(numbered))) = &self.0 else { return false };
+        stored.revision <= stored.space.and_then(Space::number).map_or(*home, |number| numbered[usize::from(number)])
     }
 
     /// As [`View::keys`] for a range of the scope's values, without the flushed ones.

@@ -88,10 +88,11 @@ impl Deletion {
     pub(crate) const CURSOR_BYTES_MAX: usize = 256;
 }
 
-/// A scope's fence in the Cache. It refuses writes that were authorized under outdated API keys or limits.
+/// A scope's fence. It refuses writes that were authorized under outdated API keys, limits or databases.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct FenceRow {
-    /// The `values` log index that a node must have applied when it authorized a write.
+    /// The `values` log index that a node must have applied when it authorized a write to the Cache. In the Value Store, the
+    /// [epoch](crate::databases::Databases::epoch) that it must have known.
     pub(crate) control_index: u64,
 }
 
@@ -229,6 +230,7 @@ records! {
     RequestCursor => "the cursor of a scope's requests",
     CachePolicy => "what an API key wants of the Cache",
     Limit => "a limit of an API key",
+    crate::databases::Databases => "the databases of an API key",
     crate::moves::Relay => "the relay of a tenant",
     AdmittedRelay => "the relay that a tenant may come through",
     CacheStart => "the start of the Cache's generation",

@@ -104,6 +104,7 @@ fn formats_stand_as_they_are() {
     assert_eq!(value_key(Store::Values, ScopeId(id(7)), b"k")[..], [[0x10].as_slice(), &[7; 16], b"k"].concat());
     assert_eq!(value_key(Store::Cache, ScopeId(id(7)), b"k")[..], [[0x11].as_slice(), &[7; 16], b"k"].concat());
     let stored = StoredValue {
+        space: None,
         revision: 0x0102,
         expires_at_ms: None,
         extended_from_ms: None,
@@ -133,6 +134,7 @@ fn formats_stand_as_they_are() {
 #[test]
 fn a_value_of_a_later_version_is_refused() {
     let row = encode_value(StoredValue {
+        space: None,
         revision: 1,
         expires_at_ms: Some(5),
         extended_from_ms: None,
@@ -153,7 +155,7 @@ fn a_value_of_a_later_version_is_refused() {
 proptest! {
     #[test]
     fn values_come_back(revision in any::<u64>(), expires_at_ms in any::<Option<u64>>(), value in vec(any::<u8>(), 0..64)) {
-        let stored = StoredValue { revision, expires_at_ms, extended_from_ms: None, is_collection: false, is_long: false, value: &value };
+        let stored = StoredValue { space: None, revision, expires_at_ms, extended_from_ms: None, is_collection: false, is_long: false, value: &value };
         let row = encode_value(stored);
         prop_assert_eq!(decode_value(&row).unwrap(), stored);
     }

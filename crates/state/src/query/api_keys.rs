@@ -141,6 +141,7 @@ impl<V: View> Reader<V> {
         let rights = self.rights(id)?;
         let connections_max = self.load(&layout::connection_limit_key(id))?.map(|layout::Limit(max)| max);
         let patience_ms = self.load(&layout::patience_key(id))?.map_or(0, |layout::Limit(ms)| ms as u32);
+        let value_bytes_max = self.load(&layout::value_limit_key(id))?.map_or(0, |layout::Limit(bytes)| bytes as u32);
         Ok(Entity {
             id,
             scope,
@@ -149,6 +150,8 @@ impl<V: View> Reader<V> {
             cache_when_full,
             connections_max,
             patience_ms,
+            value_bytes_max,
+            databases: self.load(&layout::databases_key(id))?.unwrap_or_default(),
             expires_at_unix_ms,
             created_at_unix_ms,
             aliases,

@@ -11,6 +11,7 @@ use crate::{
     ids::{ApiKeyId, ScopeId, Store},
     layout::{self, Body, EntityRow, Head, members},
     member::{Kind, Member},
+    space::Space,
 };
 
 /// A part of a collection ends once it has this many members or bytes.
@@ -20,12 +21,21 @@ const PART_BYTES: usize = 1 << 20;
 /// A key in a snapshot, with its value or with some of its members.
 #[derive(Clone, Copy)]
 pub struct Entry<'a> {
-    /// The key.
+    /// The key's name.
     pub key: &'a [u8],
+    /// The number of its database. The keys of `/vs` have 0.
+    pub database: u8,
     /// What it holds.
     pub content: Content<'a>,
     /// The key's deadline, in the store's time.
     pub expires_at_ms: Option<u64>,
+}
+
+impl<'a> Entry<'a> {
+    fn new(stored: &'a [u8], content: Content<'a>, expires_at_ms: Option<u64>) -> Self {
+        let (space, key) = Space::split(stored);
+        Self { key, database: space.and_then(Space::number).unwrap_or(0), content, expires_at_ms }
+    }
 }
 
 /// What an [`Entry`] holds.
@@ -77,7 +87,7 @@ impl Collections {
             self.long.insert(Body::key(scope, body.id), (key.to_vec(), expires_at_ms));
             return Ok(());
         } else if !stored.is_collection {
-            return visit(Entry { key, content: Content::Value(stored.value), expires_at_ms });
+            return visit(Entry::new(key, Content::Value(stored.value), expires_at_ms));
         }
         let head = Head::decode(stored.value).map_err(Error::from)?;
         let (kind, length) = (head.summary.kind, head.summary.length);
@@ -88,7 +98,7 @@ impl Collections {
         let mut members: Vec<_> =
             head.inline().map(|(name, value)| Member { name: name.into(), value: value.into() }).collect();
         members.sort_by(|a, b| a.name.cmp(&b.name));
-        visit(Entry { key, content: Content::Members { kind, members: &members, continues: false }, expires_at_ms })
+        visit(Entry::new(key, Content::Members { kind, members: &members, continues: false }, expires_at_ms))
     }
 
     /// Adds the member of a row to the current part, and visits the part once it is full or the last.
@@ -111,7 +121,7 @@ impl Collections {
         let (part, continues) = (mem::take(&mut self.part), mem::replace(&mut large.visited, visited) > 0);
         self.part_bytes = 0;
         let content = Content::Members { kind: large.kind, members: &part, continues };
-        visit(Entry { key: &large.key, content, expires_at_ms: large.expires_at_ms })
+        visit(Entry::new(&large.key, content, large.expires_at_ms))
     }
 }
 
@@ -150,7 +160,7 @@ pub fn visit_entries<E: From<Error>>(
                 collections.read_key((&key, &row), &mut visit)?;
             }
         } else if let Some((key, expires_at_ms)) = collections.long.remove(&*key) {
-            visit(Entry { key: &key, content: Content::Value(&row), expires_at_ms })?;
+            visit(Entry::new(&key, Content::Value(&row), expires_at_ms))?;
         } else if key.starts_with(&members::MEMBER_PREFIX)
             && let [(_, scope)] = wanted[..]
             && members::owner(&key).map_err(Error::from)?.0 == scope

@@ -166,9 +166,9 @@ pub(super) fn without_flushed(
 ) -> impl Iterator<Item = Result<Row, Error>> {
     let mut horizons = BTreeMap::new();
     let mut keep = move |(key, row): Row| -> Result<_, Error> {
-        horizons.extend(layout::Flushed::of_row(&key, &row)?.map(|(scope, flushed)| (scope.0, flushed.horizon())));
+        layout::Horizon::collect(&mut horizons, &key, &row)?;
         let is_flushed = key.starts_with(&layout::values_prefix(Store::Values))
-            && horizons.get(&layout::row_id(&key)?).is_some_and(|horizon| horizon.hides(&row));
+            && horizons.get(&crate::ids::ScopeId(layout::row_id(&key)?)).is_some_and(|horizon| horizon.hides(&row));
         Ok((!is_flushed).then_some((key, row)))
     };
     rows.filter_map(move |row| row.and_then(&mut keep).transpose())

@@ -140,8 +140,9 @@ fn an_extended_key_moves_in_the_index_only_when_its_old_deadline_is_due() {
             .iter()
             .for_each(|step| store.step(step));
         assert_eq!(store.is_due(), has_level);
-        let expiries =
-            |store: &Timed<_>| -> Vec<_> { store.machine.reader().expiries(SCOPE, 1).unwrap().flatten().collect() };
+        let expiries = |store: &Timed<_>| -> Vec<_> {
+            store.machine.reader().expiries(SCOPE, 1).unwrap().flatten().map(|it| it.1).collect()
+        };
         assert_eq!(expiries(&store), [Some(101)]);
         store.step(&Step::Sweep(1));
         assert!(!store.is_due());

@@ -22,4 +22,5 @@ mod receipts;
 mod released;
 mod scripts;
 mod snapshots;
+mod spaces;
 mod words;

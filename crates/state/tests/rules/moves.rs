@@ -168,7 +168,12 @@ impl Pair {
             Step::UpgradeTarget => return self.target.upgrade(),
             Step::Flush => {
                 let Entity { id, scope, .. } = self.source.entity();
-                return drop(self.source.apply(Command::FlushLazily(Flush { scope, api_key: id, control_index: 0 })));
+                return drop(self.source.apply(Command::FlushLazily(Flush {
+                    scope,
+                    api_key: id,
+                    control_index: 0,
+                    space: Default::default(),
+                })));
             }
             Step::Set(name, value, ttl_ms) => Write::Put {
                 key: key(name),

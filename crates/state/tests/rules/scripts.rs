@@ -8,7 +8,7 @@ use std::{collections::BTreeMap, error::Error, fmt::Write as _, fs, path::Path};
 
 use goldenscript::{ArgumentConsumer, Context};
 use state::{
-    api_keys::{Limits, LimitsPatch, WhenFull},
+    api_keys::{Allowances, Limits, LimitsPatch, WhenFull},
     apply::{Payload, StateMachine},
     command::{
         Accessed, Admin, AdminOnce, Atomic, Batch, Cleanup, Command, Condition, Counter, Evict, Eviction, Expire,
@@ -17,6 +17,7 @@ use state::{
     ids::{ApiKeyId, NodeId, Position, ScopeId, Slot, Store},
     kv::{Page, PageStart},
     listing::{Budget, Listed, Listing, Range},
+    space::Space,
 };
 use storage::{Engine, KeyRange, Read};
 
@@ -101,7 +102,7 @@ impl<H: Host> goldenscript::Runner for Runner<H> {
                 let scope = scope(positional(&mut args)?);
                 let api_key = args.take_key("by").map_or(ApiKeyId::ROOT, api_key);
                 let control_index = args.take_key("at").unwrap_or("0").parse()?;
-                self.apply(Command::Flush(Flush { scope, api_key, control_index }))
+                self.apply(Command::Flush(Flush { scope, api_key, control_index, space: Space::HOME }))
             }
             "seen" => {
                 let scope = scope(positional(&mut args)?);
@@ -377,7 +378,10 @@ impl<H: Host> Runner<H> {
                     (None, None, None) => Admin::SetLimits(key_ref(first), patch),
                     (Some(when_full), None, None) => Admin::SetCachePolicy(key_ref(first), patch, when_full),
                     (_, Some(max), None) => Admin::SetConnections(key_ref(first), patch, when_full, max),
-                    (.., Some(ms)) => Admin::SetPatience(key_ref(first), patch, when_full, connections, ms),
+                    (.., patience_ms) => {
+                        let allowances = Allowances { patience_ms, ..Allowances::default() };
+                        Admin::SetAllowances(key_ref(first), patch, when_full, connections, allowances)
+                    }
                 }
             }
             "create-alias" => {

@@ -10,7 +10,7 @@ use server::embed::Embedded;
 
 use super::{MS_NS, QUOTA_BYTES_MAX, RECOVERY_MS, World};
 use crate::{
-    clients::{Tenant, all_keys, queues::Queues},
+    clients::{Tenant, all_keys, careless, queues::Queues},
     invariants::{Invariant, Violation, contents, contents::Shown, holds},
     network::{Answer, Place},
 };
@@ -176,7 +176,10 @@ impl World {
 
     pub(super) fn make_further_tenants(&mut self) -> Result<(), Violation> {
         self.clients.queues.key = Some(self.make_api_key("queues", self.clients.patience_ms)?);
-        self.clients.careless.key = Some(self.make_api_key("careless", self.clients.patience_ms)?);
+        let key = self.make_api_key("careless", self.clients.patience_ms)?;
+        let limits = json!({"api_key": key, "limits": {"databases": careless::DATABASES, "cache_databases": careless::IN_CACHE}});
+        self.insist(0, None, (Method::POST, path::ADMIN_LIMITS_SET, Some(limits)))?;
+        self.clients.careless.key = Some(key);
         Ok(())
     }
 

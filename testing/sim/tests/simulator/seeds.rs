@@ -53,6 +53,7 @@ fn seeds_from_1000() {
         ("pipelines replayed", 20),
         ("freezes", 1),
         ("careless deletes", 1),
+        ("kept databases", 1),
     ] {
         assert!(count(&said, &format!(" {what}")) >= least, "{said}");
     }

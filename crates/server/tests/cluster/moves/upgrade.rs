@@ -73,7 +73,16 @@ fn a_tenant_moves_to_the_release_before_and_back_with_all_that_both_releases_kno
     set_patience(&mut pair, "source", "5s", 0);
     pair.is_refused(&key);
     set_patience(&mut pair, "source", "0s", 0);
+    let (other, _) = pair.clusters[SOURCE].create_key(0, "application");
+    let for_redis = |pair: &mut Pair, profile, name| {
+        pair.run(&["--profile", profile, "limits", "set", name, "--databases", "16"], None)
+    };
+    assert_eq!(for_redis(&mut pair, "source", "application").0, Some(0));
+    let (exit, printed) = pair.carry("application", &[], None);
+    assert!(exit == Some(3) && printed.contains("Upgrade all nodes of the target"), "{printed}");
+    assert_eq!(pair.statuses(SOURCE, &other), [200].into());
     pair.succeed("shop", &[]);
+    assert!(for_redis(&mut pair, "target", "shop").1.contains("nothing was done; upgrade the cluster first"));
     assert!(set_patience(&mut pair, "target", "5s", 2).contains("has ignored the limit `patience_ms`"));
     // The console relies on this header.
     let limits = json!({"key_uuid": "shop", "limits": {"patience_ms": 5_000}}).to_string();

@@ -1,0 +1,125 @@
+//! Random histories in several spaces of one scope, against a map. After each step, usage equals a recount.
+
+use std::collections::BTreeMap;
+
+use proptest::{collection::vec, prelude::*, sample::select};
+use state::{
+    applied::FEATURE_LEVEL_EIGHTH,
+    command::{Cleanup, Command, Condition, Evict, Expiry, Flush, Mode, Write, Writes},
+    ids::{ApiKeyId, ScopeId, Store},
+    kv::{Key, Page, PageStart, Value},
+    space::Space,
+};
+use storage::Engine;
+
+use crate::{
+    deadlines::{self, Timed},
+    host::{DiskHost, Host, MemoryHost},
+};
+
+const SCOPE: ScopeId = ScopeId::ROOT;
+const SPACES: [Space; 4] = [Space::HOME, Space::numbered(1), Space::numbered(2), Space::numbered(15)];
+
+/// The position of a space in [`SPACES`], and a name.
+type Place = (usize, Vec<u8>);
+
+#[derive(Clone, Debug)]
+enum Step {
+    /// A value of this size, which may expire.
+    Set(Place, usize, bool),
+    Delete(Place),
+    Flush(usize, bool),
+    Reap(u32),
+    ExpireAll,
+    Evict(u64),
+}
+
+fn key((space, name): &Place) -> Key {
+    Key::within(SPACES[*space], name, 64).unwrap()
+}
+
+fn steps() -> impl Strategy<Value = Vec<Step>> {
+    // Some names of the home space look like the stored keys of another, and some sort on either side of those.
+    let names = vec![b"a".to_vec(), b"ab".to_vec(), b"\0".to_vec(), b"\xff\xff".to_vec(), SPACES[2].stored(b"a")];
+    let place = move || (0..SPACES.len(), select(names.clone()));
+    let step = prop_oneof![
+        12 => (place(), select(vec![0, 3, 40_000]), any::<bool>()).prop_map(|(at, size, expires)| Step::Set(at, size, expires)),
+        2 => place().prop_map(Step::Delete),
+        3 => (0..SPACES.len(), any::<bool>()).prop_map(|(space, is_lazy)| Step::Flush(space, is_lazy)),
+        2 => (1..9_u32).prop_map(Step::Reap),
+        1 => Just(Step::ExpireAll),
+        1 => (1..9_u64).prop_map(Step::Evict),
+    ];
+    vec(step, 1..60)
+}
+
+fn follow<H: Host>(store: Store, steps: &[Step]) {
+    let (mut timed, mut model) = (Timed::new(H::new().open(store)), BTreeMap::<Place, (usize, bool)>::new());
+    timed.raise(FEATURE_LEVEL_EIGHTH);
+    let plain = |write| Command::Writes(Writes::of_root([write], Mode::Plain));
+    for step in steps.iter().cloned() {
+        match step {
+            Step::Set(place, size, expires) => {
+                let (value, expiry) = (Value::new(vec![7; size], size).unwrap(), expires.then_some(Expiry::After(9)));
+                timed.apply(plain(Write::Put { key: key(&place), value, condition: Condition::Always, expiry }));
+                model.insert(place, (size, expires));
+            }
+            Step::Delete(place) => {
+                timed.apply(plain(Write::Delete { key: key(&place), condition: Condition::Always }));
+                model.remove(&place);
+            }
+            Step::Flush(space, is_lazy) => {
+                let flush = Flush { scope: SCOPE, api_key: ApiKeyId::ROOT, control_index: 0, space: SPACES[space] };
+                timed.apply(if is_lazy { Command::FlushLazily(flush) } else { Command::Flush(flush) });
+                model.retain(|place, _| place.0 != space);
+            }
+            Step::Reap(rows_max) => drop(timed.apply(Command::Cleanup(Cleanup::Reap { scope: SCOPE, rows_max }))),
+            Step::ExpireAll => {
+                [deadlines::Step::Wait(10), deadlines::Step::Sweep(3)].iter().for_each(|step| timed.step(step));
+                model.retain(|_, (_, expires)| !*expires);
+            }
+            Step::Evict(bytes) => {
+                let before = timed.machine.reader().usage(SCOPE).unwrap().bytes;
+                timed.apply(Command::Evict(Evict { scope: SCOPE, bytes, spared: Vec::new() }));
+                let reader = timed.machine.reader();
+                assert!(
+                    store == Store::Values || before < bytes || reader.usage(SCOPE).unwrap().bytes <= before - bytes
+                );
+                model.retain(|place, _| store == Store::Values || reader.get(SCOPE, &key(place)).unwrap().is_some());
+            }
+        }
+        check(&timed, &model);
+    }
+}
+
+fn check<E: Engine>(timed: &Timed<E>, model: &BTreeMap<Place, (usize, bool)>) {
+    let reader = timed.machine.reader();
+    assert_eq!(reader.recount().unwrap().totals, reader.totals().unwrap());
+    let mut bytes = 0;
+    for (at, space) in SPACES.into_iter().enumerate() {
+        let expected = Vec::from_iter(model.iter().filter(|(place, _)| place.0 == at));
+        let usage = reader.usage_in(SCOPE, space).unwrap();
+        let recount: usize = expected.iter().map(|(place, (size, _))| place.1.len() + size).sum();
+        assert_eq!((usage.keys, usage.bytes), (expected.len() as u64, recount as u64));
+        bytes += usage.bytes;
+        for offset in 0..3 {
+            let page = Page::new("", PageStart::Offset(offset), 100).unwrap().within(space);
+            let listed = Vec::from_iter(reader.keys(SCOPE, &page).map(|key| key.unwrap().as_bytes().to_vec()));
+            assert!(listed.iter().eq(expected.iter().skip(offset as usize).map(|(place, _)| &place.1)), "{listed:?}");
+        }
+        for (place, (size, _)) in expected {
+            assert_eq!(reader.get(SCOPE, &key(place)).unwrap().unwrap().value().len(), *size);
+        }
+    }
+    assert_eq!(reader.usage(SCOPE).unwrap().bytes, bytes);
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { cases: 100, failure_persistence: None, ..ProptestConfig::default() })]
+
+    #[test]
+    fn spaces_keep_apart_and_add_up(steps in steps()) {
+        follow::<DiskHost>(Store::Values, &steps);
+        follow::<MemoryHost>(Store::Cache, &steps);
+    }
+}
