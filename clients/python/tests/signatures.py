@@ -9,6 +9,7 @@ from insidb import AsyncInsiDB, AsyncLock, Entry, Event, InsiDB, Lock, Mirror
 def blocking(db: InsiDB) -> None:
     assert_type(db.values.get("key", stale=True), str | None)
     assert_type(db.cache.keys(), Iterator[str])
+    assert_type(db.database(2).get("key"), str | None)
     assert_type(db.cache.entries("prefix"), Iterator[Entry])
     assert_type(next(db.values.watch("prefix")), Event)
     assert_type(db.values.mirror(), Mirror)

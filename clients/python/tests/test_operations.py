@@ -157,6 +157,19 @@ def test_limits_have_the_patience(connect, node):
     assert connect(node.urls, node.new_key(patience_ms=5000)).limits()["max_limits"]["patience_ms"] == 5000
 
 
+def test_numbered_databases_are_apart(connect, node, fails):
+    db = connect(node.urls, node.new_key(databases=4, cache_databases=[3]))
+    assert db.limits()["max_limits"]["cache_databases"] == [3]
+    for number in range(4):
+        db.database(number).set("key", str(number))
+    assert [db.database(number).pipeline([["GET", "key"]]) for number in (1, 3)] == [["1"], ["3"]]
+    assert (db.values.get("key"), db.cache.get("key")) == ("0", None)
+    assert (db.database(2).clear("k"), db.database(1).get("key")) == (1, "1")
+    fails("invalid_parameter", db.database(4).get, "key")
+    with pytest.raises(ValueError, match="0 to 15"):
+        db.database("1/../2")
+
+
 def test_refusals_say_whether_a_retry_is_safe(connect, node, fails):
     error = fails("disk_quota_exceeded", connect(node.urls, node.new_key(bytes_on_disk=1)).values.set, "a", "1")
     assert not error.is_retry_safe

@@ -1,3 +1,4 @@
+import { invalid } from "./arguments.js";
 import { Store, ValueStore } from "./store.js";
 import { Transport, type ClientOptions } from "./transport.js";
 
@@ -24,6 +25,12 @@ export interface Limits {
     connections?: number;
     /** How long a Redis command waits through a failover or a slow commit. Absent without patience. */
     patience_ms?: number;
+    /** The API key's own limit on values, in bytes. Absent if only the node's applies. */
+    max_value_size?: number;
+    /** The number of Redis databases. Absent until they are chosen: there are then two, of which 1 is in the Cache. */
+    databases?: number;
+    /** The databases that are in the Cache. */
+    cache_databases?: number[];
   };
 }
 
@@ -79,6 +86,14 @@ export class InsiDB {
     this.#transport = new Transport(urls, apiKey, options);
     this.values = new ValueStore(this.#transport, "/vs");
     this.cache = new Store(this.#transport, "/cache");
+  }
+
+  /** The database that Redis clients select by this number. */
+  database(number: number): Store {
+    if (!Number.isInteger(number) || number < 0 || number > 15) {
+      throw invalid("A database number must be an integer from 0 to 15");
+    }
+    return new Store(this.#transport, `/databases/${String(number)}`);
   }
 
   /** Checks the connection and the API key. */

@@ -219,7 +219,8 @@ export class Store {
   }
 
   async #execute(form: string, commands: readonly Command[]): Promise<Reply[]> {
-    const [path, body] = [`/redis/${this.#path === "/vs" ? 0 : 1}/${form}`, encodeCommands(commands)];
+    const base = { "/vs": "/redis/0", "/cache": "/redis/1" }[this.#path] ?? `${this.#path}/redis`;
+    const [path, body] = [`${base}/${form}`, encodeCommands(commands)];
     if (body.length === 0) return [];
     const call = { method: "POST", path, body, isWrite: true, hasCommands: true, field: "length" } as const;
     const answer = await this.#transport.send<WireResult[]>(call).catch((error: unknown) => {

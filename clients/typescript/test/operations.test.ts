@@ -185,6 +185,18 @@ test("bump is exact over 64 bits", async () => {
   assert((await values.entry("window"))?.ttlMs);
 });
 
+test("numbered databases are apart", async () => {
+  const { db, key } = await cluster.tenant();
+  await cluster.admin("/limits/set", { api_key: key, limits: { databases: 4, cache_databases: [3] } });
+  assert.deepEqual((await db.limits()).max_limits.cache_databases, [3]);
+  for (const number of [0, 1, 2, 3]) await db.database(number).set("key", String(number));
+  assert.deepEqual(await db.database(3).pipeline([["GET", "key"]]), ["3"]);
+  assert.deepEqual([await db.values.get("key"), await db.cache.get("key")], ["0", null]);
+  assert.deepEqual([await db.database(2).clear("k"), await db.database(1).get("key")], [1, "1"]);
+  await assert.rejects(db.database(4).get("key"), { code: "invalid_parameter" });
+  assert.throws(() => db.database(1.5), { code: "invalid_argument" });
+});
+
 test("ping, limits and stats", async () => {
   const { db, key } = await cluster.tenant();
   await cluster.admin("/limits/set", { api_key: key, limits: { patience_ms: 5000 } });

@@ -26,6 +26,9 @@ class MaxLimits(TypedDict, total=False):
     cache_when_full: str
     connections: int
     patience_ms: int
+    max_value_size: int
+    databases: int
+    cache_databases: list[int]
 
 
 class Limits(TypedDict):

@@ -30,6 +30,12 @@ class AsyncInsiDB:
         self.values = AsyncValueStore(self._transport, "/vs")
         self.cache = AsyncStore(self._transport, "/cache")
 
+    def database(self, number: int) -> AsyncStore:
+        """The database that Redis clients select by this number."""
+        if type(number) is not int or not 0 <= number < 16:
+            raise ValueError(f"A database number must be an int from 0 to 15, not {number!r}")
+        return AsyncStore(self._transport, f"/databases/{number}")
+
     async def ping(self) -> Ping:
         """Checks the connection and the API key."""
         return cast(Ping, await self._get("/ping"))

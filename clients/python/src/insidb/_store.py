@@ -19,6 +19,7 @@ from ._writes import Batch, Value, body, revision
 T = TypeVar("T")
 
 _PAGE_KEYS = 1000
+_COMMANDS_PATHS = {"/vs": "/redis/0", "/cache": "/redis/1"}
 
 
 class AsyncStore:
@@ -201,7 +202,7 @@ class AsyncStore:
             fields["after"] = after
 
     async def _execute(self, form: str, commands: Iterable[Command]) -> list[Reply]:
-        path = f"/redis/{0 if self._path == '/vs' else 1}/{form}"
+        path = _COMMANDS_PATHS.get(self._path, f"{self._path}/redis") + f"/{form}"
         if not (encoded := encode_commands(commands)):
             return []
         return await self._transport.execute(path, encoded, lambda answer: [read_result(one) for one in answer.json()])

@@ -150,6 +150,7 @@ class InsiDB(_Context[AsyncInsiDB]):
     settings. It never uses a proxy for a loopback address.
     """
 
+    database = _adapt(AsyncInsiDB.database, Store)
     ping = _blocking(AsyncInsiDB.ping)
     limits = _blocking(AsyncInsiDB.limits)
     stats = _blocking(AsyncInsiDB.stats)
