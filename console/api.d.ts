@@ -1,6 +1,6 @@
 // The responses of the HTTP API, as far as the console reads them. docs/api.md describes the fields.
 
-type StoreId = "vs" | "cache";
+type StoreId = "vs" | "cache" | `databases/${number}`;
 
 interface Rights {
   read: string[];
@@ -16,6 +16,9 @@ interface Limits {
     cache_when_full?: string;
     connections?: number;
     patience_ms?: number;
+    max_value_size?: number;
+    databases?: number;
+    cache_databases?: number[];
   };
 }
 
@@ -169,6 +172,7 @@ interface ClusterStatus {
   cache_generation: number;
   nodes: ClusterNode[];
   outdated_nodes: string[];
+  feature_level?: number;
   backup_every_ms: number | null;
   last_backup: { age_ms: number; bytes: number } | null;
   attention: { level: "error" | "warning"; message: string; node?: string }[];

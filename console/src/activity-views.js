@@ -1,9 +1,9 @@
 // The tables of the Activity screen.
 /** @import { Child } from "./dom.js" */
+import { CACHE, VALUE_STORE } from "./databases.js";
 import { div, h, span } from "./dom.js";
 import { count, duration, moment, plural, printable, timeSpent, words } from "./format.js";
 import { href } from "./route.js";
-import { STORE_NAMES } from "./store.js";
 import { button, empty, meter } from "./widgets.js";
 
 /**
@@ -110,7 +110,7 @@ function keys({ busiest_keys: all }, context) {
   const rows = all.map((busy) => ({
     Key: busy.key === null ? span("muted", "Hidden: you may not read this key") : span("mono", printable(busy.key)),
     Tenant: tenant(busy, context),
-    Store: STORE_NAMES[busy.store],
+    Store: (busy.store === "cache" ? CACHE : VALUE_STORE).name,
     Requests: div("share", `≈ ${count(busy.requests)}`, meter(busy.requests, all[0]?.requests || 1)),
   }));
   return table("The most used keys of this minute and the one before, estimated from a sample.", rows, context);

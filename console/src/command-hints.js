@@ -40,7 +40,7 @@ KEYS, CONFIG GET: pattern
 SCAN: ${SCAN} [TYPE type]
 SORT: ${SORT} [STORE destination]
 SORT_RO: ${SORT}
-FLUSHDB, SCRIPT FLUSH: [ASYNC|SYNC]
+FLUSHDB, FLUSHALL, SCRIPT FLUSH: [ASYNC|SYNC]
 HGETALL, HKEYS, HVALS, HLEN, SMEMBERS, SCARD, ZCARD, LLEN, XLEN, XINFO GROUPS: key
 HSCAN, SSCAN, ZSCAN: key ${SCAN}
 HSET, HMSET: key field value [field value …]
@@ -103,12 +103,14 @@ EVAL, EVAL_RO: script numkeys [key …] [argument …]
 EVALSHA, EVALSHA_RO: sha1 numkeys [key …] [argument …]
 SCRIPT LOAD: script
 SCRIPT EXISTS: sha1 [sha1 …]
-PUBLISH: channel message
-PUBSUB CHANNELS: [pattern]
-PUBSUB NUMSUB: [channel …]
+PUBLISH, SPUBLISH: channel message
+PUBSUB CHANNELS, PUBSUB SHARDCHANNELS: [pattern]
+PUBSUB NUMSUB, PUBSUB SHARDNUMSUB: [channel …]
 PING: [message]
 ECHO: message
-SELECT: 0|1
+SELECT: number
+WAIT: replicas timeout
+WAITAOF: local replicas timeout
 INFO: [section …]
 CONFIG SET: notify-keyspace-events flags
 COMMAND INFO, COMMAND DOCS: [command …]
@@ -120,7 +122,7 @@ DBSIZE, RANDOMKEY, TIME, ROLE, READONLY, READWRITE, COMMAND COUNT, COMMAND LIST,
 
 /** These commands need a connection, which the console does not have. */
 export const UNAVAILABLE = `AUTH HELLO RESET QUIT MULTI EXEC DISCARD WATCH UNWATCH SUBSCRIBE PSUBSCRIBE UNSUBSCRIBE
-  PUNSUBSCRIBE BLPOP BRPOP BRPOPLPUSH BLMOVE BLMPOP BZPOPMIN BZPOPMAX BZMPOP`.split(/\s+/);
+  PUNSUBSCRIBE SSUBSCRIBE SUNSUBSCRIBE BLPOP BRPOP BRPOPLPUSH BLMOVE BLMPOP BZPOPMIN BZPOPMAX BZMPOP`.split(/\s+/);
 
 export const HINTS = TABLE.trim()
   .split("\n")

@@ -4,10 +4,11 @@
 /** @import { Session } from "./session.js" */
 import { commandInput } from "./command-input.js";
 import { parseReply, replyText, split } from "./command-text.js";
+import { areStores, commandsPath, labels, VALUE_STORE } from "./databases.js";
 import { openDialog } from "./dialog.js";
 import { div, h, render, span } from "./dom.js";
+import { select as dropDown } from "./fields.js";
 import { count, printable } from "./format.js";
-import { STORE_NAMES } from "./store.js";
 import { button, empty, pageHead, segments } from "./widgets.js";
 
 const ENTRIES_MAX = 200;
@@ -29,29 +30,32 @@ export function commandLineScreen(session) {
 async function execute(client, store, args) {
   const json = args.map((argument) => ({ base64: btoa(argument) }));
   const options = { json, headers: { "Upstash-Encoding": "base64" }, isData: true, isOnce: true };
-  const response = await client.send(`redis/${store === "vs" ? 0 : 1}`, options);
+  const response = await client.send(commandsPath(store), options);
   const text = replyText(parseReply(await response.text()), /^(info|client|ping|type)$/i.test(args[0] ?? ""));
   const excess = text.length - REPLY_CHARS_MAX;
   return excess > 0 ? `${text.slice(0, REPLY_CHARS_MAX)}\n… and ${count(excess)} more characters` : text;
 }
 
 /** @type {(session: Session) => Screen} */
-function commandLine({ client, name, role }) {
+function commandLine(session) {
+  const { client, name, role } = session;
   const owner = role === "root" ? "the root key" : printable(name);
-  const stores = div("");
+  const stores = div("stores");
   const input = commandInput(onLine);
   const examples = div("actions mono", ...EXAMPLES.map((line) => button(line, () => input.fill(line))));
   const welcome = empty("command_line", "Run a Redis command", "Quote its arguments as in redis-cli.", examples);
   const log = h("div", { class: "transcript", role: "log", "aria-label": "Replies", tabindex: 0 }, welcome);
   const scrollDown = () => log.scrollTo(0, log.scrollHeight);
-  /** @type {StoreId} */
-  let store = "vs";
+  let store = session.databases[0] ?? VALUE_STORE;
   let queue = Promise.resolve();
 
-  /** @param {StoreId} id */
+  /** @param {string} id */
   function select(id) {
-    store = id;
-    render(stores, segments("Stores", STORE_NAMES, store, select));
+    const { databases } = session;
+    store = databases.find((it) => it.id === id) ?? databases[0] ?? VALUE_STORE;
+    const choice = dropDown(labels(databases), store.id);
+    Object.assign(choice, { ariaLabel: "Database", onchange: () => select(choice.value) });
+    render(stores, areStores(databases) ? segments("Stores", labels(databases), store.id, select) : choice);
     input.focus();
   }
 
@@ -59,11 +63,11 @@ function commandLine({ client, name, role }) {
   function enqueue(line, run) {
     const [target, reply] = [store, h("pre", {}, "…")];
     welcome.remove();
-    log.append(div("", h("pre", {}, span("muted", `${STORE_NAMES[target]}> `), h("strong", {}, line)), reply));
+    log.append(div("", h("pre", {}, span("muted", `${target.name}> `), h("strong", {}, line)), reply));
     if (log.childElementCount > ENTRIES_MAX) log.firstChild?.remove();
     scrollDown();
     queue = queue.then(async () => {
-      render(reply, await run(target).catch((error) => span("alarming", `(error) ${error.message}`)));
+      render(reply, await run(target.id).catch((error) => span("alarming", `(error) ${error.message}`)));
       scrollDown();
     });
   }
@@ -76,19 +80,23 @@ function commandLine({ client, name, role }) {
     const run = async () => enqueue(line, (target) => execute(client, target, args));
     if (!isValid) return refuse(INVALID);
     if (command === "SELECT") {
-      if (!/^[01]$/.test(args.slice(1).join())) return refuse("Select 0 for the Value Store, or 1 for the Cache.");
+      const selected = session.databases.find(({ number }) => number?.toString() === args.slice(1).join());
+      if (!selected && areStores(session.databases)) return refuse("Select 0 for the Value Store, or 1 for the Cache.");
+      if (!selected) return refuse("This API key has no database with that number.");
       enqueue(line, async () => "OK");
-      return select(args[1] === "0" ? "vs" : "cache");
+      return select(selected.id);
     }
-    if (command !== "FLUSHDB") return run();
+    const flushesAll = command === "FLUSHALL" && !areStores(session.databases);
+    if (command !== "FLUSHDB" && !flushesAll) return run();
+    const place = flushesAll ? "every database" : `the ${store.name}`;
     openDialog({
-      title: `Delete all keys in the ${STORE_NAMES[store]}?`,
+      title: `Delete all keys in ${place}?`,
       body: h(
         "p",
         {},
-        "FLUSHDB deletes all data of ",
+        `${command} deletes all data of `,
         h("strong", {}, owner),
-        " in this store. This cannot be undone.",
+        ` in ${place}. This cannot be undone.`,
       ),
       action: { label: "Delete all keys", destroys: true, run },
     });
@@ -99,7 +107,7 @@ function commandLine({ client, name, role }) {
   return {
     element: div("stack", pageHead("Command line", `Redis commands on the data of ${owner}`), terminal),
     show() {
-      select(store);
+      select(store.id);
       scrollDown();
     },
   };

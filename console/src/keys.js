@@ -1,5 +1,6 @@
 // The Keys screen: usage above, a folder's list on the left, the selected key on the right. One watch refreshes both.
 /** @import { Session } from "./session.js" */
+import { areStores, databasesOf, labels, VALUE_STORE } from "./databases.js";
 import { div, h, render, span } from "./dom.js";
 import { select } from "./fields.js";
 import { plural, printable } from "./format.js";
@@ -12,7 +13,7 @@ import { showSearch } from "./key-search.js";
 import { TYPE_NAMES } from "./members.js";
 import { href } from "./route.js";
 import { mayRead } from "./session.js";
-import { Store, STORE_NAMES } from "./store.js";
+import { Store } from "./store.js";
 import { keepFresh, restartable } from "./tasks.js";
 import { usageTiles } from "./usage.js";
 import { watch } from "./watch.js";
@@ -40,7 +41,7 @@ const TYPING_PAUSE_MS = 200;
 export function keysScreen(session, signal) {
   const [nextFolder, nextKey] = [restartable(signal), restartable(signal)];
   const [head, tiles, errors, crumbs, live] = [div(""), div("tiles"), div("slot"), div("crumbs"), span("live")];
-  const stores = h("nav", { class: "segments", "aria-label": "Stores" });
+  const stores = div("stores");
   const [list, listErrors] = [div("listing"), div("slot inset")];
   const detail = h("section", { class: "card detail", "aria-label": "Selected key", tabindex: -1 });
   const search = searchBox("Prefix or pattern", onSearch);
@@ -75,6 +76,7 @@ export function keysScreen(session, signal) {
       session.client.json("stats", { signal }),
     ]);
     session.client.rateLimit = limits.max_limits.rate_per_second_data_limit ?? Infinity;
+    session.databases = databasesOf(limits.max_limits);
     // The server reports zeros to an alias that may read only some of the keys.
     tiles.hidden = !mayRead(session, "") && limits.usage.bytes_on_disk + limits.usage.bytes_in_memory === 0;
     render(tiles, usageTiles(limits, traffic));
@@ -95,13 +97,16 @@ export function keysScreen(session, signal) {
     }, TYPING_PAUSE_MS);
   }
 
+  /** @param {string} id */
+  const databaseOf = (id) => session.databases.find((it) => it.id === id) ?? session.databases[0] ?? VALUE_STORE;
+
   /** @param {{store: StoreId, prefix: string, pattern: string, type: string}} route */
   function openFolder(route) {
     const { store: id, type } = route;
     const prefix = route.pattern ? parsePattern(route.pattern).prefix : route.prefix;
     const pattern = route.pattern || (type && `${escapePattern(prefix)}*`);
     const folderSignal = nextFolder();
-    const store = new Store(session.client, id);
+    const store = new Store(session.client, databaseOf(id));
     /** @type {Folder} */
     const opened = {
       session,
@@ -118,7 +123,9 @@ export function keysScreen(session, signal) {
       [search.input.value, types.value] = [route.pattern || escapePattern(prefix), type];
     searched = undefined;
     render(head, folderHead(opened));
-    render(stores, storeLinks(opened));
+    const wasChosen = stores.contains(document.activeElement);
+    render(stores, storeChoice(opened));
+    if (wasChosen) stores.querySelector("select")?.focus();
     render(crumbs, breadcrumbs(opened));
     render(live);
     const showRows = pattern ? showSearch : mayRead(session, prefix) ? showList : showPermitted;
@@ -140,8 +147,7 @@ export function keysScreen(session, signal) {
   /** @param {URLSearchParams} parameters */
   function show(parameters) {
     const get = (/** @type {string} */ name) => parameters.get(name) ?? "";
-    /** @type {StoreId} */
-    const store = get("store") === "cache" ? "cache" : "vs";
+    const store = databaseOf(get("store")).id;
     const route = { store, prefix: get("prefix"), pattern: get("pattern"), type: get("type") };
     const row = list.querySelector("[aria-current]");
     const hadFocus = detail.contains(document.activeElement);
@@ -200,10 +206,16 @@ function folderHead(folder) {
 }
 
 /** @param {Folder} folder */
-function storeLinks({ store }) {
-  return Object.entries(STORE_NAMES).map(([id, name]) =>
-    h("a", { href: href("keys", { store: id }), "aria-current": id === store.id && "true" }, name),
-  );
+function storeChoice({ session: { databases }, store }) {
+  if (areStores(databases)) {
+    const links = databases.map(({ id, label }) =>
+      h("a", { href: href("keys", { store: id }), "aria-current": id === store.id && "true" }, label),
+    );
+    return h("nav", { class: "segments", "aria-label": "Stores" }, links);
+  }
+  const choice = select(labels(databases), store.id);
+  const onchange = () => (location.hash = href("keys", { store: choice.value }));
+  return Object.assign(choice, { ariaLabel: "Database", onchange });
 }
 
 /** @param {Folder} folder */

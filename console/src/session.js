@@ -1,6 +1,7 @@
 // Finds out whose API key it is, and so which screens it may see. A tenant's key is not tried on an admin route while
 // the cluster is available, because that would be an event in the audit log.
 import { ApiError, Client, hasCode } from "./client.js";
+import { databasesOf } from "./databases.js";
 
 /** @typedef {"keys" | "command_line" | "activity" | "tenants" | "cluster"} ScreenId */
 
@@ -11,6 +12,7 @@ import { ApiError, Client, hasCode } from "./client.js";
  * @property {"tenant" | "observer" | "admin" | "root" | "operator"} role `operator` if the cluster could not tell which.
  * @property {[ScreenId, ...ScreenId[]]} screens
  * @property {Rights} rights
+ * @property {import("./databases.js").Database[]} databases
  */
 
 /** @type {Rights} */
@@ -31,7 +33,7 @@ export async function openSession(apiKey) {
     if (error.status === 401) throw new Error(REFUSED, { cause: error });
     // A node without a quorum still reports the cluster's status, which is when an operator needs it most.
     if (error.status !== 503 || !(await client.json("admin/cluster/status").catch(() => false))) throw error;
-    return { client, name: "", role: "operator", screens: ["cluster"], rights: NO_RIGHTS };
+    return { client, name: "", role: "operator", screens: ["cluster"], rights: NO_RIGHTS, databases: [] };
   }
 }
 
@@ -43,17 +45,16 @@ async function identify(client) {
     client.json("limits").catch(ignore("forbidden")),
     client.json("rights").catch(ignore("forbidden")),
   ]);
-  const rights = access?.rights ?? NO_RIGHTS;
+  const known = { client, name, rights: access?.rights ?? NO_RIGHTS, databases: databasesOf(limits?.max_limits ?? {}) };
   client.rateLimit = limits?.max_limits.rate_per_second_data_limit ?? Infinity;
-  if (client.rateLimit !== Infinity) return { client, name, role: "tenant", screens: OWN_SCREENS, rights };
+  if (client.rateLimit !== Infinity) return { ...known, role: "tenant", screens: OWN_SCREENS };
 
   /** @type {{operators: {name: string, role: "observer" | "admin"}[]} | undefined} */
   const list = await client.json("admin/operators/list").catch(ignore("route_not_found"));
-  if (limits)
-    return { client, name, role: "root", screens: list ? [...OWN_SCREENS, "tenants", "cluster"] : OWN_SCREENS, rights };
+  if (limits) return { ...known, role: "root", screens: list ? [...OWN_SCREENS, "tenants", "cluster"] : OWN_SCREENS };
   if (!list) throw new Error("An operator's key works only on the private listener. Open the console there.");
   const role = list.operators.find((operator) => operator.name === name)?.role ?? "observer";
-  return { client, name, role, screens: ["tenants", "activity", "cluster"], rights };
+  return { ...known, role, screens: ["tenants", "activity", "cluster"] };
 }
 
 /** @type {(code: string) => (error: unknown) => undefined} */

@@ -43,7 +43,8 @@ function redisGuide(status, key) {
   const url = `${endpoint.has_tls ? "rediss" : "redis"}://:${key}@${to.addresses[0]}/0`;
   const cli = `redis-cli -u '${url}'${trusting(to, ` --cacert ${TRUSTED}`)} SET greeting hello`;
   return withCertificate(to, {
-    advice: "Database 0 is the Value Store, and 1 is the Cache. The URL names one node: use Sentinel for failover.",
+    advice:
+      "Unless you have chosen its databases, 1 is the volatile Cache. The URL names one node: use Sentinel for failover.",
     code: { URL: url, "redis-cli": cli },
   });
 }

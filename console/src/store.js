@@ -1,6 +1,7 @@
 // The data operations on one store. A write of a value names the revision that it replaces.
 /** @import { Client, Options } from "./client.js" */
 import { apiUrl, hasCode, newIdempotencyKey } from "./client.js";
+import { commandsPath } from "./databases.js";
 
 /**
  * @typedef {object} Entry
@@ -10,8 +11,6 @@ import { apiUrl, hasCode, newIdempotencyKey } from "./client.js";
  * @property {number} revision
  * @property {number} [expiresAtMs] On the clock of `performance.now()`.
  */
-
-export const STORE_NAMES = { vs: "Value Store", cache: "Cache" };
 
 /** @typedef {{after?: string, after_base64?: string, delimiter?: string}} PageStart */
 
@@ -37,12 +36,12 @@ function condition(revision) {
 export class Store {
   /**
    * @param {Client} client
-   * @param {StoreId} id
+   * @param {import("./databases.js").Database} database
    */
-  constructor(client, id) {
+  constructor(client, { id, name }) {
     this.client = client;
     this.id = id;
-    this.name = STORE_NAMES[id];
+    this.name = name;
   }
 
   /** @type {(page: PageStart & {prefix: string, limit: number}, signal: AbortSignal) => Promise<Listing>} */
@@ -81,7 +80,7 @@ export class Store {
    */
   async command(words, options) {
     const request = { json: words, headers: { "Upstash-Encoding": "base64" }, isData: true, ...options };
-    return (await this.client.json(`redis/${this.id === "vs" ? 0 : 1}`, request).catch(throwSentence)).result;
+    return (await this.client.json(commandsPath(this.id), request).catch(throwSentence)).result;
   }
 
   /**

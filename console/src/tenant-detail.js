@@ -2,6 +2,7 @@
 /** @import { Child } from "./dom.js" */
 /** @import { Session } from "./session.js" */
 import { hasCode } from "./client.js";
+import { describeDatabases } from "./databases.js";
 import { div, h, render, span } from "./dom.js";
 import { bytes, count, date, latency, optional, plural, printable, timeSpent, words } from "./format.js";
 import { icon } from "./icons.js";
@@ -89,6 +90,8 @@ function describe(session, entity, stats, refresh) {
       ["Rate limit", `${count(limits.rate_per_second_data_limit ?? 0)} per second`],
       ["Connection limit", limits.connections ? `${count(limits.connections)} per node` : "None"],
       ["Patience", limits.patience_ms ? `${count(limits.patience_ms)} ms` : "None"],
+      ["Databases", describeDatabases(limits)],
+      ["Largest value", limits.max_value_size ? bytes(limits.max_value_size) : "The node's limit"],
       ["When the Cache is full", WHEN_FULL[limits.cache_when_full ?? "refuse"]],
     ]),
     div("actions slot", action("Edit limits", editLimits)),

@@ -4,6 +4,7 @@
 // the server returns the same secret and does not rotate twice.
 /** @import { Client } from "./client.js" */
 import { hasCode, newIdempotencyKey } from "./client.js";
+import { FOR_REDIS } from "./databases.js";
 import { openDialog } from "./dialog.js";
 import { h } from "./dom.js";
 import { field, quantityField, select } from "./fields.js";
@@ -29,6 +30,24 @@ export const isRevoked = ({ expires_at: at }) => at !== null && Date.parse(at) =
 /** @type {(client: Client, path: string, json: object) => Promise<Response>} */
 const change = (client, path, json) => client.send(`admin/${path}`, { json, idempotencyKey: newIdempotencyKey() });
 
+/**
+ * A node of an earlier release would ignore databases and the limit on values, and set the other limits.
+ * @param {Client} client
+ */
+async function requireUpgraded(client) {
+  /** @type {ClusterStatus} */
+  const { feature_level: level = 0, outdated_nodes: outdated } = await client.json("admin/cluster/status");
+  if (level < 8 && (level === 0 || outdated.length > 0))
+    throw new Error("A node runs an earlier release, which has no such limits. Upgrade the cluster first.");
+}
+
+/** @type {(client: Client, id: string, limits: object) => Promise<void>} */
+async function setLimits(client, id, limits) {
+  const { headers } = await change(client, "limits/set", { key_uuid: id, limits });
+  const ignored = headers.get("X-InsiDB-Ignored-Fields");
+  if (ignored) throw new Error(`The node runs an earlier release, and ignored ${ignored}. Upgrade the cluster first.`);
+}
+
 /** @param {Entity} entity */
 const nameOf = (entity) => h("strong", {}, printable(entity.key_name));
 
@@ -48,6 +67,7 @@ export function createTenant(client, isTaken, onChange) {
   const idempotencyKey = newIdempotencyKey();
   const name = h("input", { required: true, spellcheck: "false", autocapitalize: "off" });
   const expiry = expiryField(null);
+  const purpose = select({ "": "The Value Store and the Cache", redis: "An application that was written for Redis" });
   let checkedName = "";
   async function run() {
     // Each name is checked once. After a lost response, the list may hold the tenant that this dialog has created.
@@ -55,25 +75,33 @@ export function createTenant(client, isTaken, onChange) {
     checkedName = name.value;
     if (isNewName && isTaken(name.value))
       throw new Error("A tenant with this name exists. Choose another name, or press Create again to have two.");
+    if (purpose.value) await requireUpgraded(client);
     const json = { key_name: name.value, expires_at: expiry.value() ?? undefined };
-    const { key } = await client.json("admin/api/create", { json, idempotencyKey });
+    const { key, key_uuid: id } = await client.json("admin/api/create", { json, idempotencyKey });
+    if (purpose.value) await setLimits(client, id, FOR_REDIS).finally(onChange);
     dialog.close();
     onChange();
-    showSecret(
-      client,
-      `API key of ${printable(name.value)}`,
-      key,
-      "The tenant starts with the default limits. Open it to change them.",
-    );
+    const limits = purpose.value ? "16 durable databases, and the default quotas" : "the default limits";
+    const remark = `The tenant starts with ${limits}. Open it to change them.`;
+    showSecret(client, `API key of ${printable(name.value)}`, key, remark);
   }
-  const body = [field("Name", name, "Usually the application that will use the key."), expiry.element];
+  const body = [
+    field("Name", name, "Usually the application that will use the key."),
+    field(
+      "Used for",
+      purpose,
+      "For Redis, it gets 16 durable databases, values of 16 MiB, and 5 seconds of patience in a failover. Otherwise it has two databases, and database 1 is the volatile Cache.",
+    ),
+    expiry.element,
+  ];
   const dialog = openDialog({ title: "New tenant", body, action: { label: "Create", run } });
 }
 
 /** @type {TenantDialog} */
 export function editLimits(client, entity, onChange) {
   const { usage } = entity.usage;
-  const before = { connections: 0, patience_ms: 0, ...entity.usage.max_limits };
+  const unset = { connections: 0, patience_ms: 0, max_value_size: 0, databases: 2, cache_databases: [1] };
+  const before = { ...unset, ...entity.usage.max_limits };
   const disk = quantityField(
     "Value Store quota",
     BYTE_UNITS,
@@ -89,6 +117,10 @@ export function editLimits(client, entity, onChange) {
   const rate = h("input", { type: "number", min: 0, required: true, value: before.rate_per_second_data_limit });
   const connections = h("input", { type: "number", min: 0, max: 1e9, value: before.connections || "" });
   const patience = h("input", { type: "number", min: 0, max: 30_000, value: before.patience_ms || "" });
+  const databases = h("input", { type: "number", min: 1, max: 16, required: true, value: before.databases });
+  const inCache = h("input", { pattern: String.raw`[\d, ]*`, value: before.cache_databases.join(", ") });
+  const valueHint = "Up to 16 MiB. With 0, only the node's max_value_size applies.";
+  const valueSize = quantityField("Largest value", BYTE_UNITS, before.max_value_size, valueHint);
   const whenFull = select(WHEN_FULL, before.cache_when_full);
   async function run() {
     const after = {
@@ -98,18 +130,19 @@ export function editLimits(client, entity, onChange) {
       connections: Number(connections.value),
       patience_ms: Number(patience.value),
       cache_when_full: whenFull.value,
+      max_value_size: valueSize.value(),
+      databases: databases.valueAsNumber,
+      cache_databases: (inCache.value.match(/\d+/g) ?? []).map(Number),
     };
     // Unchanged limits are left out, so that another operator's change to them survives.
-    const changed = Object.entries(after).filter(([name, value]) => value !== Reflect.get(before, name));
+    const changed = Object.entries(after).filter(
+      ([name, value]) => String(value) !== String(Reflect.get(before, name)),
+    );
     if (changed.length === 0) return;
     if (changed.some(([, value]) => typeof value === "number" && !Number.isSafeInteger(value)))
       throw new Error("A limit is too large. Enter a quota below 8,192 TiB, and a rate limit of at most 15 digits.");
-    const limits = Object.fromEntries(changed);
-    const { headers } = await change(client, "limits/set", { key_uuid: entity.key_uuid, limits });
-    onChange();
-    const ignored = headers.get("X-InsiDB-Ignored-Fields");
-    if (ignored)
-      throw new Error(`The node runs an earlier release, and ignored ${ignored}. Upgrade the cluster first.`);
+    if (changed.some(([name]) => /databases|max_value_size/.test(name))) await requireUpgraded(client);
+    await setLimits(client, entity.key_uuid, Object.fromEntries(changed)).finally(onChange);
     toast("Limits saved");
   }
   const body = [
@@ -118,6 +151,17 @@ export function editLimits(client, entity, onChange) {
     field("Rate limit", rate, "Requests per second, for the whole cluster. 0 refuses every data request."),
     field("Connection limit", connections, "Open connections on each node. Leave it empty for no limit."),
     field("Patience", patience, "Milliseconds that a Redis command waits through a failover. Leave it empty for none."),
+    field(
+      "Databases",
+      databases,
+      "For Redis clients. One that has ignored a refused SELECT may have its data in database 0.",
+    ),
+    field(
+      "Databases in the Cache",
+      inCache,
+      "Their numbers. They are volatile. Only an empty one can change its store.",
+    ),
+    valueSize.element,
     field(
       "When the Cache is full",
       whenFull,

@@ -83,6 +83,41 @@ test("a connection limit and patience are set and removed, and are sent only whe
   await see(page, "ignored limits.unknown. Upgrade the cluster first.");
 });
 
+test("a tenant for Redis gets sixteen databases, which its keys and its command line show", async (t) => {
+  const page = await openTenants(t);
+  await button(page, "New tenant").click();
+  await field(page, "Name").fill("harbor");
+  await field(page, "Used for").selectOption("redis");
+  await confirm(page, "Create");
+  const key = await secret(page);
+  await confirm(page, "Done");
+  await link(page, "harbor").click();
+  await see(fact(page, "Databases"), "16, all durable");
+  await see(fact(page, "Largest value"), "16 MiB");
+  const tenant = world.cluster.nodes[0].as(key);
+  await tenant.call("databases/5/redis", ["SET", "job", "1"]);
+  await button(page, "Edit limits").click();
+  await field(page, "Databases in the Cache").fill("5");
+  await button(page, "Save").click();
+  await see(page, /Database 5 .*empty/);
+  await field(page, "Databases in the Cache").fill("0, 2");
+  await confirm(page, "Save");
+  await see(fact(page, "Databases"), "16, in the Cache: 0, 2");
+
+  const own = await world.signIn(t, key);
+  await see(own, "The database 0 is empty");
+  await field(own, "Database").selectOption("Database 5");
+  await own.getByRole("link", { name: "job" }).waitFor();
+  await audit(own);
+  await link(own, "Command line").click();
+  for (const line of ["SELECT 5", "EXISTS job", "FLUSHALL"]) {
+    await field(own, "Command").fill(line);
+    await field(own, "Command").press("Enter");
+  }
+  await see(own, "(integer) 1");
+  await see(own, "Delete all keys in every database?");
+});
+
 test("an operator finds the tenant that uses the most processor time, and sees its resources", async (t) => {
   const tenant = await world.cluster.tenant("wasteful");
   const { send } = await connectRedis(world.cluster.nodes[0], tenant.key, "worker");
