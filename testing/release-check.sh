@@ -75,11 +75,17 @@ seeds_from() {
         "$CARGO_TARGET_DIR/debug/insidb-sim" --seed "$1" --seeds 100 --jobs "$(nproc)" --keep-going
 }
 
+run_n8n() {
+    cargo build --workspace --bins --examples --locked &&
+        crates/server/tests/redis/clients/n8n/run.sh "$CARGO_TARGET_DIR/n8n" "$CARGO_TARGET_DIR/debug"
+}
+
 export INSIDB_NO_SKIPS=1
 check sdk-interface .ci/sdk-interface.sh
 check time-bounds as_tested env INSIDB_TIME_BOUNDS=1 cargo nextest run --workspace --tests --locked --test-threads 1 \
     --filterset 'test(/_in_time$/)'
 check queues as_tested env INSIDB_QUEUE_KILLS=10 cargo nextest run --workspace --tests --locked --filterset 'test(/^clients::job_queues/)'
+check n8n as_tested run_n8n
 check upgrade as_tested testing/upgrade.sh
 check upgrade-944e4c7 as_tested env INSIDB_UPGRADE_FROM=944e4c7 testing/upgrade.sh
 check macos testing/link-macos.sh

@@ -146,9 +146,14 @@ struct Rounds {
 impl Rounds {
     fn start(library: &'static str, mut command: Command, cluster: &Cluster, node: usize) -> Self {
         let (key, node) = (cluster.create_key(node, library).0, &cluster.nodes[node]);
-        command.arg(library).env("REDIS_URL", format!("redis://:{key}@{}/0", node.resp));
+        command.env("REDIS_URL", format!("redis://:{key}@{}/0", node.resp));
         command.env("UPSTASH_REDIS_REST_URL", format!("http://{}/db/api/v1/redis/0", node.public));
-        command.env("UPSTASH_REDIS_REST_TOKEN", key).stdin(Stdio::piped()).stdout(Stdio::piped());
+        command.env("UPSTASH_REDIS_REST_TOKEN", key);
+        Self::spawn(library, command)
+    }
+
+    fn spawn(library: &'static str, mut command: Command) -> Self {
+        command.arg(library).stdin(Stdio::piped()).stdout(Stdio::piped());
         let (mut child, done) = (command.spawn().unwrap(), Arc::new(AtomicUsize::new(0)));
         let (lines, count) = (BufReader::new(child.stdout.take().unwrap()).lines(), done.clone());
         spawn(move || {
@@ -158,11 +163,13 @@ impl Rounds {
     }
 
     fn await_more(&mut self) {
-        let enough = self.done.load(Relaxed) + 3;
-        wait_for(self.library, || {
-            assert_eq!(self.child.try_wait().unwrap(), None, "{} has ended", self.library);
-            (self.done.load(Relaxed) >= enough).then_some(())
-        });
+        let done = self.done.load(Relaxed);
+        for enough in done + 1..=done + 3 {
+            wait_for(self.library, || {
+                assert_eq!(self.child.try_wait().unwrap(), None, "{} has ended", self.library);
+                (self.done.load(Relaxed) >= enough).then_some(())
+            });
+        }
     }
 }
 
@@ -201,6 +208,57 @@ fn libraries_that_need_collections_go_on_when_the_leader_dies() {
     for Rounds { library, mut child, .. } in all {
         assert!(child.wait().unwrap().success(), "{library}");
     }
+}
+
+fn choose_for_redis(cluster: &Cluster, name: &str, bytes_on_disk: i64) -> String {
+    let (key, mut limits) = (cluster.create_key(0, name).0, api::account::LimitsPatch::for_redis());
+    (limits.patience_ms, limits.bytes_on_disk) = (Some(30_000), Some(bytes_on_disk));
+    let body = serde_json::json!({"api_key": key, "limits": limits}).to_string();
+    assert_eq!(cluster.admin(0, "POST", "/admin/limits/set", &body).status, 200);
+    key
+}
+
+/// Celery, with its broker in database 1 and its results in 2.
+fn celery(program: &str, cluster: &Cluster, key: &str) -> Command {
+    let (mut command, url) = (programs(program).remove(0), format!("redis://:{key}@{}", cluster.nodes[1].resp));
+    command.env("REDIS_URL", format!("{url}/1")).env("RESULTS_URL", format!("{url}/2"));
+    command
+}
+
+#[test]
+fn applications_with_their_own_databases_and_large_values_go_on_when_the_leader_dies() {
+    if programs("applications").is_empty() {
+        return;
+    }
+    let mut cluster = crate::batches::start();
+    crate::batches::elect(&cluster, 0);
+    let names = [("largeResults", 1 << 30), ("fullQuota", 200_000), ("shardedAdapter", 0), ("redirectedCache", 9_999)];
+    let mut all = Vec::from_iter(names.map(|(name, quota)| {
+        let (mut command, key) = (programs("applications").remove(1), choose_for_redis(&cluster, name, quota));
+        command.env("REDIS_URL", format!("redis://:{key}@{}/0", cluster.nodes[1 + name.len() % 2].resp));
+        Rounds::spawn(name, command)
+    }));
+    all.push(Rounds::spawn("celery", celery("rounds", &cluster, &choose_for_redis(&cluster, "celery", 1 << 30))));
+    all.iter_mut().for_each(Rounds::await_more);
+    cluster.kill(0);
+    all.iter_mut().for_each(Rounds::await_more);
+    for Rounds { library, mut child, .. } in all {
+        assert!(child.wait().unwrap().success(), "{library}");
+    }
+}
+
+#[test]
+fn celery_keeps_its_jobs_in_database_1_through_a_restart_of_all_nodes() {
+    if programs("backlog").is_empty() {
+        return;
+    }
+    let mut cluster = crate::batches::start();
+    let mut program = celery("backlog", &cluster, &choose_for_redis(&cluster, "celery", 1 << 30));
+    let mut child = program.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+    assert_eq!(BufReader::new(child.stdout.take().unwrap()).lines().next().unwrap().unwrap(), "enqueued");
+    (0..3).for_each(|node| cluster.kill(node));
+    cluster.start_all();
+    assert!(child.wait().unwrap().success());
 }
 
 #[test]

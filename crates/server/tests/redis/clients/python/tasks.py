@@ -6,7 +6,7 @@ from celery import Celery
 
 import queue_jobs
 
-app = Celery(broker=os.environ["REDIS_URL"], backend=os.environ["REDIS_URL"])
+app = Celery(broker=os.environ["REDIS_URL"], backend=os.environ.get("RESULTS_URL", os.environ["REDIS_URL"]))
 
 
 def upper(text: str) -> str:
