@@ -59,6 +59,10 @@ class InitCluster(Cluster):
     def tenant(self, name: str, node: Any) -> Tenant:
         return Tenant(node.resp, encode("AUTH", self.ask("api/create", {"key_name": name})["key"]))
 
+    def set_limits(self, name: str, limits: Row) -> None:
+        body = {"key_uuid": name, "limits": limits}
+        await_within(60, "the limits", lambda: admin.request(self.nodes[0].private, "POST", "/admin/limits/set", self.root, body)[0] == 200)
+
     def terms(self) -> int:
         """The sum of both groups' Raft terms, which each election raises."""
         nodes = self.ask("cluster/status")["nodes"]
