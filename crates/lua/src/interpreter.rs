@@ -142,6 +142,8 @@ impl Interpreters {
         let spare = self.kept.lock().spares.pop();
         let Some((last, mut interpreter)) = spare else { return Interpreter::new(Limits::new(bounds)) };
         if last != tenant {
+            // The hook checks the collection too, and the last run's time is over.
+            interpreter.limits.renew(bounds);
             // Lua has each string once, so the size of the heap would tell a script whether the last tenant had a string.
             interpreter.compiled.clear();
             interpreter.lua.gc_collect()?;
@@ -373,6 +375,16 @@ mod tests {
 
         put(999, began + 2 * IDLE_MIN);
         assert!(interpreters.kept.lock().by_tenant.keys().eq(&[999]));
+    }
+
+    #[test]
+    fn a_spare_serves_another_tenant_after_the_deadline_of_its_last_run() {
+        let interpreters = Interpreters::new(0);
+        let over = Bounds { deadline: (bounds().clock)(), ..bounds() };
+        interpreters.with(1, bounds(), |_| Ok(())).unwrap();
+        interpreters.with(1, over, |_| Ok(())).unwrap();
+        assert_eq!(interpreters.kept.lock().spares.len(), 1);
+        interpreters.compile(2, bounds(), Digest::of(b"return 1"), b"return 1").unwrap();
     }
 
     #[test]
