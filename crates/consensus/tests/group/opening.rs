@@ -29,22 +29,27 @@ async fn write_and_purge(durable: &Durable, leader: u64, key: &str) {
     durable.group(leader).checkpoint().await.unwrap();
 }
 
-async fn await_caught_up(durable: &Durable, leader: u64) {
-    eventually("the newcomer to have caught up", || async { is_caught_up(durable, leader) }).await;
+async fn await_caught_up(durable: &Durable, leader: u64, newcomer: u64) {
+    let until = soon();
+    while !is_caught_up(durable, leader, newcomer) {
+        let statuses = || Vec::from_iter(durable.running.values().map(|member| member.group.status()));
+        assert!(tokio::time::Instant::now() < until, "member {newcomer} has not caught up: {:#?}", statuses());
+        tokio::time::sleep(Duration::from_millis(5)).await;
+    }
 }
 
-fn is_caught_up(durable: &Durable, leader: u64) -> bool {
+fn is_caught_up(durable: &Durable, leader: u64, newcomer: u64) -> bool {
     let applied = |id| durable.group(id).local().applied().unwrap().position;
-    applied(NEWCOMER) == applied(leader)
+    applied(newcomer) == applied(leader)
 }
 
 /// Isolates the newcomer, then writes and purges enough that it needs a snapshot.
-async fn write_out_of_reach(durable: &Durable, leader: u64) {
-    durable.isolate(NEWCOMER);
+async fn write_out_of_reach(durable: &Durable, leader: u64, newcomer: u64) {
+    durable.isolate(newcomer);
     write_and_purge(durable, leader, "k").await;
     // openraft does not purge entries that it is sending, even to an unreachable member. Until they are purged, no
     // snapshot is needed.
-    let last = durable.group(NEWCOMER).status().last_index;
+    let last = durable.group(newcomer).status().last_index;
     eventually("the leader's log to begin behind what the member has", || async {
         durable.group(leader).checkpoint().await.unwrap();
         let purged = durable.running[&leader].log.clone().get_log_state().await.unwrap().last_purged_log_id;
@@ -56,17 +61,18 @@ async fn write_out_of_reach(durable: &Durable, leader: u64) {
 /// Sends a snapshot to a member that crashes after `operations` disk operations, then restarts it and waits for it to
 /// catch up. Returns the number of operations, and whether it crashed.
 async fn install_and_crash(durable: &mut Durable, leader: u64, operations: u64) -> (u64, bool) {
+    // As in a cluster, an empty disk gets an id that no member has had.
+    let newcomer = durable.disks.keys().max().unwrap() + 1;
     let torn = (!operations.is_multiple_of(3)).then_some(operations);
-    durable.disks.insert(NEWCOMER, FaultyDisk::new());
-    durable.restart(NEWCOMER).await;
-    durable.group(leader).add_learner(MemberId::from(NEWCOMER), Peer::default()).await.unwrap();
-    await_caught_up(durable, leader).await;
+    durable.restart(newcomer).await;
+    durable.group(leader).add_learner(MemberId::from(newcomer), Peer::default()).await.unwrap();
+    await_caught_up(durable, leader, newcomer).await;
     // Give the member some entries after its first snapshot, then write more so that it needs a second snapshot.
     durable.group(leader).submit(bump("n"), soon()).await.unwrap();
-    await_caught_up(durable, leader).await;
+    await_caught_up(durable, leader, newcomer).await;
     let done = loop {
-        write_out_of_reach(durable, leader).await;
-        let member = &durable.running[&NEWCOMER];
+        write_out_of_reach(durable, leader, newcomer).await;
+        let member = &durable.running[&newcomer];
         let (installs, before) = (member.group.installs(), member.session.operations());
         let last = member.group.status().last_index;
         member.session.crash_after(operations, torn);
@@ -76,7 +82,7 @@ async fn install_and_crash(durable: &mut Durable, leader: u64, operations: u64) 
             // The snapshot is newer than the member's whole log. Entries may already follow it, such as a new leader's
             // first one.
             let installed = member.group.installs() > installs && purged.is_some_and(|purged| purged.index > last);
-            let is_late = member.group.installs() == installs && is_caught_up(durable, leader);
+            let is_late = member.group.installs() == installs && is_caught_up(durable, leader, newcomer);
             (member.session.has_crashed() || installed, is_late)
         };
         eventually("the snapshot to be installed, or the crash", || async { gone_on().await != (false, false) }).await;
@@ -86,12 +92,12 @@ async fn install_and_crash(durable: &mut Durable, leader: u64, operations: u64) 
             break (member.session.operations() - before, member.session.has_crashed());
         }
     };
-    durable.crash(NEWCOMER, torn).await;
-    durable.restart(NEWCOMER).await;
-    await_caught_up(durable, leader).await;
-    assert_eq!(durable.hash(NEWCOMER), durable.hash(leader), "after a crash at operation {operations}");
-    durable.group(leader).remove_learner(MemberId::from(NEWCOMER)).await.unwrap();
-    durable.crash(NEWCOMER, None).await;
+    durable.crash(newcomer, torn).await;
+    durable.restart(newcomer).await;
+    await_caught_up(durable, leader, newcomer).await;
+    assert_eq!(durable.hash(newcomer), durable.hash(leader), "after a crash at operation {operations}");
+    durable.group(leader).remove_learner(MemberId::from(newcomer)).await.unwrap();
+    durable.crash(newcomer, None).await;
     done
 }
 
@@ -118,7 +124,7 @@ async fn a_voter_that_came_by_a_snapshot_and_has_led_starts_again_after_a_crash(
     durable.restart(NEWCOMER).await;
     let newcomer = MemberId::from(NEWCOMER);
     durable.group(1).add_learner(newcomer, Peer::default()).await.unwrap();
-    await_caught_up(&durable, 1).await;
+    await_caught_up(&durable, 1, NEWCOMER).await;
     assert_eq!(durable.group(NEWCOMER).installs(), 1);
     durable.group(1).set_voters([MemberId::from(1), newcomer].into()).await.unwrap();
     durable.group(1).transfer(newcomer, Duration::from_secs(5)).await.unwrap();
