@@ -136,6 +136,8 @@ pub enum Reason {
     MoveConflict,
     /// The request alone exceeds a limit, so a retry cannot succeed; nothing was done.
     RequestTooLarge,
+    /// The history cannot yield that restore; nothing was done.
+    RestoreRefused,
 }
 
 impl Reason {
@@ -153,6 +155,7 @@ impl Reason {
         Self::Moved,
         Self::MoveConflict,
         Self::RequestTooLarge,
+        Self::RestoreRefused,
     ];
 
     /// The code's text.
@@ -171,6 +174,7 @@ impl Reason {
             Self::Moved => "moved",
             Self::MoveConflict => "move_conflict",
             Self::RequestTooLarge => "request_too_large",
+            Self::RestoreRefused => "restore_refused",
         }
     }
 
@@ -178,7 +182,7 @@ impl Reason {
     pub const fn status(self) -> u16 {
         match self {
             Self::Code(code) => code.status(),
-            Self::RevisionDiffers | Self::WrongType | Self::MoveConflict => 409,
+            Self::RevisionDiffers | Self::WrongType | Self::MoveConflict | Self::RestoreRefused => 409,
             Self::Moved => 421,
             Self::AnswerTooLarge | Self::NotText | Self::CommandFailed | Self::RequestTooLarge => 400,
             Self::PreconditionFailed => 412,

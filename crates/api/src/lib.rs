@@ -6,6 +6,7 @@ pub mod account;
 pub mod activity;
 pub mod code;
 pub mod header;
+pub mod history;
 mod macros;
 pub mod many;
 pub mod moves;

@@ -132,5 +132,7 @@ answer! {
         endpoints: Vec<Endpoints>,
         /// The cluster's feature level. 0 if the answering node is below level 8.
         feature_level: u32,
+        /// The archive; `null` if the node that answers keeps no history, or none has begun.
+        history: Option<crate::history::HistoryStatus>,
     }
 }

@@ -105,6 +105,16 @@ pub const OPERATORS_DELETE: &str = "/admin/operators/delete";
 /// All operators.
 pub const OPERATORS_LIST: &str = "/admin/operators/list";
 
+/// Returns a tenant's history: what can be restored, its writes by minute, and its flushes and large deletes.
+pub const HISTORY: &str = "/admin/history";
+/// Begins to restore a tenant.
+pub const HISTORY_RESTORE: &str = "/admin/history/restore";
+/// Lists the restores.
+pub const HISTORY_RESTORES: &str = "/admin/history/restores";
+/// Cancels a restore.
+pub const HISTORY_CANCEL: &str = "/admin/history/cancel";
+/// Begins a scrub with `POST`, and shows it with `GET`.
+pub const CLUSTER_SCRUB: &str = "/admin/cluster/scrub";
 /// Returns the status of every node in both Raft groups.
 pub const CLUSTER_STATUS: &str = "/admin/cluster/status";
 /// Adds a node to the cluster.

@@ -8,13 +8,20 @@
 //!
 //! [`Writer`] writes a backup from a view of the store, and [`Backup`] reads one. Both hold only a few of the
 //! snapshot's frames in memory.
+//!
+//! An [`archive`] is backups, and the log after them in [`piece`]s. Either kind of file may be encrypted for [`Recipients`].
 
+pub mod archive;
+mod encryption;
+pub mod names;
+pub mod piece;
 mod read;
 mod write;
 
 use serde::{Deserialize, Serialize};
 
 pub use self::{
+    encryption::{Encrypting, Identities, Recipients},
     read::{Backup, Error, Pieces, check, visit_entries},
     write::Writer,
 };

@@ -36,6 +36,24 @@ pub enum Error {
         /// A description of the damage.
         detail: String,
     },
+    /// The file is encrypted, and no key opens it.
+    #[error("it is encrypted, and {}", if *has_identity { "the identity does not open it" } else { "no identity is given" })]
+    Encrypted {
+        /// Whether a key was tried.
+        has_identity: bool,
+    },
+}
+
+impl Error {
+    /// The error for a failed read. Decryption reports damage in this way.
+    pub(crate) fn of_source(error: io::Error) -> Self {
+        match error.kind() {
+            io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof => {
+                Self::Damaged { place: "somewhere".to_owned(), detail: error.to_string() }
+            }
+            _ => Self::Source(error),
+        }
+    }
 }
 
 /// A backup that is being read.
@@ -77,7 +95,7 @@ impl<R: Read> Pieces<R> {
                 return Err(self.damaged(&error));
             }
             // Either the file does not start with a Zstandard frame, or reading the source failed.
-            return Err(self.source_error().map_or(Error::Foreign, |_| Error::Source(error)));
+            return Err(self.source_error().map_or(Error::Foreign, |_| Error::of_source(error)));
         }
         match String::from_utf8(line) {
             Ok(line) if line.ends_with('\n') => Ok(line.trim_end().to_owned()),
@@ -96,7 +114,7 @@ impl<R: Read> Pieces<R> {
     /// The error for a failure after what was read so far. If the source has failed, the backup itself may be intact.
     pub fn damaged(&self, detail: &impl ToString) -> Error {
         if let Some(kind) = self.source_error() {
-            return Error::Source(io::Error::new(kind, detail.to_string()));
+            return Error::of_source(io::Error::new(kind, detail.to_string()));
         }
         let place = format!("within its first {} bytes", self.counted().bytes);
         Error::Damaged { place, detail: detail.to_string() }
@@ -173,7 +191,7 @@ pub fn check(source: impl Read) -> Result<(Head, snapshot::Contents), Error> {
     let Backup { head, mut pieces } = Backup::open(source)?;
     match snapshot::contents(&mut pieces) {
         Ok(contents) => Ok((head, contents)),
-        Err(snapshot::Error::Source(error)) if pieces.source_error().is_some() => Err(Error::Source(error)),
+        Err(snapshot::Error::Source(error)) if pieces.source_error().is_some() => Err(Error::of_source(error)),
         Err(error) => Err(pieces.damaged(&error)),
     }
 }

@@ -13,6 +13,16 @@ use crate::{Head, TITLE, TITLE_WITHOUT_RIGHTS};
 /// The fastest compression level, because a backup competes with requests for CPU time.
 const LEVEL: i32 = 1;
 
+/// Begins a file with its title and its head.
+pub(crate) fn encoder(title: &str, head: &impl serde::Serialize) -> io::Result<Encoder<'static, Vec<u8>>> {
+    let mut encoder = Encoder::new(Vec::new(), LEVEL)?;
+    encoder.include_checksum(true)?;
+    writeln!(encoder, "{title}")?;
+    serde_json::to_writer(&mut encoder, head)?;
+    encoder.write_all(b"\n")?;
+    Ok(encoder)
+}
+
 /// Compresses a state, a piece at a time.
 pub struct Writer<I> {
     frames: I,
@@ -30,13 +40,8 @@ where
     /// # Errors
     /// If the compressor cannot allocate its memory.
     pub fn new(head: &Head, feature_level: u32, frames: I) -> io::Result<Self> {
-        let mut encoder = Encoder::new(Vec::new(), LEVEL)?;
-        encoder.include_checksum(true)?;
         let title = if feature_level < FEATURE_LEVEL_ACCESS { TITLE_WITHOUT_RIGHTS } else { TITLE };
-        writeln!(encoder, "{title}")?;
-        serde_json::to_writer(&mut encoder, head)?;
-        encoder.write_all(b"\n")?;
-        Ok(Self { frames, encoder: Some(encoder) })
+        Ok(Self { frames, encoder: Some(encoder(title, head)?) })
     }
 
     fn next_piece(&mut self) -> io::Result<Option<Vec<u8>>> {

@@ -1,5 +1,6 @@
 //! `insic backup`: the whole Value Store in a file.
 
+mod archive;
 mod extract;
 
 use std::collections::BTreeSet;
@@ -10,6 +11,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use ::backup::Identities;
 use clap::{Args, Subcommand};
 use indicatif::HumanBytes;
 use insidb_client::Backup;
@@ -38,9 +40,17 @@ pub(crate) struct Command {
     #[arg(required = true)]
     file: Option<PathBuf>,
 
-    /// Verify an existing backup and describe its contents
+    /// Verify an existing backup and describe its contents. Given the directory of an archive, replay all of it
     #[arg(long)]
     check: bool,
+
+    /// With --check of a directory that holds several clusters: the id of one, or its start
+    #[arg(long, value_name = "ID", requires = "check")]
+    cluster: Option<String>,
+
+    /// With --check: the file with the age secret key, if the backups are encrypted
+    #[arg(long, value_name = "FILE", requires = "check")]
+    identity: Option<PathBuf>,
 }
 
 #[derive(Subcommand)]
@@ -54,6 +64,9 @@ enum Part {
         /// Print only keys that begin with this text. With `insic import --only-missing`, this undoes a `clear`
         #[arg(long, value_name = "TEXT", default_value = "", hide_default_value = true, allow_hyphen_values = true)]
         prefix: String,
+        /// The file with the age secret key, if the backup is encrypted
+        #[arg(long, value_name = "FILE")]
+        identity: Option<PathBuf>,
         #[command(flatten)]
         printer: Printer,
     },
@@ -66,16 +79,29 @@ impl Command {
 }
 
 pub(crate) async fn run(command: Command, session: &mut Session) -> Result<Exit, Failure> {
-    if let Some(Part::Extract { file, prefix, printer }) = command.part {
+    if let Some(Part::Extract { file, prefix, identity, printer }) = command.part {
         // `--key` normally gives the caller's API key. Extraction is offline, so here it selects the API key to
         // extract.
         let whose = session.settings.key_option().ok_or_else(|| {
             Failure::usage("--key is missing", "name the API key: insic backup extract FILE --key shop")
         })?;
-        return extract(&file, (&whose, &prefix), printer, session);
+        return extract((&file, &identities(identity)?), (&whose, &prefix), printer, session);
     }
     let file = command.file.expect("it is required");
-    if command.check { check(&file, session) } else { take(&file, session).await }
+    match (command.check, identities(command.identity)?) {
+        (false, _) => take(&file, session).await,
+        (true, identities) if file.is_dir() => {
+            archive::check(&file, command.cluster.as_deref(), &identities, &mut session.out)
+        }
+        (true, identities) => check(&file, &identities, session),
+    }
+}
+
+fn identities(file: Option<PathBuf>) -> Result<Identities, Failure> {
+    let Some(file) = file else { return Ok(Identities::default()) };
+    let wrong = |problem: String| Failure::usage(problem, "--identity takes the file that `age-keygen` has written");
+    let text = text::file::read(&file).map_err(|error| wrong(format!("{} {error}", file.display())))?;
+    Identities::parse(&text).map_err(|error| wrong(format!("{}: {error}", file.display())))
 }
 
 async fn take(path: &Path, session: &mut Session) -> Result<Exit, Failure> {
@@ -180,18 +206,23 @@ struct Contents {
     data_hash: String,
 }
 
-fn open(file: &Path) -> Result<Box<dyn Read>, Failure> {
+fn open(file: &Path, identities: &Identities) -> Result<Box<dyn Read>, Failure> {
     if file == Path::new("-") {
-        return Ok(Box::new(stdin().lock()));
+        return identities.open(stdin().lock()).map_err(|error| unusable(file, &error));
     }
     let opened = File::open(file);
     let cannot_read = |error| Failure::usage(format!("cannot read {}: {error}", file.display()), "check the path");
-    Ok(Box::new(BufReader::new(opened.map_err(cannot_read)?)))
+    identities.open(BufReader::new(opened.map_err(cannot_read)?)).map_err(|error| unusable(file, &error))
 }
 
 fn unusable(file: &Path, error: &::backup::Error) -> Failure {
     let (message, hint) = if let ::backup::Error::Source(error) = error {
         (format!("cannot read {}: {error}", file.display()), "check the path, and the disk that holds the file")
+    } else if let ::backup::Error::Encrypted { .. } = error {
+        return Failure::usage(
+            format!("cannot open {}: {error}", file.display()),
+            "give --identity with a recipient's secret key",
+        );
     } else {
         (format!("{} is no good: {error}", file.display()), "take another backup")
     };
@@ -199,7 +230,7 @@ fn unusable(file: &Path, error: &::backup::Error) -> Failure {
 }
 
 fn extract(
-    file: &Path,
+    (file, identities): (&Path, &Identities),
     (whose, prefix): (&str, &str),
     printer: Printer,
     session: &mut Session,
@@ -207,7 +238,7 @@ fn extract(
     let (out, mut extractor) = (&mut session.out, Extractor::new(printer));
     let (database, mut others, mut has_output_failed) = (session.settings.database, BTreeSet::new(), false);
     let mut is_empty = true;
-    let found = ::backup::visit_entries(open(file)?, whose, |entry, unix_offset_ms| {
+    let found = ::backup::visit_entries(open(file, identities)?, whose, |entry, unix_offset_ms| {
         if !entry.key.starts_with(prefix.as_bytes()) {
             return Ok(());
         } else if entry.database != database.unwrap_or(0) {
@@ -236,8 +267,8 @@ fn extract(
     }
 }
 
-fn check(file: &Path, session: &mut Session) -> Result<Exit, Failure> {
-    let (head, found) = ::backup::check(open(file)?).map_err(|error| unusable(file, &error))?;
+fn check(file: &Path, identities: &Identities, session: &mut Session) -> Result<Exit, Failure> {
+    let (head, found) = ::backup::check(open(file, identities)?).map_err(|error| unusable(file, &error))?;
     let contents = Contents {
         created: head.created,
         cluster_id: head.cluster_id,

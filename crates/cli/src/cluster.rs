@@ -1,5 +1,7 @@
 //! `insic cluster`: shows and changes the cluster's membership.
 
+mod scrub;
+
 use std::time::Duration;
 
 use clap::Subcommand;
@@ -10,6 +12,7 @@ use text::duration;
 
 use crate::confirm::Confirmation;
 use crate::failure::{Exit, Failure};
+use crate::keys::history::show;
 use crate::output::Output;
 use crate::session::Session;
 
@@ -38,6 +41,12 @@ pub(crate) enum Command {
         /// The new leader's id, or a unique prefix of it [default: the most up-to-date voter]
         node: Option<String>,
     },
+    /// Remove the bytes of deleted tenants from the files of every node, and wait until that is done
+    Scrub {
+        /// Only show the newest scrub. The exit code is 1 unless every node has finished it
+        #[arg(long)]
+        status: bool,
+    },
 }
 
 pub(crate) async fn run(command: Command, session: &mut Session) -> Result<Exit, Failure> {
@@ -53,6 +62,7 @@ pub(crate) async fn run(command: Command, session: &mut Session) -> Result<Exit,
                 return Ok(Exit::Negative);
             }
         }
+        Command::Scrub { status } => return scrub::run(&admin, status, out).await,
         Command::Add { address } => {
             admin.add_node(address).await?;
             out.ok()?;
@@ -111,6 +121,15 @@ fn print(status: &ClusterStatus, out: &mut Output) -> std::io::Result<()> {
     out.table(["NODE", "ADDRESS", "GROUP", "ROLE", "TERM", "LAST", "APPLIED", "LAG", "HEARD"], rows)?;
     if let Some(line) = last_backup(status) {
         out.line(&line)?;
+    }
+    if let Some(history) = &status.history {
+        let ranges = history.windows.iter().map(|it| format!("{} to {} UTC", show(&it.from.time), show(&it.to.time)));
+        let ranges = Some(Vec::from_iter(ranges).join("; a gap; ")).filter(|ranges| !ranges.is_empty());
+        out.line(&format!(
+            "history: {}; lag {} s",
+            ranges.as_deref().unwrap_or("waits for its first backup"),
+            history.lag_ms / 1_000
+        ))?;
     }
     for node in cluster.nodes.iter().filter(|node| status.outdated_nodes.contains(&node.node)) {
         let version = node.version.as_deref().unwrap_or("unknown");

@@ -1,7 +1,9 @@
 //! `insic keys`: API keys, for operators.
 
+pub(crate) mod history;
 mod moving;
 mod relaying;
+pub(crate) mod restoring;
 
 use std::time::Duration;
 
@@ -96,6 +98,17 @@ pub(crate) enum Command {
     ///
     /// The command may be interrupted at any point. Run it again to go on, or with --abort to give up.
     Move(moving::Command),
+
+    /// Show what can be restored of a tenant, its writes by minute, and each flush and large delete
+    History(history::Command),
+
+    /// Take a tenant back to an earlier second, or copy or compare it as it was then
+    ///
+    /// In place, the tenant is served meanwhile, and keeps its secrets, aliases, rights and limits. Its Cache is emptied. The
+    /// command prints how to undo it.
+    ///
+    /// The cluster does the work, and goes on if this command is interrupted.
+    Restore(restoring::Command),
 
     /// List all API keys
     List,
@@ -212,6 +225,8 @@ pub(crate) async fn run(command: Command, session: &mut Session) -> Result<Exit,
             }
             rights::print(&admin.rights(key).await?, out)?;
         }
+        Command::History(command) => return history::run(command, &admin, session).await,
+        Command::Restore(command) => return restoring::run(command, admin, session).await,
         Command::Move(command) => return moving::run(command, admin, session).await,
         Command::List => print_list(&all(&admin).await?, out)?,
         Command::Show(Show { alias: Some(alias), .. }) => {

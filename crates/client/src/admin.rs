@@ -13,6 +13,8 @@ use crate::client::{Client, refused};
 use crate::error::Error;
 use crate::transport::Success;
 
+mod history;
+
 /// The administration API: API keys, limits, operators, backups and cluster membership.
 #[derive(Clone)]
 pub struct Admin {

@@ -214,7 +214,7 @@ impl Views {
 
     /// Where the members of the scope's collections are read.
     pub(crate) fn source<'a>(&'a self, store: Store, scope: ScopeId, pace: &'a dyn Pace) -> Result<Source<'a>, Abort> {
-        Ok(Source { rows: &*self.view(store)?.reader, scope, pace })
+        Ok(Source::new(&*self.view(store)?.reader, scope, pace)?)
     }
 
     /// The condition that the same keys would be listed again.

@@ -21,4 +21,4 @@ pub(crate) mod compactor;
 mod purge;
 pub(crate) mod slow_follower;
 pub(crate) mod source;
-mod throttle;
+pub(crate) mod throttle;

@@ -43,6 +43,8 @@ pub(crate) fn is_vital(command: &Command) -> bool {
         | Command::Flush(_)
         | Command::FlushLazily(_)
         | Command::Move(_)
+        | Command::History(_)
+        | Command::Restore(_)
         | Command::NoteBackup(_) => false,
     }
 }

@@ -85,7 +85,7 @@ where
 ///
 /// # Panics
 /// If `work` panics.
-pub(crate) async fn background<T: Send + 'static>(env: &dyn Env, work: impl FnOnce() -> T + Send + 'static) -> T {
+pub async fn background<T: Send + 'static>(env: &dyn Env, work: impl FnOnce() -> T + Send + 'static) -> T {
     let (body, answer) = answered(work);
     env.run_in_background(body);
     answer.await.expect(OUTLIVES)

@@ -1,14 +1,16 @@
 //! A running member of one Raft group: its log, its state machine, and the tasks between them. A node runs two groups.
 //!
 //! [`Group`] is the handle. `start` assembles its parts, `submit` writes, and `linearizable` reads. The modules
-//! `membership` and `inbound` add further operations.
+//! `archiving`, `scrub`, `membership` and `inbound` add further operations.
 
+mod archiving;
 mod fault;
 mod linearizable;
 // The unit tests use `Group::start` directly, and compile faster without this module.
 #[cfg(not(test))]
 mod node_groups;
 pub(crate) mod options;
+mod scrub;
 mod start;
 pub(crate) mod startup_check;
 pub(crate) mod submit;

@@ -202,7 +202,7 @@ impl<'a> Blocked<'a> {
         let reader = self.executor.service.local_reader(self.store).ok_or(service::Error::NoLeader)?;
         let mut found = Found::Nothing;
         let work = deadlines::work(Instant::now() + CONFIRM_TIME_MAX, Some(deadlines::READ_OVERTIME), &|_| Ok(()));
-        let source = Source { rows: reader.rows(), scope: self.scope, pace: &work };
+        let source = Source::new(reader.rows(), self.scope, &work)?;
         for ((at, key), queue) in fair::paced(self.keys.iter().enumerate()).zip(&*self.queues) {
             let length = self.pop.available((at, key), reader.get(self.scope, key)?.as_ref(), source, &work);
             found = found.max(match self.executor.wait_queues.is_next(*queue, self.waiter(), length) {

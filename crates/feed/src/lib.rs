@@ -190,7 +190,7 @@ impl Applying<'_> {
     }
 
     /// Passes on the record of the transaction, which has committed the entries up to `position`.
-    pub fn publish(self, Recorded { mut changes, messages }: Recorded, position: u64) {
+    pub fn publish(self, Recorded { mut changes, messages, resets }: Recorded, position: u64) {
         let feed = self.0;
         if !changes.is_empty() {
             let histories = feed.histories.read();
@@ -205,6 +205,12 @@ impl Applying<'_> {
                 }
             }
             feed.trim(&histories);
+        }
+        for (scope, revision) in resets {
+            // A later change in the same transaction has restarted the history already.
+            if let Some(history) = feed.histories.read().get(&scope).filter(|it| it.ring().last() < Some(revision)) {
+                feed.resize(history, |history| history.skip_to(revision));
+            }
         }
         if !messages.is_empty() {
             let inboxes = feed.inboxes.lock();

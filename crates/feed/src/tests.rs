@@ -60,7 +60,7 @@ fn value(bytes: usize) -> Value {
 
 fn commit(applying: Applying<'_>, scope: ScopeId, changes: Vec<Change>) {
     let changes = changes.into_iter().map(|change| (scope, change)).collect();
-    applying.publish(Recorded { changes, messages: Vec::new() }, 0);
+    applying.publish(Recorded { changes, messages: Vec::new(), resets: Vec::new() }, 0);
 }
 
 fn poll<T>(future: impl Future<Output = T>) -> Poll<T> {
@@ -356,7 +356,10 @@ fn an_inbox_has_the_messages_of_its_scope_until_it_misses_one() {
     let [read, unread, other] = [SCOPE, SCOPE, scope(1)].map(|scope| feed.listen(scope, Arc::default()));
     for position in 1..20 {
         let message = Message { channel: Key::new("c", 1).unwrap(), payload: payload.clone(), position, after: 7 };
-        feed.applying().publish(Recorded { changes: Vec::new(), messages: vec![(SCOPE, message.clone())] }, position);
+        feed.applying().publish(
+            Recorded { changes: Vec::new(), messages: vec![(SCOPE, message.clone())], resets: Vec::new() },
+            position,
+        );
         assert_eq!((read.peek(), read.pop(), feed.position()), (Ok(Some((position, 7))), Some(message), position));
     }
     assert_eq!([read.peek(), unread.peek(), other.peek()], [Ok(None), Err(Reset), Ok(None)]);

@@ -38,6 +38,8 @@ pub struct App {
     pub backups: Arc<Backups>,
     /// The time between scheduled backups, in milliseconds.
     pub backup_every_ms: Option<u64>,
+    /// The number of scheduled backups that are kept.
+    pub backup_keep: u64,
     /// Reloads settings and certificates.
     pub settings: Arc<dyn Settings>,
     /// Where clients reach this node.

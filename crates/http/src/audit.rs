@@ -5,7 +5,6 @@
 
 use std::net::IpAddr;
 
-use api::moves::MoveStep;
 use peer::message::Change;
 use service::{
     admission::{addresses::Client, callers::KnownCaller},
@@ -109,8 +108,8 @@ impl Audit {
         self.change = Some("none: the request was a replay".to_owned());
     }
 
-    pub(crate) fn note_move(&mut self, key: ApiKeyId, step: MoveStep) {
-        (self.subject, self.change) = (Some(key.to_string()), Some(format!("step: {step:?}")));
+    pub(crate) fn note(&mut self, key: ApiKeyId, change: String) {
+        (self.subject, self.change) = (Some(key.to_string()), Some(change));
     }
 
     pub(crate) fn note_cluster(&mut self, change: &Change) {

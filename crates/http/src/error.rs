@@ -83,6 +83,8 @@ pub(crate) enum Error {
     Command(String),
     /// A step does not fit the state of the tenant's move. The message says why.
     MoveConflict(&'static str),
+    /// The history cannot yield a restore. The message says why.
+    RestoreRefused(String),
     /// One write of a batch was refused. Holds its index, from 0, and the reason.
     OfWrite(u32, Box<Self>),
     /// An error from the service layer.

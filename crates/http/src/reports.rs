@@ -75,6 +75,17 @@ pub(crate) async fn endpoints(app: &App) -> Vec<Endpoints> {
     nodes
 }
 
+/// How the nodes that answer fare with the archive.
+pub(crate) async fn archives(app: &App) -> Vec<(NodeId, service::history::Health)> {
+    let mut nodes = ask_all(app, &Question::Archive, own_archive).await;
+    nodes.sort_by_key(|(node, _)| *node);
+    nodes
+}
+
+fn own_archive(app: &App) -> (NodeId, service::history::Health) {
+    (app.service.values().member().node, app.backups.health.lock().clone())
+}
+
 /// The callers that one node turns away, each with the reason.
 pub(crate) type TurnedAway = (NodeId, Vec<(Caller, String)>);
 
@@ -147,6 +158,7 @@ impl Reporter for App {
                 Question::Activity(viewer, task) => self.service.answer_activity(viewer, task).await,
                 Question::Endpoints => serde_json::to_vec(&own_endpoints(&self)).ok()?,
                 Question::TurnedAway => encode(&own_turned_away(&self)),
+                Question::Archive => encode(&own_archive(&self)),
                 Question::OpenPorts => self.service.answer_open_ports()?,
             })
         }

@@ -11,7 +11,7 @@
 //!
 //! | layer | modules |
 //! | --- | --- |
-//! | building blocks | `timing`, `stepper`, `data_dir`, `rate_limit`, `cache_group` |
+//! | building blocks | `timing`, `stepper`, `data_dir`, `scratch`, `rate_limit`, `cache_group` |
 //! | the shared view | `cluster` |
 //! | protocols among the nodes | `lease`, `feature_level`, `health`, then `renewal`, `members`, `rate_shares` |
 //! | the dispatcher | `peer_service` |
@@ -36,8 +36,11 @@ mod reaper;
 pub mod recover;
 mod renewal;
 pub mod restore;
+mod restores;
 pub mod runtimes;
 mod scope_cleanup;
+pub mod scratch;
+mod scrub;
 pub mod shutdown_reason;
 mod start;
 mod stepper;
@@ -66,6 +69,8 @@ use self::{
     options::Options,
     peer_service::PeerService,
     rate_limit::Buckets,
+    scratch::Scratch,
+    scrub::Scrubber,
     shutdown_reason::End,
     tasks::{Shared, Tasks},
 };
@@ -76,6 +81,7 @@ pub struct Node {
     shared: Shared,
     rates: Arc<Buckets>,
     log: DiskLog,
+    scratch: Scratch,
     tasks: Tasks,
     end: watch::Receiver<Option<End>>,
     runtime: Handle,
@@ -95,6 +101,8 @@ impl Node {
 
     async fn start_on_its_runtime(options: Options) -> anyhow::Result<Self> {
         let data_dir = DataDir::open(&options.data_dir)?;
+        let scratch = Scratch::new(options.disk.clone(), &options.data_dir);
+        scratch.clear().context("cannot remove the scratch files of an interrupted restore")?;
         let (cluster, log, starts) = start::open(&options, &data_dir).await?;
         let has_founded = start::found_or_join(&cluster, &log, &data_dir, &options.peer.join).await?;
         let shared = Shared::new(&options, cluster.clone(), data_dir.format());
@@ -108,10 +116,12 @@ impl Node {
             tasks.serve_peers(&options, &shared, starts);
         }
         tasks.maintain_groups(&options, &shared);
+        let (values, is_archived) = (cluster.values.clone(), options.unarchived_bytes_max > 0);
+        tasks.spawn(Scrubber { values, log: log.clone(), scratch: scratch.clone(), is_archived }.run());
         let rates = if has_peers { tasks.share_rate_limits(&shared) } else { Arc::new(Buckets::alone()) };
         tracing::info!(cluster = %cluster.id, node = %cluster.node, "node started");
         let runtime = options.runtimes.rest.clone();
-        Ok(Self { cluster, shared, rates, log, tasks, end, runtime, _data_dir: data_dir })
+        Ok(Self { cluster, shared, rates, log, scratch, tasks, end, runtime, _data_dir: data_dir })
     }
 
     /// Waits, without a timeout, until the node can serve linearizable reads and writes of both stores. Periodically
@@ -172,6 +182,16 @@ impl Node {
     /// The durable group.
     pub fn values(&self) -> &Group<DiskEngine> {
         &self.cluster.values
+    }
+
+    /// The log of that group.
+    pub fn log(&self) -> &DiskLog {
+        &self.log
+    }
+
+    /// The scratch space of restores.
+    pub fn scratch(&self) -> &Scratch {
+        &self.scratch
     }
 
     /// This node's member of the cache group. Empty while it has none.

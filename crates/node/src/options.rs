@@ -30,6 +30,8 @@ pub struct Options {
     pub log_segment_bytes: u64,
     /// Bytes of the log that are kept after a checkpoint, so that lagging members can catch up without a snapshot.
     pub log_tail_bytes: u64,
+    /// The most bytes of log that are kept because the archive does not have them yet. 0 on a node without history.
+    pub unarchived_bytes_max: u64,
     /// Bytes of the disk engine's page cache.
     pub page_cache_bytes: usize,
     /// When to write a checkpoint, and how much unsaved state is allowed.

@@ -1,4 +1,4 @@
-//! Removes the rows of collections and flushed keys that have ended, in bounded steps.
+//! Removes the rows of collections, flushed keys and spares that have ended, in bounded steps.
 //!
 //! The state lists them, so the work continues after a restart or a change of leader.
 
@@ -9,6 +9,7 @@ use futures_util::future::join_all;
 use state::{
     bounds::PURGE_ROWS_MAX,
     command::{Cleanup, Command},
+    restore::{Action, Step},
 };
 use storage::Engine;
 
@@ -25,9 +26,14 @@ impl Job for Reaper {
 
     /// Proposes a round of one step for each scope, so that none waits for another's backlog.
     async fn step<E: Engine>(&mut self, group: &Group<E>) -> anyhow::Result<bool> {
-        let scopes = group.local().unreaped()?;
-        let Some(share) = PURGE_ROWS_MAX.checked_div(scopes.len().try_into()?) else { return Ok(false) };
-        let reap = |(scope, _)| submit(group, Command::Cleanup(Cleanup::Reap { scope, rows_max: share.max(ROWS_MIN) }));
-        Ok(join_all(scopes.into_iter().map(reap)).await.iter().all(Result::is_ok))
+        let (unreaped, spares) = (group.local().unreaped()?, group.local().stale_spares()?);
+        let Some(share) = PURGE_ROWS_MAX.checked_div((unreaped.len() + spares.len()).try_into()?) else {
+            return Ok(false);
+        };
+        let rows_max = share.max(ROWS_MIN);
+        let reaps = unreaped.into_iter().map(|(scope, _)| Command::Cleanup(Cleanup::Reap { scope, rows_max }));
+        let discard = |scope| Command::Restore(Step { scope, job: 0, action: Action::Discard(rows_max) }.into());
+        let steps = reaps.chain(spares.into_iter().map(discard));
+        Ok(join_all(steps.map(|step| submit(group, step))).await.iter().all(Result::is_ok))
     }
 }

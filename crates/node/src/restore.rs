@@ -1,4 +1,4 @@
-//! Restores a backup into a data directory, which becomes the first node of a new cluster.
+//! Restores a backup or an archive into a data directory, which becomes the first node of a new cluster.
 //!
 //! The identity file is written last, so no node can start on a partial restore. After an error the directory is rolled
 //! back.
@@ -10,7 +10,10 @@
 use std::{io::Read, path::Path, sync::Arc};
 
 use anyhow::{Context, anyhow};
-use backup::{Backup, Head};
+use backup::{
+    Backup, Head,
+    archive::{Archive, Wanted},
+};
 use consensus::{
     TimeFile,
     env::{Env, System},
@@ -20,6 +23,7 @@ use host::files::sync_dir;
 use state::{
     applied::Totals,
     apply::StateMachine,
+    history::{Moment, Point},
     ids::{NodeId, Store},
 };
 use storage::{disk::DiskEngine, fs::OsDisk};
@@ -33,10 +37,20 @@ use super::{
     recover::{PAGE_CACHE_BYTES, member, open_log},
 };
 
+/// Where the state comes from.
+pub enum Origin<'a> {
+    /// One backup.
+    Backup(Box<dyn Read + 'a>),
+    /// An archive, at this moment or else at its end. The function gives the wall clock minus the group's time at a state.
+    Archive(&'a Archive<'a>, Option<Moment>, &'a dyn Fn(Point) -> i64),
+}
+
 /// The result of a restore.
 pub struct Restored {
     /// The backup's header.
     pub head: Head,
+    /// The state.
+    pub point: Point,
     /// The numbers of keys, bytes and API keys.
     pub totals: Totals,
     /// The ids of the new node and its new cluster.
@@ -47,7 +61,7 @@ pub struct Restored {
 ///
 /// # Errors
 /// When the backup is damaged, the directory is in use or holds other data, or the disk fails or is full.
-pub async fn restore(source: impl Read, path: &Path, read_data_dir: ReadDataDir) -> anyhow::Result<Restored> {
+pub async fn restore(source: Origin<'_>, path: &Path, read_data_dir: ReadDataDir) -> anyhow::Result<Restored> {
     let target = RestoreTarget::claim(path, read_data_dir)?;
     let restored = fill(source, path, target.is_of_first_node()).await;
     if let Err(error) = &restored {
@@ -58,19 +72,21 @@ pub async fn restore(source: impl Read, path: &Path, read_data_dir: ReadDataDir)
     restored
 }
 
-async fn fill(source: impl Read, path: &Path, is_of_first_node: bool) -> anyhow::Result<Restored> {
+async fn fill(source: Origin<'_>, path: &Path, is_of_first_node: bool) -> anyhow::Result<Restored> {
     let env: Arc<dyn Env> = Arc::new(System::new());
     let cluster_id = if is_of_first_node { refounded_cluster_id(&*env) } else { recovered_cluster_id(&*env) };
     let identity = Identity { format: FORMAT, cluster_id, node_id: NodeId(env.random_u64()) };
-    let Backup { head, mut pieces } = Backup::open(source).context("the backup cannot be used")?;
     let options = storage::disk::Options { cache_bytes: PAGE_CACHE_BYTES };
     let engine = DiskEngine::open(Arc::new(OsDisk), &path.join("store"), options)?;
     let mut machine = StateMachine::open(Arc::new(engine), Store::Values)?;
-    match machine.install(&mut pieces) {
-        Ok(()) => {}
-        Err(state::snapshot::Error::Storage(error)) => return Err(error.into()),
-        Err(error) => return Err(pieces.damaged(&error)).context("the backup cannot be used"),
-    }
+    let head = match source {
+        Origin::Backup(file) => install(&mut machine, file)?,
+        Origin::Archive(archive, at, offset_ms) => {
+            let head = archive.build(&mut machine, &Wanted { at, only: None, watch: &|_| Ok(()) })?;
+            Head { unix_offset_ms: offset_ms(machine.applied().point()), ..head }
+        }
+    };
+    let point = machine.applied().point();
     let position = machine.applied().position.context("the backup is that of a node without data")?;
     recover::hand_over(&mut machine, member(identity)).map_err(|error| anyhow!(error))?;
     let totals = machine.applied().totals;
@@ -81,5 +97,14 @@ async fn fill(source: impl Read, path: &Path, is_of_first_node: bool) -> anyhow:
     log.close().context("closing the log")?;
     sync_dir(path)?;
     identity.write(path)?;
-    Ok(Restored { head, totals, identity })
+    Ok(Restored { head, point, totals, identity })
+}
+
+fn install(machine: &mut StateMachine<DiskEngine>, file: impl Read) -> anyhow::Result<Head> {
+    let Backup { head, mut pieces } = Backup::open(file).context("the backup cannot be used")?;
+    match machine.install(&mut pieces) {
+        Ok(()) => Ok(head),
+        Err(state::snapshot::Error::Storage(error)) => Err(error.into()),
+        Err(error) => Err(pieces.damaged(&error)).context("the backup cannot be used"),
+    }
 }

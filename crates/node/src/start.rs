@@ -139,6 +139,7 @@ async fn start_values(
         state_bytes_max: u64::MAX,
         overhead_bytes_max: None,
         time_file: Some(TimeFile::new(options.disk.clone(), data_dir.time())),
+        unarchived_bytes_max: options.unarchived_bytes_max,
     };
     let (group_log, env) = (log.clone(), options.env.clone());
     let starting = async move {

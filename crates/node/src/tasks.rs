@@ -35,6 +35,7 @@ use crate::{
     rate_shares::{holder::ShareHolder, leader::ShareAllocator},
     reaper::Reaper,
     renewal::{holder::Renewer, leader::Renewals},
+    restores::Restores,
     scope_cleanup::ScopeCleanup,
     shutdown_reason::{End, ShutdownSender},
     stepper::{self, Job},
@@ -94,7 +95,7 @@ impl Tasks {
         }
     }
 
-    fn spawn(&mut self, task: impl Future<Output = ()> + Send + 'static) {
+    pub(crate) fn spawn(&mut self, task: impl Future<Output = ()> + Send + 'static) {
         self.background.push(tokio::spawn(task).abort_handle());
     }
 
@@ -167,6 +168,8 @@ impl Tasks {
         self.spawn(reconcile::run(peer_service.leadership.clone()));
         self.spawn(peer_probe::run(cluster.values.clone(), cluster.peers.clone()));
         self.step_values(cluster, ScopeCleanup { cache: cluster.cache.clone(), is_failing: false });
+        let is_archived = options.unarchived_bytes_max > 0;
+        self.step_values(cluster, Restores { cache: cluster.cache.clone(), is_archived, opened: Default::default() });
         self.spawn(feature_level::raise(cluster.clone(), peer_service.format.clone()));
         self.spawn(watched::run(cluster.clone()));
         self.step_both(cluster, Ranker::default());

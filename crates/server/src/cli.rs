@@ -1,6 +1,6 @@
 //! The command line of `insid`.
 
-use std::{net::SocketAddr, path::PathBuf};
+use std::{net::SocketAddr, path::PathBuf, time::Duration};
 
 use clap::{Args, Parser, Subcommand};
 
@@ -27,7 +27,7 @@ pub(crate) enum Command {
     CheckConfig(CheckConfigArgs),
     /// Start a new cluster from one node's data directory, after the other nodes are lost or to clone a cluster
     Recover(RecoverArgs),
-    /// Create the first node of a new cluster from a backup
+    /// Create the first node of a new cluster from a backup, or from an archive at any second
     Restore(RestoreArgs),
     /// Print the root key, which is derived from the instance secret
     RootKey(RootKeyArgs),
@@ -58,6 +58,9 @@ pub(crate) struct DevArgs {
     /// Sentinel]
     #[arg(long, value_name = "ADDR", value_parser = address)]
     pub(crate) sentinel: Option<SocketAddr>,
+    /// Keep every second of this time restorable, such as 1d. The archive is DIR/archive, of at most 10 GiB
+    #[arg(long, value_name = "TIME", value_parser = text::duration::parse)]
+    pub(crate) history: Option<Duration>,
     /// The log level: error, warn, info, debug or trace
     #[arg(long, value_name = "LEVEL")]
     pub(crate) log_level: Option<String>,
@@ -66,6 +69,10 @@ pub(crate) struct DevArgs {
 /// Parses an address flag by the same rules as an address setting.
 fn address(text: &str) -> Result<SocketAddr, String> {
     config::address(text).ok_or_else(|| format!("it must be {}", config::ADDRESS))
+}
+
+fn moment(text: &str) -> Result<text::moment::Moment, String> {
+    text::moment::parse(text).map_err(|forms| format!("it must be {forms}"))
 }
 
 /// The most nodes that `insid dev` and `insid init` set up. A cluster has at most seven voters.
@@ -121,6 +128,13 @@ pub(crate) struct InitArgs {
     /// Sentinel]
     #[arg(long, value_name = "ADDR", value_parser = address)]
     pub(crate) sentinel: Option<SocketAddr>,
+    /// Keep every second of this time restorable, such as 7d. Without --backup-directory, the archive is DIR/archive, of at
+    /// most 10 GiB
+    #[arg(long, value_name = "TIME", value_parser = text::duration::parse, conflicts_with = "from")]
+    pub(crate) history: Option<Duration>,
+    /// With --history: the directory of the archive, which all nodes must share. For a bucket, edit the configuration instead
+    #[arg(long, value_name = "DIR", requires = "history")]
+    pub(crate) backup_directory: Option<PathBuf>,
     /// With --node: the port for connections between the nodes [default: 8082]
     #[arg(long, value_name = "PORT", requires = "node", conflicts_with = "nodes")]
     pub(crate) peer_port: Option<u16>,
@@ -176,9 +190,22 @@ pub(crate) struct HealthArgs {
 /// The arguments of `insid restore`.
 #[derive(Debug, Args)]
 pub(crate) struct RestoreArgs {
-    /// A scheduled backup or a file from `insic backup`. `-` reads standard input
-    #[arg(value_name = "FILE")]
+    /// A backup, or `-` for standard input. Or an archive: its directory, or its bucket as s3://name/folder
+    #[arg(value_name = "FILE|DIRECTORY|BUCKET")]
     pub(crate) file: PathBuf,
+    /// With an archive: a time such as "2026-03-01 14:02:59" (UTC, unless it ends in an offset), "10m ago", or a position
+    /// [default: the last archived write]
+    #[arg(long, value_name = "TIME|POSITION", value_parser = moment)]
+    pub(crate) at: Option<text::moment::Moment>,
+    /// With an archive that holds several clusters: the id of one, or its start
+    #[arg(long, value_name = "ID")]
+    pub(crate) cluster: Option<String>,
+    /// A configuration file whose table [backup] has the bucket's credentials and endpoint, and the identity
+    #[arg(long, value_name = "FILE")]
+    pub(crate) config: Option<PathBuf>,
+    /// The file with the age secret key, if the backups are encrypted
+    #[arg(long, value_name = "FILE")]
+    pub(crate) identity: Option<PathBuf>,
     /// The data directory to restore into. It must be missing, empty, or created by `insid init` and never started
     #[arg(long, value_name = "DIR")]
     pub(crate) data_dir: PathBuf,

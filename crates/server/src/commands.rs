@@ -14,6 +14,7 @@ mod check_config;
 mod dev;
 mod dev_cluster;
 mod health;
+mod history;
 mod init;
 mod recover;
 mod restore;

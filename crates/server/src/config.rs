@@ -189,6 +189,18 @@ settings! {
     backup_at: TimeOfDay = TimeOfDay::default();
     /// The number of scheduled backups to keep. Older ones are deleted once a new one is complete.
     backup_keep: usize = 7;
+    /// For how long every second stays restorable, as in "7d". The log is then archived beside the backups, and all nodes must
+    /// share their destination. Empty: no history.
+    backup_history: Option<Duration> = None;
+    /// The size of the history's backups and log at which its oldest part is deleted early. 0: no bound.
+    backup_history_bytes_max: Bytes<u64> = Bytes(0);
+    /// How much log a node keeps while the destination is away: at most half of its free disk space. Beyond that, the history
+    /// has a gap.
+    backup_backlog_bytes_max: Bytes<u64> = Bytes(4 << 30);
+    /// The age public keys for which scheduled backups and the archive are encrypted, as in ["age1…"]. Empty: no encryption.
+    backup_recipients: Vec<String> = Vec::new();
+    /// The file with the age secret key of a recipient. Without it, the nodes cannot restore a tenant from an encrypted archive.
+    backup_identity_file: Option<PathBuf> = None;
     /// The directory for scheduled backups, on whichever node is the leader. Set this or backup_bucket.
     backup_directory: Option<PathBuf> = None;
     /// The S3-compatible bucket for scheduled backups, as in "s3://name/folder".

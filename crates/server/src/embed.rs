@@ -123,6 +123,19 @@ impl Embedded {
     /// # Errors
     /// When the settings are invalid, or the node cannot start from the contents of its disk.
     pub async fn start(settings: &str, secret: &str, world: World) -> anyhow::Result<Self> {
+        Self::start_with(settings, secret, world, None).await
+    }
+
+    /// As [`Embedded::start`], and keeps its backups and its archive at `destination`, whichever one the settings name.
+    ///
+    /// # Errors
+    /// As [`Embedded::start`].
+    pub async fn start_with(
+        settings: &str,
+        secret: &str,
+        world: World,
+        destination: Option<Arc<dyn archive::Destination>>,
+    ) -> anyhow::Result<Self> {
         let World { disk, env, network, address } = world;
         let config = config::file::parse(settings, "the settings", Path::new("/"))?;
         let secret = InstanceSecret::new(secret, "the secret")?;
@@ -153,8 +166,12 @@ impl Embedded {
         let times = server::options::listen_options(&config, 0, None).times;
         let service = app.service.clone();
         let dismissing = redis.clone();
+        let settings =
+            destination.map(|destination| crate::backups::settings_with(&config, destination)).transpose()?;
+        let keeper = settings.map(|settings| archive::Keeper::new(settings, &node, app.backups.clone()));
         let periodic = async move {
             tokio::join!(
+                futures_util::future::OptionFuture::from(keeper.map(archive::run)),
                 app.service.report_accesses(),
                 app.service.report_quotas(),
                 app.service.signal_streams(),

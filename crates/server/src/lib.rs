@@ -3,7 +3,7 @@
 //! 1. `commands` has a file for each command of the program. `config` has the settings.
 //! 2. `server` starts a `node`, builds the `service` on it, and opens the listeners for `http` and `redis`. It stops them
 //!    when a signal arrives.
-//! 3. `backups` makes scheduled backups. `reload` applies changed settings and certificates. `telemetry` writes the log.
+//! 3. `backups` sets up scheduled backups and the archive. `reload` applies changed settings and certificates. `telemetry` writes the log.
 
 // Integration tests in `tests` cover whole nodes. Leaving `embed` and `program` out makes the unit tests build much
 // faster.

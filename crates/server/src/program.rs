@@ -30,7 +30,7 @@ fn run(command: Command) -> Result<(), Failure> {
         Command::Run(arguments) => commands::run(&arguments, &environment),
         Command::Init(arguments) => commands::init(&arguments, &environment),
         Command::Recover(arguments) => commands::recover(&arguments),
-        Command::Restore(arguments) => commands::restore(&arguments),
+        Command::Restore(arguments) => commands::restore(&arguments, &environment),
         Command::Health(arguments) => commands::health(&arguments, &environment),
         Command::RootKey(arguments) => commands::root_key(&arguments, &environment),
         Command::CheckConfig(arguments) => commands::check_config(&arguments, &environment),

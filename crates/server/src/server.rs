@@ -51,7 +51,6 @@ use self::{
     signals::{Signals, end_of_stdin, hangups},
 };
 use crate::{
-    backups::Schedule,
     certificates::Certificates,
     config::{self, Config},
     reload::{self, Reloader},
@@ -74,8 +73,8 @@ pub(crate) struct Start {
     pub(crate) config: Config,
     /// Reads the settings again for a reload.
     pub(crate) source: Option<reload::Source>,
-    /// The backup schedule, if any.
-    pub(crate) schedule: Option<Schedule>,
+    /// The settings of scheduled backups and the archive, if any.
+    pub(crate) schedule: Option<archive::Settings>,
     /// The service manager to notify of the start and the shutdown.
     pub(crate) manager: ServiceManager,
     /// The secret from which the root key and the peer token are derived.
@@ -271,8 +270,9 @@ async fn serve(
     if let Some(sentinel) = &sentinel {
         housekeeping.spawn_on(sentinel.clone().run(), &operators);
     }
-    if let Some(schedule) = schedule {
-        operators.spawn(schedule.run(app.backups.clone(), node.values().clone()));
+    let keeper = schedule.map(|settings| archive::Keeper::new(settings, &node, app.backups.clone()));
+    if let Some(keeper) = &keeper {
+        operators.spawn(archive::run(keeper.clone()));
     }
     manager.started("waiting for its cluster");
     let ready = async {
@@ -326,6 +326,9 @@ async fn serve(
     stop.send_replace(true);
     drop(tokio::join!(public, private, resp));
     housekeeping.abort_all();
+    if let Some(keeper) = &keeper {
+        keeper.finish().await;
+    }
     // Remove the file, so that tools do not find the addresses of a stopped node.
     drop(fs::remove_file(config.data_dir.join(ADDRESSES_FILE)));
     node.shutdown().await.map_err(attention)?;

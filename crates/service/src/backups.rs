@@ -9,7 +9,7 @@
 
 use std::{convert::Infallible, io, path::PathBuf, sync::Arc, time::Duration};
 
-use backup::{Head, Writer};
+use backup::{Head, Recipients, Writer};
 use bytes::Bytes;
 use consensus::env::{Env, block_on};
 use futures_util::{
@@ -17,6 +17,7 @@ use futures_util::{
     stream::{self, BoxStream},
 };
 use jiff::Timestamp;
+use parking_lot::Mutex;
 use state::query::Reader;
 use storage::{
     View,
@@ -28,7 +29,7 @@ use tokio::{
 };
 use uuid::Uuid;
 
-use crate::metrics::BackupMetrics;
+use crate::{history::Health, metrics::BackupMetrics};
 
 /// How often the supervisor checks the elapsed time and the free disk space.
 const WATCH: Duration = Duration::from_millis(50);
@@ -56,6 +57,8 @@ pub struct Backups {
     pub cluster_id: Uuid,
     /// The metrics of backups.
     pub counted: BackupMetrics,
+    /// How this node fares with the archive.
+    pub health: Mutex<Health>,
 }
 
 impl Backups {
@@ -65,13 +68,14 @@ impl Backups {
         turn: OwnedSemaphorePermit,
         reader: Reader<impl View>,
         unix_offset_ms: i64,
+        recipients: Recipients,
     ) -> Pieces {
         let (made, from_thread) = mpsc::channel(1);
         let (to_reader, pieces) = mpsc::channel(1);
         let backups = self.clone();
         self.env.run_in_background(Box::new(move || {
             let send = |piece| block_on(&*backups.env, made.send(piece)).is_ok();
-            let end = backups.compress(reader, unix_offset_ms, |piece| send(Ok(Some(piece))));
+            let end = backups.compress(reader, unix_offset_ms, &recipients, |piece| send(Ok(Some(piece))));
             drop(turn);
             send(end.map(|()| None));
         }));
@@ -79,8 +83,14 @@ impl Backups {
         stream::unfold(pieces, async |mut pieces| Some((next(&mut pieces).await.transpose()?, pieces))).boxed()
     }
 
-    /// Compresses the view and passes each chunk to `send`. Fails if `send` returns false.
-    fn compress(&self, reader: Reader<impl View>, unix_offset_ms: i64, send: impl Fn(Bytes) -> bool) -> io::Result<()> {
+    /// Compresses and encrypts the view, and passes each chunk to `send`. Fails if `send` returns false.
+    fn compress(
+        &self,
+        reader: Reader<impl View>,
+        unix_offset_ms: i64,
+        recipients: &Recipients,
+        send: impl Fn(Bytes) -> bool,
+    ) -> io::Result<()> {
         let head = Head {
             created: timestamp(self.env.unix_ms()).to_string(),
             cluster_id: self.cluster_id.to_string(),
@@ -88,12 +98,17 @@ impl Backups {
             unix_offset_ms,
         };
         let feature_level = reader.applied().map_err(io::Error::other)?.feature_level;
+        let send = |piece: Vec<u8>| {
+            if piece.is_empty() || send(piece.into()) { Ok(()) } else { Err(io::Error::other(READER_GONE)) }
+        };
+        let mut encrypting = recipients.begin()?;
         for piece in Writer::new(&head, feature_level, reader.export())? {
-            if !send(piece?.into()) {
-                return Err(io::Error::other(READER_GONE));
-            }
+            send(match &mut encrypting {
+                Some(encrypting) => encrypting.push(&piece?)?,
+                None => piece?,
+            })?;
         }
-        Ok(())
+        encrypting.map_or(Ok(()), |encrypting| send(encrypting.finish()?))
     }
 
     async fn supervise(self: Arc<Self>, from_thread: mpsc::Receiver<Piece>, to_reader: mpsc::Sender<Piece>) {

@@ -42,6 +42,7 @@ mod clear;
 pub mod databases;
 mod error;
 pub mod findings;
+pub mod history;
 pub mod journal;
 mod kept_view;
 mod leader;

@@ -32,7 +32,7 @@ use prometheus_client::{
 };
 use storage::Engine;
 
-pub use self::upkeep::{BackupMetrics, Upkeep, disk_space};
+pub use self::upkeep::{BackupMetrics, HistoryGauges, Upkeep, disk_space};
 use crate::{Class, Service};
 
 mod process;

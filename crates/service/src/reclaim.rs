@@ -158,7 +158,7 @@ pub(super) async fn reclaim_members(
     let state = cache.group.read(deadline).await?;
     let (unreaped, used_bytes) = (state.unreaped()?, state.usage(scope)?.bytes);
     drop(state);
-    if unreaped.iter().any(|(unreaped, _)| *unreaped == scope) {
+    if let Some(&(scope, _)) = unreaped.iter().find(|(id, _)| id.owner() == scope) {
         return match cache
             .group
             .submit(Command::Cleanup(Cleanup::Reap { scope, rows_max: PURGE_ROWS_MAX }), deadline)

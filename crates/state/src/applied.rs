@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize, Serializer};
 
 use crate::{
     hash::StateHash,
+    history::Point,
     ids::{Position, Store},
 };
 
@@ -24,8 +25,8 @@ pub const FEATURE_LEVEL_COLLECTIONS: u32 = 6;
 /// Adds receipts for Redis commands over HTTP, the events of changed collections, lazy flushes, limits on
 /// connections, streams, the trees of sorted sets, and relays.
 pub const FEATURE_LEVEL_RECEIPTS: u32 = 7;
-/// Adds the index of a stream's pending entries by consumer, the receipts of producers, the bodies of long values, and a tenant's
-/// patience, databases and limit on values.
+/// Adds the index of a stream's pending entries by consumer, the receipts of producers, the bodies of long values, a tenant's
+/// patience, databases and limit on values, the archive, restores and scrubs.
 pub const FEATURE_LEVEL_EIGHTH: u32 = 8;
 /// The highest feature level that this release supports.
 pub const FEATURE_LEVEL: u32 = FEATURE_LEVEL_EIGHTH;
@@ -80,6 +81,11 @@ pub struct Totals {
 }
 
 impl Applied {
+    /// The index and the time of the state.
+    pub fn point(&self) -> Point {
+        Point { index: self.position.map_or(0, |position| position.index), time_ms: self.time_unix_ms }
+    }
+
     /// The state of an empty engine.
     pub(crate) fn new(store: Store) -> Self {
         Self {

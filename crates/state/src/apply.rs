@@ -18,9 +18,11 @@ mod evict;
 mod expire;
 mod fence;
 mod flush;
+mod history;
 mod level;
 mod moves;
 mod operators;
+mod past;
 mod precheck;
 mod producers;
 mod reap;
@@ -29,6 +31,8 @@ mod receive;
 mod recover;
 mod registry;
 mod requests;
+mod restore;
+mod spare;
 mod writer;
 mod writes;
 
@@ -36,14 +40,15 @@ use std::sync::{Arc, atomic::Ordering};
 
 use storage::{Engine, KeyRange, Prefetched, Read};
 
+pub use self::past::{Content, Entry};
 use self::{data::OpenScope, derived::Derived};
 use crate::{
     applied::{Applied, FEATURE_LEVEL_EIGHTH, FEATURE_LEVEL_RECEIPTS, Membership},
     changes::{IsWatched, Recorded},
-    command::{Batch, Command, Writes},
+    command::{Batch, Command, Flush, Writes},
     hash::StateHash,
     ids::{Position, Store},
-    layout::{self, Flushed, damaged},
+    layout::{self, Flushed, damaged, twins::Twins},
     moves::{Chunk, Move},
     outcome::{Done, Fault, Outcome, Rejection},
     query::Reader,
@@ -95,6 +100,7 @@ impl<E: Engine> StateMachine<E> {
         };
         let shared = Shared { engine, store, derived: Arc::default() };
         shared.derived.set_may_have_flushed(true);
+        shared.derived.set_twins(Twins::of(&view)?);
         shared.derived.measure(&view, &applied)?;
         Ok(Self { shared, applied, first_revision: 0 })
     }
@@ -172,12 +178,12 @@ impl<E: Engine> Shared<E> {
     /// A reader of the newest commit. It waits for no transaction.
     pub fn reader(&self) -> Reader<E::View> {
         let (view, may_have_flushed) = self.derived.view(|| self.engine.view());
-        Reader::new(view, self.store, may_have_flushed)
+        Reader::new(view, self.store, may_have_flushed, self.derived.twins())
     }
 
     /// A reader of a view of this state's engine.
     pub fn reader_of(&self, view: E::View) -> Reader<E::View> {
-        Reader::new(view, self.store, true)
+        Reader::new(view, self.store, true, Twins::ANY)
     }
 
     /// Prefetches up to `bytes_max` of the rows that `batches` write, from the last checkpoint. It can run on another
@@ -187,7 +193,11 @@ impl<E: Engine> Shared<E> {
         batches: impl Iterator<Item = &'a Batch>,
         bytes_max: usize,
     ) -> Result<Prefetched<E::View>, Fault> {
-        Ok(Prefetched::look_up(self.engine.checkpointed(), written_rows(self.store, batches), bytes_max)?)
+        Ok(Prefetched::look_up(
+            self.engine.checkpointed(),
+            written_rows(self.store, self.derived.twins(), batches),
+            bytes_max,
+        )?)
     }
 
     /// Runs the slow part of [`StateMachine::install`], on a thread that may block. It replaces the engine's content.
@@ -196,9 +206,20 @@ impl<E: Engine> Shared<E> {
         &self,
         pieces: impl Iterator<Item = std::io::Result<Vec<u8>>>,
     ) -> Result<Installed, snapshot::Error> {
+        self.install_if(pieces, |_| true)
+    }
+
+    fn install_if(
+        &self,
+        pieces: impl Iterator<Item = std::io::Result<Vec<u8>>>,
+        wanted: impl Fn(&[u8]) -> bool,
+    ) -> Result<Installed, snapshot::Error> {
+        let twins = self.derived.twins();
+        self.derived.set_twins(Twins::ANY);
         self.derived.set_may_have_flushed(true);
         self.derived.replaced_bytes.fetch_add(self.footprint().memory_bytes, Ordering::Relaxed);
-        let applied = snapshot::install(self.engine.as_ref(), self.store, pieces)?;
+        let applied = snapshot::install(self.engine.as_ref(), self.store, pieces, wanted)?;
+        self.derived.set_twins(Twins(twins.0 | Twins::of(&self.engine.view())?.0));
         self.derived.measure(&self.engine.view(), &applied)?;
         Ok(Installed(applied))
     }
@@ -263,7 +284,7 @@ impl<'a, E: Engine> Applying<'a, E> {
         applied: &'a mut Applied,
     ) -> Self {
         let mut rows = Rows::new(transaction, applied.state_hash, applied.totals);
-        rows.may_have_flushed = derived.may_have_flushed();
+        (rows.may_have_flushed, rows.twins) = (derived.may_have_flushed(), derived.twins());
         Self { first_revision, rows, next: applied.clone(), control_changed: false, derived, applied }
     }
 
@@ -279,7 +300,7 @@ impl<'a, E: Engine> Applying<'a, E> {
 
     /// Prefetches up to `bytes_max` of the rows that `batches` write.
     pub fn prefetch<'b>(&mut self, batches: impl Iterator<Item = &'b Batch>, bytes_max: usize) -> Result<(), Fault> {
-        self.rows.prefetch(written_rows(self.next.store, batches), bytes_max)
+        self.rows.prefetch(written_rows(self.next.store, self.rows.twins, batches), bytes_max)
     }
 
     /// Applies one entry, and returns the outcomes of its commands in order. After a fault, drop this and stop the
@@ -308,12 +329,9 @@ impl<'a, E: Engine> Applying<'a, E> {
     fn commands(&mut self, commands: &[Command]) -> Result<Vec<Outcome>, Fault> {
         let mut outcomes = Vec::with_capacity(commands.len());
         let mut open: Option<OpenScope> = None;
+        self.rows.entry = self.next.point();
         for command in commands {
-            self.rows.plants_trees = self.next.feature_level >= FEATURE_LEVEL_RECEIPTS;
-            let is_eighth = self.next.feature_level >= FEATURE_LEVEL_EIGHTH;
-            (self.rows.indexes_pending, self.rows.stores_bodies, self.rows.has_spaces) =
-                (is_eighth, is_eighth, is_eighth);
-            self.rows.counts_records = is_eighth && self.next.store == Store::Cache;
+            let is_eighth = self.note_level();
             let writes = command.writes().filter(|writes| is_eighth || data::is_for_group(writes, self.next.store));
             if let Some(ended) = open.take_if(|open| writes.is_none_or(|writes| writes.scope != open.scope())) {
                 ended.close(&mut self.rows)?;
@@ -335,6 +353,16 @@ impl<'a, E: Engine> Applying<'a, E> {
         Ok(outcomes)
     }
 
+    /// Tells the rows what the feature level allows. Returns whether it is at least 8.
+    #[inline]
+    fn note_level(&mut self) -> bool {
+        let (rows, is_eighth) = (&mut self.rows, self.next.feature_level >= FEATURE_LEVEL_EIGHTH);
+        rows.plants_trees = self.next.feature_level >= FEATURE_LEVEL_RECEIPTS;
+        (rows.indexes_pending, rows.stores_bodies, rows.has_spaces) = (is_eighth, is_eighth, is_eighth);
+        (rows.counts_records, rows.has_gaps) = (is_eighth && self.next.store == Store::Cache, is_eighth);
+        is_eighth
+    }
+
     /// Applies a command other than a tenant's writes to this group.
     fn command(&mut self, command: &Command) -> Result<Outcome, Fault> {
         let (store, rows) = (self.next.store, &mut self.rows);
@@ -347,8 +375,12 @@ impl<'a, E: Engine> Applying<'a, E> {
             Command::Accessed(accessed) => evict::count_accesses(rows, store, accessed),
             Command::Evict(evict) => evict::apply(rows, store, self.next.time_unix_ms, evict),
             Command::Reclaim(reclaim) => evict::reclaim(rows, store, self.next.time_unix_ms, reclaim),
-            Command::Flush(flush) => flush::at_once(rows, store, self.next.time_unix_ms, *flush),
-            Command::FlushLazily(flush) => flush::lazily(rows, store, self.next.time_unix_ms, *flush),
+            Command::Flush(flush) => {
+                flush::at_once(rows, store, self.next.time_unix_ms, Flush { scope: rows.live(flush.scope)?, ..*flush })
+            }
+            Command::FlushLazily(flush) => {
+                flush::lazily(rows, store, self.next.time_unix_ms, Flush { scope: rows.live(flush.scope)?, ..*flush })
+            }
             Command::Fence(fence) => fence::apply(rows, store, *fence),
             Command::Admin(admin) => {
                 let done = admin::apply(rows, store, admin, self.next.time_unix_ms);
@@ -364,6 +396,11 @@ impl<'a, E: Engine> Applying<'a, E> {
                 let done = moves::apply(rows, &self.next, self.first_revision, step);
                 self.control_changed |= done.is_ok() && !matches!(**step, Move::Receive(Chunk { handover: None, .. }));
                 done
+            }
+            Command::History(step) => history::apply(rows, &self.next, step),
+            Command::Restore(step) => {
+                self.control_changed |= restore::changes_control(step);
+                restore::apply(rows, &self.next, self.first_revision, step)
             }
             Command::Cleanup(cleanup) => cleanup::apply(rows, store, cleanup),
             Command::Registry(change) => registry::apply(rows, &self.next, change),
@@ -386,6 +423,7 @@ impl<'a, E: Engine> Applying<'a, E> {
         let Rows { may_have_flushed, real_growth, replaced_bytes, .. } = self.rows;
         let has_flushed = may_have_flushed && !Flushed::all(self.rows.read())?.is_empty();
         self.derived.set_may_have_flushed(may_have_flushed);
+        self.derived.set_twins(self.rows.twins);
         let recorded = self.rows.commit(&layout::encode(&self.next))?;
         self.derived.set_may_have_flushed(has_flushed);
         // The sum wraps, so a negative growth subtracts.
@@ -401,11 +439,18 @@ impl<'a, E: Engine> Applying<'a, E> {
 }
 
 /// The keys of the rows that tenants write in `batches`.
-fn written_rows<'a>(store: Store, batches: impl Iterator<Item = &'a Batch>) -> impl Iterator<Item = Vec<u8>> {
+fn written_rows<'a>(
+    store: Store,
+    twins: Twins,
+    batches: impl Iterator<Item = &'a Batch>,
+) -> impl Iterator<Item = Vec<u8>> {
     batches
         .flat_map(|batch| &batch.commands)
         .filter_map(Command::writes)
-        .flat_map(|Writes { scope, writes, .. }| writes.iter().map(|write| (*scope, write.key())))
+        .flat_map(move |Writes { scope, writes, .. }| {
+            let ids = [Some(*scope), twins.may_have(*scope).then(|| scope.twin())].into_iter().flatten();
+            ids.flat_map(|id| writes.iter().map(move |write| (id, write.key())))
+        })
         .map(move |(scope, key)| layout::value_key(store, scope, key.stored()).into_vec())
 }
 

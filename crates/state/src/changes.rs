@@ -103,6 +103,8 @@ pub struct Recorded {
     pub changes: Vec<(ScopeId, Change)>,
     /// The messages of all scopes.
     pub messages: Vec<(ScopeId, Message)>,
+    /// The scopes whose keys were all replaced, each with its revision afterwards.
+    pub resets: Vec<(ScopeId, u64)>,
 }
 
 /// Collects a transaction's [`Recorded`].
@@ -142,24 +144,35 @@ impl Recorder {
                 before_batch: revision - 1,
                 ends_batch: true,
             };
-            self.recorded.changes.push((scope, change));
+            self.recorded.changes.push((scope.owner(), change));
         }
     }
 
     /// Gives the change that was just made its events, if it was recorded.
     pub(crate) fn announce(&mut self, scope: ScopeId, revision: u64, events: impl FnOnce() -> Cow<'static, str>) {
         if let Some((of, change)) = self.recorded.changes.last_mut()
-            && (*of, change.revision) == (scope, revision)
+            && (*of, change.revision) == (scope.owner(), revision)
         {
             change.events = events();
         }
     }
 
     pub(crate) fn watches(&mut self, scope: ScopeId) -> bool {
+        let scope = scope.owner();
         match self.last {
             Some((last, is_watched)) if last == scope => is_watched,
             _ => self.last.insert((scope, self.is_watched.as_ref().is_some_and(|is_watched| is_watched(scope)))).1,
         }
+    }
+
+    /// Records no change until [`Recorder::resume`] gets the result back.
+    pub(crate) fn pause(&mut self) -> Option<IsWatched> {
+        self.last = None;
+        self.is_watched.take()
+    }
+
+    pub(crate) fn resume(&mut self, is_watched: Option<IsWatched>) {
+        (self.is_watched, self.last) = (is_watched, None);
     }
 
     pub(crate) fn mark(&self) -> Mark {

@@ -33,6 +33,9 @@ pub type Scan<'a> = Box<dyn Iterator<Item = Result<Member<'a>, Fault>> + 'a>;
 
 /// The rows of a view of either engine.
 pub trait RowSource: Sync {
+    /// The id under which a scope's keys are stored.
+    fn live(&self, scope: ScopeId) -> Result<ScopeId, Fault>;
+
     /// As [`storage::Read::get`].
     fn row(&self, key: &[u8]) -> storage::Result<Option<Bytes>>;
 
@@ -43,6 +46,10 @@ pub trait RowSource: Sync {
 }
 
 impl<V: View> RowSource for Reader<V> {
+    fn live(&self, scope: ScopeId) -> Result<ScopeId, Fault> {
+        Reader::live(self, scope)
+    }
+
     fn row(&self, key: &[u8]) -> storage::Result<Option<Bytes>> {
         self.view().get(key)
     }
@@ -67,12 +74,17 @@ impl Pace for () {}
 /// The view and the scope from which a collection was read.
 #[derive(Clone, Copy)]
 pub struct Source<'a> {
-    /// The view.
-    pub rows: &'a dyn RowSource,
-    /// The scope.
-    pub scope: ScopeId,
-    /// The reader's pace.
-    pub pace: &'a dyn Pace,
+    rows: &'a dyn RowSource,
+    /// The live id of the scope.
+    scope: ScopeId,
+    pace: &'a dyn Pace,
+}
+
+impl<'a> Source<'a> {
+    /// The collections of a scope in one view.
+    pub fn new(rows: &'a dyn RowSource, scope: ScopeId, pace: &'a dyn Pace) -> Result<Self, Fault> {
+        Ok(Self { rows, scope: rows.live(scope)?, pace })
+    }
 }
 
 /// A collection as a proposer sees it. A clone is changed independently, and costs at most the bytes of the head.

@@ -13,9 +13,11 @@ pub use self::{
 };
 pub use crate::api_keys::Seed;
 use crate::{
+    history,
     ids::{ApiKeyId, NodeId, Position, ScopeId, Slot},
     kv::Key,
     moves::Move,
+    restore,
     space::Space,
 };
 
@@ -67,6 +69,10 @@ pub enum Command {
     NoteBackup(LastBackup),
     /// One step of a tenant's move between two clusters.
     Move(Box<Move>),
+    /// One step of the archive or of a scrub (`values` group only). Needs feature level 8.
+    History(Box<history::Step>),
+    /// One step of a tenant's restore. Needs feature level 8.
+    Restore(Box<restore::Step>),
 }
 
 /// Records that every member supports a feature level.
@@ -281,6 +287,7 @@ impl Command {
                 | Cleanup::IndexPending { rows_max, .. },
             )
             | Self::Expire(Expire { keys_max: rows_max, .. }) => *rows_max as usize,
+            Self::Restore(step) if let restore::Action::Discard(rows_max) = step.action => rows_max as usize,
             other => other.writes().map_or(0, |writes| writes.writes.iter().map(rows).sum()),
         };
         self.weight_bytes() + ROW_BYTES * rows
@@ -300,6 +307,8 @@ impl Command {
             Self::AdminOnce(once) => 2 * OVERHEAD_BYTES + once.admin.weight_bytes(),
             Self::Admin(admin) => OVERHEAD_BYTES + admin.weight_bytes(),
             Self::Move(step) => OVERHEAD_BYTES + step.weight_bytes(),
+            Self::History(step) => OVERHEAD_BYTES + step.weight_bytes(),
+            Self::Restore(step) => OVERHEAD_BYTES + step.weight_bytes(),
             Self::NoteBackup(_)
             | Self::Flush(_)
             | Self::FlushLazily(_)

@@ -37,12 +37,14 @@ use crate::{
         Accessed, Admin, AdminOnce, Atomic, Cleanup, Command, Condition, Counter, Evict, Eviction, Expire, Expiry,
         Fence, Flush, LastBackup, Mode, Once, RaiseLevel, Receipt, Reclaim, Registry, Write, Writes,
     },
+    history,
     ids::{ApiKeyId, RequestId, ScopeId},
     kv::{Key, Value},
     listing::Listing,
     member::{Edit, Kind},
     moves::Move,
     outcome::{Accepted, Done, Outcome, Refusal, Rejection, WriteOutcome, WritesOutcome},
+    restore,
     space::Space,
 };
 
@@ -71,6 +73,8 @@ enum CommandForm<'a> {
     Receipted(Data<'a>, u64, Option<Once>, Eviction, Cow<'a, Option<Box<Listing>>>, Cow<'a, [Receipt]>),
     FlushLazily(Flush),
     FlushSpace { flush: Flush, space: Space, is_lazy: bool },
+    History(Cow<'a, Box<history::Step>>),
+    Restore(Cow<'a, Box<restore::Step>>),
 }
 
 /// The fields that all forms of [`Writes`] begin with.
@@ -237,6 +241,8 @@ impl Serialize for Command {
             Self::Reclaim(step) => CommandForm::Reclaim(Borrowed(step)),
             Self::NoteBackup(last) => CommandForm::NoteBackup(*last),
             Self::Move(step) => CommandForm::Move(Borrowed(step)),
+            Self::History(step) => CommandForm::History(Borrowed(step)),
+            Self::Restore(step) => CommandForm::Restore(Borrowed(step)),
         };
         form.serialize(serializer)
     }
@@ -301,6 +307,8 @@ impl<'de> Deserialize<'de> for Command {
             CommandForm::Reclaim(step) => Self::Reclaim(step.into_owned()),
             CommandForm::NoteBackup(last) => Self::NoteBackup(last),
             CommandForm::Move(step) => Self::Move(step.into_owned()),
+            CommandForm::History(step) => Self::History(step.into_owned()),
+            CommandForm::Restore(step) => Self::Restore(step.into_owned()),
         })
     }
 }

@@ -12,6 +12,24 @@ pub struct ScopeId(pub Uuid);
 impl ScopeId {
     /// The root key's scope: the nil UUID, which no random UUID can equal. It always exists and has no quota.
     pub const ROOT: Self = Self(Uuid::nil());
+
+    /// The byte and the bit that mark a [twin](crate::restore). It is the highest bit of a UUID's version, and a scope's is 4 or 0.
+    const TWIN: (usize, u8) = (6, 0x80);
+
+    /// The scope, given its own id or its twin's.
+    #[inline]
+    pub fn owner(self) -> Self {
+        let mut bytes = self.0.into_bytes();
+        bytes[Self::TWIN.0] &= !Self::TWIN.1;
+        Self(Uuid::from_bytes(bytes))
+    }
+
+    /// The other of the two ids.
+    pub(crate) fn twin(self) -> Self {
+        let mut bytes = self.0.into_bytes();
+        bytes[Self::TWIN.0] ^= Self::TWIN.1;
+        Self(Uuid::from_bytes(bytes))
+    }
 }
 
 impl fmt::Display for ScopeId {

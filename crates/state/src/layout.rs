@@ -49,8 +49,18 @@
 //! | `30` | scope | [`SpaceUsage`] |
 //! | `31` | entity key's id | its [`Databases`](crate::databases::Databases), once they were changed |
 //! | `32` | entity key's id | the [`Limit`] on its values in bytes, if it has its own |
+//! | `33` | scope | empty; the scope's keys are stored under the id of its [twin](twins) |
+//! | `34` | scope | [`Spare`](twins::Spare) |
+//! | `35` | scope | [`Job`](crate::restore::Job) |
+//! | `36` | scope | [`CachePause`](history::CachePause) |
+//! | `37` | | [`History`](crate::history::History) |
+//! | `38` | log index (8 bytes, big-endian) | [`Base`](crate::history::Base) |
+//! | `39` | scope | [`Deleted`](crate::history::Deleted) |
+//! | `3a` | hour (8 bytes, big-endian), scope | [`Activity`](crate::history::Activity) |
+//! | `3b` | | [`Scrub`](crate::history::Scrub) |
 //!
-//! A client's key is in its [stored form](crate::space).
+//! A client's key is in its [stored form](crate::space). The rows of a scope's keys, and those that count or index them, have the id of the
+//! scope or of its twin. All other rows have the scope's own, whichever their function is given.
 //!
 //! Ids, scopes and hashes are raw bytes of fixed length, so that no key of one tenant can look like another's. The
 //! value of a record is a version byte, then postcard. [`encode_value_into`] describes the encoding of a client's value.
@@ -73,14 +83,18 @@ use crate::{
     space::{MARKED_BYTES, Space},
 };
 
+#[macro_use]
+mod records;
+
 pub(crate) mod body;
 mod flushed;
 mod head;
+pub(crate) mod history;
 pub(crate) mod members;
 pub(crate) mod pending;
 pub(crate) mod ranks;
-mod records;
 pub(crate) mod spaces;
+pub(crate) mod twins;
 
 const TAG_APPLIED: u8 = 0x00;
 const TAG_ACCOUNT: u8 = 0x01;
@@ -202,12 +216,12 @@ pub(crate) fn alias_named(read: &impl Read, aliases: &[ApiKeyId], name: &str) ->
 
 /// The key of a scope's deletion.
 pub(crate) fn deletion_key(scope: ScopeId) -> IdKey {
-    id_key(TAG_DELETION, scope.0.as_bytes())
+    id_key(TAG_DELETION, scope.owner().0.as_bytes())
 }
 
 /// The key of a scope's [`Residence`](crate::moves::Residence).
 pub(crate) fn residence_key(scope: ScopeId) -> IdKey {
-    id_key(TAG_RESIDENCE, scope.0.as_bytes())
+    id_key(TAG_RESIDENCE, scope.owner().0.as_bytes())
 }
 
 /// The key of the row that records a completed move to this cluster. It is never removed.
@@ -222,7 +236,7 @@ pub(crate) fn takeover_prefix(id: ApiKeyId) -> IdKey {
 
 /// The key of a scope's fence.
 pub(crate) fn fence_key(scope: ScopeId) -> IdKey {
-    id_key(TAG_FENCE, scope.0.as_bytes())
+    id_key(TAG_FENCE, scope.owner().0.as_bytes())
 }
 
 /// The key of a credential.
@@ -344,17 +358,17 @@ pub(crate) fn eviction_cursor_key(scope: ScopeId) -> IdKey {
 
 /// The key of a scope's [`EvictedKeys`].
 pub(crate) fn evicted_key(scope: ScopeId) -> IdKey {
-    id_key(TAG_EVICTED, scope.0.as_bytes())
+    id_key(TAG_EVICTED, scope.owner().0.as_bytes())
 }
 
 /// The key of a [`RequestRecord`].
 pub(crate) fn request_record_key(scope: ScopeId, request: RequestId) -> [u8; 33] {
-    request_key(id_key(TAG_REQUEST_RECORD, scope.0.as_bytes()), request)
+    request_key(id_key(TAG_REQUEST_RECORD, scope.owner().0.as_bytes()), request)
 }
 
 /// The key prefix of a scope's producers.
 pub(crate) fn producer_prefix(scope: ScopeId) -> IdKey {
-    id_key(TAG_PRODUCER, scope.0.as_bytes())
+    id_key(TAG_PRODUCER, scope.owner().0.as_bytes())
 }
 
 /// The key of a [`LastReceipt`].
@@ -378,7 +392,7 @@ pub(crate) fn request_record_of(row_key: &[u8]) -> Result<(ScopeId, RequestId), 
 
 /// The key prefix of a scope's [`RequestList`] rows, which are ordered by log index.
 pub(crate) fn request_list_prefix(scope: ScopeId) -> IdKey {
-    id_key(TAG_REQUEST_LIST, scope.0.as_bytes())
+    id_key(TAG_REQUEST_LIST, scope.owner().0.as_bytes())
 }
 
 /// The key of a scope's [`RequestList`] for the log entry at `index`.
@@ -397,7 +411,7 @@ pub(crate) fn request_list_index(row_key: &[u8]) -> Result<u64, Fault> {
 
 /// The key prefix of the replies of a scope's receipts, which are ordered by log index.
 pub(crate) fn replies_prefix(scope: ScopeId) -> IdKey {
-    id_key(TAG_REPLIES, scope.0.as_bytes())
+    id_key(TAG_REPLIES, scope.owner().0.as_bytes())
 }
 
 /// The key of the replies of a receipt that the log entry at `index` has stored.
@@ -413,17 +427,17 @@ pub(crate) fn replies_index(row_key: &[u8]) -> Result<u64, Fault> {
 
 /// The key of a scope's [`KeptReplies`].
 pub(crate) fn kept_replies_key(scope: ScopeId) -> IdKey {
-    id_key(TAG_KEPT_REPLIES, scope.0.as_bytes())
+    id_key(TAG_KEPT_REPLIES, scope.owner().0.as_bytes())
 }
 
 /// The key of a scope's [`RecordBytes`].
 pub(crate) fn record_bytes_key(scope: ScopeId) -> IdKey {
-    id_key(TAG_RECORD_BYTES, scope.0.as_bytes())
+    id_key(TAG_RECORD_BYTES, scope.owner().0.as_bytes())
 }
 
 /// The key of a scope's [`RequestCursor`].
 pub(crate) fn request_cursor_key(scope: ScopeId) -> IdKey {
-    id_key(TAG_REQUEST_CURSOR, scope.0.as_bytes())
+    id_key(TAG_REQUEST_CURSOR, scope.owner().0.as_bytes())
 }
 
 /// The key of an entity's [`CachePolicy`].
@@ -479,6 +493,17 @@ pub(crate) fn admin_record_key(period: u64, request: RequestId) -> Vec<u8> {
 /// The key range of the [`AdminRecord`]s of all periods before `period`.
 pub(crate) fn admin_records_before(period: u64) -> KeyRange {
     KeyRange { end: Some(admin_record_key(period, RequestId([0; 16])).into()), ..KeyRange::prefix(&[TAG_ADMIN_RECORD]) }
+}
+
+/// Whether replaying one scope's past needs a row: all but the data and the history of other scopes.
+pub(crate) fn is_needed_for(scope: ScopeId, row_key: &[u8]) -> bool {
+    let id = match row_key {
+        [TAG_SLOT, ..] => row_key.last_chunk(),
+        [0x08 | 0x0a..=0x12 | 0x22..=0x24 | 0x27 | 0x28 | 0x2d..=0x30 | 0x34 | 0x35, rest @ ..] => rest.first_chunk(),
+        [0x38..=0x3a, ..] => return false,
+        _ => None,
+    };
+    id.is_none_or(|id| ScopeId(uuid::Uuid::from_bytes(*id)).owner() == scope)
 }
 
 fn id_key(tag: u8, id: &[u8; 16]) -> IdKey {

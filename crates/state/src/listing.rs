@@ -9,7 +9,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::hash::StateHash;
+use crate::{hash::StateHash, space::Space};
 
 /// The maximum size of one command's ranges in the log.
 const RANGES_BYTES_MAX: usize = 16 * 1024;
@@ -112,6 +112,13 @@ pub enum Listing {
 }
 
 impl Listing {
+    /// Whether the proposer has listed all keys of a space, as a flush in a transaction does.
+    pub fn covers(&self, space: Space) -> bool {
+        let (Self::Keys { ranges, .. } | Self::BulkKeys { ranges, .. }) = self else { return false };
+        let start = space.stored(b"");
+        ranges.iter().any(|range| range.prefix == start && range.after == start && range.last.is_none())
+    }
+
     pub(crate) fn weight_bytes(&self) -> usize {
         match self {
             Self::Keys { ranges, .. } | Self::BulkKeys { ranges, .. } => ranges.iter().map(Range::weight_bytes).sum(),

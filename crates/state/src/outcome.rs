@@ -220,7 +220,7 @@ pub enum Rejection {
     #[error("the key does not exist")]
     KeyAbsent,
     /// The write exceeds the quota until more keys are expired or evicted than one step removes. A retry continues the
-    /// removal.
+    /// removal. A write to the Cache also gets this during the pause of a [restore](crate::restore).
     #[error("room is being made")]
     EvictionUnfinished,
     /// The members have changed since they were asked for their feature levels.

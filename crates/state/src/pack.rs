@@ -23,6 +23,7 @@ use crate::{
     moves::{Chunk, Content, Handover, Item, MoveId, Place, Progress, Stage},
     outcome::{Fault, RequestRecord},
     query::Reader,
+    restore::Page,
 };
 
 mod digest;
@@ -45,7 +46,7 @@ impl<V: View> Reader<V> {
         changes: &[Change],
         (bytes_max, now_ms): (usize, u64),
     ) -> Result<Chunk, Fault> {
-        let (view, scope, revision) = (self.view(), entity.scope, self.usage(entity.scope)?.revision);
+        let (view, scope, revision) = (self.view(), self.live(entity.scope)?, self.usage(entity.scope)?.revision);
         progress.chunks = progress.chunks.saturating_add(1);
         progress.revision.get_or_insert(revision);
         let horizon = self.horizon(scope)?;
@@ -71,6 +72,19 @@ impl<V: View> Reader<V> {
         let is_current = has_all_changes && has_all_records && progress.stage == Stage::Following;
         let (key, digest) = (entity.id, compared);
         Ok(Chunk { key, move_id, progress, is_current, handover: None, revision, items, records, digest })
+    }
+
+    /// The next keys and members of a scope in a state that does not change, and whether they are the last.
+    pub fn page(&self, scope: ScopeId, progress: &mut Progress, bytes_max: usize) -> Result<(Page, bool), Fault> {
+        let (view, scope, from) = (self.view(), self.live(scope)?, std::mem::take(progress));
+        let (horizon, items) = (self.horizon(scope)?, Vec::new());
+        let mut packer = Packer { view, scope, horizon, now_ms: 0, progress: from, items, bytes_left: bytes_max };
+        packer.pack_backlog()?;
+        if packer.progress.stage == Stage::Copying {
+            packer.pack_keys()?;
+        }
+        *progress = packer.progress;
+        Ok((Page(packer.items), progress.stage != Stage::Copying && progress.backlog.is_empty()))
     }
 
     /// The handover for a [current](Chunk::is_current) chunk of this view. The tenant's freeze must have been in force

@@ -21,6 +21,7 @@ use crate::{
         self, CacheStart, EvictedKeys, Flushed, Horizon, RecordBytes, SpaceUsage, StoredValue,
         members::{self, MemberCounts},
         spaces::own_parts,
+        twins::Twins,
     },
     member::Summary,
     outcome::Fault,
@@ -30,6 +31,7 @@ use crate::{
 };
 
 mod api_keys;
+mod history;
 mod listing;
 pub(crate) mod moves;
 mod receipts;
@@ -146,11 +148,18 @@ pub struct Reader<V: View> {
     store: Store,
     /// False if no scope has [flushed](Flushed) rows, which saves a lookup for each read.
     may_have_flushed: bool,
+    twins: Twins,
 }
 
 impl<V: View> Reader<V> {
-    pub(crate) fn new(view: V, store: Store, may_have_flushed: bool) -> Self {
-        Self { view, store, may_have_flushed }
+    pub(crate) fn new(view: V, store: Store, may_have_flushed: bool, twins: Twins) -> Self {
+        Self { view, store, may_have_flushed, twins }
+    }
+
+    /// The id under which a scope's keys are stored.
+    #[inline]
+    pub(crate) fn live(&self, scope: ScopeId) -> Result<ScopeId, Fault> {
+        self.twins.live(&self.view, scope)
     }
 
     #[inline]
@@ -176,6 +185,7 @@ impl<V: View> Reader<V> {
     #[inline]
     pub fn load_value(&self, scope: ScopeId, mut stored: Stored) -> Result<Stored, Fault> {
         if stored.is_long() {
+            let scope = self.live(scope)?;
             stored.body = stored.parts().body().map(|body| body.load(&self.view, scope)).transpose()?;
         }
         Ok(stored)
@@ -183,6 +193,7 @@ impl<V: View> Reader<V> {
 
     /// As [`Reader::get`], but does not read a [long](Stored::is_long) value.
     pub fn peek(&self, scope: ScopeId, key: &Key) -> Result<Option<Stored>, Fault> {
+        let scope = self.live(scope)?;
         let Some(row) = self.view.get(&layout::value_key(self.store, scope, key.stored()))? else {
             return Ok(None);
         };
@@ -191,6 +202,7 @@ impl<V: View> Reader<V> {
 
     /// Whether another read would raise the key's access count, which saturates. See `apply/evict.rs`.
     pub fn would_count_access(&self, scope: ScopeId, key: &Key) -> Result<bool, Fault> {
+        let scope = self.live(scope)?;
         let row = self.view.get(&layout::access_count_key(scope, key.stored()))?;
         Ok(layout::access_count_of(row.as_deref())? < ACCESS_COUNT_MAX)
     }
@@ -206,6 +218,7 @@ impl<V: View> Reader<V> {
         page: &Page,
         mut visit: impl FnMut(&[u8], Stored) -> Result<bool, E>,
     ) -> Result<(), E> {
+        let scope = self.live(scope)?;
         let ((mut range, skip), horizon) = (self.range_of(scope, page), self.horizon(scope)?);
         if skip > 0 {
             // Skipping keys is faster than skipping whole rows.
@@ -274,7 +287,8 @@ impl<V: View> Reader<V> {
             }
             // The row of a slot that has passed must be removed, even if none of its keys is left.
             let is_due = layout::has_passed(slot.last_ms(), now_ms) || self.is_due(scope, now_ms)?;
-            if is_due && !moves::is_arriving(&self.view, scope)? {
+            let is_spare = || Ok::<_, Fault>(self.live(scope)? != scope && self.has_spare(scope)?);
+            if is_due && !moves::is_arriving(&self.view, scope)? && !is_spare()? {
                 found.scopes.push((scope, slot));
             }
         }
@@ -295,6 +309,7 @@ impl<V: View> Reader<V> {
         scope: ScopeId,
         step: u64,
     ) -> Result<impl Iterator<Item = Result<(Space, Option<u64>), Fault>>, Fault> {
+        let scope = self.live(scope)?;
         let row_of = move |row_key: &[u8]| -> Result<_, Fault> {
             Ok(self.view.get(&layout::value_key(self.store, scope, layout::deadline_of(row_key)?.key))?)
         };
@@ -319,8 +334,10 @@ impl<V: View> Reader<V> {
     /// of large keys is never in memory at once. It owns its view, so it can be moved into a response body. It ends
     /// after an error.
     pub fn keys(&self, scope: ScopeId, page: &Page) -> Keys<V> {
+        let (scope, fault) = self.live(scope).map_or_else(|fault| (scope, Some(fault)), |live| (live, None));
         let (range, skip) = self.range_of(scope, page);
         Keys {
+            fault,
             reader: self.clone(),
             place: (scope, page.space()),
             range,
@@ -337,7 +354,7 @@ impl<V: View> Reader<V> {
 
     /// The part of [`Reader::usage`] that one space has.
     pub fn usage_in(&self, scope: ScopeId, space: Space) -> Result<Usage, Fault> {
-        SpaceUsage::part(&self.view, scope, space, self.usage(scope)?)
+        SpaceUsage::part(&self.view, self.live(scope)?, space, self.usage(scope)?)
     }
 
     /// The highest limit on values that any tenant has of its own, or 0. Only the Value Store has them.
@@ -366,7 +383,7 @@ impl<V: View> Reader<V> {
         Ok(self.load::<EvictedKeys>(&layout::EVICTED_TOTAL_KEY)?.unwrap_or_default().0)
     }
 
-    /// The scopes that have rows of removed collections or of flushed keys, each with the bytes that those had.
+    /// The ids of scopes and of twins that have rows of removed collections or of flushed keys, each with the bytes that those had.
     pub fn unreaped(&self) -> Result<Vec<(ScopeId, u64)>, Fault> {
         let members = self.member_counts()?.into_iter().map(|(scope, counts)| (scope, counts.unreaped_bytes));
         let mut scopes: BTreeMap<_, _> = members.filter(|(_, bytes)| *bytes > 0).collect();
@@ -393,6 +410,7 @@ impl<V: View> Reader<V> {
     pub fn real_bytes(&self, scope: ScopeId) -> Result<u64, Fault> {
         /// The mean overhead of a key or a member, each of which has one to three rows.
         const OVERHEAD_BYTES: u64 = 96;
+        let scope = self.live(scope)?;
         let Usage { bytes, keys, .. } = self.usage(scope)?;
         let MemberCounts { members, unreaped_bytes } = self.load(&members::counts_key(scope))?.unwrap_or_default();
         Ok(bytes + unreaped_bytes + (keys + members) * OVERHEAD_BYTES + self.record_bytes(scope)?)
@@ -459,7 +477,7 @@ impl<V: View> Reader<V> {
     }
 
     fn account(&self, scope: ScopeId) -> Result<Option<Account>, Fault> {
-        self.load(&layout::account_key(scope))
+        self.load(&layout::account_key(self.live(scope)?))
     }
 }
 
@@ -471,6 +489,8 @@ const READ_AHEAD_BYTES: usize = 262_144;
 /// The keys of one page; see [`Reader::keys`].
 pub struct Keys<V: View> {
     reader: Reader<V>,
+    /// The failure to find the scope's live id.
+    fault: Option<Fault>,
     place: (ScopeId, Space),
     range: KeyRange,
     skip: u64,
@@ -481,6 +501,7 @@ pub struct Keys<V: View> {
 
 impl<V: View> Keys<V> {
     fn read_ahead(&mut self) -> Result<(), Fault> {
+        self.fault.take().map_or(Ok(()), Err)?;
         let mut read_bytes = 0;
         for row_key in self.reader.row_keys(self.place, self.range.clone(), self.skip)? {
             let row_key = row_key?;

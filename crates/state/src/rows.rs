@@ -9,9 +9,10 @@ use crate::{
     applied::Totals,
     changes::{Mark, Recorded, Recorder},
     hash::StateHash,
+    history::Point,
     ids::ScopeId,
     kv::Key,
-    layout::{self, Body, Horizon, Record, SpaceUsage, StoredValue},
+    layout::{self, Body, Horizon, Record, SpaceUsage, StoredValue, twins::Twins},
     outcome::{Fault, Rejection},
     space::Space,
     usage::Usage,
@@ -75,6 +76,10 @@ pub(crate) struct Rows<T: Transaction> {
     pub(crate) recorder: Recorder,
     /// False if no scope has [flushed](layout::Flushed) rows, which saves a lookup for each write.
     pub(crate) may_have_flushed: bool,
+    /// The scopes whose twin may be live.
+    pub(crate) twins: Twins,
+    /// The entry that is being applied.
+    pub(crate) entry: Point,
     /// Whether new sorted sets get a [tree](layout::ranks), which follows from the feature level.
     pub(crate) plants_trees: bool,
     /// Whether new streams get an [index](layout::pending), which follows from the feature level.
@@ -85,6 +90,8 @@ pub(crate) struct Rows<T: Transaction> {
     pub(crate) has_spaces: bool,
     /// Whether scopes have [`layout::RecordBytes`], which follows from the feature level and the store.
     pub(crate) counts_records: bool,
+    /// Whether a restore may have left a gap in a scope's revisions, which follows from the feature level.
+    pub(crate) has_gaps: bool,
     /// The change of the [`real_bytes`] of all rows.
     pub(crate) real_growth: i64,
     /// See [`Footprint::replaced_bytes`](crate::apply::Footprint::replaced_bytes).
@@ -116,11 +123,14 @@ impl<T: Transaction> Rows<T> {
             deadlines,
             recorder,
             may_have_flushed: true,
+            twins: Twins::ANY,
+            entry: Point::default(),
             plants_trees: false,
             indexes_pending: false,
             stores_bodies: false,
             has_spaces: false,
             counts_records: false,
+            has_gaps: false,
             replaced_bytes: 0,
             real_growth,
             pace: || (),
@@ -132,6 +142,12 @@ impl<T: Transaction> Rows<T> {
     #[inline]
     pub(crate) fn horizon(&self, scope: ScopeId) -> Result<Horizon, Fault> {
         if self.may_have_flushed { Horizon::of(&self.transaction, scope) } else { Ok(Horizon::default()) }
+    }
+
+    /// The id under which a scope's keys are stored.
+    #[inline]
+    pub(crate) fn live(&self, scope: ScopeId) -> Result<ScopeId, Fault> {
+        self.twins.live(&self.transaction, scope)
     }
 
     pub(crate) fn hash(&self) -> StateHash {

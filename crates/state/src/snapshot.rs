@@ -93,19 +93,30 @@ pub(crate) fn checksum(frame_number: u64, frame: &[u8]) -> [u8; CHECKSUM_BYTES] 
     xxh3_64_with_seed(frame, frame_number).to_le_bytes()
 }
 
-/// Replaces the engine's content with the snapshot, and returns the snapshot's applied row.
+/// Replaces the engine's content with the snapshot's rows whose keys are `wanted`, and returns the snapshot's applied row.
 pub(crate) fn install<E: Engine>(
     engine: &E,
     store: Store,
     pieces: impl Iterator<Item = std::io::Result<Vec<u8>>>,
+    wanted: impl Fn(&[u8]) -> bool,
 ) -> Result<Applied, Error> {
     let (applied, import) = Import::open(pieces)?;
     if applied.store != store {
         return Err(invalid("it is the other store's"));
     }
     let first: Row = (APPLIED_KEY.as_slice().into(), layout::encode(&applied).into());
-    engine.replace(std::iter::once(Ok(first)).chain(import))?;
+    engine.replace(
+        std::iter::once(Ok(first)).chain(import.filter(|row| !row.as_ref().is_ok_and(|(key, _)| !wanted(key)))),
+    )?;
     Ok(applied)
+}
+
+/// Reads a snapshot's header, and returns its applied row.
+///
+/// # Errors
+/// As [`check`].
+pub fn header(pieces: impl Iterator<Item = std::io::Result<Vec<u8>>>) -> Result<Applied, Error> {
+    Ok(Import::open(pieces)?.0)
 }
 
 /// Reads and verifies a whole snapshot of `store` without installing it, and returns its applied row.

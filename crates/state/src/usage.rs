@@ -4,6 +4,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::{api_keys::Limits, ids::Store};
 
+/// The jump of a scope's revision at a recovery or a restore. It exceeds what the scope can have written meanwhile. It is small enough
+/// that a revision is still exact as a JSON number after a million of them.
+pub(crate) const REVISION_GAP: u64 = 1 << 32;
+
 /// A scope's usage in one store.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Usage {
@@ -22,7 +26,7 @@ pub(crate) struct Account {
     pub(crate) usage: Usage,
     /// The entity's limits. `None` for the root scope, and in the Cache, where each command carries its quota.
     pub(crate) limits: Option<Limits>,
-    /// Whether the scope refuses writes, because it is being removed or [moved](crate::moves).
+    /// Whether the scope refuses writes, because it is being removed, [moved](crate::moves) or [restored](crate::restore).
     pub(crate) closed: bool,
 }
 

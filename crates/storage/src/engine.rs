@@ -233,6 +233,13 @@ pub trait Engine: Send + Sync + 'static {
         Ok(false)
     }
 
+    /// Compacts until no file holds a row that was deleted or overwritten before the last checkpoint. It fails with
+    /// [`Error::DiskFull`] if the disk has no space for that, and may then be retried.
+    fn scrub(&self, pause: Pause<'_>) -> Result<()> {
+        let _ = pause;
+        Ok(())
+    }
+
     /// Whether files that compaction has replaced still use disk space, or a compaction step is running.
     /// [`Engine::compact`] frees them once no view needs them.
     fn has_replaced_files(&self) -> bool {

@@ -1,6 +1,7 @@
-//! Parsing of text files, sizes and durations, and the hiding of secrets, shared by `insid` and `insic`.
+//! Parsing of text files, sizes, durations and moments, and the hiding of secrets, shared by `insid` and `insic`.
 
 pub mod duration;
 pub mod file;
+pub mod moment;
 pub mod secrets;
 pub mod size;

@@ -9,6 +9,8 @@
 //! 3. openraft never purges entries that it is sending to a member, or that no checkpoint covers. It purges by itself
 //!    after installing a snapshot. If a member falls behind the larger bound, its replication stream is cut
 //!    (`slow_follower.rs`).
+//! 4. Every member keeps the entries that are not archived yet, up to a bound that the archiver sets, because any may have to
+//!    archive them.
 
 use std::time::Duration;
 
@@ -39,35 +41,53 @@ impl<E: Engine> CheckpointSource<E> {
     ) -> Result<Option<u64>, storage::Error> {
         let tail_bytes = if is_disk_full { 0 } else { self.log.tail_bytes() };
         let durable = self.shared.reader_of(self.engine.checkpointed());
+        let archived = match (self.pins.unarchived_bytes_max(), self.shared.reader().history().map_err(unreadable)?) {
+            (0, _) | (_, None) => u64::MAX,
+            (bytes_max, Some(history)) => history.archived().max(self.log.tail_start(bytes_max).saturating_sub(1)),
+        };
         match durable.applied().map_err(unreadable)?.position {
-            Some(position) => Ok(purge(raft, self, position.index, tail_bytes).await),
+            Some(position) => Ok(purge(raft, self, position.index, (tail_bytes, archived)).await),
             None => Ok(None),
+        }
+    }
+
+    /// Asks openraft to purge the log up to `index`, which a checkpoint must cover. It keeps no tail.
+    pub(crate) async fn purge_up_to(&self, raft: &Raft<TypeConfig, Machine<E>>, index: u64) {
+        if register(raft, index).await.is_some() {
+            // This fails only if the group is stopping.
+            drop(raft.trigger().purge_log(index).await);
         }
     }
 }
 
-/// Registers the checkpoint at index `checkpointed` with openraft, and purges the log up to it, except for a tail of
-/// `tail_bytes` and the pinned entries. Then cuts the replication streams of members that lag too far.
-async fn purge<E: Engine>(
-    raft: &Raft<TypeConfig, Machine<E>>,
-    source: &CheckpointSource<E>,
-    checkpointed: u64,
-    tail_bytes: u64,
-) -> Option<u64> {
-    let log = &*source.log;
+/// Tells openraft of the checkpoint at index `checkpointed`.
+async fn register<E: Engine>(raft: &Raft<TypeConfig, Machine<E>>, checkpointed: u64) -> Option<()> {
     // This fails only if the group is stopping, when purging no longer matters.
     raft.trigger().snapshot().await.ok()?;
     let known = |metrics: &openraft::RaftMetrics<TypeConfig>| {
         metrics.snapshot.as_ref().is_some_and(|last| last.index >= checkpointed)
     };
     // After a timeout, the next checkpoint purges these entries.
-    raft.wait(Some(REGISTER_WAIT_MAX)).metrics(known, "openraft to know of the checkpoint").await.ok()?;
+    raft.wait(Some(REGISTER_WAIT_MAX)).metrics(known, "openraft to know of the checkpoint").await.ok().map(drop)
+}
+
+/// Purges the log up to the checkpoint at index `checkpointed`, except for a tail of `tail_bytes`, the pinned entries and those after
+/// `archived`. Then cuts the replication streams of members that lag too far.
+async fn purge<E: Engine>(
+    raft: &Raft<TypeConfig, Machine<E>>,
+    source: &CheckpointSource<E>,
+    checkpointed: u64,
+    (tail_bytes, archived): (u64, u64),
+) -> Option<u64> {
+    let log = &*source.log;
+    register(raft, checkpointed).await?;
     let is_alone = raft.metrics().borrow_watched().membership_config.membership().nodes().count() <= 1;
     let upto = if is_alone {
         checkpointed
     } else {
         purgeable(log, tail_bytes, source.pins.lowest(Instant::now()), checkpointed)?
     };
+    let upto = upto.min(archived);
     raft.trigger().purge_log(upto).await.ok()?;
     let bound = log.tail_start(tail_bytes.saturating_mul(TAILS_MAX).max(LAG_BYTES_MIN)).min(checkpointed);
     let laggards = laggards(&raft.metrics().borrow_watched(), bound);

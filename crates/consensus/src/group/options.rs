@@ -34,6 +34,8 @@ pub struct Options {
     pub overhead_bytes_max: Option<u64>,
     /// The file that keeps the group's time across restarts. `None` for a member that does not survive a restart.
     pub time_file: Option<TimeFile>,
+    /// The most bytes of log that are kept because the archive does not have them yet.
+    pub unarchived_bytes_max: u64,
 }
 
 impl Options {
@@ -57,6 +59,7 @@ impl Options {
             state_bytes_max: u64::MAX,
             overhead_bytes_max: None,
             time_file: None,
+            unarchived_bytes_max: 0,
         }
     }
 

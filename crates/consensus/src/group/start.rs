@@ -110,6 +110,7 @@ impl<E: Engine> Group<E> {
             stream_cutter: streams.stream_cutter.clone(),
             cancellation: Cancellation::default(),
         };
+        source.pins.keep_unarchived(options.unarchived_bytes_max);
         let mut machine =
             Machine::new(machine, backpressure.clone(), local_log.clone(), source.pins.clone(), env.clone());
         replay(&mut machine, &mut log, &env)

@@ -227,6 +227,42 @@ impl fmt::Debug for DiskLog {
     }
 }
 
+/// For the archive and for scrubs.
+impl DiskLog {
+    /// Whether the log holds this entry, or was purged up to it.
+    pub(crate) fn has(&self, entry: Position) -> bool {
+        let span = &self.shared.live().span;
+        span.purged() == Some(entry)
+            || span.range(entry.index..entry.index + 1).any(|(_, slot)| slot.term == entry.term)
+    }
+
+    /// Goes on in a segment that has never been used, and returns its number. No segment is recycled until the scrub
+    /// [ends](crate::Group::scrub_log).
+    ///
+    /// # Errors
+    /// When the log has stopped, or its disk is full.
+    pub async fn begin_scrub(&self) -> io::Result<u64> {
+        if self.disk_full() {
+            return Err(io::ErrorKind::StorageFull.into());
+        }
+        self.shared.files.begin_scrub();
+        let (done, rotated) = oneshot::channel();
+        {
+            let mut live = self.shared.live();
+            live.check()?;
+            live.queue.ops.push_back(shared::Op::Rotate(done));
+            live.queue.urgent = true;
+        }
+        self.shared.work.raise();
+        super::noted(rotated.await)?;
+        Ok(self.shared.live().segments.keys().next_back().copied().unwrap_or(FIRST_SEGMENT))
+    }
+
+    pub(crate) fn end_scrub(&self, first_segment: u64) -> io::Result<bool> {
+        self.shared.files.end_scrub(first_segment)
+    }
+}
+
 impl LocalLog for DiskLog {
     fn stalled_for(&self) -> Duration {
         match self.shared.busy.since() {

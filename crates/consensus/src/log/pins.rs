@@ -2,6 +2,8 @@
 //!
 //! Otherwise the member would need another snapshot as soon as it had installed the first, and would never catch up. A
 //! pin is not absolute: `checkpoint/purge.rs` bounds the bytes that it keeps, and overrides it on a full disk.
+//!
+//! The entries that are not archived yet are kept too, up to a bound of their own.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -19,6 +21,7 @@ pub(crate) struct LogPins(Arc<Mutex<State>>);
 #[derive(Default)]
 struct State {
     next: u64,
+    unarchived_bytes_max: u64,
     /// For each pin, the snapshot's last index and the pin's expiry. A pin has no expiry while its transfer runs.
     pins: BTreeMap<u64, (u64, Option<Instant>)>,
 }
@@ -37,6 +40,14 @@ impl LogPins {
         state.next += 1;
         state.pins.insert(number, (index, None));
         LogPin { pins: self.clone(), number }
+    }
+
+    pub(crate) fn keep_unarchived(&self, bytes_max: u64) {
+        self.0.lock().unarchived_bytes_max = bytes_max;
+    }
+
+    pub(crate) fn unarchived_bytes_max(&self) -> u64 {
+        self.0.lock().unarchived_bytes_max
     }
 
     /// Returns the lowest index that is pinned at `now`.

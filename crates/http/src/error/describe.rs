@@ -39,6 +39,7 @@ impl Error {
             }
             Self::Command(error) => Described::new(Reason::CommandFailed, error.clone()),
             Self::MoveConflict(why) => Described::new(Reason::MoveConflict, *why),
+            Self::RestoreRefused(why) => Described::new(Reason::RestoreRefused, why.clone()),
             Self::NotText => Described::new(
                 Reason::NotText,
                 "The value is not text: get it with GET /vs/raw or /cache/raw, or in base64 with POST /vs/get and `keys`",
@@ -190,7 +191,7 @@ fn describe_rejection(rejection: &Rejection, store: Store) -> Described {
         ),
         Rejection::NotServed => Described::new(
             Reason::MoveConflict,
-            "The API key is moving or has moved, and this cluster does not serve it. Change it on the cluster that does, or finish the move with `insic keys move`",
+            "The API key is moving or has moved, and this cluster does not serve it. Change it on the cluster that does, or finish the move with `insic keys move`. If it is being restored, try again in a moment",
         ),
         Rejection::MoveConflict | Rejection::TookOver => Described::new(
             Reason::MoveConflict,

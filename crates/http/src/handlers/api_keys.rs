@@ -40,9 +40,7 @@ const OVERTAKEN: &str = "Another request has changed the databases meanwhile; no
 pub(crate) async fn admin_create(mut call: KnownCall<'_>) -> Result<Response, Error> {
     let body: request::CreateKey = call.call.json().await?;
     let request::CreateKey { key_name, expires_at } = &body;
-    if !(1..=bounds::KEY_NAME_BYTES_MAX).contains(&key_name.len()) {
-        return Err(Error::invalid(format!("Field `key_name` must have 1 to {} bytes", bounds::KEY_NAME_BYTES_MAX)));
-    }
+    check_name("key_name", key_name)?;
     let expires_at_unix_ms = expires_at.as_deref().map(timestamp::parse).transpose()?;
     let limits = call.call.app.new_api_key_limits;
     let issued = issue(&mut call, &body, |new| Admin::CreateKey {
@@ -56,6 +54,13 @@ pub(crate) async fn admin_create(mut call: KnownCall<'_>) -> Result<Response, Er
     let issued = issued.await?;
     let (key, key_uuid) = (issued.secret.clone(), issued.id.to_string());
     Ok(issued.respond(&response::CreatedKey { key_name: body.key_name, key, key_uuid }))
+}
+
+pub(super) fn check_name(field: &str, name: &str) -> Result<(), Error> {
+    if (1..=bounds::KEY_NAME_BYTES_MAX).contains(&name.len()) {
+        return Ok(());
+    }
+    Err(Error::invalid(format!("Field `{field}` must have 1 to {} bytes", bounds::KEY_NAME_BYTES_MAX)))
 }
 
 /// `POST /admin/api/delete`.

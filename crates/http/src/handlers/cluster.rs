@@ -25,6 +25,7 @@ use crate::{
     timestamp,
 };
 
+mod archive;
 mod attention;
 mod listeners;
 mod turned_away;
@@ -51,14 +52,15 @@ pub(crate) async fn status(call: KnownCall<'_>) -> Result<Response, Error> {
         }
     }));
     let (health, listeners) = (reports::health(call.call.app), reports::listeners(call.call.app));
-    let (asked, outdated, health, listeners, warnings, endpoints, refused) = tokio::join!(
+    let (asked, outdated, health, listeners, warnings, endpoints, refused, archives) = tokio::join!(
         asked,
         peer_service.outdated_nodes(STATUS_WAIT_MAX),
         health,
         listeners,
         reports::warnings(call.call.app),
         reports::endpoints(call.call.app),
-        reports::turned_away(call.call.app)
+        reports::turned_away(call.call.app),
+        reports::archives(call.call.app)
     );
     let told: BTreeMap<NodeId, Option<Status>> = asked.into_iter().collect();
     let cache = service.cache();
@@ -97,6 +99,12 @@ pub(crate) async fn status(call: KnownCall<'_>) -> Result<Response, Error> {
     let outdated = outdated.iter().map(ToString::to_string).collect();
     let mut status = ClusterStatus::new(cluster, outdated, call.call.app.backup_every_ms, last_backup);
     status.attention = attention::find(&status, &health, (service.env.unix_ms() / 1_000).cast_signed());
+    let (history, timeline) = super::history::status(call.call.app)?.unzip();
+    let clock_ahead_ms =
+        timeline.map_or(0, |it| it.clock.unix_ms(it.now.time_ms).saturating_sub(service.env.unix_ms()));
+    status.attention.extend(archive::problems(history.as_ref(), clock_ahead_ms, &archives));
+    status.attention.sort_by_key(|attention| attention.level);
+    status.history = history;
     status.attention.extend(listeners::differences(&status, &listeners));
     status.attention.extend(listeners::own_warnings(warnings));
     status.attention.extend(turned_away::warnings(&status.cluster, &service.cluster_id.to_string(), &refused));

@@ -3,7 +3,10 @@
 use std::time::Duration;
 
 use axum::{http::StatusCode, response::Response};
-use service::{Consistency, metrics::Upkeep};
+use service::{
+    Consistency,
+    metrics::{HistoryGauges, Upkeep},
+};
 use state::ids::Store;
 use tokio::time::Instant;
 
@@ -35,6 +38,18 @@ pub(crate) async fn values_ready(app: &App) -> Result<Response, Error> {
     Ok(typed("ok", "text/plain; charset=utf-8"))
 }
 
+fn history_gauges(app: &App) -> Result<Option<HistoryGauges>, Error> {
+    let health = app.backups.health.lock().clone();
+    let mut gauges = HistoryGauges { is_shared: !health.is_stranger, ..HistoryGauges::default() };
+    if let Some((status, timeline)) = super::history::status(app)? {
+        let newest = timeline.windows.last().filter(|window| window.to.is_none());
+        gauges.restorable_ms = newest.map_or(0, |window| timeline.now.time_ms - window.from.time_ms);
+        gauges.gaps = timeline.windows.iter().filter(|window| window.to.is_some()).count() as u64;
+        gauges.lag_ms = status.lag_ms;
+    }
+    Ok(health.is_on.then_some(gauges))
+}
+
 /// `GET /metrics`.
 pub(crate) async fn metrics(app: &App) -> Result<Response, Error> {
     let upkeep = Upkeep {
@@ -44,6 +59,7 @@ pub(crate) async fn metrics(app: &App) -> Result<Response, Error> {
         has_reload_failed: app.settings.has_reload_failed(),
         backup_every_ms: app.backup_every_ms,
         last_backup_unix_ms: app.service.values().local().last_backup()?.map(|last| last.created_unix_ms),
+        history: history_gauges(app)?,
     };
     let metrics = app.service.metrics.encode(&app.service, upkeep, app.metrics_tenants_max)?;
     Ok(typed(metrics, "application/openmetrics-text; version=1.0.0; charset=utf-8"))

@@ -44,7 +44,7 @@ pub(crate) async fn step(mut call: KnownCall<'_>) -> Result<Response, Error> {
         Some(by_secret) => service.entity(&by_secret, deadline).await?.id,
     };
     if let Some(audit) = &mut call.call.audit {
-        audit.note_move(key, request.step);
+        audit.note(key, format!("step: {:?}", request.step));
     }
     call.renew_caller()?;
     let mut status = MoveStatus::default();

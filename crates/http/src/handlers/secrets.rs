@@ -122,6 +122,13 @@ async fn once(
     }))
 }
 
+/// A number that is the same for the repeats of a request with an idempotency key, and random otherwise.
+pub(super) fn nonce(call: &KnownCall<'_>, body: &impl Serialize) -> Result<u64, Error> {
+    let body = serde_json::to_vec(body).expect("a request's body is a plain struct");
+    let of_key = |key| u64::from_le_bytes(digest("nonce", &[call.known.caller.id.0.as_bytes(), key, &body]));
+    Ok(idempotency::key(call.call.headers)?.map_or_else(|| call.call.app.service.env.random_u64(), of_key))
+}
+
 /// The first `N` bytes of the SHA-256 of a label and `parts`. Each is prefixed with its length, so that no two inputs have
 /// the same encoding. Nodes of different releases must agree on this function.
 fn digest<const N: usize>(label: &str, parts: &[&[u8]]) -> [u8; N] {

@@ -1,7 +1,7 @@
 //! The routes through which operators manage API keys, other operators and the cluster.
 
 use api::{
-    access, account,
+    access, account, history as past,
     moves::{Move, MoveStatus},
     operating, path,
     request::{self, WhichKey},
@@ -12,7 +12,7 @@ use axum::http::Method;
 use super::keys::IDEMPOTENCY_KEY;
 use crate::{
     declaration::{Permission::*, *},
-    handlers::{api_keys, backup, cluster, moves, operators, reload, rights},
+    handlers::{api_keys, backup, cluster, history, moves, operators, reload, restores, rights},
 };
 
 pub(super) fn routes() -> Vec<Route> {
@@ -56,6 +56,20 @@ pub(super) fn routes() -> Vec<Route> {
         get(path::ADMIN_BACKUP, Admin, handler(|call| Box::pin(backup::backup(call))))
             .without_head()
             .doc(to("Stream a backup of the Value Store").gives_content(Content::Bytes("application/zstd"))),
+        post(path::HISTORY, Observer, handler(|call| Box::pin(history::tenant(call)))).doc(
+            to("Get a tenant's history").about::<past::WhichHistory>().gives::<past::TenantHistory>().fails(&[409]),
+        ),
+        post(path::HISTORY_RESTORE, Admin, handler(|call| Box::pin(restores::begin(call))))
+            .headers(&[IDEMPOTENCY_KEY])
+            .doc(to("Begin to restore a tenant").about::<past::BeginRestore>().issues::<past::Restore>().fails(&[409])),
+        get(path::HISTORY_RESTORES, Observer, handler(|call| Box::pin(restores::list(call))))
+            .doc(to("List the restores").gives::<past::Restores>()),
+        post(path::HISTORY_CANCEL, Admin, handler(|call| Box::pin(restores::cancel(call))))
+            .doc(to("Cancel a restore").takes::<past::WhichRestore>().gives::<past::Restore>().fails(&[409])),
+        post(path::CLUSTER_SCRUB, Admin, handler(|call| Box::pin(history::begin_scrub(call))))
+            .doc(to("Begin to remove deleted tenants from the nodes' files").gives::<past::Scrub>()),
+        get(path::CLUSTER_SCRUB, Observer, handler(|call| Box::pin(history::scrub(call))))
+            .doc(to("Get the newest scrub").gives::<past::Scrub>()),
         post(path::ADMIN_RELOAD, Admin, handler(|call| Box::pin(reload::reload(call))))
             .without_lease()
             .doc(to("Reload the node's settings and certificates").gives::<operating::Reloaded>()),

@@ -75,6 +75,7 @@ pub(super) async fn start<W: Wire>(
         state_bytes_max: limits.bytes_max,
         overhead_bytes_max: limits.overhead_bytes_max,
         time_file: None,
+        unarchived_bytes_max: 0,
     };
     let group = Group::start_in_memory(options, MemoryLog::new(LOG_TAIL_BYTES), wire, machine, env)
         .await

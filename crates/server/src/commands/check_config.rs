@@ -5,7 +5,7 @@ use std::io::Write;
 use anyhow::Context;
 
 use crate::{
-    backups::Schedule,
+    backups,
     certificates::Certificates,
     cli::CheckConfigArgs,
     commands::{
@@ -42,7 +42,7 @@ fn check_files(config: &Config, environment: &Environment) -> Result<(), ConfigE
         InstanceSecret::read(path)?;
     }
     config.instance_secret_previous_file.as_deref().map(InstanceSecret::read).transpose()?;
-    Schedule::of(config)?;
+    backups::settings(config)?;
     if config.data_dir.exists() && !config.data_dir.is_dir() {
         let message = format!("`data_dir`: {} is no directory", config.data_dir.display());
         return Err(ConfigError { origin: String::new(), message });

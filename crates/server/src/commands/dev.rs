@@ -8,13 +8,13 @@ use host::files::write_durably;
 use node::data_dir::DataDir;
 
 use super::{
-    Failure, dev_cluster,
+    Failure, dev_cluster, history,
     init::{PRIVATE, PUBLIC},
     prepare_data_dir,
     shell::{console_url, insic_exports, quoted, sentinel_settings},
 };
 use crate::{
-    backups::Schedule,
+    backups,
     certificates::Certificates,
     cli::DevArgs,
     config::{Config, Environment},
@@ -38,6 +38,7 @@ pub(crate) fn dev(arguments: &DevArgs, environment: &Environment) -> Result<(), 
     let is_free = ![config.public_address, config.private_address].contains(&RESP);
     config.resp_address = resp.or(is_free.then_some(RESP));
     config.sentinel_address = arguments.sentinel.or(config.sentinel_address);
+    history::turn_on(&mut config, arguments.history, arguments.data_dir.join(history::OWN_DIRECTORY));
     config.check_all(environment, &flags)?;
     if arguments.nodes > 1 {
         return dev_cluster::run(arguments, &config, environment);
@@ -45,7 +46,7 @@ pub(crate) fn dev(arguments: &DevArgs, environment: &Environment) -> Result<(), 
     let dir = &config.data_dir;
     dev_cluster::refuse_cluster(dir)?;
     let certificates = Certificates::read(&config)?;
-    let schedule = Schedule::of(&config)?;
+    let schedule = backups::settings(&config)?;
     let given = InstanceSecret::of_environment(environment)?;
     prepare_data_dir(dir)?;
 

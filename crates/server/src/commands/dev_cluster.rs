@@ -77,7 +77,14 @@ pub(crate) fn run(arguments: &DevArgs, config: &Config, environment: &Environmen
     let root_key = secret.root_key();
     write_durably(&dir, secret::ROOT_KEY_FILE, root_key.as_bytes())?;
     let for_clients = sentinel_settings(plan.nodes.iter().filter_map(|node| Some(node.sentinel?.to_string())), config);
-    let cluster = Cluster { dir, nodes: plan.nodes, root_key, for_clients, _lock: lock };
+    let cluster = Cluster {
+        dir,
+        nodes: plan.nodes,
+        root_key,
+        for_clients,
+        shared_settings: super::history::settings(config),
+        _lock: lock,
+    };
     supervise(cluster, environment, arguments.log_level.as_deref())?;
     Ok(())
 }
@@ -196,7 +203,16 @@ mod tests {
     fn arguments(dir: &Path, nodes: u16, public: Option<&str>) -> DevArgs {
         let public = public.map(|address| address.parse().unwrap());
         let private = Some("127.0.0.1:0".parse().unwrap());
-        DevArgs { data_dir: dir.to_owned(), nodes, public, private, resp: None, sentinel: None, log_level: None }
+        DevArgs {
+            data_dir: dir.to_owned(),
+            nodes,
+            public,
+            private,
+            resp: None,
+            sentinel: None,
+            history: None,
+            log_level: None,
+        }
     }
 
     fn refusal<T: std::fmt::Debug>(result: Result<T, Failure>) -> String {

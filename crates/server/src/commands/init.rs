@@ -29,7 +29,7 @@ use super::{
         Authority, CERTIFICATE_FILE, KEY_FILE, PEER_CA_FILE, PEER_CA_KEY_FILE, PEER_CERTIFICATE_FILE, PEER_KEY_FILE,
         Pair,
     },
-    create_dir, for_owner, prepare_data_dir,
+    create_dir, for_owner, history, prepare_data_dir,
     shell::{quoted, sentinel_settings},
 };
 use crate::{
@@ -77,6 +77,7 @@ fn init_node(dir: &Path, arguments: &InitArgs) -> Result<String, Failure> {
         instance_secret_file: Some(secret::SECRET_FILE.into()),
         ..Config::recommended()
     };
+    keep_history(&mut config, arguments, history::OWN_DIRECTORY.into())?;
     let names = &arguments.certificate_for;
     let listeners = listener_certificate(&mut config, names)?;
     config.check_all(&Environment::default(), &[])?;
@@ -95,6 +96,26 @@ fn init_node(dir: &Path, arguments: &InitArgs) -> Result<String, Failure> {
     let shown = path.display();
     let (path, clients) = (quoted(&path.to_string_lossy()), for_redis_clients(&[&config]));
     Ok(format!("Wrote {shown}. Start the node with:\n\n  insid run --config {path}\n{clients}"))
+}
+
+/// Applies `--history`. `own` is the directory of its archive on one machine.
+fn keep_history(config: &mut Config, arguments: &InitArgs, own: PathBuf) -> Result<(), Failure> {
+    if arguments.history.is_some() && arguments.node.len() > 1 && arguments.backup_directory.is_none() {
+        let advice =
+            "give --backup-directory, or set a bucket and `history` in the table [backup] of each configuration";
+        return Err(Failure::Usage(format!(
+            "the history of several machines needs a destination that all share: {advice}"
+        )));
+    }
+    if arguments.backup_directory.as_ref().is_some_and(|path| path.starts_with("s3:")) {
+        return Err(Failure::Usage(
+            "--backup-directory names a bucket: set `bucket` and `history` in the table [backup] instead".to_owned(),
+        ));
+    }
+    let directory = arguments.backup_directory.as_deref().map(std::path::absolute).transpose();
+    config.backup_directory = directory.context("cannot find the backup directory")?;
+    history::turn_on(config, arguments.history, own);
+    Ok(())
 }
 
 /// The addresses of one node of the new cluster.
@@ -196,6 +217,7 @@ fn init_cluster(dir: &Path, arguments: &InitArgs, members: &[Member]) -> Result<
             refuse_existing(&path)?;
         }
         let mut config = Config { cluster_id: restored_cluster, ..config(member, &join, arguments.peer_tls) };
+        keep_history(&mut config, arguments, Path::new("..").join(history::OWN_DIRECTORY))?;
         // All nodes share the first certificate, since it lists all names.
         let made = listener_certificate(&mut config, &arguments.certificate_for)?;
         listeners = listeners.or(made);

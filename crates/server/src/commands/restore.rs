@@ -1,39 +1,53 @@
-//! `insid restore`: makes the first node of a new cluster from a backup.
+//! `insid restore`: makes the first node of a new cluster from a backup, or from an archive at any moment.
 
 use std::{
     fs::File,
     io::{Read, Write, stderr, stdin, stdout},
     path::Path,
+    sync::Arc,
 };
 
 use anyhow::{Context, anyhow};
+use archive::Remote;
+use backup::{
+    Identities,
+    archive::{self as files, Archive, Folder, Source},
+};
+use consensus::env::{Env, System};
 use node::{
     data_dir::{DataDir, identity::is_recovered, restore_target::ReadDataDir},
-    restore::{Restored, restore as make},
+    restore::{Origin, Restored, restore as make},
 };
+use state::history::{Moment, Point};
+use text::moment;
+use tokio::runtime::Builder;
 
 use crate::{
+    backups,
     cli::RestoreArgs,
-    commands::{Failure, for_owner, recover::instructions, shell::quoted, unusable},
+    commands::{Failure, for_owner, recover::instructions, run::effective, shell::quoted, unusable},
+    config::{Config, Environment},
     owner::Owner,
     server::joiner_marker,
 };
 
-/// Restores the backup into the data directory, and prints how to start the node.
-pub(crate) fn restore(arguments: &RestoreArgs) -> Result<(), Failure> {
+/// Restores into the data directory, and prints how to start the node.
+pub(crate) fn restore(arguments: &RestoreArgs, environment: &Environment) -> Result<(), Failure> {
     let dir = std::path::absolute(&arguments.data_dir).context("cannot find the data directory")?;
     refuse_joiner(&dir)?;
-    let source: Box<dyn Read> = if arguments.file == Path::new("-") {
-        Box::new(stdin().lock())
-    } else {
-        let file = File::open(&arguments.file).with_context(|| format!("cannot read {}", arguments.file.display()));
-        Box::new(file.map_err(unusable)?)
-    };
-    let runtime = tokio::runtime::Builder::new_current_thread().build().context("cannot start a runtime")?;
-    let read_data_dir: ReadDataDir =
-        |path| Ok(crate::config::file::read(path).map_err(|error| anyhow::anyhow!("{error}"))?.data_dir);
-    let Restored { head, totals, identity } =
-        for_owner(&dir, &[], || Ok(runtime.block_on(make(source, &dir, read_data_dir))?))?;
+    let config = arguments.config.as_deref().map(|file| effective(file, environment, &[])).transpose()?;
+    let identity_file =
+        arguments.identity.as_deref().or(config.as_ref().and_then(|it| it.backup_identity_file.as_deref()));
+    let identities = identity_file.map(archive::read_identities).transpose();
+    let identities = identities.map_err(|error| Failure::Usage(format!("{error:#}")))?.unwrap_or_default();
+    let (Restored { head, totals, identity, .. }, as_of) =
+        match arguments.file.to_str().filter(|it| it.starts_with("s3://")) {
+            Some(location) => from_bucket(location, config.as_ref(), &identities, arguments, &dir)?,
+            None if arguments.file.is_dir() => {
+                from_archive(&Folder(arguments.file.clone()), &identities, arguments, &dir)?
+            }
+            None => from_file(&identities, arguments, &dir)?,
+        };
     let next_steps = if is_recovered(&identity.cluster_id) {
         instructions(&dir, identity)
     } else {
@@ -47,8 +61,8 @@ pub(crate) fn restore(arguments: &RestoreArgs) -> Result<(), Failure> {
         )
     };
     let said = format!(
-        "Restored {} keys, {} bytes and {} API keys of cluster {}, as of {}.\n\n{next_steps}",
-        totals.keys, totals.bytes, totals.entities, head.cluster_id, head.created,
+        "Restored {} keys, {} bytes and {} API keys of cluster {}, as of {as_of}.\n\n{next_steps}",
+        totals.keys, totals.bytes, totals.entities, head.cluster_id,
     );
     stdout().write_all(said.as_bytes()).context("cannot write to standard output")?;
     if Owner::of(&dir).is_some_and(|owner| owner.is_root()) {
@@ -56,6 +70,76 @@ pub(crate) fn restore(arguments: &RestoreArgs) -> Result<(), Failure> {
         drop(writeln!(stderr(), "\nThe files belong to root. If another user runs the node: chown -R USER: {dir}"));
     }
     Ok(())
+}
+
+/// What was restored, and up to when.
+type Done = Result<(Restored, String), Failure>;
+
+fn from_file(identities: &Identities, arguments: &RestoreArgs, dir: &Path) -> Done {
+    if arguments.at.is_some() || arguments.cluster.is_some() {
+        return Err(Failure::Usage(
+            "--at and --cluster are for an archive: name its directory or bucket, not a file".to_owned(),
+        ));
+    }
+    let source: Box<dyn Read> = if arguments.file == Path::new("-") {
+        Box::new(stdin().lock())
+    } else {
+        let file = File::open(&arguments.file).with_context(|| format!("cannot read {}", arguments.file.display()));
+        Box::new(file.map_err(unusable)?)
+    };
+    let restored = write(Origin::Backup(identities.open(source).context("the backup cannot be used")?), dir)?;
+    let created = restored.head.created.clone();
+    Ok((restored, created))
+}
+
+fn from_bucket(
+    location: &str,
+    config: Option<&Config>,
+    identities: &Identities,
+    arguments: &RestoreArgs,
+    dir: &Path,
+) -> Done {
+    let needed = "a bucket needs --config, with the table [backup] of the lost cluster";
+    let bucket = backups::bucket(config.ok_or_else(|| Failure::Usage(needed.to_owned()))?, location);
+    let bucket = Arc::new(bucket.map_err(|error| Failure::Usage(format!("{error:#}")))?);
+    let requests =
+        Builder::new_multi_thread().worker_threads(1).enable_all().build().context("cannot start a runtime")?;
+    from_archive(&Remote::new(bucket, Arc::new(System::new()), requests.handle().clone()), identities, arguments, dir)
+}
+
+fn from_archive(source: &dyn Source, identities: &Identities, arguments: &RestoreArgs, dir: &Path) -> Done {
+    let clusters = Archive::clusters(source).map_err(anyhow::Error::from)?;
+    let cluster = files::choose(&clusters, arguments.cluster.as_deref());
+    let cluster = cluster.map_err(|problem| Failure::Usage(format!("{} {problem}", arguments.file.display())))?;
+    let archive = Archive::new(source, identities, cluster);
+    let clock = archive.clock().context("the archive cannot be used")?;
+    let at = arguments.at.map(|at| match at {
+        moment::Moment::Position(index) => Moment::Index(index),
+        moment::Moment::UnixMs(unix_ms) => Moment::Time(clock.time_ms(unix_ms)),
+        moment::Moment::Ago(time) => {
+            Moment::Time(clock.time_ms(System::new().unix_ms().saturating_sub(time.as_millis() as u64)))
+        }
+    });
+    let name = |point: Point| format!("{}, position {}", moment::show(clock.unix_ms(point.time_ms)), point.index);
+    let offset_ms = |point: Point| clock.unix_ms(point.time_ms).wrapping_sub(point.time_ms).cast_signed();
+    let restored = write(Origin::Archive(&archive, at, &offset_ms), dir).map_err(|failure| match failure {
+        Failure::Other(error) => match error.downcast_ref().and_then(files::Error::nearest) {
+            Some(point) => {
+                anyhow!("{error:#}. Nothing was restored. To restore {}, give --at {}", name(point), point.index).into()
+            }
+            None => error.into(),
+        },
+        usage @ Failure::Usage(_) => usage,
+    })?;
+    let as_of = name(restored.point);
+    Ok((restored, as_of))
+}
+
+fn write(origin: Origin<'_>, dir: &Path) -> Result<Restored, Failure> {
+    let runtime = Builder::new_current_thread().build().context("cannot start a runtime")?;
+    let read_data_dir: ReadDataDir =
+        |path| Ok(crate::config::file::read(path).map_err(|error| anyhow::anyhow!("{error}"))?.data_dir);
+    for_owner(dir, &[], || Ok(runtime.block_on(make(origin, dir, read_data_dir))?))
 }
 
 fn refuse_joiner(dir: &Path) -> anyhow::Result<()> {

@@ -6,7 +6,7 @@ use consensus::env::System;
 use node::data_dir::DataDir;
 
 use crate::{
-    backups::Schedule,
+    backups,
     certificates::Certificates,
     cli::RunArgs,
     commands::{Failure, prepare_data_dir},
@@ -26,7 +26,7 @@ pub(crate) fn run(arguments: &RunArgs, environment: &Environment) -> Result<(), 
     let config = effective(&arguments.config, environment, &flags)?;
     let secret = instance_secret(&config, &arguments.config, environment)?;
     let secret = secret.with_previous(config.instance_secret_previous_file.as_deref())?;
-    let schedule = Schedule::of(&config)?;
+    let schedule = backups::settings(&config)?;
     let certificates = Certificates::read(&config)?;
     refuse_left_behind(&config.data_dir, &arguments.config)?;
     refuse_other_cluster(&config)?;

@@ -119,6 +119,14 @@ impl Config {
 
     fn check_backups(&self) -> Result<(), Fault> {
         check_range("backup_keep", self.backup_keep as u64, 1, 100_000)?;
+        match self.backup_history.map(|window| window.as_secs()) {
+            Some(_) if self.backup_every.is_none() => {
+                return fault("backup_history", "it needs `backup_every`, as in \"1d\", and a destination");
+            }
+            Some(0 | 31_622_401..) => return fault("backup_history", "it must be from 1s to 366d"),
+            Some(_) | None => {}
+        }
+        check_range("backup_backlog_bytes_max", self.backup_backlog_bytes_max.0, 1, u64::MAX)?;
         let has_bucket = !self.backup_bucket.is_empty();
         match (self.backup_every, self.backup_directory.is_some(), has_bucket) {
             (None, false, false) => Ok(()),

@@ -13,7 +13,8 @@ const OPENRAFT_LEVEL: &str = "openraft=off";
 
 /// Maps the module names that `log_level` accepts, all under `server::`, to the targets of the crates that hold the
 /// code.
-const TARGETS: [(&str, &str); 14] = [
+const TARGETS: [(&str, &str); 15] = [
+    ("server::backups", "archive"),
     ("server::backups::stream", "service::backups"),
     ("server::files", "host::files"),
     ("server::http", "http"),

@@ -102,6 +102,7 @@ pub(crate) fn app(
         data_dir: config.data_dir.clone(),
         cluster_id: node.cluster_id(),
         counted: metrics.backups(),
+        health: Default::default(),
     });
     let in_flight = InFlight {
         slots: Pool::new(Resource::Slots, config.requests_in_flight_max, 1),
@@ -155,6 +156,7 @@ pub(crate) fn app(
         metrics_tenants_max: config.metrics_tenants_max,
         backups,
         backup_every_ms: config.backup_every.map(|every| every.as_millis() as u64),
+        backup_keep: config.backup_keep as u64,
         settings: reloader,
         endpoints,
         is_draining: false.into(),
@@ -176,6 +178,7 @@ pub(crate) fn node_options(
         data_dir: config.data_dir.clone(),
         log_segment_bytes: log_segment_bytes(config),
         log_tail_bytes: config.log_tail_bytes.0,
+        unarchived_bytes_max: config.backup_history.map_or(0, |_| config.backup_backlog_bytes_max.0),
         page_cache_bytes: config.values_page_cache_bytes.0,
         checkpoints: consensus::CheckpointPolicy {
             applied_bytes: config.checkpoint_bytes.0,

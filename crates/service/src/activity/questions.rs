@@ -27,6 +27,8 @@ pub enum Question {
     TurnedAway,
     /// Answered by [`Service::answer_open_ports`].
     OpenPorts,
+    /// Answered with the node's id and its [`Health`](crate::history::Health).
+    Archive,
 }
 
 impl Service {

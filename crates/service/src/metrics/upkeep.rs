@@ -71,6 +71,21 @@ pub struct Upkeep<'a> {
     pub backup_every_ms: Option<u64>,
     /// When the cluster's newest scheduled backup was made.
     pub last_backup_unix_ms: Option<u64>,
+    /// The archive, on a node that keeps history.
+    pub history: Option<HistoryGauges>,
+}
+
+/// The state of the archive.
+#[derive(Default)]
+pub struct HistoryGauges {
+    /// How far back from now every second can be restored.
+    pub restorable_ms: u64,
+    /// The age of the oldest change that is not archived.
+    pub lag_ms: u64,
+    /// The number of gaps within the window.
+    pub gaps: u64,
+    /// Whether this node finds the archive at its destination.
+    pub is_shared: bool,
 }
 
 impl Upkeep<'_> {
@@ -86,6 +101,16 @@ impl Upkeep<'_> {
         );
         gauge("scheduled_backup_interval_seconds", "Between scheduled backups", seconds(self.backup_every_ms));
         gauge("scheduled_backup_timestamp_seconds", "Of the cluster's newest one", seconds(self.last_backup_unix_ms));
+        if let Some(HistoryGauges { restorable_ms, lag_ms, gaps, is_shared }) = self.history {
+            gauge("history_restorable_seconds", "How far back every second can be restored", restorable_ms / 1_000);
+            gauge("history_lag_seconds", "The age of the oldest change that is not archived", lag_ms / 1_000);
+            gauge("history_gaps", "The gaps within the history's window", gaps);
+            gauge(
+                "history_destination_shared",
+                "Whether this node finds the archive at its destination",
+                is_shared.into(),
+            );
+        }
         if let Some((free_bytes, size_bytes)) = disk_space(self.data_dir) {
             gauge("disk_free_bytes", "Free on the disk of the data directory", free_bytes);
             gauge("disk_size_bytes", "Size of that disk", size_bytes);

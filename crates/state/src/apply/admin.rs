@@ -7,7 +7,7 @@
 
 use storage::Transaction;
 
-use super::{accounts::Opened, operators};
+use super::{accounts::Opened, history, operators, restore};
 use crate::{
     api_keys::{Allowances, LimitsPatch, WhenFull},
     bounds::ALIASES_MAX,
@@ -185,6 +185,8 @@ pub(super) fn delete_key<T: Transaction>(rows: &mut Rows<T>, key: &KeyRef) -> Re
         return Err(Rejection::NotServed.into());
     }
     forget_identity(rows, id)?;
+    history::note_deleted(rows, id, &entity)?;
+    restore::abandon(rows, entity.scope)?;
     rows.discard(&layout::residence_key(entity.scope))?;
     rows.discard(&layout::fence_key(entity.scope))?;
     rows.discard(&layout::relay_key(id))?;
@@ -288,6 +290,7 @@ fn check_layout<T: Transaction>(rows: &Rows<T>, id: ApiKeyId, new: Layout, epoch
 
 fn fence_databases<T: Transaction>(rows: &mut Rows<T>, key: &KeyRef, closed: Numbers) -> Result<Done, Abort> {
     let (id, entity) = find_entity(rows, key)?;
+    restore::refuse_while_switching(rows, entity.scope)?;
     let before = databases_of(rows, id)?;
     let epoch = before.epoch + 1;
     rows.store(&layout::databases_key(id), &Databases { closed, epoch, ..before })?;
@@ -295,11 +298,15 @@ fn fence_databases<T: Transaction>(rows: &mut Rows<T>, key: &KeyRef, closed: Num
     Ok(Done::Accepted)
 }
 
-fn databases_of<T: Transaction>(rows: &Rows<T>, id: ApiKeyId) -> Result<Databases, Fault> {
+pub(super) fn databases_of<T: Transaction>(rows: &Rows<T>, id: ApiKeyId) -> Result<Databases, Fault> {
     Ok(rows.load(&layout::databases_key(id))?.unwrap_or_default())
 }
 
-fn set_cache_policy<T: Transaction>(rows: &mut Rows<T>, id: ApiKeyId, when_full: WhenFull) -> Result<(), Abort> {
+pub(super) fn set_cache_policy<T: Transaction>(
+    rows: &mut Rows<T>,
+    id: ApiKeyId,
+    when_full: WhenFull,
+) -> Result<(), Abort> {
     let row_key = layout::cache_policy_key(id);
     match when_full {
         WhenFull::Refuse => rows.discard(&row_key)?,
@@ -387,5 +394,5 @@ fn credential<T: Transaction>(rows: &Rows<T>, hash: &ApiKeyHash) -> Result<Crede
 
 /// Loads the account of an entity's scope. The account exists as long as the entity does, so its absence is a fault.
 pub(super) fn account_of<T: Transaction>(rows: &Rows<T>, scope: ScopeId) -> Result<Opened, Fault> {
-    Opened::find(rows, scope)?.ok_or(Fault::Unbalanced { scope })
+    Opened::find(rows, rows.live(scope)?)?.ok_or(Fault::Unbalanced { scope })
 }

@@ -8,12 +8,16 @@
 
 use storage::{Bytes, KeyRange, Transaction};
 
-use super::{accounts::Opened, edit, flush, reap, requests};
+use super::{accounts::Opened, edit, flush, reap, requests, spare};
 use crate::{
     bounds::PURGE_BYTES_MAX,
     command::Cleanup,
     ids::{ScopeId, Store},
-    layout::{self, Deletion},
+    layout::{
+        self, Deletion,
+        history::cache_pause_key,
+        twins::{Spare, Twins},
+    },
     member::Kind,
     outcome::{Done, Fault, Rejection},
     rows::{Abort, Rows},
@@ -51,7 +55,8 @@ fn close<T: Transaction>(rows: &mut Rows<T>, scope: ScopeId) -> Result<Done, Abo
     if !rows.contains(&layout::deletion_key(scope))? {
         rows.store(&layout::deletion_key(scope), &Deletion::default())?;
         rows.discard(&layout::fence_key(scope))?;
-        if let Some(mut opened) = Opened::find(rows, scope)? {
+        rows.discard(&cache_pause_key(scope))?;
+        if let Some(mut opened) = Opened::find(rows, rows.live(scope)?)? {
             opened.account.closed = true;
             opened.store(rows)?;
         }
@@ -64,8 +69,31 @@ fn purge<T: Transaction>(rows: &mut Rows<T>, store: Store, scope: ScopeId, rows_
     if deletion.purged {
         return Ok(Done::Purged { rows: 0, done: true });
     }
-    let Step { taken, done } = next_step(rows, store, scope, &deletion.cursor, rows_max)?;
-    let mut done = done && requests::delete_all(rows, scope, rows_max)?;
+    if rows.contains(&Spare::key(scope))? {
+        return spare::discard(rows, store, scope, rows_max).map(|_| Done::Purged { rows: 0, done: false });
+    }
+    let (live, remove_records) = (rows.live(scope)?, |rows: &mut Rows<T>| requests::delete_all(rows, scope, rows_max));
+    let (removed, done) = remove_keys(rows, (store, live), &mut deletion.cursor, rows_max, remove_records)?;
+    if done {
+        rows.discard(&layout::evicted_key(scope))?;
+        rows.discard(&Twins::key(scope))?;
+        deletion = Deletion { cursor: Vec::new(), purged: true };
+    }
+    rows.store(&layout::deletion_key(scope), &deletion)?;
+    Ok(Done::Purged { rows: removed, done })
+}
+
+/// Removes up to `rows_max` of the keys under one id, from `cursor` on. After the last, `then` removes more, and returns whether it is done.
+/// Returns the number of keys, and whether all is gone, the account too.
+pub(super) fn remove_keys<T: Transaction>(
+    rows: &mut Rows<T>,
+    (store, scope): (Store, ScopeId),
+    cursor: &mut Vec<u8>,
+    rows_max: u32,
+    then: impl FnOnce(&mut Rows<T>) -> Result<bool, Fault>,
+) -> Result<(u32, bool), Abort> {
+    let Step { taken, done } = next_step(rows, store, scope, cursor, rows_max)?;
+    let mut done = done && then(rows)?;
     let removed = u32::try_from(taken.len()).expect("a step takes at most rows_max rows, which is a u32");
     let (opened, horizon) = (Opened::find(rows, scope)?, rows.horizon(scope)?);
     match opened {
@@ -81,7 +109,7 @@ fn purge<T: Transaction>(rows: &mut Rows<T>, store: Store, scope: ScopeId, rows_
                     rows.count_in_space(scope, stored.space, (-1, -bytes.cast_signed()))?;
                 }
                 flush::remove_references(rows, store, scope, client_key, stored)?;
-                deletion.cursor = client_key[..client_key.len().min(Deletion::CURSOR_BYTES_MAX)].to_vec();
+                *cursor = client_key[..client_key.len().min(Deletion::CURSOR_BYTES_MAX)].to_vec();
             }
             let (keys, values): (Vec<_>, Vec<_>) = taken.into_iter().unzip();
             rows.remove_sorted(&keys, values.iter().map(|value| &**value));
@@ -94,11 +122,8 @@ fn purge<T: Transaction>(rows: &mut Rows<T>, store: Store, scope: ScopeId, rows_
     if done {
         rows.discard(&layout::expiry_cursor_key(scope))?;
         rows.discard(&layout::eviction_cursor_key(scope))?;
-        rows.discard(&layout::evicted_key(scope))?;
-        deletion = Deletion { cursor: Vec::new(), purged: true };
     }
-    rows.store(&layout::deletion_key(scope), &deletion)?;
-    Ok(Done::Purged { rows: removed, done })
+    Ok((removed, done))
 }
 
 /// The rows that one purge step removes, and whether they are the scope's last.

@@ -42,6 +42,7 @@ pub(super) fn is_for_group(command: &Writes, store: Store) -> bool {
 #[must_use = "the changes to the account are lost unless it is closed"]
 pub(super) struct OpenScope {
     store: Store,
+    /// The scope's live id.
     scope: ScopeId,
     /// The log index of the entry.
     index: u64,
@@ -68,6 +69,7 @@ impl OpenScope {
         scope: ScopeId,
         first_revision: u64,
     ) -> Result<Self, Fault> {
+        let scope = rows.live(scope)?;
         Ok(Self {
             store: next.store,
             scope,
@@ -83,7 +85,7 @@ impl OpenScope {
     }
 
     pub(super) fn scope(&self) -> ScopeId {
-        self.scope
+        self.scope.owner()
     }
 
     /// Applies one command of the scope.

@@ -4,7 +4,13 @@ use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 
 use storage::{KeyRange, Read};
 
-use crate::{applied::Applied, ids::Store, layout, outcome::Fault, rows::real_bytes};
+use crate::{
+    applied::Applied,
+    ids::Store,
+    layout::{self, twins::Twins},
+    outcome::Fault,
+    rows::real_bytes,
+};
 
 #[derive(Debug, Default)]
 pub(super) struct Derived {
@@ -18,6 +24,8 @@ pub(super) struct Derived {
     pub(super) replaced_bytes: AtomicU64,
     /// Odd from before the engine may show a flushed row until after it shows none. It only grows.
     flush_epoch: AtomicU64,
+    /// The bits of [`Twins`]. A bit is set before the engine shows its twin, and stays.
+    twins: AtomicU64,
 }
 
 impl Derived {
@@ -29,6 +37,14 @@ impl Derived {
 
     pub(super) fn may_have_flushed(&self) -> bool {
         self.flush_epoch.load(SeqCst) % 2 == 1
+    }
+
+    pub(super) fn twins(&self) -> Twins {
+        Twins(self.twins.load(SeqCst))
+    }
+
+    pub(super) fn set_twins(&self, twins: Twins) {
+        self.twins.store(twins.0, SeqCst);
     }
 
     /// Takes a view, and tells whether it may have flushed rows.

@@ -114,11 +114,12 @@ fn evict_for_node<T: Transaction>(
     step: &Evict,
     eviction: Eviction,
 ) -> Result<Done, Abort> {
-    let Some(mut opened) = Opened::find(rows, step.scope)?.filter(|opened| !opened.account.closed) else {
+    let scope = rows.live(step.scope)?;
+    let Some(mut opened) = Opened::find(rows, scope)?.filter(|opened| !opened.account.closed) else {
         return Ok(Done::Evicted { bytes: 0 });
     };
     let before = opened.account.usage;
-    let mut writer = Writer { eviction, ..Writer::unlimited(Store::Cache, step.scope, now_ms, before) };
+    let mut writer = Writer { eviction, ..Writer::unlimited(Store::Cache, scope, now_ms, before) };
     let mut bytes = step.bytes;
     if eviction == Eviction::ByUseAndAge {
         // The proposer may have seen an older state, in which the scope held more.
@@ -139,9 +140,10 @@ pub(super) fn count_accesses<T: Transaction>(
     if store != Store::Cache {
         return Err(Rejection::WrongGroup.into());
     }
+    let scope = rows.live(accessed.scope)?;
     for key in &accessed.keys {
-        if rows.contains(&layout::value_key(store, accessed.scope, key.stored()))? {
-            count_access(rows, accessed.scope, key)?;
+        if rows.contains(&layout::value_key(store, scope, key.stored()))? {
+            count_access(rows, scope, key)?;
         }
     }
     Ok(Done::Accepted)

@@ -31,7 +31,7 @@ pub(super) fn apply<T: Transaction>(
     now_ms: u64,
     step: Expire,
 ) -> Result<Done, Abort> {
-    let Expire { scope, slot, keys_max } = step;
+    let (scope, Expire { slot, keys_max, .. }) = (rows.live(step.scope)?, step);
     let (mut keys, mut done) = (0, true);
     if is_arriving(rows.read(), scope)? {
         return Ok(Done::Expired { keys, done });
@@ -46,18 +46,21 @@ pub(super) fn apply<T: Transaction>(
         opened.account.usage = writer.usage;
         opened.store_changed(rows)?;
     }
-    if layout::has_passed(slot.last_ms(), now_ms) && is_empty(rows, scope, slot)? {
-        rows.remove_slot(slot, scope)?;
+    if layout::has_passed(slot.last_ms(), now_ms) && is_empty(rows, step.scope, slot)? {
+        rows.remove_slot(slot, step.scope)?;
     }
     Ok(Done::Expired { keys, done })
 }
 
-/// Whether the scope has no key and no idempotency record that expires by the end of `slot`.
+/// Whether no key under this id expires by the end of `slot`, and no idempotency record if the id is live.
 fn is_empty<T: Transaction>(rows: &mut Rows<T>, scope: ScopeId, slot: Slot) -> Result<bool, Fault> {
     if let Some(row_key) = rows.deadlines(scope)?.next()
         && layout::deadline_of(&row_key?)?.at_ms <= slot.last_ms()
     {
         return Ok(false);
+    }
+    if rows.live(scope)? != scope {
+        return Ok(true);
     }
     Ok(requests::oldest(rows, scope)?.is_none_or(|(_, oldest)| oldest.at_ms + REQUEST_KEPT_MS > slot.last_ms()))
 }

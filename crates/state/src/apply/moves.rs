@@ -4,13 +4,16 @@
 
 use storage::{Read, Transaction};
 
-use super::{accounts::Opened, admin, receive};
+use super::{accounts::Opened, admin, receive, restore};
 use crate::{
     api_keys::Allowances,
     applied::Applied,
     command::KeyRef,
     ids::{ApiKeyHash, ApiKeyId, ScopeId, Store},
-    layout::{self, EntityRow},
+    layout::{
+        self, EntityRow,
+        history::{CachePause, cache_pause_key},
+    },
     moves::{Arrival, Chunk, Identity, Move, MoveId, Relay, Residence},
     outcome::{Done, Fault, Rejection},
     query::moves::residence,
@@ -60,6 +63,7 @@ fn depart<T: Transaction>(
     change: impl FnOnce(Option<Residence>) -> Option<Option<Residence>>,
 ) -> Result<(), Abort> {
     let EntityRow { scope, .. } = rows.load(&layout::entity_key(key))?.ok_or(Rejection::NoSuchKey)?;
+    restore::refuse_while_switching(rows, scope)?;
     let now = residence(rows.read(), scope)?;
     if now.as_ref().is_some_and(|now| now.departure() != Some(id)) {
         return Err(Rejection::MoveConflict.into());
@@ -146,10 +150,12 @@ fn arrival<T: Transaction>(rows: &Rows<T>, key: ApiKeyId) -> Result<Option<(Scop
 
 /// The refusal of a write to a scope whose account is closed or missing.
 pub(super) fn why_closed(read: &impl Read, scope: ScopeId) -> Abort {
-    match residence(read, scope) {
-        Ok(residence) => residence.map_or(Rejection::ScopeGone, |_| Rejection::NotServed).into(),
-        Err(fault) => fault.into(),
-    }
+    let why = || match (residence(read, scope)?, layout::load(read, &cache_pause_key(scope))?) {
+        (Some(_), _) => Ok(Rejection::NotServed),
+        (None, Some(CachePause { lasts: true, .. })) => Ok(Rejection::EvictionUnfinished),
+        (None, _) => Ok(Rejection::ScopeGone),
+    };
+    why().map_or_else(Abort::Failed, Abort::Refused)
 }
 
 fn set_residence<T: Transaction>(rows: &mut Rows<T>, scope: ScopeId, new: Option<Residence>) -> Result<(), Fault> {

@@ -23,22 +23,22 @@ impl<V: View> Reader<V> {
     /// Returns the outcome of a command if this view shows that the condition of each of its writes fails. Such a
     /// command changes nothing and need not be logged. `now_ms` is called only for keys that have an expiry.
     pub fn refusal(&self, command: &Writes, now_ms: impl Fn() -> u64) -> Result<Option<WritesOutcome>, Fault> {
-        let (read, store) = (self.view(), self.store());
-        if !(command.is_conditional() && is_for_group(command, store)) || self.horizon(command.scope)?.hides_any() {
+        let (read, store, scope) = (self.view(), self.store(), self.live(command.scope)?);
+        if !(command.is_conditional() && is_for_group(command, store)) || self.horizon(scope)?.hides_any() {
             return Ok(None);
         }
-        let account: Option<Account> = layout::load(read, &layout::account_key(command.scope))?;
+        let account: Option<Account> = layout::load(read, &layout::account_key(scope))?;
         let Some(account) = account.filter(|account| !account.closed) else { return Ok(None) };
-        match check_caller(read, store, command.scope, command.api_key, command.control_index) {
+        match check_caller(read, store, scope, command.api_key, command.control_index) {
             Ok(()) => {}
             Err(Abort::Refused(_)) => return Ok(None),
             Err(Abort::Failed(fault)) => return Err(fault),
         }
         let rejection = |write: &Write| -> Result<Option<Rejection>, Fault> {
-            let target = Target::read(read, store, command.scope, write.key())?;
+            let target = Target::read(read, store, scope, write.key())?;
             let has_expired = target.expires_at_ms()?.is_some_and(|at_ms| layout::has_passed(at_ms, now_ms()));
             match write.condition() {
-                Some(condition) if !has_expired => target.refusal(read, command.scope, condition),
+                Some(condition) if !has_expired => target.refusal(read, scope, condition),
                 Some(_) | None => Ok(None),
             }
         };

@@ -44,7 +44,9 @@ pub(super) fn store<T: Transaction>(
         if item.key.as_bytes().is_empty() || item.revision > revision {
             return Err(Rejection::CopyDiffers.into());
         }
-        writer.receive(rows, item, arrival)?;
+        // The writer gives a key the next revision.
+        writer.usage.revision = item.revision.saturating_sub(1);
+        writer.receive(rows, item, &mut arrival.collections)?;
     }
     let usage = Usage { revision, ..writer.usage };
     opened.account.usage = usage;
@@ -71,16 +73,20 @@ pub(super) fn check_revision(revision: u64) -> Result<(), Rejection> {
 }
 
 impl Writer {
-    fn receive<T: Transaction>(&mut self, rows: &mut Rows<T>, item: &Item, arrival: &mut Arrival) -> Result<(), Abort> {
+    /// Stores an item. `ids` counts the ids that large collections and long values have got.
+    pub(super) fn receive<T: Transaction>(
+        &mut self,
+        rows: &mut Rows<T>,
+        item: &Item,
+        ids: &mut u64,
+    ) -> Result<(), Abort> {
         let (key, row) = (&item.key, Target::read(rows.read(), self.store, self.scope, &item.key)?);
         let expires_at_ms = item.ttl_ms.map(|ttl_ms| self.now_ms.saturating_add(ttl_ms));
-        // The writer gives a key the next revision.
-        self.usage.revision = item.revision.saturating_sub(1);
         let (edit, has_rows) = match &item.content {
             Content::Absent => return self.delete(rows, key, row, Removal::Requested),
             Content::Value(value) => {
-                arrival.collections += u64::from(rows.stores_bodies && value.as_bytes().len() > INLINE_BYTES_MAX);
-                let id = REVISION_END + arrival.collections;
+                *ids += u64::from(rows.stores_bodies && value.as_bytes().len() > INLINE_BYTES_MAX);
+                let id = REVISION_END + *ids;
                 return self.put(rows, key, &row, (value.as_bytes(), || value.clone()), (expires_at_ms, id));
             }
             Content::Inline(edit) => (edit, false),
@@ -89,9 +95,9 @@ impl Writer {
         let continued = continued(&row, edit)?.filter(|_| has_rows);
         if continued.is_none() {
             self.release(rows, row.stored()?)?;
-            arrival.collections += 1;
+            *ids += 1;
         }
-        let new_id = REVISION_END + arrival.collections;
+        let new_id = REVISION_END + *ids;
         let mut head = continued.unwrap_or_else(|| Head::new(edit.kind));
         head.id = head.id.or(has_rows.then_some(new_id));
         let members_before = head.row_members();

@@ -2,20 +2,17 @@
 
 use storage::{Engine, KeyRange, Transaction};
 
-use super::StateMachine;
+use super::{StateMachine, history, restore};
 use crate::{
     applied::Membership,
     ids::NodeId,
     layout::{self, Record, RequestList},
     outcome::{Fault, RequestRecord},
     registry::RegistryState,
+    restore::Job,
     rows::Rows,
-    usage::Account,
+    usage::{Account, REVISION_GAP},
 };
-
-/// The jump in revisions at a recovery. It exceeds what a scope can have written since the state was saved. It is small
-/// enough that a revision is still exact as a JSON number after a million recoveries.
-const RECOVERY_REVISION_GAP: u64 = 1 << 32;
 
 impl<E: Engine> StateMachine<E> {
     /// Hands the state to a new group whose only member is `node`, with the encoded `membership`, in one transaction.
@@ -32,6 +29,11 @@ impl<E: Engine> StateMachine<E> {
         transaction.rows.store(&layout::REGISTRY_KEY, &registry.successor(node))?;
         transaction.rows.discard(&layout::LAST_BACKUP_KEY)?;
         let rows = &mut transaction.rows;
+        // The new cluster begins a history of its own. A tenant whose restore has not switched keeps its present.
+        for (_, job) in layout::history::all::<Job>(rows.read(), layout::history::JOB_PREFIX)? {
+            restore::abandon(rows, job.scope)?;
+        }
+        while !history::trim(rows, u64::MAX)? {}
         raise_revisions(rows, &layout::ACCOUNT_PREFIX, |account: &mut Account| &mut account.usage.revision)?;
         // The age of an idempotency record is its distance from the account's revision, which must not change.
         raise_revisions(rows, &layout::REQUEST_RECORD_PREFIX, |record: &mut RequestRecord| &mut record.revision)?;
@@ -40,7 +42,7 @@ impl<E: Engine> StateMachine<E> {
     }
 }
 
-/// Adds [`RECOVERY_REVISION_GAP`] to the revision of each record under `prefix`.
+/// Adds [`REVISION_GAP`] to the revision of each record under `prefix`.
 fn raise_revisions<T: Transaction, R: Record>(
     rows: &mut Rows<T>,
     prefix: &[u8],
@@ -48,7 +50,7 @@ fn raise_revisions<T: Transaction, R: Record>(
 ) -> Result<(), Fault> {
     for (key, row) in rows.scan(KeyRange::prefix(prefix)).collect::<Result<Vec<_>, _>>()? {
         let mut record: R = layout::decode(&row)?;
-        *revision(&mut record) += RECOVERY_REVISION_GAP;
+        *revision(&mut record) += REVISION_GAP;
         rows.replace(&key, Some(&row), &layout::encode(&record));
     }
     Ok(())

@@ -20,6 +20,7 @@ use crate::{
     outcome::{Accepted, Fault, Rejection, RequestRecord, WriteOutcome, WritesOutcome},
     query,
     rows::{Abort, Rows},
+    usage::REVISION_GAP,
 };
 
 /// A scope's idempotency records. The time and the revision decide which of them have expired.
@@ -35,7 +36,8 @@ impl IdempotencyRecords {
     /// Returns the first outcome of a repeated request. Refuses a different request with the same idempotency key.
     pub(super) fn replay<T: Transaction>(&self, rows: &Rows<T>, once: Once) -> Result<Option<WritesOutcome>, Abort> {
         let record: Option<RequestRecord> = rows.load(&layout::request_record_key(self.scope, once.request))?;
-        let Some(record) = record.filter(|record| !self.has_expired(record.at_ms, record.revision)) else {
+        let Some(record) = record.filter(|record| !self.has_expired(rows.has_gaps, record.at_ms, record.revision))
+        else {
             return Ok(None);
         };
         if record.fingerprint != once.fingerprint {
@@ -121,11 +123,15 @@ impl IdempotencyRecords {
 
     /// Deletes about `requests_max` expired records, the oldest first. Returns whether no expired record is left.
     pub(super) fn delete_expired<T: Transaction>(&self, rows: &mut Rows<T>, requests_max: u32) -> Result<bool, Fault> {
-        delete_while(rows, self.scope, requests_max, |oldest| self.has_expired(oldest.at_ms, oldest.revision))
+        let has_gaps = rows.has_gaps;
+        delete_while(rows, self.scope, requests_max, |oldest| self.has_expired(has_gaps, oldest.at_ms, oldest.revision))
     }
 
-    fn has_expired(&self, at_ms: u64, revision: u64) -> bool {
-        at_ms + REQUEST_KEPT_MS < self.now_ms || revision + REQUEST_KEPT_WRITES < self.revision
+    /// The gap that a restore leaves in the revisions is no write, so a request from before it is still applied once.
+    fn has_expired(&self, has_gaps: bool, at_ms: u64, revision: u64) -> bool {
+        let writes = self.revision.saturating_sub(revision);
+        at_ms + REQUEST_KEPT_MS < self.now_ms
+            || REQUEST_KEPT_WRITES < if has_gaps { writes % REVISION_GAP } else { writes }
     }
 }
 

@@ -67,7 +67,10 @@ impl Writer {
     pub(super) fn write<T: Transaction>(&mut self, rows: &mut Rows<T>, write: &Write) -> Result<Option<i64>, Abort> {
         if let Write::Publish { channel, payload, after } = write {
             let (channel, payload, position) = (channel.clone(), payload.clone(), self.position);
-            rows.recorder.recorded.messages.push((self.scope, Message { channel, payload, position, after: *after }));
+            rows.recorder
+                .recorded
+                .messages
+                .push((self.scope.owner(), Message { channel, payload, position, after: *after }));
             return Ok(Some(position.cast_signed()));
         }
         let key = write.key();

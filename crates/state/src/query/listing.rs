@@ -19,7 +19,7 @@ impl<V: View> Reader<V> {
     /// scope must still be empty.
     pub fn listing(&self, scope: ScopeId, listed: Listed, now_ms: u64, budget: Budget) -> Result<Listing, Fault> {
         let Listed { ranges, has_counted, is_too_much } = listed;
-        let usage = self.usage(scope)?;
+        let (scope, usage) = (self.live(scope)?, self.usage(scope)?);
         let hash =
             if is_too_much { None } else { hash_keys(self.view(), self.store(), scope, &ranges, now_ms, budget)? };
         let count = has_counted.then_some(usage.keys);

@@ -1,6 +1,9 @@
 //! Summarizes a snapshot of the Value Store, in figures that a restore does not change.
 
-use std::{collections::BTreeMap, io};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    io,
+};
 
 use super::{
     Error,
@@ -12,6 +15,7 @@ use crate::{
     hash::StateHash,
     ids::{ScopeId, Store},
     layout::{self, Body, Head, members},
+    usage::Account,
 };
 
 /// A summary of a snapshot.
@@ -39,9 +43,17 @@ pub fn contents(pieces: impl Iterator<Item = io::Result<Vec<u8>>>) -> Result<Con
     let mut lasting = BTreeMap::new();
     // The row keys of the long values without a deadline, by the keys of their bodies.
     let mut long = BTreeMap::new();
+    // The spares of restores, whose keys are nobody's. Accounts come before all keys.
+    let mut spares = BTreeSet::new();
     for row in without_flushed(import) {
         let (key, row) = row?;
-        if key.starts_with(&layout::values_prefix(Store::Values)) {
+        if key.starts_with(&layout::ACCOUNT_PREFIX) {
+            if let Account { usage, limits: None, closed: true } = layout::decode(&row)? {
+                spares.insert(layout::row_id(&key)?);
+                contents.totals.keys = contents.totals.keys.saturating_sub(usage.keys);
+                contents.totals.bytes = contents.totals.bytes.saturating_sub(usage.bytes);
+            }
+        } else if key.starts_with(&layout::values_prefix(Store::Values)) && !spares.contains(&layout::row_id(&key)?) {
             let stored = layout::decode_value(&row)?;
             match stored.expires_at_ms {
                 Some(_) => contents.expiring_keys += 1,

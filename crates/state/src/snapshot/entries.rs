@@ -1,6 +1,9 @@
 //! Extracts one tenant's keys from a snapshot.
 
-use std::{collections::HashMap, io, mem};
+use std::{
+    collections::{BTreeSet, HashMap},
+    io, mem,
+};
 
 use super::{
     Error,
@@ -145,14 +148,22 @@ pub fn visit_entries<E: From<Error>>(
         wanted.push((ApiKeyId::ROOT, ScopeId::ROOT));
     }
     let mut collections = Collections::default();
+    let mut live_twins = BTreeSet::new();
     // The rows of API keys sort before all values, so the selection is complete at the first value.
     for row in without_flushed(import) {
         let (key, row) = row?;
-        if key.starts_with(&layout::ENTITY_PREFIX) {
+        if key.starts_with(&layout::ACCOUNT_PREFIX) {
+            // Only the account of the live id has limits.
+            let id = ScopeId(layout::row_id(&key).map_err(Error::from)?);
+            if id != id.owner() && layout::decode::<crate::usage::Account>(&row).map_err(Error::from)?.limits.is_some()
+            {
+                live_twins.insert(id);
+            }
+        } else if key.starts_with(&layout::ENTITY_PREFIX) {
             let id = ApiKeyId(layout::row_id(&key).map_err(Error::from)?);
             let entity: EntityRow = layout::decode(&row).map_err(Error::from)?;
             if is_wanted(id, &entity.name) {
-                wanted.push((id, entity.scope));
+                wanted.push((id, live_twins.get(&entity.scope.twin()).copied().unwrap_or(entity.scope)));
             }
         } else if key.starts_with(&layout::values_prefix(Store::Values)) {
             let [(_, scope)] = wanted[..] else { break };

@@ -157,7 +157,7 @@ impl<E: Engine> Model<E> {
     /// Makes the changes as a proposer does, checks what it then reads, and applies them.
     fn edit(&mut self, name: char, kind: Kind, changes: &[(u8, Option<u8>)]) {
         let reader = self.store.machine.reader();
-        let source = Source { rows: &reader, scope: SCOPE, pace: &() };
+        let source = Source::new(&reader, SCOPE, &()).unwrap();
         let old = self.keys.remove(&name).flatten().filter(|(old, _)| *old == kind);
         let stored = || Members::of(&reader.get(SCOPE, &key(name)).unwrap().unwrap()).unwrap().unwrap();
         let (mut members, mut edit) =
@@ -208,7 +208,7 @@ impl<E: Engine> Model<E> {
                 (None, None) => {}
                 (Some(None), Some(None)) => bytes += 2,
                 (Some(Some(members)), Some(Some((kind, contents)))) => {
-                    compare(&members, Source { rows: &reader, scope: SCOPE, pace: &() }, *kind, contents);
+                    compare(&members, Source::new(&reader, SCOPE, &()).unwrap(), *kind, contents);
                     bytes += 1 + contents.iter().map(|(name, value)| usage(*kind, name, value)).sum::<usize>();
                 }
                 (found, expected) => panic!("{name} is {found:?}, and should be {expected:?}"),
@@ -322,7 +322,7 @@ fn a_sorted_set_of_level_6_gets_its_tree_and_keeps_its_hash_in_backups() {
     let look = |model: &Model<_>| {
         let reader = model.store.machine.reader();
         let members = Members::of(&reader.get(SCOPE, &key('a')).unwrap().unwrap()).unwrap().unwrap();
-        let has_tree = members.ranks(Source { rows: &reader, scope: SCOPE, pace: &() }).unwrap().is_some();
+        let has_tree = members.ranks(Source::new(&reader, SCOPE, &()).unwrap()).unwrap().is_some();
         let rows = host.engine().view().scan(KeyRange::prefix(&TAGS[..1])).count() as u64;
         (
             has_tree,

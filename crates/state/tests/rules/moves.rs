@@ -96,7 +96,7 @@ impl Side {
         let describe = |name: char| {
             let stored = reader.get(scope, &parse_key(&name.to_string())).unwrap()?;
             let members = Members::of(&stored).unwrap().map(|members| {
-                let source = Source { rows: &reader, scope, pace: &() };
+                let source = Source::new(&reader, scope, &()).unwrap();
                 let order = match members.summary().kind {
                     Kind::List => Order::Position(i64::MIN),
                     Kind::Stream => {

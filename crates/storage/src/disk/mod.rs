@@ -240,6 +240,22 @@ impl Engine for DiskEngine {
         }
     }
 
+    fn scrub(&self, pause: Pause<'_>) -> Result<()> {
+        self.compaction.begin_scrub();
+        while self.compaction.is_scrubbing() {
+            // Another caller's step may have ended the scrub.
+            if !self.compact(&mut *pause)? && self.compaction.is_scrubbing() {
+                let is_cancelled = !pause(Urgency::High);
+                return Err(if is_cancelled {
+                    Error::Cancelled
+                } else {
+                    Error::DiskFull { path: "a scrub".to_owned() }
+                });
+            }
+        }
+        Ok(())
+    }
+
     fn has_replaced_files(&self) -> bool {
         self.compaction.has_replaced_files()
     }

@@ -13,6 +13,8 @@
 //! 5. On a copy-on-write file system, even a write to the current segment can fail for lack of space. The next segment
 //!    is then removed, so that accepted writes and votes can be written. It is created again once there is space for
 //!    two segments.
+//! 6. A recycled segment holds the bytes of its former records. So during a scrub nothing is recycled, and a recycled next segment is
+//!    made anew.
 
 use std::{
     collections::VecDeque,
@@ -69,6 +71,9 @@ struct Pool {
     /// Whether the next segment was removed to free space for the current one.
     gave_up: bool,
     retired: VecDeque<Arc<Segment>>,
+    /// Whether the next segment is known to hold only zeros.
+    is_next_new: bool,
+    is_scrubbing: bool,
     closing: bool,
     stopped: bool,
 }
@@ -157,7 +162,8 @@ impl Files {
 
     /// Takes the next segment, or returns `None` if none of at least `bytes` is ready.
     pub(super) fn try_next(&self, bytes: u64) -> Option<Segment> {
-        self.pool.lock().next.take_if(|next| next.bytes >= bytes)
+        let pool = &mut *self.pool.lock();
+        pool.next.take_if(|next| next.bytes >= bytes && (pool.is_next_new || !pool.is_scrubbing))
     }
 
     /// Whether the next segment is ready.
@@ -202,6 +208,20 @@ impl Files {
         self.work.raise();
     }
 
+    /// Stops recycling, until [`Files::end_scrub`] succeeds.
+    pub(super) fn begin_scrub(&self) {
+        self.pool.lock().is_scrubbing = true;
+        self.work.raise();
+    }
+
+    /// Recycles again, if no spare and no segment before `first` is left. Returns whether that is so.
+    pub(super) fn end_scrub(&self, first: u64) -> io::Result<bool> {
+        let is_old = |name| matches!(name, Name::Spare(_)) || matches!(name, Name::Segment(seq) if seq < first);
+        let is_done = !self.disk.list(&self.dir)?.iter().filter_map(|name| Name::parse(name)).any(is_old);
+        self.pool.lock().is_scrubbing &= !is_done;
+        Ok(is_done)
+    }
+
     /// Makes waits for disk space fail from now on.
     pub(super) fn close(&self) {
         self.pool.lock().closing = true;
@@ -220,12 +240,15 @@ impl Files {
         if pool.stopped {
             return Task::Stop;
         }
-        if let Some(small) = pool.next.take_if(|next| next.bytes < self.segment_bytes()) {
+        let (is_scrubbing, is_next_new) = (pool.is_scrubbing, pool.is_next_new);
+        if let Some(unfit) =
+            pool.next.take_if(|next| next.bytes < self.segment_bytes() || (is_scrubbing && !is_next_new))
+        {
             // Its file stays until the new one replaces it.
-            pool.wanted = Some(small.seq);
+            pool.wanted = Some(unfit.seq);
         }
-        if let Some(small) = pool.spares.iter().position(|spare| spare.bytes < self.segment_bytes()) {
-            return Task::Remove(pool.spares.remove(small));
+        if let Some(unfit) = pool.spares.iter().position(|spare| is_scrubbing || spare.bytes < self.segment_bytes()) {
+            return Task::Remove(pool.spares.remove(unfit));
         }
         match pool.wanted {
             // Retire a segment first if that yields a spare, because a spare becomes the next segment with just a
@@ -247,13 +270,14 @@ impl Files {
         if spare.is_none() && gave_up {
             segment::probe(&*self.disk, &self.dir, seq, 2 * self.segment_bytes())?;
         }
+        let is_new = spare.is_none();
         let next = match spare {
             None => segment::create(&*self.disk, &self.dir, &self.identity, seq, self.segment_bytes())?,
             Some(spare) => self.revive(seq, spare)?,
         };
         {
             let mut pool = self.pool.lock();
-            pool.next = Some(next);
+            (pool.next, pool.is_next_new) = (Some(next), is_new);
             (pool.wanted, pool.gave_up) = (None, false);
         }
         self.ready.raise();
@@ -276,7 +300,8 @@ impl Files {
             let pool = self.pool.lock();
             // If the next segment is needed now, recycle this one even when no spares are wanted. That avoids writing
             // zeros.
-            pool.spares.len() < pool.spares_wanted || (pool.wanted.is_some() && pool.spares.is_empty())
+            !pool.is_scrubbing
+                && (pool.spares.len() < pool.spares_wanted || (pool.wanted.is_some() && pool.spares.is_empty()))
         };
         match Arc::try_unwrap(retired) {
             Ok(segment) if is_wanted && segment.bytes == self.segment_bytes() => {

@@ -44,6 +44,8 @@ pub(super) enum Op {
     /// Records that everything up to this entry is committed, even if the log lacks the entry. The sender is notified
     /// once the record is durable.
     Committed(Position, oneshot::Sender<io::Result<()>>),
+    /// The end of the current segment.
+    Rotate(oneshot::Sender<io::Result<()>>),
 }
 
 impl Op {
@@ -51,7 +53,7 @@ impl Op {
     pub(super) fn fail(self, error: io::Error) {
         match self {
             Self::Append { done, .. } => done.io_completed(Err(error)),
-            Self::Vote(_, done) | Self::Committed(_, done) => {
+            Self::Vote(_, done) | Self::Committed(_, done) | Self::Rotate(done) => {
                 // The requester may have stopped waiting.
                 let _ = done.send(Err(error));
             }

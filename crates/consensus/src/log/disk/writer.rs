@@ -202,6 +202,10 @@ impl Writer {
                 self.state.committed = Some(upto);
                 self.settle(pushed, Waiting::Other(done))
             }
+            Op::Rotate(done) => {
+                let rotated = self.rotate(0);
+                self.settle(rotated, Waiting::Other(done))
+            }
             Op::Truncate(last) => {
                 self.push(|out| record::put_truncated(out, last))?;
                 self.state.last = last;

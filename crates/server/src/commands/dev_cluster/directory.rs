@@ -17,6 +17,8 @@ pub(super) struct Cluster {
     pub(super) root_key: String,
     /// The settings for Redis clients, as the banner has them.
     pub(super) for_clients: String,
+    /// The settings that the options give every node, whatever its file says.
+    pub(super) shared_settings: Vec<(&'static str, String)>,
     pub(super) _lock: File,
 }
 

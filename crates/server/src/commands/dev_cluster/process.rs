@@ -54,7 +54,7 @@ impl Process {
     pub(super) fn start(
         name: &str,
         config: &Path,
-        log_level: Option<&str>,
+        (log_level, settings): (Option<&str>, &[(&str, String)]),
         environment: &Environment,
         env: &dyn Env,
     ) -> anyhow::Result<Self> {
@@ -65,6 +65,8 @@ impl Process {
         for setting in PER_NODE_SETTINGS {
             command.env_remove(format!("{ENVIRONMENT_PREFIX}{}", setting.to_uppercase()));
         }
+        command
+            .envs(settings.iter().map(|(name, value)| (format!("{ENVIRONMENT_PREFIX}{}", name.to_uppercase()), value)));
         let log_format = format!("{ENVIRONMENT_PREFIX}LOG_FORMAT");
         let chosen = environment.get(&log_format).unwrap_or("auto");
         // The node's standard error is a pipe, so the node cannot detect a terminal itself.

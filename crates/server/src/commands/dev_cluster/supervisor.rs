@@ -113,7 +113,8 @@ impl<'a> Supervisor<'a> {
             drop(std::fs::remove_file(dir.join(ADDRESSES_FILE)));
             let name = format!("node{number}");
             let (config, env) = (dir.join(CONFIG_FILE), &self.env as &dyn Env);
-            let process = Process::start(&name, &config, self.log_level, self.environment, env)?;
+            let process =
+                Process::start(&name, &config, (self.log_level, &self.cluster.shared_settings), self.environment, env)?;
             say(&format!("node {number} starts (pid {})", process.pid()));
             node.process = Some(process);
             node.serves = false;

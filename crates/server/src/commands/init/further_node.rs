@@ -86,6 +86,7 @@ pub(super) fn init(
     for (name, setting) in [
         ("instance_secret_previous", &mut config.instance_secret_previous_file),
         ("backup_credentials", &mut config.backup_credentials_file),
+        ("backup_identity", &mut config.backup_identity_file),
         ("backup-ca.crt", &mut config.backup_ca_file),
     ] {
         *setting = output.copy(name, setting.as_deref())?;

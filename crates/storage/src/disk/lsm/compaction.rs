@@ -9,6 +9,7 @@
 //!   bottom level in key order, and each step merges some bottom runs with the upper runs' rows in that range. The
 //!   upper runs are dropped when the pass ends. Until then they shadow identical rows in the new bottom runs.
 //! - Both kinds of merge rewrite some [value files](value_files), so that these stay few and mostly in use.
+//! - A **scrub** forces a pass, and then further passes until all value files from before it are rewritten.
 //! - The **legacy redb file** is [migrated](copy) into the bottom level one run at a time.
 //! - After startup, all existing runs are [verified](verify) before the bottom level changes.
 //! - Files that a step has replaced are [freed gradually](replaced) before the next step.
@@ -22,7 +23,10 @@ mod upper;
 mod value_files;
 mod verify;
 
-use std::sync::{Arc, Mutex, PoisonError, TryLockError};
+use std::{
+    collections::BTreeSet,
+    sync::{Arc, Mutex, MutexGuard, PoisonError, TryLockError},
+};
 
 pub(in crate::disk) use self::policy::{is_late, is_overdue};
 use self::{pass::Pass, replaced::ReplacedFiles, verify::Unverified};
@@ -56,8 +60,38 @@ pub(in crate::disk) struct Compaction {
 struct State {
     /// The pass in progress.
     pass: Option<Pass>,
+    scrub: Option<Scrub>,
     unverified: Unverified,
     replaced: ReplacedFiles,
+}
+
+#[derive(Debug)]
+enum Scrub {
+    /// Its first pass has not begun.
+    Wanted,
+    /// Its first pass has begun, when these value files existed.
+    Running(BTreeSet<u64>),
+}
+
+impl Scrub {
+    /// The next pass of a scrub, if it fits on the disk. Ends a scrub that needs none.
+    fn pass(scrub: &mut Option<Self>, levels: &Levels, free_bytes: u64) -> Option<Pass> {
+        let mut files: BTreeSet<u64> = levels.long_values.keys().copied().collect();
+        let is_first = match scrub.as_ref()? {
+            Self::Wanted => !levels.upper.is_empty(),
+            Self::Running(former) => {
+                files.retain(|number| former.contains(number));
+                false
+            }
+        };
+        if files.is_empty() && !is_first {
+            *scrub = None;
+            return None;
+        }
+        let plan = policy::scrub(levels, &files, free_bytes).filter(|plan| is_first || !plan.emptied.is_empty())?;
+        *scrub = Some(Self::Running(files));
+        Some(Pass::begin(levels, plan))
+    }
 }
 
 impl Compaction {
@@ -65,7 +99,7 @@ impl Compaction {
     pub(in crate::disk) fn new(levels: Arc<Levels>) -> Result<Self> {
         let last_shared = levels.bottom.iter().map(|run| run.info.number).max().unwrap_or(0);
         let unverified = Unverified::after_first(levels)?;
-        let state = Mutex::new(State { pass: None, unverified, replaced: ReplacedFiles::default() });
+        let state = Mutex::new(State { pass: None, scrub: None, unverified, replaced: ReplacedFiles::default() });
         Ok(Self { state, queue: Mutex::default(), last_shared })
     }
 
@@ -78,6 +112,20 @@ impl Compaction {
         }
     }
 
+    /// Makes the next steps those of a scrub.
+    pub(in crate::disk) fn begin_scrub(&self) {
+        self.state().scrub = Some(Scrub::Wanted);
+    }
+
+    pub(in crate::disk) fn is_scrubbing(&self) -> bool {
+        self.state().scrub.is_some()
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        let _next = self.queue.lock().unwrap_or_else(PoisonError::into_inner);
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     /// Runs one step if any is due, and returns whether it did. The step reads the `current` levels, and `install`
     /// makes its result durable. Blocks while another step runs.
     pub(in crate::disk) fn step(
@@ -87,11 +135,8 @@ impl Compaction {
         install: impl FnOnce(Change) -> Result<Option<Arc<Levels>>>,
         pace: &mut Pace<'_>,
     ) -> Result<bool> {
-        let mut state = {
-            let _next = self.queue.lock().unwrap_or_else(PoisonError::into_inner);
-            self.state.lock().unwrap_or_else(PoisonError::into_inner)
-        };
-        let State { pass, unverified, replaced } = &mut *state;
+        let mut state = self.state();
+        let State { pass, scrub, unverified, replaced } = &mut *state;
         replaced.free_unread(pace)?;
         let levels = &*current();
         let install = |change| Ok(install(change)?.inspect(|durable| replaced.add(levels, durable)).is_some());
@@ -113,7 +158,8 @@ impl Compaction {
         }
         shrinkage::estimate(levels, pace)?;
         if pass.is_none() {
-            *pass = policy::pass(levels, free_bytes).map(|plan| Pass::begin(levels, plan));
+            let due = || policy::pass(levels, free_bytes).map(|plan| Pass::begin(levels, plan));
+            *pass = Scrub::pass(scrub, levels, free_bytes).or_else(due);
         }
         // Work on a copy, so that the pass resumes at the same position after an error or a cancellation.
         let Some(mut next) = pass.clone().filter(|pass| pass.plan.may_continue(levels, free_bytes)) else {

@@ -85,6 +85,19 @@ pub(super) fn pass(levels: &Levels, free_bytes: u64) -> Option<PassPlan> {
     (has_changed || has_excess_files).then_some(PassPlan { emptied, frees_space })
 }
 
+/// A pass that empties as many of these value files as fit on the disk.
+pub(super) fn scrub(levels: &Levels, files: &BTreeSet<u64>, free_bytes: u64) -> Option<PassPlan> {
+    let upper_bytes: u64 = levels.upper.iter().map(|run| run.info.bytes).sum();
+    let mut left_bytes = spare_bytes(levels, free_bytes)?.checked_sub(upper_bytes)?;
+    let mut fitting = levels.long_values_info();
+    fitting.retain(|file| {
+        let fits = files.contains(&file.number) && file.used_bytes <= left_bytes;
+        left_bytes -= if fits { file.used_bytes } else { 0 };
+        fits
+    });
+    Some(PassPlan { emptied: fitting.iter().map(|file| file.number).collect(), frees_space: false })
+}
+
 impl PassPlan {
     /// Whether the pass may take its next step. It is suspended on a nearly full disk, unless it frees disk space.
     pub(super) fn may_continue(&self, levels: &Levels, free_bytes: u64) -> bool {

@@ -6,7 +6,7 @@ use anyhow::{Context, anyhow, ensure};
 use object_store::aws::AwsCredential;
 
 /// Reads the file. Errors never quote it, since it holds secrets.
-pub(super) fn read(path: &Path) -> anyhow::Result<AwsCredential> {
+pub(crate) fn read(path: &Path) -> anyhow::Result<AwsCredential> {
     let text = text::file::read(path).map_err(|error| anyhow!("{} {error}", path.display()))?;
     parse(&text).with_context(|| path.display().to_string())
 }

@@ -9,7 +9,7 @@ use anyhow::anyhow;
 use object_store::Error;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::cause;
+use crate::cause;
 
 /// The first timeout of a request is this fraction of `backup_time_max_ms`, so that time remains to send it again.
 const TIMEOUT_DIVISOR: u32 = 16;
@@ -24,19 +24,23 @@ const PAUSE_MAX: Duration = Duration::from_secs(15);
 
 /// Sends requests one at a time, and retries those that fail with a transient error.
 #[derive(Clone, Copy)]
-pub(super) struct Retrier {
+pub(crate) struct Retrier {
     /// Doubles whenever it expires, and keeps that value for later requests: the link may be slow rather than stalled.
     timeout: Duration,
 }
 
 impl Retrier {
-    pub(super) fn new(backup_time_max: Duration) -> Self {
+    pub(crate) fn new(backup_time_max: Duration) -> Self {
         Self { timeout: (backup_time_max / TIMEOUT_DIVISOR).clamp(FIRST_TIMEOUT_MIN, FIRST_TIMEOUT_MAX) }
+    }
+
+    pub(crate) fn with_timeout(timeout: Duration) -> Self {
+        Self { timeout }
     }
 
     /// Repeats `request` until it succeeds, the bucket refuses it, or `budget` has passed since its first failure. `action`
     /// completes the words "cannot …".
-    pub(super) async fn send<T, F>(
+    pub(crate) async fn send<T, F>(
         &mut self,
         action: &str,
         budget: Duration,

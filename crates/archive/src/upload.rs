@@ -20,7 +20,7 @@ use object_store::{
 use service::backups::{Pieces, TOO_LONG};
 use tokio::time::timeout;
 
-use super::{cause, retry::Retrier};
+use crate::{cause, retry::Retrier};
 
 /// How long the first request is retried. No work is lost yet, and wrong settings should be reported at once.
 const BEGIN_BUDGET: Duration = Duration::from_secs(1);
@@ -31,17 +31,17 @@ const CHECK_BUDGET: Duration = Duration::from_secs(10);
 /// How long the cleanup after a failure may take.
 const CLEANUP_TIME_MAX: Duration = Duration::from_secs(10);
 
-pub(super) struct Upload {
-    pub(super) client: AmazonS3,
-    pub(super) retrier: Retrier,
-    pub(super) path: Path,
+pub(crate) struct Upload {
+    pub(crate) client: AmazonS3,
+    pub(crate) retrier: Retrier,
+    pub(crate) path: Path,
     /// The size of all parts but the last. Some services demand that they are equal.
-    pub(super) part_bytes: usize,
+    pub(crate) part_bytes: usize,
 }
 
 impl Upload {
     /// Uploads the backup within `time_max`, and returns its size.
-    pub(super) async fn run(mut self, pieces: Pieces, time_max: Duration) -> anyhow::Result<u64> {
+    pub(crate) async fn run(mut self, pieces: Pieces, time_max: Duration) -> anyhow::Result<u64> {
         let mut begun = None;
         let storing = async {
             let begin = || self.client.create_multipart(&self.path);

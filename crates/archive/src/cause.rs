@@ -8,7 +8,7 @@ const ERROR_CHARS_MAX: usize = 400;
 /// Ends the useful part of an S3 error document. The rest may quote the request, including a session token.
 const MESSAGE_END: &str = "</Message>";
 
-pub(super) fn describe(error: &anyhow::Error) -> String {
+pub(crate) fn describe(error: &anyhow::Error) -> String {
     let texts: Vec<String> = error.chain().map(ToString::to_string).collect();
     let sources = texts.iter().skip(1).map(String::as_str).chain([""]);
     let own_texts = texts.iter().zip(sources).map(|(text, source)| shorten(&text.replace(source, "")));

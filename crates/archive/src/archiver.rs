@@ -1,0 +1,251 @@
+//! Stores the committed log at the destination, in pieces.
+//!
+//! 1. Every node looks for the oldest change after the index that the state says is archived. The archive's own notes are no
+//!    changes, so an idle cluster stores nothing.
+//! 2. When that change is a few seconds old, the leader stores all entries from that index on as one piece, and then commits the new index.
+//! 3. If the index stands still for longer, any follower that has the entries does so. That covers a leader that came by a snapshot
+//!    or cannot reach the destination. Pieces may overlap then, and hold the same entries.
+//! 4. If nobody does although the destination works, the entries are lost. The leader opens a new span, for which the schedule makes
+//!    a backup.
+
+use std::{collections::VecDeque, sync::atomic::Ordering::Relaxed, time::Duration};
+
+use anyhow::Context;
+use backup::piece::{self, BYTES_MAX, Head};
+use consensus::env;
+use state::{
+    apply::Entry,
+    history::{History, Piece, Step},
+};
+use tokio::time::{Instant, sleep};
+
+use crate::{
+    activity::{self, is_change},
+    cause,
+    keeper::{Keeper, POLL_INTERVAL},
+    probe::Probe,
+};
+
+/// The age of a change at which it is archived.
+const DELAY_MS: u64 = 3_000;
+/// How long the index must stand still before a follower archives.
+const FOLLOWER_WAIT: Duration = Duration::from_secs(10);
+/// How long the leader leaves the followers to store entries that it lacks.
+const GAP_WAIT: Duration = Duration::from_secs(30);
+/// The pause after a failure, and between two proofs that the destination works.
+const RETRY: Duration = Duration::from_secs(2);
+/// So many entries are archived even if none is a change, because the log keeps them until then.
+const QUIET_ENTRIES_MAX: u64 = 100_000;
+/// The most pieces that are stored and wait for their note.
+const UNNOTED_MAX: usize = 16;
+
+pub(crate) async fn run(keeper: &Keeper) {
+    let mut archiver = Archiver {
+        keeper,
+        probe: Probe::default(),
+        scan: Scan::default(),
+        unnoted: VecDeque::new(),
+        archived: 0,
+        waiting_since: Instant::now(),
+        works_since: None,
+    };
+    loop {
+        let result = archiver.step().await;
+        let problem = result.as_ref().err().map(cause::describe);
+        if let Some(reason) = &problem {
+            archiver.works_since = None;
+            if keeper.backups.health.lock().write_problem.is_none() {
+                tracing::error!(reason, "cannot archive the log; trying again");
+            }
+        }
+        keeper.backups.health.lock().write_problem = problem;
+        match result {
+            Ok(true) => tokio::task::yield_now().await,
+            Ok(false) => sleep(POLL_INTERVAL).await,
+            Err(_) => sleep(RETRY).await,
+        }
+    }
+}
+
+struct Archiver<'a> {
+    keeper: &'a Keeper,
+    probe: Probe,
+    scan: Scan,
+    /// Pieces whose note is not committed yet, as on a full disk.
+    unnoted: VecDeque<(Piece, Step)>,
+    /// The archived index, as far as other nodes' work has changed it.
+    archived: u64,
+    /// Since when a change has waited without such progress.
+    waiting_since: Instant,
+    /// Since when the destination has worked for a leader that cannot continue the span.
+    works_since: Option<Instant>,
+}
+
+/// How far the log is searched for a change.
+#[derive(Default)]
+struct Scan {
+    from: u64,
+    next: u64,
+    change_ms: Option<u64>,
+}
+
+/// What the log holds after the archived index.
+#[derive(Clone, Copy, PartialEq)]
+enum Backlog {
+    /// No change up to this index.
+    Quiet(u64),
+    /// A change of this time.
+    Change(u64),
+    /// This node no longer has the entries.
+    Purged,
+}
+
+impl Archiver<'_> {
+    /// Returns whether it has stored a piece, after which another may be due at once.
+    async fn step(&mut self) -> anyhow::Result<bool> {
+        let keeper = self.keeper;
+        self.note_pieces().await;
+        let Some(history) = keeper.values.local().history()? else { return Ok(false) };
+        let first = 1 + self.unnoted.back().map_or(0, |(piece, _)| piece.last).max(history.archived());
+        let backlog = self.backlog(first).await?;
+        let oldest_ms = match backlog {
+            Backlog::Quiet(_) => None,
+            Backlog::Change(time_ms) => Some(time_ms),
+            Backlog::Purged => Some(history.span.last.time_ms),
+        };
+        keeper.backups.health.lock().unarchived_ms = oldest_ms;
+        if history.archived() > self.archived || oldest_ms.is_none() {
+            (self.archived, self.waiting_since, self.works_since) = (history.archived(), Instant::now(), None);
+        }
+        let is_due = self.is_due(first, backlog);
+        self.probe.look(keeper, history.piece, is_due).await;
+        if !is_due {
+            return Ok(false);
+        }
+        if backlog == Backlog::Purged || keeper.backups.health.lock().is_stranger {
+            return self.open_span(&history, first).await;
+        }
+        let stored = self.store(&history, first, false).await?;
+        Ok(stored.map(|stored| self.unnoted.push_back(stored)).is_some())
+    }
+
+    fn is_due(&self, first: u64, backlog: Backlog) -> bool {
+        let Keeper { values, awaited, settled, .. } = self.keeper;
+        let is_ripe = match backlog {
+            Backlog::Quiet(index) => {
+                settled.fetch_max(index, Relaxed);
+                return self.keeper.is_leader() && index >= first + QUIET_ENTRIES_MAX;
+            }
+            Backlog::Change(time_ms) => {
+                time_ms + DELAY_MS <= values.now_ms() || awaited.load(Relaxed) >= first || values.is_disk_full()
+            }
+            Backlog::Purged => true,
+        };
+        is_ripe
+            && self.unnoted.len() < UNNOTED_MAX
+            && (self.keeper.is_leader() || self.waiting_since.elapsed() > FOLLOWER_WAIT)
+    }
+
+    async fn backlog(&mut self, first: u64) -> anyhow::Result<Backlog> {
+        let Keeper { values, log, .. } = self.keeper;
+        if self.scan.from != first {
+            self.scan = Scan { from: first, next: first, change_ms: None };
+        }
+        if values.first_index(log) > first {
+            return Ok(Backlog::Purged);
+        }
+        while self.scan.change_ms.is_none() {
+            let Some(entries) = values.applied_entries(log, self.scan.next).await? else { return Ok(Backlog::Purged) };
+            let Some(last) = entries.last() else { return Ok(Backlog::Quiet(self.scan.next - 1)) };
+            self.scan.next = last.position.index + 1;
+            let mut batches = entries.iter().filter_map(Entry::batch);
+            self.scan.change_ms = batches.find(|batch| batch.commands.iter().any(is_change)).map(|it| it.time_unix_ms);
+        }
+        Ok(self.scan.change_ms.map_or(Backlog::Purged, Backlog::Change))
+    }
+
+    /// Goes on after a gap, once no follower can be expected to close it.
+    async fn open_span(&mut self, history: &History, first: u64) -> anyhow::Result<bool> {
+        let values = &self.keeper.values;
+        if !self.keeper.is_leader() || !self.unnoted.is_empty() {
+            return Ok(false);
+        }
+        let Some(stored) = self.store(history, first.max(values.status().applied_index), true).await? else {
+            return Ok(false);
+        };
+        let has_waited = self.works_since.get_or_insert_with(Instant::now).elapsed() >= GAP_WAIT;
+        if has_waited || values.members().members.len() == 1 {
+            tracing::error!(
+                after = history.archived(),
+                before = stored.0.first,
+                "the history has a gap, and goes on from a new backup"
+            );
+            self.unnoted.push_back(stored);
+        } else {
+            sleep(RETRY).await;
+        }
+        Ok(!self.unnoted.is_empty())
+    }
+
+    /// Stores the entries from `first` on. Returns the piece and its note, or `None` if the log has dropped them meanwhile.
+    async fn store(&self, history: &History, first: u64, opens_span: bool) -> anyhow::Result<Option<(Piece, Step)>> {
+        let Keeper { settings, backups, values, names, .. } = self.keeper;
+        let applied = values.local().applied()?;
+        let entries = self.entries(first, applied.point().index).await?;
+        let Some(last) = entries.last().map(|entry| entry.position.index) else { return Ok(None) };
+        let is_whole = last == applied.point().index;
+        let times = entries.iter().filter_map(|entry| Some(entry.batch()?.time_unix_ms));
+        let last_ms = if is_whole { applied.time_unix_ms } else { times.max().unwrap_or(0) };
+        let head = Head {
+            cluster_id: backups.cluster_id.to_string(),
+            first,
+            last,
+            state_hash: is_whole
+                .then_some(applied.state_hash)
+                .or_else(|| values.hash_at(last))
+                .map(|it| it.to_string()),
+            opens_span: opens_span || history.piece.is_none(),
+            clock: history.clock.clone(),
+        };
+        let (recipients, values) = (settings.recipients.clone(), values.clone());
+        let encode = move || {
+            let activity = activity::of(&entries, &head.clock, &values.local())?;
+            anyhow::Ok((piece::encode(&head, &entries, &recipients)?, activity))
+        };
+        let (file, activity) = env::blocking(self.keeper.env(), encode).await?;
+        let is_encrypted = !settings.recipients.is_empty();
+        let piece = Piece { first, last, last_ms, bytes: file.len() as u64, opens_span, is_encrypted };
+        settings.destination.put(&names.piece((first, last), is_encrypted), file.into()).await?;
+        Ok(Some((piece, Step::Archived(piece, activity))))
+    }
+
+    async fn entries(&self, first: u64, last: u64) -> anyhow::Result<Vec<Entry>> {
+        let (Keeper { values, log, .. }, mut entries, mut bytes) = (self.keeper, Vec::<Entry>::new(), 0);
+        let mut next = first;
+        while next <= last && bytes < BYTES_MAX {
+            let read = values.applied_entries(log, next).await.context("cannot read the log")?;
+            let Some(read) = read.filter(|read| !read.is_empty()) else { break };
+            for entry in read.into_iter().take_while(|entry| entry.position.index <= last) {
+                let commands = entry.batch().map_or(&[][..], |batch| &batch.commands);
+                (next, bytes) =
+                    (next + 1, bytes + size_of::<Entry>() + commands.iter().map(|it| it.weight_bytes()).sum::<usize>());
+                entries.push(entry);
+            }
+        }
+        Ok(entries)
+    }
+
+    /// Commits the notes of stored pieces. After a refusal, the next piece begins where the state says.
+    async fn note_pieces(&mut self) {
+        while let Some((piece, step)) = self.unnoted.front() {
+            match self.keeper.note(step.clone()).await {
+                Ok(Ok(_)) => self.archived = piece.last,
+                Ok(Err(_)) => self.unnoted.clear(),
+                Err(_) => return,
+            }
+            self.unnoted.pop_front();
+            // A follower learns the outcome before it has applied the note.
+            drop(self.keeper.values.read(self.keeper.deadline()).await);
+        }
+    }
+}

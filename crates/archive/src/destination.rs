@@ -1,0 +1,41 @@
+//! Where backups and pieces are stored. [`backup::names`] has their names.
+
+use std::io;
+
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use service::backups::Pieces;
+use state::applied::Totals;
+
+/// The result of a request to a destination.
+pub(crate) type Answer<'a, T> = BoxFuture<'a, anyhow::Result<T>>;
+
+/// A directory, a bucket, or a simulation of one. A file appears under its name only once it is complete and durable.
+pub trait Destination: Send + Sync {
+    /// Stores a backup of a state with these totals, and returns its size. `stem` begins the names of this cluster's backups.
+    fn store<'a>(&'a self, stem: &'a str, name: &'a str, pieces: Pieces, totals: Totals) -> Answer<'a, u64>;
+
+    /// Stores a small file. One that exists is replaced.
+    fn put<'a>(&'a self, name: &'a str, bytes: Bytes) -> Answer<'a, ()>;
+
+    /// Begins to read a file.
+    fn read<'a>(&'a self, name: &'a str) -> Answer<'a, Pieces>;
+
+    /// As [`backup::archive::Source::list`].
+    fn list<'a>(&'a self, prefix: &'a str, after: &'a str) -> Answer<'a, Vec<String>>;
+
+    /// Deletes a file.
+    fn delete<'a>(&'a self, name: &'a str) -> Answer<'a, ()>;
+}
+
+/// Tells a file that is missing, and a request that is forbidden, from all other failures.
+pub(crate) fn kind_of(error: &anyhow::Error) -> io::ErrorKind {
+    use io::ErrorKind::{NotFound, Other, PermissionDenied};
+    use object_store::Error as Bucket;
+    match (error.downcast_ref::<Bucket>(), error.downcast_ref().map(io::Error::kind)) {
+        (Some(Bucket::NotFound { .. }), _) => NotFound,
+        (Some(Bucket::PermissionDenied { .. } | Bucket::Unauthenticated { .. }), _) => PermissionDenied,
+        (None, Some(kind @ (NotFound | PermissionDenied))) => kind,
+        _ => Other,
+    }
+}

@@ -1,0 +1,151 @@
+//! A directory as the destination. Its calls block, so each runs in [`block_in_place`](tokio::task::block_in_place).
+
+use std::{
+    fs::{self, File},
+    io::{self, Read, Write},
+    os::unix::fs::{MetadataExt, OpenOptionsExt},
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+use anyhow::{Context, ensure};
+use backup::archive::{Folder, Source};
+use bytes::Bytes;
+use consensus::env::{Env, System};
+use futures_util::{FutureExt, StreamExt, TryStreamExt, stream};
+use host::files::{create_private_dir, sync_dir};
+use service::backups::Pieces;
+use state::applied::Totals;
+use storage::fs::{Disk, OsDisk};
+use tokio::{runtime::Handle, task::block_in_place};
+
+use crate::{Destination, cause, destination::Answer};
+
+/// The file name suffix of an unfinished backup.
+const PARTIAL: &str = ".part";
+/// The disk space that backups leave free when they share a disk with the store.
+const KEPT_FREE_BYTES: u64 = 512 << 20;
+
+/// The size of one read.
+const READ_BYTES: u64 = 256 << 10;
+/// An unfinished piece of this age is no other node's work in progress.
+const ABANDONED: Duration = Duration::from_secs(600);
+
+/// A directory, which may be shared by all nodes.
+pub struct Directory {
+    path: PathBuf,
+    data_dir: PathBuf,
+}
+
+impl Destination for Directory {
+    fn store<'a>(&'a self, stem: &'a str, name: &'a str, pieces: Pieces, _: Totals) -> Answer<'a, u64> {
+        blocking(move || {
+            self.delete_unfinished(stem, Duration::ZERO);
+            self.delete_unfinished(&format!("{stem}log/"), ABANDONED);
+            // A failed backup is made again under a new name, so it must leave no file.
+            self.write(name, PARTIAL, pieces).inspect_err(|_| drop(fs::remove_file(self.path.join(name))))
+        })
+    }
+
+    fn put<'a>(&'a self, name: &'a str, bytes: Bytes) -> Answer<'a, ()> {
+        // Two nodes may store the same piece at once.
+        let suffix = format!(".{:x}{PARTIAL}", System::new().random_u64());
+        blocking(move || self.write(name, &suffix, stream::iter([Ok(bytes)]).boxed()).map(drop))
+    }
+
+    fn read<'a>(&'a self, name: &'a str) -> Answer<'a, Pieces> {
+        let next = |mut file: File| async move {
+            let mut part = Vec::new();
+            block_in_place(|| Read::by_ref(&mut file).take(READ_BYTES).read_to_end(&mut part))?;
+            Ok((!part.is_empty()).then(|| (part.into(), file)))
+        };
+        let path = self.path.join(name);
+        blocking(move || {
+            let file = File::open(&path).with_context(|| format!("cannot open {}", path.display()))?;
+            Ok(stream::try_unfold(file, next).boxed())
+        })
+    }
+
+    fn list<'a>(&'a self, prefix: &'a str, after: &'a str) -> Answer<'a, Vec<String>> {
+        blocking(move || self.names(prefix, after))
+    }
+
+    fn delete<'a>(&'a self, name: &'a str) -> Answer<'a, ()> {
+        blocking(move || self.remove(name))
+    }
+}
+
+fn blocking<'a, T>(work: impl FnOnce() -> anyhow::Result<T> + Send + 'a) -> Answer<'a, T> {
+    async move { block_in_place(work) }.boxed()
+}
+
+impl Directory {
+    /// The directory at `path`, for the node with this data directory.
+    ///
+    /// # Errors
+    /// When the path names a bucket or a file.
+    pub fn new(path: &Path, data_dir: &Path) -> anyhow::Result<Self> {
+        ensure!(!path.to_string_lossy().contains("s3:/"), "`backup_directory` names a bucket: set `backup_bucket`");
+        ensure!(path.is_dir() || !path.exists(), "`backup_directory`: {} is no directory", path.display());
+        Ok(Self { path: path.to_owned(), data_dir: data_dir.to_owned() })
+    }
+
+    fn write(&self, name: &str, suffix: &str, pieces: Pieces) -> anyhow::Result<u64> {
+        let (partial, whole) = (self.path.join(format!("{name}{suffix}")), self.path.join(name));
+        let folder = whole.parent().unwrap_or(&self.path);
+        if !folder.exists() {
+            create_private_dir(&self.path)?;
+            create_private_dir(folder)?;
+            sync_dir(&self.path)?;
+        }
+        let written = self.fill(&partial, pieces).inspect_err(|_| drop(fs::remove_file(&partial)));
+        let bytes = written.with_context(|| format!("cannot write {}", whole.display()))?;
+        fs::rename(&partial, &whole).with_context(|| format!("cannot rename {}", partial.display()))?;
+        sync_dir(folder)?;
+        Ok(bytes)
+    }
+
+    /// Frees the disk space of files that a crash has interrupted. A failure here must not prevent the next backup.
+    fn delete_unfinished(&self, prefix: &str, age: Duration) {
+        let is_old = |name: &str| {
+            let modified = fs::metadata(self.path.join(name)).and_then(|file| file.modified());
+            modified.is_ok_and(|at| at.elapsed().unwrap_or_default() >= age)
+        };
+        // Retention reports a directory that cannot be listed.
+        let names = self.names(prefix, "").unwrap_or_default();
+        for error in names
+            .iter()
+            .filter(|name| name.ends_with(PARTIAL) && is_old(name))
+            .filter_map(|name| self.remove(name).err())
+        {
+            tracing::warn!(reason = cause::describe(&error), "an unfinished backup was not deleted");
+        }
+    }
+
+    fn fill(&self, path: &Path, mut pieces: Pieces) -> anyhow::Result<u64> {
+        let mut file = File::options().write(true).create_new(true).mode(0o600).open(path)?;
+        let shares_disk = file.metadata()?.dev() == fs::metadata(&self.data_dir)?.dev();
+        while let Some(piece) = Handle::current().block_on(pieces.try_next())? {
+            file.write_all(&piece)?;
+            if shares_disk {
+                ensure!(OsDisk.free_bytes(&self.path)? >= KEPT_FREE_BYTES, "the store needs the room on this disk");
+                // Sync each piece. A large amount of dirty data would delay the Raft log's next sync.
+                file.sync_data()?;
+            }
+        }
+        file.sync_all()?;
+        Ok(file.metadata()?.len())
+    }
+
+    fn names(&self, prefix: &str, after: &str) -> anyhow::Result<Vec<String>> {
+        Folder(self.path.clone()).list(prefix, after).with_context(|| format!("cannot list {}", self.path.display()))
+    }
+
+    fn remove(&self, name: &str) -> anyhow::Result<()> {
+        let path = self.path.join(name);
+        match fs::remove_file(&path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            removed => removed.with_context(|| format!("cannot delete {}", path.display())),
+        }
+    }
+}

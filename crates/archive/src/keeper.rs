@@ -1,0 +1,137 @@
+//! What the tasks of this crate share.
+
+use std::{
+    path::{Path, PathBuf},
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
+};
+
+use anyhow::{Context, anyhow};
+use backup::{Identities, Recipients, names::Names};
+use consensus::{Group, env::Env, log::disk::DiskLog};
+use node::{Node, scratch::Scratch};
+use service::backups::Backups;
+use state::{
+    command::Command,
+    history::Step,
+    outcome::{Done, Outcome, Rejection},
+};
+use storage::disk::DiskEngine;
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::Destination;
+
+/// How often each task looks for work.
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// The timeout for reading the state, and for a step in the Raft log.
+const GROUP_WAIT_MAX: Duration = Duration::from_secs(10);
+/// How long a node that stops waits for its last piece.
+const LAST_PIECE_WAIT_MAX: Duration = Duration::from_secs(2);
+
+/// The settings of the table `[backup]`.
+pub struct Settings {
+    /// Where the files go.
+    pub destination: Arc<dyn Destination>,
+    /// The time between two backups.
+    pub every: Duration,
+    /// The time after midnight, in UTC, from which `every` is counted.
+    pub from: Duration,
+    /// The least number of backups to keep.
+    pub keep: usize,
+    /// For how long each second stays restorable. `None` without history.
+    pub window: Option<Duration>,
+    /// The size of the window's files at which the window is shortened.
+    pub bytes_max: Option<u64>,
+    /// The most bytes of log that a node keeps for the archive.
+    pub unarchived_bytes_max: u64,
+    /// Who can open the files.
+    pub recipients: Recipients,
+    /// The file with which this node opens them. It is read for each restore.
+    pub identity_file: Option<PathBuf>,
+}
+
+/// A node's handles for its backups and its archive.
+pub struct Keeper {
+    pub(crate) settings: Settings,
+    pub(crate) backups: Arc<Backups>,
+    pub(crate) values: Group<DiskEngine>,
+    pub(crate) log: DiskLog,
+    pub(crate) scratch: Scratch,
+    pub(crate) names: Names,
+    /// Somebody waits for the log up to this index to be archived.
+    pub(crate) awaited: AtomicU64,
+    /// This node has found nothing left to archive up to this index.
+    pub(crate) settled: AtomicU64,
+}
+
+impl Keeper {
+    /// The keeper of a running node.
+    pub fn new(settings: Settings, node: &Node, backups: Arc<Backups>) -> Arc<Self> {
+        backups.health.lock().is_on = settings.window.is_some();
+        Arc::new(Self {
+            names: Names::of(&backups.cluster_id),
+            settings,
+            backups,
+            values: node.values().clone(),
+            log: node.log().clone(),
+            scratch: node.scratch().clone(),
+            awaited: AtomicU64::new(0),
+            settled: AtomicU64::new(0),
+        })
+    }
+
+    /// Archives the last writes of a leader that stops, unless that takes long. Otherwise the next leader does.
+    pub async fn finish(&self) {
+        let index = self.values.status().applied_index;
+        self.awaited.fetch_max(index, Ordering::Relaxed);
+        let is_due = || self.is_leader() && self.values.local().history().is_ok_and(|history| history.is_some());
+        let archived = async {
+            while self.settings.window.is_some() && is_due() && self.settled.load(Ordering::Relaxed) < index {
+                sleep(POLL_INTERVAL / 10).await;
+            }
+        };
+        drop(timeout(LAST_PIECE_WAIT_MAX, archived).await);
+    }
+
+    pub(crate) fn env(&self) -> &dyn Env {
+        &*self.backups.env
+    }
+
+    pub(crate) fn is_leader(&self) -> bool {
+        self.values.status().is_leader
+    }
+
+    pub(crate) fn deadline(&self) -> Instant {
+        Instant::now() + GROUP_WAIT_MAX
+    }
+
+    pub(crate) fn identities(&self) -> anyhow::Result<Identities> {
+        let read = self.settings.identity_file.as_deref().map(read_identities).transpose();
+        Ok(read.context("`backup_identity_file`")?.unwrap_or_default())
+    }
+
+    /// Commits a command. The inner error is the state machine's refusal.
+    pub(crate) async fn submit(&self, command: Command) -> Result<Result<Done, Rejection>, consensus::Error> {
+        Ok(match self.values.submit(command, self.deadline()).await? {
+            Outcome::Done(done) => Ok(done),
+            Outcome::Refused(rejection) => Err(rejection),
+            Outcome::Writes(_) => Err(Rejection::WrongGroup),
+        })
+    }
+
+    pub(crate) async fn note(&self, step: Step) -> Result<Result<Done, Rejection>, consensus::Error> {
+        self.submit(Command::History(step.into())).await
+    }
+}
+
+/// Reads a file of `age-keygen`.
+///
+/// # Errors
+/// When it cannot be read, or holds anything else.
+pub fn read_identities(path: &Path) -> anyhow::Result<Identities> {
+    let text = text::file::read(path).map_err(|error| anyhow!("{} {error}", path.display()))?;
+    Identities::parse(&text).map_err(|error| anyhow!("{}: {error}", path.display()))
+}

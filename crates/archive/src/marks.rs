@@ -1,0 +1,58 @@
+//! Begins the history, notes each step of the leader's wall clock in the log, and bounds the log that waits for the archive.
+
+use std::time::Duration;
+
+use state::{applied::FEATURE_LEVEL_EIGHTH, history::Step};
+use tokio::time::{Instant, sleep};
+
+use crate::keeper::{Keeper, POLL_INTERVAL};
+
+/// A smaller difference between the wall clock and the last mark gets no mark.
+const STEP_MS_MIN: u64 = 20;
+/// A node keeps this much log for the archive however little disk space is free.
+const KEPT_BYTES_MIN: u64 = 32 << 20;
+/// On a full disk, the archiver has this long for the entries that the log is about to drop.
+const FULL_DISK_GRACE: Duration = Duration::from_secs(5);
+
+pub(crate) async fn run(keeper: &Keeper) {
+    tokio::join!(mark_steps(keeper), bound_log(keeper));
+}
+
+async fn mark_steps(keeper: &Keeper) {
+    let mut seen_ms = 0;
+    loop {
+        sleep(POLL_INTERVAL).await;
+        // The next poll tries again.
+        drop(mark(keeper, &mut seen_ms).await);
+    }
+}
+
+async fn mark(keeper: &Keeper, seen_ms: &mut i64) -> anyhow::Result<()> {
+    let (values, window_ms) = (&keeper.values, keeper.settings.window.unwrap_or_default().as_millis() as u64);
+    if !keeper.is_leader() || values.local().applied()?.feature_level < FEATURE_LEVEL_EIGHTH {
+        return Ok(());
+    }
+    let (history, offset_ms) = (values.read(keeper.deadline()).await?.history()?, values.unix_offset_ms());
+    // The two clocks are read one after the other, so a single reading may be off.
+    let is_steady = std::mem::replace(seen_ms, offset_ms).abs_diff(offset_ms) < STEP_MS_MIN;
+    let is_marked = history.is_some_and(|history| {
+        history.window_ms == window_ms && history.clock.offset_ms().abs_diff(offset_ms) < STEP_MS_MIN
+    });
+    if is_steady && !is_marked {
+        keeper.note(Step::Mark { offset_ms, window_ms }).await??;
+    }
+    Ok(())
+}
+
+async fn bound_log(keeper: &Keeper) {
+    let mut full_since = None;
+    loop {
+        full_since = keeper.values.is_disk_full().then(|| full_since.unwrap_or_else(Instant::now));
+        let spare_bytes = match full_since {
+            Some(since) if since.elapsed() > FULL_DISK_GRACE => 0,
+            _ => KEPT_BYTES_MIN.max(keeper.scratch.free_bytes().unwrap_or(0) / 2),
+        };
+        keeper.values.keep_unarchived(keeper.settings.unarchived_bytes_max.min(spare_bytes));
+        sleep(4 * POLL_INTERVAL).await;
+    }
+}

@@ -1,0 +1,146 @@
+//! Builds one tenant's past in the node's scratch store, and checks that it can go where the job wants it.
+
+use std::{io, sync::Arc};
+
+use backup::archive::{Archive, Wanted};
+use state::{
+    api_keys::{Entity, Limits},
+    apply::StateMachine,
+    command::KeyRef,
+    ids::Store,
+    moves::Residence,
+    query::Reader,
+    restore::{Fit, Job, Kind, Past},
+};
+use storage::{
+    Engine,
+    disk::{DiskEngine, DiskView},
+};
+
+use crate::{Remote, cause, keeper::Keeper};
+
+/// The disk space that a restore leaves to the store.
+const KEPT_FREE_BYTES: u64 = 128 << 20;
+/// The bytes that a key takes beside its name and value.
+const KEY_OVERHEAD_BYTES: u64 = 64;
+/// The scratch store is written to its disk when so much of it waits in memory.
+const DIRTY_BYTES_MAX: u64 = 32 << 20;
+
+/// Why an attempt has ended early.
+pub(crate) enum Stop {
+    /// The job cannot succeed.
+    Refused(String),
+    /// Another attempt may succeed.
+    Failed(String),
+    /// The job is cancelled, or another leader has it.
+    Over,
+}
+
+macro_rules! failures {
+    ($($error:ty),*) => {$(
+        impl From<$error> for Stop {
+            fn from(error: $error) -> Self {
+                Self::Failed(cause::describe(&anyhow::anyhow!(error)))
+            }
+        }
+    )*};
+}
+
+failures!(anyhow::Error, io::Error, state::Fault, state::outcome::Rejection, storage::Error);
+
+/// A tenant as it was.
+pub(crate) struct Built {
+    pub(crate) reader: Reader<DiskView>,
+    pub(crate) entity: Entity,
+    pub(crate) past: Past,
+}
+
+/// Checks that the disk has room for the scratch store and for the copy, if the tenant was about as large as it is.
+pub(crate) fn check_disk(keeper: &Keeper, job: &Job) -> Result<(), Stop> {
+    let usage = keeper.values.local().usage(job.order.source.1)?;
+    let copies = if job.order.kind == Kind::DryRun { 1 } else { 2 };
+    needs_bytes(keeper, copies * (usage.bytes + usage.keys * KEY_OVERHEAD_BYTES))
+}
+
+fn needs_bytes(keeper: &Keeper, bytes: u64) -> Result<(), Stop> {
+    let (needed, free, node) = (KEPT_FREE_BYTES + bytes, keeper.scratch.free_bytes()?, keeper.values.member().node);
+    if needed <= free {
+        return Ok(());
+    }
+    let (needed, free) = (needed.div_ceil(1 << 20), free >> 20);
+    Err(Stop::Refused(format!("it needs {needed} MiB of free disk space on node {node}, which has {free} MiB")))
+}
+
+/// Blocks for as long as it reads. It ends early once `is_over` says so.
+pub(crate) fn build(keeper: &Keeper, job: &Job, source: &Remote, is_over: impl Fn() -> bool) -> Result<Built, Stop> {
+    let ((id, scope), identities) = (job.order.source, keeper.identities()?);
+    let mut machine = StateMachine::open(Arc::new(keeper.scratch.open()?), Store::Values)?;
+    let watch =
+        |_| if is_over() || needs_bytes(keeper, 0).is_err() { Err(io::ErrorKind::Interrupted.into()) } else { Ok(()) };
+    let archive = Archive::new(source, &identities, &keeper.backups.cluster_id.to_string());
+    match archive.build(&mut machine, &Wanted { at: Some(job.order.at), only: Some(scope), watch: &watch }) {
+        Ok(_) => {}
+        Err(_) if is_over() => return Err(Stop::Over),
+        Err(error) if error.may_pass() => return Err(Stop::Failed(error.to_string())),
+        Err(error) => return needs_bytes(keeper, 0).and(Err(Stop::Refused(error.to_string()))),
+    }
+    let point = machine.applied().point();
+    let Some(entity) = machine.reader().entity(&KeyRef::Id(id))?.filter(|entity| entity.scope == scope) else {
+        return Err(Stop::Refused("the tenant did not exist at that moment".to_owned()));
+    };
+    if let Some(Residence::Arriving(_)) = machine.reader().residence(scope)? {
+        return Err(Stop::Refused("the tenant had not arrived at this cluster at that moment".to_owned()));
+    }
+    let keys_then = expire(&mut machine, job, point.time_ms)?;
+    expire(&mut machine, job, keeper.values.now_ms())?;
+    let (reader, usage) = (machine.reader(), machine.reader().usage(scope)?);
+    Ok(Built {
+        reader,
+        entity,
+        past: Past { point, keys: usage.keys, bytes: usage.bytes, expired_keys: keys_then - usage.keys },
+    })
+}
+
+/// Returns the number of keys that are left.
+fn expire(machine: &mut StateMachine<DiskEngine>, job: &Job, now_ms: u64) -> Result<u64, Stop> {
+    while !machine.expire_past(job.order.source.1, now_ms)? {
+        if machine.engine().dirty_bytes() >= DIRTY_BYTES_MAX {
+            machine.engine().checkpoint()?;
+        }
+    }
+    Ok(machine.reader().usage(job.order.source.1)?.keys)
+}
+
+/// Checks that the past fits the tenant that gets it.
+pub(crate) fn fit(keeper: &Keeper, job: &Job, Built { reader, entity: then, past }: &Built) -> Result<Fit, Stop> {
+    needs_bytes(keeper, past.bytes + past.keys * KEY_OVERHEAD_BYTES)?;
+    if job.order.kind == Kind::Copy {
+        let limits = Limits { bytes_on_disk: then.limits.bytes_on_disk.max(past.bytes), ..then.limits };
+        return Ok(Fit::Adopt(limits, then.cache_when_full, then.allowances()));
+    }
+    let now = keeper.values.local().entity(&KeyRef::Id(job.order.key))?.ok_or(Stop::Over)?;
+    if past.bytes > now.limits.bytes_on_disk {
+        return Err(over_quota(past.bytes, now.limits.bytes_on_disk));
+    }
+    let layout = then.databases.layout();
+    for database in layout.changed_by(now.databases.layout()).iter().filter_map(|number| layout.get(number)) {
+        let (number, is_durable) = (database.number(), database.store() == Store::Values);
+        let change = match now.databases.select(number) {
+            Some(_) => "has since changed its store",
+            None if is_durable && reader.usage_in(then.scope, database.space())?.keys > 0 => {
+                "had keys then, and no longer exists"
+            }
+            None => continue,
+        };
+        return Err(Stop::Refused(format!(
+            "database {number} {change}. Restore into a new tenant, or change the database back"
+        )));
+    }
+    Ok(Fit::Keep(now.databases.epoch))
+}
+
+pub(crate) fn over_quota(bytes: u64, quota_bytes: u64) -> Stop {
+    Stop::Refused(format!(
+        "the tenant had {bytes} bytes then, and its quota is now {quota_bytes}. Raise `bytes_on_disk` first"
+    ))
+}

@@ -1,0 +1,196 @@
+//! Scheduled backups.
+//!
+//! 1. Time is divided into periods. A backup is due when the current period has none, so a missed backup is made late.
+//!    One is also due when the history needs it: at its start, after a gap, and when its log outgrows its bound.
+//! 2. The leader of the `values` group makes the backup and records it in the Raft log, so that the next leader does
+//!    not repeat it.
+//! 3. This cluster's old backups are deleted only after a new one is complete. If deleting fails, the new backup still
+//!    counts, and the failure is reported separately.
+//! 4. A failed backup is logged, counted and retried with backoff. Writes never wait for a backup.
+
+use std::time::Duration;
+
+use state::{
+    applied::FEATURE_LEVEL_ACCESS,
+    command::{Command, LastBackup},
+    history::{Base, Step},
+    query::Reader,
+};
+use storage::View;
+use tokio::time::{Instant, sleep};
+
+use crate::{
+    cause,
+    keeper::{Keeper, POLL_INTERVAL},
+    retention,
+};
+
+/// The first and the longest pause after a failure.
+const RETRY_MIN: Duration = Duration::from_secs(2);
+const RETRY_MAX: Duration = Duration::from_secs(1_800);
+/// The longest pause while no second can be restored for lack of a backup.
+const URGENT_RETRY_MAX: Duration = Duration::from_secs(30);
+/// How often the leader checks whether the window has moved past a backup.
+const RETENTION_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Makes each backup when it is due, until the task is aborted.
+pub(crate) async fn run(keeper: &Keeper) {
+    let Keeper { settings, backups, .. } = keeper;
+    let periods = Periods { every_ms: settings.every.as_millis() as u64, from_ms: settings.from.as_millis() as u64 };
+    let mut schedule = Schedule { keeper, periods, unrecorded: None, base: None };
+    let (mut retry, mut checked_at) = (RETRY_MIN, Instant::now());
+    loop {
+        sleep(POLL_INTERVAL).await;
+        schedule.record().await;
+        if !keeper.is_leader() {
+            continue;
+        }
+        if checked_at.elapsed() >= RETENTION_INTERVAL {
+            checked_at = Instant::now();
+            if retention::due(keeper).is_ok_and(|index| index.is_some()) {
+                schedule.prune(None).await;
+            }
+        }
+        match schedule.make_if_due().await {
+            Ok(()) => retry = RETRY_MIN,
+            Err(error) => {
+                backups.counted.observe_scheduled_failure(backups.env.unix_ms());
+                tracing::error!(reason = cause::describe(&error), "a scheduled backup has failed");
+                let is_urgent = schedule.is_needed(&keeper.values.local()).unwrap_or(false);
+                sleep(retry.min(settings.every).min(if is_urgent { URGENT_RETRY_MAX } else { RETRY_MAX })).await;
+                retry = RETRY_MAX.min(2 * retry);
+            }
+        }
+    }
+}
+
+struct Schedule<'a> {
+    keeper: &'a Keeper,
+    periods: Periods,
+    /// A finished backup that the Raft log could not record yet, because of an unfinished upgrade or a full disk.
+    unrecorded: Option<LastBackup>,
+    /// The same, for the history.
+    base: Option<Base>,
+}
+
+impl Schedule<'_> {
+    fn is_due(&self, state: &Reader<impl View>, now_unix_ms: u64) -> anyhow::Result<bool> {
+        let lasts = [self.unrecorded, state.last_backup()?];
+        // Names have seconds.
+        let is_new_name = lasts.iter().flatten().all(|last| last.created_unix_ms / 1_000 != now_unix_ms / 1_000);
+        Ok(lasts.iter().all(|last| self.periods.is_due(*last, now_unix_ms))
+            || (is_new_name && self.is_needed(state)?))
+    }
+
+    /// Whether the history needs a backup before its time.
+    fn is_needed(&self, state: &Reader<impl View>) -> anyhow::Result<bool> {
+        let Some(history) = state.history()?.filter(|_| self.base.is_none() && self.makes_bases()) else {
+            return Ok(false);
+        };
+        let newest = state.newest_base()?;
+        let outgrows = |(newest, bytes_max): (&Base, u64)| {
+            history.log_bytes.saturating_sub(newest.log_bytes) > newest.bytes.max(bytes_max / 4)
+        };
+        Ok(history.lacks_base(newest.as_ref())
+            || newest.as_ref().zip(self.keeper.settings.bytes_max).is_some_and(outgrows))
+    }
+
+    fn makes_bases(&self) -> bool {
+        let health = self.keeper.backups.health.lock();
+        health.is_on && !health.is_stranger
+    }
+
+    async fn make_if_due(&mut self) -> anyhow::Result<()> {
+        let Keeper { settings, backups, values, names, .. } = self.keeper;
+        if !self.is_due(&values.local(), backups.env.unix_ms())? {
+            return Ok(());
+        }
+        let turn = backups.turn.clone().acquire_owned().await?;
+        // A failed read, as without a quorum, is not counted as a failed backup. The next poll tries again.
+        let Ok(state) = values.read(self.keeper.deadline()).await else { return Ok(()) };
+        let (applied, history, created_unix_ms) = (state.applied()?, state.history()?, backups.env.unix_ms());
+        if !self.keeper.is_leader() || !self.is_due(&state, created_unix_ms)? {
+            return Ok(());
+        }
+        let name = names.backup(created_unix_ms, !settings.recipients.is_empty());
+        let pieces = backups.begin(turn, state, values.unix_offset_ms(), settings.recipients.clone());
+        let bytes = settings.destination.store(names.stem(), &name, pieces, applied.totals).await?;
+        tracing::info!(name, bytes, "a scheduled backup is stored");
+        self.unrecorded = Some(LastBackup { created_unix_ms, bytes, node: values.member().node });
+        let base = |log_bytes| Base { point: applied.point(), name: name.clone(), bytes, log_bytes };
+        self.base = history.filter(|_| self.makes_bases()).map(|history| base(history.log_bytes));
+        self.record().await;
+        self.prune(Some(&name)).await;
+        Ok(())
+    }
+
+    async fn prune(&self, newest: Option<&str>) {
+        if let Err(error) = retention::prune(self.keeper, newest).await {
+            self.keeper.backups.counted.observe_retention_failure(self.keeper.env().unix_ms());
+            tracing::error!(reason = cause::describe(&error), "old backups cannot be deleted");
+        }
+    }
+
+    /// Tries to record a finished backup in the Raft log. A follower does not overwrite the record of a newer backup.
+    async fn record(&mut self) {
+        let (keeper, values) = (self.keeper, &self.keeper.values);
+        // The leader's retention may have deleted a backup that it did not know of.
+        self.base.take_if(|_| !keeper.is_leader());
+        if let Some(base) = &self.base
+            && keeper.note(Step::Based(base.clone())).await.is_ok()
+        {
+            self.base = None;
+        }
+        let Some(own) = self.unrecorded else { return };
+        let (Ok(applied), Ok(recorded)) = (values.local().applied(), values.local().last_backup()) else { return };
+        // The leader always records its own backup, even if a node with a wrong clock has recorded a later time.
+        let is_outdated = !keeper.is_leader() && recorded.is_some_and(|it| it.created_unix_ms >= own.created_unix_ms);
+        if is_outdated
+            || (applied.feature_level >= FEATURE_LEVEL_ACCESS && keeper.submit(Command::NoteBackup(own)).await.is_ok())
+        {
+            self.unrecorded = None;
+        }
+    }
+}
+
+/// Periods of equal length, one of which begins `from_ms` after the Unix epoch.
+struct Periods {
+    every_ms: u64,
+    from_ms: u64,
+}
+
+impl Periods {
+    /// Whether the current period still needs a backup. A backup dated in the next period counts, since another node's
+    /// clock may be slightly ahead. A later date comes from a wrong clock, and must not suspend all backups until then.
+    fn is_due(&self, last: Option<LastBackup>, now_unix_ms: u64) -> bool {
+        let period = |unix_ms: u64| unix_ms.saturating_sub(self.from_ms) / self.every_ms;
+        let now = period(now_unix_ms);
+        last.is_none_or(|last| !(now..=now + 1).contains(&period(last.created_unix_ms)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use state::ids::NodeId;
+
+    use super::*;
+
+    #[test]
+    fn each_period_gets_one_backup_whatever_the_clocks_do() {
+        const HOUR_MS: u64 = 3_600_000;
+        let at_three = Periods { every_ms: 24 * HOUR_MS, from_ms: 3 * HOUR_MS };
+        let at = |(day, hour): (u64, u64)| (day * 24 + hour) * HOUR_MS;
+        assert!(at_three.is_due(None, at((10, 12))));
+        for (last, now, is_due) in [
+            ((10, 3), (10, 3), false),
+            ((10, 3), (11, 2), false),
+            ((10, 23), (11, 3), true),
+            ((10, 3), (15, 12), true),
+            ((11, 3), (11, 2), false),
+            ((400, 3), (11, 2), true),
+        ] {
+            let backup = LastBackup { created_unix_ms: at(last), bytes: 1, node: NodeId(1) };
+            assert_eq!(at_three.is_due(Some(backup), at(now)), is_due, "{last:?} {now:?}");
+        }
+    }
+}

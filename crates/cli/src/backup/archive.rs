@@ -1,0 +1,88 @@
+//! `insic backup --check DIRECTORY`: verifies an archive by replaying it.
+
+use std::{path::Path, sync::Arc};
+
+use ::backup::{
+    Identities,
+    archive::{Archive, Error, Folder, choose},
+};
+use serde_json::json;
+use state::{apply::StateMachine, history::Point, ids::Store};
+use storage::{
+    disk::{DiskEngine, Options},
+    fs::OsDisk,
+};
+
+use crate::failure::{Exit, Failure};
+use crate::output::Output;
+use crate::progress::Progress;
+
+pub(super) fn check(
+    dir: &Path,
+    cluster: Option<&str>,
+    identities: &Identities,
+    out: &mut Output,
+) -> Result<Exit, Failure> {
+    let no_room = |error: &dyn std::fmt::Display| {
+        Failure::usage(
+            format!("cannot keep the replayed state: {error}"),
+            "set TMPDIR to a directory with room for the store",
+        )
+    };
+    let unusable = |error: Error| match error {
+        Error::State(state::Fault::Storage(error)) => no_room(&error),
+        Error::File { error: error @ ::backup::Error::Encrypted { .. }, .. } => super::unusable(dir, &error),
+        error => Failure::new(
+            format!("{} is no good: {error}", dir.display()),
+            "what follows it cannot be restored, up to the next backup",
+            Exit::Negative,
+        ),
+    };
+    let source = Folder(dir.to_owned());
+    let clusters = Archive::clusters(&source).map_err(unusable)?;
+    let wrong =
+        |problem| Failure::usage(format!("{} {problem}", dir.display()), "name the `directory` of the table [backup]");
+    let cluster = choose(&clusters, cluster).map_err(wrong)?;
+    let scratch = tempfile::tempdir().map_err(|error| no_room(&error))?;
+    let engine = DiskEngine::open(Arc::new(OsDisk), &scratch.path().join("store"), Options::default());
+    let mut machine = StateMachine::open(Arc::new(engine.map_err(|error| no_room(&error))?), Store::Values)
+        .map_err(|error| no_room(&error))?;
+
+    let (archive, progress) = (Archive::new(&source, identities, cluster), Progress::new(out.json));
+    let watch = |point: Option<Point>| {
+        progress.show_share(
+            None,
+            point.map_or_else(|| "reading a backup".to_owned(), |it| format!("position {}", it.index)),
+        );
+        Ok(())
+    };
+    let checked = archive.check(&mut machine, &watch).map_err(unusable)?;
+    let clock = archive.clock().map_err(unusable)?;
+    drop(progress);
+    let time = |point: Point| text::moment::show(clock.unix_ms(point.time_ms));
+    if out.json {
+        let point = |point: Point| json!({ "position": point.index, "time": time(point) });
+        let windows =
+            Vec::from_iter(checked.windows.iter().map(|(from, to)| json!({ "from": point(*from), "to": point(*to) })));
+        out.json(
+            &json!({ "cluster_id": cluster, "backups": checked.backups, "pieces": checked.pieces, "windows": windows }),
+        )?;
+        return Ok(Exit::Done);
+    }
+    out.line(&format!(
+        "{} is whole: {} backups and {} pieces of cluster {cluster}",
+        dir.display(),
+        checked.backups,
+        checked.pieces
+    ))?;
+    for (from, to) in checked.windows {
+        out.line(&format!(
+            "restorable from {} (position {}) to {} (position {})",
+            time(from),
+            from.index,
+            time(to),
+            to.index
+        ))?;
+    }
+    Ok(Exit::Done)
+}

@@ -1,0 +1,193 @@
+//! `insic keys restore`: takes a tenant back to an earlier moment. The cluster does the work, and this command waits for it.
+
+use std::time::Duration;
+
+use clap::Args;
+use insidb_client::{
+    Admin, Error,
+    history::{BeginRestore, Difference, Restore, RestoreKind, RestoreStage, RestoredPast, WhichHistory},
+};
+use tokio::time::{Instant, sleep};
+
+use super::{
+    Once, Which,
+    history::{id_or_name, keys, moment, show},
+};
+use crate::confirm::Confirmation;
+use crate::failure::{Exit, Failure};
+use crate::output::Output;
+use crate::progress::Progress;
+use crate::session::Session;
+use crate::size;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// How long the cluster may fail to answer before the command stops waiting.
+const SILENCE_MAX: Duration = Duration::from_secs(60);
+
+#[derive(Args)]
+pub(crate) struct Command {
+    #[command(flatten)]
+    which: Which,
+    /// The moment: "2026-03-01 14:02:59" (UTC, unless it ends in an offset), "10m ago", or a position from `insic keys history`
+    #[arg(long, value_name = "TIME|POSITION", value_parser = moment, required_unless_present_any = ["cancel", "wait"])]
+    at: Option<String>,
+    /// Put the past into a new tenant with this name and a secret of its own, and leave this one as it is
+    #[arg(long = "as", value_name = "NAME", allow_hyphen_values = true)]
+    new_name: Option<String>,
+    /// Only show how many keys would come back, change and go, and the first of each
+    #[arg(long, conflicts_with = "new_name")]
+    dry_run: bool,
+    /// Cancel the tenant's restores that are under way
+    #[arg(long, conflicts_with_all = ["at", "new_name", "dry_run"])]
+    cancel: bool,
+    /// Wait for the tenant's newest restore, and print its result
+    #[arg(long, conflicts_with_all = ["at", "new_name", "dry_run", "cancel"])]
+    wait: bool,
+    #[command(flatten)]
+    confirmation: Confirmation,
+    #[command(flatten)]
+    once: Once,
+}
+
+pub(super) async fn run(command: Command, admin: Admin, session: &mut Session) -> Result<Exit, Failure> {
+    let mut request = BeginRestore::default();
+    request.key_uuid = id_or_name(command.which, &admin, session).await?;
+    let out = &mut session.out;
+    let Some(at) = command.at else {
+        let mut restores = restores_of(&admin, request.key_uuid).await?.into_iter();
+        return match command.cancel {
+            true => cancel(&admin, restores.filter(|restore| !restore.stage.has_ended()).collect(), out).await,
+            false => finish(&admin, restores.next().ok_or_else(|| none("has had no restore"))?, out).await,
+        };
+    };
+    let question = format!("Replace all data of {} by its state at {at}, and empty its Cache?", request.key_uuid);
+    if command.new_name.is_none() && !command.dry_run && !command.confirmation.ask(&question, out)? {
+        return Ok(Exit::Negative);
+    }
+    (request.at, request.r#as, request.dry_run) = (at, command.new_name, command.dry_run.then_some(true));
+    let begun = command.once.apply(admin.clone()).begin_restore(&request).await?;
+    if let Some(secret) = begun.new_key.as_ref().filter(|_| !out.json) {
+        // It is printed now, so that it is not lost if this command is interrupted.
+        out.line(secret)?;
+        out.remark("that is the new tenant's secret, which is shown only this once")?;
+    }
+    finish(&admin, begun, out).await
+}
+
+async fn restores_of(admin: &Admin, id_or_name: String) -> Result<Vec<Restore>, Failure> {
+    let mut which = WhichHistory::default();
+    (which.key_uuid, which.since) = (id_or_name, Some("now".to_owned()));
+    let (id, mut restores) = (admin.history(&which).await?.key_uuid, admin.restores().await?);
+    restores.retain(|restore| restore.key_uuid == id || restore.new_key_uuid.as_ref() == Some(&id));
+    Ok(restores)
+}
+
+fn none(problem: &str) -> Failure {
+    Failure::new(
+        format!("the tenant {problem}"),
+        "`insic keys history` lists the restores that it has had",
+        Exit::Negative,
+    )
+}
+
+async fn cancel(admin: &Admin, restores: Vec<Restore>, out: &mut Output) -> Result<Exit, Failure> {
+    if restores.is_empty() {
+        return Err(none("has no restore under way"));
+    }
+    for restore in restores {
+        let cancelled = admin.cancel_restore(restore.id).await?;
+        out.json_or_line(&cancelled, &format!("restore {} is cancelled, and has changed nothing", restore.id))?;
+    }
+    Ok(Exit::Done)
+}
+
+async fn finish(admin: &Admin, begun: Restore, out: &mut Output) -> Result<Exit, Failure> {
+    let mut restore = wait(admin, begun.clone(), out.json).await?;
+    restore.new_key = begun.new_key.filter(|_| restore.stage == RestoreStage::Done);
+    let unchanged = match restore.kind {
+        RestoreKind::Copy => "nothing was changed, and the new tenant is deleted",
+        _ => "nothing was changed",
+    };
+    match (&restore.past, restore.stage) {
+        (Some(_), RestoreStage::Done) if out.json => out.json(&restore)?,
+        (Some(past), RestoreStage::Done) => print(&restore, past, out)?,
+        (_, RestoreStage::Cancelled) => {
+            return Err(Failure::new("the restore was cancelled", unchanged, Exit::Negative));
+        }
+        _ => {
+            let reason = restore.failure.unwrap_or_default();
+            return Err(Failure::new(format!("the restore has failed: {reason}"), unchanged, Exit::Refused));
+        }
+    }
+    Ok(Exit::Done)
+}
+
+async fn wait(admin: &Admin, mut restore: Restore, is_quiet: bool) -> Result<Restore, Failure> {
+    let (progress, mut heard_at, tenant) = (Progress::new(is_quiet), Instant::now(), restore.key_uuid.clone());
+    let lost = |why: String| {
+        Failure::new(
+            why,
+            format!("the cluster goes on without this command: insic keys restore {tenant} --wait"),
+            Exit::Unknown,
+        )
+    };
+    while !restore.stage.has_ended() {
+        let doing = match (restore.stage, restore.kind) {
+            (RestoreStage::Waiting, _) => "waiting for earlier restores",
+            (RestoreStage::Reading, _) => "reading the archive",
+            (RestoreStage::Copying, RestoreKind::DryRun) => "comparing",
+            (RestoreStage::Copying, _) => "copying",
+            (RestoreStage::Switched, _) => "switched; archiving the state before",
+            _ => "switching",
+        };
+        progress.show_share(Some((restore.percent.into(), 100)), doing.to_owned());
+        sleep(POLL_INTERVAL).await;
+        match admin.restores().await {
+            Ok(all) => {
+                let found = all.into_iter().find(|it| it.id == restore.id);
+                (restore, heard_at) =
+                    (found.ok_or_else(|| lost("a later restore has replaced this one".to_owned()))?, Instant::now());
+            }
+            Err(error) if is_outage(&error) && heard_at.elapsed() < SILENCE_MAX => {}
+            Err(error) => return Err(lost(format!("cannot follow the restore: {error}"))),
+        }
+    }
+    Ok(restore)
+}
+
+/// Whether a later request may succeed.
+pub(crate) fn is_outage(error: &Error) -> bool {
+    error.refusal().is_none_or(|refusal| refusal.status >= 500)
+}
+
+fn print(restore: &Restore, past: &RestoredPast, out: &mut Output) -> std::io::Result<()> {
+    let state = format!("{}, {}", keys(past.keys), size::round(past.bytes));
+    let moment = format!("{} UTC (position {})", show(&past.at.time), past.at.position);
+    match (&restore.difference, &restore.new_key_uuid) {
+        (Some(difference), _) => {
+            out.line(&format!("as of {moment}: {state}"))?;
+            print_difference(difference, out)?;
+        }
+        (None, Some(new)) => out.remark(&format!("the new tenant {new} has {state}, as of {moment}"))?,
+        (None, None) => out.line(&format!("restored {state}, as of {moment}"))?,
+    }
+    if past.expired_keys > 0 {
+        out.remark(&format!("left out because of their deadlines: {}", keys(past.expired_keys)))?;
+    }
+    let undo = |position| out.line(&format!("to undo it: insic keys restore {} --at {position}", restore.key_uuid));
+    restore.undo_position.map_or(Ok(()), undo)
+}
+
+fn print_difference(
+    Difference { returning, changing, going, .. }: &Difference,
+    out: &mut Output,
+) -> std::io::Result<()> {
+    for (differing, verb) in [(returning, "come back"), (changing, "change"), (going, "go")] {
+        out.line(&format!("{} would {verb}", keys(differing.count)))?;
+        for key in &differing.first {
+            let database = if key.database == 0 { String::new() } else { format!("  (database {})", key.database) };
+            out.line(&format!("  {}{database}", key.key))?;
+        }
+    }
+    Ok(())
+}

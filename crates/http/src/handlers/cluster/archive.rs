@@ -1,0 +1,65 @@
+//! Says in sentences what is wrong with the archive.
+
+use api::{
+    history::HistoryStatus,
+    operating::{
+        Attention,
+        Level::{Error, Warning},
+    },
+};
+use service::history::Health;
+use state::ids::NodeId;
+
+/// The threshold of the alert in `deploy/monitoring`.
+const LAG_MS_MAX: u64 = 60_000;
+
+/// `history` is as the answering node sees it, and `clock_ahead_ms` how far the history's time of day is ahead of that node's.
+pub(super) fn problems(
+    history: Option<&HistoryStatus>,
+    clock_ahead_ms: u64,
+    nodes: &[(NodeId, Health)],
+) -> Vec<Attention> {
+    let mut problems = Vec::new();
+    let mut add = |level, message| problems.push(Attention::new(level, message, None));
+    if let Some(history) = history {
+        if history.lag_ms > LAG_MS_MAX {
+            add(
+                Error,
+                format!(
+                    "The writes of the last {} s are not archived. A lost site would lose them.",
+                    history.lag_ms / 1_000
+                ),
+            );
+        }
+        for pair in history.windows.windows(2) {
+            add(Warning, format!("The history has a gap from {} to {}.", pair[0].to.time, pair[1].from.time));
+        }
+        if clock_ahead_ms > LAG_MS_MAX {
+            let seconds = clock_ahead_ms / 1_000;
+            add(
+                Warning,
+                format!(
+                    "A clock was set back, and the history's time stands still for {seconds} s. Restore by position or with \"ago\"."
+                ),
+            );
+        }
+    }
+    let is_any_on = nodes.iter().any(|(_, health)| health.is_on);
+    for (node, health) in nodes {
+        let (level, predicate) = match health {
+            Health { is_on: false, .. } if is_any_on => {
+                (Warning, "keeps no history. Give it the table [backup] of the others.".to_owned())
+            }
+            Health { is_stranger: true, .. } => (
+                Error,
+                "does not find the archive at its destination. All nodes must share one directory or bucket."
+                    .to_owned(),
+            ),
+            Health { write_problem: Some(problem), .. } => (Error, format!("cannot archive the log: {problem}")),
+            Health { read_problem: Some(problem), .. } => (Warning, format!("cannot restore a tenant: {problem}")),
+            Health { .. } => continue,
+        };
+        problems.push(Attention::new(level, format!("Node {node} {predicate}"), Some(node.to_string())));
+    }
+    problems
+}

@@ -1,0 +1,195 @@
+//! A tenant's history, the state of the archive, and scrubs.
+
+use api::history::{self as body, HistoryEventKind, HistoryStatus, Minute, TenantHistory, WhichHistory};
+use axum::response::Response;
+use consensus::env;
+use service::history::Timeline;
+use state::{
+    command::{Command, KeyRef},
+    history::{Deleted, Event, EventKind, HOUR_MS, MINUTE_MS, Moment, Point, Step},
+    ids::{ApiKeyId, ScopeId},
+    query::Reader,
+};
+use storage::View;
+use text::moment;
+use uuid::Uuid;
+
+use crate::{App, KnownCall, error::Error, response::json::json};
+
+const DAY_MS: u64 = 24 * HOUR_MS;
+const OFF: &str = "This node keeps no history. Set `history` in the table [backup] of every node, or start `insid dev` with --history 1d";
+const NOT_BEGUN: &str =
+    "The history has not begun: it does once every node runs this release, with `history` in the table [backup]";
+
+/// A tenant that exists, or that the archive may still hold.
+pub(super) struct Tenant {
+    pub(super) id: ApiKeyId,
+    pub(super) scope: ScopeId,
+    /// The group's time of its creation, or 0 if that was in another cluster or is unknown.
+    pub(super) created_ms: u64,
+    pub(super) deleted: Option<Point>,
+}
+
+impl Tenant {
+    /// Finds a tenant by its id or name. One that exists comes before a deleted one of the same name.
+    pub(super) fn find(state: &Reader<impl View>, id_or_name: &str) -> Result<Self, Error> {
+        let id = Uuid::try_parse(id_or_name).ok().map(ApiKeyId);
+        if id == Some(ApiKeyId::ROOT) {
+            return Err(Error::Forbidden(
+                "The root key's data comes back only with the whole cluster, by `insid restore`",
+            ));
+        }
+        let ambiguous = |ids: Vec<ApiKeyId>| {
+            let ids = Vec::from_iter(ids.iter().map(ToString::to_string)).join(", ");
+            Error::invalid(format!("Several API keys have had this name. Give the `key_uuid` of one: {ids}"))
+        };
+        let ids = id.map_or_else(|| state.entities_named(id_or_name, 10), |id| Ok(vec![id]))?;
+        if ids.len() > 1 {
+            return Err(ambiguous(ids));
+        }
+        if let Some(entity) = ids.first().map(|id| state.entity(&KeyRef::Id(*id))).transpose()?.flatten() {
+            let created_ms = state.last_takeover(entity.id)?.map_or(entity.created_at_unix_ms, |_| 0);
+            return Ok(Self { id: entity.id, scope: entity.scope, created_ms, deleted: None });
+        }
+        let mut deleted = state.deleted_tenants()?;
+        deleted.retain(|it| id.map_or_else(|| it.had_name(id_or_name), |id| id == it.id));
+        deleted.sort_by_key(|it| std::cmp::Reverse(it.at.index));
+        match deleted[..] {
+            [] => Err(service::Error::ApiKeyNotFound.into()),
+            [Deleted { id, scope, at, .. }, ..] if deleted.iter().all(|it| it.id == id) => {
+                Ok(Self { id, scope, created_ms: 0, deleted: Some(at) })
+            }
+            _ => Err(ambiguous(deleted.iter().take(10).map(|it| it.id).collect())),
+        }
+    }
+}
+
+pub(super) fn timeline(app: &App, state: &Reader<impl View>) -> Result<Timeline, Error> {
+    let is_on = app.backups.health.lock().is_on;
+    let timeline = Timeline::of(state, app.service.values().now_ms())?.filter(|_| is_on);
+    timeline.ok_or_else(|| Error::RestoreRefused(if is_on { NOT_BEGUN } else { OFF }.to_owned()))
+}
+
+pub(super) fn parse_moment(field: &str, text: &str) -> Result<moment::Moment, Error> {
+    moment::parse(text).map_err(|forms| Error::invalid(format!("Field `{field}` must be {forms}")))
+}
+
+pub(super) fn describe_point(timeline: &Timeline, Point { index, time_ms }: Point) -> body::Point {
+    let mut point = body::Point::default();
+    (point.position, point.time) = (index, moment::show(timeline.clock.unix_ms(time_ms)));
+    point
+}
+
+fn describe_window(timeline: &Timeline, (from, to): (Point, Point)) -> body::Window {
+    let mut window = body::Window::default();
+    (window.from, window.to) = (describe_point(timeline, from), describe_point(timeline, to));
+    window
+}
+
+/// The state of the archive, as this node sees it. `None` without history.
+pub(crate) fn status(app: &App) -> Result<Option<(HistoryStatus, Timeline)>, Error> {
+    let (state, health) = (app.service.values().local(), app.backups.health.lock().clone());
+    let (Ok(timeline), Some(history)) = (timeline(app, &state), state.history()?) else { return Ok(None) };
+    let mut status = HistoryStatus::default();
+    status.windows = timeline.ranges().map(|range| describe_window(&timeline, range)).collect();
+    status.lag_ms = health.unarchived_ms.map_or(0, |time_ms| timeline.now.time_ms.saturating_sub(time_ms));
+    status.window_ms = history.window_ms;
+    Ok(Some((status, timeline)))
+}
+
+/// `POST /admin/history`.
+pub(crate) async fn tenant(mut call: KnownCall<'_>) -> Result<Response, Error> {
+    let WhichHistory { key_uuid, since, .. } = call.call.json().await?;
+    let since = since.map(|since| parse_moment("since", &since)).transpose()?;
+    let (app, deadline) = (call.call.app, call.call.deadline());
+    let state = app.service.values().read(deadline).await.map_err(service::Error::from)?;
+    let timeline = timeline(app, &state)?;
+    let now_unix_ms = timeline.clock.unix_ms(timeline.now.time_ms);
+    let since_unix_ms = match since {
+        None => now_unix_ms.saturating_sub(DAY_MS),
+        Some(moment::Moment::Ago(time)) => now_unix_ms.saturating_sub(time.as_millis() as u64),
+        Some(moment::Moment::UnixMs(unix_ms)) => unix_ms,
+        Some(moment::Moment::Position(_)) => {
+            return Err(Error::invalid("Field `since` must be a time, not a position"));
+        }
+    };
+    let read = move || describe(&state, &timeline, &Tenant::find(&state, &key_uuid)?, since_unix_ms);
+    Ok(json(&env::blocking(&*app.service.env, read).await?))
+}
+
+fn describe(
+    state: &Reader<impl View>,
+    timeline: &Timeline,
+    tenant: &Tenant,
+    since_unix_ms: u64,
+) -> Result<TenantHistory, Error> {
+    /// Bounds the lookups after a large step of the clock.
+    const HOURS_MAX: u64 = 400 * 24;
+    let hour = |point: Point| timeline.clock.unix_ms(point.time_ms) / HOUR_MS;
+    let (start, last) = (timeline.windows.first().map_or(timeline.now, |window| window.from), hour(timeline.now));
+    let (mut history, mut from) = (TenantHistory::default(), start);
+    for activity in state.activity(tenant.scope, hour(start).max(last.saturating_sub(HOURS_MAX))..=last)? {
+        for (minute, counts) in activity.minutes {
+            let unix_ms = activity.unix_hour * HOUR_MS + u64::from(minute) * MINUTE_MS;
+            let mut minute = Minute::default();
+            (minute.time, minute.writes, minute.deletes) = (moment::show(unix_ms), counts.writes, counts.deletes);
+            history.minutes.extend((unix_ms + MINUTE_MS > since_unix_ms).then_some(minute));
+        }
+        for event in activity.events.iter().filter(|event| event.at.index > start.index) {
+            from = if event.kind == EventKind::Arrival { event.at } else { from };
+            history.events.push(describe_event(timeline, event));
+        }
+        history.events_omitted += activity.events_omitted;
+    }
+    let end = tenant.deleted.map(|at| Point { index: at.index - 1, time_ms: at.time_ms - 1 });
+    let clamp = |(first, last): (Point, Point)| {
+        let mut first = if first.index < from.index { from } else { first };
+        first.time_ms = first.time_ms.max(tenant.created_ms);
+        let last = end.filter(|end| end.index < last.index).unwrap_or(last);
+        (first.index <= last.index && Moment::Time(last.time_ms).includes(first)).then_some((first, last))
+    };
+    history.windows = timeline.ranges().filter_map(clamp).map(|range| describe_window(timeline, range)).collect();
+    (history.key_uuid, history.deleted_after) = (tenant.id.to_string(), end.map(|end| describe_point(timeline, end)));
+    Ok(history)
+}
+
+fn describe_event(timeline: &Timeline, event: &Event) -> body::HistoryEvent {
+    let mut described = body::HistoryEvent::default();
+    (described.kind, described.database, described.keys) = match event.kind {
+        EventKind::Flush(number) => (HistoryEventKind::Flush, Some(number), None),
+        EventKind::Delete => (HistoryEventKind::Delete, None, Some(event.keys)),
+        EventKind::Restore => (HistoryEventKind::Restore, None, None),
+        EventKind::Arrival => (HistoryEventKind::Arrival, None, None),
+    };
+    (described.time, described.position_before) = (describe_point(timeline, event.at).time, event.at.index - 1);
+    described
+}
+
+/// `POST /admin/cluster/scrub`.
+pub(crate) async fn begin_scrub(mut call: KnownCall<'_>) -> Result<Response, Error> {
+    call.renew_caller()?;
+    let state = call.call.app.service.step_history(Command::History(Step::Scrub.into()), call.call.deadline()).await?;
+    describe_scrub(call.call.app, &state)
+}
+
+/// `GET /admin/cluster/scrub`.
+pub(crate) async fn scrub(call: KnownCall<'_>) -> Result<Response, Error> {
+    let state = call.call.app.service.values().read(call.call.deadline()).await.map_err(service::Error::from)?;
+    describe_scrub(call.call.app, &state)
+}
+
+fn describe_scrub(app: &App, state: &Reader<impl View>) -> Result<Response, Error> {
+    let (values, mut described) = (app.service.values(), body::Scrub::default());
+    let Some(scrub) = state.scrub()? else { return Ok(json(&described)) };
+    let show = |time_ms: u64| moment::show(time_ms.saturating_add_signed(values.unix_offset_ms()));
+    for node in values.members().members.iter().map(|member| member.id.node) {
+        if scrub.done.contains(&node) { &mut described.done } else { &mut described.missing }.push(node.to_string());
+    }
+    // The first backup without those tenants comes within one interval. All before it go when it has left the window, and when
+    // `keep` backups are as new.
+    let window_ms = state.history()?.map_or(0, |history| history.window_ms);
+    let kept_ms = |every_ms: u64| every_ms + window_ms.max(every_ms * (app.backup_keep - 1));
+    described.archived_until = app.backup_every_ms.map(|every_ms| show(scrub.began.time_ms + kept_ms(every_ms)));
+    described.began = Some(show(scrub.began.time_ms));
+    Ok(json(&described))
+}

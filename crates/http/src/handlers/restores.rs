@@ -1,0 +1,202 @@
+//! Begins, shows and cancels the restores of tenants. The leader does the work.
+
+use api::history::{self as body, BeginRestore, RestoreKind, RestoreStage, Restores, WhichRestore};
+use axum::response::Response;
+use service::{admission::callers::Kind as Caller, history::Timeline};
+use state::{
+    api_keys::Role,
+    command::{Admin, Command, KeyRef},
+    history::{Moment, Point},
+    outcome::Rejection,
+    query::Reader,
+    restore::{Action, Job, Keys, Kind, Order, Stage, Step},
+};
+use storage::View;
+
+use super::{
+    api_keys::check_name,
+    history::{Tenant, describe_point, parse_moment, timeline},
+    secrets::{issue, nonce},
+};
+use crate::{KnownCall, error::Error, response::json::json};
+
+const NO_BACKUP: &str =
+    "Nothing can be restored yet: the history's first backup is not stored. The cluster's status says if it fails";
+const UNKNOWN: &str = "No restore has this id. Only a tenant's newest restore is kept";
+
+/// `POST /admin/history/restore`.
+pub(crate) async fn begin(mut call: KnownCall<'_>) -> Result<Response, Error> {
+    let request: BeginRestore = call.call.json().await?;
+    let (app, deadline) = (call.call.app, call.call.deadline());
+    let kind = match (&request.r#as, request.dry_run.unwrap_or(false)) {
+        (Some(_), true) => return Err(Error::invalid("Give `as` or `dry_run`, not both")),
+        (Some(name), false) => check_name("as", name).map(|()| Kind::Copy)?,
+        (None, true) => Kind::DryRun,
+        (None, false) => Kind::InPlace,
+    };
+    let (named, nonce) = (parse_moment("at", &request.at)?, nonce(&call, &request)?);
+    let state = app.service.values().read(deadline).await.map_err(service::Error::from)?;
+    let (timeline, tenant) = (timeline(app, &state)?, Tenant::find(&state, &request.key_uuid)?);
+    drop(state);
+    if let Some(audit) = &mut call.call.audit {
+        audit.note(tenant.id, format!("{kind:?}, at: {:?}", request.at));
+    }
+    let at = timeline.resolve(named).map_err(|nearest| outside(&timeline, nearest))?;
+    check_tenant(&timeline, &tenant, kind, at)?;
+    if let Some(problem) = &app.backups.health.lock().read_problem {
+        return Err(Error::RestoreRefused(format!("This node cannot read the archive: {problem}")));
+    }
+    let limits = app.new_api_key_limits;
+    let issued = match &request.r#as {
+        None => None,
+        Some(name) => {
+            let create = |new: &super::secrets::Issued| Admin::CreateKey {
+                id: new.id,
+                scope: new.scope,
+                hash: new.hash,
+                name: name.clone(),
+                limits,
+                expires_at_unix_ms: None,
+            };
+            Some(issue(&mut call, &request, create).await?)
+        }
+    };
+    if let (Some(audit), Some(new)) = (&mut call.call.audit, &issued) {
+        audit.note(tenant.id, format!("{kind:?}, at: {:?}, as: {}", request.at, new.id));
+    }
+    call.renew_caller()?;
+    let (key, scope) = issued.as_ref().map_or((tenant.id, tenant.scope), |new| (new.id, new.scope));
+    let action = Action::Begin(Order { kind, source: (tenant.id, tenant.scope), key, at, nonce });
+    let state = match app.service.step_history(Command::Restore(Step { scope, job: 0, action }.into()), deadline).await
+    {
+        Ok(state) => state,
+        Err(error) => {
+            if issued.is_some() && !matches!(error, service::Error::OutcomeUnknown) {
+                // If this fails too, an empty tenant is left.
+                drop(app.service.administer(Admin::DeleteKey(KeyRef::Id(key)), deadline).await);
+            }
+            return Err(refusal(error, "Another restore of this tenant is under way. Wait for it, or cancel it"));
+        }
+    };
+    let mut restore = describe(&timeline, &state.job(scope)?.ok_or(service::Error::OutcomeUnknown)?, true);
+    restore.new_key = issued.as_ref().map(|new| new.secret.clone());
+    Ok(issued.map_or_else(|| json(&restore), |issued| issued.respond(&restore)))
+}
+
+fn outside(timeline: &Timeline, nearest: Option<Point>) -> Error {
+    Error::RestoreRefused(nearest.map_or_else(
+        || NO_BACKUP.to_owned(),
+        |nearest| format!("That moment is outside the history. The nearest is {}", name(timeline, nearest)),
+    ))
+}
+
+fn name(timeline: &Timeline, point: Point) -> String {
+    let body::Point { position, time, .. } = describe_point(timeline, point);
+    format!("{time}, position {position}")
+}
+
+fn check_tenant(timeline: &Timeline, tenant: &Tenant, kind: Kind, at: Moment) -> Result<(), Error> {
+    let message = match tenant.deleted {
+        Some(_) if kind == Kind::InPlace => "The tenant is deleted. Restore it as a new one, with `as`".to_owned(),
+        Some(deleted) if at.includes(deleted) => {
+            let last = Point { index: deleted.index - 1, time_ms: deleted.time_ms - 1 };
+            format!("The tenant was deleted by then. Its last state is at {}", name(timeline, last))
+        }
+        _ if matches!(at, Moment::Time(time_ms) if time_ms < tenant.created_ms) => {
+            let created = describe_point(timeline, Point { index: 0, time_ms: tenant.created_ms }).time;
+            format!("The tenant did not exist at that moment. It was created at {created}")
+        }
+        _ => return Ok(()),
+    };
+    Err(Error::RestoreRefused(message))
+}
+
+fn refusal(error: service::Error, not_ready: &str) -> Error {
+    match error {
+        service::Error::Refused { rejection: Rejection::NotReady, .. } => Error::RestoreRefused(not_ready.to_owned()),
+        service::Error::Refused { rejection: Rejection::MoveConflict, .. } => Error::RestoreRefused(
+            "The tenant is moving or has moved. Finish or cancel the move, or restore it with `as`".to_owned(),
+        ),
+        other => other.into(),
+    }
+}
+
+/// `GET /admin/history/restores`.
+pub(crate) async fn list(call: KnownCall<'_>) -> Result<Response, Error> {
+    let state = call.call.app.service.values().read(call.call.deadline()).await.map_err(service::Error::from)?;
+    let (mut jobs, mut list) = (state.jobs()?, Restores::default());
+    jobs.sort_by_key(|job| std::cmp::Reverse(job.id()));
+    if let Some(timeline) = Timeline::of(&state, 0)? {
+        let sees_data = call.known.kind != Caller::Operator(Role::Observer);
+        list.restores = jobs.iter().map(|job| describe(&timeline, job, sees_data)).collect();
+    }
+    Ok(json(&list))
+}
+
+/// `POST /admin/history/cancel`.
+pub(crate) async fn cancel(mut call: KnownCall<'_>) -> Result<Response, Error> {
+    let WhichRestore { id, .. } = call.call.json().await?;
+    let (service, deadline) = (&call.call.app.service, call.call.deadline());
+    let job = find(&service.values().read(deadline).await.map_err(service::Error::from)?, id)?;
+    if let Some(audit) = &mut call.call.audit {
+        audit.note(job.order.source.0, format!("restore: {id}"));
+    }
+    call.renew_caller()?;
+    let step = Command::Restore(Step { scope: job.scope, job: id, action: Action::Cancel }.into());
+    let too_late =
+        "The restore has ended or is switching, and can no longer be cancelled. A restore in place can be undone";
+    let state = service.step_history(step, deadline).await.map_err(|error| refusal(error, too_late))?;
+    let timeline = Timeline::of(&state, 0)?.ok_or_else(|| Error::invalid(UNKNOWN))?;
+    Ok(json(&describe(&timeline, &find(&state, id)?, true)))
+}
+
+fn find(state: &Reader<impl View>, id: u64) -> Result<Job, Error> {
+    state.jobs()?.into_iter().find(|job| job.id() == id).ok_or_else(|| Error::invalid(UNKNOWN))
+}
+
+fn describe(timeline: &Timeline, job: &Job, sees_data: bool) -> body::Restore {
+    let mut restore = body::Restore::default();
+    (restore.id, restore.key_uuid, restore.percent) = (job.id(), job.order.source.0.to_string(), job.percent);
+    restore.began = describe_point(timeline, job.began).time;
+    match job.order.kind {
+        Kind::DryRun => restore.kind = RestoreKind::DryRun,
+        Kind::Copy => (restore.kind, restore.new_key_uuid) = (RestoreKind::Copy, Some(job.order.key.to_string())),
+        Kind::InPlace => {
+            (restore.kind, restore.undo_position) = (RestoreKind::InPlace, job.switched_at.map(|at| at - 1))
+        }
+    }
+    (restore.stage, restore.failure) = match &job.stage {
+        Stage::Waiting => (RestoreStage::Waiting, None),
+        Stage::Reading => (RestoreStage::Reading, None),
+        Stage::Copying => (RestoreStage::Copying, None),
+        Stage::Switching => (RestoreStage::Switching, None),
+        Stage::Switched => (RestoreStage::Switched, None),
+        Stage::Done => (RestoreStage::Done, None),
+        Stage::Failed(reason) => (RestoreStage::Failed, Some(reason.clone())),
+        Stage::Cancelled => (RestoreStage::Cancelled, None),
+    };
+    restore.past = job.past.map(|past| {
+        let mut described = body::RestoredPast::default();
+        (described.keys, described.bytes, described.expired_keys) = (past.keys, past.bytes, past.expired_keys);
+        described.at = describe_point(timeline, past.point);
+        described
+    });
+    restore.difference = job.difference.as_ref().map(|difference| {
+        let mut described = body::Difference::default();
+        [described.returning, described.changing, described.going] =
+            [&difference.returning, &difference.changing, &difference.going].map(|keys| describe_keys(keys, sees_data));
+        described
+    });
+    restore
+}
+
+fn describe_keys(keys: &Keys, sees_data: bool) -> body::DifferingKeys {
+    let describe = |(database, name): &(u8, Vec<u8>)| {
+        let mut key = body::DifferingKey::default();
+        (key.database, key.key) = (*database, String::from_utf8_lossy(name).into_owned());
+        key
+    };
+    let mut described = body::DifferingKeys::default();
+    (described.count, described.first) = (keys.count, keys.first.iter().filter(|_| sees_data).map(describe).collect());
+    described
+}

@@ -1,0 +1,136 @@
+//! Applies the steps of [`crate::history`].
+
+use storage::{KeyRange, Transaction};
+
+use crate::{
+    applied::Applied,
+    history::{Activity, Base, Clock, Deleted, HOUR_MS, History, Piece, Point, Scrub, Span, Step},
+    ids::{ApiKeyId, ScopeId, Store},
+    layout::{
+        self, EntityRow,
+        history::{
+            ACTIVITY_PREFIX, BASE_PREFIX, DELETED_PREFIX, HISTORY_KEY, JOB_PREFIX, SCRUB_KEY, activity_key, all,
+            base_key, deleted_key,
+        },
+    },
+    outcome::{Done, Fault, Rejection},
+    restore::Job,
+    rows::{Abort, Rows},
+};
+
+/// The most spans that have ended. The oldest go first.
+const SPANS_MAX: usize = 256;
+/// The most rows of activity that one step removes.
+const TRIM_ROWS_MAX: usize = 2_048;
+
+pub(super) fn apply<T: Transaction>(rows: &mut Rows<T>, next: &Applied, step: &Step) -> Result<Done, Abort> {
+    if next.store != Store::Values {
+        return Err(Rejection::WrongGroup.into());
+    }
+    match step {
+        Step::Mark { offset_ms, window_ms } => mark(rows, next.point(), *offset_ms, *window_ms)?,
+        Step::Archived(piece, activity) => note_piece(rows, *piece, activity)?,
+        Step::Based(base) => {
+            history(rows)?;
+            rows.store(&base_key(base.point.index), base)?;
+        }
+        Step::Trim(index) => return Ok(Done::Purged { rows: 0, done: trim(rows, *index)? }),
+        Step::Scrub => {
+            // The result of a dry run names keys.
+            for (row_key, job) in all::<Job>(rows.read(), JOB_PREFIX)? {
+                if job.has_ended() && !rows.contains(&layout::entity_key(job.order.key))? {
+                    rows.discard(&row_key)?;
+                }
+            }
+            rows.store(&SCRUB_KEY, &Scrub { began: next.point(), done: Vec::new() })?;
+        }
+        Step::Seal => {}
+        Step::Scrubbed(node, index) => {
+            let mut scrub: Scrub = rows.load(&SCRUB_KEY)?.ok_or(Rejection::NotReady)?;
+            if scrub.began.index == *index && !scrub.done.contains(node) {
+                scrub.done.push(*node);
+                rows.store(&SCRUB_KEY, &scrub)?;
+            }
+        }
+    }
+    Ok(Done::Accepted)
+}
+
+fn history<T: Transaction>(rows: &Rows<T>) -> Result<History, Abort> {
+    Ok(rows.load(&HISTORY_KEY)?.ok_or(Rejection::NotReady)?)
+}
+
+fn mark<T: Transaction>(rows: &mut Rows<T>, now: Point, offset_ms: i64, window_ms: u64) -> Result<(), Fault> {
+    let mut history = rows.load(&HISTORY_KEY)?.unwrap_or_else(|| {
+        let last = Point { index: now.index.saturating_sub(1), ..now };
+        let (span, clock) = (Span { after: last.index, last }, Clock::new(offset_ms));
+        History { window_ms, span, ended: Vec::new(), piece: None, log_bytes: 0, clock }
+    });
+    history.clock.mark(now.time_ms, offset_ms);
+    rows.store(&HISTORY_KEY, &History { window_ms, ..history })
+}
+
+fn note_piece<T: Transaction>(rows: &mut Rows<T>, piece: Piece, activity: &[(ScopeId, Activity)]) -> Result<(), Abort> {
+    let mut history = history(rows)?;
+    let after = piece.first.checked_sub(1).filter(|after| *after >= history.archived() && *after < piece.last);
+    match after {
+        Some(after) if piece.opens_span => {
+            history.ended.push(history.span);
+            history.ended.drain(..history.ended.len().saturating_sub(SPANS_MAX));
+            history.span.after = after;
+        }
+        Some(after) if after == history.archived() => {}
+        Some(_) | None => return Err(Rejection::NotReady.into()),
+    }
+    history.span.last = Point { index: piece.last, time_ms: piece.last_ms.max(history.span.last.time_ms) };
+    (history.piece, history.log_bytes) = (Some(piece), history.log_bytes.saturating_add(piece.bytes));
+    rows.store(&HISTORY_KEY, &history)?;
+    for (scope, later) in activity {
+        let (row_key, unix_hour) = (activity_key(later.unix_hour, *scope), later.unix_hour);
+        let mut hour = rows.load(&row_key)?.unwrap_or(Activity { unix_hour, ..Activity::default() });
+        hour.extend(later);
+        rows.store(&row_key, &hour)?;
+    }
+    Ok(())
+}
+
+/// Returns whether nothing is left to forget.
+pub(super) fn trim<T: Transaction>(rows: &mut Rows<T>, index: u64) -> Result<bool, Fault> {
+    let Some(mut history) = rows.load::<History>(&HISTORY_KEY)? else { return Ok(true) };
+    discard_if(rows, BASE_PREFIX, |base: &Base| base.point.index < index)?;
+    discard_if(rows, DELETED_PREFIX, |deleted: &Deleted| deleted.at.index <= index)?;
+    discard_if(rows, JOB_PREFIX, |job: &Job| job.has_ended() && job.id() < index)?;
+    let mut old = KeyRange::prefix(&ACTIVITY_PREFIX);
+    if index < u64::MAX {
+        let from_ms = rows.load::<Base>(&base_key(index))?.map_or(0, |base| base.point.time_ms);
+        old.end = Some(activity_key(history.clock.unix_ms(from_ms) / HOUR_MS, ScopeId::ROOT).into());
+        history.ended.retain(|span| span.last.index >= index);
+        history.clock.trim(from_ms);
+        rows.store(&HISTORY_KEY, &history)?;
+    }
+    let old = rows.scan(old).take(TRIM_ROWS_MAX).collect::<Result<Vec<_>, _>>()?;
+    old.iter().for_each(|(row_key, row)| rows.remove(row_key, row));
+    let is_done = old.len() < TRIM_ROWS_MAX;
+    if is_done && index == u64::MAX {
+        rows.discard(&HISTORY_KEY)?;
+    }
+    Ok(is_done)
+}
+
+fn discard_if<T: Transaction, R: layout::Record>(
+    rows: &mut Rows<T>,
+    prefix: [u8; 1],
+    is_old: impl Fn(&R) -> bool,
+) -> Result<(), Fault> {
+    let records = all::<R>(rows.read(), prefix)?;
+    records.iter().filter(|(_, record)| is_old(record)).try_for_each(|(row_key, _)| rows.discard(row_key))
+}
+
+/// Notes a tenant's deletion, so that it can be found in the archive.
+pub(super) fn note_deleted<T: Transaction>(rows: &mut Rows<T>, id: ApiKeyId, entity: &EntityRow) -> Result<(), Fault> {
+    if !rows.contains(&HISTORY_KEY)? {
+        return Ok(());
+    }
+    let deleted = Deleted { id, scope: entity.scope, at: rows.entry, name_hash: Deleted::hash(&entity.name) };
+    rows.store(&deleted_key(entity.scope), &deleted)
+}

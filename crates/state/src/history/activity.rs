@@ -1,0 +1,99 @@
+//! A tenant's writes by minute, and the events that an operator may want to go back before. They are kept in the state, so that
+//! listing a week of them reads nothing from the archive.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::Point;
+
+/// The milliseconds of a minute.
+pub const MINUTE_MS: u64 = 60_000;
+/// The milliseconds of an hour.
+pub const HOUR_MS: u64 = 60 * MINUTE_MS;
+/// The most events of one kind in an hour.
+const EVENTS_MAX: usize = 60;
+/// Deletes with shorter pauses between them are one event.
+const PAUSE_MS: u64 = 2_000;
+
+/// One hour of one tenant.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Activity {
+    /// The hours since the Unix epoch.
+    pub unix_hour: u64,
+    /// The counts of the hour's minutes that have any.
+    pub minutes: BTreeMap<u8, Counts>,
+    /// The events, oldest first.
+    pub events: Vec<Event>,
+    /// The number of further events.
+    pub events_omitted: u64,
+}
+
+/// The writes that reached the log, also those that were then refused.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Counts {
+    /// All writes.
+    pub writes: u64,
+    /// Those that delete a key.
+    pub deletes: u64,
+}
+
+/// Something that has removed or replaced much of a tenant's data.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Event {
+    /// What happened.
+    pub kind: EventKind,
+    /// Its first entry.
+    pub at: Point,
+    /// The time of its last entry.
+    pub until_ms: u64,
+    /// The deleted keys of an [`EventKind::Delete`].
+    pub keys: u64,
+}
+
+/// The kind of an [`Event`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum EventKind {
+    /// The database with this number was flushed.
+    Flush(u8),
+    /// Many keys were deleted.
+    Delete,
+    /// The tenant was restored.
+    Restore,
+    /// The tenant has moved here.
+    Arrival,
+}
+
+impl Event {
+    /// Adds `next` to this event if it is the same deletion going on. Returns whether it did.
+    pub fn absorb(&mut self, next: Self) -> bool {
+        let goes_on = (self.kind, next.kind) == (EventKind::Delete, EventKind::Delete)
+            && next.at.time_ms <= self.until_ms.saturating_add(PAUSE_MS);
+        if goes_on {
+            (self.until_ms, self.keys) = (next.until_ms, self.keys.saturating_add(next.keys));
+        }
+        goes_on
+    }
+}
+
+impl Activity {
+    /// Adds the next event, or counts it as omitted.
+    pub fn push(&mut self, event: Event) {
+        if self.events.last_mut().is_some_and(|last| last.absorb(event)) {
+        } else if self.events.iter().filter(|earlier| earlier.kind == event.kind).count() < EVENTS_MAX {
+            self.events.push(event);
+        } else {
+            self.events_omitted = self.events_omitted.saturating_add(1);
+        }
+    }
+
+    /// Adds a later part of the same hour.
+    pub(crate) fn extend(&mut self, later: &Self) {
+        for (minute, counts) in &later.minutes {
+            let Counts { writes, deletes } = self.minutes.entry(*minute).or_default();
+            (*writes, *deletes) = (writes.saturating_add(counts.writes), deletes.saturating_add(counts.deletes));
+        }
+        later.events.iter().for_each(|event| self.push(*event));
+        self.events_omitted = self.events_omitted.saturating_add(later.events_omitted);
+    }
+}

@@ -1,0 +1,82 @@
+//! Reads the archive's progress, the restores and the scrub.
+
+use std::ops::RangeInclusive;
+
+use storage::{KeyRange, View};
+
+use super::Reader;
+use crate::{
+    history::{Activity, Base, Deleted, History, Scrub},
+    ids::ScopeId,
+    layout::{
+        self, Record,
+        history::{BASE_PREFIX, DELETED_PREFIX, HISTORY_KEY, JOB_PREFIX, SCRUB_KEY, activity_key, all, job_key},
+        twins::{SPARE_PREFIX, Spare},
+    },
+    outcome::Fault,
+    restore::Job,
+};
+
+impl<V: View> Reader<V> {
+    /// The progress of the archive, once it has begun.
+    pub fn history(&self) -> Result<Option<History>, Fault> {
+        self.load(&HISTORY_KEY)
+    }
+
+    /// The backups of the archive, oldest first.
+    pub fn bases(&self) -> Result<Vec<Base>, Fault> {
+        self.all(BASE_PREFIX)
+    }
+
+    /// The last of [`Reader::bases`].
+    pub fn newest_base(&self) -> Result<Option<Base>, Fault> {
+        let key = self.view().keys(KeyRange::prefix(&BASE_PREFIX), 0).last().transpose()?;
+        key.map_or(Ok(None), |key| self.load(&key))
+    }
+
+    /// The deleted tenants that the archive may hold.
+    pub fn deleted_tenants(&self) -> Result<Vec<Deleted>, Fault> {
+        self.all(DELETED_PREFIX)
+    }
+
+    /// A tenant's archived activity in these hours since the Unix epoch. It costs a lookup for each hour.
+    pub fn activity(&self, scope: ScopeId, unix_hours: RangeInclusive<u64>) -> Result<Vec<Activity>, Fault> {
+        unix_hours.filter_map(|hour| self.load(&activity_key(hour, scope)).transpose()).collect()
+    }
+
+    /// The newest job of each scope that has had one within the archive's window.
+    pub fn jobs(&self) -> Result<Vec<Job>, Fault> {
+        self.all(JOB_PREFIX)
+    }
+
+    /// The newest job of a scope.
+    pub fn job(&self, scope: ScopeId) -> Result<Option<Job>, Fault> {
+        self.load(&job_key(scope))
+    }
+
+    /// Whether the scope has a spare, in any state.
+    pub fn has_spare(&self, scope: ScopeId) -> Result<bool, Fault> {
+        layout::contains(self.view(), &Spare::key(scope))
+    }
+
+    /// The scopes whose spare is to be removed.
+    pub fn stale_spares(&self) -> Result<Vec<ScopeId>, Fault> {
+        let mut scopes = Vec::new();
+        for row in self.view().scan(KeyRange::prefix(&SPARE_PREFIX)) {
+            let (key, row) = row?;
+            if let Spare::Stale(_) = layout::decode(&row)? {
+                scopes.push(ScopeId(layout::row_id(&key)?));
+            }
+        }
+        Ok(scopes)
+    }
+
+    /// The newest scrub.
+    pub fn scrub(&self) -> Result<Option<Scrub>, Fault> {
+        self.load(&SCRUB_KEY)
+    }
+
+    fn all<R: Record>(&self, prefix: [u8; 1]) -> Result<Vec<R>, Fault> {
+        Ok(all(self.view(), prefix)?.into_iter().map(|(_, record)| record).collect())
+    }
+}
