@@ -178,4 +178,52 @@ interface ClusterStatus {
   attention: { level: "error" | "warning"; message: string; node?: string }[];
   health: Health[];
   endpoints: Endpoint[];
+  history?: { window_ms: number; windows: HistoryWindow[]; lag_ms: number } | null;
+}
+
+interface Point {
+  position: number;
+  time: string;
+}
+
+interface HistoryWindow {
+  from: Point;
+  to: Point;
+}
+
+interface HistoryEvent {
+  kind: string;
+  time: string;
+  position_before: number;
+  database?: number;
+  keys?: number;
+}
+
+interface TenantHistory {
+  key_uuid: string;
+  windows: HistoryWindow[];
+  minutes: { time: string; writes: number; deletes: number }[];
+  events: HistoryEvent[];
+  events_omitted: number;
+  deleted_after?: Point;
+}
+
+interface DifferingKeys {
+  count: number;
+  first: { database: number; key: string }[];
+}
+
+interface Restore {
+  id: number;
+  kind: "dry_run" | "copy" | "in_place";
+  key_uuid: string;
+  new_key_uuid?: string;
+  new_key?: string;
+  began: string;
+  stage: "waiting" | "reading" | "copying" | "switching" | "switched" | "done" | "failed" | "cancelled";
+  percent: number;
+  past?: { at: Point; keys: number; bytes: number; expired_keys: number };
+  difference?: Record<"returning" | "changing" | "going", DifferingKeys>;
+  undo_position?: number;
+  failure?: string;
 }

@@ -1,10 +1,11 @@
-// The Cluster screen: what needs attention, then the leaders and the last backup, then each node.
+// The Cluster screen: what needs attention, then the leaders and the last backup, then each node, then the history.
 /** @import { Child } from "./dom.js" */
 /** @import { Session } from "./session.js" */
 import { div, h, render, span } from "./dom.js";
-import { bytes, day, duration, plural, words } from "./format.js";
+import { bytes, day, duration, plural, timeSpent, words } from "./format.js";
+import { turnOnAdvice, windowList } from "./history-windows.js";
 import { keepFresh } from "./tasks.js";
-import { badge, facts, loading, meter, notice, pageHead, tile } from "./widgets.js";
+import { badge, facts, loading, meter, notice, pageHead, panel, tile } from "./widgets.js";
 
 const REFRESH_MS = 3000;
 
@@ -26,6 +27,7 @@ export function clusterScreen({ client }, signal) {
         "nodes",
         nodes.map((node) => nodeCard(status, node)),
       ),
+      historyPanel(status),
     );
     return REFRESH_MS;
   });
@@ -82,6 +84,20 @@ function summary({
       div("hint", backup && `${bytes(backup.bytes)} · `, schedule),
     ),
   ];
+}
+
+/** @param {ClusterStatus} status */
+function historyPanel({ history }) {
+  if (!history) return panel("History", h("p", { class: "muted" }, "This cluster keeps no history. ", turnOnAdvice()));
+  const lag = history.lag_ms > 0 ? `${timeSpent(1000 * history.lag_ms)} not archived` : "None";
+  return panel(
+    "History",
+    facts([
+      ["Restorable", windowList(history.windows)],
+      ["Kept for", duration(history.window_ms)],
+      ["Lag", lag],
+    ]),
+  );
 }
 
 /** @type {(member: Member | null | undefined, isReachable: boolean) => Child} */

@@ -91,6 +91,12 @@ export const date = (rfc3339) => dates.format(new Date(rfc3339));
 export const day = (rfc3339) => new Date(rfc3339).toLocaleDateString("en-GB", { dateStyle: "medium" });
 
 /**
+ * A time to the second, in the form that a restore accepts.
+ * @param {string | number} time RFC 3339, or milliseconds since the Unix epoch.
+ */
+export const utc = (time) => `${new Date(time).toISOString().slice(0, 19).replace("T", " ")} UTC`;
+
+/**
  * The time of day, or the date if that is not today.
  * @param {number} unixMs
  */

@@ -54,6 +54,10 @@ export function statusBadge(entity) {
   return entity.move_state ? span("", badge(words(entity.move_state), "warning"), " ", expiry) : expiry;
 }
 
+/** @param {string} id */
+const historyLink = (id) =>
+  h("a", { class: "button", href: href("tenants", { id, view: "history" }) }, icon("history"), "History");
+
 /** @type {(session: Session, id: string, signal: AbortSignal) => HTMLElement} */
 export function tenantPage(session, id, signal) {
   const { client } = session;
@@ -67,7 +71,7 @@ export function tenantPage(session, id, signal) {
       render(content, describe(session, entity, stats, refresh));
     } catch (error) {
       if (!hasCode(error, "api_key_not_found")) throw error;
-      const gone = empty("search", "This tenant does not exist", "It may have been deleted. Go back to the list.");
+      const gone = empty("search", "This tenant does not exist", "It may have been deleted.", historyLink(id));
       render(content, pageHead("Tenant", id), div("card", gone));
     }
     return REFRESH_MS;
@@ -113,7 +117,7 @@ function describe(session, entity, stats, refresh) {
   );
   const activity = h("a", { class: "button", href: href("activity", { id: entity.key_uuid }) }, "Show activity");
   return [
-    pageHead(printable(entity.key_name), span("mono", entity.key_uuid), activity),
+    pageHead(printable(entity.key_name), span("mono", entity.key_uuid), historyLink(entity.key_uuid), activity),
     entity.move_state && notice("warning", MOVES[entity.move_state], entity.move_state === "moved" && relay(stats)),
     div("tiles", usageTiles(entity.usage, traffic)),
     div(

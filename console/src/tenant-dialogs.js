@@ -259,7 +259,7 @@ export function deleteTenant(client, entity) {
   const { usage } = entity.usage;
   const losses = `its API key, ${plural(entity.aliases.length, "alias", "aliases")} and ${bytes(usage.bytes_on_disk + usage.bytes_in_memory)} of data`;
   const body = [
-    h("p", {}, nameOf(entity), ` will be deleted with ${losses}. This cannot be undone.`),
+    h("p", {}, nameOf(entity), ` will be deleted with ${losses}. Only a history or a backup can bring the data back.`),
     field("Type the tenant's name to confirm", confirmation),
   ];
   openDialog({ title: "Delete this tenant?", body, action: { label: "Delete tenant", destroys: true, run } });

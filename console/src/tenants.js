@@ -1,4 +1,4 @@
-// The Tenants screen: the list of all API keys, or the page of one.
+// The Tenants screen: the list of all API keys, or the page or the history of one.
 //
 // The server neither sorts nor searches tenants, so the list loads all of them with their totals and does both here. It
 // draws one page of rows, and loads charts only for those.
@@ -7,6 +7,8 @@
 import { div, h, render } from "./dom.js";
 import { select } from "./fields.js";
 import { count, plural } from "./format.js";
+import { historyPage } from "./history.js";
+import { findDeleted } from "./restore-dialogs.js";
 import { mayAdminister } from "./session.js";
 import { keepFresh, restartable } from "./tasks.js";
 import { tenantPage } from "./tenant-detail.js";
@@ -30,7 +32,9 @@ export function tenantsScreen(session, signal) {
     show(parameters) {
       const id = parameters.get("id");
       const isFirst = !element.hasChildNodes();
-      element.replaceChildren(id ? tenantPage(session, id, nextView()) : list(nextView()));
+      if (!id) element.replaceChildren(list(nextView()));
+      else if (parameters.get("view") !== "history") element.replaceChildren(tenantPage(session, id, nextView()));
+      else element.replaceChildren(historyPage(session, id, parameters.get("name"), nextView()));
       if (!isFirst) element.focus();
     },
   };
@@ -55,6 +59,8 @@ function tenantList(session) {
   const head = pageHead(
     "Tenants",
     "Usage now, and traffic in the last hour",
+    mayAdminister(session) &&
+      button("Restore a deleted tenant", () => findDeleted(client), { kind: "quiet", symbol: "history" }),
     mayAdminister(session) && button("New tenant", create, { kind: "primary", symbol: "plus" }),
   );
   const element = div(

@@ -3,10 +3,10 @@ import { div, span, svg } from "./dom.js";
 import { count, latency } from "./format.js";
 import { chart, peak, refused } from "./usage.js";
 
-/** @type {(top: string, legend: Record<string, string>, plot: SVGElement) => HTMLElement} */
-function framed(top, legend, plot) {
+/** @type {(top: string, legend: Record<string, string>, plot: SVGElement, ticks?: string[]) => HTMLElement} */
+export function framed(top, legend, plot, ticks = ["1 hour ago", "30 min", "now"]) {
   const entries = Object.entries(legend).map(([tone, name]) => [span(`dot ${tone}`), name]);
-  const times = ["1 hour ago", "30 min", "now"].map((time) => span("", time));
+  const times = ticks.map((time) => span("", time));
   return div("", div("axis hint", span("", `Peak: ${top}`), span("legend", entries)), plot, div("axis hint", times));
 }
 

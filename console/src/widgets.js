@@ -30,7 +30,7 @@ export const notice = (tone, ...content) =>
 /** @param {unknown} error */
 export const failure = (error) => notice("error", error instanceof Error ? error.message : String(error));
 
-/** @type {(symbol: IconName, title: string, advice: string, action?: Child) => HTMLElement} */
+/** @type {(symbol: IconName, title: string, advice: Child, action?: Child) => HTMLElement} */
 export const empty = (symbol, title, advice, action) =>
   div("empty", span("empty-symbol", icon(symbol)), h("h2", {}, title), h("p", { class: "muted" }, advice), action);
 
