@@ -57,7 +57,7 @@ export async function newPage(browser, url, options) {
 export const signInUrl = (node, key) => `${node.console}#key=${encodeURIComponent(key)}`;
 
 /** Gives the tests of a file one cluster and one browser. A test fails if one of its pages has a fault. */
-export function setUp(nodeCount, settings) {
+export function setUp(nodeCount, settings, flags) {
   const world = {
     async open(t, url, options) {
       const page = await newPage(world.browser, url, options);
@@ -75,7 +75,7 @@ export function setUp(nodeCount, settings) {
     },
   };
   before(async () => {
-    world.cluster = await startCluster(nodeCount, settings);
+    world.cluster = await startCluster(nodeCount, settings, flags);
     world.browser = await launch();
   });
   after(() => Promise.all([world.browser?.close(), world.cluster?.stop()]));

@@ -70,12 +70,12 @@ export async function connectRedis(node, key, name) {
   return { socket, send };
 }
 
-export async function startCluster(nodeCount = 1, settings = {}) {
+export async function startCluster(nodeCount = 1, settings = {}, moreFlags = []) {
   const home = mkdtempSync(join(tmpdir(), "insidb-console-"));
   const dir = join(home, "data");
   const ports = ["--public", "--private", "--resp"].flatMap((flag) => [flag, "127.0.0.1:0"]);
   const flags = ["--nodes", String(nodeCount), "--data-dir", dir, "--log-level", "warn", ...ports];
-  const child = spawn(INSID, ["dev", ...flags], {
+  const child = spawn(INSID, ["dev", ...flags, ...moreFlags], {
     env: { ...process.env, ...settings },
     stdio: ["ignore", "pipe", "pipe"],
   });
