@@ -108,6 +108,12 @@ export async function seed(cluster) {
   return tenants;
 }
 
+/** Sends writes and deletes, for the chart of the history. */
+const sendWrites = (shop, second, length) =>
+  Array.from({ length }, (_, i) =>
+    shop.status("redis/0", (second + i) % 6 ? ["SET", `user:${i + 1}:seen`, second] : ["DEL", `user:${i + 1}:seen`]),
+  );
+
 /** Sends real requests, in waves. One tenant exceeds its rate limit, and one its quota. */
 export async function sendTraffic(tenants, seconds) {
   for (let second = 0; second < seconds; second++) {
@@ -115,7 +121,8 @@ export async function sendTraffic(tenants, seconds) {
       const length = Math.round(tenant.demand * (1 + 0.6 * Math.sin(second / 70 + 2 * index)));
       if (tenant.name === "analytics" && second % 10 === 0)
         return tenant.status("vs", { key: "report", value: "x".repeat(128 * KIB) });
-      return Array.from({ length }, (_, i) => tenant.status(`vs?key=products/${i}`));
+      const reads = Array.from({ length }, (_, i) => tenant.status(`vs?key=products/${i}`));
+      return index === 0 ? [...reads, ...sendWrites(tenant, second, length)] : reads;
     });
     await Promise.all([...requests, sleep(1000)]);
   }

@@ -1,12 +1,15 @@
 // Makes the pictures of docs/pictures from a real cluster. `--minutes` is how long it sends traffic for the charts first.
+// `--only history` saves that picture and leaves the others as they are.
 import { join } from "node:path";
 import { parseArgs } from "node:util";
-import { launch, link, newPage, see, signInUrl } from "../tests/browser.js";
+import { button, launch, link, newPage, see, signInUrl } from "../tests/browser.js";
 import { connectRedis, REPOSITORY, startCluster } from "../tests/cluster.js";
 import { seed, sendTraffic } from "./demo.js";
 
-const { values: options } = parseArgs({ options: { minutes: { type: "string", default: "1" } } });
-const cluster = await startCluster(3);
+const { values: options } = parseArgs({
+  options: { minutes: { type: "string", default: "1" }, only: { type: "string" } },
+});
+const cluster = await startCluster(3, {}, ["--history", "7d"]);
 let browser;
 
 async function open(key, height) {
@@ -17,6 +20,7 @@ async function open(key, height) {
 }
 
 async function save(page, name) {
+  if (options.only && options.only !== name) return;
   await page.mouse.move(0, 0);
   await page.screenshot({ path: join(REPOSITORY, `docs/pictures/console-${name}.png`) });
 }
@@ -56,6 +60,15 @@ try {
     .first()
     .waitFor();
   await save(admin, "tenants");
+
+  await tenants[0].call("redis/0", ["FLUSHDB"]);
+  await tenants[0].call("redis/0", ["MSET", "config/maintenance", "true", "visits", 3, "user:1501:cart", "{}"]);
+  const history = await open(cluster.root.key, 1150);
+  for (const name of ["Tenants", tenants[0].name, "History"]) await link(history, name).click();
+  await button(history, "Whole window").click();
+  await button(history.getByRole("row", { name: "Flush" }), "Go back to just before").click();
+  await button(history, "Restore in place").waitFor();
+  await save(history, "history");
 
   cluster.nodes[2].kill();
   await link(admin, "Cluster").click();
