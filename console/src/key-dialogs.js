@@ -73,10 +73,11 @@ export function deleteKey(folder, entry) {
 }
 
 /**
- * Deletes by name, so a key that the search has not counted is never deleted.
- * @type {(folder: Folder, matches: ListedKey[], isComplete: boolean) => void}
+ * Deletes by name, so a key that the search has not counted is never deleted. The dialog ends with its search,
+ * because the browser's Back button can change the pattern behind it.
+ * @type {(folder: Folder, matches: ListedKey[], isComplete: boolean, searchSignal: AbortSignal) => void}
  */
-export function deleteMatches({ session, store, pattern, type, refresh }, matches, isComplete) {
+export function deleteMatches({ session, store, pattern, type, refresh }, matches, isComplete, searchSignal) {
   const names = matches
     .filter((entry) => mayWrite(session, nameOf(entry)))
     .map(({ key, key_base64: base64 }) => key ?? { base64 });
@@ -102,5 +103,6 @@ export function deleteMatches({ session, store, pattern, type, refresh }, matche
     progress,
   ];
   const action = names.length > 0 ? { label: `Delete ${keys}`, destroys: true, run } : undefined;
-  const { signal } = openDialog({ title: "Delete the matching keys?", body, action });
+  const { close, signal } = openDialog({ title: "Delete the matching keys?", body, action });
+  searchSignal.addEventListener("abort", close, { signal });
 }

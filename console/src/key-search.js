@@ -64,9 +64,10 @@ export function showSearch(element, errors, folder, selectedKey, signal) {
     const lead = { running: "Searching… ", stopped: "Stopped: ", done: "" }[state];
     const keys = plural(scanned, mayRead(folder.session, folder.prefix) ? "key" : "readable key");
     const mayDelete = state !== "running" && matches.length > 0 && folder.session.rights.write.length > 0;
+    const onDelete = () => deleteMatches(folder, matches, state === "done", signal);
     const actions = [
       state === "running" ? button("Stop", () => end("stopped")) : button("Search again", search),
-      mayDelete && button("Delete matches", () => deleteMatches(folder, matches, state === "done"), { kind: "danger" }),
+      mayDelete && button("Delete matches", onDelete, { kind: "danger" }),
     ];
     return div(
       "progress",
@@ -94,6 +95,8 @@ export function showSearch(element, errors, folder, selectedKey, signal) {
     );
   }
 
+  // A folder keeps the previous rows until its own have loaded. "Delete matches" must not outlive its search.
+  signal.addEventListener("abort", () => render(element));
   element.ariaBusy = null;
   void search();
   everySecond(signal, redraw);

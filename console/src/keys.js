@@ -62,8 +62,6 @@ export function keysScreen(session, signal) {
   let listView = { refresh() {}, redraw() {} };
   let refreshKey = () => {};
   let typing = 0;
-  /** @type {string | undefined} The link that came from the search box, where the user may have typed on since. */
-  let searched;
 
   render(
     tiles,
@@ -92,8 +90,10 @@ export function keysScreen(session, signal) {
       if (!folder || signal.aborted) return;
       const { isLiteral, prefix } = parsePattern(search.input.value);
       const pattern = isLiteral ? "" : search.input.value;
-      searched = href("keys", { store: folder.store.id, prefix: isLiteral ? prefix : "", pattern, type: types.value });
-      location.replace(searched);
+      const route = { store: folder.store.id, prefix: isLiteral ? prefix : "", pattern, type: types.value };
+      // The browser reports the new URL only later. Until then the previous list would be usable again.
+      if (folder.linkHere() !== href("keys", route)) folder = openFolder(route);
+      location.replace(folder.linkHere());
     }, TYPING_PAUSE_MS);
   }
 
@@ -119,9 +119,6 @@ export function keysScreen(session, signal) {
       linkToKey: (key) => opened.link(mayRead(session, folderOf(key)) ? folderOf(key) : key, key),
       refresh: () => [listView.refresh, refreshKey, refreshUsage, refreshCount].forEach((refresh) => refresh()),
     };
-    if (opened.linkHere() !== searched)
-      [search.input.value, types.value] = [route.pattern || escapePattern(prefix), type];
-    searched = undefined;
     render(head, folderHead(opened));
     const wasChosen = stores.contains(document.activeElement);
     render(stores, storeChoice(opened));
@@ -153,7 +150,10 @@ export function keysScreen(session, signal) {
     const hadFocus = detail.contains(document.activeElement);
     selected = get("key");
     if (folder?.linkHere() === href("keys", route)) listView.redraw();
-    else folder = openFolder(route);
+    else {
+      folder = openFolder(route);
+      [search.input.value, types.value] = [route.pattern || escapePattern(folder.prefix), route.type];
+    }
 
     const keySignal = nextKey();
     element.classList.toggle("has-selection", selected !== "");

@@ -117,6 +117,55 @@ test("a search is stopped, and keeps what it has found", async (t) => {
   await see(page, /^1,200 matches/);
 });
 
+test("Delete matches is gone while the next list loads, and after it has failed", async (t) => {
+  const page = await world.signIn(t, (await tenantWith([...users(2), "cart:1"])).key);
+  const offers = () => button(page, "Delete matches").count();
+  for (const next of ["cart:*", "cart:", ""]) {
+    await search(page, "user:*");
+    await see(page, /^2 matches/);
+    const held = new Promise((resolve) => void page.route("**/vs/iterate", resolve));
+    await search(page, next);
+    const request = await held;
+    assert.equal(await offers(), 0, `while "${next}" loads`);
+    await request.fulfill({ status: 500, json: { detail: "The listing failed." } });
+    await see(page, "The listing failed.");
+    assert.equal(await offers(), 0, `after "${next}" has failed`);
+    await page.unroute("**/vs/iterate");
+  }
+});
+
+test("Delete matches is never usable between a keystroke and the next search", async (t) => {
+  const page = await world.signIn(t, (await tenantWith(users(2))).key);
+  await search(page, "user:*");
+  await see(page, /^2 matches/);
+  await page.locator(".listing").evaluate((list) => {
+    const isOffered = () => !list.inert && list.textContent.includes("Delete matches");
+    const observer = new MutationObserver(() => (window.wasOffered ||= isOffered()));
+    observer.observe(list, { attributes: true, childList: true });
+  });
+  await search(page, "cart:*");
+  await see(page, "No keys match");
+  assert.equal(await page.evaluate(() => window.wasOffered), false);
+});
+
+test("the dialog of Delete matches closes when the browser goes back to another pattern", async (t) => {
+  const tenant = await tenantWith([...users(2), "cart:1"]);
+  const page = await world.signIn(t, tenant.key);
+  await search(page, "cart:*");
+  await link(page, "cart:1").click();
+  await page.getByRole("heading", { name: "cart:1" }).waitFor();
+  await search(page, "user:*");
+  await see(page, /^2 matches/);
+  await button(page, "Delete matches").click();
+  await page.goBack();
+  await see(page, /^1 match/);
+  assert.equal(await page.getByRole("dialog").count(), 0);
+  assert.equal(await field(page, "Prefix or pattern").inputValue(), "cart:*");
+  await button(page, "Delete matches").click();
+  await confirm(page, "Delete 1 key");
+  assert.deepEqual((await tenant.call("redis/0", ["KEYS", "*"])).result, users(2));
+});
+
 test("an alias searches all its prefixes, and deletes only where it may write", async (t) => {
   const keys = ["app:", "app:jobs:", "docs/", "secret:"].map((prefix) => prefix + MARKUP);
   const tenant = await tenantWith(keys);
