@@ -100,6 +100,14 @@ interface LoggedRequest {
   arguments: string[] | null;
 }
 
+interface SlowRequest extends LoggedRequest {
+  batch_size: number;
+  total_us: number;
+  waiting_us: number;
+  running_us: number;
+  commit_us: number;
+}
+
 interface Connection {
   id: number;
   sender: Sender;
@@ -121,7 +129,7 @@ interface ConnectionGroup extends Owner {
 }
 
 interface Activity extends Coverage {
-  slow: (LoggedRequest & Record<"batch_size" | "total_us" | "waiting_us" | "running_us" | "commit_us", number>)[];
+  slow: SlowRequest[];
   slow_threshold_us: number;
   commands: { command: string; calls: number; errors: number; running_us: number; total_us: number }[];
   errors: Record<string, number>;

@@ -4,12 +4,14 @@ import { CACHE, VALUE_STORE } from "./databases.js";
 import { div, h, span } from "./dom.js";
 import { count, duration, moment, plural, printable, timeSpent, words } from "./format.js";
 import { href } from "./route.js";
+import { sorting } from "./sorting.js";
 import { button, empty, meter } from "./widgets.js";
 
 /**
  * @typedef {object} Context
  * @property {boolean} namesTenants Whether the rows belong to several tenants.
  * @property {number} rowsMax
+ * @property {ReturnType<typeof slowOrder>} order That of the slow log.
  * @property {false | ((target: Connection | ConnectionGroup) => void)} close
  */
 /** @typedef {(activity: Activity, context: Context) => Child} View */
@@ -36,9 +38,9 @@ const WAITS_FOR = {
 
 /**
  * Each row has its cells by the titles of their columns. A column whose cells are `false` is left out.
- * @type {(caption: string, rows: Record<string, Child>[], context: Context) => HTMLElement}
+ * @type {(caption: string, rows: Record<string, Child>[], options: {rowsMax?: number, header?: (title: string) => HTMLElement}) => HTMLElement}
  */
-function table(caption, rows, { rowsMax }) {
+function table(caption, rows, { rowsMax, header }) {
   const [first] = rows;
   if (!first) return empty("activity", "Nothing to show", caption);
   const titles = Object.keys(first).filter((title) => first[title] !== false);
@@ -47,7 +49,15 @@ function table(caption, rows, { rowsMax }) {
     "table",
     { class: "rows stacked" },
     h("caption", { class: "muted" }, caption, rows.length === rowsMax && ` These are the first ${rowsMax}.`),
-    h("thead", {}, h("tr", {}, ...titles.map((title) => h("th", {}, title)))),
+    h(
+      "thead",
+      {},
+      h(
+        "tr",
+        {},
+        titles.map((title) => header?.(title) ?? h("th", {}, title)),
+      ),
+    ),
     h("tbody", {}, body),
   );
 }
@@ -70,9 +80,27 @@ function request({ command: name, arguments: args }) {
   return div("", command(name), " ", rest);
 }
 
+/** @type {import("./sorting.js").SortColumn<SlowRequest>[]} */
+const SLOW_COLUMNS = [
+  { title: "Request", text: (entry) => [entry.command, ...(entry.arguments ?? [])].join(" ") },
+  { title: "Tenant", text: ({ sender }) => sender.key_name },
+  { title: "Client", text: ({ sender }) => `${sender.name} ${sender.address}`.trim() },
+  { title: "Ended", rank: (entry) => entry.at_unix_ms },
+  { title: "Total", rank: (entry) => entry.total_us },
+  { title: "Waiting", rank: (entry) => entry.waiting_us },
+  { title: "Running", rank: (entry) => entry.running_us },
+  { title: "Commit", rank: (entry) => entry.commit_us },
+];
+
+/** @type {(namesTenants: boolean, onSort: () => void) => import("./sorting.js").Sorting<SlowRequest>} */
+export function slowOrder(namesTenants, onSort) {
+  const columns = SLOW_COLUMNS.filter(({ title }) => namesTenants || title !== "Tenant");
+  return sorting(columns, "Ended", onSort);
+}
+
 /** @type {View} */
 function slow({ slow: entries, slow_threshold_us: thresholdUs }, context) {
-  const rows = entries.map((entry) => {
+  const rows = context.order.sorted(entries).map((entry) => {
     const part = (/** @type {number} */ us) => div("share", timeSpent(us), meter(us, entry.total_us || 1));
     const batch = entry.batch_size > 1 && div("hint", `The longest of ${count(entry.batch_size)} pipelined commands`);
     return {
@@ -86,7 +114,10 @@ function slow({ slow: entries, slow_threshold_us: thresholdUs }, context) {
       Commit: part(entry.commit_us),
     };
   });
-  return table(`Requests that took ${timeSpent(thresholdUs)} or more, newest first.`, rows, context);
+  // The server sends the newest entries, whatever their order here.
+  const subject = rows.length === context.rowsMax ? `The newest ${rows.length} requests` : "Requests";
+  const caption = `${subject} that took ${timeSpent(thresholdUs)} or more.`;
+  return table(caption, rows, { header: context.order.header });
 }
 
 /** @type {View} */

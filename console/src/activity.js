@@ -3,7 +3,7 @@
 /** @import { Session } from "./session.js" */
 import { closeConnections } from "./activity-close.js";
 import { activitySource } from "./activity-source.js";
-import { VIEW_NAMES, VIEWS } from "./activity-views.js";
+import { slowOrder, VIEW_NAMES, VIEWS } from "./activity-views.js";
 import { div, h, render } from "./dom.js";
 import { icon } from "./icons.js";
 import { href } from "./route.js";
@@ -28,6 +28,10 @@ export function activityScreen(session, signal) {
     /** @type {[Activity, import("./activity-source.js").Timeline] | undefined} */
     let loaded;
     let isPaused = false;
+    const order = slowOrder(source.isAll, draw);
+    const [partial, charts, tabs, tables] = [div("slot"), div("panes"), div("tabs"), div("")];
+    const parts = [partial, charts, div("card views", div("toolbar", tabs, order.menu), tables)];
+    render(content, loading());
 
     const refresh = keepFresh(tenantSignal, errors, async () => {
       if (isPaused) return REFRESH_MS;
@@ -61,19 +65,20 @@ export function activityScreen(session, signal) {
         isPaused ? "Resume" : "Pause",
       );
       render(head, back, pageHead("Activity", loaded?.[1].subject, loaded && pause));
-      if (!loaded) return render(content, loading());
+      if (!loaded) return;
       const [activity, { minutes }] = loaded;
-      const context = { namesTenants: source.isAll, rowsMax: ROWS_MAX, close: session.role !== "observer" && close };
+      const mayClose = session.role !== "observer";
+      const context = { namesTenants: source.isAll, rowsMax: ROWS_MAX, order, close: mayClose && close };
+      render(partial, partialNotice(activity));
       render(
-        content,
-        div("slot", partialNotice(activity)),
-        div(
-          "panes",
-          panel("Requests", rateChart(minutes)),
-          panel(source.isAll ? "Latency of the slowest tenant" : "Latency", latencyChart(minutes)),
-        ),
-        div("card views", div("toolbar", segments("Views", VIEW_NAMES, view, select)), VIEWS[view](activity, context)),
+        charts,
+        panel("Requests", rateChart(minutes)),
+        panel(source.isAll ? "Latency of the slowest tenant" : "Latency", latencyChart(minutes)),
       );
+      render(tabs, segments("Views", VIEW_NAMES, view, select));
+      render(tables, VIEWS[view](activity, context));
+      order.menu.hidden = view !== "slow";
+      if (!charts.isConnected) content.replaceChildren(...parts);
     }
     draw();
   }

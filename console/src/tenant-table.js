@@ -3,18 +3,17 @@
 import { div, h, span } from "./dom.js";
 import { bytes, count, latency, optional, printable, timeSpent } from "./format.js";
 import { href } from "./route.js";
+import { sorting } from "./sorting.js";
 import { statusBadge } from "./tenant-detail.js";
 import { chart, mainReason, refused } from "./usage.js";
 import { meter } from "./widgets.js";
 
 /** @typedef {Entity & {total?: Counts}} Tenant */
-/** @typedef {"name" | "disk" | "memory" | "requests" | "refused" | "processor" | "latency"} ColumnId */
-/** @typedef {{column: ColumnId, isReversed: boolean}} Order */
 
 /**
  * @typedef {object} Column
  * @property {string} title
- * @property {(tenant: Tenant) => number} rank The highest comes first. Ties are ordered by name.
+ * @property {(tenant: Tenant) => number} [rank] The highest comes first. Ties are ordered by name.
  * @property {(tenant: Tenant, traffic?: Traffic) => Child} cell
  */
 
@@ -28,11 +27,10 @@ const quotaColumn = (title, quota) => ({
   },
 });
 
-/** @type {Record<ColumnId, Column>} */
-export const COLUMNS = {
-  name: {
+/** @type {Column[]} */
+const COLUMNS = [
+  {
     title: "Name",
-    rank: () => 0,
     cell: (tenant) => [
       h(
         "a",
@@ -42,15 +40,15 @@ export const COLUMNS = {
       div("hint", span("mono", tenant.key_uuid.slice(0, 8)), " ", statusBadge(tenant)),
     ],
   },
-  disk: quotaColumn("Value Store", "bytes_on_disk"),
-  memory: quotaColumn("Cache", "bytes_in_memory"),
-  requests: {
+  quotaColumn("Value Store", "bytes_on_disk"),
+  quotaColumn("Cache", "bytes_in_memory"),
+  {
     title: "Requests",
     rank: ({ total }) => total?.requests ?? 0,
     cell: ({ total }, traffic) =>
       div("with-chart", span("", count(total?.requests ?? 0)), chart(traffic?.minutes ?? [], "small")),
   },
-  refused: {
+  {
     title: "Refused",
     rank: ({ total }) => refused(total),
     cell: ({ total }) => [
@@ -58,42 +56,30 @@ export const COLUMNS = {
       div("hint", mainReason(total)),
     ],
   },
-  processor: {
+  {
     title: "Processor",
     rank: ({ total }) => total?.processor_us ?? 0,
     cell: ({ total }) => optional(timeSpent, total?.processor_us),
   },
-  latency: {
+  {
     title: "p99 latency",
     rank: ({ total }) => total?.latency_p99_us ?? 0,
     cell: ({ total }) => latency(total?.latency_p99_us),
   },
-};
+];
 
-const collator = new Intl.Collator("en", { numeric: true });
-
-/** @type {(tenants: Tenant[], order: Order) => Tenant[]} */
-export function sorted(tenants, { column, isReversed }) {
-  const ranked = tenants.map((tenant) => ({ tenant, rank: COLUMNS[column].rank(tenant) }));
-  ranked.sort(
-    (a, b) => (isReversed ? -1 : 1) * (b.rank - a.rank || collator.compare(a.tenant.key_name, b.tenant.key_name)),
-  );
-  return ranked.map(({ tenant }) => tenant);
+/** @param {() => void} onSort */
+export function tenantOrder(onSort) {
+  const text = (/** @type {Tenant} */ tenant) => tenant.key_name;
+  const columns = COLUMNS.map((column) => ({ ...column, text }));
+  return sorting(columns, "Requests", onSort);
 }
 
-/** @type {(tenants: Tenant[], charts: Map<string, Traffic>, order: Order, sortBy: (column: ColumnId) => void) => HTMLElement} */
-export function tenantTable(tenants, charts, order, sortBy) {
-  const columns = /** @type {[ColumnId, Column][]} */ (Object.entries(COLUMNS));
-  const direction = (order.column === "name") === order.isReversed ? "descending" : "ascending";
-  const titles = columns.map(([id, { title }]) =>
-    h(
-      "th",
-      { "aria-sort": id === order.column && direction },
-      h("button", { type: "button", onclick: () => sortBy(id) }, title),
-    ),
-  );
+/** @type {(tenants: Tenant[], charts: Map<string, Traffic>, order: ReturnType<typeof tenantOrder>) => HTMLElement} */
+export function tenantTable(tenants, charts, order) {
+  const titles = COLUMNS.map(({ title }) => order.header(title));
   const rows = tenants.map((tenant) => {
-    const cells = columns.map(([, { title, cell }]) =>
+    const cells = COLUMNS.map(({ title, cell }) =>
       h("td", { "data-title": title }, cell(tenant, charts.get(tenant.key_uuid))),
     );
     return h("tr", { "data-id": tenant.key_uuid }, cells);

@@ -3,9 +3,8 @@
 // The server neither sorts nor searches tenants, so the list loads all of them with their totals and does both here. It
 // draws one page of rows, and loads charts only for those.
 /** @import { Session } from "./session.js" */
-/** @import { ColumnId, Tenant } from "./tenant-table.js" */
+/** @import { Tenant } from "./tenant-table.js" */
 import { div, h, render } from "./dom.js";
-import { select } from "./fields.js";
 import { count, plural } from "./format.js";
 import { historyPage } from "./history.js";
 import { findDeleted } from "./restore-dialogs.js";
@@ -13,7 +12,7 @@ import { mayAdminister } from "./session.js";
 import { keepFresh, restartable } from "./tasks.js";
 import { tenantPage } from "./tenant-detail.js";
 import { createTenant } from "./tenant-dialogs.js";
-import { COLUMNS, sorted, tenantTable } from "./tenant-table.js";
+import { tenantOrder, tenantTable } from "./tenant-table.js";
 import { button, empty, loading, pageHead, pager, partialNotice, searchBox } from "./widgets.js";
 
 const PAGE_ROWS = 25;
@@ -48,12 +47,10 @@ function tenantList(session) {
   const { client } = session;
   const [errors, chartErrors, partial, content] = [div("slot"), div("slot"), div("slot"), div("", loading())];
   const search = searchBox("Search by name or ID", () => turnTo(0));
-  const sorter = select(
-    Object.fromEntries(Object.entries(COLUMNS).map(([id, { title }]) => [id, `Sort by ${title}`])),
-    "requests",
-  );
-  sorter.ariaLabel = "Order";
-  sorter.onchange = () => sortBy(/** @type {ColumnId} */ (sorter.value));
+  const order = tenantOrder(() => {
+    tenants &&= order.sorted(tenants);
+    turnTo(0);
+  });
   const isTaken = (/** @type {string} */ name) => tenants?.some((tenant) => tenant.key_name === name) ?? false;
   const create = () => createTenant(client, isTaken, () => refreshList());
   const head = pageHead(
@@ -69,7 +66,7 @@ function tenantList(session) {
     errors,
     chartErrors,
     partial,
-    div("card tenants", div("toolbar", search.element, sorter), content),
+    div("card tenants", div("toolbar", search.element, order.menu), content),
   );
 
   /** @type {Tenant[] | undefined} */
@@ -78,18 +75,8 @@ function tenantList(session) {
   let shown = [];
   /** @type {Map<string, Traffic>} */
   let charts = new Map();
-  /** @type {import("./tenant-table.js").Order} */
-  let order = { column: "requests", isReversed: false };
   let [page, isComplete] = [0, false];
   let [refreshList, refreshCharts] = [() => {}, () => {}];
-
-  /** @param {ColumnId} column */
-  function sortBy(column) {
-    order = { column, isReversed: order.column === column && !order.isReversed };
-    sorter.value = column;
-    tenants &&= sorted(tenants, order);
-    turnTo(0);
-  }
 
   /** @param {number} number */
   function turnTo(number) {
@@ -111,11 +98,7 @@ function tenantList(session) {
     const range = found.length > PAGE_ROWS ? `${count(first + 1)}–${count(first + shown.length)} of ` : "";
     const summary = `${range}${plural(found.length, "tenant")}${isComplete ? "" : " so far…"}`;
     const toNext = first + PAGE_ROWS < found.length && (() => turnTo(page + 1));
-    render(
-      content,
-      tenantTable(shown, charts, order, sortBy),
-      pager(summary, page > 0 && (() => turnTo(page - 1)), toNext),
-    );
+    render(content, tenantTable(shown, charts, order), pager(summary, page > 0 && (() => turnTo(page - 1)), toNext));
   }
 
   /** @param {number} tenantCount */
@@ -152,7 +135,7 @@ function tenantList(session) {
       for (const entity of entities) loaded.set(entity.key_uuid, { ...entity, total: totals.get(entity.key_uuid) });
       isLast = entities.length < ENTITIES_PER_REQUEST;
       if (isComplete && !isLast) continue;
-      [tenants, isComplete] = [sorted([...loaded.values()], order), isLast];
+      [tenants, isComplete] = [order.sorted([...loaded.values()]), isLast];
       turnTo(page);
     }
     return refreshMs(loaded.size);

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { audit, button, confirm, link, MARKUP, see, setUp } from "./browser.js";
+import { audit, button, confirm, field, link, MARKUP, see, setUp } from "./browser.js";
 import { connectRedis, until } from "./cluster.js";
 
 const world = setUp(1, { INSIDB_SLOW_REQUEST_MS: "0" });
@@ -36,6 +36,45 @@ test("a tenant finds its slow request, busy key, refusal and leaked connections"
   await until("the connections to close", () => leaked.every(({ socket }) => socket.closed));
   await row(page, name).waitFor({ state: "detached" }); // Closing ends the pause.
   assert.equal(await worker.send("PING"), "+PONG\r\n");
+});
+
+test("the slow log is sorted by each column, and keeps its order when it is refreshed", async (t) => {
+  const tenant = await world.cluster.tenant("sorter");
+  const run = async (name, command) => (await connect(tenant, name)).send(command);
+  await run("worker-10", "SET a 1");
+  await run("worker-9", 'EVAL "for i = 1, 1e5 do end" 0');
+  const page = await world.signIn(t, tenant.key);
+  await link(page, "Activity").click();
+  const cells = (title) => page.locator(`td[data-title="${title}"]`).allTextContents();
+  const workers = async () => [
+    ...new Set((await cells("Client")).flatMap((text) => text.match(/^worker-(10|9|2)/)?.[0] ?? [])),
+  ];
+  const direction = (name) => page.getByRole("columnheader", { name }).getAttribute("aria-sort");
+  const micros = (text) => parseFloat(text) * { µs: 1, ms: 1e3, s: 1e6 }[text.split(" ")[1]];
+
+  assert.equal(await direction("Ended"), "descending");
+  for (const title of ["Total", "Waiting", "Running", "Commit"]) {
+    await button(page, title).click();
+    const times = (await cells(title)).map(micros);
+    assert.deepEqual(
+      times,
+      times.toSorted((a, b) => b - a),
+      title,
+    );
+  }
+  await button(page, "Client").click();
+  assert.deepEqual([await direction("Client"), await workers()], ["ascending", ["worker-9", "worker-10"]]);
+  await page.keyboard.press("Enter");
+  await run("worker-2", "GET a");
+  await button(page, "Pause").click();
+  await button(page, "Resume").click(); // Refreshes at once.
+  await row(page, "GET a").waitFor();
+  assert.deepEqual([await direction("Client"), await workers()], ["descending", ["worker-10", "worker-9", "worker-2"]]);
+
+  await page.setViewportSize({ width: 400, height: 800 });
+  await field(page, "Order").selectOption("Sort by Request");
+  const commands = (await cells("Request")).flatMap((text) => text.match(/^(EVAL|GET a|SET)/)?.[0] ?? []);
+  assert.deepEqual(commands, ["EVAL", "GET a", "SET"]);
 });
 
 test("operators see all tenants or one, without arguments, and only an admin closes a connection", async (t) => {
