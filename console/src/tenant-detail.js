@@ -9,6 +9,7 @@ import { icon } from "./icons.js";
 import { href } from "./route.js";
 import { mayAdminister } from "./session.js";
 import { keepFresh } from "./tasks.js";
+import { connectPanel } from "./tenant-connect.js";
 import {
   changeExpiry,
   deleteTenant,
@@ -62,6 +63,7 @@ const historyLink = (id) =>
 export function tenantPage(session, id, signal) {
   const { client } = session;
   const [errors, content] = [div("slot"), div("stack", loading())];
+  const connect = Object.assign(connectPanel(client, signal), { hidden: true });
   const refresh = keepFresh(signal, errors, async () => {
     try {
       /** @type {{entity: Entity}} */
@@ -69,14 +71,18 @@ export function tenantPage(session, id, signal) {
       /** @type {TenantStats} */
       const stats = await client.json("admin/insight/stats", { query: { key_uuid: entity.key_uuid }, signal });
       render(content, describe(session, entity, stats, refresh));
+      // The snippets name this cluster, which is the wrong one for such a tenant.
+      connect.hidden = entity.move_state === "moved" || entity.move_state === "arriving";
     } catch (error) {
       if (!hasCode(error, "api_key_not_found")) throw error;
       const gone = empty("search", "This tenant does not exist", "It may have been deleted.", historyLink(id));
       render(content, pageHead("Tenant", id), div("card", gone));
+      connect.hidden = true;
     }
     return REFRESH_MS;
   });
-  return div("stack", h("a", { class: "back", href: href("tenants") }, icon("back"), "All tenants"), errors, content);
+  const back = h("a", { class: "back", href: href("tenants") }, icon("back"), "All tenants");
+  return div("stack", back, errors, content, connect);
 }
 
 /** @type {(session: Session, entity: Entity, stats: TenantStats, refresh: () => void) => Child} */

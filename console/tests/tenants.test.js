@@ -194,6 +194,20 @@ test("a new tenant gets snippets that work as they are pasted", async (t) => {
   await audit(page);
 });
 
+test("a tenant's page has the snippets, which work once the placeholder is replaced", async (t) => {
+  const tenant = await world.cluster.tenant("forgetful");
+  const { key } = await world.cluster.root.call("admin/operators/create", { name: "helpdesk", role: "observer" });
+  const page = await world.signIn(t, key);
+  await link(page, "forgetful").click();
+  await see(field(page, "URL"), `redis://:YOUR_API_KEY@${world.cluster.nodes[0].resp}/0`);
+  await button(page, "curl").click();
+  await button(field(page, "Write"), "Copy").click();
+  await see(field(page, "Write"), "Copied");
+  const script = (await page.evaluate(() => navigator.clipboard.readText())).replace("YOUR_API_KEY", tenant.key);
+  await promisify(execFile)("sh", ["-c", script], { env: { PATH: process.env.PATH } });
+  assert.equal((await tenant.get("greeting")).value, "hello");
+});
+
 test("a rotation whose response is lost is not made twice", async (t) => {
   const tenant = await world.cluster.tenant("unlucky");
   const page = await openTenants(t);
@@ -282,5 +296,6 @@ test("a tenant that is leaving or has moved is not called active", async (t) => 
   await see(page, "has moved to another cluster");
   await page.getByText("Moved", { exact: true }).waitFor();
   assert.equal(await page.getByText("Active", { exact: true }).count(), 0);
+  assert.equal(await page.getByRole("heading", { name: "Connect" }).count(), 0);
   await audit(page);
 });
