@@ -9,6 +9,7 @@ import { icon } from "./icons.js";
 import { changeExpiry, deleteKey, renameKey } from "./key-dialogs.js";
 import { editKey } from "./key-editor.js";
 import { showMembers } from "./key-members.js";
+import { showStream } from "./key-stream.js";
 import { newMember } from "./member-dialogs.js";
 import { describeCollection } from "./members.js";
 import { mayWrite } from "./session.js";
@@ -34,6 +35,7 @@ export function showKey(element, folder, key, signal) {
   /** @type {Entry | undefined} */
   let entry;
   const members = showMembers(folder, key, () => refresh(), signal);
+  const stream = showStream(folder, key, () => refresh(), signal);
 
   everySecond(signal, () => entry?.expiresAtMs && render(summary, describe(folder, entry)));
   const refresh = keepFresh(signal, errors, async () => {
@@ -46,9 +48,12 @@ export function showKey(element, folder, key, signal) {
         : empty("search", "This key does not exist", "It may have been deleted, or it expired."),
     );
     if (entry?.collection) {
-      await members.read(entry.collection);
-      if (!members.element.isConnected) value.replaceChildren(members.element);
-    } else if (entry?.revision !== shownRevision) {
+      const view = entry.collection.type === "stream" ? stream : members;
+      const pauseMs = await view.read(entry.collection);
+      if (!view.element.isConnected) value.replaceChildren(view.element);
+      return pauseMs ?? REFRESH_MS;
+    }
+    if (entry?.revision !== shownRevision) {
       value.replaceChildren(...(entry ? [valueView(entry)] : []));
     }
     return REFRESH_MS;

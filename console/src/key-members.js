@@ -5,9 +5,11 @@ import { div, h, render } from "./dom.js";
 import { icon } from "./icons.js";
 import { editMember, removeMember } from "./member-dialogs.js";
 import { readMembers, TYPES } from "./members.js";
+import { paging } from "./paging.js";
 import { mayWrite } from "./session.js";
+import { idView } from "./stream-tables.js";
 import { decode, inlineView } from "./value.js";
-import { pager, searchBox } from "./widgets.js";
+import { searchBox } from "./widgets.js";
 
 /** @typedef {{type: CollectionType, length: number}} Collection */
 
@@ -24,6 +26,8 @@ const shownField = ({ name = "", value = "" }) =>
  * @param {string} key
  * @param {() => void} refresh Causes a call of `read`.
  * @param {AbortSignal} signal
+ * @returns {{element: HTMLElement, read: (collection: Collection) => Promise<number | void>}} `read` may return the
+ * milliseconds after which it needs another call.
  */
 export function showMembers(folder, key, refresh, signal) {
   const search = searchBox("Search members", () => restart(jump));
@@ -31,32 +35,29 @@ export function showMembers(folder, key, refresh, signal) {
   const page = div("");
   const element = div("stack members", div("controls", search.element, jump), page);
   const isWritable = mayWrite(folder.session, key);
-  /** @type {string[]} Where each page up to the shown one begins, except the first. */
-  let starts = [];
+  const pages = paging(refresh);
   /** @type {CollectionType | undefined} */
   let shownType;
-
-  /** @param {string[]} wanted */
-  function turnTo(wanted) {
-    starts = wanted;
-    refresh();
-  }
 
   /** @param {HTMLInputElement} other A search and a position exclude each other. */
   function restart(other) {
     other.value = "";
-    turnTo([]);
+    pages.reset();
+    refresh();
   }
 
   /** @param {Collection} collection */
   async function read(collection) {
     const { type } = collection;
     const { name, value, position = "" } = TYPES[type];
-    if (type !== shownType) [starts, shownType, jump.value] = [[], type, ""];
+    if (type !== shownType) {
+      [shownType, jump.value] = [type, ""];
+      pages.reset();
+    }
     jump.hidden = !position;
     jump.ariaLabel = jump.placeholder = `Go to ${position.toLowerCase()}`;
-    const pages = starts;
-    const query = { type, from: pages.at(-1) ?? startAt(jump.value.trim(), collection), search: search.input.value };
+    const { from, footer } = pages.current();
+    const query = { type, from: from ?? startAt(jump.value.trim(), collection), search: search.input.value };
     const { members, next } = await readMembers(folder.store, key, query, signal);
     const titles = [members[0]?.index !== undefined && position, name, value, isWritable && "Actions"].map(
       (title) => title && h("th", { class: `muted column-${title.toLowerCase()}` }, title),
@@ -71,12 +72,7 @@ export function showMembers(folder, key, refresh, signal) {
             { class: "empty muted" },
             next ? "Nothing found so far. Next continues the search." : "Nothing found.",
           ),
-      (pages.length > 0 || next) &&
-        pager(
-          `Page ${pages.length + 1}`,
-          pages.length > 0 && (() => turnTo(pages.slice(0, -1))),
-          next !== undefined && (() => turnTo([...pages, next])),
-        ),
+      footer(next),
     );
   }
 
@@ -94,7 +90,7 @@ export function showMembers(folder, key, refresh, signal) {
       // Equal ids keep a row's buttons, so the id must change with the member.
       { "data-id": `${name ?? index} ${value}` },
       index !== undefined && h("td", { class: "mono muted" }, String(index)),
-      name !== undefined && h("td", { class: "mono" }, inlineView(name)),
+      name !== undefined && (fields ? h("td", {}, idView(name)) : h("td", { class: "mono" }, inlineView(name))),
       value !== undefined && h("td", { class: "mono" }, inlineView(value)),
       fields && h("td", { class: "mono" }, fields.map(shownField)),
       isWritable && h("td", {}, div("actions", actions)),
@@ -109,7 +105,7 @@ function startAt(position, { type, length }) {
   if (type === "stream") {
     if (!/^(\d+(-\d*)?)?$/.test(position))
       throw new Error("An id is a time in milliseconds, such as 1700000000000 or 1700000000000-1.");
-    return position.replace(/-$/, "") || "0";
+    return position.replace(/-$/, "") || "+";
   }
   if (!/^-?\d*$/.test(position))
     throw new Error("A rank or index is a whole number. The first is 0, and the last is -1.");

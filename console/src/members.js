@@ -65,6 +65,7 @@ const pairs = (items) => items.flatMap((name, at) => (at % 2 === 0 ? [{ name, va
 
 /**
  * Reads a page of the members that match `search`, or contain it if it has no wildcard. A page may be empty although more follow.
+ * A stream is read from its newest entry to its oldest.
  * @type {(store: Store, key: string, query: {type: CollectionType, from: string, search: string}, signal: AbortSignal) => Promise<Page>}
  */
 export async function readMembers(store, key, { type, from, search }, signal) {
@@ -87,7 +88,7 @@ export async function readMembers(store, key, { type, from, search }, signal) {
     // One member more than a page shows whether another page follows.
     if (type === "stream") {
       /** @type {[string, string[]][]} */
-      const entries = await store.command(["XRANGE", key, start, "+", "COUNT", size + 1], { signal });
+      const entries = await store.command(["XREVRANGE", key, start, "-", "COUNT", size + 1], { signal });
       const members = entries.splice(0, size).map(([name, items]) => ({ name, fields: pairs(items) }));
       return { members: members.filter(isMatch), next: entries[0] && atob(entries[0][0]) };
     }

@@ -56,9 +56,9 @@ test("a stream's entries are shown page by page, found, added and removed", asyn
   const script = "for n = 1, 26 do redis.call('XADD', KEYS[1], n .. '-1', 'job', n, 'note', ARGV[1]) end";
   const { redis, page } = await open(t, ["EVAL", script, 1, "jobs", MARKUP]);
   await see(page, "stream of 26");
-  await see(row(page, "25-1"), `note: ${MARKUP}`);
+  await see(row(page, "26-1"), `note: ${MARKUP}`);
   await button(page, "Next").click();
-  await see(row(page, "26-1"), "job: 26");
+  await see(row(page, /^1-1/), /^job: 1$/);
   await field(page, "Search members").fill("17");
   await row(page, "17-1").waitFor();
   assert.equal(await row(page, "job").count(), 1);
