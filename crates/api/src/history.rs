@@ -17,7 +17,7 @@ response! {
 response! {
     /// A range in which every second can be restored. A gap lies between two windows.
     Window {
-        /// Its first state. For a tenant that is younger than the window, only the time is that of its creation.
+        /// Its first state.
         from: Point,
         /// Its last state. For the newest window that is now.
         to: Point,

@@ -33,6 +33,11 @@ impl Probe {
         let Some(piece) = piece.filter(|_| is_stale || (is_storing && !self.is_denied)) else { return };
         let read = self.read(keeper, piece).await;
         let kind = read.as_ref().err().map(kind_of);
+        // An outage says nothing about this node. The archiver reports it, and a restore tries for itself.
+        if kind == Some(ErrorKind::Other) {
+            self.at = Some(Instant::now());
+            return;
+        }
         let problem = read.err().map(|error| cause::describe(&error)).or_else(|| identity_problem(keeper, piece));
         (self.at, self.found) = (Some(Instant::now()), problem.is_none().then_some(piece));
         self.is_denied = kind == Some(ErrorKind::PermissionDenied);

@@ -49,6 +49,15 @@ impl Timeline {
         Ok(Some(Self { windows, clock: history.clock, now: Point { time_ms: now_ms.max(applied.time_ms), ..applied } }))
     }
 
+    /// Leaves only the states from `first` to `last`.
+    pub fn narrow(&mut self, first: Option<Point>, last: Option<Point>) {
+        self.windows.retain_mut(|Window { from, to }| {
+            *from = first.filter(|first| first.index > from.index).unwrap_or(*from);
+            *to = to.iter().copied().chain(last).min_by_key(|point| point.index);
+            to.is_none_or(|to| from.index <= to.index)
+        });
+    }
+
     /// The first and the last state of each window.
     pub fn ranges(&self) -> impl Iterator<Item = (Point, Point)> {
         self.windows.iter().map(|window| (window.from, window.to.unwrap_or(self.now)))

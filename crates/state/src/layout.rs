@@ -58,6 +58,7 @@
 //! | `39` | scope | [`Deleted`](crate::history::Deleted) |
 //! | `3a` | hour (8 bytes, big-endian), scope | [`Activity`](crate::history::Activity) |
 //! | `3b` | | [`Scrub`](crate::history::Scrub) |
+//! | `3c` | scope | the [`Point`](crate::history::Point) at which it was created or has arrived, within the archive's window |
 //!
 //! A client's key is in its [stored form](crate::space). The rows of a scope's keys, and those that count or index them, have the id of the
 //! scope or of its twin. All other rows have the scope's own, whichever their function is given.
@@ -500,7 +501,7 @@ pub(crate) fn is_needed_for(scope: ScopeId, row_key: &[u8]) -> bool {
     let id = match row_key {
         [TAG_SLOT, ..] => row_key.last_chunk(),
         [0x08 | 0x0a..=0x12 | 0x22..=0x24 | 0x27 | 0x28 | 0x2d..=0x30 | 0x34 | 0x35, rest @ ..] => rest.first_chunk(),
-        [0x38..=0x3a, ..] => return false,
+        [0x38..=0x3a | 0x3c, ..] => return false,
         _ => None,
     };
     id.is_none_or(|id| ScopeId(uuid::Uuid::from_bytes(*id)).owner() == scope)

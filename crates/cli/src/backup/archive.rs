@@ -70,7 +70,7 @@ pub(super) fn check(
         return Ok(Exit::Done);
     }
     out.line(&format!(
-        "{} is whole: {} backups and {} pieces of cluster {cluster}",
+        "{} is whole: the archive of cluster {cluster}; backups: {}, pieces of the log: {}",
         dir.display(),
         checked.backups,
         checked.pieces

@@ -6,7 +6,7 @@ use consensus::env;
 use service::history::Timeline;
 use state::{
     command::{Command, KeyRef},
-    history::{Deleted, Event, EventKind, HOUR_MS, MINUTE_MS, Moment, Point, Step},
+    history::{Deleted, Event, EventKind, HOUR_MS, MINUTE_MS, Point, Step},
     ids::{ApiKeyId, ScopeId},
     query::Reader,
 };
@@ -18,6 +18,7 @@ use crate::{App, KnownCall, error::Error, response::json::json};
 
 const DAY_MS: u64 = 24 * HOUR_MS;
 const OFF: &str = "This node keeps no history. Set `history` in the table [backup] of every node, or start `insid dev` with --history 1d";
+const ROOT: &str = "The root key is no tenant: its data comes back only with the whole cluster, by `insid restore`";
 const NOT_BEGUN: &str =
     "The history has not begun: it does once every node runs this release, with `history` in the table [backup]";
 
@@ -25,9 +26,8 @@ const NOT_BEGUN: &str =
 pub(super) struct Tenant {
     pub(super) id: ApiKeyId,
     pub(super) scope: ScopeId,
-    /// The group's time of its creation, or 0 if that was in another cluster or is unknown.
-    pub(super) created_ms: u64,
-    pub(super) deleted: Option<Point>,
+    /// Its last state, if it is deleted.
+    pub(super) last: Option<Point>,
 }
 
 impl Tenant {
@@ -35,9 +35,7 @@ impl Tenant {
     pub(super) fn find(state: &Reader<impl View>, id_or_name: &str) -> Result<Self, Error> {
         let id = Uuid::try_parse(id_or_name).ok().map(ApiKeyId);
         if id == Some(ApiKeyId::ROOT) {
-            return Err(Error::Forbidden(
-                "The root key's data comes back only with the whole cluster, by `insid restore`",
-            ));
+            return Err(Error::Forbidden(ROOT));
         }
         let ambiguous = |ids: Vec<ApiKeyId>| {
             let ids = Vec::from_iter(ids.iter().map(ToString::to_string)).join(", ");
@@ -48,16 +46,16 @@ impl Tenant {
             return Err(ambiguous(ids));
         }
         if let Some(entity) = ids.first().map(|id| state.entity(&KeyRef::Id(*id))).transpose()?.flatten() {
-            let created_ms = state.last_takeover(entity.id)?.map_or(entity.created_at_unix_ms, |_| 0);
-            return Ok(Self { id: entity.id, scope: entity.scope, created_ms, deleted: None });
+            return Ok(Self { id: entity.id, scope: entity.scope, last: None });
         }
         let mut deleted = state.deleted_tenants()?;
         deleted.retain(|it| id.map_or_else(|| it.had_name(id_or_name), |id| id == it.id));
         deleted.sort_by_key(|it| std::cmp::Reverse(it.at.index));
         match deleted[..] {
+            [] if id_or_name == "root" => Err(Error::Forbidden(ROOT)),
             [] => Err(service::Error::ApiKeyNotFound.into()),
             [Deleted { id, scope, at, .. }, ..] if deleted.iter().all(|it| it.id == id) => {
-                Ok(Self { id, scope, created_ms: 0, deleted: Some(at) })
+                Ok(Self { id, scope, last: Some(Point { index: at.index - 1, time_ms: at.time_ms.saturating_sub(1) }) })
             }
             _ => Err(ambiguous(deleted.iter().take(10).map(|it| it.id).collect())),
         }
@@ -113,21 +111,23 @@ pub(crate) async fn tenant(mut call: KnownCall<'_>) -> Result<Response, Error> {
             return Err(Error::invalid("Field `since` must be a time, not a position"));
         }
     };
-    let read = move || describe(&state, &timeline, &Tenant::find(&state, &key_uuid)?, since_unix_ms);
+    let read = move || describe(&state, timeline, &Tenant::find(&state, &key_uuid)?, since_unix_ms);
     Ok(json(&env::blocking(&*app.service.env, read).await?))
 }
 
 fn describe(
     state: &Reader<impl View>,
-    timeline: &Timeline,
+    mut timeline: Timeline,
     tenant: &Tenant,
     since_unix_ms: u64,
 ) -> Result<TenantHistory, Error> {
     /// Bounds the lookups after a large step of the clock.
     const HOURS_MAX: u64 = 400 * 24;
+    let start = timeline.windows.first().map_or(timeline.now, |window| window.from);
+    timeline.narrow(state.created(tenant.scope)?, tenant.last);
+    let timeline = &timeline;
     let hour = |point: Point| timeline.clock.unix_ms(point.time_ms) / HOUR_MS;
-    let (start, last) = (timeline.windows.first().map_or(timeline.now, |window| window.from), hour(timeline.now));
-    let (mut history, mut from) = (TenantHistory::default(), start);
+    let (mut history, last) = (TenantHistory::default(), hour(timeline.now));
     for activity in state.activity(tenant.scope, hour(start).max(last.saturating_sub(HOURS_MAX))..=last)? {
         for (minute, counts) in activity.minutes {
             let unix_ms = activity.unix_hour * HOUR_MS + u64::from(minute) * MINUTE_MS;
@@ -135,21 +135,13 @@ fn describe(
             (minute.time, minute.writes, minute.deletes) = (moment::show(unix_ms), counts.writes, counts.deletes);
             history.minutes.extend((unix_ms + MINUTE_MS > since_unix_ms).then_some(minute));
         }
-        for event in activity.events.iter().filter(|event| event.at.index > start.index) {
-            from = if event.kind == EventKind::Arrival { event.at } else { from };
-            history.events.push(describe_event(timeline, event));
-        }
+        let events = activity.events.iter().filter(|event| event.at.index > start.index);
+        history.events.extend(events.map(|event| describe_event(timeline, event)));
         history.events_omitted += activity.events_omitted;
     }
-    let end = tenant.deleted.map(|at| Point { index: at.index - 1, time_ms: at.time_ms - 1 });
-    let clamp = |(first, last): (Point, Point)| {
-        let mut first = if first.index < from.index { from } else { first };
-        first.time_ms = first.time_ms.max(tenant.created_ms);
-        let last = end.filter(|end| end.index < last.index).unwrap_or(last);
-        (first.index <= last.index && Moment::Time(last.time_ms).includes(first)).then_some((first, last))
-    };
-    history.windows = timeline.ranges().filter_map(clamp).map(|range| describe_window(timeline, range)).collect();
-    (history.key_uuid, history.deleted_after) = (tenant.id.to_string(), end.map(|end| describe_point(timeline, end)));
+    history.windows = timeline.ranges().map(|range| describe_window(timeline, range)).collect();
+    (history.key_uuid, history.deleted_after) =
+        (tenant.id.to_string(), tenant.last.map(|it| describe_point(timeline, it)));
     Ok(history)
 }
 

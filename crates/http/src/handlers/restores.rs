@@ -6,7 +6,7 @@ use service::{admission::callers::Kind as Caller, history::Timeline};
 use state::{
     api_keys::Role,
     command::{Admin, Command, KeyRef},
-    history::{Moment, Point},
+    history::Point,
     outcome::Rejection,
     query::Reader,
     restore::{Action, Job, Keys, Kind, Order, Stage, Step},
@@ -36,13 +36,16 @@ pub(crate) async fn begin(mut call: KnownCall<'_>) -> Result<Response, Error> {
     };
     let (named, nonce) = (parse_moment("at", &request.at)?, nonce(&call, &request)?);
     let state = app.service.values().read(deadline).await.map_err(service::Error::from)?;
-    let (timeline, tenant) = (timeline(app, &state)?, Tenant::find(&state, &request.key_uuid)?);
+    let (mut timeline, tenant) = (timeline(app, &state)?, Tenant::find(&state, &request.key_uuid)?);
+    timeline.narrow(state.created(tenant.scope)?, tenant.last);
     drop(state);
     if let Some(audit) = &mut call.call.audit {
         audit.note(tenant.id, format!("{kind:?}, at: {:?}", request.at));
     }
+    if tenant.last.is_some() && kind == Kind::InPlace {
+        return Err(Error::RestoreRefused("The tenant is deleted. Restore it as a new one, with `as`".to_owned()));
+    }
     let at = timeline.resolve(named).map_err(|nearest| outside(&timeline, nearest))?;
-    check_tenant(&timeline, &tenant, kind, at)?;
     if let Some(problem) = &app.backups.health.lock().read_problem {
         return Err(Error::RestoreRefused(format!("This node cannot read the archive: {problem}")));
     }
@@ -84,31 +87,12 @@ pub(crate) async fn begin(mut call: KnownCall<'_>) -> Result<Response, Error> {
 }
 
 fn outside(timeline: &Timeline, nearest: Option<Point>) -> Error {
-    Error::RestoreRefused(nearest.map_or_else(
-        || NO_BACKUP.to_owned(),
-        |nearest| format!("That moment is outside the history. The nearest is {}", name(timeline, nearest)),
-    ))
-}
-
-fn name(timeline: &Timeline, point: Point) -> String {
-    let body::Point { position, time, .. } = describe_point(timeline, point);
-    format!("{time}, position {position}")
-}
-
-fn check_tenant(timeline: &Timeline, tenant: &Tenant, kind: Kind, at: Moment) -> Result<(), Error> {
-    let message = match tenant.deleted {
-        Some(_) if kind == Kind::InPlace => "The tenant is deleted. Restore it as a new one, with `as`".to_owned(),
-        Some(deleted) if at.includes(deleted) => {
-            let last = Point { index: deleted.index - 1, time_ms: deleted.time_ms - 1 };
-            format!("The tenant was deleted by then. Its last state is at {}", name(timeline, last))
+    Error::RestoreRefused(match nearest.map(|nearest| describe_point(timeline, nearest)) {
+        Some(body::Point { position, time, .. }) => {
+            format!("That moment is outside the history. The nearest is {time}, position {position}")
         }
-        _ if matches!(at, Moment::Time(time_ms) if time_ms < tenant.created_ms) => {
-            let created = describe_point(timeline, Point { index: 0, time_ms: tenant.created_ms }).time;
-            format!("The tenant did not exist at that moment. It was created at {created}")
-        }
-        _ => return Ok(()),
-    };
-    Err(Error::RestoreRefused(message))
+        None => NO_BACKUP.to_owned(),
+    })
 }
 
 fn refusal(error: service::Error, not_ready: &str) -> Error {

@@ -115,7 +115,7 @@ pub(super) fn open_scope<T: Transaction>(rows: &mut Rows<T>, scope: ScopeId, acc
     }
     Opened::new(scope, account).store(rows)?;
     rows.count_entity_made();
-    Ok(())
+    Ok(history::note_created(rows, scope)?)
 }
 
 fn store_entity<T: Transaction>(rows: &mut Rows<T>, id: ApiKeyId, entity: &EntityRow) -> Result<(), Fault> {

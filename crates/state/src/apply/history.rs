@@ -9,8 +9,8 @@ use crate::{
     layout::{
         self, EntityRow,
         history::{
-            ACTIVITY_PREFIX, BASE_PREFIX, DELETED_PREFIX, HISTORY_KEY, JOB_PREFIX, SCRUB_KEY, activity_key, all,
-            base_key, deleted_key,
+            ACTIVITY_PREFIX, BASE_PREFIX, CREATED_PREFIX, DELETED_PREFIX, HISTORY_KEY, JOB_PREFIX, SCRUB_KEY,
+            activity_key, all, base_key, created_key, deleted_key,
         },
     },
     outcome::{Done, Fault, Rejection},
@@ -98,6 +98,7 @@ fn note_piece<T: Transaction>(rows: &mut Rows<T>, piece: Piece, activity: &[(Sco
 pub(super) fn trim<T: Transaction>(rows: &mut Rows<T>, index: u64) -> Result<bool, Fault> {
     let Some(mut history) = rows.load::<History>(&HISTORY_KEY)? else { return Ok(true) };
     discard_if(rows, BASE_PREFIX, |base: &Base| base.point.index < index)?;
+    discard_if(rows, CREATED_PREFIX, |created: &Point| created.index <= index)?;
     discard_if(rows, DELETED_PREFIX, |deleted: &Deleted| deleted.at.index <= index)?;
     discard_if(rows, JOB_PREFIX, |job: &Job| job.has_ended() && job.id() < index)?;
     let mut old = KeyRange::prefix(&ACTIVITY_PREFIX);
@@ -124,6 +125,12 @@ fn discard_if<T: Transaction, R: layout::Record>(
 ) -> Result<(), Fault> {
     let records = all::<R>(rows.read(), prefix)?;
     records.iter().filter(|(_, record)| is_old(record)).try_for_each(|(row_key, _)| rows.discard(row_key))
+}
+
+/// Notes that a tenant's history begins with this entry.
+pub(super) fn note_created<T: Transaction>(rows: &mut Rows<T>, scope: ScopeId) -> Result<(), Fault> {
+    let entry = rows.entry;
+    if rows.contains(&HISTORY_KEY)? { rows.store(&created_key(scope), &entry) } else { Ok(()) }
 }
 
 /// Notes a tenant's deletion, so that it can be found in the archive.

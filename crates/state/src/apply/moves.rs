@@ -4,7 +4,7 @@
 
 use storage::{Read, Transaction};
 
-use super::{accounts::Opened, admin, receive, restore};
+use super::{accounts::Opened, admin, history, receive, restore};
 use crate::{
     api_keys::Allowances,
     applied::Applied,
@@ -114,6 +114,7 @@ fn receive<T: Transaction>(
     admin::forget_identity(rows, chunk.key)?;
     admin::store_identity(rows, &handover.identity, scope)?;
     admin::set_allowances(rows, chunk.key, allowances)?;
+    history::note_created(rows, scope)?;
     rows.replace(&layout::takeover_key(chunk.key, chunk.move_id.index), None, &[]);
     Ok(set_residence(rows, scope, None)?)
 }

@@ -5,7 +5,7 @@ use storage::{Bytes, KeyRange, Read};
 
 use super::{IdKey, Record, decode, id_key};
 use crate::{
-    history::{Activity, Base, Deleted, History, Scrub},
+    history::{Activity, Base, Deleted, History, Point, Scrub},
     ids::ScopeId,
     outcome::Fault,
     restore::Job,
@@ -18,6 +18,7 @@ pub(crate) const BASE_PREFIX: [u8; 1] = [0x38];
 pub(crate) const DELETED_PREFIX: [u8; 1] = [0x39];
 pub(crate) const ACTIVITY_PREFIX: [u8; 1] = [0x3a];
 pub(crate) const SCRUB_KEY: [u8; 1] = [0x3b];
+pub(crate) const CREATED_PREFIX: [u8; 1] = [0x3c];
 
 /// The last job that has emptied a scope in this generation of the Cache.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -36,6 +37,10 @@ pub(crate) fn cache_pause_key(scope: ScopeId) -> IdKey {
 
 pub(crate) fn base_key(index: u64) -> Vec<u8> {
     [&BASE_PREFIX[..], &index.to_be_bytes()].concat()
+}
+
+pub(crate) fn created_key(scope: ScopeId) -> IdKey {
+    id_key(CREATED_PREFIX[0], scope.owner().0.as_bytes())
 }
 
 pub(crate) fn deleted_key(scope: ScopeId) -> IdKey {
@@ -60,4 +65,5 @@ records! {
     Deleted => "the note of a deleted tenant",
     Activity => "an hour of a tenant's history",
     Scrub => "a scrub",
+    Point => "the note of a new tenant",
 }

@@ -6,11 +6,13 @@ use storage::{KeyRange, View};
 
 use super::Reader;
 use crate::{
-    history::{Activity, Base, Deleted, History, Scrub},
+    history::{Activity, Base, Deleted, History, Point, Scrub},
     ids::ScopeId,
     layout::{
         self, Record,
-        history::{BASE_PREFIX, DELETED_PREFIX, HISTORY_KEY, JOB_PREFIX, SCRUB_KEY, activity_key, all, job_key},
+        history::{
+            BASE_PREFIX, DELETED_PREFIX, HISTORY_KEY, JOB_PREFIX, SCRUB_KEY, activity_key, all, created_key, job_key,
+        },
         twins::{SPARE_PREFIX, Spare},
     },
     outcome::Fault,
@@ -32,6 +34,11 @@ impl<V: View> Reader<V> {
     pub fn newest_base(&self) -> Result<Option<Base>, Fault> {
         let key = self.view().keys(KeyRange::prefix(&BASE_PREFIX), 0).last().transpose()?;
         key.map_or(Ok(None), |key| self.load(&key))
+    }
+
+    /// The entry at which a scope was created or has arrived, unless that was before the archive's window.
+    pub fn created(&self, scope: ScopeId) -> Result<Option<Point>, Fault> {
+        self.load(&created_key(scope))
     }
 
     /// The deleted tenants that the archive may hold.
