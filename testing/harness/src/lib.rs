@@ -14,6 +14,7 @@
 #![allow(missing_docs, reason = "only tests use it, and most names say enough")]
 #![allow(clippy::disallowed_methods, reason = "tests have real threads")]
 
+pub mod archive;
 pub mod backups;
 pub mod books;
 pub mod cluster;

@@ -164,6 +164,8 @@ pub(crate) struct Clients {
     pub(crate) careless: careless::Careless,
     trace: Trace,
     root_key: String,
+    /// The idempotency key of the requests of [`Clients::administer`] and [`Clients::ask`].
+    pub(crate) once: Option<u64>,
     pub(crate) tenants: Vec<Tenant>,
     /// The time from which each client may send its next request.
     free_at: Vec<u64>,
@@ -236,6 +238,7 @@ impl Clients {
             random,
             trace,
             root_key: root_key.to_owned(),
+            once: None,
             tenants: Vec::new(),
             free_at: vec![0; clients],
             pending: BTreeMap::new(),
@@ -263,6 +266,7 @@ impl Clients {
         let request = match &pending {
             Pending::Single { again: Some(again), .. } => again.add_header(request),
             Pending::Pushes(pushes) => pushes.add_header(request),
+            Pending::Waited if let Some(once) = self.once => request.header("idempotency-key", once),
             _ => request,
         };
         let request = request.body(Body::from(body)).expect("a well-formed request");

@@ -21,6 +21,7 @@ use tokio::{runtime::Runtime, sync::oneshot};
 use uuid::Uuid;
 
 use crate::{
+    destination::Shelf,
     disk::{Life, rot},
     network::{Net, Place, SimNetwork},
     threads::{Clocks, Threads},
@@ -65,6 +66,8 @@ pub(crate) struct Host {
     pub(crate) place: Place,
     /// The node's configuration file, apart from its directory and its peers.
     pub(crate) settings: String,
+    /// Where its backups go, if it makes any.
+    pub(crate) destination: Option<Arc<Shelf>>,
     /// The address at which the other nodes reach it.
     address: String,
     /// How often its address has changed.
@@ -99,6 +102,7 @@ impl Host {
         Self {
             place,
             settings: SMALL.to_owned(),
+            destination: None,
             address: format!("node{place}:8082"),
             moves: 0,
             disk: FaultyDisk::new(),
@@ -179,8 +183,9 @@ impl Host {
             address: self.address.clone(),
         };
         let (net, place, own_fate, served) = (net.clone(), self.place, fate.clone(), has_served.clone());
+        let destination = self.destination.clone().map(|shelf| shelf as _);
         runtime.spawn(async move {
-            let ended = match Embedded::start(&settings, SECRET, world).await {
+            let ended = match Embedded::start_with(&settings, SECRET, world, destination).await {
                 Ok(app) => run(app, &net, place, &own_fate, &served, stopped).await,
                 Err(error) => format!("{error:#}"),
             };

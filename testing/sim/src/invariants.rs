@@ -48,6 +48,9 @@ pub enum Invariant {
     Jobs,
     /// The ranks, counts and ranges of a sorted set agree with the scores of its members.
     Ranks,
+    /// Each moment of the window can be restored, and yields what the tenant had then. A revoked key stays revoked. The archive has
+    /// no hole, and replays to the cluster's states.
+    History,
     /// After the faults, the cluster serves again within a bound.
     ServesAgain,
     /// During a lasting fault, a majority that can talk serves both stores and keeps the Cache. No client waits in

@@ -3,9 +3,10 @@
 //! Each node runs the server's own code, from its HTTP and Redis front ends down to its log. [`run`] simulates time, network, disks
 //! and machines. The seed decides the faults (`nemesis.rs`) and the clients' requests, and [`invariants`] lists the
 //! checks. The same seed gives the same run, event by event, within the limits in `docs/internals/testing.md`.
-//! [`run_transcript`] takes the faults and the requests from a file instead.
+//! [`run_transcript`] takes the faults and the requests from a file instead, and [`run_history`] restores tenants under faults.
 
 mod clients;
+mod destination;
 mod disk;
 mod entropy;
 mod host;
@@ -19,4 +20,4 @@ mod world;
 
 pub use nemesis::Fault;
 pub use trace::Trace;
-pub use world::{Options, Report, run, transcript::run_transcript};
+pub use world::{Options, Report, history::run_history, run, transcript::run_transcript};

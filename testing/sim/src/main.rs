@@ -13,7 +13,7 @@ use std::{
 };
 
 use clap::{Parser, ValueEnum};
-use sim::{Fault, Options, Trace, run, run_transcript};
+use sim::{Fault, Options, Trace, run, run_history, run_transcript};
 
 /// Runs seeds until one shows a fault.
 #[derive(Clone, Parser)]
@@ -43,6 +43,9 @@ struct Arguments {
     /// Runs this transcript instead of random clients and faults. UPDATE_GOLDENFILES=1 rewrites its expected output.
     #[arg(long, conflicts_with_all = ["duration_ms", "nodes", "faults", "patience_ms"])]
     transcript: Option<PathBuf>,
+    /// Restores tenants from an archive whose destination fails, instead of running the random clients.
+    #[arg(long, conflicts_with_all = ["transcript", "patience_ms"])]
+    history: bool,
     /// Continues after a seed that fails.
     #[arg(long)]
     keep_going: bool,
@@ -71,6 +74,7 @@ fn run_one(arguments: &Arguments) -> ExitCode {
     let options = Options { seed, duration: Duration::from_millis(duration_ms), nodes, faults, patience_ms, trace };
     let report = match arguments.transcript.clone() {
         Some(path) => run_transcript(options, path),
+        None if arguments.history => run_history(options),
         None => run(options),
     };
     match report {
@@ -139,6 +143,7 @@ fn run_in_a_process(arguments: &Arguments, seed: u64) -> Result<BTreeMap<String,
         Some(path) => command.arg("--transcript").arg(path),
         None => command.args(["--duration-ms", &arguments.duration_ms.to_string()]),
     };
+    command.args(arguments.history.then_some("--history"));
     if let Some(nodes) = arguments.nodes {
         command.args(["--nodes", &nodes.to_string()]);
     }

@@ -32,6 +32,7 @@ use crate::{
 mod asking;
 mod copies;
 mod faults;
+pub(crate) mod history;
 mod lasting;
 mod names;
 mod newcomer;
@@ -132,6 +133,8 @@ struct World {
     hosts: Vec<Host>,
     copies: Copies,
     newcomer: Option<Newcomer>,
+    /// The faults of a run whose requests wait for their answers.
+    nemesis: Option<Nemesis>,
     trial: Option<Trial>,
     lasting: Option<Lasting>,
     has_had_lasting: bool,
@@ -186,6 +189,7 @@ impl World {
             hosts,
             copies: Copies::default(),
             newcomer: None,
+            nemesis: None,
             trial: None,
             lasting: None,
             has_had_lasting: false,
@@ -287,6 +291,10 @@ impl World {
 
     /// Advances the whole simulation by one tick.
     fn tick(&mut self, clients_ask: bool) -> Result<(), Violation> {
+        if let Some(mut nemesis) = self.nemesis.take() {
+            nemesis.next(self.now_ns).into_iter().for_each(|fault| self.begin(fault, &mut nemesis.random));
+            self.nemesis = Some(nemesis);
+        }
         self.now_ns += TICK_NS;
         self.ticks += 1;
         self.net.set_now(self.now_ns);

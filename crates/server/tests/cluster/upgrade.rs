@@ -16,6 +16,7 @@ use serde_json::json;
 use self::{evicting_load::EvictingLoad, hash_watch::HashWatch, leaderboard::Leaderboard, pending::Pending};
 use crate::harness::{
     RANKS_INDEXED,
+    archive::in_directory,
     books::{check_books, check_hashes},
     cluster::Cluster,
     history::Traffic,
@@ -190,6 +191,30 @@ fn an_import_leaves_streams_out_only_below_their_level() {
         upgrade.restart(node, This);
         import(&upgrade.cluster);
     }
+}
+
+#[test]
+#[ignore = "needs the insid of the release before, in EARLIER_INSID: run `just upgrade`"]
+fn a_history_that_is_turned_on_with_the_upgrade_begins_after_the_last_node() {
+    let (mut upgrade, archive) = (Upgrade::start(), tempfile::tempdir().unwrap());
+    let (key, _) = upgrade.cluster.create_key(0, "shop");
+    upgrade.cluster.set_until_done(0, &key, "/vs", "k", "old");
+    upgrade.cluster.add_settings(&in_directory(archive.path()));
+    for node in 0..3 {
+        upgrade.restart(node, This);
+        if node < 2 {
+            transfer(&upgrade.cluster, 2, node);
+            let refusal = upgrade.cluster.restore_refusal(&json!({"key_uuid": "shop", "at": "now"}));
+            assert!(refusal.contains("once every node runs this release"), "{refusal}");
+        }
+    }
+    let (cluster, at) = (&upgrade.cluster, upgrade.cluster.position("shop"));
+    cluster.set_until_done(0, &key, "/vs", "k", "new");
+    cluster.restore(&json!({"key_uuid": "shop", "at": at}));
+    assert_eq!(cluster.client(2, &key).get("/vs?key=k").json()["data"], "old");
+    upgrade.cluster.replace_settings("");
+    upgrade.cluster.configure(1);
+    upgrade.end_and_check();
 }
 
 /// Three nodes under traffic, which begin with the earlier release. Node 0 must be upgraded first.

@@ -1,11 +1,10 @@
 //! Tests backups to a bucket: a working one, emulated by `moto`, and failing ones.
 
 use std::{
-    fs::{self, File},
+    fs,
     io::{BufRead, BufReader, Write},
     net::TcpListener,
     path::Path,
-    process::{Child, Command, Stdio},
     sync::OnceLock,
     thread,
 };
@@ -17,8 +16,8 @@ use crate::{
     backup::restore,
     harness::{Server, backups::fill, events, metric, names::Names, self_signed, wait_for},
     mock_bucket::{Fault, MockBucket, Operation},
+    moto::Moto,
     schedule::{FAILURES, LAST_FAILURE, LAST_RETENTION_FAILURE, LAST_SUCCESS, RETENTION_FAILED, STORED},
-    tour::programs,
 };
 
 const SECRET: &str = "the-buckets-secret";
@@ -183,50 +182,18 @@ fn a_virtual_host_address_names_the_bucket_in_the_host() {
     assert_eq!(contents.urls[0], format!("backups.s3.localhost:{}/db/{name}", bucket.port));
 }
 
-/// Killed when dropped.
-struct Moto(Child);
-
-impl Drop for Moto {
-    fn drop(&mut self) {
-        drop(self.0.kill());
-        drop(self.0.wait());
-    }
-}
-
 #[test]
 fn backups_go_into_a_bucket_in_parts_and_come_back() {
-    let program = programs().join("../moto/bin/moto_server");
-    if !program.exists() {
-        return crate::harness::skip(&format!(
-            "{} does not exist; .ci/run shows how to install moto",
-            program.display()
-        ));
-    }
     let home = tempdir().unwrap();
-    let ([certificate, key], said) = (self_signed(home.path()), home.path().join("moto.log"));
-    let mut moto = Command::new(program);
-    moto.args(["-H", "127.0.0.1", "-p", "0", "-c"]).arg(&certificate).arg("-k").arg(key);
-    let _moto = Moto(moto.stdout(Stdio::null()).stderr(File::create(&said).unwrap()).spawn().unwrap());
-    let url = wait_for("moto's port", || {
-        let said = fs::read_to_string(&said).unwrap();
-        Some(format!("https://localhost:{}", said.split_once("https://127.0.0.1:")?.1.split_once('\n')?.0))
-    });
-    let curl = |method: &str, path: &str| {
-        let mut curl = Command::new("curl");
-        curl.args(["-sSf", "--noproxy", "*", "--aws-sigv4", "aws:amz:us-east-1:s3", "-u", "id:secret", "-X", method]);
-        let output = curl.arg("--cacert").arg(&certificate).arg(format!("{url}/backups{path}")).output().unwrap();
-        assert!(output.status.success(), "{output:?}");
-        output.stdout
-    };
-    let listed = || String::from_utf8(curl("GET", "?list-type=2")).unwrap();
-    curl("PUT", "");
-    curl("PUT", "/db/notes.txt");
+    let Some(moto) = Moto::start(home.path()) else { return };
+    let listed = || moto.listing();
+    moto.curl("PUT", "/db/notes.txt");
     fill(&Server::start(&home.path().join("data")), 10);
 
     let server = start(
         home.path(),
-        &url,
-        &[("INSIDB_BACKUP_KEEP", "2"), ("INSIDB_BACKUP_CA_FILE", certificate.to_str().unwrap())],
+        &moto.url,
+        &[("INSIDB_BACKUP_KEEP", "2"), ("INSIDB_BACKUP_CA_FILE", moto.certificate.to_str().unwrap())],
     );
     let stored = || events(&home.path().join("log"), STORED);
     let oldest = wait_for("three backups", || Some(stored()).filter(|all| all.len() >= 3)).remove(0);
@@ -237,7 +204,7 @@ fn backups_go_into_a_bucket_in_parts_and_come_back() {
     assert!(listed().contains("db/notes.txt"));
 
     let (file, dir) = (home.path().join("backup"), home.path().join("restored"));
-    fs::write(&file, curl("GET", &format!("/db/{}", stored().pop().unwrap()["name"].as_str().unwrap()))).unwrap();
+    fs::write(&file, moto.curl("GET", &format!("/db/{}", stored().pop().unwrap()["name"].as_str().unwrap()))).unwrap();
     assert_eq!(restore(&file, &dir).0, Some(0));
     let restored = Server::start(&dir);
     assert!(restored.client(&restored.root_key).get("/vs/raw?key=noise9").body == value && value.len() == 1 << 20);

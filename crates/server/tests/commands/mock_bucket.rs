@@ -26,6 +26,8 @@ pub(crate) enum Operation {
     Complete,
     Abort,
     Head,
+    Put,
+    Get,
     List,
     Delete,
 }
@@ -97,7 +99,9 @@ async fn serve(
         ("POST", true) => Operation::Complete,
         ("DELETE", true) => Operation::Abort,
         ("HEAD", false) => Operation::Head,
-        ("GET", false) => Operation::List,
+        ("PUT", false) => Operation::Put,
+        ("GET", false) if key.is_empty() => Operation::List,
+        ("GET", false) => Operation::Get,
         ("DELETE", false) => Operation::Delete,
         other => panic!("unexpected request: {other:?}"),
     };
@@ -160,8 +164,14 @@ impl Contents {
                 "<CompleteMultipartUploadResult><ETag>tag</ETag></CompleteMultipartUploadResult>".into()
             }
             Operation::Abort => self.uploads.remove(key).map(|_| Vec::new())?,
-            Operation::Head => self.objects.get(key)?.clone(),
-            Operation::List => self.list(&query["prefix"], query.get("continuation-token")).into(),
+            Operation::Put => {
+                self.objects.insert(key.to_owned(), body.into());
+                Vec::new()
+            }
+            Operation::Head | Operation::Get => self.objects.get(key)?.clone(),
+            Operation::List => {
+                self.list(&query["prefix"], query.get("continuation-token").or(query.get("start-after"))).into()
+            }
             Operation::Delete => self.objects.remove(key).map(|_| Vec::new())?,
         };
         Some(([("etag", "\"tag\"")], answer).into_response())

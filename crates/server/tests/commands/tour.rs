@@ -17,12 +17,25 @@ use std::{
 };
 
 /// The pages, the fewest steps each must have, and what its reader has started before the first step.
-const PAGES: [(&str, usize, &str); 4] = [
+const PAGES: [(&str, usize, &str); 5] = [
     ("README.md", 1, DEV_NODE),
     ("docs/tour.md", 21, ""),
     ("docs/recipes.md", 12, DEV_NODE),
     ("docs/access.md", 4, DEV_NODE),
+    ("docs/history.md", 7, FLUSHED_SHOP),
 ];
+/// A node with an encrypted history, whose tenant `shop` has been flushed.
+const FLUSHED_SHOP: &str = r#"age-keygen -o backup.key 2>/dev/null
+INSIDB_BACKUP_RECIPIENTS=$(age-keygen -y backup.key) INSIDB_BACKUP_IDENTITY_FILE=$PWD/backup.key \
+    insid dev --history 1d --resp 127.0.0.1:6380 >insid.out 2>insid.log &
+until curl -sfo ready http://127.0.0.1:8081/readyz; do sleep 0.1; done
+export INSIDB_URL=http://127.0.0.1:8080 INSIDB_ADMIN_URL=http://127.0.0.1:8081 INSIDB_API_KEY=$(cat insidb-data/root.key)
+SHOP=$(insic keys create shop 2>/dev/null | awk '/insi_/ { print $NF }')
+until insic keys history shop 2>&1 | grep -q '^restorable'; do sleep 0.1; done
+printf 'MSET cart:1 a cart:2 b orders 17\nFLUSHDB\nSET orders 1\n' | REDISCLI_AUTH=$SHOP redis-cli -u redis://127.0.0.1:6380 >flushed
+until insic keys history shop | grep -q flush; do sleep 0.1; done
+AT=$(insic keys history shop | awk '/flush/ { print $NF }')
+"#;
 const DEV_NODE: &str = "insid dev --resp 127.0.0.1:6380 >insid.out 2>insid.log & \
     until curl -sfo ready http://127.0.0.1:8081/readyz; do sleep 0.1; done\n";
 /// The ports that the pages use. The test replaces them with ports below the ephemeral range, so that no other test
@@ -49,6 +62,12 @@ fn the_tour_is_true() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).unwrap();
     let mut differences = String::new();
     for (name, steps_min, before) in PAGES {
+        if before.contains("age-keygen")
+            && ["age", "redis-cli"].iter().any(|it| Command::new(it).arg("--version").output().is_err())
+        {
+            crate::harness::skip(&format!("{name} needs age and redis-cli"));
+            continue;
+        }
         let page_path = root.join(name);
         let page = fs::read_to_string(&page_path).unwrap();
         let steps = steps(&page);
@@ -216,7 +235,9 @@ fn masked(line: &str) -> String {
     if line.starts_with("date: ") {
         return "date: *".to_owned();
     }
-    let is_timed = ["uptime", "op_vs", ", up ", "  pid ", "-USR1"].iter().any(|word| line.contains(word));
+    let is_timed = ["uptime", "op_vs", ", up ", "  pid ", "-USR1", "UTC", "position", "--at ", "is whole"]
+        .iter()
+        .any(|word| line.contains(word));
     let mut masked = String::new();
     for word in line.split_inclusive(|c: char| !(c.is_ascii_alphanumeric() || "-_.".contains(c))) {
         let token = word.trim_end_matches(|c: char| !(c.is_ascii_alphanumeric() || "-_.".contains(c)));

@@ -45,7 +45,7 @@ impl WrongClock {
         ]
     }
 
-    fn correct(self) {
+    pub(crate) fn correct(self) {
         fs::remove_file(self.switch).unwrap();
     }
 }

@@ -1,4 +1,4 @@
-//! Tests that a backup yields its disk space when the store needs it.
+//! Tests that backups and restores yield their disk space when the store needs it, and that the history outlasts a full disk.
 
 use std::fs;
 
@@ -8,7 +8,9 @@ use tempfile::tempdir;
 use crate::{
     harness::{
         Server,
+        archive::in_directory,
         backups::{CUT_OFF, begin, fill},
+        cluster::Cluster,
         events, metric, wait_for,
     },
     small_disk::SmallDisk,
@@ -43,4 +45,34 @@ fn a_schedule_leaves_the_last_room_of_a_shared_disk_to_the_store() {
     assert!(failure["reason"].as_str().unwrap().contains("the store needs the room"), "{failure}");
     wait_for("the part's removal", || fs::read_dir(&backups).unwrap().next().is_none().then_some(()));
     assert_eq!(server.client(&server.root_key).post("/vs", json!({"key": "k", "value": "v"})).status, 200);
+}
+
+#[test]
+fn a_full_disk_refuses_a_restore_and_leaves_no_gap() {
+    let (dir, archive) = (tempdir().unwrap(), tempdir().unwrap());
+    let Some(disk) = SmallDisk::mount(dir.path(), "400m") else { return };
+    let cluster = Cluster::plan(1).dir(dir.path()).settings(&in_directory(archive.path())).start();
+    let (key, _) = cluster.create_key(0, "shop");
+    cluster.history("shop");
+    cluster.set_until_done(0, &key, "/vs", "k", "before");
+    let (at, ballast) = (cluster.position("shop"), dir.path().join("some"));
+    fs::write(&ballast, vec![0; usize::try_from(disk.free_bytes()).unwrap() - (120 << 20)]).unwrap();
+    let refusal = cluster.restore_refusal(&json!({"key_uuid": "shop", "at": at}));
+    assert!(refusal.contains("of free disk space"), "{refusal}");
+
+    let (rest, mut client, mut acknowledged) = (disk.fill(), cluster.client(0, &key), 0);
+    wait_for("a refusal", || {
+        let status = client.post("/vs", json!({"key": acknowledged.to_string(), "value": "x".repeat(500_000)})).status;
+        acknowledged += usize::from(status == 200);
+        (status == 503).then_some(())
+    });
+    std::thread::park_timeout(std::time::Duration::from_secs(8));
+    [ballast, rest].iter().for_each(|file| fs::remove_file(file).unwrap());
+    cluster.set_until_done(0, &key, "/vs", "k", "after");
+    for (at, replies) in
+        [(&*at, ["before".to_owned(), "1".to_owned()]), ("now", ["after".to_owned(), (acknowledged + 1).to_string()])]
+    {
+        assert_eq!(cluster.redis(0, &cluster.copy_of("shop", at), 0).pipeline(&["GET k", "DBSIZE"]), replies);
+    }
+    assert_eq!(cluster.history("shop")["windows"].as_array().unwrap().len(), 1);
 }

@@ -75,6 +75,12 @@ pub(crate) const PRIVATE: &[(&str, &str, &str)] = &[
     ("POST", "/admin/operators/delete", r#"{"name":"walked"}"#),
     ("GET", "/admin/operators/list", ""),
     ("GET", "/admin/cluster/status", ""),
+    ("POST", "/admin/history", r#"{"key_uuid":"none"}"#),
+    ("POST", "/admin/history/restore", r#"{"key_uuid":"none","at":"now"}"#),
+    ("GET", "/admin/history/restores", ""),
+    ("POST", "/admin/history/cancel", r#"{"id":1}"#),
+    ("GET", "/admin/cluster/scrub", ""),
+    ("POST", "/admin/cluster/scrub", ""),
 ];
 
 pub(crate) fn admin(server: &Server, path: &str, body: Value) -> (u16, Value) {
@@ -136,7 +142,9 @@ fn a_valid_key_may_use_its_routes_and_sees_nothing_of_others() {
     }
     for (method, path, body) in PRIVATE {
         let answer = server.admin(method, path, body);
-        assert!([200, 404].contains(&answer.status), "{method} {path}: {answer:?}");
+        // This node keeps no history.
+        let expected: &[u16] = if path.contains("/history") { &[200, 400, 409] } else { &[200, 404] };
+        assert!(expected.contains(&answer.status), "{method} {path}: {answer:?}");
         let on_public = of_other.request(method, path, body);
         assert_eq!(on_public.status, 404, "{method} {path} is private");
     }

@@ -29,10 +29,15 @@ fn each_role_has_its_routes_and_no_data() {
     for role in ["observer", "admin"] {
         let key = operator(&server, role, role);
         for (method, path, body) in PRIVATE.iter().chain(&changes) {
-            let only_looks = ["/get", "/insight/", "/ops", "/list", "/status"].iter().any(|part| path.contains(part));
+            let only_looks =
+                ["/get", "/insight/", "/ops", "/list", "/status", "/restores"].iter().any(|part| path.contains(part))
+                    || matches!((*method, *path), (_, "/admin/history") | ("GET", "/admin/cluster/scrub"));
             let may = only_looks || (role == "admin" && !path.contains("/operators/"));
             let status = private(&server, &key).request(method, path, body).status;
-            assert!(if may { [200, 400, 404].contains(&status) } else { status == 403 }, "{role} {path}: {status}");
+            assert!(
+                if may { [200, 400, 404, 409].contains(&status) } else { status == 403 },
+                "{role} {path}: {status}"
+            );
         }
         for (method, path, body) in PUBLIC {
             let expected = if *path == "/ping" { 200 } else { 403 };

@@ -20,6 +20,7 @@ mod producers;
 mod random;
 mod receipts;
 mod released;
+mod restores;
 mod scripts;
 mod snapshots;
 mod spaces;

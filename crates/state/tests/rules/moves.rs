@@ -5,7 +5,7 @@ use std::sync::Arc;
 use proptest::{collection::vec, prelude::*, sample::select};
 use state::{
     api_keys::{Entity, Limits},
-    apply::{Payload, StateMachine},
+    apply::{Content, Entry, Payload, StateMachine},
     changes::Change,
     collection::{Edit, Kind, Members, Order, Score, Source, position, stream},
     command::{
@@ -21,32 +21,35 @@ use uuid::Uuid;
 
 use crate::words::{parse_key, parse_value};
 
-const KEY: ApiKeyId = ApiKeyId(Uuid::from_u128(1));
+pub(crate) const KEY: ApiKeyId = ApiKeyId(Uuid::from_u128(1));
 const NAMES: std::ops::RangeInclusive<char> = 'a'..='f';
-const ACCEPTED: Outcome = Outcome::Done(Done::Accepted);
+pub(crate) const ACCEPTED: Outcome = Outcome::Done(Done::Accepted);
 
-struct Side {
-    machine: StateMachine<MemoryEngine>,
-    index: u64,
-    now_ms: u64,
+pub(crate) struct Side {
+    pub(crate) machine: StateMachine<MemoryEngine>,
+    pub(crate) index: u64,
+    pub(crate) now_ms: u64,
     changes: Vec<Change>,
+    pub(crate) log: Vec<Entry>,
 }
 
 impl Side {
-    fn new(now_ms: u64) -> Self {
+    pub(crate) fn new(now_ms: u64) -> Self {
         let machine = StateMachine::open(Arc::default(), Store::Values).unwrap();
-        Self { machine, index: 0, now_ms, changes: Vec::new() }
+        Self { machine, index: 0, now_ms, changes: Vec::new(), log: Vec::new() }
     }
 
     /// Applies a command as a follower decodes it, and checks the whole state.
-    fn apply(&mut self, command: Command) -> Outcome {
+    pub(crate) fn apply(&mut self, command: Command) -> Outcome {
         let batch = postcard::to_stdvec(&Batch { time_unix_ms: self.now_ms, commands: vec![command] }).unwrap();
-        let (batch, mut applying) = (postcard::from_bytes(&batch).unwrap(), self.machine.begin());
+        let (batch, mut applying) = (postcard::from_bytes::<Batch>(&batch).unwrap(), self.machine.begin());
         self.index += 1;
         applying.record(Some(Arc::new(|_| true)));
         let outcome =
             applying.apply(Position { term: 1, index: self.index }, Payload::Batch(&batch)).unwrap().remove(0);
         self.changes.extend(applying.commit().unwrap().changes.into_iter().map(|(_, change)| change));
+        self.log
+            .push(Entry { position: Position { term: 1, index: self.index }, content: Content::Batch(batch.into()) });
         let (recount, applied) = (self.machine.reader().recount().unwrap(), self.machine.applied());
         assert_eq!((recount.state_hash, recount.totals), (applied.state_hash, applied.totals));
         outcome
@@ -56,11 +59,11 @@ impl Side {
         self.apply(Command::Move(step.into()))
     }
 
-    fn entity(&self) -> Entity {
+    pub(crate) fn entity(&self) -> Entity {
         self.machine.reader().entity(&KeyRef::Id(KEY)).unwrap().unwrap()
     }
 
-    fn write(&mut self, write: Write, request: u64) -> WritesOutcome {
+    pub(crate) fn write(&mut self, write: Write, request: u64) -> WritesOutcome {
         let writes: Arc<[Write]> = [write].into();
         let mode = Mode::Atomic(Atomic { once: Some(Once::new(&request.to_be_bytes(), &writes)), ..Atomic::default() });
         let writes = Writes { scope: self.entity().scope, api_key: KEY, ..Writes::of_root(writes, mode) };
@@ -69,11 +72,12 @@ impl Side {
     }
 
     /// Raises the feature level, and indexes the streams that exist, as a leader does once.
-    fn upgrade(&mut self) {
+    pub(crate) fn upgrade(&mut self) {
         self.index += 1;
         let (membership, mut applying) = (Position { term: 1, index: self.index }, self.machine.begin());
         applying.apply(membership, Payload::Membership(&[])).unwrap();
         applying.commit().unwrap();
+        self.log.push(Entry { position: membership, content: Content::Membership(Vec::new()) });
         assert_eq!(
             self.apply(Command::RaiseLevel(RaiseLevel { level: state::applied::FEATURE_LEVEL, membership })),
             ACCEPTED
@@ -86,12 +90,12 @@ impl Side {
         }
     }
 
-    fn sweep(&mut self) {
+    pub(crate) fn sweep(&mut self) {
         self.apply(Command::Expire(Expire { scope: self.entity().scope, slot: Slot::FIRST, keys_max: 100 }));
     }
 
-    /// Each key as text, with the time that it has left.
-    fn contents(&self) -> Vec<(String, Option<u64>)> {
+    /// Each key as text, with its revision and the time that it has left.
+    pub(crate) fn contents(&self) -> Vec<(String, u64, Option<u64>)> {
         let (reader, scope) = (self.machine.reader(), self.entity().scope);
         let describe = |name: char| {
             let stored = reader.get(scope, &parse_key(&name.to_string())).unwrap()?;
@@ -114,22 +118,22 @@ impl Side {
                     Vec::from_iter(all.map(|it| (it.name.to_vec(), it.value.to_vec()))),
                 )
             });
-            Some((format!("{name} {} {:?} {members:?}", stored.revision(), stored.value()), stored.ttl_ms(self.now_ms)))
+            Some((format!("{name} {:?} {members:?}", stored.value()), stored.revision(), stored.ttl_ms(self.now_ms)))
         };
         NAMES.filter_map(describe).collect()
     }
 }
 
-struct Pair {
-    source: Side,
+pub(crate) struct Pair {
+    pub(crate) source: Side,
     target: Side,
     id: MoveId,
     /// The accepted writes, with their idempotency keys and outcomes.
-    written: Vec<(Write, u64, WritesOutcome)>,
+    pub(crate) written: Vec<(Write, u64, WritesOutcome)>,
 }
 
 #[derive(Clone, Debug)]
-enum Step {
+pub(crate) enum Step {
     Set(char, u8, Option<u64>),
     Edit(char, Kind, bool, Vec<(u8, Option<u8>)>),
     Rename(char, char),
@@ -145,7 +149,7 @@ enum Step {
 }
 
 impl Pair {
-    fn new() -> Self {
+    pub(crate) fn new() -> Self {
         let (mut source, mut target) = (Side::new(5_000_000), Side::new(1));
         let (scope, hash, limits) = (ScopeId(Uuid::from_u128(2)), ApiKeyHash([3; 32]), Limits::default());
         source.apply(Command::Admin(Admin::CreateKey {
@@ -161,7 +165,7 @@ impl Pair {
         Self { source, target, id, written: Vec::new() }
     }
 
-    fn step(&mut self, step: &Step) {
+    pub(crate) fn step(&mut self, step: &Step) {
         let (key, condition) = (|name: &char| parse_key(&name.to_string()), Condition::Always);
         let write = match step {
             Step::UpgradeSource => return self.source.upgrade(),
@@ -237,6 +241,11 @@ impl Pair {
         self.source.machine.reader().chunk((&entity, self.id), arrival.progress, &changes, (bytes_max, now_ms)).unwrap()
     }
 
+    /// Ends the move, so that only the source is used.
+    pub(crate) fn stay(&mut self) {
+        assert_eq!(self.source.step(Move::Stay(KEY, self.id)), ACCEPTED);
+    }
+
     /// Freezes the tenant, and carries all but the chunk with the handover.
     fn last_chunk(&mut self, bytes_max: usize) -> Chunk {
         assert_eq!(self.source.step(Move::Freeze(KEY, self.id)), ACCEPTED);
@@ -268,7 +277,7 @@ fn is_served(side: &mut Side) -> bool {
     refusal.is_none()
 }
 
-fn steps() -> impl Strategy<Value = Vec<Step>> {
+pub(crate) fn steps() -> impl Strategy<Value = Vec<Step>> {
     let (key, ttl) =
         (|| proptest::char::range(*NAMES.start(), *NAMES.end()), || proptest::option::weighted(0.3, 1..50_u64));
     let kind = select(

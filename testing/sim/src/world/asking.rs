@@ -78,7 +78,7 @@ impl World {
 
     /// Waits for a response, with a timeout like an HTTP client's, since the request or the response may have been
     /// lost.
-    fn answer(&mut self, id: u64, until: u64) -> Result<Option<Answer>, Violation> {
+    pub(super) fn answer(&mut self, id: u64, until: u64) -> Result<Option<Answer>, Violation> {
         let until = until.min(self.now_ns + ANSWER_WAIT_MS * MS_NS);
         loop {
             if let Some(answer) = self.clients.take_answer(id) {

@@ -105,3 +105,11 @@ fn votes_and_acknowledgements_that_arrive_late() {
     let said = sim(&["--seeds", "4", "--nodes", "3", "--duration-ms", "4000", "--faults", faults]);
     assert!(count(&said, " delayed votes of transfers") > 0 && count(&said, " fault DelayAcks") > 0, "{said}");
 }
+
+#[test]
+fn restored_tenants_equal_their_past_through_faults_of_the_nodes_and_the_destination() {
+    let said = sim(&["--history", "--seeds", "8", "--duration-ms", "40000"]);
+    for what in [" tenants restored", " tenants copied", " replies of the destination lost", " fault Kill"] {
+        assert!(count(&said, what) >= 4, "{said}");
+    }
+}

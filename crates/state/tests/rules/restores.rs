@@ -1,0 +1,202 @@
+//! Replays one tenant's past from a snapshot and the log, and puts it back in place, in pages of a few keys.
+
+use proptest::prelude::*;
+use state::{
+    command::{Admin, Cleanup, Command, KeyRef, Mode, Write, Writes},
+    compare::Comparison,
+    history::Moment,
+    moves::Progress,
+    outcome::{Done, Outcome},
+    restore::{self, Action, Difference, Fit, Kind, Order, Past, Work},
+    snapshot,
+};
+use storage::{Engine, KeyRange, Read};
+
+use crate::{
+    moves::{ACCEPTED, KEY, Pair, Side, Step, steps},
+    words::parse_key,
+};
+
+/// A tenant beside a neighbour, and a backup of both.
+struct Case {
+    pair: Pair,
+    backup: (u64, Vec<Vec<u8>>),
+}
+
+fn export(side: &Side) -> Vec<Vec<u8>> {
+    side.machine.reader().export().map(Result::unwrap).collect()
+}
+
+/// The keys without their revisions, which a restore renews.
+fn contents(side: &Side) -> Vec<(String, Option<u64>)> {
+    side.contents().into_iter().map(|(text, _, ttl_ms)| (text, ttl_ms)).collect()
+}
+
+impl Case {
+    fn new() -> Self {
+        let mut pair = Pair::new();
+        pair.stay();
+        pair.source.upgrade();
+        Self { backup: (pair.source.index, export(&pair.source)), pair }
+    }
+
+    fn run(&mut self, steps: &[Step]) {
+        for step in steps {
+            match step {
+                Step::Carry(..) => {
+                    let writes = Writes::of_root([Write::bump(parse_key("a"), 1)], Mode::Plain);
+                    self.pair.source.apply(Command::Writes(writes));
+                }
+                Step::UpgradeTarget => self.backup = (self.pair.source.index, export(&self.pair.source)),
+                Step::UpgradeSource => {}
+                step => self.pair.step(step),
+            }
+        }
+    }
+
+    /// The state after the entry `index`, without the keys that have expired since.
+    fn past(&self, backup: &(u64, Vec<Vec<u8>>), index: u64, is_alone: bool) -> Side {
+        let (present, mut past) = (&self.pair.source, Side::new(self.pair.source.now_ms));
+        let (scope, pieces) = (present.entity().scope, backup.1.iter().cloned().map(Ok));
+        if is_alone { past.machine.install_only(scope, pieces) } else { past.machine.install(pieces) }.unwrap();
+        let mut applying = past.machine.begin();
+        for entry in &present.log[backup.0 as usize..index as usize] {
+            applying.replay(entry, is_alone.then_some(scope)).unwrap();
+        }
+        applying.commit().unwrap();
+        while !past.machine.expire_past(scope, present.now_ms).unwrap() {}
+        past
+    }
+
+    fn act(&mut self, job: u64, action: Action) -> Outcome {
+        let scope = self.pair.source.entity().scope;
+        self.pair.source.apply(Command::Restore(restore::Step { scope, job, action }.into()))
+    }
+
+    fn discard_spare(&mut self) {
+        while matches!(self.act(0, Action::Discard(7)), Outcome::Done(Done::Purged { done: false, .. })) {}
+    }
+
+    /// Takes a job up to its switch. Each page arrives twice, and `meanwhile` runs after the first. Returns the job's id.
+    fn fill(&mut self, past: &Side, bytes_max: usize, meanwhile: &[Step]) -> u64 {
+        let (scope, reader, job) = (past.entity().scope, past.machine.reader(), self.pair.source.index + 1);
+        let (point, usage) = (past.machine.applied().point(), reader.usage(scope).unwrap());
+        let order =
+            Order { kind: Kind::InPlace, source: (KEY, scope), key: KEY, at: Moment::Index(point.index), nonce: job };
+        let found = Work::Found(Past { point, keys: usage.keys, bytes: usage.bytes, expired_keys: 0 });
+        for action in [Action::Begin(order), Action::Claim(1), Action::Work(1, found)] {
+            assert_eq!(self.act(job, action), ACCEPTED);
+        }
+        self.discard_spare();
+        let mut progress = Progress::default();
+        for number in 0.. {
+            let (page, is_last) = reader.page(scope, &mut progress, bytes_max).unwrap();
+            (0..2).for_each(|_| assert_eq!(self.act(job, Action::Work(1, Work::Fill(number, page.clone()))), ACCEPTED));
+            self.run(if number == 0 { meanwhile } else { &[] });
+            if is_last {
+                break;
+            }
+        }
+        job
+    }
+
+    fn switch(&mut self, job: u64) {
+        for action in [Action::Work(1, Work::Commit(Fit::Keep(0))), Action::Switch, Action::Finish] {
+            assert_eq!(self.act(job, action), ACCEPTED);
+        }
+        self.pair.source.sweep();
+    }
+
+    fn difference(&self, past: &Side) -> Difference {
+        let (present, mut comparison) = (&self.pair.source, Comparison::default());
+        let readers = (&past.machine.reader(), &present.machine.reader());
+        while !comparison.page(readers, present.entity().scope, present.now_ms).unwrap() {}
+        comparison.difference
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { cases: 60, failure_persistence: None, ..ProptestConfig::default() })]
+
+    /// The second round replays the first one's restore.
+    #[test]
+    fn a_restored_tenant_equals_its_past(
+        rounds in [(steps(), steps(), 1..3_000_usize), (steps(), steps(), 1..3_000_usize)],
+        ends_in_a_spare in any::<bool>(),
+    ) {
+        let mut case = Case::new();
+        for (before, after, bytes_max) in &rounds {
+            case.run(before);
+            let (backup, index) = (case.backup.clone(), case.pair.source.index);
+            let (earlier, meanwhile) = after.split_at(after.len() / 2);
+            case.run(earlier);
+            let past = case.past(&backup, index, true);
+            prop_assert_eq!(past.contents(), case.past(&backup, index, false).contents());
+
+            let job = case.fill(&past, *bytes_max, meanwhile);
+            let revision = case.pair.source.machine.reader().usage(past.entity().scope).unwrap().revision;
+            case.switch(job);
+            let past = case.past(&backup, index, false);
+            prop_assert_eq!(contents(&case.pair.source), contents(&past));
+            prop_assert!(case.pair.source.contents().iter().all(|(_, new, _)| *new > revision));
+            for (write, request, first) in case.pair.written.clone() {
+                let again = case.pair.source.write(write, request);
+                prop_assert!(again.revision == first.revision && again.result.unwrap().is_replay);
+            }
+            prop_assert_eq!(case.difference(&past), Difference::default());
+        }
+
+        // A backup counts no spare, and deleting the tenant leaves nothing of it.
+        let summary = |case: &Case| snapshot::contents(export(&case.pair.source).into_iter().map(Ok)).unwrap();
+        let before = summary(&case);
+        if ends_in_a_spare {
+            let past = case.past(&case.backup, case.backup.0, true);
+            case.fill(&past, 1_000, &[]);
+        } else {
+            case.discard_spare();
+        }
+        prop_assert_eq!(summary(&case), before);
+        let (scope, side) = (case.pair.source.entity().scope, &mut case.pair.source);
+        side.apply(Command::Admin(Admin::DeleteKey(KeyRef::Id(KEY))));
+        let purge = Command::Cleanup(Cleanup::Purge { scope, rows_max: 9 });
+        while matches!(side.apply(purge.clone()), Outcome::Done(Done::Purged { done: false, .. })) {}
+        let view = side.machine.engine().view();
+        prop_assert!([0x0e, 0x22, 0x23, 0x24, 0x25, 0x33, 0x34].iter().all(|tag| view.scan(KeyRange::prefix(&[*tag])).next().is_none()));
+        prop_assert!(side.machine.applied().totals.keys <= 1);
+    }
+}
+
+#[test]
+fn a_dry_run_names_the_keys_that_would_come_back_change_and_go() {
+    let mut case = Case::new();
+    case.run(&[Step::Set('a', 1, None), Step::Set('b', 1, None), Step::Set('c', 1, None), Step::Set('e', 1, Some(5))]);
+    let index = case.pair.source.index;
+    case.run(&[
+        Step::Delete('a'),
+        Step::Set('b', 2, None),
+        Step::Set('c', 1, None),
+        Step::Set('d', 1, None),
+        Step::Wait(9),
+    ]);
+    let Difference { returning, changing, going } = case.difference(&case.past(&case.backup, index, true));
+    assert_eq!(
+        [returning, changing, going].map(|keys| keys.first),
+        [b"a", b"b", b"d"].map(|name| vec![(0, name.to_vec())])
+    );
+}
+
+#[test]
+fn a_cancelled_job_and_an_earlier_attempt_change_nothing() {
+    let mut case = Case::new();
+    let past = case.past(&case.backup, case.backup.0, true);
+    case.run(&[Step::Set('a', 1, None)]);
+    let present = case.pair.source.contents();
+    for interruption in [Action::Claim(2), Action::Cancel] {
+        let job = case.fill(&past, 1_000, &[]);
+        assert_eq!(case.act(job, interruption), ACCEPTED);
+        for late in [Action::Work(1, Work::Commit(Fit::Keep(0))), Action::Switch] {
+            assert!(matches!(case.act(job, late), Outcome::Refused(_)));
+        }
+        assert_eq!((case.act(job, Action::Cancel), case.pair.source.contents()), (ACCEPTED, present.clone()));
+    }
+}
