@@ -1,13 +1,15 @@
 #!/usr/bin/env bash
 # Shows that a backup can be restored, and how long that takes:
 #
-# 1. Check the file, or the newest *.zst of a directory.
+# 1. Check the file, or the newest backup of a directory. If its cluster has archived its log there, check the whole archive too.
 # 2. Restore it below TMPDIR (/var/tmp), and start a node on loopback under a secret of its own.
 # 3. Take a backup of that node, and compare its counts and hash with those of the file.
 #
 # Needs insid, insic and jq on the PATH. Leaves nothing behind.
 set -euo pipefail
-[ $# = 1 ] || { echo "usage: $0 BACKUP_FILE_OR_DIR" >&2; exit 2; }
+[ $# = 1 ] || [ $# = 2 ] || { echo "usage: $0 BACKUP_FILE_OR_DIR [IDENTITY_FILE]" >&2; exit 2; }
+identity=(${2:+--identity "$2"})
+export TMPDIR=${TMPDIR:-/var/tmp}
 # The settings of a real node must not reach this one: it would use that node's directory, peers or bucket.
 unset "${!INSIDB_@}" NOTIFY_SOCKET
 
@@ -18,8 +20,8 @@ fail() {
 
 # A scheduled backup has its time in its name, which survives copying. Other files count from their last change.
 newest_in() {
-    TZ=UTC find -L "$1" -maxdepth 1 -type f -name '*.zst' -printf '%TY%Tm%TdT%TH%TM%TS %p\n' |
-        sed -E 's/^\S+ (.*-([0-9]{8}T[0-9]{6})Z\.zst)$/\2 \1/' | LC_ALL=C sort | tail -n 1 | cut -d ' ' -f 2-
+    TZ=UTC find -L "$1" -maxdepth 1 -type f \( -name '*.zst' -o -name '*.zst.age' \) -printf '%TY%Tm%TdT%TH%TM%TS %p\n' |
+        sed -E 's/^\S+ (.*-([0-9]{8}T[0-9]{6})Z\.zst(\.age)?)$/\2 \1/' | LC_ALL=C sort | tail -n 1 | cut -d ' ' -f 2-
 }
 
 clean_up() {
@@ -31,10 +33,14 @@ hash insid insic jq
 backup=$1
 [ ! -d "$1" ] || backup=$(newest_in "$1")
 [ -n "$backup" ] || fail "$1 holds no backup (*.zst)"
-expected=$(insic backup --check "$backup" --json) || fail "$backup cannot be used. $expected"
+expected=$(insic backup --check "$backup" "${identity[@]}" --json) || fail "$backup cannot be used. $expected"
 echo "$backup, made at $(jq -r .created <<<"$expected")"
+cluster=$(jq -r .cluster_id <<<"$expected")
+if [ -d "$1/insidb-$cluster-log" ]; then
+    insic backup --check "$1" --cluster "$cluster" "${identity[@]}" || fail "the archive cannot be used"
+fi
 
-node='' work=$(mktemp -d -p "${TMPDIR:-/var/tmp}")
+node='' work=$(mktemp -d -p "$TMPDIR")
 trap clean_up EXIT
 config=$work/insid.toml
 head -c 32 /dev/urandom | base64 >"$work/secret"
@@ -47,7 +53,7 @@ log_level = "error"
 END
 
 began_ms=$(date +%s%3N)
-insid restore "$backup" --data-dir "$work/data" >/dev/null || fail "the backup was not restored"
+insid restore "$backup" "${identity[@]}" --data-dir "$work/data" >/dev/null || fail "the backup was not restored"
 insid run --config "$config" 2>"$work/log" &
 node=$!
 deadline=$((SECONDS + 600))

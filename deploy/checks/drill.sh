@@ -7,7 +7,8 @@ older=$backups/insidb-ffff-20300101T000000Z.zst newer=$backups/insidb-0000-20300
 mkdir "$TMPDIR" "$backups"
 fails_with 'holds no backup' deploy/restore-drill.sh "$backups"
 
-insid dev --data-dir "$WORK/node" --log-level warn &
+age-keygen -o "$WORK/backup.key"
+INSIDB_BACKUP_RECIPIENTS=$(age-keygen -y "$WORK/backup.key") insid dev --data-dir "$WORK/node" --history 1d --log-level warn &
 eventually curl -f http://127.0.0.1:8081/readyz
 INSIDB_API_KEY=$(cat "$WORK/node/root.key")
 export INSIDB_API_KEY INSIDB_URL=http://127.0.0.1:8080 INSIDB_ADMIN_URL=http://127.0.0.1:8081
@@ -33,6 +34,13 @@ install -D /dev/stdin "$WORK/faulty/insid" <<END
 exec "$PROGRAMS/insid" "\$@"
 END
 PATH=$WORK/faulty:$PATH fails_with 'differs from the backup' deploy/restore-drill.sh "$newer"
+
+echo "It replays an encrypted archive."
+eventually compgen -G "$WORK/node/archive/*-log/*.age"
+cp -r "$WORK/node/archive" "$WORK/archive"
+prints '*pieces of the log*drill passed*' deploy/restore-drill.sh "$WORK/archive" "$WORK/backup.key"
+truncate --size -1 "$WORK"/archive/*-log/*.age
+fails_with 'the archive cannot be used' deploy/restore-drill.sh "$WORK/archive" "$WORK/backup.key"
 
 truncate --size -10 "$newer"
 fails_with 'cannot be used' deploy/restore-drill.sh "$backups"

@@ -183,6 +183,22 @@ tests:
         exp_samples:
           - {labels: '{alertname="InsiDBBackupOverdue"}', value: 1}
 
+  - name: the archive lags, has a gap, and is not shared
+    interval: 1m
+    input_series:
+      - {series: 'insidb_history_lag_seconds{job="insidb", instance="a"}', values: 3x60 60+60x180}
+      - {series: 'insidb_history_gaps{job="insidb", instance="a"}', values: 1x240}
+      - {series: 'insidb_history_restorable_seconds{job="insidb", instance="a"}', values: 90000x60 0+60x180}
+      - {series: 'insidb_history_destination_shared{job="insidb", instance="a"}', values: 1x60 0x180}
+    promql_expr_test:
+      - *quiet
+      - expr: *firing
+        eval_time: 4h
+        exp_samples:
+          - {labels: '{alertname="InsiDBHistoryGap"}', value: 1}
+          - {labels: '{alertname="InsiDBHistoryLags"}', value: 1}
+          - {labels: '{alertname="InsiDBHistoryNotShared"}', value: 1}
+
   - name: a certificate ends in 14 days and two hours
     interval: 1m
     input_series:

@@ -100,6 +100,26 @@ groups:
         annotations:
           summary: "{{ $labels.job }} has made no backup for two intervals."
 
+      - alert: InsiDBHistoryLags
+        expr: max by (job) (insidb_history_lag_seconds) > 60
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "The writes of the last {{ $value | humanizeDuration }} to {{ $labels.job }} are not archived."
+
+      - alert: InsiDBHistoryGap
+        expr: max by (job) (insidb_history_gaps) > 0 and max by (job) (insidb_history_restorable_seconds) < 86400
+        labels: {severity: warning}
+        annotations:
+          summary: "The history of {{ $labels.job }} has a gap within the last day."
+
+      - alert: InsiDBHistoryNotShared
+        expr: insidb_history_destination_shared == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} does not find the archive at its destination."
+
       - alert: InsiDBCertificateExpires
         expr: insidb_certificate_expiry_timestamp_seconds - time() < 14 * 86400
         for: 10m
