@@ -203,7 +203,7 @@ interface HistoryEvent {
   kind: string;
   time: string;
   position_before: number;
-  database?: number;
+  databases?: number[];
   keys?: number;
 }
 
@@ -231,7 +231,7 @@ interface Restore {
   stage: "waiting" | "reading" | "copying" | "switching" | "switched" | "done" | "failed" | "cancelled";
   percent: number;
   past?: { at: Point; keys: number; bytes: number; expired_keys: number };
-  difference?: Record<"returning" | "changing" | "going", DifferingKeys>;
+  difference?: Record<"returning" | "changing" | "going", DifferingKeys> & { obstacle?: string };
   undo_position?: number;
   failure?: string;
 }

@@ -9,9 +9,9 @@ import { button, empty, pager } from "./widgets.js";
 const PAGE_ROWS = 10;
 
 /** @param {HistoryEvent} event */
-function title({ kind, database = 0, keys = 0 }) {
+function title({ kind, databases = [], keys = 0 }) {
   const titles = {
-    flush: `Flush of database ${database}`,
+    flush: databases.length === 1 ? `Flush of database ${databases[0]}` : `Flush of ${databases.length} databases`,
     delete: `${plural(keys, "key")} deleted`,
     arrival: "Moved to this cluster",
   };

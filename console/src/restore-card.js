@@ -26,7 +26,7 @@ export const hasEnded = ({ stage }) => !DOING[stage];
 
 /** @type {(restore: Restore, actions: Actions | false) => HTMLElement} */
 export function restoreCard(restore, actions) {
-  const title = TITLES[restore.kind];
+  const [title, obstacle] = [TITLES[restore.kind], restore.difference?.obstacle];
   const buttons = actions && nextSteps(restore, actions);
   return h(
     "section",
@@ -34,6 +34,7 @@ export function restoreCard(restore, actions) {
     div("page-head", h("h2", {}, title), span("hint", `Began ${utc(restore.began)}`)),
     hasEnded(restore) ? outcome(restore) : progress(restore),
     restore.stage === "done" && restore.difference && difference(restore.difference),
+    obstacle && notice("warning", `A restore in place would be refused: ${obstacle}`),
     div("actions slot", buttons),
   );
 }

@@ -82,7 +82,7 @@ response! {
 #[serde(rename_all = "lowercase")]
 #[non_exhaustive]
 pub enum HistoryEventKind {
-    /// A database was flushed.
+    /// One or more databases were flushed.
     Flush,
     /// Many keys were deleted.
     #[default]
@@ -102,8 +102,8 @@ response! {
         time: String,
         /// The position just before it. A restore to this position undoes it.
         position_before: u64,
-        /// The number of the flushed database.
-        database?: u8,
+        /// The numbers of the flushed databases. Those that `FLUSHALL` empties one after another are one event.
+        databases?: Vec<u8>,
         /// The number of deletes.
         keys?: u64,
     }
@@ -232,6 +232,8 @@ response! {
         changing: DifferingKeys,
         /// The keys that would go.
         going: DifferingKeys,
+        /// Why a restore in place would be refused now.
+        obstacle?: String,
     }
 }
 

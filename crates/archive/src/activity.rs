@@ -1,6 +1,6 @@
 //! Tells what a piece's entries do to each tenant: its writes by minute, and its flushes and large deletes.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use state::{
     Fault,
@@ -11,6 +11,7 @@ use state::{
     moves::Move,
     query::Reader,
     restore::{Action, Kind},
+    space::Space,
 };
 use storage::View;
 
@@ -48,13 +49,13 @@ pub(crate) fn of(
             let count = |is: fn(&Write) -> bool| command.writes.iter().filter(|write| is(write)).count() as u64;
             let written = count(|write| !matches!(write, Write::Check { .. } | Write::Publish { .. }));
             let (deleted, flushed) = (count(is_delete), flushed_by(command));
-            events.extend(flushed.iter().map(|number| (command.scope, event(EventKind::Flush(*number)))));
+            events.extend((flushed != 0).then(|| (command.scope, event(EventKind::Flush(flushed)))));
             if written > 0 {
                 let minutes = &mut hours.entry((command.scope, unix_ms / HOUR_MS)).or_default().minutes;
                 let counts = minutes.entry((unix_ms % HOUR_MS / MINUTE_MS) as u8).or_default();
                 (counts.writes, counts.deletes) = (counts.writes + written, counts.deletes + deleted);
             }
-            if deleted > 0 && flushed.is_empty() {
+            if deleted > 0 && flushed == 0 {
                 let second = deletes.entry((command.scope, at.time_ms / 1_000)).or_insert(event(EventKind::Delete));
                 second.absorb(Event { keys: deleted, ..event(EventKind::Delete) });
             }
@@ -82,17 +83,19 @@ fn is_delete(write: &Write) -> bool {
 }
 
 /// The databases that a transaction has flushed. The log has only its deletes, and that it has listed all keys.
-fn flushed_by(command: &Writes) -> BTreeSet<u8> {
-    let Mode::Atomic(Atomic { listing: Some(listing), .. }) = &command.mode else { return BTreeSet::new() };
+fn flushed_by(command: &Writes) -> u16 {
+    let Mode::Atomic(Atomic { listing: Some(listing), .. }) = &command.mode else { return 0 };
     let spaces = command.writes.iter().filter(|write| is_delete(write)).map(|write| write.key().space());
-    spaces.filter(|space| listing.covers(*space)).map(|space| space.number().unwrap_or(0)).collect()
+    spaces.filter(|space| listing.covers(*space)).fold(0, |set, space| set | bit(space))
+}
+
+fn bit(space: Space) -> u16 {
+    1 << space.number().unwrap_or(0)
 }
 
 fn event_of(command: &Command, state: &Reader<impl View>) -> Result<Option<(ScopeId, EventKind)>, Fault> {
     Ok(match command {
-        Command::Flush(flush) | Command::FlushLazily(flush) => {
-            Some((flush.scope, EventKind::Flush(flush.space.number().unwrap_or(0))))
-        }
+        Command::Flush(flush) | Command::FlushLazily(flush) => Some((flush.scope, EventKind::Flush(bit(flush.space)))),
         Command::Restore(step) if step.action == Action::Switch => {
             let is_copy =
                 state.job(step.scope)?.is_some_and(|job| job.id() == step.job && job.order.kind == Kind::Copy);

@@ -141,6 +141,6 @@ pub(crate) fn fit(keeper: &Keeper, job: &Job, Built { reader, entity: then, past
 
 pub(crate) fn over_quota(bytes: u64, quota_bytes: u64) -> Stop {
     Stop::Refused(format!(
-        "the tenant had {bytes} bytes then, and its quota is now {quota_bytes}. Raise `bytes_on_disk` first"
+        "the tenant had {bytes} bytes then, and its quota is now {quota_bytes}. Raise its quota in the Value Store (`bytes_on_disk`) first"
     ))
 }

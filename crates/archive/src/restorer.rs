@@ -154,6 +154,9 @@ impl Attempt {
                     return Err(Stop::Over);
                 }
             }
+            if let Err(Stop::Refused(obstacle)) = past::fit(&attempt.keeper, &attempt.job, &built) {
+                comparison.difference.obstacle = Some(obstacle);
+            }
             Ok(comparison.difference)
         };
         self.work(Work::Compared(env::background(self.keeper.env(), compare).await?)).await

@@ -117,6 +117,7 @@ mod tests {
             name: String::new(),
             bytes: 10,
             log_bytes: day,
+            recipients: Vec::new(),
         };
         let (span, clock) = (Span { after: 0, last: Point::default() }, Clock::new(0));
         let history = History { window_ms: 25, span, ended: Vec::new(), piece: None, log_bytes: 40, clock };

@@ -1,7 +1,7 @@
 //! Scheduled backups.
 //!
 //! 1. Time is divided into periods. A backup is due when the current period has none, so a missed backup is made late.
-//!    One is also due when the history needs it: at its start, after a gap, and when its log outgrows its bound.
+//!    One is also due when the history needs it: at its start, after a gap, for new recipients, and when its log outgrows its bound.
 //! 2. The leader of the `values` group makes the backup and records it in the Raft log, so that the next leader does
 //!    not repeat it.
 //! 3. This cluster's old backups are deleted only after a new one is complete. If deleting fails, the new backup still
@@ -92,6 +92,7 @@ impl Schedule<'_> {
             history.log_bytes.saturating_sub(newest.log_bytes) > newest.bytes.max(bytes_max / 4)
         };
         Ok(history.lacks_base(newest.as_ref())
+            || newest.as_ref().is_some_and(|base| base.recipients != self.keeper.settings.recipients.texts())
             || newest.as_ref().zip(self.keeper.settings.bytes_max).is_some_and(outgrows))
     }
 
@@ -117,7 +118,8 @@ impl Schedule<'_> {
         let bytes = settings.destination.store(names.stem(), &name, pieces, applied.totals).await?;
         tracing::info!(name, bytes, "a scheduled backup is stored");
         self.unrecorded = Some(LastBackup { created_unix_ms, bytes, node: values.member().node });
-        let base = |log_bytes| Base { point: applied.point(), name: name.clone(), bytes, log_bytes };
+        let recipients = settings.recipients.texts().to_vec();
+        let base = |log_bytes| Base { point: applied.point(), name: name.clone(), bytes, log_bytes, recipients };
         self.base = history.filter(|_| self.makes_bases()).map(|history| base(history.log_bytes));
         self.record().await;
         self.prune(Some(&name)).await;

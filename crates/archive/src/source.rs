@@ -57,7 +57,7 @@ impl Source for Remote {
         let (destination, prefix, after) = (self.destination.clone(), prefix.to_owned(), after.to_owned());
         let (answer, answered) = oneshot::channel();
         self.runtime.spawn(async move { answer.send(destination.list(&prefix, &after).await) });
-        block_on(&*self.env, answered).map_err(|_| stopped())?.map_err(|error| convert(&error))
+        wait(&*self.env, answered).map_err(|_| stopped())?.map_err(|error| convert(&error))
     }
 
     fn open(&self, name: &str) -> io::Result<Box<dyn Read + Send>> {
@@ -89,12 +89,17 @@ async fn fetch(destination: &dyn Destination, name: &str, to: &mpsc::Sender<io::
 impl Read for Download {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         if self.part.as_ref().is_some_and(Bytes::is_empty) {
-            let next = block_on(&*self.env, self.parts.recv()).ok_or_else(stopped)??;
+            let next = wait(&*self.env, self.parts.recv()).ok_or_else(stopped)??;
             self.read_bytes.fetch_add(next.len() as u64, Ordering::Relaxed);
             self.part = Some(next).filter(|next| !next.is_empty());
         }
         self.part.as_mut().map_or(Ok(0), |part| part.reader().read(buffer))
     }
+}
+
+/// The caller may be inside another runtime. That one cannot renew its budget of polls while it blocks here.
+fn wait<T>(env: &dyn Env, answer: impl Future<Output = T>) -> T {
+    block_on(env, tokio::task::coop::unconstrained(answer))
 }
 
 fn convert(error: &anyhow::Error) -> io::Error {

@@ -63,7 +63,7 @@ pub enum Error {
         reached: Option<Point>,
     },
     /// No piece has some entries that are needed.
-    #[error("the piece with the entries {} to {last} is missing{}", reached.index + 1, whole_up_to(Some(*reached)))]
+    #[error("the piece with the entries {} to {last} is missing, unless the history had a gap there{}", reached.index + 1, whole_up_to(Some(*reached)))]
     Missing {
         /// The last state that was built.
         reached: Point,
@@ -253,7 +253,9 @@ pub fn choose<'a>(clusters: &'a BTreeSet<String>, wanted: Option<&str>) -> Resul
     let all = Vec::from_iter(clusters.iter().map(String::as_str));
     match Vec::from_iter(all.iter().filter(|id| id.starts_with(wanted.unwrap_or("")))).as_slice() {
         [only] => Ok(only),
-        _ if all.is_empty() => Err("holds no scheduled backup".to_owned()),
+        _ if all.is_empty() => {
+            Err("holds no scheduled backup. With --history, they are in the directory `archive`".to_owned())
+        }
         [] => Err(format!("holds no backup of that cluster, but of {}", all.join(", "))),
         _ => Err(format!("holds several clusters: give --cluster with one of {}", all.join(", "))),
     }

@@ -14,7 +14,7 @@ const MAGIC: &[u8] = b"age-encryption.org/";
 
 /// The public keys that can open what is written. Without any, nothing is encrypted.
 #[derive(Clone, Default)]
-pub struct Recipients(Vec<Arc<dyn Recipient + Send + Sync>>);
+pub struct Recipients(Vec<Arc<dyn Recipient + Send + Sync>>, Vec<String>);
 
 /// The secret keys that open encrypted files.
 #[derive(Default)]
@@ -43,10 +43,17 @@ impl Recipients {
             let key = classic.or_else(|_| key.trim().parse::<pq::Recipient>().map(|key| Arc::new(key) as _));
             key.map_err(|_| format!("entry {} is no public key such as \"age1…\": {hint}", at + 1))
         };
-        let recipients = Self(keys.iter().enumerate().map(parse).collect::<Result<_, _>>()?);
+        let mut texts = Vec::from_iter(keys.iter().map(|key| key.trim().to_owned()));
+        texts.sort();
+        let recipients = Self(keys.iter().enumerate().map(parse).collect::<Result<_, _>>()?, texts);
         // Post-quantum keys cannot be mixed with others.
         recipients.begin().map_err(|error| error.to_string())?;
         Ok(recipients)
+    }
+
+    /// The keys as text, in order.
+    pub fn texts(&self) -> &[String] {
+        &self.1
     }
 
     /// Whether nothing is encrypted.

@@ -64,6 +64,7 @@ pub struct Restored {
 pub async fn restore(source: Origin<'_>, path: &Path, read_data_dir: ReadDataDir) -> anyhow::Result<Restored> {
     let target = RestoreTarget::claim(path, read_data_dir)?;
     let restored = fill(source, path, target.is_of_first_node()).await;
+    let restored = restored.and_then(|restored| target.complete(restored.identity).map(|()| restored));
     if let Err(error) = &restored {
         target
             .roll_back()
@@ -96,7 +97,6 @@ async fn fill(source: Origin<'_>, path: &Path, is_of_first_node: bool) -> anyhow
     recover::begin_log(&mut log, member(identity), position).await.context("beginning the log")?;
     log.close().context("closing the log")?;
     sync_dir(path)?;
-    identity.write(path)?;
     Ok(Restored { head, point, totals, identity })
 }
 

@@ -101,6 +101,8 @@ pub struct Base {
     pub bytes: u64,
     /// [`History::log_bytes`] in its state.
     pub log_bytes: u64,
+    /// The public keys that open it, in order.
+    pub recipients: Vec<String>,
 }
 
 /// States that can be restored, without a gap.

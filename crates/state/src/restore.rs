@@ -181,6 +181,8 @@ pub struct Difference {
     pub changing: Keys,
     /// The keys that only the present has.
     pub going: Keys,
+    /// Why that restore would be refused.
+    pub obstacle: Option<String>,
 }
 
 /// A number of keys, and the first few.

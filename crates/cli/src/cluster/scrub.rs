@@ -33,7 +33,7 @@ pub(super) async fn run(admin: &Admin, only_shows: bool, out: &mut Output) -> Re
     }
     out.remark(&match &scrub.archived_until {
         Some(until) => format!(
-            "scheduled backups and the archive hold them until about {} UTC, also where that is a node's own disk",
+            "scheduled backups and the archive hold deleted tenants until about {} UTC, also where that is a node's own disk",
             show(until)
         ),
         None => "there are no scheduled backups".to_owned(),

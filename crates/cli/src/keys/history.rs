@@ -87,7 +87,10 @@ fn minute_row(Minute { time, writes, deletes, .. }: &Minute, most: u64) -> [Stri
 
 fn event_row(event: &HistoryEvent) -> [String; 3] {
     let what = match event.kind {
-        HistoryEventKind::Flush => format!("flush of database {}", event.database.unwrap_or(0)),
+        HistoryEventKind::Flush => match event.databases.as_deref().unwrap_or_default() {
+            [number] => format!("flush of database {number}"),
+            several => format!("flush of {} databases", several.len()),
+        },
         HistoryEventKind::Delete => format!("{} deleted", keys(event.keys.unwrap_or(0))),
         HistoryEventKind::Restore => "restore".to_owned(),
         HistoryEventKind::Arrival => return [show(&event.time), "moved here".to_owned(), String::new()],

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::Args;
 use insidb_client::{
-    Admin, Error,
+    Admin, ApiKey, Error,
     history::{BeginRestore, Difference, Restore, RestoreKind, RestoreStage, RestoredPast, WhichHistory},
 };
 use tokio::time::{Instant, sleep};
@@ -64,12 +64,17 @@ pub(super) async fn run(command: Command, admin: Admin, session: &mut Session) -
     if command.new_name.is_none() && !command.dry_run && !command.confirmation.ask(&question, out)? {
         return Ok(Exit::Negative);
     }
+    if let Some(name) = &command.new_name
+        && admin.entity(ApiKey::Uuid(name.clone())).await.is_ok()
+    {
+        out.notice(&format!("warning: a tenant is called {name} already, so both must be named by their UUIDs"))?;
+    }
     (request.at, request.r#as, request.dry_run) = (at, command.new_name, command.dry_run.then_some(true));
     let begun = command.once.apply(admin.clone()).begin_restore(&request).await?;
     if let Some(secret) = begun.new_key.as_ref().filter(|_| !out.json) {
         // It is printed now, so that it is not lost if this command is interrupted.
         out.line(secret)?;
-        out.remark("that is the new tenant's secret, which is shown only this once")?;
+        out.remark("that is the new tenant's secret, which is shown only this once. It takes writes when the restore has ended")?;
     }
     finish(&admin, begun, out).await
 }
@@ -179,7 +184,7 @@ fn print(restore: &Restore, past: &RestoredPast, out: &mut Output) -> std::io::R
 }
 
 fn print_difference(
-    Difference { returning, changing, going, .. }: &Difference,
+    Difference { returning, changing, going, obstacle, .. }: &Difference,
     out: &mut Output,
 ) -> std::io::Result<()> {
     for (differing, verb) in [(returning, "come back"), (changing, "change"), (going, "go")] {
@@ -189,5 +194,7 @@ fn print_difference(
             out.line(&format!("  {}{database}", key.key))?;
         }
     }
-    Ok(())
+    obstacle
+        .as_ref()
+        .map_or(Ok(()), |obstacle| out.notice(&format!("warning: a restore in place would be refused: {obstacle}")))
 }

@@ -39,7 +39,9 @@ impl Tenant {
         }
         let ambiguous = |ids: Vec<ApiKeyId>| {
             let ids = Vec::from_iter(ids.iter().map(ToString::to_string)).join(", ");
-            Error::invalid(format!("Several API keys have had this name. Give the `key_uuid` of one: {ids}"))
+            Error::invalid(format!(
+                "Several API keys have had this name. Give the `key_uuid` of one in its place: {ids}"
+            ))
         };
         let ids = id.map_or_else(|| state.entities_named(id_or_name, 10), |id| Ok(vec![id]))?;
         if ids.len() > 1 {
@@ -147,8 +149,10 @@ fn describe(
 
 fn describe_event(timeline: &Timeline, event: &Event) -> body::HistoryEvent {
     let mut described = body::HistoryEvent::default();
-    (described.kind, described.database, described.keys) = match event.kind {
-        EventKind::Flush(number) => (HistoryEventKind::Flush, Some(number), None),
+    (described.kind, described.databases, described.keys) = match event.kind {
+        EventKind::Flush(set) => {
+            (HistoryEventKind::Flush, Some(Vec::from_iter((0..16).filter(|number| set >> number & 1 == 1))), None)
+        }
         EventKind::Delete => (HistoryEventKind::Delete, None, Some(event.keys)),
         EventKind::Restore => (HistoryEventKind::Restore, None, None),
         EventKind::Arrival => (HistoryEventKind::Arrival, None, None),

@@ -37,15 +37,18 @@ pub(crate) async fn begin(mut call: KnownCall<'_>) -> Result<Response, Error> {
     let (named, nonce) = (parse_moment("at", &request.at)?, nonce(&call, &request)?);
     let state = app.service.values().read(deadline).await.map_err(service::Error::from)?;
     let (mut timeline, tenant) = (timeline(app, &state)?, Tenant::find(&state, &request.key_uuid)?);
-    timeline.narrow(state.created(tenant.scope)?, tenant.last);
+    let created = state.created(tenant.scope)?;
+    timeline.narrow(created, tenant.last);
     drop(state);
     if let Some(audit) = &mut call.call.audit {
         audit.note(tenant.id, format!("{kind:?}, at: {:?}", request.at));
     }
     if tenant.last.is_some() && kind == Kind::InPlace {
-        return Err(Error::RestoreRefused("The tenant is deleted. Restore it as a new one, with `as`".to_owned()));
+        return Err(Error::RestoreRefused(
+            "The tenant is deleted. Restore it as a new one, with `as` (--as NAME)".to_owned(),
+        ));
     }
-    let at = timeline.resolve(named).map_err(|nearest| outside(&timeline, nearest))?;
+    let at = timeline.resolve(named).map_err(|nearest| outside(&timeline, nearest, created, tenant.last))?;
     if let Some(problem) = &app.backups.health.lock().read_problem {
         return Err(Error::RestoreRefused(format!("This node cannot read the archive: {problem}")));
     }
@@ -86,13 +89,15 @@ pub(crate) async fn begin(mut call: KnownCall<'_>) -> Result<Response, Error> {
     Ok(issued.map_or_else(|| json(&restore), |issued| issued.respond(&restore)))
 }
 
-fn outside(timeline: &Timeline, nearest: Option<Point>) -> Error {
-    Error::RestoreRefused(match nearest.map(|nearest| describe_point(timeline, nearest)) {
-        Some(body::Point { position, time, .. }) => {
-            format!("That moment is outside the history. The nearest is {time}, position {position}")
-        }
-        None => NO_BACKUP.to_owned(),
-    })
+fn outside(timeline: &Timeline, nearest: Option<Point>, first: Option<Point>, last: Option<Point>) -> Error {
+    let Some(point) = nearest else { return Error::RestoreRefused(NO_BACKUP.to_owned()) };
+    let cause = match nearest {
+        _ if nearest == last => "The tenant was deleted by then, so that moment",
+        _ if nearest == first => "The tenant was not here yet, so that moment",
+        _ => "That moment",
+    };
+    let body::Point { position, time, .. } = describe_point(timeline, point);
+    Error::RestoreRefused(format!("{cause} is outside the history. The nearest is {time}, position {position}"))
 }
 
 fn refusal(error: service::Error, not_ready: &str) -> Error {
@@ -169,6 +174,7 @@ fn describe(timeline: &Timeline, job: &Job, sees_data: bool) -> body::Restore {
         let mut described = body::Difference::default();
         [described.returning, described.changing, described.going] =
             [&difference.returning, &difference.changing, &difference.going].map(|keys| describe_keys(keys, sees_data));
+        described.obstacle = difference.obstacle.clone();
         described
     });
     restore

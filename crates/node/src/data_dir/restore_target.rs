@@ -21,6 +21,8 @@ use super::{
 
 /// The entries of a directory that a node has run in.
 const USED: [&str; 6] = [LOG, STORE, TIME, JOINING, STARTS, PEERS];
+/// A directory that exists while a restore writes. It holds the identity from `insid init`, if there was one.
+const RESTORING: &str = "restoring";
 /// The entries that a directory without a configuration file may have.
 const HARMLESS: [&str; 4] = ["lost+found", LOCK, IDENTITY, BOOTSTRAP];
 
@@ -48,12 +50,21 @@ impl RestoreTarget {
     pub(crate) fn claim(path: &Path, read_data_dir: ReadDataDir) -> anyhow::Result<Self> {
         let existed = path.exists();
         create_private_dir(path)?;
+        let marker = path.join(RESTORING);
+        if marker.exists() && !DataDir::exists(path) && !path.join(STARTS).exists() {
+            // An earlier restore was killed.
+            let unfounded = DataDir::exists(&marker).then(|| Identity::read(&marker, REBUILD)).transpose()?;
+            Self { path: path.to_owned(), existed, unfounded, lock: lock(path)? }.roll_back()?;
+        }
         refuse_used(path)?;
         refuse_foreign(path, read_data_dir)?;
         let lock = lock(path)?;
         // A node may have run since the first check.
         refuse_used(path)?;
         let unfounded = DataDir::exists(path).then(|| Identity::read(path, REBUILD)).transpose()?;
+        create_private_dir(&marker)?;
+        unfounded.map_or(Ok(()), |identity| identity.write(&marker))?;
+        sync_dir(path)?;
         remove(path, &[IDENTITY, BOOTSTRAP])?;
         Ok(Self { path: path.to_owned(), existed, unfounded, lock })
     }
@@ -64,12 +75,18 @@ impl RestoreTarget {
         self.unfounded.is_some() && !self.path.join(CONFIG_FILE).exists()
     }
 
+    /// Makes the directory a node's, once all else is durable.
+    pub(crate) fn complete(&self, identity: Identity) -> anyhow::Result<()> {
+        remove(&self.path, &[RESTORING])?;
+        identity.write(&self.path)
+    }
+
     /// Puts the directory back as it was, after a restore has failed.
     pub(crate) fn roll_back(self) -> anyhow::Result<()> {
         if !self.existed {
             return Ok(fs::remove_dir_all(&self.path)?);
         }
-        remove(&self.path, &[IDENTITY, LOG, STORE, TIME, LOCK])?;
+        remove(&self.path, &[IDENTITY, LOG, STORE, TIME, RESTORING, LOCK])?;
         drop(self.lock);
         self.unfounded.map_or(Ok(()), |it| DataDir::create(&self.path, it.cluster_id, it.node_id, Role::Founder))
     }

@@ -88,8 +88,12 @@ fn files(dir: &Path) -> Vec<PathBuf> {
 /// Runs one of the two programs, and returns its exit code and what it said.
 fn run(program: &str, arguments: &[&str], environment: &[(&str, &str)]) -> (i32, String) {
     let mut command = Command::new(programs().join(program));
-    let output =
-        command.args(arguments).env("NO_PROXY", "localhost").envs(environment.iter().copied()).output().unwrap();
+    let output = command
+        .args(arguments)
+        .env("NO_PROXY", "127.0.0.1,localhost")
+        .envs(environment.iter().copied())
+        .output()
+        .unwrap();
     (output.status.code().unwrap(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
 }
 

@@ -43,16 +43,30 @@ pub(super) fn changes_control(step: &Step) -> bool {
     matches!(step.action, Action::Cancel | Action::Work(_, Work::Commit(_) | Work::Fail(_)))
 }
 
-/// Refuses what a decided job could no longer take into account.
+/// Refuses what a decided job could no longer take into account, or what a new tenant cannot do before it has its data.
 pub(super) fn refuse_while_switching<T: Transaction>(rows: &Rows<T>, scope: ScopeId) -> Result<(), Abort> {
-    let is_switching = rows.load::<Job>(&job_key(scope))?.is_some_and(|job| job.stage == Stage::Switching);
+    let is_switching =
+        rows.load::<Job>(&job_key(scope))?.is_some_and(|job| job.stage == Stage::Switching || awaits_data(&job));
     if is_switching { Err(Rejection::NotServed.into()) } else { Ok(()) }
 }
 
-/// Ends the job of a tenant that is being deleted.
+fn awaits_data(job: &Job) -> bool {
+    job.order.kind == Kind::Copy && (job.is_open() || job.stage == Stage::Switching)
+}
+
+fn set_closed<T: Transaction>(rows: &mut Rows<T>, scope: ScopeId, closed: bool) -> Result<(), Fault> {
+    let mut opened = admin::account_of(rows, scope)?;
+    opened.account.closed = closed;
+    opened.store(rows)
+}
+
+/// Ends the job of a tenant that is being deleted, or whose cluster is recovered.
 pub(super) fn abandon<T: Transaction>(rows: &mut Rows<T>, scope: ScopeId) -> Result<(), Fault> {
     let Some(job) = rows.load::<Job>(&job_key(scope))?.filter(|job| !job.has_ended()) else { return Ok(()) };
     spare::give_up(rows, scope)?;
+    if awaits_data(&job) {
+        set_closed(rows, scope, false)?;
+    }
     rows.store(&job_key(scope), &Job { stage: Stage::Cancelled, ..job })
 }
 
@@ -64,6 +78,10 @@ fn begin<T: Transaction>(rows: &mut Rows<T>, scope: ScopeId, order: Order) -> Re
     }
     if order.kind != Kind::DryRun {
         check_target(rows, scope, order)?;
+    }
+    if order.kind == Kind::Copy {
+        // The switch would discard its writes.
+        set_closed(rows, scope, true)?;
     }
     let (began, stage) = (rows.entry, Stage::Waiting);
     let job =
@@ -150,8 +168,7 @@ fn make_fit<T: Transaction>(rows: &mut Rows<T>, job: &Job, fit: Fit, used_bytes:
 fn end_early<T: Transaction>(rows: &mut Rows<T>, job: &mut Job, stage: Stage) -> Result<(), Abort> {
     job.stage = stage;
     spare::give_up(rows, job.scope)?;
-    // A new tenant that has begun to move is no longer this job's to delete.
-    if job.order.kind == Kind::Copy && residence(rows.read(), job.scope)?.is_none() {
+    if job.order.kind == Kind::Copy {
         admin::delete_key(rows, &KeyRef::Id(job.order.key))?;
     }
     Ok(())
@@ -177,9 +194,7 @@ fn empty_cache<T: Transaction>(rows: &mut Rows<T>, scope: ScopeId, job: u64, fir
 fn open_cache<T: Transaction>(rows: &mut Rows<T>, scope: ScopeId, job: u64, first_revision: u64) -> Result<(), Abort> {
     empty_cache(rows, scope, job, first_revision)?;
     if rows.load(&cache_pause_key(scope))? == Some(CachePause { job, lasts: true }) {
-        let mut opened = admin::account_of(rows, scope)?;
-        opened.account.closed = false;
-        opened.store(rows)?;
+        set_closed(rows, scope, false)?;
         rows.store(&cache_pause_key(scope), &CachePause { job, lasts: false })?;
     }
     Ok(())

@@ -1,7 +1,7 @@
 //! A tenant's writes by minute, and the events that an operator may want to go back before. They are kept in the state, so that
 //! listing a week of them reads nothing from the archive.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, mem::discriminant};
 
 use serde::{Deserialize, Serialize};
 
@@ -13,7 +13,7 @@ pub const MINUTE_MS: u64 = 60_000;
 pub const HOUR_MS: u64 = 60 * MINUTE_MS;
 /// The most events of one kind in an hour.
 const EVENTS_MAX: usize = 60;
-/// Deletes with shorter pauses between them are one event.
+/// Deletes or flushes with shorter pauses between them are one event.
 const PAUSE_MS: u64 = 2_000;
 
 /// One hour of one tenant.
@@ -54,8 +54,8 @@ pub struct Event {
 /// The kind of an [`Event`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum EventKind {
-    /// The database with this number was flushed.
-    Flush(u8),
+    /// The databases whose bits are set were flushed.
+    Flush(u16),
     /// Many keys were deleted.
     Delete,
     /// The tenant was restored.
@@ -65,14 +65,18 @@ pub enum EventKind {
 }
 
 impl Event {
-    /// Adds `next` to this event if it is the same deletion going on. Returns whether it did.
+    /// Adds `next` to this event if it is the same deletion going on, or the flush of a further database. Returns whether it did.
     pub fn absorb(&mut self, next: Self) -> bool {
-        let goes_on = (self.kind, next.kind) == (EventKind::Delete, EventKind::Delete)
-            && next.at.time_ms <= self.until_ms.saturating_add(PAUSE_MS);
-        if goes_on {
-            (self.until_ms, self.keys) = (next.until_ms, self.keys.saturating_add(next.keys));
-        }
-        goes_on
+        self.kind = match (self.kind, next.kind) {
+            _ if next.at.time_ms > self.until_ms.saturating_add(PAUSE_MS) => return false,
+            (EventKind::Delete, EventKind::Delete) => EventKind::Delete,
+            (EventKind::Flush(earlier), EventKind::Flush(later)) if earlier & later == 0 => {
+                EventKind::Flush(earlier | later)
+            }
+            _ => return false,
+        };
+        (self.until_ms, self.keys) = (next.until_ms, self.keys.saturating_add(next.keys));
+        true
     }
 }
 
@@ -80,7 +84,9 @@ impl Activity {
     /// Adds the next event, or counts it as omitted.
     pub fn push(&mut self, event: Event) {
         if self.events.last_mut().is_some_and(|last| last.absorb(event)) {
-        } else if self.events.iter().filter(|earlier| earlier.kind == event.kind).count() < EVENTS_MAX {
+        } else if self.events.iter().filter(|earlier| discriminant(&earlier.kind) == discriminant(&event.kind)).count()
+            < EVENTS_MAX
+        {
             self.events.push(event);
         } else {
             self.events_omitted = self.events_omitted.saturating_add(1);

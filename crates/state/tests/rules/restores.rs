@@ -178,7 +178,7 @@ fn a_dry_run_names_the_keys_that_would_come_back_change_and_go() {
         Step::Set('d', 1, None),
         Step::Wait(9),
     ]);
-    let Difference { returning, changing, going } = case.difference(&case.past(&case.backup, index, true));
+    let Difference { returning, changing, going, .. } = case.difference(&case.past(&case.backup, index, true));
     assert_eq!(
         [returning, changing, going].map(|keys| keys.first),
         [b"a", b"b", b"d"].map(|name| vec![(0, name.to_vec())])

@@ -2,6 +2,7 @@
 
 use std::{
     fs,
+    process::Command,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering::Relaxed},
@@ -16,6 +17,7 @@ use super::{files, get, in_bucket, path_text, run, set, start, start_with};
 use crate::{
     harness::{Server, archive::in_directory, cluster::Cluster, metric, setting, wait_for},
     mock_bucket::{Fault, MockBucket, Operation},
+    tour::programs,
 };
 
 /// The log is purged often.
@@ -124,11 +126,47 @@ fn a_restore_that_waits_for_its_bucket_can_be_cancelled() {
     is_slow.store(true, Relaxed);
     let begun = cluster.begin_restore(&json!({"key_uuid": "shop", "at": "now", "as": "copy"}));
     cluster.await_restore(&begun, &["reading"]);
+    let early = cluster.client(0, begun["new_key"].as_str().unwrap()).post("/vs", json!({"key": "k", "value": "lost"}));
+    assert_eq!(early.status, 503, "the new tenant takes a write before it has its data");
     let (code, said) = super::insic(&cluster, &["keys", "restore", "shop", "--cancel"]);
     assert!(code == 0 && cluster.await_restore(&begun, &[])["stage"] == "cancelled", "{said}");
     assert_eq!(cluster.client(0, begun["new_key"].as_str().unwrap()).get("/limits").status, 401);
     is_slow.store(false, Relaxed);
-    assert_eq!(get(&cluster, &cluster.copy_of("shop", "now")), "v");
+    let copy = cluster.copy_of("shop", "now");
+    assert_eq!(get(&cluster, &copy), "v");
+    set(&cluster, &copy, "its own");
+}
+
+#[test]
+fn a_site_is_rebuilt_from_many_pieces_after_a_first_attempt_was_killed() {
+    let is_slow = Arc::<AtomicBool>::default();
+    let flag = is_slow.clone();
+    let bucket = MockBucket::start(move |operation, key, _| {
+        (flag.load(Relaxed) && operation == Operation::Get && key.ends_with("Z.zst")).then_some(Fault::Stall)
+    });
+    let (home, mut random) = (tempdir().unwrap(), insidb_testkit::Random::new(1));
+    let (mut cluster, key) = start_with(1, &in_bucket(home.path(), &bucket.url()));
+    // The pieces arrive in hundreds of parts.
+    for _ in 0..150 {
+        set(&cluster, &key, &String::from_iter((0..60_000).map(|_| format!("{:016x}", random.next()))));
+    }
+    set(&cluster, &key, "last");
+    cluster.await_archive("shop");
+    cluster.kill(0);
+
+    let (dir, config) = (home.path().join("new"), cluster.config(0));
+    assert_eq!(run("insid", &["init", "--data-dir", path_text(&dir)], &[]).0, 0);
+    let arguments = ["restore", "s3://backups/db", "--config", path_text(&config), "--data-dir", path_text(&dir)];
+    is_slow.store(true, Relaxed);
+    let mut killed =
+        Command::new(programs().join("insid")).args(arguments).env("NO_PROXY", "127.0.0.1").spawn().unwrap();
+    wait_for("a part of the store", || dir.join("store").exists().then_some(()));
+    killed.kill().unwrap();
+    killed.wait().unwrap();
+    is_slow.store(false, Relaxed);
+    let (code, said) = run("insid", &arguments, &[]);
+    assert_eq!(code, 0, "{said}");
+    assert_eq!(Server::start(&dir).client(&key).get("/vs?key=k").json()["data"], "last");
 }
 
 #[test]

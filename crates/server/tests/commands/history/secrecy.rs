@@ -10,7 +10,7 @@ use serde_json::json;
 use tempfile::tempdir;
 
 use super::{files, get, identity, insic, path_text, run, set, start};
-use crate::harness::{cluster::Cluster, wait_for};
+use crate::harness::{archive::in_directory, cluster::Cluster, wait_for};
 
 const MARKER: &str = "M4RKER";
 
@@ -71,6 +71,22 @@ fn the_age_program_opens_an_encrypted_archive_and_nothing_else_does() {
     cluster.add_settings(&format!("backup_identity_file = {identity:?}"));
     cluster.restart(0);
     assert_eq!(get(&cluster, &cluster.copy_of("shop", "now")), MARKER);
+
+    // New recipients get a backup at once, so that their identity alone restores the present.
+    let other = tempdir().unwrap();
+    let (new_identity, new_recipients) = super::identity(other.path()).unwrap();
+    cluster.stop(0);
+    cluster.nodes[0].environment.clear();
+    cluster.replace_settings(&format!(
+        "{}{new_recipients}backup_identity_file = {new_identity:?}",
+        in_directory(archive.path())
+    ));
+    let stored = cluster.log_text(0).matches("a scheduled backup is stored").count();
+    cluster.restart(0);
+    wait_for("a backup", || {
+        (cluster.log_text(0).matches("a scheduled backup is stored").count() > stored).then_some(())
+    });
+    assert_eq!(get(&cluster, &cluster.copy_of("shop", "now")), MARKER);
 }
 
 /// Keys, members and values of all sizes, in the log, in runs and in value files.
@@ -114,7 +130,7 @@ fn a_scrub_leaves_no_byte_of_a_deleted_tenant_on_any_node() {
     assert!(
         code == 1
             && said.contains(&format!("not done on node {absent}"))
-            && said.contains("the archive hold them until"),
+            && said.contains("the archive hold deleted tenants until"),
         "{said}"
     );
     cluster.restart(2);

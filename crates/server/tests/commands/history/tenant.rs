@@ -61,7 +61,7 @@ fn a_flush_is_found_compared_copied_taken_back_and_undone() {
     let after = dump(&cluster, 0, &key);
 
     let flush = wait_for("the flush", || cluster.history("shop")["events"].get(0).cloned());
-    assert_eq!((&flush["kind"], &flush["database"]), (&json!("flush"), &json!(0)));
+    assert_eq!((&flush["kind"], &flush["databases"][0]), (&json!("flush"), &json!(0)));
     let at = flush["position_before"].to_string();
     let compared = wait_for("a key to have expired", || {
         Some(cluster.restore(&json!({"key_uuid": "shop", "at": at, "dry_run": true})))
@@ -125,6 +125,7 @@ fn a_restore_that_cannot_fit_changes_nothing_and_a_deleted_tenant_comes_back() {
     cluster.redis(0, &key, 3).ask(&["SET", "k", "3"]);
     let at = cluster.position("shop");
     cluster.redis(0, &key, 0).pipeline(&["FLUSHALL", "SET k now"]);
+    cluster.await_archive("shop");
     let refusal = |tenant: &str, at: &str| cluster.restore_refusal(&json!({"key_uuid": tenant, "at": at}));
     for (limits, reason) in [
         (json!({"bytes_on_disk": 500}), "its quota is now 500"),
@@ -132,8 +133,11 @@ fn a_restore_that_cannot_fit_changes_nothing_and_a_deleted_tenant_comes_back() {
     ] {
         set_limits(&cluster, &limits);
         let said = refusal("shop", &at);
-        assert!(said.contains(reason), "{said}");
+        let (_, warned) = insic(&cluster, &["keys", "restore", "shop", "--at", &at, "--dry-run"]);
+        assert!(said.contains(reason) && warned.contains(reason), "{said}, {warned}");
     }
+    let events = cluster.history("shop")["events"].clone();
+    assert_eq!((&events[0]["databases"], &events[1]), (&json!([0, 2, 3]), &Value::Null), "FLUSHALL is one event");
     for (tenant, at, reason) in [
         ("shop", "1h ago", "The nearest is"),
         ("shop", "2999-01-01 00:00:00", "The nearest is"),
