@@ -1,27 +1,37 @@
-//! `insic export`: prints all of an API key's data in a store.
+//! `insic export`: prints all of an API key's data in a store, or writes it into a Redis server.
 //!
 //! An export of several requests is not a snapshot, so it compares revisions. A collection of several pages is listed again
 //! after its last page, and all keys are listed again at the end.
 
-use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+mod target;
+
+use std::{
+    collections::BTreeSet,
+    hash::{BuildHasher, BuildHasherDefault, DefaultHasher},
+};
 
 use clap::Args;
 use insidb_client::{
     Client, Keyspace, Reply, Store,
     account::{Limits, MaxLimits},
-    many::{Entry, Iterate, Page},
+    many::{Entry, Iterate},
 };
 
+use self::target::Target;
 use crate::failure::{Exit, Failure};
-use crate::members::Pages;
+use crate::import::routes::{Layout, refuse_choice};
+use crate::listing::Listing;
+use crate::members::{Pages, SMALL_MEMBERS, read_together};
 use crate::output::Output;
 use crate::records::{NAMED_MAX, Printer, Record, Type, unix_ms};
+use crate::remote::{Address, Side, TargetTls};
 use crate::retries::read;
 
-/// How many entries are asked for at once.
-const PAGE_ENTRIES: u64 = 1_000;
 /// The most collections whose first lines are read with one request.
 const GROUP_KEYS: usize = 16;
+/// The most small streams that are read together, and the size of each.
+const GROUP_STREAMS: usize = 200;
+const SMALL_STREAM_BYTES: u64 = 64 << 10;
 
 #[derive(Args)]
 pub(crate) struct Export {
@@ -30,59 +40,221 @@ pub(crate) struct Export {
     prefix: String,
     #[command(flatten)]
     printer: Printer,
+    /// Write the keys into a Redis or Valkey, such as redis://host:6379/0. The password may be in REDISCLI_AUTH
+    #[arg(long, value_name = "URL", conflicts_with = "format")]
+    to: Option<String>,
+    /// With --to: all databases of the API key, each into the database of the same number
+    #[arg(long, requires = "to")]
+    pub(crate) all_databases: bool,
+    /// With --to: accept a target that has keys. Those of the same names are overwritten, and the others are kept
+    #[arg(long, requires = "to")]
+    overwrite: bool,
+    /// With --to: check the target and count the keys, and write nothing
+    #[arg(long, requires = "to")]
+    dry_run: bool,
+    #[command(flatten)]
+    tls: TargetTls,
+}
+
+/// Where the records go.
+trait Sink {
+    async fn put(&mut self, record: Record, out: &mut Output) -> Result<(), Failure>;
+    /// Ends the last collection, which is complete.
+    async fn end_key(&mut self, out: &mut Output) -> Result<(), Failure>;
+    /// Takes the last collection back, because it was deleted while it was read.
+    fn retract(&mut self, out: &mut Output) -> Result<(), Failure>;
+}
+
+impl Sink for Printer {
+    async fn put(&mut self, record: Record, out: &mut Output) -> Result<(), Failure> {
+        Ok(self.print(record, out)?)
+    }
+
+    async fn end_key(&mut self, out: &mut Output) -> Result<(), Failure> {
+        Ok(Self::end_key(self, out)?)
+    }
+
+    fn retract(&mut self, out: &mut Output) -> Result<(), Failure> {
+        Ok(Self::retract(self, out)?)
+    }
 }
 
 /// A collection as it was listed.
+#[derive(Clone)]
 struct Listed {
     record: Record,
     revision: u64,
     pages: Pages,
 }
 
-pub(crate) async fn export<S: Keyspace>(export: Export, store: &Store<S>, out: &mut Output) -> Result<Exit, Failure> {
-    let Export { prefix, mut printer } = export;
-    let (mut listing, mut is_snapshot, mut changed) = (Listing::new(&prefix, true), true, 0);
-    while let Some(entries) = listing.next(store).await? {
-        let (now_ms, mut collections) = (unix_ms(), Vec::new());
-        for Entry { key, key_base64, value, value_base64, kind, length, size, revision, ttl_ms, .. } in entries {
-            let expires_at_ms = ttl_ms.map(|left_ms| now_ms.saturating_add(left_ms));
-            let record = Record { key, key_base64, value, value_base64, expires_at_ms, ..Record::default() };
-            let Some(kind) = kind else {
-                printer.print(record, out)?;
-                continue;
-            };
-            let unknown = || failed(format!("a key has the type {kind}: export it with a newer insic"));
-            let member_bytes = size.unwrap_or(0) / length.unwrap_or(1).max(1);
-            let pages =
-                Pages::new(record.key().map_err(failed)?, Type::named(&kind).ok_or_else(unknown)?, member_bytes);
-            collections.push(Listed { record, revision, pages });
+pub(crate) async fn run<S: Keyspace>(
+    export: Export,
+    (client, store): (&Client, &Store<S>),
+    out: &mut Output,
+) -> Result<Exit, Failure> {
+    let Export { prefix, mut printer, to, all_databases, overwrite, dry_run, tls } = export;
+    let Some(url) = to else {
+        send(&prefix, store, &mut printer, out).await.inspect_err(|_| printer.break_off(out))?;
+        return printer.finish(out);
+    };
+    let address = Address::parse(&url, Side::Target)?;
+    let mut databases = vec![address.database.unwrap_or(0)];
+    if all_databases {
+        refuse_choice(store, &address)?;
+        databases.clear();
+        for number in 0..Layout::of(client).await.0.len() as u8 {
+            let first = Listing::of_keys(&prefix).next(&client.database(number)).await?;
+            databases.extend(first.is_some_and(|entries| !entries.is_empty()).then_some(u32::from(number)));
         }
-        for group in collections.chunks_mut(GROUP_KEYS) {
-            let firsts = read(group.iter().filter_map(|listed| listed.pages.command()).collect(), store).await?;
-            for (collection, first) in group.iter_mut().zip(firsts) {
-                let printed = print_collection(collection, first, store, &mut printer, out).await;
-                let is_consistent = printed.inspect_err(|_| printer.break_off(out))?;
-                printer.end_key(out)?;
-                if is_consistent {
-                    continue;
-                }
-                changed += 1;
-                if changed <= NAMED_MAX {
-                    let name = collection.record.name();
-                    out.notice(&format!("warning: {name} changed while being read, and may lack or repeat members"))?;
-                }
+    }
+    let mut target = Target::open(&address, &tls.into(), dry_run, out).await?;
+    target.check(&databases, overwrite).await?;
+    let sent = async {
+        for number in databases {
+            target.select(number).await?;
+            match all_databases {
+                true => send(&prefix, &client.database(number as u8), &mut target, out).await?,
+                false => send(&prefix, store, &mut target, out).await?,
             }
         }
-        out.flush()?;
-        is_snapshot &= collections.is_empty() && listing.request.is_none();
+        Ok(())
+    };
+    let sent = Box::pin(sent).await;
+    target.finish(sent, out).await
+}
+
+async fn send<S: Keyspace>(
+    prefix: &str,
+    store: &Store<S>,
+    sink: &mut impl Sink,
+    out: &mut Output,
+) -> Result<(), Failure> {
+    let mut reader = Reader { store, sink, out, changed: 0 };
+    let (mut listing, mut is_snapshot, mut digest) = (Listing::of_keys(prefix).with_values(true), true, 0);
+    while let (place, Some(entries)) = (listing.clone(), listing.next(store).await?) {
+        digest = fold(digest, &entries);
+        is_snapshot &= entries.iter().all(|entry| entry.kind.is_none()) && listing.has_ended();
+        reader.page(entries, place.with_values(false)).await?;
     }
-    if changed > 0 || (!is_snapshot && listing.digest != Listing::new(&prefix, false).digest(store).await?) {
+    let (mut again, mut now) = (Listing::of_keys(prefix), 0);
+    while !is_snapshot && let Some(entries) = again.next(store).await? {
+        now = fold(now, &entries);
+    }
+    if reader.changed > 0 || (!is_snapshot && now != digest) {
         out.notice(
             "warning: keys changed during the export, which may lack some changes. For a consistent copy, stop the writers, \
              or use `insic backup extract`",
         )?;
     }
-    printer.finish(out)
+    Ok(())
+}
+
+/// Adds keys with their revisions to a hash. It omits keys that expire, since those end without any writer.
+fn fold(digest: u64, entries: &[Entry]) -> u64 {
+    let hasher = BuildHasherDefault::<DefaultHasher>::default();
+    let add = |digest, entry: &Entry| hasher.hash_one((digest, &entry.key, &entry.key_base64, entry.revision));
+    entries.iter().filter(|entry| entry.ttl_ms.is_none()).fold(digest, add)
+}
+
+struct Reader<'a, S, K> {
+    store: &'a Store<S>,
+    sink: &'a mut K,
+    out: &'a mut Output,
+    /// The number of collections that have changed while they were read.
+    changed: u64,
+}
+
+impl<S: Keyspace, K: Sink> Reader<'_, S, K> {
+    /// Sends the keys of one page. `place` lists that page again.
+    async fn page(&mut self, entries: Vec<Entry>, mut place: Listing) -> Result<(), Failure> {
+        let (now_ms, mut collections, mut streams) = (unix_ms(), Vec::new(), Vec::new());
+        for Entry { key, key_base64, value, value_base64, kind, length, size, revision, ttl_ms, .. } in entries {
+            let expires_at_ms = ttl_ms.map(|left_ms| now_ms.saturating_add(left_ms));
+            let record = Record { key, key_base64, value, value_base64, expires_at_ms, ..Record::default() };
+            let Some(kind) = kind else {
+                self.sink.put(record, self.out).await?;
+                continue;
+            };
+            let unknown = || failed(format!("a key has the type {kind}: export it with a newer insic"));
+            let (kind, size, length) =
+                (Type::named(&kind).ok_or_else(unknown)?, size.unwrap_or(0), length.unwrap_or(1));
+            let pages = Pages::new(record.key().map_err(failed)?, kind, size / length.max(1));
+            let is_small_stream = kind == Type::Stream && length <= SMALL_MEMBERS && size <= SMALL_STREAM_BYTES;
+            if is_small_stream { &mut streams } else { &mut collections }.push(Listed { record, revision, pages });
+        }
+        let mut unverified = Vec::new();
+        while let group @ [_, ..] = &streams.drain(..GROUP_STREAMS.min(streams.len())).collect::<Vec<_>>()[..] {
+            let mut pages = Vec::from_iter(group.iter().map(|stream| stream.pages.clone()));
+            let all = read_together(&mut pages, async |commands| read(commands, self.store).await).await?;
+            for (stream, members) in group.iter().zip(all) {
+                match members {
+                    Ok(Some(members)) if members.is_empty() => {}
+                    Ok(members @ Some(_)) => {
+                        self.sink
+                            .put(Record { kind: Some(Type::Stream), members, ..stream.record.clone() }, self.out)
+                            .await?;
+                        self.sink.end_key(self.out).await?;
+                        unverified.push(stream.clone());
+                    }
+                    Ok(None) | Err(_) => collections.push(stream.clone()),
+                }
+            }
+        }
+        if !unverified.is_empty() {
+            let listed = place.next(self.store).await?.into_iter().flatten();
+            let revisions = BTreeSet::from_iter(listed.map(|entry| (entry.key, entry.key_base64, entry.revision)));
+            for Listed { record, revision, .. } in unverified {
+                self.judge(&record, revisions.contains(&(record.key.clone(), record.key_base64.clone(), revision)))?;
+            }
+        }
+        for group in collections.chunks_mut(GROUP_KEYS) {
+            let firsts = read(group.iter().filter_map(|listed| listed.pages.command()).collect(), self.store).await?;
+            for (collection, first) in group.iter_mut().zip(firsts) {
+                let is_consistent = self.collection(collection, first).await?;
+                self.sink.end_key(self.out).await?;
+                self.judge(&collection.record, is_consistent)?;
+            }
+        }
+        Ok(self.out.flush()?)
+    }
+
+    fn judge(&mut self, record: &Record, is_consistent: bool) -> Result<(), Failure> {
+        self.changed += u64::from(!is_consistent);
+        if !is_consistent && self.changed <= NAMED_MAX {
+            self.out.notice(&format!(
+                "warning: {} changed while being read, and may lack or repeat members",
+                record.name()
+            ))?;
+        }
+        Ok(())
+    }
+
+    /// Sends a record for each page. Returns false if they may not be one state of the collection. A collection that has been
+    /// deleted since it was listed is left out, or taken back.
+    async fn collection(
+        &mut self,
+        Listed { record, revision, pages }: &mut Listed,
+        mut reply: Reply,
+    ) -> Result<bool, Failure> {
+        let mut continues = false;
+        while !matches!(&reply, Reply::Error(error) if error.starts_with("WRONGTYPE")) {
+            let members = pages.advance(&reply).ok_or_else(|| unexported(record, &reply))?;
+            if !members.is_empty() {
+                let (kind, members) = (Some(pages.kind), Some(members));
+                self.sink.put(Record { kind, members, continues, ..record.clone() }, self.out).await?;
+                continues = true;
+            }
+            match pages.command() {
+                Some(command) => reply = read(vec![command], self.store).await?.remove(0),
+                None if pages.read == 1 => return Ok(true),
+                None => match present_revision(record, self.store).await? {
+                    Some(present) => return Ok(present == *revision),
+                    None => break,
+                },
+            }
+        }
+        self.sink.retract(self.out).map(|()| false)
+    }
 }
 
 /// Warns that these databases have keys too.
@@ -108,84 +280,10 @@ pub(crate) async fn further_databases(client: &Client) -> Vec<u8> {
     String::from_utf8_lossy(info).lines().filter_map(number).filter(|number| !is_home(*number)).collect()
 }
 
-/// The keys with a prefix, page by page.
-struct Listing {
-    /// `None` after the last page.
-    request: Option<Iterate>,
-    /// A hash of the keys so far, with their revisions. It omits keys that expire, since those end without any writer.
-    digest: u64,
-}
-
-impl Listing {
-    fn new(prefix: &str, has_values: bool) -> Self {
-        let mut request = all_types();
-        (request.prefix, request.limit) = (Some(prefix.to_owned()), Some(PAGE_ENTRIES));
-        request.values = (!has_values).then_some(false);
-        Self { request: Some(request), digest: 0 }
-    }
-
-    async fn next<S: Keyspace>(&mut self, store: &Store<S>) -> Result<Option<Vec<Entry>>, Failure> {
-        let Some(mut request) = self.request.take() else { return Ok(None) };
-        let Page { entries, next, next_base64, .. } = store.page(request.clone()).await?.value;
-        if next.is_some() || next_base64.is_some() {
-            (request.after, request.after_base64) = (next, next_base64);
-            self.request = Some(request);
-        }
-        for Entry { key, key_base64, revision, .. } in entries.iter().filter(|entry| entry.ttl_ms.is_none()) {
-            self.digest =
-                BuildHasherDefault::<DefaultHasher>::default().hash_one((self.digest, key, key_base64, revision));
-        }
-        Ok(Some(entries))
-    }
-
-    async fn digest<S: Keyspace>(mut self, store: &Store<S>) -> Result<u64, Failure> {
-        while self.next(store).await?.is_some() {}
-        Ok(self.digest)
-    }
-}
-
-fn all_types() -> Iterate {
-    let mut request = Iterate::default();
-    request.types = Some("all".to_owned());
-    request
-}
-
-/// Prints a line for each page. Returns false if the lines may not be one state of the collection. A collection that has been
-/// deleted since it was listed is left out, or taken back.
-async fn print_collection<S: Keyspace>(
-    Listed { record, revision, pages }: &mut Listed,
-    mut reply: Reply,
-    store: &Store<S>,
-    printer: &mut Printer,
-    out: &mut Output,
-) -> Result<bool, Failure> {
-    let mut continues = false;
-    loop {
-        if matches!(&reply, Reply::Error(error) if error.starts_with("WRONGTYPE")) {
-            break;
-        }
-        let members = pages.advance(&reply).ok_or_else(|| unexported(record, &reply))?;
-        if !members.is_empty() {
-            let (kind, members) = (Some(pages.kind), Some(members));
-            printer.print(Record { kind, members, continues, ..record.clone() }, out)?;
-            continues = true;
-        }
-        match pages.command() {
-            Some(command) => reply = read(vec![command], store).await?.remove(0),
-            None if pages.read == 1 => return Ok(true),
-            None => match present_revision(record, store).await? {
-                Some(present) => return Ok(present == *revision),
-                None => break,
-            },
-        }
-    }
-    printer.retract(out)?;
-    Ok(false)
-}
-
 /// The revision of the record's key, if it exists.
 async fn present_revision<S: Keyspace>(record: &Record, store: &Store<S>) -> Result<Option<u64>, Failure> {
-    let mut request = all_types();
+    let mut request = Iterate::default();
+    request.types = Some("all".to_owned());
     request.prefix = record.key_base64.is_none().then(|| record.key.clone());
     (request.prefix_base64, request.limit, request.values) = (record.key_base64.clone(), Some(1), Some(false));
     let entries = store.page(request).await?.value.entries;

@@ -5,31 +5,40 @@
 //! 3. [`writes`] sends a group or a step of a large collection. A dry run makes a [`forecast`] instead.
 //! 4. The [`tally`] counts every key as set, expired or left out.
 //!
+//! [`routes`] says which database goes where, and [`follow`] keeps a copy equal to a server that takes writes.
+//!
 //! An import that ends with exit code 0 and no warning has copied everything as it was.
 
-mod entry;
+pub(crate) mod entry;
+mod follow;
 mod forecast;
 mod importer;
-mod info;
 mod redis;
-mod stream;
+pub(crate) mod routes;
+pub(crate) mod stream;
 mod tally;
-mod writes;
+pub(crate) mod writes;
 
 use std::{
     cell::Cell,
     fs::File,
     io::{self, BufReader, Read, stdin},
     rc::Rc,
+    time::Duration,
 };
 
 use clap::Args;
-use insidb_client::{Keyspace, Store};
+use insidb_client::{Client, Keyspace, Store};
 
-use self::importer::Importer;
+use self::{
+    importer::Importer,
+    redis::{Origin, Source},
+    routes::{Layout, Route},
+};
 use crate::failure::{Exit, Failure};
+use crate::output::Output;
 use crate::records::{Format, Records};
-use crate::session::Session;
+use crate::remote::{Address, Side, SourceTls, Tls};
 
 const ABOUT: &str = "Import keys from a file, or from a running Redis or Valkey";
 const LONG_ABOUT: &str = "\
@@ -39,9 +48,9 @@ A file's format is recognized by its content: JSON lines or CSV as `insic export
 columns `key` and `value`, or the output of `etcdctl get -w json` or `consul kv export`. From Redis, all strings, hashes,
 sets, sorted sets, lists and streams are read with their times to live. The password may be in REDISCLI_AUTH.
 
-Existing keys are overwritten and counted, and other keys are kept. An import that broke off can be run again. The exit
-code is 1 if keys that have not expired were left out, or if a dry run finds the quota too small. Exit code 0 without a
-warning means that everything arrived as it was.";
+Existing keys are overwritten and counted, and other keys are kept without --replace. An import that broke off can be run
+again. The exit code is 1 if keys that have not expired were left out, if a dry run finds the quota too small, or if
+--follow ends while the sides differ. Exit code 0 without a warning means that everything arrived as it was.";
 
 #[derive(Args)]
 #[command(about = ABOUT, long_about = LONG_ABOUT)]
@@ -55,8 +64,14 @@ pub(crate) struct Import {
     /// From Redis: only keys that match this pattern of SCAN
     #[arg(long = "match", value_name = "PATTERN", allow_hyphen_values = true)]
     pattern: Option<String>,
+    /// From Redis: all its databases, each into the API key's database of the same number
+    #[arg(long)]
+    all_databases: bool,
+    /// With --follow: end once the source has taken no write for this long, such as 5s [default: only at Ctrl-C]
+    #[arg(long, value_name = "TIME", requires = "follow", value_parser = text::duration::parse)]
+    until_quiet: Option<Duration>,
     #[command(flatten)]
-    tls: redis::Tls,
+    tls: SourceTls,
     #[command(flatten)]
     options: Options,
 }
@@ -72,21 +87,64 @@ struct Options {
     /// Write nothing: count keys and bytes, and say whether the quota suffices
     #[arg(long)]
     dry_run: bool,
+    /// From Redis: also remove the keys within --prefix and --match that the source lacks
+    #[arg(long, conflicts_with = "only_missing")]
+    replace: bool,
+    /// From Redis: keep copying what changes. At Ctrl-C, finish, and exit with 0 only if both sides are equal
+    #[arg(long, conflicts_with_all = ["only_missing", "dry_run"])]
+    follow: bool,
 }
 
-pub(crate) async fn run<S: Keyspace>(import: Import, store: &Store<S>, session: &mut Session) -> Result<Exit, Failure> {
-    let Import { source, format, pattern, tls, options } = import;
-    let is_url = source.contains(":/") && !std::path::Path::new(&source).exists();
-    if (is_url && format.is_some()) || (!is_url && (pattern.is_some() || tls.is_given())) {
-        let hint = "to import from a server, give its URL: insic import redis://127.0.0.1:6379/0";
-        return Err(Failure::usage("--format is for files, and --match and the --source options are for Redis", hint));
+pub(crate) async fn run<S: Keyspace>(
+    import: Import,
+    (client, store): (&Client, &Store<S>),
+    out: &mut Output,
+) -> Result<Exit, Failure> {
+    let Import { source, format, pattern, all_databases, until_quiet, tls, options } = import;
+    let (tls, is_url) = (Tls::from(tls), source.contains(":/") && !std::path::Path::new(&source).exists());
+    let is_for_redis = pattern.is_some() || tls.is_given() || all_databases || options.replace || options.follow;
+    if if is_url { format.is_some() } else { is_for_redis } {
+        let message = "--format is for files, and --match and the --source options are for Redis, as are --all-databases, --replace and --follow";
+        return Err(Failure::usage(
+            message,
+            "to import from a server, give its URL: insic import redis://127.0.0.1:6379/0",
+        ));
     }
-    let mut importer = Importer::new(store, options, &mut session.out);
-    let read = if is_url {
-        redis::read(&source, pattern, &tls, &mut importer).await
+    if !is_url {
+        let mut importer = Importer::new(store, options, out);
+        let read = read_file(&source, format, &mut importer).await;
+        return importer.finish(read).await;
+    }
+    let address = Address::parse(&source, Side::Source)?;
+    let (origin, layout) = (Origin { address, tls, pattern, all_databases }, Layout::of(client).await);
+    if all_databases {
+        routes::refuse_choice(store, &origin.address)?;
+        Box::pin(read_server(&origin, &layout.all(client), options, until_quiet, out)).await
     } else {
-        read_file(&source, format, &mut importer).await
+        Box::pin(read_server(
+            &origin,
+            &[layout.one(origin.address.database.unwrap_or(0), store)],
+            options,
+            until_quiet,
+            out,
+        ))
+        .await
+    }
+}
+
+async fn read_server<S: Keyspace>(
+    origin: &Origin,
+    routes: &[Route<S>],
+    options: Options,
+    until_quiet: Option<Duration>,
+    out: &mut Output,
+) -> Result<Exit, Failure> {
+    let mut importer = Importer::new(&routes[0].store, options, out);
+    let read = async {
+        let mut source = Source::open(origin, routes, &mut importer).await?;
+        if source.importer.options.follow { follow::run(source, until_quiet).await } else { source.copy_all().await }
     };
+    let read = read.await;
     importer.finish(read).await
 }
 

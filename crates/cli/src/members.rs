@@ -10,11 +10,17 @@ use crate::records::{Member, Text, Type};
 /// The most members of one page, and the bytes that a page should not exceed.
 pub(crate) const PAGE_MEMBERS: u64 = 1_000;
 const PAGE_BYTES: u64 = 1 << 20;
+/// A collection of up to this many members is small. It is read together with others.
+pub(crate) const SMALL_MEMBERS: u64 = 128;
+/// A small stream may have many groups or pending entries. [`read_together`] gives it up beyond these.
+const TOGETHER_PAGES_MAX: usize = 16;
+const TOGETHER_MEMBERS_MAX: usize = 4 * SMALL_MEMBERS as usize;
 
 /// A command's name and its arguments.
 pub(crate) type Command = Vec<Value>;
 
 /// The pages of one collection.
+#[derive(Clone)]
 pub(crate) struct Pages {
     key: Value,
     pub(crate) kind: Type,
@@ -69,6 +75,34 @@ impl Pages {
         self.from = next;
         parse_members(self.kind, items)
     }
+}
+
+/// Reads several streams side by side, with one request for the next page of each. For each, it returns its members, `None` if it has too many,
+/// or a reply that is malformed.
+pub(crate) async fn read_together<E>(
+    streams: &mut [Pages],
+    mut ask_all: impl AsyncFnMut(Vec<Command>) -> Result<Vec<Reply>, E>,
+) -> Result<Vec<Result<Option<Vec<Member>>, Reply>>, E> {
+    let mut read = vec![Ok(Some(Vec::new())); streams.len()];
+    for _ in 0..TOGETHER_PAGES_MAX {
+        let due = streams.iter().enumerate().filter(|(at, _)| matches!(read[*at], Ok(Some(_))));
+        let (places, commands): (Vec<_>, Vec<_>) = due.filter_map(|(at, pages)| Some((at, pages.command()?))).unzip();
+        if commands.is_empty() {
+            break;
+        }
+        for (at, reply) in places.into_iter().zip(ask_all(commands).await?) {
+            match (streams[at].advance(&reply), &mut read[at]) {
+                (Some(page), Ok(Some(members))) if members.len() + page.len() <= TOGETHER_MEMBERS_MAX => {
+                    members.extend(page)
+                }
+                (Some(_), result) => *result = Ok(None),
+                (None, result) => *result = Err(reply),
+            }
+        }
+    }
+    let ended =
+        |(members, pages): (Result<Option<_>, _>, &Pages)| members.map(|it| it.filter(|_| pages.command().is_none()));
+    Ok(read.into_iter().zip(&*streams).map(ended).collect())
 }
 
 /// The items and the next cursor in the reply to a scan.

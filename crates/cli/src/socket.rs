@@ -1,4 +1,4 @@
-//! Connections that `insic` opens itself: for `bench`, and to a Redis server that is imported.
+//! Connections that `insic` opens itself: for `bench`, and to a Redis server of an import or export.
 
 use std::sync::Arc;
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use clap::{Args, Subcommand};
-use insidb_client::{Answer, Entry, Error, Keyspace, Store, Value, WriteOptions, many::Iterate};
+use insidb_client::{Answer, Client, Entry, Error, Keyspace, Store, Value, WriteOptions, many::Iterate};
 use serde_json::json;
 use text::duration;
 
@@ -167,10 +167,12 @@ pub(crate) async fn run_values(command: ValueCommand, session: &mut Session) -> 
     let client = session.settings.client(&mut session.stdin)?;
     let values = client.values();
     match (command, session.settings.database) {
-        (ValueCommand::Common(command), Some(number)) => run(command, &client.database(number), session).await,
+        (ValueCommand::Common(command), Some(number)) => {
+            run(command, (&client, &client.database(number)), session).await
+        }
         (ValueCommand::Common(command), None) => {
-            let is_export = matches!(command, Command::Export(_));
-            let exit = run(command, &values, session).await?;
+            let is_export = matches!(&command, Command::Export(export) if !export.all_databases);
+            let exit = run(command, (&client, &values), session).await?;
             if is_export {
                 crate::export::mention_databases(crate::export::further_databases(&client).await, &mut session.out)?;
             }
@@ -196,12 +198,16 @@ pub(crate) async fn run_values(command: ValueCommand, session: &mut Session) -> 
 }
 
 pub(crate) async fn run_cache(command: Command, session: &mut Session) -> Result<Exit, Failure> {
-    let cache = session.settings.client(&mut session.stdin)?.cache();
-    run(command, &cache, session).await
+    let client = session.settings.client(&mut session.stdin)?;
+    run(command, (&client, &client.cache()), session).await
 }
 
 /// A write of text without options uses the SDK's plain method, which every release of the server supports.
-async fn run<S: Keyspace>(command: Command, store: &Store<S>, session: &mut Session) -> Result<Exit, Failure> {
+async fn run<S: Keyspace>(
+    command: Command,
+    (client, store): (&Client, &Store<S>),
+    session: &mut Session,
+) -> Result<Exit, Failure> {
     let Session { stdin, out, .. } = session;
     match command {
         Command::Get { key, stale, out: file } => {
@@ -258,8 +264,8 @@ async fn run<S: Keyspace>(command: Command, store: &Store<S>, session: &mut Sess
         }
         Command::Ls(list) => print_keys(list, store, out).await,
         Command::Watch(watch) => watch::run(watch, store, out).await,
-        Command::Export(export) => export::export(export, store, out).await,
-        Command::Import(command) => import::run(command, store, session).await,
+        Command::Export(export) => export::run(export, (client, store), out).await,
+        Command::Import(command) => import::run(command, (client, store), out).await,
     }
 }
 

@@ -13,9 +13,10 @@ use serde::Serialize;
 use text::duration;
 use tokio::net::unix::pipe;
 
-use self::hook::{Hook, Signals};
+use self::hook::Hook;
 use crate::failure::{Exit, Failure};
 use crate::output::Output;
+use crate::signals::{Signals, exit_by};
 
 /// Print each change of the keys with a prefix, or run a command for it
 ///
@@ -137,7 +138,7 @@ async fn run_hook(events: &mut Events, hook: &Hook<'_>, out: &mut Output) -> Res
     loop {
         let event = tokio::select! {
             biased;
-            signal = signals.next() => hook::exit_by(signal),
+            signal = signals.next() => exit_by(signal),
             event = events.next(out) => event?,
         };
         match event {

@@ -16,6 +16,8 @@
 //! To add a command, give the `Op` of its type's module a variant, a parser and an arm in `run`, and add a row to the
 //! table. To add a type, write such a module, and add its variants to `command.rs`.
 
+pub use resp::glob;
+
 pub use state::databases::Database;
 
 pub use self::{
@@ -47,7 +49,6 @@ mod database;
 mod decimal;
 mod error;
 mod fair_cache;
-pub mod glob;
 mod hashes;
 mod host;
 mod hyperloglog;

@@ -10,6 +10,7 @@
 pub mod answer;
 #[cfg(any(test, feature = "testing"))]
 pub mod fuzz;
+pub mod glob;
 pub mod integer;
 mod line;
 pub mod reply;

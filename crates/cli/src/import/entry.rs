@@ -12,15 +12,15 @@ use crate::records::{Member, Record, Text, Type, key_name, unix_ms};
 const WRITE_OVERHEAD_BYTES: usize = 80;
 
 /// Where a file has a record: the word for what is counted, and the number.
-pub(super) type Place = Option<(&'static str, u64)>;
+pub(crate) type Place = Option<(&'static str, u64)>;
 
-pub(super) struct Entry {
+pub(crate) struct Entry {
     pub(super) place: Place,
-    pub(super) key: Value,
+    pub(crate) key: Value,
     /// `None` for a value.
-    pub(super) kind: Option<Type>,
+    pub(crate) kind: Option<Type>,
     /// The value, or the arguments that add the members which are not written yet.
-    pub(super) words: Vec<Value>,
+    pub(crate) words: Vec<Value>,
     /// What the key and all its members count against the quota.
     pub(super) usage_bytes: u64,
     /// The number of all its members.
@@ -46,7 +46,7 @@ pub(super) struct Content {
 
 impl Entry {
     /// Checks a record, and puts `prefix` before its key. The error says what is wrong.
-    pub(super) fn new(place: Place, record: &Record, prefix: &str, stream: &mut Rebuild) -> Result<Self, String> {
+    pub(crate) fn new(place: Place, record: &Record, prefix: &str, stream: &mut Rebuild) -> Result<Self, String> {
         let Content { words, usage_bytes: content_bytes, packed_sizes } = match record.kind {
             Some(kind) => members(kind, record, stream)?,
             None if record.is_collection() => return Err("`members`, `more` and `continues` need a `type`".to_owned()),
@@ -92,7 +92,7 @@ impl Entry {
     }
 
     /// The time to live in milliseconds. `None` if the key has expired, and `Some(None)` if it never expires.
-    pub(super) fn ttl_ms(&self) -> Option<Option<u64>> {
+    pub(crate) fn ttl_ms(&self) -> Option<Option<u64>> {
         let Some(at_ms) = self.expires_at_ms else { return Some(None) };
         at_ms.checked_sub(unix_ms()).filter(|left_ms| *left_ms > 0).map(Some)
     }
@@ -113,11 +113,11 @@ impl Entry {
     }
 }
 
-pub(super) fn request_bytes(words: &[Value]) -> usize {
+pub(crate) fn request_bytes(words: &[Value]) -> usize {
     words.iter().map(|word| 16 + bytes(word).len()).sum()
 }
 
-pub(super) fn bytes(value: &Value) -> &[u8] {
+pub(crate) fn bytes(value: &Value) -> &[u8] {
     match value {
         Value::Text(text) => text.as_bytes(),
         Value::Bytes(bytes) => bytes,

@@ -10,7 +10,7 @@
 //!
 //! A node does not tell a tenant its free disk space, or how much of `cache_bytes_max` is free.
 
-use insidb_client::{Error, Keyspace, Store, many::Iterate};
+use insidb_client::{Error, Keyspace, Store};
 use serde::Serialize;
 use state::bounds::{INLINE_BYTES_MAX, MEMBERS_MAX_LEAST, QUOTA_BYTES_PER_MEMBER};
 
@@ -18,10 +18,10 @@ use super::{
     entry::Entry,
     writes::{Access, STAGED_SUFFIX, Unwritten, Writer},
 };
-use crate::records::Record;
+use crate::listing::{Listing, key_of};
 
-/// The number of keys that are listed and measured at once.
-const PAGE_KEYS: u64 = 500;
+/// The number of keys that are measured at once.
+const PAGE_KEYS: usize = 500;
 
 /// The usage that an import would cause.
 #[derive(Serialize)]
@@ -154,21 +154,16 @@ impl DryRun {
 
 /// The members of all large collections in the store. `None` if the API key may not list all keys.
 async fn existing_members<S: Keyspace>(writer: &Writer<'_, S>) -> Result<Option<u64>, Unwritten> {
-    let (mut request, mut members) = (Iterate::default(), 0);
-    (request.prefix, request.limit) = (Some(String::new()), Some(PAGE_KEYS));
-    (request.values, request.types) = (Some(false), Some("all".to_owned()));
+    let (mut listing, mut members) = (Listing::of_keys(""), 0);
     loop {
-        let page = match writer.store.page(request.clone()).await {
+        let entries = match listing.next(writer.store).await {
             Err(Error::Refused(refusal)) if refusal.status == 403 => return Ok(None),
-            page => page?.value,
+            entries => entries?,
         };
-        let collections = page.entries.into_iter().filter(|entry| entry.kind.is_some());
-        let keys = collections.map(|it| Record { key: it.key, key_base64: it.key_base64, ..Record::default() }.key());
-        let keys = keys.collect::<Result<_, _>>().map_err(Unwritten::refused)?;
-        members += writer.measure(keys, Access::Read).await?.iter().map(|size| size.members).sum::<u64>();
-        if page.next.is_none() && page.next_base64.is_none() {
-            return Ok(Some(members));
+        let Some(entries) = entries else { return Ok(Some(members)) };
+        let keys = Vec::from_iter(entries.into_iter().filter(|entry| entry.kind.is_some()).map(key_of));
+        for keys in keys.chunks(PAGE_KEYS) {
+            members += writer.measure(keys.to_vec(), Access::Read).await?.iter().map(|size| size.members).sum::<u64>();
         }
-        (request.after, request.after_base64) = (page.next, page.next_base64);
     }
 }

@@ -4,7 +4,7 @@
 //! *staged* under another key page by page, and then renamed. So a key never holds a part of a collection. If a record announces
 //! more and none comes, the import fails.
 
-use std::{mem, ops::Range, slice};
+use std::{collections::BTreeSet, mem, ops::Range, slice};
 
 use api::write::TTL_MS_MAX;
 use insidb_client::{Error, Keyspace, Store, Value, Values};
@@ -14,7 +14,7 @@ use super::{
     entry::{Entry, Place, bytes, request_bytes},
     forecast::DryRun,
     stream::{self, Rebuild},
-    tally::{Alteration, Reason, Tally},
+    tally::{Alteration, Reason, TOLERANCE_MS, Tally},
     writes::{Access, STAGED_SUFFIX, Unwritten, Writer},
 };
 use crate::failure::{Exit, Failure};
@@ -34,15 +34,21 @@ const UNIX_SECONDS: Range<u64> = 10_000_000..10_000_000_000;
 
 pub(super) struct Importer<'a, S> {
     writer: Writer<'a, S>,
-    options: Options,
+    pub(super) options: Options,
     out: &'a mut Output,
-    progress: Progress,
+    pub(super) progress: Progress,
     /// How much of the source is read, and its whole size.
     pub(super) share: Option<(u64, u64)>,
-    tally: Tally,
+    pub(super) tally: Tally,
+    /// Why the last key was not written: for a reason, or else because it has expired.
+    pub(super) dropped: Option<Option<Reason>>,
+    /// The warnings so far. An import that follows meets the same key again.
+    warned: BTreeSet<String>,
     value_bytes_max: Option<usize>,
     /// The Cache's count of evicted keys before the import.
     evicted_keys: Option<u64>,
+    /// Whether each key is written once, and into the Cache, so that its usage shows what is lost.
+    pub(super) is_in_cache_alone: bool,
     /// Set by the first group of a dry run.
     dry_run: Option<DryRun>,
     group: Group,
@@ -74,7 +80,8 @@ struct Held {
 
 impl<'a, S: Keyspace> Importer<'a, S> {
     pub(super) fn new(store: &'a Store<S>, options: Options, out: &'a mut Output) -> Self {
-        let (progress, tally, group) = (Progress::new(out.json), Tally::default(), Group::default());
+        let tally = Tally { removed: (options.replace || options.follow).then_some(0), ..Tally::default() };
+        let (progress, group) = (Progress::new(out.json), Group::default());
         let writer = Writer { store, only_missing: options.only_missing, overwritten: Some(0) };
         let (share, value_bytes_max, evicted_keys, dry_run, held) = (None, None, None, None, None);
         Self {
@@ -84,8 +91,11 @@ impl<'a, S: Keyspace> Importer<'a, S> {
             progress,
             share,
             tally,
+            dropped: None,
+            warned: BTreeSet::new(),
             value_bytes_max,
             evicted_keys,
+            is_in_cache_alone: true,
             dry_run,
             group,
             held,
@@ -191,10 +201,11 @@ impl<'a, S: Keyspace> Importer<'a, S> {
     }
 
     pub(super) fn count_expired(&mut self) {
-        self.tally.expired += 1;
+        (self.tally.expired, self.dropped) = (self.tally.expired + 1, Some(None));
     }
 
     pub(super) fn leave_out(&mut self, place: Place, key: &[u8], reason: Reason) -> Result<(), Failure> {
+        self.dropped = Some(Some(reason));
         *self.tally.left_out.entry(reason).or_default() += 1;
         if self.tally.left_out.values().sum::<u64>() > NAMED_MAX {
             return Ok(());
@@ -210,7 +221,54 @@ impl<'a, S: Keyspace> Importer<'a, S> {
     }
 
     pub(super) fn warn(&mut self, text: &str) -> Result<(), Failure> {
-        Ok(self.progress.suspend(|| self.out.notice(&format!("warning: {text}")))?)
+        if self.options.follow && !self.warned.insert(text.to_owned()) {
+            return Ok(());
+        }
+        self.tell(&format!("warning: {text}"))
+    }
+
+    pub(super) fn tell(&mut self, text: &str) -> Result<(), Failure> {
+        Ok(self.progress.suspend(|| self.out.notice(text))?)
+    }
+
+    /// Writes all keys so far.
+    pub(super) async fn flush(&mut self) -> Result<(), Failure> {
+        self.release().await?;
+        self.send().await
+    }
+
+    /// Forgets the keys that are not written yet, after a failure.
+    pub(super) fn discard(&mut self) {
+        (self.group, self.held) = (Group::default(), None);
+    }
+
+    /// Writes all keys so far, and sends the next ones to another database.
+    pub(super) async fn turn_to(&mut self, store: &'a Store<S>, is_other_store: bool) -> Result<(), Failure> {
+        self.flush().await?;
+        if is_other_store && self.dry_run.is_some() {
+            self.end_dry_run().await?;
+        }
+        self.writer.store = store;
+        Ok(())
+    }
+
+    /// The place of a key of the source.
+    pub(super) fn place_of(&self, key: &[u8]) -> Vec<u8> {
+        [self.options.prefix.as_bytes(), key].concat()
+    }
+
+    /// Removes the copies of these keys of the source. Returns how many were not about to expire.
+    pub(super) async fn remove(&mut self, keys: &[Vec<u8>]) -> Result<u64, Failure> {
+        let places = Vec::from_iter(keys.iter().map(|key| Value::from(self.place_of(key))));
+        let (mut rest, mut lasting) = (&places[..], 0);
+        while !rest.is_empty() && !self.options.dry_run {
+            let group =
+                rest.split_off(..page_words(rest.chunks(1).take(GROUP_KEYS), self.bytes_max())).unwrap_or_default();
+            let removed = self.writer.remove(group.to_vec(), TOLERANCE_MS).await;
+            lasting += removed.map_err(|error| unwritten(key_name(bytes(&group[0])), error))?;
+        }
+        *self.tally.removed.get_or_insert(0) += keys.len() as u64;
+        Ok(lasting)
     }
 
     /// Writes what is left, unless reading has failed, and reports the counts.
@@ -218,8 +276,7 @@ impl<'a, S: Keyspace> Importer<'a, S> {
         let written = async {
             read?;
             self.check_finished()?;
-            self.release().await?;
-            self.send().await?;
+            self.flush().await?;
             self.check_usage().await
         };
         if let Err(failure) = written.await {
@@ -319,7 +376,9 @@ impl<'a, S: Keyspace> Importer<'a, S> {
     }
 
     fn show_progress(&self) {
-        self.progress.show_share(self.share, format!("{} keys", self.tally.keys));
+        if !self.options.follow {
+            self.progress.show_share(self.share, format!("{} keys", self.tally.keys));
+        }
     }
 
     /// Stages the held collection's members while they exceed one request. With `all`, it stages the rest too.
@@ -375,16 +434,25 @@ impl<'a, S: Keyspace> Importer<'a, S> {
         Ok(())
     }
 
+    /// Of the forecasts for two stores, one that does not fit is kept.
+    async fn end_dry_run(&mut self) -> Result<(), Failure> {
+        let forecast = self.take_dry_run().await?.finish(&self.writer).await;
+        let forecast = forecast.map_err(|error| unwritten("the existing keys".to_owned(), error))?;
+        self.tally.forecast = self.tally.forecast.take().filter(|earlier| !earlier.fits).or(Some(forecast));
+        Ok(())
+    }
+
     /// Completes the forecast of a dry run, or checks that the Cache has kept its keys.
     async fn check_usage(&mut self) -> Result<(), Failure> {
         if self.options.dry_run {
-            let forecast = self.take_dry_run().await?.finish(&self.writer).await;
-            self.tally.forecast = Some(forecast.map_err(|error| unwritten("the existing keys".to_owned(), error))?);
+            self.end_dry_run().await?;
         } else if S::DATABASE != Values::DATABASE {
             let (bytes, evicted_keys) = (self.tally.bytes, self.writer.evicted_keys().await);
             if let Some(count @ 1..) = evicted_keys.zip(self.evicted_keys).map(|(now, then)| now.saturating_sub(then)) {
                 self.warn(&format!("{count} keys were evicted from the Cache during the import"))?;
-            } else if let Ok((used_bytes, _)) = self.writer.store.usage().await
+                self.tally.equal = self.tally.equal.map(|_| false);
+            } else if self.is_in_cache_alone
+                && let Ok((used_bytes, _)) = self.writer.store.usage().await
                 && used_bytes < bytes
             {
                 self.warn(&format!(

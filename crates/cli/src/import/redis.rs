@@ -1,229 +1,257 @@
-//! Reads one database of a running Redis or Valkey. It sends only commands that read.
+//! Reads the databases of a running Redis or Valkey. It sends only commands that read.
 //!
-//! For each page of `SCAN`, one pipeline asks for the keys' types and one for their sizes. Strings and small collections
-//! are then read whole, in pipelines of bounded size, and large collections and streams page by page.
+//! 1. `SCAN` names the keys of a database, and [`copy`] brings each page of them over.
+//! 2. A listing of the tenant's keys then finds those that the source lacks.
+//!
 //! The [`survey`] reports what such a scan can miss.
 
-mod address;
-mod connection;
+mod copy;
+mod keys;
+mod server;
 mod survey;
-mod tls;
 mod walk;
 
-use insidb_client::{Keyspace, Reply};
+use std::collections::BTreeMap;
 
-pub(super) use self::tls::Tls;
+use insidb_client::{Error, Keyspace, Reply};
+use resp::glob;
+
+pub(super) use self::copy::Mode;
 use self::{
-    address::Address,
-    connection::{Connection, refused},
+    server::{Server, command},
     survey::Survey,
-    walk::Walk,
 };
-use super::{
-    entry::bytes,
-    importer::Importer,
-    tally::{Alteration, Reason},
-};
-use crate::failure::Failure;
-use crate::members::{parse_members, scanned};
-use crate::records::{Member, Record, Type, unix_ms};
+use super::{entry::bytes, importer::Importer, routes::Route, tally::Reason};
+use crate::failure::{Exit, Failure};
+use crate::listing::{Listing, key_of};
+use crate::members::scanned;
+use crate::records::key_name;
+use crate::remote::{Address, Connection, Side, Tls};
 
 const SCAN_COUNT: &[u8] = b"1000";
-/// A collection of up to this many members is read with one command, and so as of one moment.
-const SMALL_MEMBERS: u64 = 128;
-/// The assumed size of a member until some are read.
-const MEMBER_BYTES: u64 = 1_024;
-/// About the most bytes that one pipeline makes the server buffer.
-const PIPELINE_BYTES: u64 = 8 << 20;
 
-/// A key with its type, which is `None` for a string.
-type Typed<'k> = (&'k [u8], Option<Type>);
+/// What the command line says about the source.
+pub(super) struct Origin {
+    pub(super) address: Address,
+    pub(super) tls: Tls,
+    pub(super) pattern: Option<String>,
+    pub(super) all_databases: bool,
+}
 
-pub(super) async fn read<S: Keyspace>(
-    url: &str,
-    pattern: Option<String>,
-    tls: &Tls,
-    importer: &mut Importer<'_, S>,
-) -> Result<(), Failure> {
-    let address = Address::parse(url)?;
-    if address.has_options {
-        importer.warn("the options at the end of the URL are ignored, as in redis-cli")?;
+pub(super) struct Source<'a, 'i, S> {
+    pub(super) origin: &'a Origin,
+    pub(super) redis: Connection,
+    pub(super) survey: Survey,
+    pub(super) importer: &'a mut Importer<'i, S>,
+    pub(super) routes: &'i [Route<S>],
+    /// The database that both sides have selected, and whether the source has that database.
+    route: &'i Route<S>,
+    has_database: bool,
+    /// How often a comparison has found a key that differs, other than by its expiry.
+    pub(super) differences: u64,
+    /// With `--follow`: the keys that cannot be imported as they are now, with their databases.
+    pub(super) unfit: BTreeMap<(u32, Vec<u8>), Reason>,
+}
+
+impl Origin {
+    pub(super) fn pattern(&self) -> &[u8] {
+        self.pattern.as_deref().unwrap_or("*").as_bytes()
     }
-    let mut redis = Connection::open(&address, tls).await?;
-    let keys = redis.ask(&[b"DBSIZE"]).await?;
-    if matches!(&keys, Reply::Error(error) if error.starts_with("NOAUTH")) {
-        return Err(refused("DBSIZE", &keys));
+
+    pub(super) async fn connect(&self) -> Result<Connection, Failure> {
+        Connection::open(&self.address, &self.tls).await
     }
-    let (survey, warnings) = Survey::start(address.database, &mut redis).await?;
-    warnings.iter().try_for_each(|warning| importer.warn(warning))?;
-    let mut source = Source { redis, survey, importer };
-    let total = match (keys, &pattern) {
-        (Reply::Integer(keys), None) => Some(keys.unsigned_abs()),
-        _ => None,
-    };
-    let (pattern, mut cursor, mut seen) = (pattern.as_deref().unwrap_or("*").as_bytes(), Some(0), 0);
-    while let Some(from) = cursor {
-        let reply =
-            source.redis.ask(&[b"SCAN", from.to_string().as_bytes(), b"MATCH", pattern, b"COUNT", SCAN_COUNT]).await?;
-        let (keys, next) = scanned(&reply).ok_or_else(|| refused("SCAN", &reply))?;
-        let keys: Vec<_> =
-            keys.iter().filter_map(|key| if let Reply::Bytes(key) = key { Some(&key[..]) } else { None }).collect();
-        let typed = source.types(&keys).await?;
-        source.read_keys(&typed).await?;
-        let warnings = source.survey.check(&mut source.redis).await?;
+}
+
+impl<'a, 'i, S: Keyspace> Source<'a, 'i, S> {
+    /// Connects, and gives the warnings and refusals that need no scan.
+    pub(super) async fn open(
+        origin: &'a Origin,
+        routes: &'i [Route<S>],
+        importer: &'a mut Importer<'i, S>,
+    ) -> Result<Self, Failure> {
+        if origin.address.has_options {
+            importer.warn("the options at the end of the URL are ignored, as in redis-cli")?;
+        }
+        let mut redis = origin.connect().await?;
+        let keys = redis.ask(&[b"DBSIZE"]).await?;
+        if matches!(&keys, Reply::Error(error) if error.starts_with("NOAUTH")) {
+            return Err(Side::Source.refused("DBSIZE", &keys));
+        }
+        let survey = Survey::start(&mut redis).await?;
+        let mut warnings = Vec::from_iter(survey.libraries(&mut redis).await?);
+        warnings.extend(survey.other_databases(origin.address.database).filter(|_| !origin.all_databases));
+        warnings.extend(
+            routes.iter().filter(|route| survey.may_have_keys(route.database)).filter_map(|it| it.warning.clone()),
+        );
+        importer.is_in_cache_alone = !importer.options.follow && routes.iter().all(|route| route.is_volatile);
+        let (route, unfit) = (&routes[0], BTreeMap::new());
+        let mut source =
+            Self { origin, redis, survey, importer, routes, route, has_database: true, differences: 0, unfit };
+        source.judge()?;
         warnings.iter().try_for_each(|warning| source.importer.warn(warning))?;
-        (cursor, seen) = (next, seen + keys.len() as u64);
-        source.importer.share = total.map(|total| (seen.min(total), total));
+        if source.importer.options.replace && !source.may_have_keys() && source.target_has_keys().await? {
+            let hint = "check the URL and its database. To empty the target, use `insic redis FLUSHDB`";
+            return Err(Failure::new("the source has no keys, so --replace would only remove", hint, Exit::Refused));
+        }
+        Ok(source)
     }
-    Ok(())
-}
 
-struct Source<'a, 'i, S> {
-    redis: Connection,
-    survey: Survey,
-    importer: &'a mut Importer<'i, S>,
-}
+    fn may_have_keys(&self) -> bool {
+        self.routes.iter().any(|route| self.survey.may_have_keys(route.database))
+    }
 
-impl<S: Keyspace> Source<'_, '_, S> {
-    /// The keys that can be imported, with their types.
-    async fn types<'k>(&mut self, keys: &[&'k [u8]]) -> Result<Vec<Typed<'k>>, Failure> {
-        keys.iter().for_each(|key| self.redis.send(&[b"TYPE", key]));
-        let mut typed = Vec::new();
-        for key in keys {
-            let reply = self.redis.reply().await?;
-            let Reply::Bytes(name) = &reply else { return Err(refused("TYPE", &reply)) };
-            match (&name[..], Type::named(&String::from_utf8_lossy(name))) {
-                (b"none", _) => self.importer.count_expired(),
-                (b"string", kind) | (_, kind @ Some(_)) => typed.push((*key, kind)),
-                (_, None) => self.importer.leave_out(None, key, Reason::OtherType)?,
+    /// Asks the source about itself again.
+    pub(super) async fn check(&mut self) -> Result<(), Failure> {
+        self.survey.check(&mut self.redis).await?;
+        self.judge()
+    }
+
+    fn judge(&mut self) -> Result<(), Failure> {
+        let (follows, removes) = (self.importer.options.follow, self.importer.tally.removed.is_some());
+        if removes && self.survey.is_shard() {
+            let message = "the source is one shard of a Redis Cluster, so --replace and --follow would remove the other shards' keys";
+            return Err(Failure::new(message, "stop the writers, and import each primary without them", Exit::Refused));
+        }
+        if removes && self.survey.is_stale() {
+            let message = "the source is a replica that is not in sync with its primary, so it may lack keys";
+            return Err(Failure::new(message, "import from the primary", Exit::Unknown));
+        }
+        let (count, last) =
+            (self.routes.len(), self.survey.databases().last().map_or(0, |(number, _)| *number as usize));
+        if self.origin.all_databases && last >= count {
+            let hint = match last {
+                0..16 => format!("have an admin run: insic limits set NAME --databases {}", last + 1),
+                _ => "a tenant has at most 16: import each database by itself, the higher ones into another tenant"
+                    .to_owned(),
+            };
+            let message = format!("the source has keys in database {last}, and the tenant has only {count} databases");
+            return Err(Failure::new(message, hint, Exit::Refused));
+        }
+        self.survey.warnings(follows).iter().try_for_each(|warning| self.importer.warn(warning))
+    }
+
+    /// Selects a database on both sides. A source may have fewer than the tenant.
+    pub(super) async fn turn_to(&mut self, route: &'i Route<S>) -> Result<(), Failure> {
+        self.importer.turn_to(&route.store, route.is_volatile != self.route.is_volatile).await?;
+        self.route = route;
+        self.has_database = match self.redis.select(route.database).await? {
+            Ok(()) => true,
+            Err(refusal) if ["out of range", "cluster mode"].iter().any(|it| refusal.to_string().contains(it)) => false,
+            Err(refusal) => return Err(refusal),
+        };
+        Ok(())
+    }
+
+    /// Copies each database once.
+    pub(super) async fn copy_all(&mut self) -> Result<(), Failure> {
+        let options = &self.importer.options;
+        let (replaces, looks_for_others) = (options.replace, !options.only_missing && !self.survey.is_shard());
+        // An API key that may only write cannot tell.
+        let has_others = replaces || (looks_for_others && self.target_has_keys().await.unwrap_or(false));
+        let (total, mut seen) = (self.total_keys(), 0);
+        for route in self.routes {
+            self.turn_to(route).await?;
+            let mut cursor = Some(0);
+            while let Some(keys) = self.scan(&mut cursor, None).await? {
+                seen += keys.len() as u64;
+                self.copy(&keys, Mode::Blind).await?;
+                self.check().await?;
+                self.importer.share = total.map(|total| (seen.min(total), total));
             }
         }
-        Ok(typed)
+        if has_others { self.look_for_others(replaces).await } else { Ok(()) }
     }
 
-    async fn read_keys(&mut self, keys: &[Typed<'_>]) -> Result<(), Failure> {
-        let value_bytes_max = self.importer.value_bytes_max().await as u64;
-        keys.iter().for_each(|(key, kind)| self.redis.send(&[commands(*kind).0, key]));
-        let mut lengths = Vec::new();
-        for _ in keys {
-            lengths.push(number(self.redis.reply().await?, "the length of a key")?.unsigned_abs());
+    /// Removes the keys that only the target has, or warns of them.
+    async fn look_for_others(&mut self, replaces: bool) -> Result<(), Failure> {
+        let (mut others, mut first) = (0, None);
+        for route in self.routes {
+            self.turn_to(route).await?;
+            let mut listing = self.listing();
+            while let Some(keys) = self.lacked_keys(&mut listing).await? {
+                if replaces {
+                    self.check().await?;
+                    self.importer.remove(&keys).await?;
+                }
+                (others, first) = (others + keys.len(), first.or(keys.into_iter().next()));
+            }
         }
-        let (mut small, mut small_bytes) = (Vec::new(), 0);
-        for (&(key, kind), length) in keys.iter().zip(lengths) {
-            match kind {
-                None if length > value_bytes_max => self.importer.leave_out(None, key, Reason::TooLarge)?,
-                Some(kind) if length > SMALL_MEMBERS || kind == Type::Stream => self.read_large(key, kind).await?,
-                None | Some(_) => {
-                    small.push((key, kind));
-                    small_bytes += length * kind.map_or(1, |_| MEMBER_BYTES);
+        let Some(first) = first.filter(|_| !replaces).map(|key| key_name(&self.importer.place_of(&key))) else {
+            return Ok(());
+        };
+        self.importer.warn(&format!(
+            "the target has {others} keys that the source lacks, such as {first}. --replace removes them"
+        ))
+    }
+
+    /// The number of keys to read, if it is known.
+    pub(super) fn total_keys(&self) -> Option<u64> {
+        let is_read = |(number, _): &(u32, u64)| self.routes.iter().any(|route| route.database == *number);
+        let total = self.survey.databases().into_iter().filter(is_read).map(|(_, keys)| keys).sum();
+        (self.origin.pattern.is_none() && total > 0).then_some(total)
+    }
+
+    /// The next keys of the selected database, of one type or of all. `None` after the last.
+    pub(super) async fn scan(
+        &mut self,
+        cursor: &mut Option<u64>,
+        kind: Option<&str>,
+    ) -> Result<Option<Vec<Vec<u8>>>, Failure> {
+        let Some(from) = cursor.filter(|_| self.has_database).map(|it| it.to_string()) else { return Ok(None) };
+        let mut words = vec![&b"SCAN"[..], from.as_bytes(), b"MATCH", self.origin.pattern(), b"COUNT", SCAN_COUNT];
+        words.extend(kind.into_iter().flat_map(|kind| [b"TYPE", kind.as_bytes()]));
+        let reply = self.redis.ask(&words).await?;
+        let keys;
+        (keys, *cursor) = scanned(&reply).ok_or_else(|| Side::Source.refused("SCAN", &reply))?;
+        Ok(Some(
+            keys.iter().filter_map(|key| if let Reply::Bytes(key) = key { Some(key.clone()) } else { None }).collect(),
+        ))
+    }
+
+    pub(super) fn listing(&self) -> Listing {
+        let pattern = self.origin.pattern.as_deref().unwrap_or_default();
+        Listing::of_keys(
+            &[&self.importer.options.prefix, &pattern[..glob::literal_prefix(pattern.as_bytes()).len()]].concat(),
+        )
+    }
+
+    /// The next keys of the target within the prefix and the pattern, by their names at the source.
+    async fn listed_keys(&self, route: &Route<S>, listing: &mut Listing) -> Result<Option<Vec<Vec<u8>>>, Error> {
+        let Some(entries) = listing.next(&route.store).await? else { return Ok(None) };
+        let keys =
+            entries.into_iter().map(|entry| bytes(&key_of(entry))[self.importer.options.prefix.len()..].to_vec());
+        Ok(Some(keys.filter(|key| glob::matches(self.origin.pattern(), key)).collect()))
+    }
+
+    /// Whether the target has any key within the prefix and the pattern.
+    pub(super) async fn target_has_keys(&self) -> Result<bool, Error> {
+        for route in self.routes {
+            let mut listing = self.listing();
+            while let Some(keys) = self.listed_keys(route, &mut listing).await? {
+                if !keys.is_empty() {
+                    return Ok(true);
                 }
             }
-            if small_bytes >= PIPELINE_BYTES {
-                self.read_small(&std::mem::take(&mut small)).await?;
-                small_bytes = 0;
+        }
+        Ok(false)
+    }
+
+    /// The next keys of the selected database that only the target has. `None` after the last.
+    pub(super) async fn lacked_keys(&mut self, listing: &mut Listing) -> Result<Option<Vec<Vec<u8>>>, Failure> {
+        let keys = self.listed_keys(self.route, listing).await?;
+        let Some(keys) = keys.as_ref().filter(|_| self.has_database) else { return Ok(keys) };
+        let replies = self.redis.ask_all(keys.iter().map(|key| command("EXISTS", key, &[])).collect()).await?;
+        let mut lacked = Vec::new();
+        for (key, reply) in keys.iter().zip(&replies) {
+            match reply {
+                Reply::Integer(0) => lacked.push(key.clone()),
+                Reply::Error(_) if self.importer.tally.removed.is_some() => {
+                    return Err(Side::Source.refused("EXISTS", reply));
+                }
+                _ => {}
             }
         }
-        self.read_small(&small).await
-    }
-
-    async fn read_small(&mut self, keys: &[Typed<'_>]) -> Result<(), Failure> {
-        for (key, kind) in keys {
-            let (_, name, rest) = commands(*kind);
-            self.redis.send(&[&[name, key], rest].concat());
-            self.redis.send(&[b"PTTL", key]);
-        }
-        // The server executes the pipeline now, however long its replies wait to be read.
-        let (now_ms, mut hashes) = (unix_ms(), Vec::new());
-        for &(key, kind) in keys {
-            let (content, ttl) = (self.redis.reply().await?, self.redis.reply().await?);
-            let (record, exists) = with_expiry(key, now_ms, ttl)?;
-            let record = match (&content, kind) {
-                (Reply::Bytes(value), None) => Some(record.with_value(value)),
-                (Reply::Null, None) => None,
-                (Reply::Array(items), Some(_)) if items.is_empty() => None,
-                (Reply::Array(items), Some(of)) => Some(Record { kind, members: parse_members(of, items), ..record }),
-                _ => return Err(refused("the content of a key", &content)),
-            };
-            if let Some(record) = &record {
-                hashes.extend(self.send_field_ttls(key, record).then_some(key));
-            }
-            match record.filter(|_| exists) {
-                Some(record) => self.importer.add(None, record).await?,
-                None => self.importer.count_expired(),
-            }
-        }
-        for key in hashes {
-            if self.has_field_ttl().await? {
-                self.importer.altered(key, Alteration::FieldExpiries)?;
-            }
-        }
-        self.importer.release().await
-    }
-
-    async fn read_large(&mut self, key: &[u8], kind: Type) -> Result<(), Failure> {
-        let (mut walk, mut expires, mut has_field_ttl) = (Walk::new(key, kind), false, false);
-        while let Some(record) = walk.next(&mut self.redis).await? {
-            expires = record.expires_at_ms.is_some();
-            has_field_ttl = has_field_ttl || (self.send_field_ttls(key, &record) && self.has_field_ttl().await?);
-            self.importer.add(None, record).await?;
-        }
-        if walk.members == 0 {
-            self.importer.count_expired();
-            return Ok(());
-        }
-        if walk.has_vanished {
-            self.importer.drop_held(None).await?;
-            return if expires { Ok(()) } else { self.importer.altered(key, Alteration::ChangedWhileRead) };
-        }
-        if walk.has_changed(&mut self.redis).await? {
-            self.importer.altered(key, Alteration::ChangedWhileRead)?;
-        }
-        if has_field_ttl {
-            self.importer.altered(key, Alteration::FieldExpiries)?;
-        }
-        self.importer.release().await
-    }
-
-    /// Queues `HPTTL` for the fields of a record, if any may expire. Returns whether it did.
-    fn send_field_ttls(&mut self, key: &[u8], record: &Record) -> bool {
-        if !self.survey.has_field_expiries || record.kind != Some(Type::Hash) {
-            return false;
-        }
-        let field = |member: &Member| if let Member::Pair(field, _) = member { field.value().ok() } else { None };
-        let fields: Vec<_> = record.members.iter().flatten().filter_map(field).collect();
-        let count = fields.len().to_string();
-        let start: [&[u8]; 4] = [b"HPTTL", key, b"FIELDS", count.as_bytes()];
-        self.redis.send(&start.into_iter().chain(fields.iter().map(bytes)).collect::<Vec<_>>());
-        true
-    }
-
-    /// Reads the reply to `HPTTL`. -1 is a field without an expiry, and -2 one that has just expired.
-    async fn has_field_ttl(&mut self) -> Result<bool, Failure> {
-        match self.redis.reply().await? {
-            Reply::Array(ttls) => Ok(ttls.iter().any(|ttl| *ttl != Reply::Integer(-1))),
-            reply => Err(refused("HPTTL", &reply)),
-        }
-    }
-}
-
-/// A record with the expiry that `PTTL` has given, and whether the key still exists.
-fn with_expiry(key: &[u8], now_ms: u64, ttl: Reply) -> Result<(Record, bool), Failure> {
-    let ttl_ms = number(ttl, "PTTL")?;
-    Ok((Record::new(key, u64::try_from(ttl_ms).ok().map(|ttl_ms| now_ms.saturating_add(ttl_ms))), ttl_ms != -2))
-}
-
-fn number(reply: Reply, asked: &str) -> Result<i64, Failure> {
-    if let Reply::Integer(number) = reply { Ok(number) } else { Err(refused(asked, &reply)) }
-}
-
-/// The command for a key's length, and the one for its content with the arguments after the key.
-fn commands(kind: Option<Type>) -> (&'static [u8], &'static [u8], &'static [&'static [u8]]) {
-    match kind {
-        None => (b"STRLEN", b"GET", &[]),
-        Some(Type::Hash) => (b"HLEN", b"HGETALL", &[]),
-        Some(Type::Set) => (b"SCARD", b"SMEMBERS", &[]),
-        Some(Type::Zset) => (b"ZCARD", b"ZRANGE", &[b"0", b"-1", b"WITHSCORES"]),
-        Some(Type::List) => (b"LLEN", b"LRANGE", &[b"0", b"-1"]),
-        Some(Type::Stream) => (b"XLEN", b"XRANGE", &[b"-", b"+"]),
+        Ok(Some(lacked))
     }
 }

@@ -21,7 +21,7 @@ const FIELDS_MAX: usize = 3_990;
 
 /// The state of one stream after its records so far.
 #[derive(Default)]
-pub(super) struct Rebuild {
+pub(crate) struct Rebuild {
     groups: BTreeMap<Vec<u8>, Group>,
     placeholder_id: Id,
     entry_id: Id,
@@ -190,7 +190,7 @@ impl Rebuild {
 }
 
 /// Splits the words of [`Rebuild::content`] into commands.
-pub(super) fn commands(mut words: &[Value]) -> impl Iterator<Item = &[Value]> {
+pub(crate) fn commands(mut words: &[Value]) -> impl Iterator<Item = &[Value]> {
     std::iter::from_fn(move || {
         let count: usize = str::from_utf8(bytes(words.first()?)).ok()?.parse().ok()?;
         words.split_off(..count + 1)

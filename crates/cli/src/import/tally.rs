@@ -6,6 +6,9 @@ use serde::Serialize;
 
 use super::forecast::Forecast;
 
+/// Deadlines that differ by no more than this are equal. Each side's is read with the delay of a request.
+pub(super) const TOLERANCE_MS: u64 = 2_000;
+
 #[derive(Default, Serialize)]
 pub(super) struct Tally {
     /// The keys that were set, or that a dry run would set.
@@ -21,6 +24,12 @@ pub(super) struct Tally {
     pub(super) left_out: BTreeMap<Reason, u64>,
     /// The number of keys that may differ from the source's, for each cause.
     pub(super) altered: BTreeMap<Alteration, u64>,
+    /// With `--replace` or `--follow`: the keys that were removed, or that a dry run would remove.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) removed: Option<u64>,
+    /// After `--follow`: whether both sides are equal. The other counts then include each copy of a key.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) equal: Option<bool>,
     /// After a dry run: the usage that the import would leave.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) forecast: Option<Forecast>,
@@ -74,7 +83,9 @@ impl Reason {
 
 impl Tally {
     pub(super) fn is_complete(&self) -> bool {
-        self.left_out.is_empty() && self.forecast.as_ref().is_none_or(|forecast| forecast.fits)
+        self.left_out.is_empty()
+            && self.equal != Some(false)
+            && self.forecast.as_ref().is_none_or(|forecast| forecast.fits)
     }
 
     /// The warnings that concern the import as a whole.
@@ -103,11 +114,16 @@ impl Tally {
         }];
         let verb = if self.forecast.is_some() { "would be" } else { "were" };
         parts.extend(self.overwritten.filter(|count| *count > 0).map(|count| format!("{count} {verb} overwritten")));
+        parts.extend(self.removed.map(|count| format!("{count} that the source lacks {verb} removed")));
         parts.extend((*expired > 0).then(|| format!("{expired} have expired and were left out")));
         parts.extend((*existing > 0).then(|| format!("{existing} exist and were left alone")));
         parts.extend(self.left_out.iter().map(|(reason, count)| format!("{count} {} were left out", reason.text())));
         parts.extend(self.altered.iter().map(|(cause, count)| format!("{count} {}", cause.text())));
         parts.extend(self.forecast.as_ref().map(Forecast::line));
+        parts.extend(self.equal.map(|is_equal| match is_equal {
+            true => format!("both sides are equal, deadlines within {} s", TOLERANCE_MS / 1_000),
+            false => "the sides differ".to_owned(),
+        }));
         parts.join("; ")
     }
 }

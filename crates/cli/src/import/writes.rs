@@ -12,16 +12,14 @@ use insidb_client::{Batch, BatchWrite, Code, Error, Keyspace, Reply, Store, Valu
 use state::applied::FEATURE_LEVEL_RECEIPTS;
 use tokio::time::sleep;
 
-use super::{
-    entry::{Entry, bytes},
-    info::Info,
-};
+use super::entry::{Entry, bytes};
 use crate::members::Command;
 use crate::records::Type;
+use crate::remote::Info;
 use crate::retries;
 
 /// A staged collection expires this long after its last page, so a killed import leaves nothing behind for good.
-const STAGED_TTL_MS: u64 = 3_600_000;
+pub(crate) const STAGED_TTL_MS: u64 = 3_600_000;
 /// Follows the key of a collection while it is staged. As a suffix, it keeps the key within the caller's rights.
 pub(super) const STAGED_SUFFIX: &[u8] = b"\xffinsic-import";
 /// A part of the refusal at the limit on members. Its code `OOM` is also that of a quota, where waiting is useless.
@@ -84,6 +82,16 @@ if ARGV[3] == '1' and exists == 1 then redis.call('DEL', KEYS[1]) return 0 end
 redis.call('RENAME', KEYS[1], KEYS[2])
 if ARGV[2] == '' then redis.call('PERSIST', KEYS[2]) else redis.call('PEXPIRE', KEYS[2], ARGV[2]) end
 return 1 + exists";
+
+/// Takes a time in milliseconds. Returns how many keys it has removed that had longer to live.
+const REMOVE: &str = "
+local lasting = 0
+for _, key in ipairs(KEYS) do
+  local ttl = redis.call('PTTL', key)
+  if ttl == -1 or ttl > tonumber(ARGV[1]) then lasting = lasting + 1 end
+  redis.call('DEL', key)
+end
+return lasting";
 
 /// Takes whether the keys must be writable. Returns the two numbers of a [`Size`] for each key.
 const MEASURE: &str = "
@@ -239,6 +247,11 @@ impl<S: Keyspace> Writer<'_, S> {
         Ok(retries::write(vec!["DEL".into(), staging(key)], self.store).await.map(drop)?)
     }
 
+    /// Removes keys. Returns how many had more than `ttl_ms` to live.
+    pub(super) async fn remove(&self, keys: Vec<Value>, ttl_ms: u64) -> Result<u64, Unwritten> {
+        number(retries::write(script(REMOVE, keys, vec![ttl_ms.to_string().into()]), self.store).await?)
+    }
+
     /// The present usage of each key. Refused if the API key lacks the right for one.
     pub(super) async fn measure(&self, keys: Vec<Value>, access: Access) -> Result<Vec<Size>, Unwritten> {
         let count = keys.len();
@@ -308,7 +321,7 @@ fn flag(is_set: bool) -> Value {
 }
 
 /// The command that adds members of a type. A stream's arguments name their own commands.
-fn add_command(kind: Type) -> &'static str {
+pub(crate) fn add_command(kind: Type) -> &'static str {
     match kind {
         Type::Hash => "HSET",
         Type::Set => "SADD",
@@ -328,7 +341,7 @@ pub(super) fn script_bytes(kind: Type) -> usize {
     adding(SET_ALL, kind == Type::Stream).len()
 }
 
-fn staging(key: &Value) -> Value {
+pub(crate) fn staging(key: &Value) -> Value {
     [bytes(key), STAGED_SUFFIX].concat().into()
 }
 

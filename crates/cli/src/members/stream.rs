@@ -17,6 +17,7 @@ const PAGE_FACTOR: u64 = 4;
 type FirstName = Option<Vec<u8>>;
 
 /// The next read of a stream.
+#[derive(Clone)]
 pub(super) enum Step {
     Info,
     Groups(FirstName),

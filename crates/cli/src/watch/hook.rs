@@ -10,11 +10,12 @@ use std::process::{ExitStatus, Stdio};
 use insidb_client::Change;
 use tokio::io::AsyncWriteExt;
 use tokio::process::{Child, Command as Process};
-use tokio::signal::unix::{Signal, SignalKind, signal};
+use tokio::signal::unix::SignalKind;
 
 use crate::child;
 use crate::failure::{Exit, Failure};
 use crate::output::Output;
+use crate::signals::{Signals, exit_by};
 
 /// The longest key that is passed on. Linux allows 128 KiB in one variable.
 const KEY_BYTES_MAX: usize = 100_000;
@@ -23,30 +24,6 @@ const KEY_BYTES_MAX: usize = 100_000;
 pub(super) struct Hook<'a> {
     program: &'a str,
     arguments: &'a [String],
-}
-
-/// SIGINT and SIGTERM, which are caught so that the command does not outlive `insic`.
-pub(super) struct Signals {
-    interrupt: Signal,
-    terminate: Signal,
-}
-
-impl Signals {
-    pub(super) fn catch() -> io::Result<Self> {
-        Ok(Self { interrupt: signal(SignalKind::interrupt())?, terminate: signal(SignalKind::terminate())? })
-    }
-
-    pub(super) async fn next(&mut self) -> SignalKind {
-        tokio::select! {
-            _ = self.interrupt.recv() => SignalKind::interrupt(),
-            _ = self.terminate.recv() => SignalKind::terminate(),
-        }
-    }
-}
-
-/// Exits with the code that a shell reports for a process that `signal` has killed.
-pub(super) fn exit_by(signal: SignalKind) -> ! {
-    std::process::exit(128 + signal.as_raw_value())
 }
 
 impl<'a> Hook<'a> {

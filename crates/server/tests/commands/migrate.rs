@@ -1,10 +1,13 @@
-//! `insic import` from real servers and from files, CSV exports, and the undoing of a clear.
+//! `insic import` from real servers and from files, exports to servers and as CSV, and the undoing of a clear.
 //!
 //! `INSIDB_TEST_REDIS` names another program for `redis-server`, such as `valkey-server`.
 
 mod cuts;
 mod files;
+mod follow;
 mod limits;
+mod out;
+mod replace;
 mod servers;
 mod sources;
 mod spreadsheet;
@@ -111,6 +114,18 @@ impl Tenant {
     fn limit(&self, limits: Value) {
         let body = json!({"api_key": self.key, "limits": limits});
         assert_eq!(self.server.admin("POST", "/admin/limits/set", &body.to_string()).status, 200);
+    }
+
+    /// Gives the tenant sixteen durable databases, and a rate limit that no test meets.
+    fn for_redis() -> Self {
+        let tenant = Self::start();
+        tenant.limit(json!(api::account::LimitsPatch::for_redis()));
+        tenant.limit(json!({"rate_per_second_data_limit": 1_000_000}));
+        tenant
+    }
+
+    fn url(&self) -> String {
+        format!("redis://:{}@{}", self.key, self.server.resp.unwrap())
     }
 
     fn usage(&self) -> u64 {

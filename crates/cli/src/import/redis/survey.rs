@@ -3,83 +3,120 @@
 //! It is asked before the first page of the scan and after each page. A replica can lose its primary at any time, and each
 //! snapshot resets the count of writes.
 
-use super::connection::Connection;
+use insidb_client::Reply;
+
 use crate::failure::{Exit, Failure};
-use crate::import::info::Info;
+use crate::remote::{Connection, Info};
 
 const NO_INFO: &str = "the source refuses INFO, so the import cannot notice a stale replica, a cluster, other databases, \
     writes, or hash fields that expire. Give the user +info";
 const CLUSTER: &str = "the server is a node of a Redis Cluster, and has only its own keys: import each primary";
 const STALE_REPLICA: &str = "the source is a replica that is not in sync with its primary, so keys may be missing or old. Import from the primary";
-const WRITTEN: &str =
-    "the source server took writes during the import, which may be missing. Stop the writers, and import again";
+const WRITTEN: &str = "the source server took writes during the import, which may be missing. Stop the writers, and \
+    import again with --replace, or use --follow";
 
 #[derive(Default)]
-pub(super) struct Survey {
-    /// The database that the URL names.
-    database: Option<u32>,
-    /// Whether any hash of the database has a field that expires.
-    pub(super) has_field_expiries: bool,
-    /// The server's count of writes since its last snapshot, at the last check.
-    changes: Option<u64>,
+pub(in crate::import) struct Survey {
+    /// The last reply. `None` if the source refuses the command.
+    pub(in crate::import) info: Option<Info>,
+    /// Whether the server took a write between the last two checks.
+    pub(in crate::import) was_written: bool,
     warned: Vec<&'static str>,
 }
 
 impl Survey {
-    /// Makes the first check, and returns its warnings. Refuses a replica that has received nothing yet.
-    pub(super) async fn start(database: Option<u32>, redis: &mut Connection) -> Result<(Self, Vec<String>), Failure> {
-        let (mut survey, info) = (Self { database, ..Self::default() }, Info::of(&redis.ask(&[b"INFO"]).await?));
-        if info.as_ref().is_some_and(|info| is_stale_replica(info) && info.databases().next().is_none()) {
+    /// Makes the first check. Refuses a replica that has received nothing yet.
+    pub(super) async fn start(redis: &mut Connection) -> Result<Self, Failure> {
+        let mut survey = Self::default();
+        survey.check(redis).await?;
+        if survey.is_stale() && survey.databases().is_empty() {
             let message = "the source is a replica that has not synchronized with its primary, and has no keys";
             let hint = "import from the primary, or wait until INFO shows master_link_status:up";
             return Err(Failure::new(message, hint, Exit::Refused));
         }
-        let mut warnings = survey.update(info.as_ref());
-        warnings.extend(info.and_then(|info| survey.other_databases(&info)));
-        Ok((survey, warnings))
+        Ok(survey)
     }
 
-    /// Returns the warnings that no earlier check has given.
-    pub(super) async fn check(&mut self, redis: &mut Connection) -> Result<Vec<String>, Failure> {
-        Ok(self.update(Info::of(&redis.ask(&[b"INFO"]).await?).as_ref()))
+    pub(super) async fn check(&mut self, redis: &mut Connection) -> Result<(), Failure> {
+        let before = std::mem::replace(&mut self.info, Info::of(&redis.ask(&[b"INFO"]).await?));
+        let [before, now] = [&before, &self.info].map(|info| info.as_ref()?.number("rdb_changes_since_last_save"));
+        self.was_written = before.zip(now).is_some_and(|(before, now)| now != before && now > 0);
+        Ok(())
     }
 
-    fn update(&mut self, info: Option<&Info>) -> Vec<String> {
-        let mut found = Vec::new();
-        if let Some(info) = info {
-            // Redis and Valkey have different names for the count.
-            let count = |name| info.figure(self.database.unwrap_or(0), name);
-            self.has_field_expiries = count("subexpiry") > 0 || count("keys_with_volatile_items") > 0;
-            let changes = info.number("rdb_changes_since_last_save");
-            let was_written = self.changes.zip(changes).is_some_and(|(before, now)| now != before && now > 0);
-            self.changes = changes;
-            found.extend((info.field("cluster_enabled") == Some("1")).then_some(CLUSTER));
-            found.extend(is_stale_replica(info).then_some(STALE_REPLICA));
-            found.extend(was_written.then_some(WRITTEN));
-        } else {
-            found.push(NO_INFO);
-        }
-        found.retain(|warning| !self.warned.contains(warning));
+    /// The warnings that no earlier call has given.
+    pub(super) fn warnings(&mut self, expects_writes: bool) -> Vec<&'static str> {
+        let all = [
+            (self.info.is_none(), NO_INFO),
+            (self.is_shard(), CLUSTER),
+            (self.is_stale(), STALE_REPLICA),
+            (self.was_written && !expects_writes, WRITTEN),
+        ];
+        let found =
+            Vec::from_iter(all.into_iter().filter(|(is, text)| *is && !self.warned.contains(text)).map(|it| it.1));
         self.warned.extend(&found);
-        found.into_iter().map(str::to_owned).collect()
+        found
+    }
+
+    pub(in crate::import) fn field(&self, name: &str) -> Option<&str> {
+        self.info.as_ref()?.field(name)
+    }
+
+    pub(super) fn is_shard(&self) -> bool {
+        self.field("cluster_enabled") == Some("1")
+    }
+
+    pub(super) fn is_stale(&self) -> bool {
+        self.field("master_link_status").is_some_and(|status| status != "up")
+    }
+
+    /// The databases that have keys, with the number of those.
+    pub(in crate::import) fn databases(&self) -> Vec<(u32, u64)> {
+        self.info.iter().flat_map(|info| info.databases().map(|number| (number, info.figure(number, "keys")))).collect()
+    }
+
+    /// Whether a database has keys, or the source does not tell.
+    pub(in crate::import) fn may_have_keys(&self, database: u32) -> bool {
+        self.info.as_ref().is_none_or(|info| info.figure(database, "keys") > 0)
+    }
+
+    /// Whether any hash of a database has a field that expires. Redis and Valkey have different names for the count.
+    pub(super) fn has_field_expiries(&self, database: u32) -> bool {
+        let has = |name| self.info.as_ref().is_some_and(|info| info.figure(database, name) > 0);
+        has("subexpiry") || has("keys_with_volatile_items")
     }
 
     /// Names the other databases that have keys, unless the URL has chosen a database that has some too.
-    fn other_databases(&self, info: &Info) -> Option<String> {
-        let imported = self.database.unwrap_or(0);
-        let describe = |number| format!("{} in database {number}", info.figure(number, "keys"));
-        let others: Vec<_> = info.databases().filter(|number| *number != imported).map(describe).collect();
-        let is_chosen = self.database.is_some() && info.figure(imported, "keys") > 0;
-        (!others.is_empty() && !is_chosen).then(|| {
+    pub(super) fn other_databases(&self, chosen: Option<u32>) -> Option<String> {
+        let (imported, mut others) = (chosen.unwrap_or(0), self.databases());
+        others.retain(|(number, _)| *number != imported);
+        let others = Vec::from_iter(others.iter().map(|(number, keys)| format!("{keys} in database {number}")));
+        (!others.is_empty() && chosen.is_none_or(|number| !self.may_have_keys(number))).then(|| {
             format!(
-                "only database {imported} is imported, and the source has other keys: {}. To import those, end the URL \
-                 with their database's number",
+                "only database {imported} is imported, and the source has other keys: {}. To import those, give \
+                 --all-databases, or end the URL with their database's number",
                 others.join(", ")
             )
         })
     }
-}
 
-fn is_stale_replica(info: &Info) -> bool {
-    info.field("master_link_status").is_some_and(|status| status != "up")
+    /// Names the source's libraries of functions, if it has any and the user may list them.
+    pub(super) async fn libraries(&self, redis: &mut Connection) -> Result<Option<String>, Failure> {
+        let Some(count @ 1..) = self.info.as_ref().and_then(|info| info.number("number_of_libraries")) else {
+            return Ok(None);
+        };
+        let name = |library: &Reply| match library {
+            Reply::Array(fields) if let Some(Reply::Bytes(name)) = fields.get(1) => {
+                Some(format!("`{}`", name.escape_ascii()))
+            }
+            _ => None,
+        };
+        let names = match redis.ask(&[b"FUNCTION", b"LIST"]).await? {
+            Reply::Array(libraries) => Vec::from_iter(libraries.iter().filter_map(name)).join(", "),
+            _ => count.to_string(),
+        };
+        Ok(Some(format!(
+            "the source has libraries of functions ({names}), which are not imported: InsiDB has EVAL, but no FCALL"
+        )))
+    }
 }

@@ -5,82 +5,109 @@
 
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
+use insidb_client::Reply;
+
 use super::{
-    MEMBER_BYTES,
-    connection::{Connection, refused},
-    with_expiry,
+    keys::{MEMBER_BYTES, is_retyped, with_expiry},
+    server::{Server, command},
 };
 use crate::failure::Failure;
-use crate::import::entry::bytes;
 use crate::members::Pages;
-use crate::records::{Member, Part, Record, Type, unix_ms};
+use crate::records::{Member, Part, Record, Text, Type, unix_ms};
+
+/// A hash of members that is the same for equal collections on any server. It does not depend on the pages, and depends on the
+/// order only in a list.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct Digest {
+    pub(super) members: u64,
+    sum: u64,
+}
+
+impl Digest {
+    pub(super) fn of(record: &Record) -> Self {
+        let mut digest = Self::default();
+        digest.add(record);
+        digest
+    }
+
+    fn add(&mut self, Record { kind, members, .. }: &Record) {
+        let hasher = BuildHasherDefault::<DefaultHasher>::default();
+        for member in members.iter().flatten() {
+            let hash = match (kind, member) {
+                // The time of a delivery is computed from the idle time, and Redis 6 lacks the other counters.
+                (_, Member::Stream(Part::Pending { group, id, consumer, deliveries, .. })) => {
+                    hasher.hash_one((group, id, consumer, deliveries))
+                }
+                (_, Member::Stream(Part::Group { name, last_id, .. })) => hasher.hash_one((name, last_id)),
+                (_, Member::Stream(Part::Counters { last_id, .. })) => hasher.hash_one(last_id),
+                // Servers print the same score with different digits.
+                (Some(Type::Zset), Member::Pair(name, Text::Text(score))) => {
+                    hasher.hash_one((name, score.parse::<f64>().ok().map(|score| (score + 0.0).to_bits())))
+                }
+                (_, member) => hasher.hash_one(((*kind == Some(Type::List)).then_some(self.members), member)),
+            };
+            (self.members, self.sum) = (self.members + 1, self.sum.wrapping_add(hash));
+        }
+    }
+}
 
 pub(super) struct Walk<'k> {
     key: &'k [u8],
-    kind: Type,
     pages: Pages,
     member_bytes: u64,
-    pub(super) members: u64,
-    /// A hash of the members. It does not depend on the pages, and depends on the order only in a list.
-    digest: u64,
+    pub(super) digest: Digest,
+    pub(super) expires_at_ms: Option<u64>,
+    /// Whether the key has ended since the first page, or has another type.
     pub(super) has_vanished: bool,
 }
 
 impl<'k> Walk<'k> {
     pub(super) fn new(key: &'k [u8], kind: Type) -> Self {
         let member_bytes = 16 * MEMBER_BYTES;
-        Self {
-            key,
-            kind,
-            pages: Pages::new(key.into(), kind, member_bytes),
-            member_bytes,
-            members: 0,
-            digest: 0,
-            has_vanished: false,
-        }
+        let pages = Pages::new(key.into(), kind, member_bytes);
+        Self { key, pages, member_bytes, digest: Digest::default(), expires_at_ms: None, has_vanished: false }
     }
 
     /// The next page that has members.
-    pub(super) async fn next(&mut self, redis: &mut Connection) -> Result<Option<Record>, Failure> {
+    pub(super) async fn next<T: Server>(&mut self, server: &mut T) -> Result<Option<Record>, Failure> {
         self.pages.resize(self.member_bytes);
-        while let Some(command) = self.pages.command().filter(|_| !self.has_vanished) {
-            redis.send(&command.iter().map(bytes).collect::<Vec<_>>());
-            redis.send(&[b"PTTL", self.key]);
-            let before_bytes = redis.read_bytes();
-            let (page, ttl) = (redis.reply().await?, redis.reply().await?);
-            let (record, exists) = with_expiry(self.key, unix_ms(), ttl)?;
-            let members = self.pages.advance(&page).ok_or_else(|| refused("the members of a key", &page))?;
-            self.has_vanished = !exists;
-            if exists && !members.is_empty() {
-                self.member_bytes = (redis.read_bytes() - before_bytes) / members.len() as u64;
-                let continues = self.members > 0;
-                members.iter().for_each(|member| self.count(member));
-                return Ok(Some(Record { kind: Some(self.kind), members: Some(members), continues, ..record }));
+        while let Some(read) = self.pages.command().filter(|_| !self.has_vanished) {
+            let replies = server.ask_all(vec![read, command("PTTL", self.key, &[])]).await?;
+            let (page, record) = (&replies[0], with_expiry::<T>(self.key, unix_ms(), &replies[1])?);
+            let Some(record) = record.filter(|_| !is_retyped(page)) else {
+                self.has_vanished = true;
+                break;
+            };
+            let members = self.pages.advance(page).ok_or_else(|| T::SIDE.refused("the members of a key", page))?;
+            if !members.is_empty() {
+                (self.member_bytes, self.expires_at_ms) = (size(page) / members.len() as u64, record.expires_at_ms);
+                let (kind, continues) = (Some(self.pages.kind), self.digest.members > 0);
+                let record = Record { kind, members: Some(members), continues, ..record };
+                self.digest.add(&record);
+                return Ok(Some(record));
             }
         }
         Ok(None)
     }
 
-    /// Reads the collection again, and returns whether it differs from this read. A single page is a snapshot.
-    pub(super) async fn has_changed(&self, redis: &mut Connection) -> Result<bool, Failure> {
-        if self.pages.read == 1 {
-            return Ok(false);
-        }
-        let mut again = Self { member_bytes: self.member_bytes, ..Self::new(self.key, self.kind) };
-        while again.next(redis).await?.is_some() {}
-        Ok(again.digest != self.digest)
+    /// Reads the rest, for its digest.
+    pub(super) async fn finish(mut self, server: &mut impl Server) -> Result<Self, Failure> {
+        while self.next(server).await?.is_some() {}
+        Ok(self)
     }
 
-    fn count(&mut self, member: &Member) {
-        let index = (self.kind == Type::List).then_some(self.members);
-        let hasher = BuildHasherDefault::<DefaultHasher>::default();
-        let hash = match member {
-            // The time of the delivery is computed from the idle time, and so differs between two reads.
-            Member::Stream(Part::Pending { group, id, consumer, deliveries, .. }) => {
-                hasher.hash_one((group, id, consumer, deliveries))
-            }
-            member => hasher.hash_one((index, member)),
-        };
-        (self.members, self.digest) = (self.members + 1, self.digest.wrapping_add(hash));
+    /// Reads the collection again, and returns whether it differs from this read. A single page is a snapshot.
+    pub(super) async fn has_changed(&self, server: &mut impl Server) -> Result<bool, Failure> {
+        let again = Self { member_bytes: self.member_bytes, ..Self::new(self.key, self.pages.kind) };
+        Ok(self.pages.read > 1 && again.finish(server).await?.digest != self.digest)
+    }
+}
+
+/// About the bytes of a reply.
+fn size(reply: &Reply) -> u64 {
+    8 + match reply {
+        Reply::Bytes(bytes) => bytes.len() as u64,
+        Reply::Array(replies) => replies.iter().map(size).sum(),
+        _ => 0,
     }
 }

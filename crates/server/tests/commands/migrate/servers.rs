@@ -19,6 +19,9 @@ use crate::{
 /// A server that is killed when it is dropped.
 pub(super) struct Source(Child);
 
+/// [`Source::redis`] or [`Source::valkey`].
+pub(super) type Start = fn(&Path, &[&str]) -> Option<(Source, u16)>;
+
 impl Source {
     fn start(command: &mut Command, port: u16) -> Option<Self> {
         let Ok(child) = command.stdout(Stdio::null()).stderr(Stdio::null()).spawn() else {
@@ -31,8 +34,15 @@ impl Source {
     }
 
     pub(super) fn redis(dir: &Path, settings: &[&str]) -> Option<(Self, u16)> {
-        let mut command = Command::new(env::var("INSIDB_TEST_REDIS").unwrap_or_else(|_| "redis-server".to_owned()));
-        let port = free_port();
+        Self::program(&env::var("INSIDB_TEST_REDIS").unwrap_or_else(|_| "redis-server".to_owned()), dir, settings)
+    }
+
+    pub(super) fn valkey(dir: &Path, settings: &[&str]) -> Option<(Self, u16)> {
+        Self::program(&env::var("INSIDB_VALKEY").unwrap_or_else(|_| "valkey-server".to_owned()), dir, settings)
+    }
+
+    fn program(program: &str, dir: &Path, settings: &[&str]) -> Option<(Self, u16)> {
+        let (mut command, port) = (Command::new(program), free_port());
         command
             .current_dir(dir)
             .args(["--bind", "127.0.0.1", "--save", "", "--port", &port.to_string()])
@@ -51,15 +61,15 @@ pub(super) fn free_port() -> u16 {
     TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port()
 }
 
-fn connect(url: &str) -> Connection {
+pub(super) fn connect(url: &str) -> Connection {
     redis_rs::Client::open(url).unwrap().get_connection().unwrap()
 }
 
-fn ask<T: redis_rs::FromRedisValue>(redis: &mut Connection, words: &[&[u8]]) -> T {
+pub(super) fn ask<T: redis_rs::FromRedisValue>(redis: &mut Connection, words: &[&[u8]]) -> T {
     redis_rs::Cmd::new().arg(words).query(redis).unwrap()
 }
 
-const FILL: &str = r"
+pub(super) const FILL: &str = r"
 local function add(count, command, key, words) for n = 1, count do redis.call(command, key, unpack(words(n))) end end
 for _, count in ipairs{1, 128, 129, 2500} do
   add(count, 'HSET', 'hash\255' .. count, function(n) return {'\0' .. n, string.rep('\254', n % 3)} end)
@@ -100,6 +110,16 @@ fn dump(redis: &mut Connection) -> Vec<(Vec<u8>, String, Members, i64)> {
     keys.into_iter().map(describe).collect()
 }
 
+/// Compares these databases of two servers, with commands that neither the import nor the export uses in this way.
+#[track_caller]
+pub(super) fn assert_equal([one, other]: [&str; 2], databases: &[u8]) {
+    for database in databases {
+        let [one, other] = [one, other].map(|url| dump(&mut connect(&format!("{url}/{database}"))));
+        let difference = one.iter().zip(&other).find(|(one, other)| one != other);
+        assert!(one == other, "database {database}: {} and {} keys; {difference:.2000?}", one.len(), other.len());
+    }
+}
+
 #[test]
 fn every_type_arrives_equal_from_redis() {
     let tenant = Tenant::start();
@@ -121,7 +141,11 @@ fn every_type_arrives_equal_from_redis() {
     let ours =
         |database| dump(&mut connect(&format!("redis://:{}@{}/{database}", tenant.key, tenant.server.resp.unwrap())));
     let dry_run = tenant.run(&["import", &url, "--dry-run"]);
-    tenant.run(&["import", &url]).is_quiet("1523 keys imported\n");
+    let ran = tenant.run(&["import", &url]);
+    assert_eq!(
+        ran.is(0, "1523 keys imported\n").is(0, "an application that selects 3 is refused").2.lines().count(),
+        1
+    );
     dry_run.is(0, &format!("with {} bytes", tenant.usage()));
     assert!(ours(0) == expected);
 
@@ -147,7 +171,10 @@ fn every_type_arrives_equal_from_redis() {
     let wrong = tenant.run(&["import", &url.replace("p%40ss", "guessed")]);
     assert!(!wrong.is(3, "WRONGPASS").is(3, "0 keys were imported before").2.contains("guessed"));
     ask::<Reply>(&mut redis, &[b"SAVE"]);
-    tenant.import(fs::read(tenant.dir.path().join("dump.rdb")).unwrap(), &[]).is(2, "insic import redis://");
+    tenant
+        .import(fs::read(tenant.dir.path().join("dump.rdb")).unwrap(), &[])
+        .is(2, "insic import redis://")
+        .is(2, "start Valkey");
 }
 
 #[test]

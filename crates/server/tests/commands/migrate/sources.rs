@@ -18,7 +18,7 @@ use super::{
 };
 use crate::harness::redis::Redis;
 
-fn login(port: u16) -> Redis {
+pub(super) fn login(port: u16) -> Redis {
     Redis::connect(([127, 0, 0, 1], port).into())
 }
 
@@ -145,7 +145,7 @@ fn other_databases_and_stale_replicas_are_reported() {
     let import = |path: &str| tenant.run(&["import", &format!("{url}{path}")]);
     redis.pipeline(&["SET a 1", "SELECT 5", "MSET b 1 c 1"]);
     import("").is(0, "1 keys imported").is(0, "2 in database 5");
-    import("/5").is_quiet("2 keys imported");
+    assert!(!import("/5").is(0, "2 keys imported").2.contains("other keys:"));
     import("/4").is(0, "1 in database 0, 2 in database 5");
 
     // This primary never answers.

@@ -1,10 +1,11 @@
-//! The URL of a source, in every form that `redis-cli -u` takes. No message repeats the URL, which may hold a password.
+//! The URL of a server, in every form that `redis-cli -u` takes. No message repeats the URL, which may hold a password.
 //!
 //! A parser for URLs would refuse some of those forms: redis-cli needs no host, and allows `/`, `?` and `#` in a password.
 
 use percent_encoding::percent_decode_str;
 use url::Host;
 
+use super::Side;
 use crate::failure::Failure;
 
 const DEFAULT_HOST: &str = "127.0.0.1";
@@ -13,20 +14,20 @@ const DEFAULT_PORT: u16 = 6379;
 const URL_HINT: &str = "write it as redis://[[USER:]PASSWORD@]HOST[:PORT][/DATABASE], or with rediss:// for TLS. \
     Put a password with special characters into REDISCLI_AUTH";
 
-pub(super) struct Address {
-    pub(super) has_tls: bool,
+pub(crate) struct Address {
+    pub(crate) has_tls: bool,
     /// The text before `@`, split at its first colon. A single part is a password, or a user.
-    pub(super) credentials: Vec<Vec<u8>>,
-    pub(super) host: Host,
-    pub(super) port: u16,
-    pub(super) database: Option<u32>,
+    pub(crate) credentials: Vec<Vec<u8>>,
+    pub(crate) host: Host,
+    pub(crate) port: u16,
+    pub(crate) database: Option<u32>,
     /// Whether the URL has a query or a fragment, which redis-cli ignores too.
-    pub(super) has_options: bool,
+    pub(crate) has_options: bool,
 }
 
 impl Address {
-    pub(super) fn parse(url: &str) -> Result<Self, Failure> {
-        let wrong = |cause: &str| Failure::usage(format!("the source's URL {cause}"), URL_HINT);
+    pub(crate) fn parse(url: &str, side: Side) -> Result<Self, Failure> {
+        let wrong = |cause: &str| Failure::usage(format!("the {side}'s URL {cause}"), URL_HINT);
         let (scheme, rest) = url.trim().split_once("://").unwrap_or_default();
         let has_tls = match &*scheme.to_ascii_lowercase() {
             "redis" | "valkey" => false,
@@ -78,7 +79,7 @@ mod tests {
             ("redis://a:b:c@d@[::1]:7/0/?name=e@f", "[::1] 7 Some(0) [\"a\", \"b:c@d\"]"),
             ("redis://my_host:", "my_host 6379 None []"),
         ] {
-            let Address { host, port, database, credentials, .. } = Address::parse(url).unwrap();
+            let Address { host, port, database, credentials, .. } = Address::parse(url, Side::Source).unwrap();
             let credentials = Vec::from_iter(credentials.iter().map(|part| String::from_utf8_lossy(part)));
             assert_eq!(format!("{host} {port} {database:?} {credentials:?}"), expected);
         }

@@ -1,4 +1,4 @@
-//! TLS to a source, with the options of redis-cli.
+//! TLS to a Redis server, with the options of redis-cli.
 //!
 //! redis-cli accepts two kinds of certificate that are common for Redis, and that the rules of the web refuse: a self-signed
 //! one that is marked as a CA, and one without a subject alternative name. With `--source-ca`, both are accepted here too.
@@ -23,12 +23,13 @@ use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime, pem:
 use tokio_rustls::TlsConnector;
 use url::Host;
 
+use super::Side;
 use crate::failure::Failure;
 use crate::settings::read_ca;
 use crate::socket::{server_name, tls_config};
 
-#[derive(Args, Default, PartialEq)]
-pub(in crate::import) struct Tls {
+#[derive(Args)]
+pub(crate) struct SourceTls {
     /// From Redis over TLS: trust only the certificates in this PEM file, of a CA or of the server itself
     #[arg(long, value_name = "FILE")]
     source_ca: Option<PathBuf>,
@@ -46,29 +47,75 @@ pub(in crate::import) struct Tls {
     source_insecure: bool,
 }
 
+#[derive(Args)]
+pub(crate) struct TargetTls {
+    /// To Redis over TLS: trust only the certificates in this PEM file, of a CA or of the server itself
+    #[arg(long, value_name = "FILE")]
+    target_ca: Option<PathBuf>,
+    /// To Redis over TLS: the client certificate, in PEM
+    #[arg(long, value_name = "FILE", requires = "target_key")]
+    target_cert: Option<PathBuf>,
+    /// To Redis over TLS: the private key of the client certificate, in PEM
+    #[arg(long, value_name = "FILE", requires = "target_cert")]
+    target_key: Option<PathBuf>,
+    /// To Redis over TLS: the name in the server's certificate, if it is not the URL's host
+    #[arg(long, value_name = "NAME")]
+    target_sni: Option<String>,
+    /// To Redis over TLS: accept any certificate. Whoever intercepts the connection then gets the password
+    #[arg(long, conflicts_with = "target_ca")]
+    target_insecure: bool,
+}
+
+/// The options of either side.
+pub(crate) struct Tls {
+    pub(super) side: Side,
+    ca: Option<PathBuf>,
+    /// The client's certificate and its key.
+    identity: Option<(PathBuf, PathBuf)>,
+    sni: Option<String>,
+    is_insecure: bool,
+}
+
+impl From<SourceTls> for Tls {
+    fn from(
+        SourceTls { source_ca: ca, source_cert: cert, source_key: key, source_sni: sni, source_insecure: is_insecure }: SourceTls,
+    ) -> Self {
+        Self { side: Side::Source, ca, identity: cert.zip(key), sni, is_insecure }
+    }
+}
+
+impl From<TargetTls> for Tls {
+    fn from(
+        TargetTls { target_ca: ca, target_cert: cert, target_key: key, target_sni: sni, target_insecure: is_insecure }: TargetTls,
+    ) -> Self {
+        Self { side: Side::Target, ca, identity: cert.zip(key), sni, is_insecure }
+    }
+}
+
 impl Tls {
-    pub(in crate::import) fn is_given(&self) -> bool {
-        *self != Self::default()
+    pub(crate) fn is_given(&self) -> bool {
+        self.ca.is_some() || self.identity.is_some() || self.sni.is_some() || self.is_insecure
     }
 
-    pub(super) fn connector(&self, host: &Host) -> Result<(TlsConnector, ServerName<'static>), Failure> {
+    pub(crate) fn connector(&self, host: &Host) -> Result<(TlsConnector, ServerName<'static>), Failure> {
+        let [ca, cert, key_option] = ["ca", "cert", "key"].map(|name| format!("--{}-{name}", self.side));
         // An empty list of roots spares reading those of the platform.
-        let has_own_verifier = self.source_ca.is_some() || self.source_insecure;
+        let has_own_verifier = self.ca.is_some() || self.is_insecure;
         let mut config = tls_config(has_own_verifier.then_some(&[][..]))?;
         let provider = Arc::clone(config.crypto_provider());
-        if let Some(path) = &self.source_ca {
-            config.dangerous().set_certificate_verifier(Arc::new(Trusted::read(path, &provider)?));
-        } else if self.source_insecure {
+        if let Some(path) = &self.ca {
+            config.dangerous().set_certificate_verifier(Arc::new(Trusted::read(path, &ca, &provider)?));
+        } else if self.is_insecure {
             config.dangerous().set_certificate_verifier(Arc::new(Unverified(Arc::clone(&provider))));
         }
-        if let (Some(chain), Some(path)) = (&self.source_cert, &self.source_key) {
-            let wrong = || unusable(path, "--source-key", "it holds no unencrypted private key in PEM");
-            let key = PrivateKeyDer::from_pem_slice(&read(path, "--source-key")?).map_err(|_| wrong())?;
+        if let Some((chain, path)) = &self.identity {
+            let wrong = || unusable(path, &key_option, "it holds no unencrypted private key in PEM");
+            let key = PrivateKeyDer::from_pem_slice(&read(path, &key_option)?).map_err(|_| wrong())?;
             let key = provider.key_provider.load_private_key(key).map_err(|_| wrong())?;
-            let identity = CertifiedKey::new(certificates(chain, "--source-cert")?, key);
+            let identity = CertifiedKey::new(certificates(chain, &cert)?, key);
             config.client_auth_cert_resolver = Arc::new(SingleCertAndKey::from(identity));
         }
-        let name = server_name(&match (&self.source_sni, host) {
+        let name = server_name(&match (&self.sni, host) {
             (Some(name), _) | (None, Host::Domain(name)) => Host::Domain(name.as_str()),
             (None, Host::Ipv4(address)) => Host::Ipv4(*address),
             (None, Host::Ipv6(address)) => Host::Ipv6(*address),
@@ -77,21 +124,24 @@ impl Tls {
     }
 
     /// The next step after a failed connection.
-    pub(super) fn hint(&self, error: &io::Error) -> &'static str {
+    pub(crate) fn hint(&self, error: &io::Error) -> String {
+        let side = self.side;
         let Some(Error::InvalidCertificate(cause)) = error.get_ref().and_then(|error| error.downcast_ref::<Error>())
         else {
-            return "check the host and the port, that the server uses TLS, and whether it needs --source-cert";
+            return format!(
+                "check the host and the port, that the server uses TLS, and whether it needs --{side}-cert"
+            );
         };
         match cause {
             CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. } => {
-                "give a name of the certificate with --source-sni NAME"
+                format!("give a name of the certificate with --{side}-sni NAME")
             }
-            _ if is_out_of_date(cause) => "renew the server's certificate, or check this machine's clock",
-            _ if self.source_ca.is_none() => "for a private CA or a self-signed certificate, pass --source-ca FILE",
-            _ => {
+            _ if is_out_of_date(cause) => "renew the server's certificate, or check this machine's clock".to_owned(),
+            _ if self.ca.is_none() => format!("for a private CA or a self-signed certificate, pass --{side}-ca FILE"),
+            _ => format!(
                 "the file must hold the CA that signed the server's certificate, or that certificate itself. \
-                 A certificate of X.509 version 1 cannot be verified, and needs --source-insecure"
-            }
+                 A certificate of X.509 version 1 cannot be verified, and needs --{side}-insecure"
+            ),
         }
     }
 }
@@ -122,13 +172,13 @@ struct Trusted {
 }
 
 impl Trusted {
-    fn read(path: &Path, provider: &Arc<CryptoProvider>) -> Result<Self, Failure> {
-        let (certificates, mut roots) = (certificates(path, "--source-ca")?, RootCertStore::empty());
+    fn read(path: &Path, option: &str, provider: &Arc<CryptoProvider>) -> Result<Self, Failure> {
+        let (certificates, mut roots) = (certificates(path, option)?, RootCertStore::empty());
         for certificate in &certificates {
-            roots.add(certificate.clone()).map_err(|error| unusable(path, "--source-ca", error))?;
+            roots.add(certificate.clone()).map_err(|error| unusable(path, option, error))?;
         }
         let web = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), Arc::clone(provider)).build();
-        Ok(Self { certificates, web: web.map_err(|error| unusable(path, "--source-ca", error))? })
+        Ok(Self { certificates, web: web.map_err(|error| unusable(path, option, error))? })
     }
 }
 

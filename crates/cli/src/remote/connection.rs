@@ -1,4 +1,4 @@
-//! A connection to the Redis server that is imported.
+//! A connection to a Redis server.
 
 use std::{io, time::Duration};
 
@@ -11,7 +11,7 @@ use tokio::{
     time::timeout,
 };
 
-use super::{address::Address, tls::Tls};
+use super::{Address, Side, Tls};
 use crate::failure::{Exit, Failure};
 use crate::settings::environment;
 use crate::socket::Stream;
@@ -21,37 +21,45 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 const SILENCE_MAX: Duration = Duration::from_secs(30);
 const READ_BYTES: usize = 64 * 1024;
 
-const PASSWORD_HINT: &str = "check the user in the URL, and the password in the URL or in REDISCLI_AUTH";
-
-pub(super) struct Connection {
+pub(crate) struct Connection {
     stream: Box<dyn Stream>,
     /// The host and the port, for messages.
     server: String,
     has_tls: bool,
+    side: Side,
+    /// The selected database.
+    database: u32,
     unsent: Vec<u8>,
     received: BytesMut,
     parser: Parser,
-    read_bytes: u64,
 }
 
 impl Connection {
     /// Connects, authenticates, and selects the database.
-    pub(super) async fn open(address: &Address, tls: &Tls) -> Result<Self, Failure> {
+    pub(crate) async fn open(address: &Address, tls: &Tls) -> Result<Self, Failure> {
         let Address { has_tls, host, port, .. } = address;
+        let side = tls.side;
         if tls.is_given() && !has_tls {
-            return Err(Failure::usage("the --source options need a URL with TLS", "begin it with rediss://"));
+            return Err(Failure::usage(format!("the --{side} options need a URL with TLS"), "begin it with rediss://"));
         }
         let server = format!("{host}:{port}");
         let stream = connect(&server, address, tls).await?;
         let (unsent, received, parser) = (Vec::new(), BytesMut::new(), Parser::default());
-        let mut connection = Self { stream, server, has_tls: *has_tls, unsent, received, parser, read_bytes: 0 };
+        let mut connection = Self { stream, server, has_tls: *has_tls, side, database: 0, unsent, received, parser };
         connection.authenticate(&address.credentials).await?;
-        if let Some(database @ 1..) = address.database
-            && let reply @ Reply::Error(_) = connection.ask(&[b"SELECT", database.to_string().as_bytes()]).await?
-        {
-            return Err(refused("SELECT", &reply));
-        }
+        connection.select(address.database.unwrap_or(0)).await??;
         Ok(connection)
+    }
+
+    /// The inner failure is the server's refusal.
+    pub(crate) async fn select(&mut self, database: u32) -> Result<Result<(), Failure>, Failure> {
+        if database != self.database
+            && let reply @ Reply::Error(_) = self.ask(&[b"SELECT", database.to_string().as_bytes()]).await?
+        {
+            return Ok(Err(self.side.refused("SELECT", &reply)));
+        }
+        self.database = database;
+        Ok(Ok(()))
     }
 
     async fn authenticate(&mut self, credentials: &[Vec<u8>]) -> Result<(), Failure> {
@@ -77,33 +85,34 @@ impl Connection {
             if refusal.is_none() && error.contains("without any password configured") {
                 return Ok(());
             }
-            refusal.get_or_insert_with(|| refused("AUTH", &reply));
+            refusal.get_or_insert_with(|| self.side.refused("AUTH", &reply));
         }
         refusal.map_or(Ok(()), Err)
     }
 
     /// Queues a command. It is sent when a reply is needed.
-    pub(super) fn send(&mut self, command: &[&[u8]]) {
+    pub(crate) fn send(&mut self, command: &[&[u8]]) {
         resp::request::write(&mut self.unsent, command);
     }
 
-    pub(super) async fn ask(&mut self, command: &[&[u8]]) -> Result<Reply, Failure> {
+    pub(crate) async fn ask(&mut self, command: &[&[u8]]) -> Result<Reply, Failure> {
         self.send(command);
         self.reply().await
     }
 
     /// The next reply.
-    pub(super) async fn reply(&mut self) -> Result<Reply, Failure> {
+    pub(crate) async fn reply(&mut self) -> Result<Reply, Failure> {
         self.receive().await.map_err(|error| {
-            let need = if self.has_tls { "a client certificate (--source-cert)" } else { "TLS (rediss://)" };
-            let hint = format!("check the server, and whether it needs {need}. The import can be run again");
+            let need =
+                if self.has_tls { &format!("a client certificate (--{}-cert)", self.side) } else { "TLS (rediss://)" };
+            let again = if self.side == Side::Source {
+                "import can be run again"
+            } else {
+                "export can be run again with --overwrite"
+            };
+            let hint = format!("check the server, and whether it needs {need}. The {again}");
             Failure::new(format!("the connection to {} has ended: {error}", self.server), hint, Exit::Unknown)
         })
-    }
-
-    /// The size of all replies so far.
-    pub(super) fn read_bytes(&self) -> u64 {
-        self.read_bytes
     }
 
     async fn receive(&mut self) -> io::Result<Reply> {
@@ -116,7 +125,6 @@ impl Connection {
             if let Some(reply) = self.parser.next(&mut rest).map_err(io::Error::other)?.map(owned) {
                 let length = self.received.len() - rest.len();
                 self.received.advance(length);
-                self.read_bytes += length as u64;
                 return Ok(reply);
             }
             self.received.reserve(READ_BYTES);
@@ -139,24 +147,11 @@ async fn connect(server: &str, address: &Address, tls: &Tls) -> Result<Box<dyn S
     });
     let connected = connected.await.unwrap_or_else(|elapsed| Err(elapsed.into()));
     connected.map_err(|error| {
-        let hint = if address.has_tls { tls.hint(&error) } else { "check the host and the port of the source" };
-        Failure::new(format!("cannot reach the source {server}: {error}"), hint, Exit::Unknown)
+        let side = tls.side;
+        let hint =
+            if address.has_tls { tls.hint(&error) } else { format!("check the host and the port of the {side}") };
+        Failure::new(format!("cannot reach the {side} {server}: {error}"), hint, Exit::Unknown)
     })
-}
-
-/// The failure for an error reply, or for a reply of the wrong form.
-pub(super) fn refused(asked: &str, reply: &Reply) -> Failure {
-    let error = if let Reply::Error(error) = reply { error } else { "the reply has an unexpected form" };
-    let hint = match error.split(' ').next().unwrap_or_default() {
-        code if asked == "AUTH" || code == "NOAUTH" => PASSWORD_HINT,
-        "NOPERM" => "the user needs `~* +@read +select +info`, or a narrower pattern of keys together with --match",
-        "WRONGTYPE" => "a key changed its type during the import. Stop the writers, and import again",
-        "MOVED" | "ASK" => "import from each primary of the cluster, while no slots are migrating",
-        _ if asked == "SELECT" => "check the number of the database in the URL",
-        _ => "the source must be a Redis or Valkey server of version 6 or later that is ready",
-    };
-    let message = format!("the source refuses {asked}: {error}");
-    Failure::new(message, hint, Exit::Refused)
 }
 
 fn owned(answer: Answer<'_>) -> Reply {

@@ -1,0 +1,251 @@
+//! Brings some keys of the selected database over, or only those of them that differ.
+//!
+//! Small keys are read together, in pipelines of bounded size. A large collection is read by itself, page by page.
+
+use std::time::{Duration, Instant};
+
+use insidb_client::{Keyspace, Reply};
+
+use super::{
+    Source,
+    keys::{Content, Shape, are_near, contents, is_retyped, shapes},
+    server::Server,
+    walk::Walk,
+};
+use crate::failure::{Exit, Failure};
+use crate::import::tally::{Alteration, Reason, TOLERANCE_MS};
+use crate::members::Command;
+use crate::records::{Member, Record, Type, key_name, unix_ms};
+use crate::remote::Side;
+
+/// About the most bytes that one pipeline makes a server buffer.
+const PIPELINE_BYTES: u64 = 8 << 20;
+/// A collection that changes is named if one copy of it takes longer.
+const SLOW_COPY: Duration = Duration::from_secs(1);
+/// `--follow` remembers the keys that it leaves out, and gives up beyond this many.
+const UNFIT_MAX: usize = 10_000;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(in crate::import) enum Mode {
+    /// Writes the keys without a look at the target.
+    Blind,
+    /// Writes or removes the keys that differ.
+    Compare,
+    /// The same, for keys that have probably changed. A large one is copied without a comparison.
+    Changed,
+}
+
+/// A key, and what the two sides have under it. A blind copy takes the target's for absent.
+#[derive(Clone, Copy)]
+struct Pair<'k> {
+    key: &'k [u8],
+    source: Shape,
+    target: Shape,
+}
+
+impl Pair<'_> {
+    fn kind(&self) -> Option<Type> {
+        if let Shape::Sized(kind, _) = self.source { kind } else { None }
+    }
+}
+
+impl<S: Keyspace> Source<'_, '_, S> {
+    pub(in crate::import) async fn copy(&mut self, keys: &[Vec<u8>], mode: Mode) -> Result<(), Failure> {
+        let value_bytes_max = self.importer.value_bytes_max().await as u64;
+        let sources =
+            if self.has_database { shapes(&mut self.redis, keys).await? } else { vec![Shape::Absent; keys.len()] };
+        let mut targets = vec![Shape::Absent; keys.len()];
+        if mode != Mode::Blind {
+            // The target refuses the names that it cannot have.
+            let places = keys.iter().map(|key| self.importer.place_of(key)).enumerate();
+            let (at, places): (Vec<_>, Vec<_>) =
+                places.filter(|(_, key)| (1..=value_bytes_max).contains(&(key.len() as u64))).unzip();
+            at.into_iter()
+                .zip(shapes(&mut &self.route.store, &places).await?)
+                .for_each(|(at, shape)| targets[at] = shape);
+        }
+        let (mut small, mut small_bytes, mut stale) = (Vec::new(), 0, Vec::new());
+        for ((key, source), target) in keys.iter().zip(sources).zip(targets) {
+            let pair = Pair { key, source, target };
+            match (source, source.small_bytes()) {
+                (Shape::Absent, _) => self.count_absent(),
+                (Shape::Retyped, _) => self.count_retyped(key)?,
+                (Shape::Foreign, _) => self.importer.leave_out(None, key, Reason::OtherType)?,
+                (Shape::Sized(None, length), _) if length > value_bytes_max => {
+                    self.importer.leave_out(None, key, Reason::TooLarge)?
+                }
+                (Shape::Sized(Some(kind), _), None) => self.copy_large(pair, kind, mode).await?,
+                (Shape::Sized(..), bytes) => {
+                    small.push(pair);
+                    small_bytes += bytes.unwrap_or(0);
+                }
+            }
+            self.settle(pair, &mut stale)?;
+            if small_bytes >= PIPELINE_BYTES {
+                self.copy_small(&std::mem::take(&mut small), mode, &mut stale).await?;
+                small_bytes = 0;
+            }
+        }
+        self.copy_small(&small, mode, &mut stale).await?;
+        if !stale.is_empty() {
+            self.differences += self.importer.remove(&stale).await?;
+        }
+        if mode == Mode::Blind { Ok(()) } else { self.importer.flush().await }
+    }
+
+    fn follows(&self) -> bool {
+        self.importer.options.follow
+    }
+
+    /// Most names that `--follow` hears of belong to another database, and have not expired.
+    fn count_absent(&mut self) {
+        if self.follows() { self.importer.dropped = Some(None) } else { self.importer.count_expired() }
+    }
+
+    /// `--follow` comes back to such a key.
+    fn count_retyped(&mut self, key: &[u8]) -> Result<(), Failure> {
+        self.differences += 1;
+        let message =
+            format!("the source refuses a read: WRONGTYPE, the {} changed its type during the import", key_name(key));
+        if self.follows() {
+            Ok(())
+        } else {
+            Err(Failure::new(message, "stop the writers, and import again", Exit::Refused))
+        }
+    }
+
+    /// Notes whether the last key was written. If not, its old copy is stale.
+    fn settle(&mut self, Pair { key, target, .. }: Pair<'_>, stale: &mut Vec<Vec<u8>>) -> Result<(), Failure> {
+        let dropped = self.importer.dropped.take();
+        stale.extend((dropped.is_some() && target != Shape::Absent).then(|| key.to_vec()));
+        match dropped.flatten() {
+            Some(reason) if self.follows() => drop(self.unfit.insert((self.route.database, key.to_vec()), reason)),
+            None if !self.unfit.is_empty() => drop(self.unfit.remove(&(self.route.database, key.to_vec()))),
+            _ => {}
+        }
+        if self.unfit.len() > UNFIT_MAX {
+            let message = format!("over {UNFIT_MAX} keys cannot be imported, so the sides cannot become equal");
+            return Err(Failure::new(message, "see the warnings; --match leaves keys out", Exit::Negative));
+        }
+        Ok(())
+    }
+
+    /// Counts a key that was written because it differed. One that is about to expire may have done so on one side.
+    fn count_difference(&mut self, expires_at_ms: Option<u64>) {
+        let is_lasting = expires_at_ms.is_none_or(|at_ms| at_ms > unix_ms() + TOLERANCE_MS);
+        self.differences += u64::from(is_lasting && self.importer.dropped.is_none());
+    }
+
+    async fn copy_small(&mut self, pairs: &[Pair<'_>], mode: Mode, stale: &mut Vec<Vec<u8>>) -> Result<(), Failure> {
+        let keys = Vec::from_iter(pairs.iter().map(|pair| (pair.key, pair.kind())));
+        let read = contents(&mut self.redis, &keys).await?;
+        self.check_streams(&keys, &read).await?;
+        let alike = Vec::from_iter(pairs.iter().filter(|pair| pair.source == pair.target));
+        let places = Vec::from_iter(alike.iter().map(|pair| self.importer.place_of(pair.key)));
+        let alike = Vec::from_iter(places.iter().zip(alike).map(|(place, pair)| (&place[..], pair.kind())));
+        let (mut copies, mut fields) = (contents(&mut &self.route.store, &alike).await?.into_iter(), Vec::new());
+        for (&pair, content) in pairs.iter().zip(read) {
+            let is_equal = pair.source == pair.target && copies.next().is_some_and(|copy| copy.equals(&content));
+            if let Content::Whole(record) = &content {
+                fields.extend(self.field_ttls(pair.key, record).map(|command| (pair.key, command)));
+            }
+            match content {
+                _ if is_equal => {}
+                Content::Absent => self.count_absent(),
+                Content::Retyped => self.count_retyped(pair.key)?,
+                Content::Large => self.copy_large(pair, Type::Stream, mode).await?,
+                Content::Whole(record) => {
+                    let expires_at_ms = record.expires_at_ms;
+                    self.importer.add(None, *record).await?;
+                    self.importer.release().await?;
+                    self.count_difference(expires_at_ms);
+                }
+            }
+            self.settle(pair, stale)?;
+        }
+        self.check_fields(fields).await.map(drop)
+    }
+
+    /// A stream takes several commands, so it is read again to find a change. `--follow` finds it anyway.
+    async fn check_streams(&mut self, keys: &[(&[u8], Option<Type>)], read: &[Content]) -> Result<(), Failure> {
+        let is_due =
+            |(key, content): &(&(_, _), &Content)| key.1 == Some(Type::Stream) && matches!(content, Content::Whole(_));
+        let (keys, firsts): (Vec<_>, Vec<_>) = keys.iter().zip(read).filter(is_due).filter(|_| !self.follows()).unzip();
+        for (((key, _), first), again) in keys.iter().zip(firsts).zip(contents(&mut self.redis, &keys).await?) {
+            let has_expired =
+                matches!((first, &again), (Content::Whole(record), Content::Absent) if record.expires_at_ms.is_some());
+            if !first.equals(&again) && !has_expired {
+                self.importer.altered(key, Alteration::ChangedWhileRead)?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn copy_large(&mut self, pair: Pair<'_>, kind: Type, mode: Mode) -> Result<(), Failure> {
+        let (key, began) = (pair.key, Instant::now());
+        if mode == Mode::Compare && pair.source == pair.target {
+            let place = self.importer.place_of(key);
+            let mut store = &self.route.store;
+            let (ours, theirs) =
+                (Walk::new(key, kind).finish(&mut self.redis), Walk::new(&place, kind).finish(&mut store));
+            let (ours, theirs) = tokio::try_join!(ours, theirs)?;
+            if ours.digest == theirs.digest && are_near(ours.expires_at_ms, theirs.expires_at_ms) {
+                return Ok(());
+            }
+        }
+        let (mut walk, mut has_field_ttl) = (Walk::new(key, kind), false);
+        while let Some(record) = walk.next(&mut self.redis).await? {
+            let fields = self.field_ttls(key, &record).filter(|_| !has_field_ttl).map(|command| (key, command));
+            has_field_ttl |= self.check_fields(Vec::from_iter(fields)).await?;
+            self.importer.add(None, record).await?;
+        }
+        let has_changed = match (walk.digest.members, walk.has_vanished) {
+            (0, _) => {
+                self.count_absent();
+                return Ok(());
+            }
+            (_, true) => self.importer.drop_held(None).await.map(|()| walk.expires_at_ms.is_none())?,
+            (_, false) => !self.follows() && walk.has_changed(&mut self.redis).await?,
+        };
+        if has_changed && !self.follows() {
+            self.importer.altered(key, Alteration::ChangedWhileRead)?;
+        }
+        self.importer.release().await?;
+        self.count_difference(walk.expires_at_ms);
+        if mode == Mode::Changed && began.elapsed() > SLOW_COPY {
+            let text = "is large, and is copied whole after each change. The last copy adds to the time for which the application stops";
+            self.importer.warn(&format!("{} {text}", key_name(key)))?;
+        }
+        Ok(())
+    }
+
+    /// The `HPTTL` for the fields of a record, if any may expire.
+    fn field_ttls(&self, key: &[u8], record: &Record) -> Option<Command> {
+        if record.kind != Some(Type::Hash) || !self.survey.has_field_expiries(self.route.database) {
+            return None;
+        }
+        let field = |member: &Member| if let Member::Pair(field, _) = member { field.value().ok() } else { None };
+        let fields = Vec::from_iter(record.members.iter().flatten().filter_map(field));
+        let start = ["HPTTL".into(), key.into(), "FIELDS".into(), fields.len().to_string().into()];
+        Some(start.into_iter().chain(fields).collect())
+    }
+
+    /// Returns whether it has reported a key. In the replies, -1 is a field without an expiry, and -2 one that has just expired.
+    async fn check_fields(&mut self, asked: Vec<(&[u8], Command)>) -> Result<bool, Failure> {
+        let ((keys, commands), mut has_reported): ((Vec<_>, Vec<_>), _) = (asked.into_iter().unzip(), false);
+        for (key, reply) in keys.into_iter().zip(self.redis.ask_all(commands).await?) {
+            match &reply {
+                Reply::Array(ttls) if ttls.iter().all(|ttl| *ttl == Reply::Integer(-1)) => {}
+                // `--follow` expects that a field is deleted meanwhile.
+                Reply::Array(ttls) if self.follows() && ttls.iter().all(|ttl| matches!(ttl, Reply::Integer(..0))) => {}
+                Reply::Array(_) => {
+                    has_reported = true;
+                    self.importer.altered(key, Alteration::FieldExpiries)?;
+                }
+                _ if self.follows() && is_retyped(&reply) => {}
+                _ => return Err(Side::Source.refused("HPTTL", &reply)),
+            }
+        }
+        Ok(has_reported)
+    }
+}
