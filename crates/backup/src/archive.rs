@@ -77,7 +77,7 @@ pub enum Error {
         nearest: Point,
     },
     /// The destination has no backup of the cluster.
-    #[error("the archive has no backup")]
+    #[error("it holds no scheduled backup; those of --history are in the directory `archive`")]
     NoBackup,
     /// The state cannot be stored, or an entry cannot be applied.
     #[error(transparent)]
@@ -132,10 +132,11 @@ impl<'a> Archive<'a> {
     /// The ids of the clusters that have a backup at a destination.
     ///
     /// # Errors
-    /// When it cannot be listed.
+    /// When it cannot be listed, or has no backup.
     pub fn clusters(source: &dyn Source) -> Result<BTreeSet<String>, Error> {
         let names = source.list(names::START, "").map_err(Error::List)?;
-        Ok(names.iter().filter_map(|name| Names::cluster_of(name)).map(str::to_owned).collect())
+        let clusters = BTreeSet::from_iter(names.iter().filter_map(|name| Names::cluster_of(name)).map(str::to_owned));
+        if clusters.is_empty() { Err(Error::NoBackup) } else { Ok(clusters) }
     }
 
     /// The time of day of the entries, from the newest piece that can be read, or else from the newest backup.
@@ -253,9 +254,6 @@ pub fn choose<'a>(clusters: &'a BTreeSet<String>, wanted: Option<&str>) -> Resul
     let all = Vec::from_iter(clusters.iter().map(String::as_str));
     match Vec::from_iter(all.iter().filter(|id| id.starts_with(wanted.unwrap_or("")))).as_slice() {
         [only] => Ok(only),
-        _ if all.is_empty() => {
-            Err("holds no scheduled backup. With --history, they are in the directory `archive`".to_owned())
-        }
         [] => Err(format!("holds no backup of that cluster, but of {}", all.join(", "))),
         _ => Err(format!("holds several clusters: give --cluster with one of {}", all.join(", "))),
     }

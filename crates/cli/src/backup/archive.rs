@@ -32,6 +32,11 @@ pub(super) fn check(
     let unusable = |error: Error| match error {
         Error::State(state::Fault::Storage(error)) => no_room(&error),
         Error::File { error: error @ ::backup::Error::Encrypted { .. }, .. } => super::unusable(dir, &error),
+        Error::NoBackup => Failure::new(
+            format!("cannot read {}: {error}", dir.display()),
+            "name a backup, or its directory",
+            Exit::Negative,
+        ),
         error => Failure::new(
             format!("{} is no good: {error}", dir.display()),
             "what follows it cannot be restored, up to the next backup",

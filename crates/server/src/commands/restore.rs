@@ -108,7 +108,8 @@ fn from_bucket(
 }
 
 fn from_archive(source: &dyn Source, identities: &Identities, arguments: &RestoreArgs, dir: &Path) -> Done {
-    let clusters = Archive::clusters(source).map_err(anyhow::Error::from)?;
+    let clusters =
+        Archive::clusters(source).with_context(|| format!("{}: cannot read it", arguments.file.display()))?;
     let cluster = files::choose(&clusters, arguments.cluster.as_deref());
     let cluster = cluster.map_err(|problem| Failure::Usage(format!("{} {problem}", arguments.file.display())))?;
     let archive = Archive::new(source, identities, cluster);
