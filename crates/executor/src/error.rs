@@ -222,9 +222,10 @@ pub(crate) fn describe_service(error: &service::Error) -> (&'static str, Cow<'st
         service::Error::NoLeader | service::Error::Redirect(_) => {
             (MASTERDOWN, "no leader is known; nothing was done, try again shortly")
         }
-        service::Error::Absent(Absence::Arriving | Absence::Frozen) => {
-            (MASTERDOWN, "the API key is moving between clusters; nothing was done, try again shortly")
-        }
+        service::Error::Absent(Absence::Arriving | Absence::Frozen) => (
+            MASTERDOWN,
+            "the API key is moving between clusters; nothing was done, try again shortly. The new tenant of a restore gets this too, until it has its data",
+        ),
         // Cluster clients would parse the prefix `MOVED` as a slot and an address.
         service::Error::Absent(Absence::Moved(urls)) => {
             let text = format!(

@@ -128,7 +128,7 @@ fn describe_service(error: &service::Error) -> Described {
         ),
         service::Error::Absent(Absence::Frozen) => Described::new(
             Code::Overloaded,
-            "The API key is being handed over to another cluster; nothing was done, try again shortly",
+            "The API key is being handed over to another cluster; nothing was done, try again shortly. The new tenant of a restore gets this too, until it has its data",
         ),
         service::Error::Absent(Absence::Moved(urls)) => Described::new(
             Reason::Moved,

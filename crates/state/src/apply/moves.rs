@@ -12,7 +12,7 @@ use crate::{
     ids::{ApiKeyHash, ApiKeyId, ScopeId, Store},
     layout::{
         self, EntityRow,
-        history::{CachePause, cache_pause_key},
+        history::{CachePause, cache_pause_key, job_key},
     },
     moves::{Arrival, Chunk, Identity, Move, MoveId, Relay, Residence},
     outcome::{Done, Fault, Rejection},
@@ -154,6 +154,9 @@ pub(super) fn why_closed(read: &impl Read, scope: ScopeId) -> Abort {
     let why = || match (residence(read, scope)?, layout::load(read, &cache_pause_key(scope))?) {
         (Some(_), _) => Ok(Rejection::NotServed),
         (None, Some(CachePause { lasts: true, .. })) => Ok(Rejection::EvictionUnfinished),
+        (None, _) if layout::load(read, &job_key(scope))?.is_some_and(|job| restore::awaits_data(&job)) => {
+            Ok(Rejection::NotServed)
+        }
         (None, _) => Ok(Rejection::ScopeGone),
     };
     why().map_or_else(Abort::Failed, Abort::Refused)

@@ -50,7 +50,7 @@ pub(super) fn refuse_while_switching<T: Transaction>(rows: &Rows<T>, scope: Scop
     if is_switching { Err(Rejection::NotServed.into()) } else { Ok(()) }
 }
 
-fn awaits_data(job: &Job) -> bool {
+pub(super) fn awaits_data(job: &Job) -> bool {
     job.order.kind == Kind::Copy && (job.is_open() || job.stage == Stage::Switching)
 }
 
