@@ -1,8 +1,9 @@
-"""An import from Valkey or Redis, and the move of a tenant between two clusters of three while its clients write"""
+"""An import from Valkey or Redis, idle and under writes, and the move of a tenant between two clusters of three while its clients write"""
 
 import contextlib
 import json
 import os
+import random
 import subprocess
 import threading
 import time
@@ -17,19 +18,24 @@ from resp import Target
 
 needs = ("insic",)
 KEYS, STEP, WRITERS = 1_000_000, 1_000, 4
+WRITES_PER_S, QUIET_S, WRITE_TURNS_PER_S = 5_000, 5, 100
 FILL = "for n = ARGV[1], ARGV[2] do redis.call('SET', string.format('key:%012d', n), string.rep('v', 100)) end return 1"
 
 
 def estimate(arguments: Any) -> float:
-    return sum(arguments.keys or [KEYS]) / 50_000 + 60 * arguments.rounds
+    return sum(arguments.keys or [KEYS]) / 10_000 + 60 * arguments.rounds
 
 
 def run(context: Any) -> list[Table]:
     rival, counts = Rival.find(context), context.arguments.keys or [KEYS]
     imports = [import_keys(context, rival, count) for count in counts]
+    follows = [follow(context, rival, count) for count in counts]
     moves = [move(context, counts[0], number) for number in range(context.arguments.rounds)]
     return [Table(f"`insic import` from {rival.name} into one node, values of 100 bytes",
                   [("keys", "keys", 0), ("seconds", "seconds", 1), ("peak MiB of insic", "mib", 1)], imports),
+            Table(f"`insic import --follow --until-quiet {QUIET_S}s`, while the source takes {WRITES_PER_S:,} writes a second",
+                  [("keys", "keys", 0), ("seconds until it follows", "seconds", 1), ("writes a second", "rate", 0),
+                   ("seconds from the last write to exit code 0", "stop", 1), ("peak MiB of insic", "mib", 1)], follows),
             Table(f"`insic keys move` while {WRITERS} clients write",
                   [("keys", "keys", 0), ("seconds", "seconds", 1), ("writes meanwhile", "writes", 0), ("pause by insic, ms", "pause", 0),
                    ("longest write across the move, ms", "gap", 0)], moves)]
@@ -59,6 +65,38 @@ def import_keys(context: Any, rival: Rival, count: int) -> dict[str, Any]:
         if child.returncode or json.loads(printed)["keys"] != count:
             raise SystemExit(f"the import has failed: {printed!r}")
         return {"keys": count, "seconds": seconds, "mib": peak_kib / 1024}
+
+
+def follow(context: Any, rival: Rival, count: int) -> dict[str, Any]:
+    with contextlib.ExitStack() as stack:
+        source = rival.start(stack, context, f"busy{count}")
+        fill(source, count)
+        cluster = stack.enter_context(new_cluster(context, f"follow{count}", 1))
+        command = [program("insic"), "--url", f"http://{cluster.nodes[0].public}", "import", f"redis://{source.addresses[0]}",
+                   "--follow", "--until-quiet", f"{QUIET_S}s"]
+        child = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True,
+                                 env=ENVIRONMENT | {"INSIDB_API_KEY": cluster.key},
+                                 preexec_fn=end_with_parent)  # noqa: PLW1509 - no other thread runs now
+        start, follows_at = time.perf_counter(), []
+        reader = threading.Thread(target=lambda: follows_at.extend(
+            time.perf_counter() for line in child.stderr or () if "following the changes" in line))
+        reader.start()
+        client, turns, keys = source.connect(source.addresses[0], 0), 0, []
+        while child.poll() is None and not (follows_at and time.perf_counter() > follows_at[0] + QUIET_S):
+            keys = [f"key:{random.randrange(count):012}" for _ in range(WRITES_PER_S // WRITE_TURNS_PER_S)]
+            turns += 1
+            client.ask("MSET", *(word for key in keys for word in (key, f"{turns:0100}")))
+            last_write = time.perf_counter()
+            time.sleep(max(0, start + turns / WRITE_TURNS_PER_S - last_write))
+        with open(f"/proc/{child.pid}/status") as status:
+            peak_kib = int(status.read().split("VmHWM:")[1].split()[0])
+        code, stop = child.wait(), time.perf_counter() - last_write
+        reader.join()
+        ours = Target([cluster.nodes[0].resp], [], cluster.key).connect(cluster.nodes[0].resp, 0)
+        if code or any(ours.ask(*words) != client.ask(*words) for words in [("DBSIZE",), *(("GET", key) for key in keys)]):
+            raise SystemExit(f"the import has ended with {code}, or its sides differ")
+        return {"keys": count, "seconds": follows_at[0] - start, "rate": turns * len(keys) / (last_write - start), "stop": stop,
+                "mib": peak_kib / 1024}
 
 
 def new_cluster(context: Any, name: str, nodes: int) -> Cluster:
