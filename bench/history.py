@@ -7,7 +7,7 @@ import threading
 import time
 from collections.abc import Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor
-from itertools import islice
+from itertools import islice, pairwise
 from typing import Any
 
 import admin
@@ -104,7 +104,7 @@ def restore(cluster: Cluster, name: str, tenant: Tenant, neighbours: list[Tenant
         raise SystemExit(f"the restore has failed: {job['failure']}")
     sets = sorted(quiet.latencies_ms["SET"])
     return {"what": f"{job['past']['bytes'] / 1e6:.0f} MB", "seconds": seconds, "quiet errors": len(quiet.errors),
-            "longest pause ms": 1_000 * max(later - earlier for earlier, later in zip(times, times[1:])),
+            "longest pause ms": 1_000 * max(later - earlier for earlier, later in pairwise(times)),
             "quiet SET p99 ms": sets[len(sets) * 99 // 100]}
 
 

@@ -77,7 +77,8 @@ def follow(context: Any, rival: Rival, count: int) -> dict[str, Any]:
         child = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True,
                                  env=ENVIRONMENT | {"INSIDB_API_KEY": cluster.key},
                                  preexec_fn=end_with_parent)  # noqa: PLW1509 - no other thread runs now
-        start, follows_at = time.perf_counter(), []
+        start = time.perf_counter()
+        follows_at: list[float] = []
         reader = threading.Thread(target=lambda: follows_at.extend(
             time.perf_counter() for line in child.stderr or () if "following the changes" in line))
         reader.start()
