@@ -3,7 +3,7 @@
 cd deploy/monitoring || exit
 
 promtool check rules alerts.yaml
-promtool test rules alerts.test.yaml
+promtool test rules alerts.test.yaml billing.test.yaml
 diff <(grep -oP 'alert: \K\w+' alerts.yaml | sort) <(grep -oP 'alertname="\K\w+' alerts.test.yaml | sort -u)
 
 insid init --data-dir "$WORK/node" --certificate-for 127.0.0.1

@@ -161,13 +161,16 @@ pub struct AliasRights {
     pub name: Option<String>,
     /// The alias's rights. They apply only within the rights of its API key.
     pub rights: Rights,
+    /// Whether an admin has declared it, as `insic apply` does.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_declared: bool,
 }
 
 impl AliasRights {
     /// An alias without a name.
     #[must_use]
     pub fn new(alias_uuid: String, rights: Rights) -> Self {
-        Self { alias_uuid, name: None, rights }
+        Self { alias_uuid, name: None, rights, is_declared: false }
     }
 }
 

@@ -141,6 +141,9 @@ answer! {
         /// Its part in a move between clusters, if it has one.
         #[serde(skip_serializing_if = "Option::is_none")]
         move_state: Option<MoveState>,
+        /// Its label, if `insic apply` keeps it.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        label: Option<String>,
     }
 }
 

@@ -7,6 +7,7 @@ pub mod activity;
 pub mod code;
 pub mod header;
 pub mod history;
+pub mod labels;
 mod macros;
 pub mod many;
 pub mod moves;

@@ -71,6 +71,16 @@ pub const ADMIN_ROTATE: &str = "/admin/api/rotate";
 pub const ADMIN_EXPIRY: &str = "/admin/api/expiry";
 /// Performs one step of a tenant's move between two clusters.
 pub const ADMIN_MOVE: &str = "/admin/api/move";
+/// Creates an API key with a label, unless one has that label.
+pub const ADMIN_DECLARE: &str = "/admin/api/declare";
+/// Gives an API key a label and a name.
+pub const ADMIN_LABEL: &str = "/admin/api/label";
+/// Returns the default limits, and the labels of tenants that have moved away.
+pub const ADMIN_LABELS: &str = "/admin/insight/labels";
+/// Creates a named alias of any API key, or changes its rights.
+pub const ADMIN_ALIAS_DECLARE: &str = "/admin/alias/declare";
+/// Deletes an alias of any API key.
+pub const ADMIN_ALIAS_DELETE: &str = "/admin/alias/delete";
 /// Changes a key's rights.
 pub const ADMIN_RIGHTS_SET: &str = "/admin/rights/set";
 /// Returns the rights of an API key and its aliases.
@@ -93,6 +103,8 @@ pub const ADMIN_ACTIVITY: &str = "/admin/insight/activity";
 pub const ADMIN_CONNECTIONS_KILL: &str = "/admin/connections/kill";
 /// Operations per second.
 pub const ADMIN_OPS: &str = "/admin/metrics/ops";
+/// The requests and stored bytes of every tenant, for Prometheus.
+pub const ADMIN_USAGE: &str = "/admin/metrics/usage";
 /// Streams a backup of the Value Store.
 pub const ADMIN_BACKUP: &str = "/admin/backup";
 /// Reloads the node's settings and certificates.

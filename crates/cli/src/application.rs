@@ -58,7 +58,13 @@ fn numbers(text: &str) -> Result<DatabaseNumbers, &'static str> {
         .ok_or("it must be `none`, or numbers from 0 to 15, such as 0,1")
 }
 
-fn value_size(text: &str) -> Result<i64, String> {
+pub(crate) fn patience(text: &str) -> Result<Duration, &'static str> {
+    let time = if text == "0" { Some(Duration::ZERO) } else { duration::parse(text).ok() };
+    time.filter(|time| time.as_millis() <= state::bounds::PATIENCE_MS_MAX.into())
+        .ok_or("it must be 0, or a time of up to 30s with its unit, such as 5s")
+}
+
+pub(crate) fn value_size(text: &str) -> Result<i64, String> {
     let bytes = size::parse(text).map_err(|error| error.to_string())?;
     if bytes <= state::bounds::VALUE_BYTES_MAX_LIMIT as i64 {
         Ok(bytes)

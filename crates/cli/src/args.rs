@@ -5,8 +5,8 @@ use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use crate::failure::{Failure, Listener};
 use crate::settings::Global;
 use crate::{
-    activity, alias, backup, bench, cluster, completions, keys, limits, lock, login, mistakes, operators, output,
-    redis, store, top,
+    activity, alias, apply, backup, bench, cluster, completions, keys, limits, lock, login, mistakes, operators,
+    output, redis, store, top,
 };
 
 const NOTES: &str = "\
@@ -90,6 +90,11 @@ pub(crate) enum Command {
     #[command(subcommand)]
     Keys(keys::Command),
 
+    /// Make the tenants, their limits, rights and aliases match a file; needs the root key or an admin's key, and --admin-url
+    ///
+    /// It prints its plan, and then performs it. A second run changes nothing, or finishes a run that broke off.
+    Apply(apply::Command),
+
     /// Show usage, and set quotas and rate limits
     #[command(subcommand)]
     Limits(limits::Command),
@@ -167,6 +172,7 @@ impl Command {
             | Self::Login(_)
             | Self::Completions(_) => Listener::Public,
             Self::Keys(_)
+            | Self::Apply(_)
             | Self::Limits(_)
             | Self::Top(_)
             | Self::Cluster(_)

@@ -26,6 +26,11 @@ impl Confirmation {
         Self { yes: self.yes || out.json || !was_typed() }
     }
 
+    /// Whether the option was given.
+    pub(crate) fn is_given(&self) -> bool {
+        self.yes
+    }
+
     /// Whether [`Confirmation::ask`] will ask the user.
     pub(crate) fn is_needed(&self) -> bool {
         !self.yes && io::stdin().is_terminal()

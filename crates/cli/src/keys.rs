@@ -7,7 +7,7 @@ pub(crate) mod restoring;
 
 use std::time::Duration;
 
-use clap::{Args, Subcommand};
+use clap::{Args, Subcommand, ValueEnum};
 use indicatif::HumanBytes;
 use insidb_client::{
     Admin, ApiKey, access, account,
@@ -18,6 +18,7 @@ use text::duration;
 use tokio::time::timeout;
 
 use crate::application::{self, Application};
+use crate::apply::{listing, secrets, survey};
 use crate::confirm::Confirmation;
 use crate::failure::{Exit, Failure};
 use crate::input::Stdin;
@@ -111,10 +112,26 @@ pub(crate) enum Command {
     Restore(restoring::Command),
 
     /// List all API keys
-    List,
+    List {
+        /// How to print them
+        #[arg(long, value_name = "FORMAT", conflicts_with = "json")]
+        format: Option<Format>,
+        /// The owner of the file. Tenants of other owners are left out [default: the only owner, or `main`]
+        #[arg(long, value_name = "WORD", requires = "format", value_parser = listing::parse_owner)]
+        owner: Option<String>,
+    },
+
+    /// Make a secret without a cluster, and print it with the hash that a file for `insic apply` takes
+    Secret,
 
     /// Show one API key
     Show(Show),
+}
+
+#[derive(Clone, Copy, ValueEnum)]
+pub(crate) enum Format {
+    /// A file for `insic apply`
+    Toml,
 }
 
 /// Makes a command that prints a new secret safe to repeat.
@@ -174,6 +191,9 @@ pub(crate) fn named(key: String, stdin: &mut Stdin) -> Result<ApiKey, Failure> {
 }
 
 pub(crate) async fn run(command: Command, session: &mut Session) -> Result<Exit, Failure> {
+    if matches!(command, Command::Secret) {
+        return secrets::print_new(&mut session.out);
+    }
     let admin = session.settings.client(&mut session.stdin)?.admin();
     let Session { stdin, out, .. } = session;
     match command {
@@ -228,7 +248,11 @@ pub(crate) async fn run(command: Command, session: &mut Session) -> Result<Exit,
         Command::History(command) => return history::run(command, &admin, session).await,
         Command::Restore(command) => return restoring::run(command, admin, session).await,
         Command::Move(command) => return moving::run(command, admin, session).await,
-        Command::List => print_list(&all(&admin).await?, out)?,
+        Command::List { format: None, .. } => print_list(&survey::all(&admin).await?, out)?,
+        Command::List { format: Some(Format::Toml), owner } => {
+            listing::print(survey::all(&admin).await?, owner, &admin, out).await?
+        }
+        Command::Secret => unreachable!("it needs no cluster"),
         Command::Show(Show { alias: Some(alias), .. }) => {
             print_one(&admin.account_by_alias(stdin.secret(alias)?).await?, out)?;
         }
@@ -302,19 +326,6 @@ fn describe(entity: &response::Entity) -> String {
     format!("API key `{key_name}` ({key_uuid}) with {aliases}, {disk} in the Value Store and {memory} in the Cache")
 }
 
-async fn all(admin: &Admin) -> Result<Vec<account::Entity>, Failure> {
-    const PAGE: u64 = 1000;
-    let mut entities = Vec::new();
-    loop {
-        let page = admin.accounts(entities.len() as u64, Some(PAGE)).await?;
-        let is_last = (page.len() as u64) < PAGE;
-        entities.extend(page);
-        if is_last {
-            return Ok(entities);
-        }
-    }
-}
-
 fn print_created(created: &response::CreatedKey, out: &mut Output) -> Result<(), Failure> {
     if out.json {
         return Ok(out.json(created)?);
@@ -372,6 +383,9 @@ fn print_one(entity: &account::Entity, out: &mut Output) -> Result<(), Failure> 
     let aliases = if entity.aliases.is_empty() { "none".to_owned() } else { entity.aliases.join(", ") };
     out.line(&format!("name     {}", entity.key_name))?;
     out.line(&format!("uuid     {}", entity.key_uuid))?;
+    if let Some(label) = &entity.label {
+        out.line(&format!("label    {label}"))?;
+    }
     out.line(&format!("scope    {}", entity.data_scope_uuid))?;
     out.line(&format!("aliases  {aliases}"))?;
     out.line(&format!("expires  {}", entity.expires_at.as_deref().unwrap_or("never")))?;

@@ -4,9 +4,8 @@ use std::time::Duration;
 
 use clap::{ArgGroup, Args, Subcommand, ValueEnum};
 use insidb_client::account::{self, CacheWhenFull};
-use text::duration;
 
-use crate::application::{Application, explain, optional};
+use crate::application::{Application, explain, optional, patience};
 use crate::failure::{Exit, Failure};
 use crate::keys::{Which, limit, named};
 use crate::output::Output;
@@ -55,12 +54,6 @@ pub(crate) struct Limits {
     patience: Option<Duration>,
     #[command(flatten)]
     application: Application,
-}
-
-fn patience(text: &str) -> Result<Duration, &'static str> {
-    let time = if text == "0" { Some(Duration::ZERO) } else { duration::parse(text).ok() };
-    time.filter(|time| time.as_millis() <= state::bounds::PATIENCE_MS_MAX.into())
-        .ok_or("it must be 0, or a time of up to 30s with its unit, such as 5s")
 }
 
 #[derive(Clone, Copy, ValueEnum)]

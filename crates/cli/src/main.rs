@@ -9,6 +9,7 @@
 mod activity;
 mod alias;
 mod application;
+mod apply;
 mod args;
 mod backup;
 mod bench;
@@ -100,6 +101,7 @@ async fn dispatch(command: Command, session: &mut Session) -> Result<Exit, Failu
         Command::Values(command) => store::run_values(command, session).await,
         Command::Cache(command) => store::run_cache(command, session).await,
         Command::Keys(command) => keys::run(command, session).await,
+        Command::Apply(command) => apply::run(command, session).await,
         Command::Limits(command) => limits::run(command, session).await,
         Command::Top(command) => top::run(command, session).await,
         Command::Activity(command) => activity::run(command, session).await,

@@ -14,6 +14,7 @@ use crate::error::Error;
 use crate::transport::Success;
 
 mod history;
+mod labels;
 
 /// The administration API: API keys, limits, operators, backups and cluster membership.
 #[derive(Clone)]

@@ -54,7 +54,8 @@ mod writes;
 pub use admin::{Admin, ApiKey};
 pub use answer::Answer;
 pub use api::{
-    access, account, activity, code::Code, history, many, moves, operating, request, response, stats, write::BatchWrite,
+    access, account, activity, code::Code, history, labels, many, moves, operating, request, response, stats,
+    write::BatchWrite,
 };
 pub use backup::Backup;
 pub use batch::{Batch, Outcome, Unmet};

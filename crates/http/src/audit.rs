@@ -72,6 +72,17 @@ impl Audit {
             Admin::CreateKey { id, name, .. } | Admin::GrantNamedAlias { id, name, .. } => {
                 (Some(id.to_string()), Some(format!("name: {name:?}")))
             }
+            Admin::DeclareKey(key) => {
+                (Some(key.id.to_string()), Some(format!("label: {:?}, name: {:?}", key.label, key.name)))
+            }
+            Admin::SetLabel { key, label, name } => (id_of(key), Some(format!("label: {label:?}, name: {name:?}"))),
+            Admin::DeclareAlias(alias) => {
+                let owner = state.entity(&KeyRef::Id(alias.owner)).ok().flatten();
+                let present = owner.and_then(|owner| state.alias_named(&owner, &alias.name).ok()?);
+                let kind = if present.is_some() { "rights of alias" } else { "new alias" };
+                let id = present.or(alias.new.map(|(id, _)| id)).map(|id| id.to_string());
+                (id, Some(format!("{kind} {:?} of {}", alias.name, alias.owner)))
+            }
             Admin::DeleteKey(key) | Admin::DeleteAlias { alias: key, .. } => (id_of(key), None),
             Admin::SetLimits(key, patch) => (id_of(key), Some(format!("{patch:?}"))),
             Admin::SetConnections(key, patch, when_full, connections) => {

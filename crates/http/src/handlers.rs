@@ -14,6 +14,8 @@ pub(crate) mod fields;
 pub(crate) mod history;
 pub(crate) mod iterate;
 pub(crate) mod kv;
+pub(crate) mod labels;
+pub(crate) mod limits;
 pub(crate) mod many;
 pub(crate) mod monitoring;
 pub(crate) mod moves;

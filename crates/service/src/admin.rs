@@ -44,6 +44,8 @@ impl Takes {
     fn of(admin: &Admin) -> Self {
         match admin {
             Admin::CreateKey { .. }
+            | Admin::DeclareKey(_)
+            | Admin::SetLabel { .. }
             | Admin::CreateAlias { .. }
             | Admin::GrantAlias { .. }
             | Admin::GrantNamedAlias { .. }
@@ -58,6 +60,7 @@ impl Takes {
             Admin::SetRights(key, _) | Admin::SetExpiry(key, _) | Admin::FenceDatabases(key, _) => {
                 Self::Part(key.clone())
             }
+            Admin::DeclareAlias(alias) => Self::Part(KeyRef::Id(alias.owner)),
             Admin::RotateKey { hash, .. } => Self::Part(KeyRef::Hash(*hash)),
             Admin::DeleteAlias { .. } => Self::Alias,
             Admin::DeleteKey(_) => Self::Scope,

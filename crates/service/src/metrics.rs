@@ -38,6 +38,7 @@ use crate::{Class, Service};
 mod process;
 mod tenants;
 mod upkeep;
+mod usage;
 
 /// The window over which operations per second are averaged.
 const OPS_WINDOW: Duration = Duration::from_secs(10);
@@ -231,15 +232,19 @@ impl Metrics {
     pub fn encode(&self, service: &Service, upkeep: Upkeep<'_>, tenants_max: usize) -> Result<String, crate::Error> {
         self.gauges.update(service)?;
         self.gauges.uptime.set(self.env.monotonic().as_secs_f64());
-        let mut page = String::new();
         let tenants = tenants::registry(service, tenants_max)?;
-        [&self.registry, &upkeep.registry(), &tenants, &process::registry(self.started_unix_s)]
-            .into_iter()
-            .try_for_each(|registry| text::encode_registry(&mut page, registry))
-            .and_then(|()| text::encode_eof(&mut page))
-            .map_err(|fmt::Error| crate::Error::Internal("the metrics cannot be written".to_owned()))?;
-        Ok(page)
+        page(&[&self.registry, &upkeep.registry(), &tenants, &process::registry(self.started_unix_s)])
     }
+}
+
+fn page(registries: &[&Registry]) -> Result<String, crate::Error> {
+    let mut page = String::new();
+    registries
+        .iter()
+        .try_for_each(|registry| text::encode_registry(&mut page, registry))
+        .and_then(|()| text::encode_eof(&mut page))
+        .map_err(|fmt::Error| crate::Error::Internal("the metrics cannot be written".to_owned()))?;
+    Ok(page)
 }
 
 impl Gauges {

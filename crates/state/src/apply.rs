@@ -19,6 +19,7 @@ mod expire;
 mod fence;
 mod flush;
 mod history;
+mod labels;
 mod level;
 mod moves;
 mod operators;

@@ -59,6 +59,10 @@
 //! | `3a` | hour (8 bytes, big-endian), scope | [`Activity`](crate::history::Activity) |
 //! | `3b` | | [`Scrub`](crate::history::Scrub) |
 //! | `3c` | scope | the [`Point`](crate::history::Point) at which it was created or has arrived, within the archive's window |
+//! | `3d` | entity key's id | its [`Label`](labels::Label), if it has one |
+//! | `3e` | label | [`Labelled`](labels::Labelled) |
+//! | `3f` | alias's id | a [`Flag`](labels::Flag): an admin has declared it |
+//! | `40` | SHA-256 of an API key | a [`Flag`](labels::Flag): the secret was declared once |
 //!
 //! A client's key is in its [stored form](crate::space). The rows of a scope's keys, and those that count or index them, have the id of the
 //! scope or of its twin. All other rows have the scope's own, whichever their function is given.
@@ -91,6 +95,7 @@ pub(crate) mod body;
 mod flushed;
 mod head;
 pub(crate) mod history;
+pub(crate) mod labels;
 pub(crate) mod members;
 pub(crate) mod pending;
 pub(crate) mod ranks;

@@ -29,6 +29,7 @@ pub mod hash;
 pub mod history;
 pub mod ids;
 pub mod kv;
+pub mod labels;
 mod layout;
 pub mod listing;
 mod member;

@@ -32,6 +32,7 @@ use crate::{
 
 mod api_keys;
 mod history;
+mod labels;
 mod listing;
 pub(crate) mod moves;
 mod receipts;

@@ -3,5 +3,6 @@
 pub mod duration;
 pub mod file;
 pub mod moment;
+pub mod rfc3339;
 pub mod secrets;
 pub mod size;

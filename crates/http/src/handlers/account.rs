@@ -17,7 +17,8 @@ use state::{
 use tokio::time::{Instant, timeout_at};
 
 use super::{
-    api_keys::{id_or_hash, max_limits},
+    api_keys::id_or_hash,
+    limits::max_limits,
     operators::check_name,
     rights,
     secrets::{Issued, issue},
@@ -85,7 +86,7 @@ pub(crate) async fn alias_grant(mut call: KnownCall<'_>) -> Result<Response, Err
 }
 
 /// `/alias/delete` takes a name, an id or a secret, so a name must look like neither of the others.
-fn check_alias_name(name: &str) -> Result<(), Error> {
+pub(super) fn check_alias_name(name: &str) -> Result<(), Error> {
     if let KeyRef::Id(_) = id_or_hash(name) {
         return Err(Error::invalid("Field `name` must not be a UUID"));
     }

@@ -1,40 +1,30 @@
-//! API keys and their limits, for operators.
-
-use std::ops::RangeInclusive;
+//! API keys, for operators.
 
 use api::{
     access::{GRACE_MS_DEFAULT, GRACE_MS_MAX, Rotate, Rotated, SetExpiry},
-    account::DatabaseNumbers,
-    account::{self, CacheWhenFull, Entities, MaxLimits, OneEntity, SetLimits},
+    account::{self, Entities, MaxLimits, OneEntity},
     moves::MoveState,
     request, response,
 };
 use axum::{body::Body, response::Response};
-use service::databases::Unchanged;
 use service::{BothStores, admission::callers::hash_api_key};
 use state::{
-    api_keys::Allowances,
-    api_keys::{Entity, LimitsPatch, WhenFull},
-    applied::FEATURE_LEVEL_EIGHTH,
-    bounds::{self, PATIENCE_MS_MAX},
+    api_keys::Entity,
+    bounds,
     command::{Admin, KeyRef},
-    databases::{DATABASES_MAX, Layout},
     ids::ApiKeyId,
     moves::Residence,
-    outcome::Rejection,
 };
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use super::secrets::issue;
+use super::{limits::max_limits, secrets::issue};
 use crate::{App, KnownCall, error::Error, response::json::json, timestamp};
 
 /// The body fields that identify an API key on each route, for error messages.
 pub(super) const KEY_NAMES: &str = "`key` or `key_uuid`";
-const API_KEY_NAMES: &str = "`api_key` or `key_uuid`";
+pub(super) const API_KEY_NAMES: &str = "`api_key` or `key_uuid`";
 const ROOT_API_KEY_NAMES: &str = "`root_api_key` or `key_uuid`";
-
-const OVERTAKEN: &str = "Another request has changed the databases meanwhile; nothing was changed. Send this one again";
 
 /// `POST /admin/api/create`.
 pub(crate) async fn admin_create(mut call: KnownCall<'_>) -> Result<Response, Error> {
@@ -119,86 +109,6 @@ pub(crate) async fn admin_expiry(mut call: KnownCall<'_>) -> Result<Response, Er
     Ok(Response::new(Body::empty()))
 }
 
-/// `POST /admin/limits/set`.
-pub(crate) async fn admin_limits_set(mut call: KnownCall<'_>) -> Result<Response, Error> {
-    let SetLimits { api_key, key_uuid, limits, .. } = call.call.json_nested().await?;
-    let patch = LimitsPatch {
-        bytes_on_disk: limit("bytes_on_disk", limits.bytes_on_disk)?,
-        bytes_in_memory: limit("bytes_in_memory", limits.bytes_in_memory)?,
-        rate_per_second_data_limit: limit("rate_per_second_data_limit", limits.rate_per_second_data_limit)?,
-    };
-    let which = subject(call.call.app, call.call.deadline(), api_key, key_uuid, API_KEY_NAMES).await?;
-    let which = which.ok_or(Error::Forbidden("The root key has no limits"))?;
-    let when_full = match limits.cache_when_full {
-        None => None,
-        Some(CacheWhenFull::Refuse) => Some(WhenFull::Refuse),
-        Some(CacheWhenFull::Evict) => Some(WhenFull::Evict),
-        Some(_) => return Err(Error::invalid("Field `limits.cache_when_full` must be refuse or evict")),
-    };
-    let connections = limit("connections", limits.connections)?;
-    let mut allowances = Allowances {
-        patience_ms: bounded("patience_ms", limits.patience_ms, 0..=PATIENCE_MS_MAX)?,
-        value_bytes_max: bounded("max_value_size", limits.max_value_size, 0..=bounds::VALUE_BYTES_MAX_LIMIT as u32)?,
-        ..Allowances::default()
-    };
-    let count = bounded("databases", limits.databases, 1..=DATABASES_MAX.into())?;
-    if count.is_some() || limits.cache_databases.is_some() {
-        let (layout, epoch) = Box::pin(vacate(&mut call, &which, (count, limits.cache_databases))).await?;
-        (allowances.layout, allowances.epoch) = (Some(layout), epoch);
-    }
-    // The oldest command that has all given limits also works during an upgrade.
-    let admin = match (when_full, connections) {
-        _ if allowances != Allowances::default() => {
-            Admin::SetAllowances(which, patch, when_full, connections, allowances)
-        }
-        (None, None) => Admin::SetLimits(which, patch),
-        (Some(when_full), None) => Admin::SetCachePolicy(which, patch, when_full),
-        (_, Some(connections)) => Admin::SetConnections(which, patch, when_full, connections),
-    };
-    match call.administer(admin).await {
-        Err(Error::Service(service::Error::Refused { rejection: Rejection::NotReady, .. })) => {
-            Err(Error::invalid(OVERTAKEN))
-        }
-        done => done.map(|()| Response::new(Body::empty())),
-    }
-}
-
-/// Completes a new layout of databases, and prepares the tenant for it. Returns it with its epoch.
-async fn vacate(
-    call: &mut KnownCall<'_>,
-    which: &KeyRef,
-    (count, in_cache): (Option<u32>, Option<DatabaseNumbers>),
-) -> Result<(Layout, u64), Error> {
-    let (service, deadline) = (&call.call.app.service, call.call.deadline());
-    service.await_level(FEATURE_LEVEL_EIGHTH, deadline).await?;
-    let entity = service.entity(which, deadline).await?;
-    let old = entity.databases.layout();
-    let count = count.map_or(old.count(), |count| count as u8);
-    let kept = || old.in_cache().iter().filter(|number| *number < count).collect();
-    let new = Layout::new(count, in_cache.map_or_else(kept, |numbers| numbers.iter().collect())).ok_or_else(|| {
-        Error::invalid(format!(
-            "Field `limits.cache_databases` must have numbers below {count}, which is the number of databases"
-        ))
-    })?;
-    call.renew_caller()?;
-    match service.vacate(&entity, new, deadline).await? {
-        Ok(epoch) => Ok((new, epoch)),
-        Err(Unchanged::Overtaken) => Err(Error::invalid(OVERTAKEN)),
-        Err(Unchanged::NotEmpty(number, keys)) => Err(Error::invalid(format!(
-            "Database {number} has {keys} keys, and only an empty one can change its store or be taken away; nothing was changed. \
-             Export it, and empty it with FLUSHDB"
-        ))),
-    }
-}
-
-/// `POST /admin/limits/get`.
-pub(crate) async fn admin_limits_get(mut call: KnownCall<'_>) -> Result<Response, Error> {
-    let which: request::WhichKey = call.call.json().await?;
-    let subject = subject(call.call.app, call.call.deadline(), which.key, which.key_uuid, API_KEY_NAMES).await?;
-    let both = call.call.app.service.both(call.call.deadline()).await?;
-    Ok(json(&described(&call, &both, subject)?.usage))
-}
-
 /// `POST /admin/insight/entity`.
 pub(crate) async fn admin_entity(mut call: KnownCall<'_>) -> Result<Response, Error> {
     let which: request::WhichKey = call.call.json().await?;
@@ -266,7 +176,11 @@ async fn named(app: &App, deadline: Instant, name: &str) -> Result<ApiKeyId, Err
     }
 }
 
-fn described(call: &KnownCall<'_>, both: &BothStores, subject: Option<KeyRef>) -> Result<account::Entity, Error> {
+pub(super) fn described(
+    call: &KnownCall<'_>,
+    both: &BothStores,
+    subject: Option<KeyRef>,
+) -> Result<account::Entity, Error> {
     if let Some(which) = subject {
         return describe(both, both.values.entity(&which)?.ok_or(service::Error::ApiKeyNotFound)?);
     }
@@ -285,39 +199,9 @@ fn describe(both: &BothStores, entity: Entity) -> Result<account::Entity, Error>
         entity.expires_at_unix_ms.map(timestamp::format),
         usage,
     );
+    described.label = both.values.label(entity.id)?;
     described.move_state = both.values.residence(entity.scope)?.as_ref().map(state_of);
     Ok(described)
-}
-
-pub(crate) fn max_limits(entity: &Entity) -> MaxLimits {
-    let limits = entity.limits;
-    let numbers = response::MaxLimits {
-        bytes_on_disk: Some(limits.bytes_on_disk),
-        bytes_in_memory: Some(limits.bytes_in_memory),
-        rate_per_second_data_limit: Some(limits.rate_per_second_data_limit),
-    };
-    let when_full = match entity.cache_when_full {
-        WhenFull::Refuse => CacheWhenFull::Refuse,
-        WhenFull::Evict => CacheWhenFull::Evict,
-    };
-    let mut max_limits = MaxLimits::new(numbers, when_full);
-    max_limits.connections = entity.connections_max;
-    max_limits.patience_ms = Some(entity.patience_ms.into()).filter(|ms| *ms > 0);
-    max_limits.max_value_size = Some(entity.value_bytes_max.into()).filter(|bytes| *bytes > 0);
-    if let Some(layout) = entity.databases.chosen {
-        max_limits.databases = Some(layout.count().into());
-        max_limits.cache_databases = Vec::from_iter(layout.in_cache().iter()).try_into().ok();
-    }
-    max_limits
-}
-
-fn limit(name: &str, value: Option<i64>) -> Result<Option<u64>, Error> {
-    value.map(u64::try_from).transpose().map_err(|_| Error::invalid(format!("Field `limits.{name}` must be 0 or more")))
-}
-
-fn bounded(name: &str, value: Option<i64>, range: RangeInclusive<u32>) -> Result<Option<u32>, Error> {
-    let outside = || Error::invalid(format!("Field `limits.{name}` must be {} to {}", range.start(), range.end()));
-    value.map(|value| value.try_into().ok().filter(|value| range.contains(value)).ok_or_else(outside)).transpose()
 }
 
 /// Interprets `alias` as a public id if it is a UUID, and otherwise as a secret. Secrets begin with `insi_`, so they

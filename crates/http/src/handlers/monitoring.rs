@@ -1,4 +1,4 @@
-//! The routes that need no API key, such as health checks and metrics, and `/admin/metrics/ops`, which needs an operator's key.
+//! The routes that need no API key, such as health checks and metrics, and those under `/admin/metrics`, which need an operator's key.
 
 use std::time::Duration;
 
@@ -18,6 +18,7 @@ use crate::{
 
 /// How long a readiness probe waits for a linearizable read.
 const READY_TIME_MAX: Duration = Duration::from_secs(1);
+const OPENMETRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
 /// `GET /livez`.
 pub(crate) async fn live() -> Result<Response, Error> {
@@ -62,7 +63,12 @@ pub(crate) async fn metrics(app: &App) -> Result<Response, Error> {
         history: history_gauges(app)?,
     };
     let metrics = app.service.metrics.encode(&app.service, upkeep, app.metrics_tenants_max)?;
-    Ok(typed(metrics, "application/openmetrics-text; version=1.0.0; charset=utf-8"))
+    Ok(typed(metrics, OPENMETRICS))
+}
+
+/// `GET /admin/metrics/usage`.
+pub(crate) fn admin_usage(call: &KnownCall<'_>) -> Result<Response, Error> {
+    Ok(typed(fair::apart(|| call.call.app.service.usage_metrics())?, OPENMETRICS))
 }
 
 /// `GET /openapi.json`.

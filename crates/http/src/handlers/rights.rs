@@ -61,7 +61,7 @@ fn respond(app: &App, rights: Rights, aliases: &[ApiKeyId]) -> Result<Response, 
     let state = app.service.values().local();
     let aliases = aliases.iter().map(|id| {
         let mut alias = AliasRights::new(id.to_string(), describe(state.rights(*id)?));
-        alias.name = state.alias_name(*id)?;
+        (alias.name, alias.is_declared) = (state.alias_name(*id)?, state.is_declared_alias(*id)?);
         Ok(alias)
     });
     Ok(json(&KeyRights::new(describe(rights), aliases.collect::<Result<_, Error>>()?)))

@@ -2,6 +2,7 @@
 
 use api::{
     access, account, history as past,
+    labels::{DeclareAlias, DeclareKey, Declared, Labels, SetLabel, WhichAlias},
     moves::{Move, MoveStatus},
     operating, path,
     request::{self, WhichKey},
@@ -12,7 +13,7 @@ use axum::http::Method;
 use super::keys::IDEMPOTENCY_KEY;
 use crate::{
     declaration::{Permission::*, *},
-    handlers::{api_keys, backup, cluster, history, moves, operators, reload, restores, rights},
+    handlers::{api_keys, backup, cluster, history, labels, limits, moves, operators, reload, restores, rights},
 };
 
 pub(super) fn routes() -> Vec<Route> {
@@ -31,13 +32,24 @@ pub(super) fn routes() -> Vec<Route> {
             .doc(to("Change when an API key expires").about::<access::SetExpiry>().gives_nothing()),
         post(path::ADMIN_MOVE, Admin, handler(|call| Box::pin(moves::step(call))))
             .doc(to("Perform a step of a tenant's move").about::<Move>().gives::<MoveStatus>().fails(&[409])),
+        post(path::ADMIN_DECLARE, Admin, handler(|call| Box::pin(labels::declare_key(call))))
+            .doc(to("Create an API key with a label, once").about::<DeclareKey>().gives::<Declared>().fails(&[409])),
+        post(path::ADMIN_LABEL, Admin, handler(|call| Box::pin(labels::set(call))))
+            .doc(to("Give an API key a label and a name").about::<SetLabel>().gives_nothing().fails(&[409])),
+        get(path::ADMIN_LABELS, Observer, handler(|call| Box::pin(labels::list(call))))
+            .doc(to("Get the default limits, and the labels of moved tenants").gives::<Labels>()),
+        post(path::ADMIN_ALIAS_DECLARE, Admin, handler(|call| Box::pin(labels::declare_alias(call)))).doc(
+            to("Create or change an API key's named alias").about::<DeclareAlias>().gives::<Declared>().fails(&[409]),
+        ),
+        post(path::ADMIN_ALIAS_DELETE, Admin, handler(|call| Box::pin(labels::delete_alias(call))))
+            .doc(to("Delete an alias of any API key").about::<WhichAlias>().gives_nothing().fails(&[409])),
         post(path::ADMIN_RIGHTS_SET, Admin, handler(|call| Box::pin(rights::admin_set(call))))
             .doc(to("Change an API key's rights").about::<access::SetRights>().gives_nothing()),
         post(path::ADMIN_RIGHTS_GET, Observer, handler(|call| Box::pin(rights::admin_get(call))))
             .doc(to("Get an API key's rights").about::<WhichKey>().gives::<access::KeyRights>()),
-        post(path::ADMIN_LIMITS_SET, Admin, handler(|call| Box::pin(api_keys::admin_limits_set(call))))
+        post(path::ADMIN_LIMITS_SET, Admin, handler(|call| Box::pin(limits::admin_set(call))))
             .doc(to("Change an API key's limits").about::<account::SetLimits>().gives_nothing()),
-        post(path::ADMIN_LIMITS_GET, Observer, handler(|call| Box::pin(api_keys::admin_limits_get(call))))
+        post(path::ADMIN_LIMITS_GET, Observer, handler(|call| Box::pin(limits::admin_get(call))))
             .doc(to("Get an API key's usage and limits").about::<WhichKey>().gives::<account::Limits>()),
         post(path::ADMIN_ENTITY, Observer, handler(|call| Box::pin(api_keys::admin_entity(call))))
             .doc(to("Get an API key").about::<WhichKey>().gives::<account::OneEntity>()),

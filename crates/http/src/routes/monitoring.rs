@@ -62,6 +62,9 @@ pub(super) fn routes() -> Vec<Route> {
             handler(|call| Box::pin(activity::kill_any(call))),
         )
         .doc(to("Close connections of any tenant").takes::<KillConnections>().gives::<Killed>()),
+        Route::new(Method::GET, path::ADMIN_USAGE, Observer, Handler::Immediate(monitoring::admin_usage)).doc(
+            to("Get every tenant's usage for Prometheus").gives_content(Content::Text("application/openmetrics-text")),
+        ),
         Route::new(Method::GET, path::ADMIN_OPS, Observer, Handler::Immediate(|call| Ok(monitoring::admin_ops(call))))
             .doc(to("Get the node's operations per second").gives::<response::Ops>()),
     ]

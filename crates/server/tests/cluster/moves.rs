@@ -4,6 +4,7 @@
 
 mod databases;
 mod interceptor;
+mod labels;
 mod relay;
 mod upgrade;
 

@@ -4,6 +4,7 @@
 #![allow(clippy::unwrap_used)]
 #![allow(clippy::disallowed_methods, reason = "tests have real threads, and settings of their own")]
 
+mod apply;
 mod backup;
 mod bucket;
 mod collections;

@@ -34,16 +34,16 @@ struct Tenant {
 
 /// The exit code of `insic`, and what it has printed.
 #[derive(Debug)]
-struct Ran(i32, String, String);
+pub(crate) struct Ran(i32, pub(crate) String, pub(crate) String);
 
 impl Ran {
-    fn of(child: Child) -> Self {
+    pub(crate) fn of(child: Child) -> Self {
         let (output, text) = (child.wait_with_output().unwrap(), |bytes| String::from_utf8(bytes).unwrap());
         Self(output.status.code().unwrap(), text(output.stdout), text(output.stderr))
     }
 
     #[track_caller]
-    fn is(&self, exit: i32, words: &str) -> &Self {
+    pub(crate) fn is(&self, exit: i32, words: &str) -> &Self {
         assert!(self.0 == exit && (self.1.contains(words) || self.2.contains(words)), "{self:.1000?}");
         self
     }

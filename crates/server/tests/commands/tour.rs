@@ -17,11 +17,12 @@ use std::{
 };
 
 /// The pages, the fewest steps each must have, and what its reader has started before the first step.
-const PAGES: [(&str, usize, &str); 5] = [
+const PAGES: [(&str, usize, &str); 6] = [
     ("README.md", 1, DEV_NODE),
     ("docs/tour.md", 21, ""),
     ("docs/recipes.md", 12, DEV_NODE),
     ("docs/access.md", 4, DEV_NODE),
+    ("docs/tenants.md", 4, DEV_NODE),
     ("docs/history.md", 7, FLUSHED_SHOP),
 ];
 /// A node with an encrypted history, whose tenant `shop` has been flushed.

@@ -10,7 +10,7 @@ use prometheus_client::{
 use super::{register, register_in};
 use crate::{Error, Service, stats::Refusal};
 
-type Labels = Vec<(&'static str, String)>;
+pub(super) type Labels = Vec<(&'static str, String)>;
 
 /// The counters of the `tenants_max` tenants with the most requests at this node in the last hour.
 pub(super) fn registry(service: &Service, tenants_max: usize) -> Result<Registry, Error> {

@@ -165,7 +165,7 @@ impl Meter {
         self.add(EVICTIONS, keys);
     }
 
-    pub(super) fn counts(&self) -> Counts {
+    pub(crate) fn counts(&self) -> Counts {
         let times_us = [self.share.used(), self.share.waited()].map(|time| time.as_micros() as u64);
         let mut counts = array::from_fn(|at| self.counters[at].load(Relaxed));
         let Traffic { input_bytes, output_bytes, hits, misses, .. } = &self.redis.traffic;

@@ -7,7 +7,7 @@
 
 use storage::Transaction;
 
-use super::{accounts::Opened, history, operators, restore};
+use super::{accounts::Opened, history, labels, operators, restore};
 use crate::{
     api_keys::{Allowances, LimitsPatch, WhenFull},
     bounds::ALIASES_MAX,
@@ -57,6 +57,9 @@ pub(super) fn apply<T: Transaction>(
             set_limits(rows, key, *patch, *when_full, *max)
         }
         Admin::FenceDatabases(key, numbers) => fence_databases(rows, key, *numbers),
+        Admin::DeclareKey(key) => labels::declare_key(rows, key, now_unix_ms),
+        Admin::SetLabel { key, label, name } => labels::set(rows, key, label, name),
+        Admin::DeclareAlias(alias) => labels::declare_alias(rows, alias),
         Admin::CreateAlias { owner, id, hash } => create_alias(rows, *owner, *id, *hash),
         Admin::DeleteAlias { owner, alias } => delete_alias(rows, *owner, alias),
         Admin::GrantAlias { asked_by, id, hash, rights } => {
@@ -91,7 +94,7 @@ pub(super) fn apply<T: Transaction>(
     }
 }
 
-fn create_key<T: Transaction>(
+pub(super) fn create_key<T: Transaction>(
     rows: &mut Rows<T>,
     id: ApiKeyId,
     entity: &EntityRow,
@@ -180,9 +183,11 @@ fn id_in_use<T: Transaction>(rows: &Rows<T>, id: ApiKeyId, hash: &ApiKeyHash) ->
 /// Revokes an API key and its aliases immediately. `cleanup.rs` removes the tenant's data in later steps.
 pub(super) fn delete_key<T: Transaction>(rows: &mut Rows<T>, key: &KeyRef) -> Result<Done, Abort> {
     let (id, entity) = find_any_entity(rows, key)?;
-    // The target of the move may be about to serve the API key, which the deletion would not prevent.
-    if let Some(Residence::Frozen(_)) = residence(rows.read(), entity.scope)? {
-        return Err(Rejection::NotServed.into());
+    match residence(rows.read(), entity.scope)? {
+        // The target of the move may be about to serve the API key, which the deletion would not prevent.
+        Some(Residence::Frozen(_)) => return Err(Rejection::NotServed.into()),
+        Some(Residence::Moved(..) | Residence::Arriving(_)) => {}
+        Some(Residence::Leaving(_)) | None => labels::forget(rows, id)?,
     }
     forget_identity(rows, id)?;
     history::note_deleted(rows, id, &entity)?;
@@ -234,7 +239,7 @@ fn forget_former_secret<T: Transaction>(rows: &mut Rows<T>, id: ApiKeyId) -> Res
     Ok(())
 }
 
-fn set_rights<T: Transaction>(rows: &mut Rows<T>, id: ApiKeyId, rights: &Rights) -> Result<Done, Abort> {
+pub(super) fn set_rights<T: Transaction>(rows: &mut Rows<T>, id: ApiKeyId, rights: &Rights) -> Result<Done, Abort> {
     match rights {
         Rights::All => rows.discard(&layout::rights_key(id))?,
         Rights::Prefixes { .. } => rows.store(&layout::rights_key(id), rights)?,
@@ -243,7 +248,7 @@ fn set_rights<T: Transaction>(rows: &mut Rows<T>, id: ApiKeyId, rights: &Rights)
 }
 
 /// Changes the limits that are given.
-fn set_limits<T: Transaction>(
+pub(super) fn set_limits<T: Transaction>(
     rows: &mut Rows<T>,
     key: &KeyRef,
     patch: LimitsPatch,
@@ -315,7 +320,7 @@ pub(super) fn set_cache_policy<T: Transaction>(
     Ok(())
 }
 
-fn create_alias<T: Transaction>(
+pub(super) fn create_alias<T: Transaction>(
     rows: &mut Rows<T>,
     owner: ApiKeyId,
     id: ApiKeyId,
@@ -365,13 +370,14 @@ fn forget_alias<T: Transaction>(rows: &mut Rows<T>, id: ApiKeyId) -> Result<(), 
         rows.discard(&layout::credential_key(&alias.hash))?;
         rows.discard(&layout::alias_key(id))?;
         rows.discard(&layout::alias_name_key(id))?;
+        rows.discard(&layout::labels::declared_alias_key(id))?;
         rows.discard(&layout::rights_key(id))?;
     }
     Ok(())
 }
 
 /// Finds an entity key in order to change it. A change while the tenant is not served here would be lost.
-fn find_entity<T: Transaction>(rows: &Rows<T>, key: &KeyRef) -> Result<(ApiKeyId, EntityRow), Abort> {
+pub(super) fn find_entity<T: Transaction>(rows: &Rows<T>, key: &KeyRef) -> Result<(ApiKeyId, EntityRow), Abort> {
     let (id, entity) = find_any_entity(rows, key)?;
     match residence(rows.read(), entity.scope)?.and_then(Residence::absence) {
         Some(_) => Err(Rejection::NotServed.into()),

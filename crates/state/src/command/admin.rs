@@ -11,6 +11,7 @@ use crate::{
     },
     databases::Numbers,
     ids::{ApiKeyHash, ApiKeyId, ScopeId},
+    labels::{DeclaredAlias, DeclaredKey},
     rights::Rights,
 };
 
@@ -115,6 +116,19 @@ pub enum Admin {
     SetAllowances(KeyRef, LimitsPatch, Option<WhenFull>, Option<u64>, Allowances),
     /// Closes these [databases](crate::databases) for a change, and opens all others.
     FenceDatabases(KeyRef, Numbers),
+    /// Creates an API key with a [label](crate::labels). Changes nothing if an API key has that label.
+    DeclareKey(Box<DeclaredKey>),
+    /// Gives an entity key a label and a name, in place of those that it had.
+    SetLabel {
+        /// The entity key.
+        key: KeyRef,
+        /// A label that no other entity key has.
+        label: String,
+        /// Its name.
+        name: String,
+    },
+    /// Creates a named alias without its owner's secret, or changes the rights of the alias that has the name.
+    DeclareAlias(Box<DeclaredAlias>),
 }
 
 /// A change that issues a secret, with the idempotency key of its request. Needs [`FEATURE_LEVEL_COLLECTIONS`].
@@ -145,7 +159,11 @@ impl Admin {
             | Self::DeleteOperator(_) => FEATURE_LEVEL_ACCESS,
             Self::SetExpiry(..) | Self::GrantNamedAlias { .. } => FEATURE_LEVEL_COLLECTIONS,
             Self::SetConnections(..) => FEATURE_LEVEL_RECEIPTS,
-            Self::SetAllowances(..) | Self::FenceDatabases(..) => FEATURE_LEVEL_EIGHTH,
+            Self::SetAllowances(..)
+            | Self::FenceDatabases(..)
+            | Self::DeclareKey(_)
+            | Self::SetLabel { .. }
+            | Self::DeclareAlias(_) => FEATURE_LEVEL_EIGHTH,
         }
     }
 
@@ -157,6 +175,9 @@ impl Admin {
             | Self::DeleteOperator(name) => name.len(),
             Self::GrantAlias { rights, .. } | Self::SetRights(_, rights) => rights.weight_bytes(),
             Self::GrantNamedAlias { rights, name, .. } => rights.weight_bytes() + name.len(),
+            Self::DeclareKey(key) => key.label.len() + key.name.len() + key.rights.weight_bytes(),
+            Self::SetLabel { label, name, .. } => label.len() + name.len(),
+            Self::DeclareAlias(alias) => alias.name.len() + alias.rights.weight_bytes(),
             Self::DeleteKey(_)
             | Self::SetLimits(..)
             | Self::CreateAlias { .. }

@@ -127,6 +127,13 @@ fn seeds() -> Vec<Vec<u8>> {
         Admin::RotateKey { key: KeyRef::Id(entity), hash: secret, grace_until_unix_ms: Some(9), deletes_aliases: true },
         Admin::GrantAlias { asked_by: secret, id: alias, hash, rights: rights.clone() },
         Admin::GrantNamedAlias { asked_by: secret, id: alias, hash, rights: rights.clone(), name: "n".to_owned() },
+        Admin::SetLabel { key: KeyRef::Id(entity), label: "l".to_owned(), name: "n".to_owned() },
+        Admin::DeclareAlias(Box::new(crate::labels::DeclaredAlias {
+            owner: entity,
+            name: "d".to_owned(),
+            rights: rights.clone(),
+            new: Some((alias, hash)),
+        })),
         Admin::SetRights(KeyRef::Id(entity), rights),
         Admin::CreateOperator(hash, operator),
         Admin::DeleteOperator("o".to_owned()),

@@ -31,6 +31,7 @@ fn check(input: &[u8]) {
     record::<Credential>(input);
     record::<AliasRow>(input);
     record::<layout::AliasName>(input);
+    record::<layout::labels::Label>(input);
     record::<layout::AdminRecord>(input);
     record::<Deletion>(input);
     record::<RegistryState>(input);

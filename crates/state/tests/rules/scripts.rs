@@ -16,6 +16,7 @@ use state::{
     },
     ids::{ApiKeyId, NodeId, Position, ScopeId, Slot, Store},
     kv::{Page, PageStart},
+    labels::{DeclaredAlias, DeclaredKey},
     listing::{Budget, Listed, Listing, Range},
     space::Space,
 };
@@ -121,8 +122,8 @@ impl<H: Host> goldenscript::Runner for Runner<H> {
             "get" | "ls" | "usage" | "totals" | "rows" => self.query(&command.name, &mut args),
             "scope" | "quota" | "end" => self.tenant(&command.name, &mut args),
             "create-key" | "delete-key" | "set-limits" | "create-alias" | "delete-alias" | "grant" | "set-rights"
-            | "rotate" | "set-expiry" => self.admin(&command.name, &mut args),
-            "may" | "caller" | "entity" | "entity-by-alias" | "entities" | "deletions" => {
+            | "rotate" | "set-expiry" | "declare" | "label" | "declare-alias" => self.admin(&command.name, &mut args),
+            "may" | "caller" | "entity" | "entity-by-alias" | "entities" | "deletions" | "labelled" => {
                 self.control_query(&command.name, &mut args)
             }
             "close" | "purge" | "finish" => self.cleanup(&command.name, &mut args),
@@ -355,6 +356,27 @@ impl<H: Host> Runner<H> {
                     None => Admin::GrantAlias { asked_by, id, hash, rights },
                 }
             }
+            "declare" => Admin::DeclareKey(Box::new(DeclaredKey {
+                label: positional(args)?.to_owned(),
+                id: api_key(first),
+                scope: scope(first),
+                hash: hash(args.take_key("hash").unwrap_or(first)),
+                name: first.to_owned(),
+                expires_at_unix_ms: None,
+                rights: rights(args),
+                limits: Limits::default(),
+                when_full: WhenFull::Refuse,
+                connections: None,
+                allowances: Allowances::default(),
+            })),
+            "label" => {
+                Admin::SetLabel { key: key_ref(first), label: positional(args)?.to_owned(), name: first.to_owned() }
+            }
+            "declare-alias" => {
+                let (name, id) = (positional(args)?.to_owned(), args.take_key("id"));
+                let new = id.map(|id| (api_key(id), hash(args.take_key("hash").unwrap_or(id))));
+                Admin::DeclareAlias(Box::new(DeclaredAlias { owner: api_key(first), name, rights: rights(args), new }))
+            }
             "set-rights" => Admin::SetRights(key_ref(first), rights(args)),
             "rotate" => Admin::RotateKey {
                 key: key_ref(first),
@@ -424,6 +446,7 @@ impl<H: Host> Runner<H> {
             "entity-by-alias" => {
                 reader.entity_by_alias(&key_ref(positional(args)?))?.as_ref().map_or("none".into(), show_entity)
             }
+            "labelled" => reader.labelled(positional(args)?)?.map_or("none".into(), |id| name_of(id.0)),
             "entities" => {
                 let (offset, limit) = (positional(args)?.parse()?, positional(args)?.parse()?);
                 let names = reader.entities(offset, limit)?.into_iter().map(|entity| entity.name);

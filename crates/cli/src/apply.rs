@@ -1,0 +1,166 @@
+//! `insic apply`: makes a cluster's tenants match a file.
+//!
+//! 1. `file` reads the entries, and refuses a wrong one with its line.
+//! 2. `survey` reads the cluster's tenants.
+//! 3. `plan` matches them by their labels, and lists the steps. A file that does not fit the cluster fails here, before any change.
+//! 4. This module performs the steps. Each may be repeated, so the next run finishes one that broke off.
+
+mod file;
+pub(crate) mod listing;
+mod plan;
+pub(crate) mod secrets;
+mod settings;
+pub(crate) mod survey;
+mod table;
+
+use std::path::PathBuf;
+
+use clap::Args;
+use insidb_client::{Admin, ApiKey, Code, Error, labels::Declared};
+
+use self::file::File;
+use self::plan::{Change, Options, Plan, Step};
+use self::secrets::{Secret, SecretFile};
+use self::survey::Survey;
+use crate::confirm::Confirmation;
+use crate::failure::{Exit, Failure};
+use crate::output::Output;
+use crate::session::Session;
+
+#[derive(Args)]
+pub(crate) struct Command {
+    /// The file of tenants, in TOML. `insic keys list --format toml` writes one
+    file: PathBuf,
+    /// Show the plan, and change nothing
+    #[arg(long)]
+    dry_run: bool,
+    /// Write the secret of each new tenant or alias that has no secret_sha256 to a file in this directory
+    #[arg(long, value_name = "DIR")]
+    secrets: Option<PathBuf>,
+    /// Delete the tenants and aliases that bear this file's label and are no longer in it. Needs a terminal or --yes
+    #[arg(long)]
+    prune: bool,
+    #[command(flatten)]
+    confirmation: Confirmation,
+}
+
+pub(crate) async fn run(command: Command, session: &mut Session) -> Result<Exit, Failure> {
+    let file = File::read(&command.file)?;
+    let (admin, out) = (session.settings.client(&mut session.stdin)?.admin(), &mut session.out);
+    admin.require_upgraded().await?;
+    let survey = Survey::take(&admin, |entity| file.claims(entity)).await?;
+    let options = Options { secrets: command.secrets.as_deref(), prunes: command.prune, is_dry: command.dry_run };
+    let plan = Plan::make(&file, &survey, &admin.labels().await?, options)?;
+    plan.print(out)?;
+    if plan.changes() == 0 {
+        out.remark("The cluster matches the file.")?;
+    } else if command.dry_run {
+        out.remark("Nothing was changed, because of --dry-run.")?;
+    } else if confirm(&plan, &command.confirmation, out)? {
+        let mut run = Run { admin: &admin, out, created: String::new() };
+        for step in &plan.steps {
+            run.perform(step).await.map_err(|failure| broken_off(&file, step, &failure))?;
+        }
+        out.remark("The plan is applied.")?;
+    } else {
+        return Ok(Exit::Negative);
+    }
+    Ok(Exit::Done)
+}
+
+fn confirm(plan: &Plan, confirmation: &Confirmation, out: &mut Output) -> Result<bool, Failure> {
+    if !plan.deletes() {
+        return Ok(true);
+    }
+    if !confirmation.is_given() && !confirmation.is_needed() {
+        let cause = "the plan deletes, and there is no terminal to ask on; nothing was changed";
+        return Err(Failure::usage(cause, "check the plan, and add --yes"));
+    }
+    Ok(confirmation.ask("The plan deletes for good.", out)?)
+}
+
+fn broken_off(file: &File, step: &Step, failure: &Failure) -> Failure {
+    let place = step.line.map(|line| format!("{}:{line}: ", file.path.display())).unwrap_or_default();
+    let hint = "the steps before this one are done. Remove the cause, and run the command again";
+    Failure::new(format!("{place}cannot {} `{}`: {failure}", step.action.name(), step.subject), hint, failure.exit())
+}
+
+struct Run<'a> {
+    admin: &'a Admin,
+    out: &'a mut Output,
+    /// The UUID of the last new tenant. The steps of its aliases follow its own.
+    created: String,
+}
+
+impl Run<'_> {
+    async fn perform(&mut self, step: &Step) -> Result<(), Failure> {
+        let admin = self.admin;
+        for change in step.changes.clone() {
+            match change {
+                Change::Create(mut key, secret) => {
+                    let send = async |hash| {
+                        key.secret_sha256 = hash;
+                        admin.declare_key(&key).await
+                    };
+                    self.created = self.create(step, secret, send).await?;
+                }
+                Change::CreateAlias(mut alias, secret) => {
+                    if alias.key_uuid.is_empty() {
+                        alias.key_uuid.clone_from(&self.created);
+                    }
+                    let send = async |hash| {
+                        alias.secret_sha256 = Some(hash);
+                        admin.declare_alias(&alias).await
+                    };
+                    self.create(step, secret, send).await?;
+                }
+                Change::Label(label) => admin.set_label(&label).await?,
+                Change::Limits(id, limits) => admin.set_all_limits(ApiKey::Uuid(id), limits).await?,
+                Change::Rights(id, rights) => admin.set_rights(ApiKey::Uuid(id), rights).await?,
+                Change::Expiry(id, at) => admin.set_key_expiry(ApiKey::Uuid(id), at).await?,
+                Change::Alias(alias) => drop(admin.declare_alias(&alias).await?),
+                Change::DeleteAlias(id) => drop(unless_gone(admin.delete_alias(id).await)?),
+                Change::Delete { id, label } => self.delete(ApiKey::Uuid(id), label).await?,
+            }
+        }
+        Ok(())
+    }
+
+    /// Creates a tenant or an alias, and returns its UUID. A new secret is on disk before the cluster gets its hash, so that a lost
+    /// answer loses no secret.
+    async fn create(
+        &mut self,
+        step: &Step,
+        secret: Secret,
+        send: impl AsyncFnOnce(String) -> Result<Declared, Error>,
+    ) -> Result<String, Failure> {
+        let (hash, file) = match secret {
+            Secret::Hash(hash) => (hash, None),
+            Secret::File(path) => SecretFile::open(path).map(|file| (file.hash.clone(), Some(file)))?,
+        };
+        let declared = send(hash).await.map_err(|error| match &file {
+            Some(file) => file.explain(error.into()),
+            None => error.into(),
+        })?;
+        if !declared.has_secret {
+            file.map(SecretFile::discard).transpose()?;
+            self.out
+                .notice(&format!("warning: another run has just created `{}`, with another secret", step.subject))?;
+        }
+        Ok(declared.uuid)
+    }
+
+    /// Deletes a tenant, unless it was adopted or moved while the user was reading the plan.
+    async fn delete(&mut self, key: ApiKey, label: String) -> Result<(), Failure> {
+        let Some(entity) = unless_gone(self.admin.account(key.clone()).await)? else { return Ok(()) };
+        if entity.label != Some(label) || entity.move_state.is_some() {
+            return Err(Failure::new("it has got another label, or is being moved", "", Exit::Negative));
+        }
+        Ok(unless_gone(self.admin.delete_key(key).await).map(drop)?)
+    }
+}
+
+/// `None` for an API key that does not exist: another run has been faster.
+fn unless_gone<T>(result: Result<T, Error>) -> Result<Option<T>, Error> {
+    result.map(Some).or_else(|error| if error.code() == Some(Code::ApiKeyNotFound) { Ok(None) } else { Err(error) })
+}

@@ -1,0 +1,317 @@
+//! Compares a file with a cluster, and lists the steps from one to the other.
+
+use std::{
+    collections::{HashMap, HashSet},
+    io,
+    path::Path,
+};
+
+use insidb_client::{
+    access::{AliasRights, Rights},
+    account::{Entity, LimitsPatch},
+    labels::{DeclareAlias, DeclareKey, Labels, SetLabel},
+    moves::MoveState,
+};
+use serde::{Serialize, Serializer};
+
+use super::{
+    file::{Alias, Entry, File},
+    secrets::{self, Secret},
+    settings::{self, Fields, Settings, differences, normal, rights_fields},
+    survey::Survey,
+};
+use crate::{failure::Failure, output::Output, size};
+
+#[derive(Serialize)]
+pub(super) struct Plan {
+    pub(super) steps: Vec<Step>,
+}
+
+/// All that happens to one tenant or alias.
+#[derive(Serialize)]
+pub(super) struct Step {
+    pub(super) action: Action,
+    pub(super) subject: String,
+    details: Vec<String>,
+    pub(super) line: Option<usize>,
+    #[serde(skip)]
+    pub(super) changes: Vec<Change>,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Action {
+    Create,
+    Adopt,
+    Change,
+    Delete,
+    Skip,
+}
+
+/// One request. A bare text is the UUID of its tenant or alias.
+#[derive(Clone)]
+pub(super) enum Change {
+    Create(DeclareKey, Secret),
+    Label(SetLabel),
+    Limits(String, LimitsPatch),
+    Rights(String, Rights),
+    Expiry(String, Option<String>),
+    Delete {
+        id: String,
+        label: String,
+    },
+    /// The UUID of its tenant is empty if the plan creates that too.
+    CreateAlias(DeclareAlias, Secret),
+    Alias(DeclareAlias),
+    DeleteAlias(String),
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct Options<'a> {
+    pub(super) secrets: Option<&'a Path>,
+    pub(super) prunes: bool,
+    pub(super) is_dry: bool,
+}
+
+impl Action {
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Self::Create => "create",
+            Self::Adopt => "adopt",
+            Self::Change => "change",
+            Self::Delete => "delete",
+            Self::Skip => "skip",
+        }
+    }
+}
+
+impl Serialize for Action {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(self.name())
+    }
+}
+
+impl Plan {
+    pub(super) fn make(file: &File, survey: &Survey, labels: &Labels, options: Options<'_>) -> Result<Self, Failure> {
+        let mut planner = Planner { file, survey, labels, options, steps: Vec::new() };
+        let matched = planner.match_entries()?;
+        let taken: HashSet<_> = matched.iter().flatten().map(|entity| &entity.key_uuid).collect();
+        let others = Vec::from_iter(survey.entities.iter().filter(|entity| !taken.contains(&entity.key_uuid)));
+        for (entry, entity) in file.entries.iter().zip(matched) {
+            match entity {
+                Some(entity) => planner.update(entry, entity)?,
+                None => planner.create(entry, &others)?,
+            }
+        }
+        others.into_iter().for_each(|entity| planner.prune(entity));
+        Ok(Self { steps: planner.steps })
+    }
+
+    pub(super) fn changes(&self) -> usize {
+        self.steps.iter().map(|step| step.changes.len()).sum()
+    }
+
+    pub(super) fn deletes(&self) -> bool {
+        self.steps.iter().any(|step| step.action == Action::Delete)
+    }
+
+    pub(super) fn print(&self, out: &mut Output) -> io::Result<()> {
+        if out.json {
+            out.json(self)?;
+        } else {
+            for step in &self.steps {
+                out.line(&format!("{:7} {}", step.action.name(), step.subject))?;
+                step.details.iter().try_for_each(|detail| out.line(&format!("          {detail}")))?;
+            }
+        }
+        out.flush()
+    }
+}
+
+struct Planner<'a> {
+    file: &'a File,
+    survey: &'a Survey,
+    labels: &'a Labels,
+    options: Options<'a>,
+    steps: Vec<Step>,
+}
+
+impl<'a> Planner<'a> {
+    /// The tenant of each entry: the one with its label, or else the one with its UUID.
+    fn match_entries(&self) -> Result<Vec<Option<&'a Entity>>, Failure> {
+        let (file, entities) = (self.file, &self.survey.entities);
+        let by_key: HashMap<_, _> = entities.iter().filter_map(|it| Some((file.key_of(it)?, it))).collect();
+        let by_uuid: HashMap<_, _> = entities.iter().map(|entity| (&entity.key_uuid, entity)).collect();
+        let (mut matched, mut lines) = (Vec::new(), HashMap::new());
+        for entry in &file.entries {
+            let entity = by_key.get(&*entry.key).or_else(|| by_uuid.get(entry.uuid.as_ref()?)).copied();
+            if let Some(Entity { key_uuid, .. }) = entity {
+                if entry.uuid.as_ref().is_some_and(|uuid| uuid != key_uuid) {
+                    let cause = format!("the label `{}` belongs to the tenant {key_uuid}", file.label(entry));
+                    return Err(file.error(entry.line, cause, "correct the `uuid`, or give the entry another label"));
+                }
+                if let Some(line) = lines.insert(key_uuid, entry.line) {
+                    let cause = format!("the entry at line {line} is for the same tenant, {key_uuid}");
+                    return Err(file.error(entry.line, cause, "remove one of them, and apply the other first"));
+                }
+            }
+            matched.push(entity);
+        }
+        Ok(matched)
+    }
+
+    fn create(&mut self, entry: &Entry, others: &[&Entity]) -> Result<(), Failure> {
+        let (label, defaults) = (self.file.label(entry), &self.labels.default_limits);
+        if self.labels.departed.contains(&label) {
+            self.skip(&entry.key, Some(entry.line), MOVED);
+            return Ok(());
+        }
+        self.check_new(entry, others)?;
+        let (wanted, plain) = (entry.settings.completed(defaults), Settings::new(&entry.key, defaults));
+        let mut details = settings::lines(plain.fields(), wanted.fields());
+        let secret = self.secret(entry, None, &mut details)?;
+        let mut key = DeclareKey::default();
+        (key.label, key.limits) = (label, wanted.patch_for(&plain));
+        (key.key_name, key.expires_at, key.rights) = (wanted.name, wanted.expires_at, wanted.rights);
+        self.push(Action::Create, &entry.key, Some(entry.line), details, vec![Change::Create(key, secret)]);
+        self.aliases(entry, "", &[])
+    }
+
+    /// Refuses to create a tenant if the entry may mean one that exists.
+    fn check_new(&self, entry: &Entry, others: &[&Entity]) -> Result<(), Failure> {
+        if let Some(uuid) = &entry.uuid {
+            let hint = "is this the right cluster? To create a new tenant, remove the `uuid`";
+            return Err(self.file.error(entry.line, format!("no tenant has the UUID {uuid}"), hint));
+        }
+        let name = &entry.settings.name;
+        let namesakes = Vec::from_iter(others.iter().filter(|it| it.key_name == *name).map(|it| &*it.key_uuid).take(8));
+        if namesakes.is_empty() {
+            return Ok(());
+        }
+        let cause = format!("the name `{name}` is ambiguous: it is in use by {}", namesakes.join(", "));
+        Err(self.file.error(entry.line, cause, "adopt that tenant with uuid = \"…\", or give the entry another `name`"))
+    }
+
+    fn update(&mut self, entry: &Entry, entity: &Entity) -> Result<(), Failure> {
+        if let Some(why) = absence(entity) {
+            self.skip(&entry.key, Some(entry.line), why);
+            return Ok(());
+        }
+        let (id, label, rights) = (&entity.key_uuid, self.file.label(entry), &self.survey.rights[&entity.key_uuid]);
+        let (present, wanted) =
+            (Settings::of(entity, &rights.rights), entry.settings.completed(&self.labels.default_limits));
+        let (mut details, mut changes) = (changed(present.fields(), wanted.fields()), Vec::new());
+        let action = if entity.label.as_ref() == Some(&label) { Action::Change } else { Action::Adopt };
+        if let Some(former) = entity.label.as_ref().filter(|_| action == Action::Adopt) {
+            details.insert(0, format!("its label was {former}"));
+        }
+        if action == Action::Adopt || wanted.name != present.name {
+            let mut set = SetLabel::default();
+            (set.key_uuid, set.label, set.key_name) = (id.clone(), label, wanted.name.clone());
+            changes.push(Change::Label(set));
+        }
+        changes
+            .extend((wanted.limits != present.limits).then(|| Change::Limits(id.clone(), wanted.patch_for(&present))));
+        changes.extend((wanted.rights != present.rights).then(|| Change::Rights(id.clone(), wanted.rights)));
+        changes
+            .extend((wanted.expires_at != present.expires_at).then(|| Change::Expiry(id.clone(), wanted.expires_at)));
+        if !changes.is_empty() {
+            self.push(action, &entry.key, Some(entry.line), details, changes);
+        }
+        self.aliases(entry, id, &rights.aliases)
+    }
+
+    fn aliases(&mut self, entry: &Entry, id: &str, present: &[AliasRights]) -> Result<(), Failure> {
+        let subject = |name: &str| format!("{} alias {name}", entry.key);
+        // Deletions come first, because a tenant's aliases are few.
+        for alias in present.iter().filter(|alias| alias.is_declared) {
+            if let Some(name) = alias.name.as_ref().filter(|name| entry.aliases.iter().all(|it| it.name != **name)) {
+                self.delete(&subject(name), Vec::new(), Change::DeleteAlias(alias.alias_uuid.clone()));
+            }
+        }
+        for alias in &entry.aliases {
+            let (mut declared, fields) = (DeclareAlias::default(), rights_fields(&alias.rights));
+            (declared.key_uuid, declared.name, declared.rights) =
+                (id.to_owned(), alias.name.clone(), alias.rights.clone());
+            let (action, details, change) = match present.iter().find(|it| it.name.as_ref() == Some(&alias.name)) {
+                None => {
+                    let mut details = settings::lines(rights_fields(&Rights::all()), fields);
+                    let secret = self.secret(entry, Some(alias), &mut details)?;
+                    (Action::Create, details, Change::CreateAlias(declared, secret))
+                }
+                Some(present) if present.is_declared && normal(present.rights.clone()) == alias.rights => continue,
+                Some(present) => {
+                    let action = if present.is_declared { Action::Change } else { Action::Adopt };
+                    (action, changed(rights_fields(&normal(present.rights.clone())), fields), Change::Alias(declared))
+                }
+            };
+            self.push(action, &subject(&alias.name), Some(alias.line), details, vec![change]);
+        }
+        Ok(())
+    }
+
+    /// Plans for a tenant that has no entry.
+    fn prune(&mut self, entity: &Entity) {
+        let (Some(key), Some(label)) = (self.file.key_of(entity), entity.label.clone()) else { return };
+        if entity.move_state.is_some() {
+            return self.skip(key, None, absence(entity).unwrap_or(MOVING));
+        }
+        let [disk, memory] = [entity.usage.usage.bytes_on_disk, entity.usage.usage.bytes_in_memory].map(size::round);
+        let id = entity.key_uuid.clone();
+        self.delete(
+            key,
+            vec![format!("{id}, with {disk} in the Value Store and {memory} in the Cache")],
+            Change::Delete { id, label },
+        );
+    }
+
+    fn delete(&mut self, subject: &str, details: Vec<String>, change: Change) {
+        if self.options.prunes {
+            self.push(Action::Delete, subject, None, details, vec![change]);
+        } else {
+            self.skip(subject, None, "it is no longer in the file; --prune deletes it");
+        }
+    }
+
+    /// Chooses the secret of a new tenant or alias, and says so in `details`.
+    fn secret(&self, entry: &Entry, alias: Option<&Alias>, details: &mut Vec<String>) -> Result<Secret, Failure> {
+        let (line, hash) = alias.map_or((entry.line, &entry.hash), |alias| (alias.line, &alias.hash));
+        if let Some(hash) = hash {
+            return Ok(Secret::Hash(hash.clone()));
+        }
+        let Some(dir) = self.options.secrets.or(self.options.is_dry.then_some(Path::new("DIR"))) else {
+            let hint = "pass --secrets DIR, or give the entry the secret_sha256 of `insic keys secret`";
+            return Err(self.file.error(line, "the new entry needs a secret", hint));
+        };
+        let path = secrets::path(dir, &entry.key, alias.map(|alias| &*alias.name));
+        details.push(match self.options.secrets {
+            None => "it needs --secrets DIR, or a secret_sha256".to_owned(),
+            Some(_) if path.exists() => format!("its secret is the one in {}", path.display()),
+            Some(_) => format!("its secret goes to {}", path.display()),
+        });
+        Ok(Secret::File(path))
+    }
+
+    fn skip(&mut self, subject: &str, line: Option<usize>, why: &str) {
+        self.push(Action::Skip, subject, line, vec![why.to_owned()], Vec::new());
+    }
+
+    fn push(&mut self, action: Action, subject: &str, line: Option<usize>, details: Vec<String>, changes: Vec<Change>) {
+        self.steps.push(Step { action, subject: subject.to_owned(), details, line, changes });
+    }
+}
+
+const MOVED: &str = "it has moved to another cluster";
+const MOVING: &str = "it is being moved; apply the file again after `insic keys move`";
+
+/// Why the cluster cannot change a tenant.
+fn absence(entity: &Entity) -> Option<&'static str> {
+    match entity.move_state? {
+        MoveState::Leaving => None,
+        MoveState::Moved => Some(MOVED),
+        _ => Some(MOVING),
+    }
+}
+
+fn changed(old: Fields, new: Fields) -> Vec<String> {
+    differences(old, new).map(|(name, new, old)| format!("{name} = {new} (was {old})")).collect()
+}

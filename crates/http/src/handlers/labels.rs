@@ -1,0 +1,141 @@
+//! Declaring API keys and aliases, for `insic apply`. [`state::labels`] has the rules.
+
+use api::labels::{DeclareAlias, DeclareKey, Declared, Labels, SetLabel, WhichAlias};
+use axum::{body::Body, response::Response};
+use consensus::env::random_bytes;
+use service::admission::callers::hash_api_key;
+use state::{
+    api_keys::{Allowances, Caller, Entity},
+    command::{Admin, KeyRef},
+    databases::Layout,
+    ids::{ApiKeyHash, ApiKeyId, ScopeId},
+    labels::{DeclaredAlias, DeclaredKey, LABEL_BYTES_MAX},
+    outcome::Rejection,
+};
+use tokio::time::Instant;
+use uuid::Uuid;
+
+use super::{
+    account::check_alias_name,
+    api_keys::{KEY_NAMES, check_name, id_or_hash, subject},
+    limits::{Given, max_limits},
+    rights,
+};
+use crate::{App, KnownCall, error::Error, response::json::json, timestamp};
+
+const SPENT: &str = "The secret with this hash is in use, or was used before. Make a new one with `insic keys secret`";
+
+/// `GET /admin/insight/labels`.
+pub(crate) async fn list(call: KnownCall<'_>) -> Result<Response, Error> {
+    let app = call.call.app;
+    let state = app.service.values().read(call.call.deadline()).await.map_err(service::Error::from)?;
+    let new = Entity { limits: app.new_api_key_limits, ..Caller::root().entity };
+    Ok(json(&Labels::new(max_limits(&new), fair::apart(|| state.departed_labels())?)))
+}
+
+/// `POST /admin/api/declare`.
+pub(crate) async fn declare_key(mut call: KnownCall<'_>) -> Result<Response, Error> {
+    let body: DeclareKey = call.call.json_nested().await?;
+    check_label(&body.label)?;
+    check_name("key_name", &body.key_name)?;
+    let (app, given) = (call.call.app, Given::parse(body.limits)?);
+    let layout = given.names_databases().then(|| given.layout(Layout::default())).transpose()?;
+    let (id, hash) = (ApiKeyId(random_id(app)), parse_hash(app, &body.secret_sha256)?);
+    let key = DeclaredKey {
+        label: body.label.clone(),
+        id,
+        scope: ScopeId(random_id(app)),
+        hash,
+        name: body.key_name,
+        expires_at_unix_ms: body.expires_at.as_deref().map(timestamp::parse).transpose()?,
+        rights: rights::parse(body.rights)?,
+        limits: given.patch.apply(app.new_api_key_limits),
+        when_full: given.when_full.unwrap_or_default(),
+        connections: given.connections,
+        allowances: Allowances { layout, ..given.allowances },
+    };
+    administer(&mut call, Admin::DeclareKey(key.into())).await?;
+    let found = app.service.values().read(call.call.deadline()).await.map_err(|_| service::Error::OutcomeUnknown)?;
+    let found = found.labelled(&body.label)?.ok_or(service::Error::ApiKeyNotFound)?;
+    if let Some(audit) = call.call.audit.as_mut().filter(|_| found != id) {
+        audit.note(found, "none: the label exists".to_owned());
+    }
+    respond(app, found, Some(hash))
+}
+
+/// `POST /admin/api/label`.
+pub(crate) async fn set(mut call: KnownCall<'_>) -> Result<Response, Error> {
+    let SetLabel { key_uuid, label, key_name, .. } = call.call.json().await?;
+    check_label(&label)?;
+    check_name("key_name", &key_name)?;
+    let key = tenant(call.call.app, call.call.deadline(), key_uuid).await?;
+    administer(&mut call, Admin::SetLabel { key, label, name: key_name }).await?;
+    Ok(Response::new(Body::empty()))
+}
+
+/// `POST /admin/alias/declare`.
+pub(crate) async fn declare_alias(mut call: KnownCall<'_>) -> Result<Response, Error> {
+    let DeclareAlias { key_uuid, name, secret_sha256, rights, .. } = call.call.json().await?;
+    check_alias_name(&name)?;
+    let (app, rights) = (call.call.app, rights::parse(rights)?);
+    let hash = secret_sha256.map(|hash| parse_hash(app, &hash)).transpose()?;
+    let key = tenant(call.call.app, call.call.deadline(), key_uuid).await?;
+    let owner = app.service.entity(&key, call.call.deadline()).await?.id;
+    let new = hash.map(|hash| (ApiKeyId(random_id(app)), hash));
+    administer(&mut call, Admin::DeclareAlias(DeclaredAlias { owner, name: name.clone(), rights, new }.into())).await?;
+    let owner = app.service.entity(&key, call.call.deadline()).await.map_err(|_| service::Error::OutcomeUnknown)?;
+    respond(app, app.service.values().local().alias_named(&owner, &name)?.ok_or(Error::AliasNotFound)?, hash)
+}
+
+/// `POST /admin/alias/delete`.
+pub(crate) async fn delete_alias(mut call: KnownCall<'_>) -> Result<Response, Error> {
+    let WhichAlias { alias, .. } = call.call.json().await?;
+    let alias = id_or_hash(&alias);
+    let state = call.call.app.service.values().read(call.call.deadline()).await.map_err(service::Error::from)?;
+    let owner = state.entity_by_alias(&alias)?.ok_or(Error::AliasNotFound)?.id;
+    drop(state);
+    call.administer(Admin::DeleteAlias { owner, alias }).await?;
+    Ok(Response::new(Body::empty()))
+}
+
+async fn administer(call: &mut KnownCall<'_>, admin: Admin) -> Result<(), Error> {
+    call.administer(admin).await.map_err(|error| match error {
+        Error::Service(service::Error::Refused { rejection: Rejection::IdInUse, .. }) => Error::invalid(SPENT),
+        Error::Service(service::Error::Refused { rejection: Rejection::NameInUse, .. }) => {
+            Error::invalid("Another API key has this label")
+        }
+        error => error,
+    })
+}
+
+async fn tenant(app: &App, deadline: Instant, key_uuid: String) -> Result<KeyRef, Error> {
+    let key = subject(app, deadline, None, Some(key_uuid), KEY_NAMES).await?;
+    key.ok_or(Error::Forbidden("The root key has no label and no aliases"))
+}
+
+fn respond(app: &App, id: ApiKeyId, hash: Option<ApiKeyHash>) -> Result<Response, Error> {
+    let caller = hash.map(|hash| app.service.values().local().caller(&hash)).transpose()?.flatten();
+    Ok(json(&Declared::new(id.to_string(), caller.is_some_and(|caller| caller.id == id))))
+}
+
+fn check_label(label: &str) -> Result<(), Error> {
+    if (1..=LABEL_BYTES_MAX).contains(&label.len()) {
+        return Ok(());
+    }
+    Err(Error::invalid(format!("Field `label` must have 1 to {LABEL_BYTES_MAX} bytes")))
+}
+
+fn parse_hash(app: &App, text: &str) -> Result<ApiKeyHash, Error> {
+    let mut hash = ApiKeyHash([0; 32]);
+    hex::decode_to_slice(text, &mut hash.0)
+        .map_err(|_| Error::invalid("Field `secret_sha256` must have 64 hexadecimal digits"))?;
+    // A script has hashed a variable that was not set.
+    if ["", "\n"].map(hash_api_key).contains(&hash) {
+        return Err(Error::invalid("Field `secret_sha256` is the hash of an empty secret"));
+    }
+    if hash == app.service.callers.root().hash { Err(Error::invalid(SPENT)) } else { Ok(hash) }
+}
+
+fn random_id(app: &App) -> Uuid {
+    uuid::Builder::from_random_bytes(random_bytes(&*app.service.env)).into_uuid()
+}

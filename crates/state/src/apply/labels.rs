@@ -1,0 +1,87 @@
+//! Applies the commands that declare tenants and aliases. [`crate::labels`] explains them.
+
+use storage::Transaction;
+
+use super::admin;
+use crate::{
+    api_keys::LimitsPatch,
+    command::KeyRef,
+    ids::{ApiKeyHash, ApiKeyId},
+    labels::{DeclaredAlias, DeclaredKey},
+    layout::{
+        self, AliasName, EntityRow,
+        labels::{Flag, Label, Labelled, declared_alias_key, label_key, labelled_key, spent_hash_key},
+    },
+    outcome::{Done, Fault, Rejection},
+    rows::{Abort, Rows},
+    usage::Account,
+};
+
+pub(super) fn declare_key<T: Transaction>(rows: &mut Rows<T>, key: &DeclaredKey, now_ms: u64) -> Result<Done, Abort> {
+    let &DeclaredKey { id, scope, hash, expires_at_unix_ms, .. } = key;
+    if let Some(Labelled(first)) = rows.load(&labelled_key(&key.label))? {
+        let has_departed = !rows.contains(&layout::entity_key(first))?;
+        return if has_departed { Err(Rejection::NotServed.into()) } else { Ok(Done::Accepted) };
+    }
+    check_unspent(rows, &hash)?;
+    let (name, aliases) = (key.name.clone(), Vec::new());
+    let entity = EntityRow { scope, hash, name, expires_at_unix_ms, created_at_unix_ms: now_ms, aliases };
+    admin::create_key(rows, id, &entity, Account { limits: Some(key.limits), ..Account::default() })?;
+    rows.store(&spent_hash_key(&hash), &Flag)?;
+    store(rows, id, &key.label)?;
+    admin::set_rights(rows, id, &key.rights)?;
+    admin::set_allowances(rows, id, key.allowances)?;
+    admin::set_limits(rows, &KeyRef::Id(id), LimitsPatch::default(), Some(key.when_full), key.connections)
+}
+
+pub(super) fn set<T: Transaction>(rows: &mut Rows<T>, key: &KeyRef, label: &str, name: &str) -> Result<Done, Abort> {
+    let (id, entity) = admin::find_entity(rows, key)?;
+    if let Some(Labelled(other)) = rows.load(&labelled_key(label))? {
+        if other != id && rows.contains(&layout::entity_key(other))? {
+            return Err(Rejection::NameInUse.into());
+        }
+        forget(rows, other)?;
+    }
+    forget(rows, id)?;
+    store(rows, id, label)?;
+    rows.store(&layout::entity_key(id), &EntityRow { name: name.to_owned(), ..entity })?;
+    Ok(Done::Accepted)
+}
+
+pub(super) fn declare_alias<T: Transaction>(rows: &mut Rows<T>, alias: &DeclaredAlias) -> Result<Done, Abort> {
+    let DeclaredAlias { owner, name, rights, new } = alias;
+    let (_, entity) = admin::find_entity(rows, &KeyRef::Id(*owner))?;
+    let id = match layout::alias_named(rows.read(), &entity.aliases, name)? {
+        Some(id) => id,
+        None => {
+            let (id, hash) = new.ok_or(Rejection::NoSuchKey)?;
+            check_unspent(rows, &hash)?;
+            admin::create_alias(rows, *owner, id, hash)?;
+            rows.store(&spent_hash_key(&hash), &Flag)?;
+            rows.store(&layout::alias_name_key(id), &AliasName(name.clone()))?;
+            id
+        }
+    };
+    rows.store(&declared_alias_key(id), &Flag)?;
+    admin::set_rights(rows, id, rights)
+}
+
+/// Frees the label of an entity key.
+pub(super) fn forget<T: Transaction>(rows: &mut Rows<T>, id: ApiKeyId) -> Result<(), Fault> {
+    if let Some(Label(label)) = rows.load(&label_key(id))? {
+        rows.discard(&labelled_key(&label))?;
+        rows.discard(&label_key(id))?;
+    }
+    Ok(())
+}
+
+fn store<T: Transaction>(rows: &mut Rows<T>, id: ApiKeyId, label: &str) -> Result<(), Fault> {
+    rows.store(&label_key(id), &Label(label.to_owned()))?;
+    rows.store(&labelled_key(label), &Labelled(id))
+}
+
+/// Refuses a hash that was declared before, or that is an operator's. The creation itself refuses those of API keys and aliases.
+fn check_unspent<T: Transaction>(rows: &Rows<T>, hash: &ApiKeyHash) -> Result<(), Abort> {
+    let is_spent = rows.contains(&spent_hash_key(hash))? || rows.contains(&layout::operator_key(hash))?;
+    if is_spent { Err(Rejection::IdInUse.into()) } else { Ok(()) }
+}
