@@ -1,5 +1,6 @@
 //! Takes requests from this node's connections and from other nodes, and starts the workers of their queues.
 
+use std::sync::atomic::Ordering::Relaxed;
 use std::{
     sync::{Arc, Weak},
     time::Duration,
@@ -62,9 +63,18 @@ impl Executor {
         caller: Arc<KnownCaller>,
         deadline: Instant,
     ) -> Response {
-        let (job, submitter) = Job::new(request, caller, deadline, Origin::Connection);
-        if let Some(id) = self.queues.push([job]) {
-            tokio::spawn(Worker::new(self.clone(), id).run());
+        let is_lone =
+            !caller.meter.redis.shares_batches.load(Relaxed) && self.service.executing_leader(request.store).is_none();
+        let (job, mut submitter) = Job::new(request, caller, deadline, Origin::Connection);
+        match self.queues.push([job]) {
+            // If each worker waited for further jobs, the commands of a thousand tenants would all be read before the first one
+            // runs, and the last ones would miss their deadlines.
+            Some(id) if is_lone => {
+                submitter.allow_delay();
+                tokio::spawn(Worker::prompt(self.clone(), id).run());
+            }
+            Some(id) => drop(tokio::spawn(Worker::new(self.clone(), id).run())),
+            None => {}
         }
         let response = submitter.response(|store, at| self.service.extend(store, at)).await;
         fair::edit_lap(|lap| lap.explain_idle(response.timing.running_ns, response.timing.waiting_ns));

@@ -8,8 +8,9 @@ use std::{
     pin::pin,
     sync::{
         Arc,
-        atomic::{AtomicU8, Ordering},
+        atomic::{AtomicU8, AtomicU32, Ordering},
     },
+    time::Duration,
 };
 
 use commands::delete_time;
@@ -19,7 +20,7 @@ use state::{
     bounds::DELETE_KEYS_MAX,
     ids::{ScopeId, Store},
 };
-use timing::WAY_BACK;
+use timing::{STALL_DELAY_MAX, WAY_BACK};
 use tokio::{
     sync::oneshot,
     time::{Instant, timeout_at},
@@ -34,6 +35,17 @@ const WAITING: u8 = 0;
 const CLAIMED: u8 = 1;
 const WITHDRAWN: u8 = 2;
 
+/// The delay of a job whose worker has not begun.
+const DELAY_UNKNOWN: u32 = u32::MAX;
+
+/// What a job and its submitter share.
+#[derive(Default)]
+struct State {
+    stage: AtomicU8,
+    /// How long the job's new worker has waited for a thread.
+    delay_ms: AtomicU32,
+}
+
 /// The scope and the store of a queue.
 pub(crate) type QueueId = (ScopeId, Store);
 
@@ -45,7 +57,7 @@ pub(crate) struct Job {
     pub(crate) origin: Origin,
     /// When the job was queued, plus the time that its batches have waited for a view.
     pub(crate) waits_since: Instant,
-    state: Arc<AtomicU8>,
+    state: Arc<State>,
     response: oneshot::Sender<Response>,
 }
 
@@ -76,7 +88,9 @@ impl Origin {
 pub(crate) struct Submitter {
     store: Store,
     until: Instant,
-    state: Arc<AtomicU8>,
+    /// How much longer it waits for a job that is claimed.
+    claimed_wait_max: Duration,
+    state: Arc<State>,
     response: oneshot::Receiver<Response>,
 }
 
@@ -87,7 +101,7 @@ impl Job {
         deadline: Instant,
         origin: Origin,
     ) -> (Self, Submitter) {
-        let ((sender, receiver), state) = (oneshot::channel(), Arc::new(AtomicU8::new(WAITING)));
+        let ((sender, receiver), state) = (oneshot::channel(), Arc::<State>::default());
         let job = Self {
             request,
             caller,
@@ -97,7 +111,13 @@ impl Job {
             state: state.clone(),
             response: sender,
         };
-        let submitter = Submitter { store: job.request.store, until: job.latest_response(), state, response: receiver };
+        let submitter = Submitter {
+            store: job.request.store,
+            until: job.latest_response(),
+            claimed_wait_max: WAY_BACK,
+            state,
+            response: receiver,
+        };
         (job, submitter)
     }
 
@@ -122,8 +142,17 @@ impl Job {
         self.caller.hash == caller.hash && !self.request.has_extra_time
     }
 
+    /// Moves the deadline as [`Submitter::allow_delay`] has asked, now that the worker has begun.
+    pub(crate) fn end_delay(&mut self) {
+        if self.state.delay_ms.load(Ordering::Acquire) == DELAY_UNKNOWN {
+            let delay_ms = self.waits_since.elapsed().min(STALL_DELAY_MAX).as_millis() as u32;
+            self.deadline += Duration::from_millis(delay_ms.into());
+            self.state.delay_ms.store(delay_ms, Ordering::Release);
+        }
+    }
+
     pub(crate) fn is_withdrawn(&self) -> bool {
-        self.state.load(Ordering::Acquire) == WITHDRAWN
+        self.state.stage.load(Ordering::Acquire) == WITHDRAWN
     }
 
     /// Announces that the job may take effect from now on. Returns false if it was withdrawn, and must not.
@@ -143,19 +172,30 @@ impl Job {
 }
 
 impl Submitter {
+    /// Does not count the time until the job's new worker begins, and leaves it to the worker to give a commit up. A worker without
+    /// other jobs is late only if it waits for the submitter's own thread, so an error would come no sooner than the reply.
+    pub(crate) fn allow_delay(&mut self) {
+        self.claimed_wait_max = STALL_DELAY_MAX;
+        self.state.delay_ms.store(DELAY_UNKNOWN, Ordering::Release);
+    }
+
     /// `extend` moves a deadline past a stall of a store.
     pub(crate) async fn response(self, extend: impl Fn(Store, Instant) -> Instant) -> Response {
-        let Self { store, until, state, response } = self;
+        let Self { store, until, claimed_wait_max, state, response } = self;
         let mut response = pin!(response);
         let failure =
             |state| if change(state, WAITING, WITHDRAWN) { Failure::Overloaded } else { Failure::OutcomeUnknown };
-        match stall::within(until + WAY_BACK, |at| extend(store, at), &mut response).await {
+        let delayed = |at: Instant| match state.delay_ms.load(Ordering::Acquire) {
+            DELAY_UNKNOWN => (Instant::now() + WAY_BACK).min(at + STALL_DELAY_MAX),
+            delay_ms => extend(store, at + Duration::from_millis(delay_ms.into())),
+        };
+        match stall::within(until + WAY_BACK, delayed, &mut response).await {
             Some(response) => response.unwrap_or_else(|_| Response::of(failure(&state))),
             None if failure(&state) == Failure::Overloaded => Response {
                 timing: Timing { waiting_ns: u64::MAX, ..Timing::default() },
                 ..Response::of(Failure::Overloaded)
             },
-            None => match timeout_at(Instant::now() + WAY_BACK, response).await {
+            None => match timeout_at(Instant::now() + claimed_wait_max, response).await {
                 Ok(Ok(response)) => response,
                 Ok(Err(_)) | Err(_) => Response::of(failure(&state)),
             },
@@ -171,6 +211,6 @@ pub(crate) fn fail_all(jobs: Vec<Job>, error: &Error) {
     }
 }
 
-fn change(state: &AtomicU8, from: u8, to: u8) -> bool {
-    state.compare_exchange(from, to, Ordering::AcqRel, Ordering::Acquire).is_ok()
+fn change(state: &State, from: u8, to: u8) -> bool {
+    state.stage.compare_exchange(from, to, Ordering::AcqRel, Ordering::Acquire).is_ok()
 }

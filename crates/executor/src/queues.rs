@@ -43,6 +43,11 @@ impl Queues {
         needs_worker.then_some(id)
     }
 
+    /// Tells the waiting jobs that their worker has begun.
+    pub(crate) fn end_delay(&self, id: QueueId) {
+        self.0.lock().get_mut(&id).into_iter().flat_map(|queue| &mut queue.jobs).for_each(Job::end_delay);
+    }
+
     /// Lets the queue's worker wait for a job that it can run [ahead](crate::ahead).
     pub(crate) fn await_job(&self, id: QueueId) -> impl Future<Output = ()> {
         poll_fn(move |context| {

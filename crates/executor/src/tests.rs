@@ -211,6 +211,18 @@ async fn only_one_of_two_concurrent_attempts_commits() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_lone_job_has_its_whole_time_once_its_worker_has_a_thread() {
+    let ((mut job, mut submitter), began) = (job_of(caller(1), "SET a 1"), Instant::now());
+    submitter.allow_delay();
+    let response = tokio::spawn(submitter.response(|_, at| at));
+    tokio::time::sleep(2 * REQUEST_TIME_MAX).await;
+    job.end_delay();
+    assert!(!job.is_withdrawn() && job.deadline == began + 3 * REQUEST_TIME_MAX);
+    assert_eq!(response.await.unwrap().failure, Some(Failure::Overloaded));
+    assert_eq!(Instant::now(), job.deadline + timing::WAY_BACK);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_job_is_either_claimed_or_withdrawn() {
     let (job, submitter) = job_of(caller(1), "SET a 1");
     assert_eq!(submitter.response(|_, at| at).await.failure, Some(Failure::Overloaded));

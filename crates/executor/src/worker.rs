@@ -1,6 +1,11 @@
 //! The task that serves one queue: it forwards the jobs, or runs them in batches and commits each batch.
 
-use std::{mem, pin::pin, sync::Arc, time::Duration};
+use std::{
+    mem,
+    pin::pin,
+    sync::{Arc, atomic::Ordering::Relaxed},
+    time::Duration,
+};
 
 use commands::{Abort, Part, Step};
 use consensus::WriteHold;
@@ -38,6 +43,8 @@ pub(crate) struct Worker {
     is_undisturbed: Option<bool>,
     /// Whether the queue knows that it has no worker any more.
     has_ended: bool,
+    /// Whether its first job begins without waiting for others.
+    is_prompt: bool,
 }
 
 /// How one attempt at a batch ended.
@@ -54,7 +61,14 @@ enum Attempt {
 
 impl Worker {
     pub(crate) fn new(executor: Arc<Executor>, id: QueueId) -> Self {
-        Self { executor, id, steps_max: STEPS_MAX, is_undisturbed: None, has_ended: false }
+        Self { executor, id, steps_max: STEPS_MAX, is_undisturbed: None, has_ended: false, is_prompt: false }
+    }
+
+    /// A worker that does not wait for further jobs before its first batch.
+    pub(crate) fn prompt(executor: Arc<Executor>, id: QueueId) -> Self {
+        let mut worker = Self::new(executor, id);
+        worker.is_prompt = true;
+        worker
     }
 
     pub(crate) fn run(self) -> impl Future<Output = ()> {
@@ -62,12 +76,19 @@ impl Worker {
     }
 
     async fn serve(mut self) {
+        let mut taken = 0;
         loop {
-            // Connections of this thread that are ready add their jobs first.
-            yield_now().await;
+            if mem::take(&mut self.is_prompt) {
+                self.executor.queues.end_delay(self.id);
+            } else {
+                // Connections of this thread that are ready add their jobs first.
+                yield_now().await;
+            }
             let leader = self.executor.service.executing_leader(self.id.1);
             let steps_max = if leader.is_some() { forward::STEPS_MAX } else { self.steps_max };
             let jobs = self.executor.queues.take(self.id, steps_max, leader.is_some());
+            taken += jobs.len();
+            jobs.iter().take(1).for_each(|job| job.caller.meter.redis.shares_batches.store(taken > 1, Relaxed));
             match leader {
                 _ if jobs.is_empty() => return self.has_ended = true,
                 Some(address) => {

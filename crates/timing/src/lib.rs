@@ -131,7 +131,7 @@ const _: () = assert!(ms(SCRIPT_TIME_MIN) + ms(COMMIT_RESERVE) < ms(YIELDING_TIM
 
 // Commands that wait longer.
 
-/// The longest time by which a deadline moves while a member applies a long entry.
+/// The longest time by which a deadline moves while a member applies a long entry, or a lone command waits for its thread.
 pub const STALL_DELAY_MAX: Duration = millis(10_000);
 /// The pause between two attempts during an outage.
 pub const OUTAGE_PAUSE: Duration = millis(50);
@@ -152,7 +152,7 @@ const _: () = assert!(ms(LEADER_WAIT_MAX) + ms(REQUEST_TIME_MAX) < ms(DELETE_STE
 const _: () = assert!(ms(OUTAGE_TIME_MAX) < ms(QUEUE_ENTRY_TIME_MAX));
 // The last repeat of a write would find no receipt, and take effect a second time.
 const _: () = assert!(ms(OUTAGE_TIME_MAX) <= ms(PATIENCE_MAX));
-const _: () = assert!(ms(PATIENCE_MAX) + ms(REQUEST_TIME_MAX) + ms(STALL_DELAY_MAX) < ms(RECEIPT_KEPT));
+const _: () = assert!(ms(PATIENCE_MAX) + ms(REQUEST_TIME_MAX) + 2 * ms(STALL_DELAY_MAX) < ms(RECEIPT_KEPT));
 
 // Shutdown.
 

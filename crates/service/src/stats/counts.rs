@@ -4,7 +4,7 @@ use std::{
     array,
     sync::{
         Arc,
-        atomic::{AtomicU32, AtomicU64, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering::Relaxed},
     },
     time::Duration,
 };
@@ -115,6 +115,8 @@ pub struct RedisCounters {
     pub connections: AtomicU64,
     /// Their traffic, and that of Redis commands over HTTP.
     pub traffic: Traffic<AtomicU64>,
+    /// Whether their last commands overlapped, so that it pays to collect a batch.
+    pub shares_batches: AtomicBool,
 }
 
 impl Meter {
