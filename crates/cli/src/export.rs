@@ -264,7 +264,7 @@ pub(crate) fn mention_databases(numbers: impl IntoIterator<Item = u8>, out: &mut
         return Ok(());
     };
     Ok(out.notice(&format!(
-        "warning: these databases have keys that are not in this output: {all}. Get each with --database"
+        "warning: these databases have keys that are not in this output: {all}. Get each with --database, or give --all-databases with --to"
     ))?)
 }
 

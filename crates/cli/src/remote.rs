@@ -53,6 +53,9 @@ impl Side {
                 "check the number of the database in the URL, and the server's setting `databases`"
             }
             (Self::Source, _) => "the source must be a Redis or Valkey server of version 6 or later that is ready",
+            (Self::Target, _) if error.contains("bulk length") => {
+                "raise the target's proto-max-bulk-len, and export again with --overwrite"
+            }
             (Self::Target, _) => "the target must be a server that is ready, and no node of a Redis Cluster",
         };
         Failure::new(format!("the {self} refuses {asked}: {error}"), hint, Exit::Refused)

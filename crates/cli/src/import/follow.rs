@@ -7,7 +7,7 @@
 //! 4. Consumer groups change in silence. A pass over the streams alone follows them.
 //! 5. When the changes are unknown, as after a flush or a lost connection, it begins again at 1. Without a tracker it repeats 2.
 //!
-//! The sides are equal when a round of 3 and 4 finds nothing to write.
+//! The sides are equal when a round of 3 and 4 finds nothing to write, and the target shows no sign of a loss since 2.
 
 mod tracker;
 
@@ -47,6 +47,10 @@ const PAGE_KEYS: usize = 1_000;
 const NO_TRACKING: &str = "the source refuses HELLO 3, CLIENT TRACKING or INFO commandstats, so the import repeats whole passes, \
     and the application must stop for two of them. Give the user +hello +client|tracking +info";
 
+const STILL_WRITTEN: &str =
+    "the source still takes writes. Stop its application, and import again with --follow --replace";
+const LACKS_KEYS: &str = "the target has fewer keys than the source, so something else has deleted there";
+
 /// Why the changes since the last pass are unknown.
 enum Break {
     Unknown(&'static str),
@@ -84,6 +88,7 @@ struct Follower<'a, 'i, S> {
     /// Since when one side has been away.
     failing_since: Option<Instant>,
     reported_at: Instant,
+    has_lacked_keys: bool,
 }
 
 pub(super) async fn run<S: Keyspace>(source: Source<'_, '_, S>, until_quiet: Option<Duration>) -> Result<(), Failure> {
@@ -106,6 +111,7 @@ pub(super) async fn run<S: Keyspace>(source: Source<'_, '_, S>, until_quiet: Opt
         writes: 0,
         failing_since: None,
         reported_at: now,
+        has_lacked_keys: false,
     };
     let interrupt_twice = async {
         signals.next().await;
@@ -162,6 +168,7 @@ impl<'a, 'i, S: Keyspace> Follower<'a, 'i, S> {
             self.source.importer.warn(NO_TRACKING)?;
         }
         (self.current_at, self.written_at) = (Instant::now(), Instant::now());
+        let generation = self.source.cache_generation().await.map_err(Failure::from)?;
         if is_empty {
             self.pass(Pass::Fill).await?;
         }
@@ -179,12 +186,30 @@ impl<'a, 'i, S: Keyspace> Follower<'a, 'i, S> {
                 self.current_at = if calls.is_some() { self.current_at } else { began };
             }
             last_rounds += u32::from(self.is_interrupted.get() && is_last);
-            if is_last && (self.writes == writes || last_rounds > LAST_ROUNDS_MAX) {
-                return Ok(self.writes == writes);
+            if is_last && self.writes == writes {
+                return self.check_target(generation).await;
+            }
+            if is_last && last_rounds > LAST_ROUNDS_MAX {
+                self.source.importer.warn(STILL_WRITTEN)?;
+                return Ok(false);
             }
             self.report("following", None)?;
             sleep(INTERVAL).await;
         }
+    }
+
+    /// Returns whether the target has kept its copy. After a first loss, the import copies again.
+    async fn check_target(&mut self, generation: Option<u64>) -> Result<bool, Break> {
+        self.source.warn_of_rest().await?;
+        if self.source.cache_generation().await.map_err(Failure::from)? != generation {
+            return Err(Break::Unknown("the target has lost its Cache"));
+        }
+        match self.source.target_lacks_keys().await? {
+            true if std::mem::replace(&mut self.has_lacked_keys, true) => self.source.importer.warn(LACKS_KEYS)?,
+            true => return Err(Break::Unknown(LACKS_KEYS)),
+            false => return Ok(true),
+        }
+        Ok(false)
     }
 
     fn silent_calls(&self) -> Option<u64> {

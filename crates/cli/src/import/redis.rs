@@ -79,22 +79,46 @@ impl<'a, 'i, S: Keyspace> Source<'a, 'i, S> {
             return Err(Side::Source.refused("DBSIZE", &keys));
         }
         let survey = Survey::start(&mut redis).await?;
-        let mut warnings = Vec::from_iter(survey.libraries(&mut redis).await?);
-        warnings.extend(survey.other_databases(origin.address.database).filter(|_| !origin.all_databases));
-        warnings.extend(
-            routes.iter().filter(|route| survey.may_have_keys(route.database)).filter_map(|it| it.warning.clone()),
-        );
         importer.is_in_cache_alone = !importer.options.follow && routes.iter().all(|route| route.is_volatile);
         let (route, unfit) = (&routes[0], BTreeMap::new());
         let mut source =
             Self { origin, redis, survey, importer, routes, route, has_database: true, differences: 0, unfit };
         source.judge()?;
-        warnings.iter().try_for_each(|warning| source.importer.warn(warning))?;
+        source.warn_of_rest().await?;
         if source.importer.options.replace && !source.may_have_keys() && source.target_has_keys().await? {
             let hint = "check the URL and its database. To empty the target, use `insic redis FLUSHDB`";
             return Err(Failure::new("the source has no keys, so --replace would only remove", hint, Exit::Refused));
         }
         Ok(source)
+    }
+
+    /// Warns of the data that is not imported, or that goes to an unexpected place.
+    pub(super) async fn warn_of_rest(&mut self) -> Result<(), Failure> {
+        let Self { origin, survey, routes, redis, .. } = self;
+        let mut warnings = Vec::from_iter(survey.libraries(redis).await?);
+        warnings.extend(survey.other_databases(origin.address.database).filter(|_| !origin.all_databases));
+        warnings.extend(
+            routes.iter().filter(|route| survey.may_have_keys(route.database)).filter_map(|it| it.warning.clone()),
+        );
+        warnings.iter().try_for_each(|warning| self.importer.warn(warning))
+    }
+
+    /// The generation of the target's Cache, if the import writes there.
+    pub(super) async fn cache_generation(&self) -> Result<Option<u64>, Error> {
+        let Some(route) = self.routes.iter().find(|route| route.is_volatile) else { return Ok(None) };
+        self.listing().cache_generation(&route.store).await
+    }
+
+    /// Whether a database of the target has fewer keys than the source has without an expiry.
+    pub(super) async fn target_lacks_keys(&self) -> Result<bool, Failure> {
+        for route in self.routes.iter().filter(|_| self.origin.pattern.is_none() && self.unfit.is_empty()) {
+            let Some(lasting @ 1..) = self.survey.lasting_keys(route.database) else { continue };
+            let counted = (&route.store).ask_all(vec![vec!["DBSIZE".into()]]).await?;
+            if matches!(counted[..], [Reply::Integer(keys)] if keys.unsigned_abs() < lasting) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     fn may_have_keys(&self) -> bool {

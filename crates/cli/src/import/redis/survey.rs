@@ -70,6 +70,13 @@ impl Survey {
         self.field("master_link_status").is_some_and(|status| status != "up")
     }
 
+    /// The number of a database's keys that have no expiry.
+    pub(super) fn lasting_keys(&self, database: u32) -> Option<u64> {
+        let line = self.field(&format!("db{database}"))?;
+        let count = |name| line.split(',').find_map(|part| part.strip_prefix(name)?.parse::<u64>().ok());
+        count("keys=")?.checked_sub(count("expires=")?)
+    }
+
     /// The databases that have keys, with the number of those.
     pub(in crate::import) fn databases(&self) -> Vec<(u32, u64)> {
         self.info.iter().flat_map(|info| info.databases().map(|number| (number, info.figure(number, "keys")))).collect()

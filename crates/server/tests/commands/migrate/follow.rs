@@ -170,3 +170,25 @@ fn more_changes_than_memory_holds_end_in_a_new_pass_and_a_key_that_cannot_fit_in
     following.end().is(1, "1 larger than max_value_size were left out; the sides differ");
     assert_eq!(tenant.ask(json!(["KEYS", "*"])), json!(["kept", "old/app:a"]));
 }
+
+#[test]
+fn a_target_that_loses_its_cache_or_its_keys_is_filled_again() {
+    for (loses_cache, cause) in [(true, AGAIN), (false, "has fewer keys")] {
+        let mut tenant = Tenant::start();
+        let Some((_source, port)) = Source::redis(tenant.dir.path(), &[]) else { return };
+        login(port).pipeline(&[READER, "SET durable 1", "SELECT 1", "SET volatile 1 EX 5000"]);
+        let mut following = Following::start(&tenant, port, &["--all-databases"]);
+        following.await_line(FOLLOWING);
+        if loses_cache {
+            let (dir, addresses) =
+                (tenant.server.dir.clone(), [tenant.server.public, tenant.server.private, tenant.server.resp.unwrap()]);
+            tenant.server.kill();
+            tenant.server = crate::harness::Server::start_at(&dir, addresses);
+        } else {
+            tenant.ask(json!(["FLUSHDB"]));
+        }
+        following.signal("-INT");
+        following.end().is(0, cause).is(0, "both sides are equal");
+        assert_equal([&format!("redis://127.0.0.1:{port}"), &tenant.url()], &[0, 1]);
+    }
+}
