@@ -19,7 +19,7 @@ use clap::Args;
 use insidb_client::{Admin, ApiKey, Code, Error, labels::Declared};
 
 use self::file::File;
-use self::plan::{Change, Options, Plan, Step};
+use self::plan::{Action, Change, Options, Plan, Step};
 use self::secrets::{Secret, SecretFile};
 use self::survey::Survey;
 use crate::confirm::Confirmation;
@@ -53,7 +53,11 @@ pub(crate) async fn run(command: Command, session: &mut Session) -> Result<Exit,
     let plan = Plan::make(&file, &survey, &admin.labels().await?, options)?;
     plan.print(out)?;
     if plan.changes() == 0 {
-        out.remark("The cluster matches the file.")?;
+        out.remark(if plan.has(Action::Skip) {
+            "All else matches the file."
+        } else {
+            "The cluster matches the file."
+        })?;
     } else if command.dry_run {
         out.remark("Nothing was changed, because of --dry-run.")?;
     } else if confirm(&plan, &command.confirmation, out)? {
@@ -69,19 +73,21 @@ pub(crate) async fn run(command: Command, session: &mut Session) -> Result<Exit,
 }
 
 fn confirm(plan: &Plan, confirmation: &Confirmation, out: &mut Output) -> Result<bool, Failure> {
-    if !plan.deletes() {
-        return Ok(true);
-    }
+    let harm = match (plan.has(Action::Delete), plan.has(Action::Take)) {
+        (true, _) => "deletes for good",
+        (false, true) => "takes a tenant from another owner",
+        (false, false) => return Ok(true),
+    };
     if !confirmation.is_given() && !confirmation.is_needed() {
-        let cause = "the plan deletes, and there is no terminal to ask on; nothing was changed";
+        let cause = format!("the plan {harm}, and there is no terminal to ask on; nothing was changed");
         return Err(Failure::usage(cause, "check the plan, and add --yes"));
     }
-    Ok(confirmation.ask("The plan deletes for good.", out)?)
+    Ok(confirmation.ask(&format!("The plan {harm}."), out)?)
 }
 
 fn broken_off(file: &File, step: &Step, failure: &Failure) -> Failure {
     let place = step.line.map(|line| format!("{}:{line}: ", file.path.display())).unwrap_or_default();
-    let hint = "the steps before this one are done. Remove the cause, and run the command again";
+    let hint = "remove the cause, and run the command again. It goes on at this step";
     Failure::new(format!("{place}cannot {} `{}`: {failure}", step.action.name(), step.subject), hint, failure.exit())
 }
 

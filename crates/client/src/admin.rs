@@ -298,7 +298,7 @@ impl Admin {
         if status.feature_level >= LEVEL || (status.feature_level > 0 && status.outdated_nodes.is_empty()) {
             return Ok(());
         }
-        Err(outdated("a node runs an earlier release, which has no such limits; nothing was done"))
+        Err(outdated("a node runs an earlier release, which lacks this feature; nothing was done"))
     }
 
     /// As [`Admin::limits`], and includes the Cache's eviction policy.

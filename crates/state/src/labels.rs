@@ -5,8 +5,8 @@
 //!
 //! - A label is deleted with its tenant, unless the tenant has moved away. So a moved tenant is not created again, and has its label
 //!   again if it returns.
-//! - A declared secret is the client's, and the cluster gets only its hash. Each such hash counts once. Otherwise a file would
-//!   bring a revoked secret back.
+//! - A declared secret is the client's, and the cluster gets only its hash. Each secret of a labelled tenant or of a declared
+//!   alias is *spent*, and cannot be declared again. Otherwise a file would bring a revoked secret back.
 
 use serde::{Deserialize, Serialize};
 

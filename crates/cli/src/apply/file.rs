@@ -17,7 +17,7 @@ use super::{
 use crate::failure::Failure;
 
 pub(super) const WORD_BYTES_MAX: usize = 64;
-const WORD: &str = "it must have 1 to 64 letters, digits, `-` and `_`";
+const WORD: &str = "it must have 1 to 64 ASCII letters, digits, `-` and `_`";
 
 pub(super) struct File {
     pub(super) path: PathBuf,

@@ -65,6 +65,7 @@ fn only_owner(entities: &[Entity]) -> Result<String, Failure> {
 fn new_key(name: &str, taken: &mut HashSet<String>) -> String {
     let word =
         String::from_iter(name.chars().map(|char| if is_in_word(char) { char } else { '-' }).take(WORD_BYTES_MAX - 8));
+    let word = if word.contains(char::is_alphanumeric) { word } else { "tenant".to_owned() };
     let numbered = (2..).map(|number| format!("{word}-{number}"));
     [word.clone()].into_iter().chain(numbered).find(|key| taken.insert(key.clone())).expect("the numbers have no end")
 }

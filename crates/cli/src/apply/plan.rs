@@ -13,6 +13,7 @@ use insidb_client::{
     moves::MoveState,
 };
 use serde::{Serialize, Serializer};
+use state::bounds::ALIASES_MAX;
 
 use super::{
     file::{Alias, Entry, File},
@@ -42,6 +43,8 @@ pub(super) struct Step {
 pub(super) enum Action {
     Create,
     Adopt,
+    /// Adopts a tenant of another owner.
+    Take,
     Change,
     Delete,
     Skip,
@@ -77,6 +80,7 @@ impl Action {
         match self {
             Self::Create => "create",
             Self::Adopt => "adopt",
+            Self::Take => "take",
             Self::Change => "change",
             Self::Delete => "delete",
             Self::Skip => "skip",
@@ -110,8 +114,8 @@ impl Plan {
         self.steps.iter().map(|step| step.changes.len()).sum()
     }
 
-    pub(super) fn deletes(&self) -> bool {
-        self.steps.iter().any(|step| step.action == Action::Delete)
+    pub(super) fn has(&self, action: Action) -> bool {
+        self.steps.iter().any(|step| step.action == action)
     }
 
     pub(super) fn print(&self, out: &mut Output) -> io::Result<()> {
@@ -183,11 +187,14 @@ impl<'a> Planner<'a> {
             return Err(self.file.error(entry.line, format!("no tenant has the UUID {uuid}"), hint));
         }
         let name = &entry.settings.name;
-        let namesakes = Vec::from_iter(others.iter().filter(|it| it.key_name == *name).map(|it| &*it.key_uuid).take(8));
+        let describe = |it: &&Entity| {
+            it.label.as_ref().map_or_else(|| it.key_uuid.clone(), |label| format!("{} ({label})", it.key_uuid))
+        };
+        let namesakes = Vec::from_iter(others.iter().filter(|it| it.key_name == *name).map(describe).take(8));
         if namesakes.is_empty() {
             return Ok(());
         }
-        let cause = format!("the name `{name}` is ambiguous: it is in use by {}", namesakes.join(", "));
+        let cause = format!("the name `{name}` would be ambiguous: it is in use by {}", namesakes.join(", "));
         Err(self.file.error(entry.line, cause, "adopt that tenant with uuid = \"…\", or give the entry another `name`"))
     }
 
@@ -200,11 +207,15 @@ impl<'a> Planner<'a> {
         let (present, wanted) =
             (Settings::of(entity, &rights.rights), entry.settings.completed(&self.labels.default_limits));
         let (mut details, mut changes) = (changed(present.fields(), wanted.fields()), Vec::new());
-        let action = if entity.label.as_ref() == Some(&label) { Action::Change } else { Action::Adopt };
-        if let Some(former) = entity.label.as_ref().filter(|_| action == Action::Adopt) {
+        let action = match &entity.label {
+            Some(former) if *former == label => Action::Change,
+            Some(_) if self.file.key_of(entity).is_none() => Action::Take,
+            _ => Action::Adopt,
+        };
+        if let Some(former) = entity.label.as_ref().filter(|_| action != Action::Change) {
             details.insert(0, format!("its label was {former}"));
         }
-        if action == Action::Adopt || wanted.name != present.name {
+        if action != Action::Change || wanted.name != present.name {
             let mut set = SetLabel::default();
             (set.key_uuid, set.label, set.key_name) = (id.clone(), label, wanted.name.clone());
             changes.push(Change::Label(set));
@@ -222,11 +233,17 @@ impl<'a> Planner<'a> {
 
     fn aliases(&mut self, entry: &Entry, id: &str, present: &[AliasRights]) -> Result<(), Failure> {
         let subject = |name: &str| format!("{} alias {name}", entry.key);
+        let is_unlisted = |alias: &&AliasRights| entry.aliases.iter().all(|it| Some(&it.name) != alias.name.as_ref());
+        let staying =
+            present.iter().filter(is_unlisted).filter(|alias| !(alias.is_declared && self.options.prunes)).count();
+        if entry.aliases.len() + staying > ALIASES_MAX {
+            let cause = format!("`{}` has {staying} other aliases, and a tenant has at most {ALIASES_MAX}", entry.key);
+            return Err(self.file.error(entry.line, cause, "delete some with --prune or `insic alias delete`"));
+        }
         // Deletions come first, because a tenant's aliases are few.
-        for alias in present.iter().filter(|alias| alias.is_declared) {
-            if let Some(name) = alias.name.as_ref().filter(|name| entry.aliases.iter().all(|it| it.name != **name)) {
-                self.delete(&subject(name), Vec::new(), Change::DeleteAlias(alias.alias_uuid.clone()));
-            }
+        for alias in present.iter().filter(is_unlisted).filter(|alias| alias.is_declared) {
+            let change = Change::DeleteAlias(alias.alias_uuid.clone());
+            self.delete(&subject(alias.name.as_deref().unwrap_or_default()), Vec::new(), change);
         }
         for alias in &entry.aliases {
             let (mut declared, fields) = (DeclareAlias::default(), rights_fields(&alias.rights));
@@ -282,10 +299,12 @@ impl<'a> Planner<'a> {
             let hint = "pass --secrets DIR, or give the entry the secret_sha256 of `insic keys secret`";
             return Err(self.file.error(line, "the new entry needs a secret", hint));
         };
-        let path = secrets::path(dir, &entry.key, alias.map(|alias| &*alias.name));
+        let path = secrets::path(dir, &self.file.label(entry), alias.map(|alias| &*alias.name));
         details.push(match self.options.secrets {
             None => "it needs --secrets DIR, or a secret_sha256".to_owned(),
-            Some(_) if path.exists() => format!("its secret is the one in {}", path.display()),
+            Some(_) if path.exists() => {
+                secrets::read(&path).map(|_| format!("its secret is the one in {}", path.display()))?
+            }
             Some(_) => format!("its secret goes to {}", path.display()),
         });
         Ok(Secret::File(path))

@@ -15,6 +15,7 @@ use crate::failure::{Exit, Failure};
 use crate::output::Output;
 
 pub(super) const PREFIX: &str = "insi_";
+const MOVE_AWAY: &str = "move the file away to get a new secret";
 const RANDOM_BYTES: usize = 32;
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_');
 
@@ -48,9 +49,9 @@ pub(super) fn parse_hash(text: &str) -> Result<String, &'static str> {
 }
 
 /// The file for the secret of a tenant, or of one of its aliases.
-pub(super) fn path(dir: &Path, entry: &str, alias: Option<&str>) -> PathBuf {
+pub(super) fn path(dir: &Path, label: &str, alias: Option<&str>) -> PathBuf {
     let alias = alias.map(|name| format!(".{}", utf8_percent_encode(name, ESCAPED))).unwrap_or_default();
-    dir.join(format!("{entry}{alias}.key"))
+    dir.join(format!("{label}{alias}.key"))
 }
 
 pub(super) struct SecretFile {
@@ -71,13 +72,13 @@ impl SecretFile {
         Ok(Self { path, hash: hash(&key), is_new })
     }
 
-    /// Names the file in a refusal that its old secret may have caused.
+    /// Names the file in a refusal that its old secret may have caused. The file stays, since an earlier attempt may have succeeded.
     pub(super) fn explain(&self, failure: Failure) -> Failure {
         if self.is_new || failure.exit() != Exit::Usage {
             return failure;
         }
         Failure::usage(
-            format!("{failure}. The secret is from {}: remove that file to get a new one", self.path.display()),
+            format!("{failure}. The secret is from {}: move that file away to get a new one", self.path.display()),
             "",
         )
     }
@@ -99,11 +100,16 @@ fn create(path: &Path, key: &str) -> io::Result<()> {
     fs::File::open(dir)?.sync_all()
 }
 
-fn read(path: &Path) -> Result<String, Failure> {
-    let text = text::file::read(path).map_err(|error| Failure::usage(format!("{}: {error}", path.display()), ""))?;
+/// The secret in a file.
+pub(super) fn read(path: &Path) -> Result<String, Failure> {
+    let text =
+        text::file::read(path).map_err(|error| Failure::usage(format!("{}: {error}", path.display()), MOVE_AWAY))?;
     let random = text.trim().strip_prefix(PREFIX).and_then(|random| URL_SAFE_NO_PAD.decode(random).ok());
     if random.is_none_or(|random| random.len() != RANDOM_BYTES) {
-        return Err(Failure::usage(format!("{} exists, and holds no secret", path.display()), ""));
+        return Err(Failure::usage(
+            format!("{} must hold one `insi_` key, and nothing else", path.display()),
+            MOVE_AWAY,
+        ));
     }
     Ok(text.trim().to_owned())
 }

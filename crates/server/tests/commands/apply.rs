@@ -93,11 +93,11 @@ write = ["jobs/", "config/"]
 [tenants.shop.aliases."../worker"]
 write = ["jobs/"]
 "#;
-    site.apply(full, &["--dry-run"]).is(0, "its secret goes to secrets/shop.key");
+    site.apply(full, &["--dry-run"]).is(0, "its secret goes to secrets/team/shop.key");
     assert!(site.names().is_empty() && !site.1.path().join("secrets").exists());
     site.apply(full, &[]).is(0, APPLIED);
-    let (key, alias) = (site.secret("secrets/shop.key"), site.secret("secrets/shop.%2E%2E%2Fworker.key"));
-    for (path, mode) in [("secrets", 0o700), ("secrets/shop.key", 0o600)] {
+    let (key, alias) = (site.secret("secrets/team/shop.key"), site.secret("secrets/team/shop.%2E%2E%2Fworker.key"));
+    for (path, mode) in [("secrets", 0o700), ("secrets/team/shop.key", 0o600)] {
         assert_eq!(fs::metadata(site.1.path().join(path)).unwrap().permissions().mode() & 0o777, mode);
     }
     let shown = site.json(&["keys", "show", &key]);
@@ -138,7 +138,7 @@ fn runs_at_once_on_three_nodes_make_no_doubles_and_each_secret_is_kept_once() {
     assert_eq!(site.names().len(), 12);
     site.run(&["apply", "tenants.toml"]).is(0, MATCHES);
     for file in (0..12).flat_map(|number| [format!("t{number}.key"), format!("t{number}.a.key")]) {
-        let paths = ["one", "two"].map(|dir| format!("{dir}/{file}"));
+        let paths = ["one", "two"].map(|dir| format!("{dir}/team/{file}"));
         let kept = Vec::from_iter(paths.iter().filter(|path| site.1.path().join(path).exists()));
         assert_eq!(Vec::from_iter(kept.iter().map(|path| site.set(&site.secret(path), "k"))), [200], "{file}");
     }
@@ -151,13 +151,13 @@ fn a_run_that_is_killed_loses_no_secret() {
     site.write(format!("owner = \"team\"\n{entries}"));
     for number in [3, 14, 25] {
         let mut run = site.spawn(0, &["apply", "tenants.toml", "--secrets", "secrets"]);
-        wait_for("a secret", || site.1.path().join(format!("secrets/t{number}.key")).exists().then_some(()));
+        wait_for("a secret", || site.1.path().join(format!("secrets/team/t{number}.key")).exists().then_some(()));
         run.kill().unwrap();
         run.wait().unwrap();
     }
     site.apply(&entries, &[]).is(0, "");
     assert_eq!(site.names().len(), 40);
-    (0..40).for_each(|number| assert_eq!(site.set(&site.secret(&format!("secrets/t{number}.key")), "k"), 200));
+    (0..40).for_each(|number| assert_eq!(site.set(&site.secret(&format!("secrets/team/t{number}.key")), "k"), 200));
 }
 
 #[test]
@@ -166,7 +166,7 @@ fn a_tenant_is_adopted_only_by_its_uuid_and_pruned_only_by_its_owner() {
     let [(key, id), (_, twin)] = ["shop", "shop"].map(|name| site.0.create_key(0, name));
     site.0.client(0, &key).post("/alias/grant", json!({"name": "own", "read": [""]}));
     site.apply("[tenants.blog]\n[tenants.shop]\n", &[])
-        .is(2, "tenants.toml:3: the name `shop` is ambiguous")
+        .is(2, "tenants.toml:3: the name `shop` would be ambiguous")
         .is(2, &twin);
     site.apply("[tenants.a]\nuuid = \"11111111-1111-4111-8111-111111111111\"\n", &[]).is(2, "no tenant has the UUID");
     assert_eq!(site.names(), ["shop", "shop"]);
@@ -176,13 +176,16 @@ fn a_tenant_is_adopted_only_by_its_uuid_and_pruned_only_by_its_owner() {
     site.run(&["apply", "tenants.toml", "--secrets", "secrets", "--prune"]).is(0, APPLIED);
     site.run(&["keys", "list", "--format", "toml"]).is(2, "several owners: other, team");
 
+    site.write(format!("owner = \"other\"\n{shop}"));
+    site.run(&["apply", "tenants.toml"]).is(2, "takes a tenant from another owner");
+
     site.apply(&shop, &[]).is(0, "--prune deletes it");
     site.apply(&shop, &["--prune"]).is(2, "add --yes");
     assert_eq!(site.names(), ["blog", "shop", "shop", "wiki"]);
     let renamed = shop.replace("tenants.shop", "tenants.store");
     site.apply(&renamed, &["--prune", "--yes"]).is(0, "its label was team/shop");
     assert_eq!(site.names(), ["shop", "store", "wiki"]);
-    assert_eq!([site.set(&key, "k"), site.set(&site.secret("secrets/shop.worker.key"), "k")], [200, 401]);
+    assert_eq!([site.set(&key, "k"), site.set(&site.secret("secrets/team/shop.worker.key"), "k")], [200, 401]);
     assert_eq!(site.json(&["keys", "rights", "store"])["aliases"][0]["name"], "own");
 }
 
@@ -210,7 +213,7 @@ fn a_hash_counts_once_and_never_grants_another_key() {
     }
     site.apply("[tenants.blog]\n", &[]).is(0, APPLIED);
     site.run(&["keys", "delete", "blog"]).is(0, "");
-    site.apply("[tenants.blog]\n", &[]).is(2, "secrets/blog.key: remove that file");
+    site.apply("[tenants.blog]\n", &[]).is(2, "secrets/team/blog.key: move that file away");
 }
 
 #[test]

@@ -216,6 +216,7 @@ fn rotate_key<T: Transaction>(
     if rows.contains(&layout::credential_key(&hash))? {
         return Err(Rejection::IdInUse.into());
     }
+    labels::spend(rows, id, &hash)?;
     forget_former_secret(rows, id)?;
     match grace_until_unix_ms {
         Some(until_unix_ms) => {

@@ -9,7 +9,7 @@ use crate::{
     ids::{ApiKeyHash, ApiKeyId},
     labels::{DeclaredAlias, DeclaredKey},
     layout::{
-        self, AliasName, EntityRow,
+        self, AliasName, AliasRow, EntityRow,
         labels::{Flag, Label, Labelled, declared_alias_key, label_key, labelled_key, spent_hash_key},
     },
     outcome::{Done, Fault, Rejection},
@@ -27,8 +27,8 @@ pub(super) fn declare_key<T: Transaction>(rows: &mut Rows<T>, key: &DeclaredKey,
     let (name, aliases) = (key.name.clone(), Vec::new());
     let entity = EntityRow { scope, hash, name, expires_at_unix_ms, created_at_unix_ms: now_ms, aliases };
     admin::create_key(rows, id, &entity, Account { limits: Some(key.limits), ..Account::default() })?;
-    rows.store(&spent_hash_key(&hash), &Flag)?;
     store(rows, id, &key.label)?;
+    spend(rows, id, &hash)?;
     admin::set_rights(rows, id, &key.rights)?;
     admin::set_allowances(rows, id, key.allowances)?;
     admin::set_limits(rows, &KeyRef::Id(id), LimitsPatch::default(), Some(key.when_full), key.connections)
@@ -44,6 +44,7 @@ pub(super) fn set<T: Transaction>(rows: &mut Rows<T>, key: &KeyRef, label: &str,
     }
     forget(rows, id)?;
     store(rows, id, label)?;
+    spend(rows, id, &entity.hash)?;
     rows.store(&layout::entity_key(id), &EntityRow { name: name.to_owned(), ..entity })?;
     Ok(Done::Accepted)
 }
@@ -57,13 +58,20 @@ pub(super) fn declare_alias<T: Transaction>(rows: &mut Rows<T>, alias: &Declared
             let (id, hash) = new.ok_or(Rejection::NoSuchKey)?;
             check_unspent(rows, &hash)?;
             admin::create_alias(rows, *owner, id, hash)?;
-            rows.store(&spent_hash_key(&hash), &Flag)?;
             rows.store(&layout::alias_name_key(id), &AliasName(name.clone()))?;
             id
         }
     };
+    if let Some(AliasRow { hash, .. }) = rows.load(&layout::alias_key(id))? {
+        rows.store(&spent_hash_key(&hash), &Flag)?;
+    }
     rows.store(&declared_alias_key(id), &Flag)?;
     admin::set_rights(rows, id, rights)
+}
+
+/// Records a secret of an entity key, if that has a label.
+pub(super) fn spend<T: Transaction>(rows: &mut Rows<T>, id: ApiKeyId, hash: &ApiKeyHash) -> Result<(), Fault> {
+    if rows.contains(&label_key(id))? { rows.store(&spent_hash_key(hash), &Flag) } else { Ok(()) }
 }
 
 /// Frees the label of an entity key.
@@ -80,7 +88,7 @@ fn store<T: Transaction>(rows: &mut Rows<T>, id: ApiKeyId, label: &str) -> Resul
     rows.store(&labelled_key(label), &Labelled(id))
 }
 
-/// Refuses a hash that was declared before, or that is an operator's. The creation itself refuses those of API keys and aliases.
+/// Refuses a hash that is spent, or that is an operator's. The creation itself refuses those of API keys and aliases.
 fn check_unspent<T: Transaction>(rows: &Rows<T>, hash: &ApiKeyHash) -> Result<(), Abort> {
     let is_spent = rows.contains(&spent_hash_key(hash))? || rows.contains(&layout::operator_key(hash))?;
     if is_spent { Err(Rejection::IdInUse.into()) } else { Ok(()) }
