@@ -5,7 +5,7 @@
 
 mod archiving;
 mod fault;
-mod linearizable;
+pub(crate) mod linearizable;
 // The unit tests use `Group::start` directly, and compile faster without this module.
 #[cfg(not(test))]
 mod node_groups;
@@ -73,7 +73,7 @@ pub struct Status {
     pub term: u64,
     /// The last index in this member's log.
     pub last_index: u64,
-    /// The last index that this member has applied.
+    /// An index that this member has applied. It may lag behind writes that are already acknowledged.
     pub applied_index: u64,
 }
 

@@ -55,7 +55,7 @@ pub use backpressure::policy::CheckpointPolicy;
 pub use checkpoint::checkpointer::CheckpointStatus;
 pub use disk_space::DiskFull;
 pub use error::Error;
-pub use group::{Group, Status, options::Options, submit::OnFollower};
+pub use group::{Group, Status, linearizable::Confirmed, options::Options, submit::OnFollower};
 pub use group_time::TimeFile;
 pub use membership::{Basis, ChangeError, Member, MemberChange, Members};
 pub use propose::{hold::WriteHold, memory_limit::MemoryNeed};

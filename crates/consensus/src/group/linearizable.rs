@@ -27,6 +27,15 @@ const QUORUM_AGE_MAX: Duration = Duration::from_secs(1);
 /// The time that a busy leader needs to have its quorum confirm it.
 const CONFIRM_TIME_MIN: Duration = Duration::from_millis(100);
 
+/// Proof that a member was the leader throughout a call of [`Group::confirm_leadership`].
+#[derive(Clone, Copy, Debug)]
+pub struct Confirmed {
+    /// The term of the leadership.
+    pub term: u64,
+    /// An applied index that covers every write acknowledged before the call.
+    pub applied: u64,
+}
+
 impl<E: Engine> Group<E> {
     /// Returns a reader of this member's state that sees every write acknowledged before this call.
     ///
@@ -47,6 +56,18 @@ impl<E: Engine> Group<E> {
             Box::pin(self.await_linearizable(scope, deadline)).await?;
         }
         Ok(self.local())
+    }
+
+    /// Confirms by a linearizable read that this member is the leader, in the same term as before the call.
+    pub async fn confirm_leadership(&self, deadline: Instant) -> Option<Confirmed> {
+        let before = self.status();
+        if !before.is_leader {
+            return None;
+        }
+        // The index must be the reader's: a write is acknowledged before the status counts it.
+        let applied = self.read(deadline).await.ok()?.applied().ok()?.point().index;
+        let after = self.status();
+        (after.is_leader && after.term == before.term).then_some(Confirmed { term: after.term, applied })
     }
 
     /// Waits until this member serves linearizable reads, from itself or through its leader.

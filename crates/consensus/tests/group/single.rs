@@ -191,3 +191,21 @@ async fn a_stopped_group_never_claims_that_a_write_was_done() {
     assert!(matches!(refused, Error::OutcomeUnknown | Error::Stopped | Error::NoLeader), "{refused:?}");
     assert_eq!(group.read(soon()).await.map(drop), Err(Error::Stopped));
 }
+
+/// The barrier of a change of API keys waits for this index on every node.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_confirmed_leadership_covers_the_write_just_before_it() {
+    let group = start(options(rarely()), MemoryLog::default()).await;
+    let applied = || group.local().applied().unwrap().point().index;
+    for round in 0..2_000 {
+        let (before, writer) = (applied(), group.clone());
+        let write = tokio::spawn(async move { writer.submit(set("k", &round.to_string()), soon()).await });
+        // A write may be acknowledged from the moment at which it is visible.
+        while applied() == before && !write.is_finished() {
+            std::thread::yield_now();
+        }
+        let written = applied();
+        assert!(group.confirm_leadership(soon()).await.unwrap().applied >= written, "round {round}");
+        write.await.unwrap().unwrap();
+    }
+}

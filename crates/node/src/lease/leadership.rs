@@ -2,6 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use consensus::Confirmed;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
@@ -13,15 +14,6 @@ use crate::cluster::Cluster;
 pub(crate) struct Leadership {
     cluster: Arc<Cluster>,
     leases: Arc<Mutex<GrantedLeases>>,
-}
-
-/// Proof that this node was the leader throughout a call of [`Leadership::confirm`].
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Confirmed {
-    /// The term of the leadership.
-    pub(crate) term: u64,
-    /// The leader's applied index after the confirmation.
-    pub(crate) applied: u64,
 }
 
 impl Leadership {
@@ -37,17 +29,9 @@ impl Leadership {
         &self.cluster
     }
 
-    /// Confirms by a linearizable read that this node is the leader, in the same term as before the call. On success
-    /// the granted leases belong to that term.
+    /// Confirms that this node is the leader. On success the granted leases belong to that term.
     pub(crate) async fn confirm(&self, wait_max: Duration) -> Option<Confirmed> {
-        let before = self.cluster.values.status();
-        if !before.is_leader {
-            return None;
-        }
-        self.cluster.values.read(Instant::now() + wait_max).await.ok()?;
-        let after = self.cluster.values.status();
-        let is_confirmed = after.is_leader && before.term == after.term;
-        let confirmed = Confirmed { term: after.term, applied: after.applied_index };
-        (is_confirmed && self.leases().enter(after.term, after.applied_index, self.cluster.now())).then_some(confirmed)
+        let confirmed = self.cluster.values.confirm_leadership(Instant::now() + wait_max).await?;
+        self.leases().enter(confirmed.term, confirmed.applied, self.cluster.now()).then_some(confirmed)
     }
 }
