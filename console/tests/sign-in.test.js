@@ -69,6 +69,7 @@ test("one can stay signed in for the tab, until signing out or the end of the ke
 
 test("an admin can change tenants, and an observer can only look", async (t) => {
   await world.cluster.tenant("billing");
+  const connect = ["Redis", "Sentinel", "Python", "TypeScript", "curl", "Copy", "Copy"];
   for (const [role, buttons] of [
     ["admin", ["Edit limits", "Rotate", "Change expiry", "Revoke", "Delete"]],
     ["observer", []],
@@ -78,7 +79,8 @@ test("an admin can change tenants, and an observer can only look", async (t) => 
     assert.equal(await button(page, "New tenant").count(), role === "admin" ? 1 : 0);
     await link(page, "billing").click();
     await see(page, "Value Store quota");
-    assert.deepEqual(await page.getByRole("main").getByRole("button").allTextContents(), buttons);
+    await button(page, "curl").waitFor();
+    assert.deepEqual(await page.getByRole("main").getByRole("button").allTextContents(), [...buttons, ...connect]);
   }
 });
 

@@ -241,7 +241,7 @@ test("a list of more tenants than one request returns is searched, sorted and pa
 test("a second tenant of the same name needs a confirmation", async (t) => {
   await world.cluster.tenant("twin");
   const page = await openTenants(t);
-  await page.getByRole("searchbox").fill("twin");
+  await field(page, "Search by name or ID").fill("twin");
   await link(page, "twin").waitFor();
   await button(page, "New tenant").click();
   await field(page, "Name").fill("twin");
@@ -255,7 +255,7 @@ test("a second tenant of the same name needs a confirmation", async (t) => {
 test("the limits dialog explains a huge number, and a node that is slow to answer", async (t) => {
   await world.cluster.tenant("vast");
   const page = await openTenants(t);
-  await page.getByRole("searchbox").fill("vast");
+  await field(page, "Search by name or ID").fill("vast");
   await link(page, "vast").click();
   await button(page, "Edit limits").click();
   await field(page, "Value Store quota").fill("1e30");
