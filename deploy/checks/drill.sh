@@ -13,7 +13,9 @@ eventually curl -f http://127.0.0.1:8081/readyz
 INSIDB_API_KEY=$(cat "$WORK/node/root.key")
 export INSIDB_API_KEY INSIDB_URL=http://127.0.0.1:8080 INSIDB_ADMIN_URL=http://127.0.0.1:8081
 insic set greeting hello
-insic backup "$older"
+# A node makes one backup at a time, and begins with the history's.
+eventually compgen -G "$WORK/node/archive/*.age"
+eventually insic backup "$older"
 insic set greeting howdy
 insic backup "$newer"
 touch "$older"

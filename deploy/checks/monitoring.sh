@@ -8,7 +8,8 @@ diff <(grep -oP 'alert: \K\w+' alerts.yaml | sort) <(grep -oP 'alertname="\K\w+'
 
 insid init --data-dir "$WORK/node" --certificate-for 127.0.0.1
 mkdir "$WORK/backups"
-INSIDB_BACKUP_EVERY=1d INSIDB_BACKUP_DIRECTORY=$WORK/backups insid run --config "$WORK/node/insid.toml" --log-level warn &
+INSIDB_BACKUP_EVERY=1d INSIDB_BACKUP_HISTORY=1d INSIDB_BACKUP_DIRECTORY=$WORK/backups \
+    insid run --config "$WORK/node/insid.toml" --log-level warn &
 cat >"$WORK/prometheus.yaml" <<END
 scrape_configs:
   - job_name: insidb
