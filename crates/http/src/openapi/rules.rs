@@ -12,6 +12,7 @@ use serde_json::{Map, Value, json};
 use state::{
     bounds::{KEY_NAME_BYTES_MAX, PAGE_KEYS_MAX, PATIENCE_MS_MAX},
     databases::DATABASES_MAX,
+    labels::LABEL_BYTES_MAX,
 };
 
 /// Standard base64, with its padding.
@@ -114,10 +115,12 @@ fn required(body: &str) -> Value {
 
 fn range(body: &str, field: &str) -> Value {
     match (body, field) {
-        (_, "key_name") => json!({"minLength": 1, "maxLength": KEY_NAME_BYTES_MAX}),
+        (_, "key_name" | "as") => json!({"minLength": 1, "maxLength": KEY_NAME_BYTES_MAX}),
+        (_, "label") => json!({"minLength": 1, "maxLength": LABEL_BYTES_MAX}),
+        (_, "secret_sha256") => json!({"pattern": "^[0-9a-fA-F]{64}$"}),
         (_, "ttl_ms") => json!({"minimum": 1, "maximum": TTL_MS_MAX}),
         (_, "grace_ms") => json!({"maximum": GRACE_MS_MAX}),
-        (_, "if_revision" | "up_to_revision" | "offset") => json!({"maximum": u64::MAX}),
+        (_, "if_revision" | "up_to_revision" | "offset") | ("WhichRestore", "id") => json!({"maximum": u64::MAX}),
         (_, "limit") => json!({"minimum": 1, "maximum": PAGE_KEYS_MAX}),
         (_, "writes") => json!({"minItems": 1, "maxItems": KEYS_MAX}),
         (_, "keys") => json!({"minItems": 1, "maxItems": KEYS_MAX, "items": {"type": "string", "minLength": 1}}),

@@ -70,10 +70,21 @@ def admin_example(route, name, post):
     def tenant():
         return {"key_uuid": post("/admin/api/create", key_name=name)["key_uuid"]}
 
+    secret = {"secret_sha256": os.urandom(32).hex(), "rights": ALL_RIGHTS}
     match route:
+        case "/api/declare":
+            return {"body": secret | {"label": name, "key_name": name, "limits": {}}}
+        case "/api/label":
+            return {"body": tenant() | {"label": name, "key_name": name}}
+        case "/alias/declare":
+            return {"body": tenant() | secret | {"name": name}}
+        case "/alias/delete":
+            return {"body": {"alias": post("/admin/alias/declare", **tenant(), **secret, name=name)["key_uuid"]}}
+        case "/history/restore":
+            return {"body": tenant() | {"at": "now", "dry_run": True}}
         case "/api/create":
             return {"body": {"key_name": name}}
-        case "/api/delete" | "/api/rotate" | "/rights/get" | "/limits/get" | "/insight/entity":
+        case "/api/delete" | "/api/rotate" | "/rights/get" | "/limits/get" | "/insight/entity" | "/history":
             return {"body": tenant()}
         case "/api/expiry":
             return {"body": tenant() | {"expires_at": "2999-01-01T00:00:00Z"}}

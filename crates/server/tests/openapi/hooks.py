@@ -33,7 +33,11 @@ DOCUMENTED_REJECTIONS = [
     # The steps of a move take opaque texts that a cluster has issued (docs/scaling.md).
     r"This step needs the field|Field `urls` must have HTTP URLs",
     # A name is limited in bytes, and a schema counts characters.
-    r"Field `name` must have 1 to 64 bytes",
+    r"Field `(name|label)` must have 1 to (64|160) bytes",
+    # A hash is declared once, and a label belongs to one API key (docs/tenants.md).
+    r"The secret with this hash is in use|Another API key has this label",
+    # A moment has several forms, and only some restores are kept (docs/history.md).
+    r"Field `(at|since)` must be a time|Give `as` or `dry_run`, not both|No restore has this id",
 ]
 
 # These apply only if the key is in the URL ("Conditions").

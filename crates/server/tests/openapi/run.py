@@ -23,6 +23,8 @@ DESCRIPTION = HERE.parents[3] / "openapi.json"
 TIMEOUT_SECONDS = 120
 # A single node has no peer to add or remove, and none to lead in its place.
 NEVER_SUCCEED = {f"POST /db/api/v1/admin/cluster/{change}" for change in ("add", "remove", "transfer")}
+# The restore of so small a tenant ends before it can be cancelled. Both respond with the same type.
+NEVER_SUCCEED.add("POST /db/api/v1/admin/history/cancel")
 
 
 @contextlib.contextmanager
@@ -34,6 +36,8 @@ def node(insid, directory, env):
     config = ["--config", data / "insid.toml"]
     root_key = subprocess.check_output([insid, "root-key", *config], env=env, text=True).strip()
     command = [insid, "run", *config, "--stop-with-stdin", "--log-level", "warn"]
+    (archive := directory / "archive").mkdir()
+    env = env | {"INSIDB_BACKUP_EVERY": "1d", "INSIDB_BACKUP_HISTORY": "1d", "INSIDB_BACKUP_DIRECTORY": str(archive)}
     with log.open("w") as output, subprocess.Popen(command, env=env, stdin=subprocess.PIPE, stderr=output) as process:
         deadline = time.monotonic() + TIMEOUT_SECONDS
         while not (urls := ready_urls(data)):
