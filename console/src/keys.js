@@ -106,7 +106,8 @@ export function keysScreen(session, signal) {
     const prefix = route.pattern ? parsePattern(route.pattern).prefix : route.prefix;
     const pattern = route.pattern || (type && `${escapePattern(prefix)}*`);
     const folderSignal = nextFolder();
-    const store = new Store(session.client, databaseOf(id));
+    const database = databaseOf(id);
+    const store = new Store(session.client, database.id, database.name);
     /** @type {Folder} */
     const opened = {
       session,

@@ -36,9 +36,10 @@ function condition(revision) {
 export class Store {
   /**
    * @param {Client} client
-   * @param {import("./databases.js").Database} database
+   * @param {StoreId} id The path of its routes.
+   * @param {string} name As in a sentence, after "the".
    */
-  constructor(client, { id, name }) {
+  constructor(client, id, name) {
     this.client = client;
     this.id = id;
     this.name = name;
