@@ -79,7 +79,7 @@ def admin_example(route, name, post):
         case "/alias/declare":
             return {"body": tenant() | secret | {"name": name}}
         case "/alias/delete":
-            return {"body": {"alias": post("/admin/alias/declare", **tenant(), **secret, name=name)["key_uuid"]}}
+            return {"body": {"alias": post("/admin/alias/declare", **tenant(), **secret, name=name)["uuid"]}}
         case "/history/restore":
             return {"body": tenant() | {"at": "now", "dry_run": True}}
         case "/api/create":

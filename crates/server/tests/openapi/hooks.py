@@ -22,6 +22,7 @@ DOCUMENTED_REJECTIONS = [
     r"Give `(key|keys|prefix|after)` or `\1_base64`, not both|Parameter `(key|prefix|after)` is given twice",
     r"Send If-Match or If-None-Match, not both|Give one condition",
     r"Give `after` or `snapshot=true`, not both",  # docs/watch.md
+    r"Field `limits.cache_databases` must have numbers below",  # docs/applications.md
     # The key of a delete or a get may be in the URL or in the body, so neither requires it.
     r"(Field|Parameter) `key` is missing",
     # `prefix` is required unless `entries=true` ("Listing keys"), and in a watch only with `exact=true`.
