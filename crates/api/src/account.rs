@@ -41,7 +41,7 @@ impl TryFrom<Vec<u8>> for DatabaseNumbers {
 
     fn try_from(numbers: Vec<u8>) -> Result<Self, Self::Error> {
         let all = numbers.into_iter().try_fold(0, |all, number| Some(all | 1_u16.checked_shl(number.into())?));
-        all.map(Self).ok_or("a database number must be 0 to 15")
+        all.map(Self).ok_or("no database has such a number, expected numbers from 0 to 15")
     }
 }
 

@@ -75,6 +75,9 @@ fn expected<'a>(field: &str, message: &'a str) -> &'a str {
         "a string" => "a string",
         "u64" => expected_number(field),
         "i64" => "a whole number",
+        // Only the numbers of databases have these.
+        "u8" => "a whole number from 0 to 15",
+        "numbers from 0 to 15" => "a list of numbers from 0 to 15",
         "an object" => "an object",
         "a boolean" => "true or false",
         "a sequence" => "a list",

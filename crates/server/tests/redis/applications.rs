@@ -65,6 +65,10 @@ fn only_an_empty_database_changes_and_its_clients_must_connect_again() {
     for limits in [json!({"databases": 0}), json!({"databases": 17}), json!({"cache_databases": [3]})] {
         assert_eq!(set_limits(&server, &key, &limits).status, 400, "{limits}");
     }
+    for number in [json!(16), json!(300), json!(-1), json!(1.5)] {
+        let refused = set_limits(&server, &key, &json!({"cache_databases": [number]}));
+        assert!(refused.status == 400 && refused.text().contains("from 0 to 15"), "{}", refused.text());
+    }
     assert_eq!(redis.pipeline(&["GET k", "FLUSHDB"]), ["2", "OK"]);
     let mut watcher = Redis::login(&server, &key);
     watcher.pipeline(&["SELECT 2", "WATCH k", "SELECT 0"]);
