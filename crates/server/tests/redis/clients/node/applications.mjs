@@ -25,13 +25,13 @@ async function until(what, condition) {
 /** Each job has a result of 10 MB, which also goes through the stream of events. */
 async function largeResults() {
   const options = { connection: connect(3) };
-  const queue = new Queue("large", { ...options, streams: { events: { maxLen: 1 } } });
-  const events = new QueueEvents("large", options);
+  const queue = new Queue("large", options);
+  const events = new QueueEvents("large", { ...options, lastEventId: "0" });
   const worker = new Worker("large", async (job) => job.data.repeat(10_000_000 / job.data.length), options);
   await events.waitUntilReady();
   return async () => {
     const text = randomUUID().slice(0, 10);
-    const job = await queue.add("echo", text, { removeOnComplete: 1 });
+    const job = await queue.add("echo", text, { removeOnComplete: 3 });
     const ended = new AbortController();
     const failure = once(worker, "error", { signal: ended.signal }).then(([error]) => Promise.reject(error));
     const result = await Promise.race([job.waitUntilFinished(events), failure]).finally(() => ended.abort());
