@@ -269,11 +269,15 @@ impl Error {
         }
     }
 
-    /// Whether the destination has failed, so that another attempt may succeed.
+    /// Whether another attempt may succeed: the destination has failed, or a backup was deleted after it was listed.
     pub fn may_pass(&self) -> bool {
         use io::ErrorKind::{NotFound, PermissionDenied};
         let (Self::List(error) | Self::File { error: crate::Error::Source(error), .. }) = self else { return false };
-        !matches!(error.kind(), NotFound | PermissionDenied)
+        match error.kind() {
+            // Retention deletes a backup that the window does not count on, so an older one is still there.
+            NotFound => matches!(self, Self::File { reached: None, .. }),
+            kind => kind != PermissionDenied,
+        }
     }
 }
 
