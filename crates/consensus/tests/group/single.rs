@@ -1,10 +1,14 @@
 //! Tests a single-member group on each engine: acknowledged writes are applied, and reads are linearizable.
 
 use std::{
+    future::poll_fn,
+    pin::pin,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
+        mpsc,
     },
+    task::{Context, Wake, Waker},
     time::Duration,
 };
 
@@ -12,6 +16,7 @@ use consensus::{
     CheckpointPolicy, Error, Group, Options, env::System, log::memory::MemoryLog, transport::wire::Solitary,
     types::Peer,
 };
+use futures_util::FutureExt as _;
 use state::{
     apply::StateMachine,
     command::{Command, Condition, Mode, Write, Writes},
@@ -192,20 +197,35 @@ async fn a_stopped_group_never_claims_that_a_write_was_done() {
     assert_eq!(group.read(soon()).await.map(drop), Err(Error::Stopped));
 }
 
-/// The barrier of a change of API keys waits for this index on every node.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_confirmed_leadership_covers_the_write_just_before_it() {
-    let group = start(options(rarely()), MemoryLog::default()).await;
-    let applied = || group.local().applied().unwrap().point().index;
-    for round in 0..2_000 {
-        let (before, writer) = (applied(), group.clone());
-        let write = tokio::spawn(async move { writer.submit(set("k", &round.to_string()), soon()).await });
-        // A write may be acknowledged from the moment at which it is visible.
-        while applied() == before && !write.is_finished() {
-            std::thread::yield_now();
-        }
-        let written = applied();
-        assert!(group.confirm_leadership(soon()).await.unwrap().applied >= written, "round {round}");
-        write.await.unwrap().unwrap();
+/// Confirms the leadership at the very moment at which a writer is woken, before the group's other tasks run.
+struct Witness {
+    group: Group<MemoryEngine>,
+    writer: Waker,
+    /// The applied index, and the confirmed one.
+    seen: mpsc::Sender<(u64, Option<u64>)>,
+}
+
+impl Wake for Witness {
+    fn wake(self: Arc<Self>) {
+        let applied = self.group.local().applied().unwrap().point().index;
+        let confirmed = self.group.confirm_leadership(soon()).now_or_never().flatten();
+        self.seen.send((applied, confirmed.map(|confirmed| confirmed.applied))).unwrap();
+        self.writer.wake_by_ref();
     }
+}
+
+/// The barrier of a change of API keys waits for this index on every node.
+#[tokio::test]
+async fn a_confirmed_leadership_covers_the_write_just_before_it() {
+    let (group, (seen, sights)) = (start(options(rarely()), MemoryLog::default()).await, mpsc::channel());
+    for _ in 0..20 {
+        let mut write = pin!(group.submit(bump("n"), soon()));
+        let witnessed = poll_fn(|context| {
+            let witness = Witness { group: group.clone(), writer: context.waker().clone(), seen: seen.clone() };
+            write.as_mut().poll(&mut Context::from_waker(&Arc::new(witness).into()))
+        });
+        witnessed.await.unwrap();
+    }
+    let sights = Vec::from_iter(sights.try_iter().filter_map(|(applied, confirmed)| Some((applied, confirmed?))));
+    assert!(!sights.is_empty() && sights.iter().all(|(applied, confirmed)| confirmed >= applied), "{sights:?}");
 }
