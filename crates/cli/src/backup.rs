@@ -14,7 +14,7 @@ use std::{
 use ::backup::Identities;
 use clap::{Args, Subcommand};
 use indicatif::HumanBytes;
-use insidb_client::Backup;
+use insidb_client::{Backup, Code};
 use serde::Serialize;
 
 use self::extract::Extractor;
@@ -28,6 +28,9 @@ Save a consistent snapshot of the Value Store in a file: keys, values, API keys,
 
 Needs the root key or an admin's key, and --admin-url. The node keeps serving meanwhile. The Cache is not included.
 `insid restore` creates the first node of a new cluster from the file.";
+
+const ONE_AT_A_TIME: &str =
+    "a node makes one backup at a time, scheduled ones included: try again later, or name another node in --admin-url";
 
 #[derive(Args)]
 #[command(about = "Save the whole Value Store in a file", long_about = ABOUT)]
@@ -118,7 +121,11 @@ async fn take(path: &Path, session: &mut Session) -> Result<Exit, Failure> {
             "name another file: insic backup insidb-$(date +%F).zst",
         ));
     }
-    let mut backup = session.settings.client(&mut session.stdin)?.admin().backup().await?;
+    let begun = session.settings.client(&mut session.stdin)?.admin().backup().await;
+    let mut backup = begun.map_err(|error| match error.code() {
+        Some(Code::Overloaded) => Failure::Unfinished(error, ONE_AT_A_TIME),
+        _ => error.into(),
+    })?;
     if is_piped {
         save(&mut backup, &mut stdout().lock(), true).await?;
         return Ok(Exit::Done);

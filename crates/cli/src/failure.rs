@@ -45,9 +45,9 @@ pub(crate) enum Failure {
     /// The SDK's error.
     #[error(transparent)]
     Client(#[from] Error),
-    /// The SDK's error in a command of several steps, some of which may have taken effect.
-    #[error(transparent)]
-    Unfinished(Error),
+    /// The SDK's error in a command that did not finish, and has a better hint than the error's code.
+    #[error("{0}")]
+    Unfinished(Error, &'static str),
     /// A failure with its own exit code, such as a usage error, a lost lock or a damaged backup.
     #[error("{message}")]
     Unserved { message: String, hint: Option<String>, exit: Exit },
@@ -130,7 +130,7 @@ impl Failure {
         let failure = Self::Client(error);
         match (failure.exit(), failure) {
             (Exit::Unknown, Self::Client(error @ (Error::Refused(_) | Error::Interrupted { .. }))) => {
-                Self::Unfinished(error)
+                Self::Unfinished(error, "some keys may be deleted already; run the command again to finish")
             }
             (_, failure) => failure,
         }
@@ -138,7 +138,7 @@ impl Failure {
 
     fn client_error(&self) -> Option<&Error> {
         match self {
-            Self::Client(error) | Self::Unfinished(error) => Some(error),
+            Self::Client(error) | Self::Unfinished(error, _) => Some(error),
             Self::Unserved { .. } | Self::Output(_) => None,
         }
     }
@@ -161,7 +161,7 @@ impl Failure {
             Self::Client(Error::Refused(refusal)) => exit_of(refusal.status, refusal.code),
             Self::Client(Error::Unreachable { .. } | Error::Interrupted { .. } | Error::OutcomeUnknown { .. })
             | Self::Client(Error::UnexpectedAnswer { .. })
-            | Self::Unfinished(_)
+            | Self::Unfinished(..)
             | Self::Output(_) => Exit::Unknown,
         }
     }
@@ -203,7 +203,7 @@ impl Failure {
                 Listener::Public => "is a node running there? Check --url, or INSIDB_URL",
                 Listener::Private => "is a node running there? Check --admin-url, or INSIDB_ADMIN_URL",
             },
-            Self::Unfinished(_) => "some keys may be deleted already; run the command again to finish",
+            Self::Unfinished(_, hint) => hint,
             Self::Client(Error::Interrupted { .. }) => "nothing was changed; try again",
             Self::Client(Error::OutcomeUnknown { .. }) => {
                 "the write may or may not have been done: check before you repeat it"

@@ -215,3 +215,15 @@ fn a_backup_whose_reader_stalls_lets_go_of_the_store() {
     wait_for("the next backup's turn", || begin(&server));
     assert!(!stalled.read_to_close().ends_with(b"\r\n0\r\n\r\n"), "the part looks whole");
 }
+
+#[test]
+fn a_second_backup_is_told_about_the_first() {
+    let home = tempdir().unwrap();
+    let server = Server::start_with(home.path(), &[], &[("INSIDB_WRITE_TIMEOUT_MS", "3600000")]);
+    fill(&server, 48);
+    let _stalled = begin(&server).unwrap();
+    let second = insic(server.private, &server.root_key, &["--json", "-"]);
+    let error = &serde_json::from_slice::<Value>(&second.stderr).unwrap()["error"];
+    assert_eq!(error["code"], "overloaded");
+    assert!(error["hint"].as_str().unwrap().contains("one backup at a time"), "{error}");
+}
