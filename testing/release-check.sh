@@ -97,7 +97,7 @@ done
 for first in $(seq 1 100 1000); do
     check "seeds-$first-$((first + 99))" seeds_from "$first"
 done
-check seeds-2000-2009 as_tested cargo nextest run --workspace --tests --locked --filterset 'test(=seeds::seeds_from_2000)'
+check seeds-2000-2005 as_tested cargo nextest run --workspace --tests --locked --filterset 'test(=seeds::seeds_from_2000)'
 check mutations env INSIDB_MUTATIONS_RESULTS="$results/mutations.d" mutations/run.sh
 
 printf '%-20s %-8s %7s\n' check verdict seconds "${rows[@]}"
