@@ -108,9 +108,10 @@ pub(super) fn create_key<T: Transaction>(
     Ok(Done::Accepted)
 }
 
-/// Creates the account of a new entity key.
+/// Creates the account of a new entity key. No release draws the id of a twin, so refusing one needs no feature level.
 pub(super) fn open_scope<T: Transaction>(rows: &mut Rows<T>, scope: ScopeId, account: Account) -> Result<(), Abort> {
     if scope == ScopeId::ROOT
+        || scope != scope.owner()
         || rows.contains(&layout::account_key(scope))?
         || rows.contains(&layout::deletion_key(scope))?
     {

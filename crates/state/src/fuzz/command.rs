@@ -28,6 +28,8 @@ use crate::{
     space::Space,
 };
 
+mod past;
+
 /// The fuzz target for decoding and applying commands.
 pub const COMMAND: Target = Target { name: "command", check, seeds };
 
@@ -120,6 +122,7 @@ fn seeds() -> Vec<Vec<u8>> {
     let published = [Write::Publish { channel: key("a"), payload: value("news"), after: 7 }, writes[0].clone()];
     let published = data(ScopeId::ROOT, ApiKeyId::ROOT, &published);
     let own = data(scope, entity, &writes);
+    let execute_own = in_mode(&data(scope, entity, &expiring), Mode::Atomic(Atomic::default()));
     let rights = Rights::new(vec!["a".to_owned()], vec!["b".to_owned()]);
     let operator = Operator { id: alias, name: "o".to_owned(), role: Role::Admin, expires_at_unix_ms: Some(9) };
     let (secret, hash) = (ApiKeyHash([6; 32]), ApiKeyHash([7; 32]));
@@ -167,6 +170,7 @@ fn seeds() -> Vec<Vec<u8>> {
     let collections = in_mode(&data(ScopeId::ROOT, ApiKeyId::ROOT, &collections), Mode::Independent(Eviction::Off));
     let departure = MoveId { cluster: id(9), index: 1 };
     let departure = [Move::Leave(entity, departure), Move::Freeze(entity, departure), Move::Stay(entity, departure)];
+    let past = past::batches((entity, scope), &[create.clone(), Command::Writes(own.clone()), execute_own]);
     let batches = [
         vec![collections, Command::Cleanup(Cleanup::Reap { scope: ScopeId::ROOT, rows_max: 2 })],
         [create.clone()].into_iter().chain(departure.map(|step| Command::Move(step.into()))).collect(),
@@ -234,7 +238,8 @@ fn seeds() -> Vec<Vec<u8>> {
         vec![execute(b"one", Eviction::Off), Command::FlushLazily(flush), execute(b"two", Eviction::Off)],
         vec![in_mode(&published, Mode::Independent(Eviction::ByUse)), Command::Writes(published)],
     ];
-    let mut seeds: Vec<_> = batches.into_iter().map(|commands| encode(&Batch { time_unix_ms: 5, commands })).collect();
+    let mut seeds: Vec<_> =
+        batches.into_iter().chain(past).map(|commands| encode(&Batch { time_unix_ms: 5, commands })).collect();
     // A batch that claims 2^60 commands but holds none, and a write that claims a key of that length.
     let long = [0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x10];
     seeds.push([&[5][..], &long].concat());

@@ -1,0 +1,50 @@
+//! Seeds with the steps of the archive and of a restore.
+
+use crate::{
+    command::{Cleanup, Command},
+    history::{self, Base, Moment, Piece, Point},
+    ids::{ApiKeyId, NodeId, ScopeId},
+    kv::{Key, Value},
+    member::{Edit, Kind as Collection, position},
+    moves::{Content, Item},
+    restore::{Action, Fit, Kind, Order, Page, Past, Step, Work},
+};
+
+/// Each batch runs `present`, which creates the tenant and gives it keys, before and after its steps.
+pub(super) fn batches((key, scope): (ApiKeyId, ScopeId), present: &[Command]) -> Vec<Vec<Command>> {
+    let point = Point { index: 0, time_ms: 5 };
+    let piece = Piece { first: 1, last: 1, last_ms: 5, bytes: 9, opens_span: true, is_encrypted: false };
+    let base = Base { point, name: "b".to_owned(), bytes: 9, log_bytes: 0, recipients: Vec::new() };
+    let archive = [
+        history::Step::Mark { offset_ms: 7, window_ms: 9 },
+        history::Step::Based(base),
+        history::Step::Archived(piece, vec![(scope, Default::default())]),
+        history::Step::Scrub,
+        history::Step::Scrubbed(NodeId(1), 0),
+        history::Step::Trim(1),
+    ];
+
+    let name = Key::new("a", 64).expect("it is short");
+    let item = |content| Item { key: name.clone(), revision: 1, ttl_ms: Some(9), content };
+    let mut members = Edit::new(Collection::Hash, true);
+    members.push(&position(0), Some(b"m"));
+    let value = Value::new("17", 64).expect("it is short");
+    let page = Page(vec![item(Content::Rows(members.into())), item(Content::Value(value))]);
+    // A job's id is the index of its first entry.
+    let step = |job, action| Command::Restore(Box::new(Step { scope, job, action }));
+    let job = |kind, last: &[Action]| {
+        let order = Order { kind, source: (key, scope), key, at: Moment::Index(0), nonce: 1 };
+        let past = Past { point, keys: 1, bytes: 3, expired_keys: 0 };
+        let work = [Work::Found(past), Work::Fill(0, page.clone())].map(|work| Action::Work(1, work));
+        let actions = [&[Action::Begin(order), Action::Claim(1)], &work[..], last, &[Action::Discard(2)]].concat();
+        Vec::from_iter(actions.into_iter().map(|action| step(0, action)))
+    };
+    let purge = Command::Cleanup(Cleanup::Purge { scope, rows_max: 2 });
+    let steps = [
+        archive.map(|step| Command::History(step.into())).into(),
+        job(Kind::InPlace, &[Action::Work(1, Work::Commit(Fit::Keep(0))), Action::Switch, Action::Finish]),
+        [job(Kind::Copy, &[Action::Cancel]), vec![purge]].concat(),
+        [Action::EmptyCache, Action::OpenCache, Action::Discard(2)].map(|action| step(1, action)).into(),
+    ];
+    steps.map(|steps| [present, &steps, present].concat()).into()
+}
