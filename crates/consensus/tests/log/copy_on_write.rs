@@ -15,6 +15,10 @@ async fn holdings(log: &mut DiskLog) -> (Vec<(u64, u64)>, Option<u64>) {
     (entries.iter().map(|entry| (entry.log_id.leader_id.term, entry.log_id.index)).collect(), vote)
 }
 
+fn segments(disk: &FaultyDisk) -> usize {
+    disk.list(&logs::dir()).unwrap().iter().filter(|name| name.ends_with(".log")).count()
+}
+
 /// After a failed sync, the next process can read data that is not on the disk. Recovery must make that data durable.
 #[test]
 fn what_a_start_finds_after_a_failed_sync_outlives_the_power() {
@@ -26,7 +30,11 @@ fn what_a_start_finds_after_a_failed_sync_outlives_the_power() {
             }
             let mut log = logs::open(&disk).unwrap();
             logs::append(&mut log, vec![logs::entry(1, 0, 5_000)]).await.unwrap();
-            // The failure may hit a sync of another of the log's threads. The log stops in either case.
+            // The failure must hit an append, and not the allocation of the next segment. A log that finds one allocates none.
+            eventually("the next segment is there", || segments(&disk) == 2).await;
+            log.close().unwrap();
+            drop(log);
+            let mut log = logs::open(&disk).unwrap();
             let mut index = 0;
             disk.fail_sync_at(disk.syncs(), ErrorKind::Other);
             while log.poisoned().is_none() {
@@ -85,8 +93,7 @@ fn the_next_segment_makes_space_for_what_was_accepted_and_for_votes() {
         disk.copy_on_write();
         let mut log = logs::open(&disk).unwrap();
         logs::append(&mut log, vec![logs::entry(1, 0, 1_000)]).await.unwrap();
-        let segments = || disk.list(&logs::dir()).unwrap().iter().filter(|name| name.ends_with(".log")).count();
-        eventually("the next segment is there", || segments() == 2).await;
+        eventually("the next segment is there", || segments(&disk) == 2).await;
         disk.set_capacity(Some(disk.used_bytes()));
         logs::append(&mut log, vec![logs::entry(1, 1, 1_000)]).await.unwrap();
         assert!(log.disk_full(), "more would be accepted");
@@ -96,7 +103,7 @@ fn the_next_segment_makes_space_for_what_was_accepted_and_for_votes() {
         log.save_vote(&logs::vote(2)).await.unwrap();
         assert_eq!(holdings(&mut log).await, (vec![(1, 0), (1, 1)], Some(2)));
         disk.set_capacity(None);
-        eventually("the disk has room", || !log.disk_full() && segments() == 2).await;
+        eventually("the disk has room", || !log.disk_full() && segments(&disk) == 2).await;
     });
 }
 
