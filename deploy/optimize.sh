@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Trains a profile for profile-guided optimization of insid, and prints the RUSTFLAGS that build with it:
 #
-#   RUSTFLAGS=$(deploy/optimize.sh) cargo build --release --bin insid
+#   RUSTFLAGS=$(deploy/optimize.sh) cargo build --release -p insidb-server --bin insid
 #
 # Needs python3, and an llvm-profdata of the LLVM that `rustc -vV` names: LLVM_PROFDATA, that of `rustup component add llvm-tools`, or
 # one on the PATH.
