@@ -4,9 +4,11 @@
 use std::path::PathBuf;
 
 use parking_lot::Mutex;
-use state::applied::{FEATURE_LEVEL_ACCESS, FEATURE_LEVEL_COLLECTIONS, FEATURE_LEVEL_RECEIPTS};
+use state::applied::{FEATURE_LEVEL_ACCESS, FEATURE_LEVEL_COLLECTIONS, FEATURE_LEVEL_EIGHTH, FEATURE_LEVEL_RECEIPTS};
 
-use super::identity::{FORMAT, FORMAT_WITH_COLLECTIONS, FORMAT_WITH_RECEIPTS, FORMAT_WITH_RIGHTS, Identity};
+use super::identity::{
+    FORMAT, FORMAT_WITH_COLLECTIONS, FORMAT_WITH_HISTORY, FORMAT_WITH_RECEIPTS, FORMAT_WITH_RIGHTS, Identity,
+};
 
 /// The format of an open data directory.
 pub(crate) struct Format {
@@ -22,6 +24,7 @@ impl Format {
             ..=FEATURE_LEVEL_ACCESS => FORMAT_WITH_RIGHTS,
             FEATURE_LEVEL_COLLECTIONS => FORMAT_WITH_COLLECTIONS,
             FEATURE_LEVEL_RECEIPTS => FORMAT_WITH_RECEIPTS,
+            FEATURE_LEVEL_EIGHTH => FORMAT_WITH_HISTORY,
             _ => FORMAT,
         };
         let mut identity = self.identity.lock();
