@@ -12,12 +12,14 @@
 //! 5. A leader that its followers cannot reach transfers leadership too (`unreachable_leader`).
 //! 6. A leader transfers leadership before a graceful shutdown (`membership/transfer.rs`).
 //! 7. After repeated elections, a member waits longer before it campaigns (`backoff`).
-//! 8. Each change of leader is logged (`leader_changes`).
+//! 8. On slow disks, a candidate waits for its voters' syncs, and nobody campaigns meanwhile (`slow_votes`).
+//! 9. Each change of leader is logged (`leader_changes`).
 
 pub(crate) mod backoff;
 pub(crate) mod disk_watchdog;
 pub(crate) mod heartbeat;
 pub(crate) mod leader_changes;
 pub(crate) mod leader_silence;
+pub(crate) mod slow_votes;
 pub(crate) mod unreachable_leader;
 pub(crate) mod vote_hold;

@@ -6,8 +6,10 @@
 //! 3. Entries wait here until the log has disk space for them. Inside openraft they would delay the responses to
 //!    heartbeats and votes, so a member with a full disk would appear dead. With two such members out of three, the
 //!    group would lose its leader and serve no reads.
-//! 4. Forwarded commands and read index requests from followers go to the group itself.
-//! 5. `snapshot` receives snapshots. `diverged_log` detects a leader whose log contradicts this member's committed
+//! 4. A heartbeat is acknowledged without waiting for the log's sync. openraft would wait, and a group whose syncs take longer
+//!    than a lease would lose its leader at every write.
+//! 5. Forwarded commands and read index requests from followers go to the group itself.
+//! 6. `snapshot` receives snapshots. `diverged_log` detects a leader whose log contradicts this member's committed
 //!    entries.
 
 use std::time::Duration;
@@ -17,8 +19,9 @@ use futures_util::{
     StreamExt,
     stream::{self, BoxStream},
 };
-use openraft::{EntryPayload, raft::AppendEntriesRequest};
+use openraft::{EntryPayload, async_runtime::watch::WatchReceiver as _, raft::AppendEntriesRequest};
 use storage::Engine;
+use timing::SLOW_DISK_WAIT_MAX;
 use tokio::time::sleep;
 
 use crate::{
@@ -30,7 +33,7 @@ use crate::{
         message::{self, Answer, Append, Appended, Opening, Question},
         wire::{Frames, Refusal, Route},
     },
-    types::{Entry, TypeConfig},
+    types::{Entry, TypeConfig, Vote},
 };
 
 mod diverged_log;
@@ -38,6 +41,8 @@ mod snapshot;
 
 /// How often to check whether the log has disk space.
 const DISK_SPACE_POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// How long a heartbeat waits for openraft's own response.
+const HEARTBEAT_SYNC_WAIT_MAX: Duration = Duration::from_millis(10);
 
 /// Whether the entry is needed to elect a leader or to start a node. Such entries are few and small, and may use
 /// reserved disk space.
@@ -132,7 +137,13 @@ impl<E: Engine> Group<E> {
             return Answer::Stopped;
         }
         self.await_disk_space(&request.entries).await;
-        match self.raft().append_entries(request).await.map(AppendResponse::from) {
+        let (vote, is_heartbeat) = (request.vote, request.entries.is_empty());
+        let response = tokio::select! {
+            biased;
+            response = self.raft().append_entries(request) => response.map(AppendResponse::from),
+            true = self.has_accepted_heartbeat(vote), if is_heartbeat => Ok(AppendResponse::Success),
+        };
+        match response {
             Ok(response) => {
                 if !matches!(response, AppendResponse::HigherVote(_)) {
                     self.contact().heard(quorum_age_ms);
@@ -141,6 +152,17 @@ impl<E: Engine> Group<E> {
             }
             Err(_) => Answer::Stopped,
         }
+    }
+
+    /// Whether openraft has renewed its promise to the leader with `vote`, by a heartbeat whose response is late. The acknowledgement of a
+    /// heartbeat says nothing about the log, so only the vote must be durable.
+    async fn has_accepted_heartbeat(&self, vote: Vote) -> bool {
+        sleep(HEARTBEAT_SYNC_WAIT_MAX).await;
+        // openraft handles this request after the heartbeat, and its vote never goes back.
+        let is_current = self.raft().with_raft_state(move |state| *state.vote_ref() == vote).await;
+        is_current.unwrap_or(false)
+            && self.raft().metrics().borrow_watched().vote == vote
+            && self.log().stalled_for() < SLOW_DISK_WAIT_MAX
     }
 
     /// Handles a stream of appends, and responds in order. Appends are pipelined: openraft accepts the next one while

@@ -26,6 +26,8 @@ pub const LEASE_MARGIN: Duration = millis(50);
 pub const RAFT_LEASE_AND_MARGIN: Duration = RAFT_LEASE.saturating_add(LEASE_MARGIN);
 /// How long a read or a write waits for a leader to be elected.
 pub const LEADER_WAIT_MAX: Duration = millis(2_000);
+/// How long a member waits for a peer that is alive to sync its log. It covers the sync in progress and the next, of a second each.
+pub const SLOW_DISK_WAIT_MAX: Duration = millis(3_000);
 /// A member of the cache group takes detours once its group's last quorum is this old.
 pub const DETOUR_AFTER: Duration = millis(800);
 /// The lower bound of the setting `cache_reset_after_ms`.

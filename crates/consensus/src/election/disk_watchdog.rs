@@ -21,7 +21,7 @@ use tokio::time::Instant;
 
 use crate::{
     apply::state_machine::Machine,
-    election::{backoff::Backoff, vote_hold::VoteHold},
+    election::{backoff::Backoff, slow_votes::SlowVotes, vote_hold::VoteHold},
     log::LocalLog,
     types::{MemberId, TypeConfig},
 };
@@ -42,6 +42,7 @@ pub(crate) struct DiskWatchdog<E: Engine> {
     log: Arc<dyn LocalLog>,
     vote_hold: VoteHold,
     backoff: Backoff,
+    slow_votes: Arc<SlowVotes>,
     group: &'static str,
     campaigns: bool,
     stall: Option<Stall>,
@@ -62,11 +63,12 @@ impl<E: Engine> DiskWatchdog<E> {
         log: Arc<dyn LocalLog>,
         vote_hold: VoteHold,
         backoff: Backoff,
+        slow_votes: Arc<SlowVotes>,
         group: &'static str,
     ) -> Self {
         let campaigns = vote_hold.until().is_none();
         raft.runtime_config().elect(campaigns);
-        Self { raft, log, vote_hold, backoff, group, campaigns, stall: None }
+        Self { raft, log, vote_hold, backoff, slow_votes, group, campaigns, stall: None }
     }
 
     /// Runs until the task is aborted.
@@ -103,6 +105,7 @@ impl<E: Engine> DiskWatchdog<E> {
         let (term, now) = (self.raft.metrics().borrow_watched().current_term, Instant::now());
         let campaigns = self.backoff.allows(term, now)
             && self.stall.is_none()
+            && self.slow_votes.allows_campaign(now)
             && self.vote_hold.until().is_none_or(|until| now >= until);
         if std::mem::replace(&mut self.campaigns, campaigns) != campaigns {
             self.raft.runtime_config().elect(campaigns);

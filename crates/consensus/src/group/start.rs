@@ -36,6 +36,7 @@ use crate::{
         disk_watchdog::DiskWatchdog,
         heartbeat, leader_changes,
         leader_silence::{self, LeaderSilence},
+        slow_votes::{SlowVotes, VotingLog},
         unreachable_leader::{LastRequests, ReachabilityCheck},
         vote_hold::{self, VoteHold},
     },
@@ -140,7 +141,9 @@ impl<E: Engine> Group<E> {
         let snapshot_streams = SnapshotStreams::new(options.spool.clone())
             .map_err(|error| format!("cannot remove an old snapshot of the {} group: {error}", options.name()))?;
         let config = raft_config(&options, has_voted)?;
-        let raft = Raft::new(options.member, Arc::new(config), network, log, machine)
+        let slow_votes =
+            Arc::new(SlowVotes::new(options.member, options.election_timeout, peers.clone(), contact.clone()));
+        let raft = Raft::new(options.member, Arc::new(config), network, VotingLog(log, slow_votes.clone()), machine)
             .await
             .map_err(|fault| format!("the {} group cannot start: {fault}", options.name()))?;
         contact.follow(raft.metrics());
@@ -157,6 +160,7 @@ impl<E: Engine> Group<E> {
             local_log,
             vote_hold,
             Backoff::new(options.election_timeout),
+            slow_votes,
             options.name(),
         );
         let watchdog = tokio::spawn(watchdog.run()).abort_handle();

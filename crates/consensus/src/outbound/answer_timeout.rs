@@ -1,6 +1,6 @@
 //! The timeout for the responses on a stream of entries.
 //!
-//! A peer that is paused, or whose disk is stalled, must be detected quickly. A peer that is still receiving must not
+//! A peer that is paused or cut off must be detected quickly. A peer that is still receiving must not
 //! time out, because the data would be resent and time out again. The sender cannot tell the two apart, so the timeout
 //! grows with the bytes in flight.
 

@@ -1,6 +1,6 @@
 //! Converts a peer's responses on a stream of entries into openraft's types.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use futures_util::{
     StreamExt,
@@ -10,6 +10,7 @@ use openraft::{
     errors::RPCError,
     raft::{StreamAppendError, StreamAppendResult},
 };
+use timing::SLOW_DISK_WAIT_MAX;
 use tokio::time::{Instant, timeout_at};
 
 use super::{
@@ -35,11 +36,13 @@ pub(super) fn append_results(
     contact: Arc<Contact>,
     from: MemberId,
 ) -> AppendResults {
+    let own_contact = contact.clone();
     let results = stream::unfold(Some(answers), move |answers| {
-        let unanswered = unanswered.clone();
+        let (unanswered, contact) = (unanswered.clone(), own_contact.clone());
         async move {
             let mut answers = answers?;
-            match next_answer(&mut answers, &unanswered).await? {
+            let is_alive = || contact.ack_age(from).is_some_and(|age| age < SILENCE_MAX);
+            match next_answer(&mut answers, &unanswered, is_alive).await? {
                 Ok(result) => Some((Ok(result), Some(answers))),
                 Err(error) => Some((Err(error), None)),
             }
@@ -49,11 +52,17 @@ pub(super) fn append_results(
     results.map(move |result| refuse_lost_entries(&contact, from, result)).boxed()
 }
 
-async fn next_answer(answers: &mut Frames, unanswered: &Unanswered) -> Option<AppendResult> {
+/// A peer that `is_alive` acknowledges heartbeats. It gets more time, because its disk may only be slow.
+async fn next_answer(
+    answers: &mut Frames,
+    unanswered: &Unanswered,
+    is_alive: impl Fn() -> bool,
+) -> Option<AppendResult> {
+    let mut extra = Duration::ZERO;
     loop {
         // With no frame in flight there is no deadline. Wake up anyway, in time for that of a frame that is sent
         // meanwhile.
-        let until = unanswered.deadline().unwrap_or_else(|| Instant::now() + SILENCE_MAX);
+        let until = unanswered.deadline().map_or_else(|| Instant::now() + SILENCE_MAX, |end| end + extra);
         match timeout_at(until, answers.next()).await {
             Ok(None) => return None,
             Ok(Some(Ok(frame))) => {
@@ -63,8 +72,11 @@ async fn next_answer(answers: &mut Frames, unanswered: &Unanswered) -> Option<Ap
             Ok(Some(Err(error))) => return Some(Err(rpc_error(error))),
             Err(_) => {}
         }
-        if unanswered.deadline().is_some_and(|end| end <= Instant::now()) {
-            return Some(Err(broken("the peer does not answer").into()));
+        if unanswered.deadline().is_some_and(|end| end + extra <= Instant::now()) {
+            if extra >= SLOW_DISK_WAIT_MAX || !is_alive() {
+                return Some(Err(broken("the peer does not answer").into()));
+            }
+            extra += SILENCE_MAX;
         }
     }
 }

@@ -19,7 +19,7 @@ use parking_lot::Mutex;
 
 use crate::{
     clock::{Clock, Moment},
-    types::{LogId, MemberId, Peer, TypeConfig},
+    types::{LogId, MemberId, Membership, Peer, TypeConfig},
 };
 
 pub(crate) type Metrics = WatchReceiverOf<TypeConfig, RaftMetrics<TypeConfig>>;
@@ -150,6 +150,17 @@ impl Contact {
     pub(crate) fn peer(&self, id: MemberId) -> Option<Peer> {
         let metrics = self.metrics.get()?.borrow_watched();
         metrics.membership_config.membership().get_node(&id).cloned()
+    }
+
+    /// Returns the current membership, once the group is running.
+    pub(crate) fn membership(&self) -> Option<Membership> {
+        Some(self.metrics.get()?.borrow_watched().membership_config.membership().clone())
+    }
+
+    /// Returns how long ago this leader sent the last message that a member has acknowledged.
+    pub(crate) fn ack_age(&self, id: MemberId) -> Option<Duration> {
+        let metrics = self.metrics.get()?.borrow_watched();
+        Some(metrics.heartbeat.as_ref()?.get(&id)?.as_ref()?.elapsed())
     }
 
     /// Handles a member's report that it lacks the entry `conflict`. Returns true if the member had acknowledged that
