@@ -84,6 +84,7 @@ export INSIDB_NO_SKIPS=1
 check sdk-interface .ci/sdk-interface.sh
 check time-bounds as_tested env INSIDB_TIME_BOUNDS=1 cargo nextest run --workspace --tests --locked --test-threads 1 \
     --filterset 'test(/_in_time$/)'
+check stalls as_tested env INSIDB_STALLS=20 cargo nextest run --workspace --tests --locked --filterset 'test(/^clients::celery_loses/)'
 check queues as_tested env INSIDB_QUEUE_KILLS=10 cargo nextest run --workspace --tests --locked --filterset 'test(/^clients::job_queues/)'
 check outage as_tested env INSIDB_OUTAGE_S=600 cargo test --workspace --test commands --locked history::destination::an_outage_of_the_bucket
 check n8n as_tested run_n8n

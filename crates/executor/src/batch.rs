@@ -18,7 +18,7 @@ use timing::{COMMIT_TIME_MIN, REQUEST_TIME_MAX, YIELDING_TIME_MIN};
 use tokio::time::Instant;
 
 use crate::{
-    Executor,
+    Executor, SMALL_REPLY_BYTES,
     deadlines::{self, latest_start},
     error::Error,
     job::{Job, Origin},
@@ -31,7 +31,7 @@ const BATCH_TIME_MAX: Duration = Duration::from_millis(5);
 /// A job gets no further step after the batch has taken this long. Its connection then sends the replies that it has.
 const JOB_TIME_MAX: Duration = Duration::from_millis(50);
 /// A job gets no further step once its replies have this many bytes.
-const REPLIES_BYTES_MAX: usize = 1 << 20;
+pub(crate) const REPLIES_BYTES_MAX: usize = 1 << 20;
 
 /// The host of the commands, the pool of large replies, and the caller's allowance.
 type Node<'a> = (&'a dyn Host, &'a Arc<Pool>, Allowance<'a>);
@@ -160,7 +160,9 @@ impl Batch {
         }
         if let Some(receipt) = self.views.receipt(self.store, self.caller.scope(), name)? {
             *response = progress.replay(&receipt, &job.request.steps);
-            if let Err(error) = self.reserve_reply(node.1, job, response, 0) {
+            if let Some(failure) = lacks_reply_memory(job, response, 0) {
+                *response = Response::of(failure);
+            } else if let Err(error) = self.reserve_reply(node.1, job, response, 0) {
                 *response = Response::failed(&job.request, &error);
             }
             ran.steps += 1;
@@ -269,6 +271,12 @@ impl Batch {
                 return Err(error.into());
             }
         };
+        if let Some(failure) = lacks_reply_memory(job, response, start) {
+            response.replies.truncate(start);
+            response.replies.shrink_to_fit();
+            response.failure = Some(failure);
+            return Ok(());
+        }
         if let Err(error) = self.reserve_reply(replies, job, response, start) {
             response.replies.truncate(start);
             response.fail(request, &error);
@@ -328,4 +336,12 @@ impl Batch {
         };
         Some(i64::try_from(quota_bytes).unwrap_or(i64::MAX).saturating_sub_unsigned(used_bytes))
     }
+}
+
+/// The failure of a forwarded step whose reply, from `start` on, the follower could not hold. After the commit it could only drop it.
+fn lacks_reply_memory(job: &Job, response: &Response, start: usize) -> Option<Failure> {
+    let bytes = response.replies.len();
+    let is_forwarded = matches!(job.origin, Origin::Follower { .. });
+    (is_forwarded && bytes > SMALL_REPLY_BYTES.max(job.request.reply_bytes))
+        .then(|| Failure::NeedsReplyMemory(bytes - start))
 }

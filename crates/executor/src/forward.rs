@@ -3,18 +3,21 @@
 //! A message has the jobs of one API key and one store, so that no tenant waits for another tenant's script. A job is
 //! reported as not executed only if the leader says so, or if the message certainly did not arrive. Otherwise its
 //! outcome is unknown, and only [`Executor::submit`] may repeat it.
+//!
+//! A reply that is committed must reach its client. So the leader commits no step whose reply is larger than the memory that this node has
+//! reserved for it. It names the size instead, and the next attempt reserves that first.
 
-use commands::Step;
 use consensus::{stall, transport::wire::WireError};
 use peer::message::{Ask, Opaque, Told};
+use service::ledger::Reservation;
 use timing::{STALL_DELAY_MAX, WAY_BACK};
 use tokio::time::Instant;
 
 use crate::{
-    Executor,
+    Executor, SMALL_REPLY_BYTES,
     job::{Job, Origin, fail_all},
     request::{Failure, Response},
-    wire,
+    reserve_reply, wire,
 };
 
 /// The most steps in one message, unless its last request has more.
@@ -25,7 +28,7 @@ const REQUEST_BYTES_MAX: usize = 4 << 20;
 
 /// Whether the job is small enough for a message. A larger one runs on the node that received it.
 pub(crate) fn may_send(job: &Job) -> bool {
-    job.request.steps.iter().map(Step::bytes).sum::<usize>() <= REQUEST_BYTES_MAX
+    job.request.bytes() <= REQUEST_BYTES_MAX
 }
 
 /// Sends jobs to the leader at `address`, and gives each its response.
@@ -33,14 +36,16 @@ pub(crate) async fn send(executor: &Executor, address: &str, jobs: Vec<Job>) {
     let (jobs, bounced): (Vec<_>, Vec<_>) = jobs.into_iter().partition(|job| matches!(job.origin, Origin::Connection));
     // The node that forwarded a job finds the new leader itself.
     fail_all(bounced, &service::Error::NoLeader.into());
-    let jobs: Vec<Job> = jobs.into_iter().filter(Job::claim).collect();
+    let (now, service) = (Instant::now(), &executor.service);
+    let (jobs, reserved): (Vec<_>, Vec<_>) = jobs.into_iter().filter_map(|job| prepare(executor, job, now)).unzip();
     let (Some(first), Some(until)) = (jobs.first(), jobs.iter().map(Job::latest_response).max()) else { return };
-    let now = Instant::now();
+    let term = service.leader_term(first.request.store).unwrap_or(u64::MAX);
+    jobs.iter().for_each(|job| job.note_forwarded(term));
     let wait_ms = |job: &Job| u64::try_from(job.deadline.duration_since(now).as_millis()).unwrap_or(u64::MAX);
     let caller = (!first.caller.is_root()).then_some(first.caller.hash);
     let requests = jobs.iter().map(|job| (job.request.clone(), wait_ms(job))).collect();
-    let message = Opaque(wire::encode_requests(caller, requests, executor.service.env.unix_ms()));
-    let (ask, until, service) = (Ask::Execute(message), until + 2 * WAY_BACK, &executor.service);
+    let message = Opaque(wire::encode_requests(caller, requests, service.env.unix_ms()));
+    let (ask, until) = (Ask::Execute(message), until + 2 * WAY_BACK);
     let told = service.peer_service().peers().ask(address, &ask, until.duration_since(now) + STALL_DELAY_MAX);
     let Some(told) = stall::within(until, |at| service.extend(first.request.store, at), told).await else {
         return fail_all(jobs, &service::Error::OutcomeUnknown.into());
@@ -50,7 +55,8 @@ pub(crate) async fn send(executor: &Executor, address: &str, jobs: Vec<Job>) {
             if let Some(responses) =
                 wire::decode_responses(&bytes, &Vec::from_iter(jobs.iter().map(|job| &job.request)))
             {
-                return jobs.into_iter().zip(responses).for_each(|(job, response)| respond(executor, job, response));
+                let answered = jobs.into_iter().zip(reserved).zip(responses);
+                return answered.for_each(|((job, reserved), response)| respond(executor, job, reserved, response));
             }
             Failure::OutcomeUnknown
         }
@@ -60,15 +66,28 @@ pub(crate) async fn send(executor: &Executor, address: &str, jobs: Vec<Job>) {
     jobs.into_iter().for_each(|job| job.respond(Response::of(failure)));
 }
 
-/// Passes the leader's response on. Its replies are dropped if the tenant has too many unread replies on this node.
-fn respond(executor: &Executor, job: Job, mut response: Response) {
-    match crate::reserve_reply(
-        &executor.service.in_flight.answer_bytes,
-        job.caller.scope_in_flight(),
-        response.replies.len(),
-    ) {
-        Ok(reserved) => response.reserved.extend(reserved),
-        Err(_) => response = Response::of(Failure::OutcomeUnknown),
+/// Reserves the memory for a job's replies, and claims the job. Without that memory the job is refused.
+fn prepare(executor: &Executor, mut job: Job, now: Instant) -> Option<(Job, Option<Reservation>)> {
+    job.renew(now);
+    match reserve_reply(&executor.service.in_flight.answer_bytes, job.caller.scope_in_flight(), job.request.reply_bytes)
+    {
+        Ok(reserved) => job.claim().then_some((job, reserved)),
+        Err(error) => {
+            fail_all(vec![job], &error);
+            None
+        }
+    }
+}
+
+/// Passes the leader's response on, with the part of the reservation that it needs.
+fn respond(executor: &Executor, job: Job, reserved: Option<Reservation>, mut response: Response) {
+    let bytes = response.replies.len();
+    if bytes > SMALL_REPLY_BYTES {
+        let new = || Reservation::new(&executor.service.in_flight.answer_bytes, job.caller.scope_in_flight().cloned());
+        let mut reserved = reserved.unwrap_or_else(new);
+        // Only a leader of an earlier release sends more than is reserved. Its replies are kept even if they do not fit.
+        drop(reserved.resize(bytes));
+        response.reserved.push(reserved);
     }
     job.respond(response);
 }

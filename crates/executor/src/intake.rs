@@ -14,14 +14,17 @@ use service::{
     admission::callers::KnownCaller,
     ledger::{Pool, Resource},
 };
-use state::{applied::FEATURE_LEVEL_COLLECTIONS, ids::ApiKeyHash};
+use state::{
+    applied::FEATURE_LEVEL_COLLECTIONS,
+    ids::{ApiKeyHash, Store},
+};
 use tokio::{sync::mpsc::UnboundedReceiver, time::Instant};
 
 use crate::{
     Executor,
     error::Error,
-    job::{Job, Origin},
-    request::{Request, Response},
+    job::{Job, Origin, Submitter},
+    request::{Failure, Request, Response, Timing},
     wire::{self, Message},
     worker::Worker,
 };
@@ -56,13 +59,13 @@ pub(crate) async fn serve_peers(executor: Weak<Executor>, mut inbox: UnboundedRe
 }
 
 impl Executor {
-    /// Executes the first steps of a request, or all of them.
-    pub(crate) async fn execute(
+    /// Queues a request. Its response has replies to the first steps, or to all of them.
+    pub(crate) fn enqueue(
         self: &Arc<Self>,
         request: Request,
         caller: Arc<KnownCaller>,
         deadline: Instant,
-    ) -> Response {
+    ) -> Submitter {
         let is_lone =
             !caller.meter.redis.shares_batches.load(Relaxed) && self.service.executing_leader(request.store).is_none();
         let (job, mut submitter) = Job::new(request, caller, deadline, Origin::Connection);
@@ -76,9 +79,20 @@ impl Executor {
             Some(id) => drop(tokio::spawn(Worker::new(self.clone(), id).run())),
             None => {}
         }
-        let response = submitter.response(|store, at| self.service.extend(store, at)).await;
-        fair::edit_lap(|lap| lap.explain_idle(response.timing.running_ns, response.timing.waiting_ns));
-        response
+        submitter
+    }
+
+    /// Waits for the response to a job. It is safe to cancel.
+    pub(crate) async fn response(&self, submitter: &mut Submitter) -> Response {
+        let store = submitter.store;
+        submitter.response(|at| self.service.extend(store, at)).await.unwrap_or_else(|| self.withdrawn(store))
+    }
+
+    /// The response to a job that has not begun in time. It may have waited for a commit that has no quorum.
+    pub(crate) fn withdrawn(&self, store: Store) -> Response {
+        let is_slow = self.service.has_quorum(store) || self.service.executing_leader(store).is_some();
+        let timing = Timing { waiting_ns: u64::MAX, ..Timing::default() };
+        Response { timing, ..Response::of(if is_slow { Failure::Overloaded } else { Failure::NoLeader }) }
     }
 
     /// The answers of all nodes to a question about their subscribers.
@@ -114,12 +128,11 @@ impl Executor {
         let replies = Pool::new(Resource::AnswerBytes, REPLIES_BYTES_MAX, 0);
         let (now, origin) = (Instant::now(), Origin::Follower { replies, clock_skew_ms });
         let job = |(request, ms)| Job::new(request, caller.clone(), now + Duration::from_millis(ms), origin.clone());
-        let (jobs, submitters): (Vec<_>, Vec<_>) = requests.into_iter().map(job).unzip();
+        let (jobs, mut submitters): (Vec<_>, Vec<_>) = requests.into_iter().map(job).unzip();
         if let Some(id) = self.queues.push(jobs) {
             // A batch may wait for the disk, which must not delay the threads that answer peers.
             self.threads.spawn(Worker::new(self.clone(), id).run());
         }
-        join_all(submitters.into_iter().map(|submitter| submitter.response(|store, at| self.service.extend(store, at))))
-            .await
+        join_all(submitters.iter_mut().map(|submitter| self.response(submitter))).await
     }
 }

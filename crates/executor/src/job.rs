@@ -5,10 +5,10 @@
 //! Only one of the two succeeds.
 
 use std::{
-    pin::pin,
+    mem,
     sync::{
         Arc,
-        atomic::{AtomicU8, AtomicU32, Ordering},
+        atomic::{AtomicU8, AtomicU32, AtomicU64, Ordering},
     },
     time::Duration,
 };
@@ -20,7 +20,7 @@ use state::{
     bounds::DELETE_KEYS_MAX,
     ids::{ScopeId, Store},
 };
-use timing::{STALL_DELAY_MAX, WAY_BACK};
+use timing::{REQUEST_TIME_MAX, STALL_DELAY_MAX, WAY_BACK};
 use tokio::{
     sync::oneshot,
     time::{Instant, timeout_at},
@@ -28,7 +28,7 @@ use tokio::{
 
 use crate::{
     error::Error,
-    request::{Failure, Request, Response, Timing},
+    request::{Failure, Request, Response},
 };
 
 const WAITING: u8 = 0;
@@ -40,10 +40,34 @@ const DELAY_UNKNOWN: u32 = u32::MAX;
 
 /// What a job and its submitter share.
 #[derive(Default)]
-struct State {
+pub(crate) struct State {
     stage: AtomicU8,
     /// How long the job's new worker has waited for a thread.
     delay_ms: AtomicU32,
+    /// The term of the leader to which the job was forwarded, or 0.
+    forwarded_in: AtomicU64,
+}
+
+/// Where an attempt is that has no response yet.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Whereabouts {
+    /// It can still be withdrawn.
+    Queued,
+    /// It has left the node, or entered the log.
+    Sent,
+    /// It was forwarded to a leader that has been replaced since. That node may still answer.
+    Stranded,
+}
+
+impl State {
+    /// `term` is that of the store's leader, if one is known.
+    pub(crate) fn whereabouts(&self, term: Option<u64>) -> Whereabouts {
+        match self.forwarded_in.load(Ordering::Acquire) {
+            _ if self.stage.load(Ordering::Acquire) == WAITING => Whereabouts::Queued,
+            forwarded_in @ 1.. if term.is_some_and(|term| term != forwarded_in) => Whereabouts::Stranded,
+            _ => Whereabouts::Sent,
+        }
+    }
 }
 
 /// The scope and the store of a queue.
@@ -57,6 +81,7 @@ pub(crate) struct Job {
     pub(crate) origin: Origin,
     /// When the job was queued, plus the time that its batches have waited for a view.
     pub(crate) waits_since: Instant,
+    renewed_at: Instant,
     state: Arc<State>,
     response: oneshot::Sender<Response>,
 }
@@ -86,11 +111,11 @@ impl Origin {
 
 /// Waits for the response to a job.
 pub(crate) struct Submitter {
-    store: Store,
+    pub(crate) store: Store,
     until: Instant,
     /// How much longer it waits for a job that is claimed.
     claimed_wait_max: Duration,
-    state: Arc<State>,
+    pub(crate) state: Arc<State>,
     response: oneshot::Receiver<Response>,
 }
 
@@ -101,20 +126,23 @@ impl Job {
         deadline: Instant,
         origin: Origin,
     ) -> (Self, Submitter) {
-        let ((sender, receiver), state) = (oneshot::channel(), Arc::<State>::default());
+        let ((sender, receiver), state, now) = (oneshot::channel(), Arc::<State>::default(), Instant::now());
+        // Without its tenant's patience, a job must begin by its deadline. Only its commit may take longer.
+        let claimed_time = if request.is_patient { Duration::ZERO } else { request.commit_time };
         let job = Self {
             request,
             caller,
             deadline,
             origin,
-            waits_since: Instant::now(),
+            waits_since: now,
+            renewed_at: now,
             state: state.clone(),
             response: sender,
         };
         let submitter = Submitter {
             store: job.request.store,
-            until: job.latest_response(),
-            claimed_wait_max: WAY_BACK,
+            until: job.latest_response() - claimed_time,
+            claimed_wait_max: claimed_time + WAY_BACK,
             state,
             response: receiver,
         };
@@ -151,6 +179,22 @@ impl Job {
         }
     }
 
+    /// Moves a patient job's deadline by the time that it has waited for other commits, and takes that from its commit time. If it were
+    /// refused as late, its repeat would be last in the queue, and late again.
+    pub(crate) fn renew(&mut self, now: Instant) {
+        if self.request.is_patient {
+            let spare = self.request.commit_time.saturating_sub(REQUEST_TIME_MAX);
+            let waited = spare.min(now - mem::replace(&mut self.renewed_at, now));
+            self.deadline += waited;
+            self.request.commit_time -= waited;
+        }
+    }
+
+    /// Notes the term of the leader to which the job is sent.
+    pub(crate) fn note_forwarded(&self, term: u64) {
+        self.state.forwarded_in.store(term, Ordering::Release);
+    }
+
     pub(crate) fn is_withdrawn(&self) -> bool {
         self.state.stage.load(Ordering::Acquire) == WITHDRAWN
     }
@@ -175,31 +219,29 @@ impl Submitter {
     /// Does not count the time until the job's new worker begins, and leaves it to the worker to give a commit up. A worker without
     /// other jobs is late only if it waits for the submitter's own thread, so an error would come no sooner than the reply.
     pub(crate) fn allow_delay(&mut self) {
-        self.claimed_wait_max = STALL_DELAY_MAX;
+        self.claimed_wait_max += STALL_DELAY_MAX;
         self.state.delay_ms.store(DELAY_UNKNOWN, Ordering::Release);
     }
 
-    /// `extend` moves a deadline past a stall of a store.
-    pub(crate) async fn response(self, extend: impl Fn(Store, Instant) -> Instant) -> Response {
-        let Self { store, until, claimed_wait_max, state, response } = self;
-        let mut response = pin!(response);
-        let failure =
-            |state| if change(state, WAITING, WITHDRAWN) { Failure::Overloaded } else { Failure::OutcomeUnknown };
-        let delayed = |at: Instant| match state.delay_ms.load(Ordering::Acquire) {
+    /// Returns `None` if the job is withdrawn, because it has not begun in time. `extend` moves a deadline past a stall of the store. It is
+    /// safe to cancel.
+    pub(crate) async fn response(&mut self, extend: impl Fn(Instant) -> Instant) -> Option<Response> {
+        let delayed = |at: Instant| match self.state.delay_ms.load(Ordering::Acquire) {
             DELAY_UNKNOWN => (Instant::now() + WAY_BACK).min(at + STALL_DELAY_MAX),
-            delay_ms => extend(store, at + Duration::from_millis(delay_ms.into())),
+            delay_ms => extend(at + Duration::from_millis(delay_ms.into())),
         };
-        match stall::within(until + WAY_BACK, delayed, &mut response).await {
-            Some(response) => response.unwrap_or_else(|_| Response::of(failure(&state))),
-            None if failure(&state) == Failure::Overloaded => Response {
-                timing: Timing { waiting_ns: u64::MAX, ..Timing::default() },
-                ..Response::of(Failure::Overloaded)
-            },
-            None => match timeout_at(Instant::now() + claimed_wait_max, response).await {
-                Ok(Ok(response)) => response,
-                Ok(Err(_)) | Err(_) => Response::of(failure(&state)),
-            },
-        }
+        let response = match stall::within(self.until + WAY_BACK, delayed, &mut self.response).await {
+            None if !self.withdraw() => {
+                timeout_at(Instant::now() + self.claimed_wait_max, &mut self.response).await.ok()
+            }
+            response => response,
+        };
+        response.and_then(Result::ok).or_else(|| (!self.withdraw()).then(|| Response::of(Failure::OutcomeUnknown)))
+    }
+
+    /// Returns false if the job may have taken effect.
+    pub(crate) fn withdraw(&self) -> bool {
+        change(&self.state, WAITING, WITHDRAWN) || self.state.stage.load(Ordering::Acquire) == WITHDRAWN
     }
 }
 

@@ -36,8 +36,9 @@ use service::{
 pub use self::{
     blocked::Blocked,
     error::{Class, Error, Obstacle, is_failed_condition},
-    operations::{Steps, Writes},
+    operations::{Flush, Writes},
     request::{Ended, Progress, Request, Response},
+    steps::Steps,
     submit::{Attempt, Attempted, Client, Operation, Patience, Policy},
 };
 
@@ -58,6 +59,7 @@ mod operations;
 mod queues;
 mod receipts;
 mod request;
+mod steps;
 mod submit;
 #[cfg(test)]
 mod tests;

@@ -6,7 +6,6 @@ use std::{
     task::{Poll, Waker},
 };
 
-use commands::Step;
 use parking_lot::Mutex;
 use service::admission::callers::KnownCaller;
 
@@ -149,7 +148,7 @@ impl Queue {
                 continue;
             }
             steps += job.request.steps.len();
-            bytes += job.request.steps.iter().map(Step::bytes).sum::<usize>();
+            bytes += job.request.bytes();
             taken.push(job);
         }
         skipped.into_iter().rev().for_each(|job| self.jobs.push_front(job));

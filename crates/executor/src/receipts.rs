@@ -7,6 +7,7 @@
 //! 4. Every reply that a job returns is in a receipt, also an error, or the chain would have a gap. A repeat would then
 //!    run through the gap, and past the receipts after it.
 //! 5. A command that writes to the other store has an empty receipt in its own store, which sends repeats there too.
+//! 6. A receipt may lack long replies. The node that has named the request then takes them from the attempt that it had in doubt.
 
 use std::{borrow::Cow, collections::HashMap, sync::Arc};
 
@@ -22,11 +23,15 @@ use state::{
 
 use crate::{
     Executor,
+    error::Error,
     request::{Failure, Progress, Response},
+    submit::Attempt,
 };
 
 /// The most bytes of replies in one receipt. A reply that does not fit is not kept.
 const REPLIES_BYTES_MAX: usize = 256 * 1024;
+/// A request of this size is sent again only if it has no receipt. For a smaller one, the leader finds that out sooner.
+const LARGE_REQUEST_BYTES: usize = 64 * 1024;
 const NOT_KEPT: &[u8] =
     b"-ERR an earlier attempt of this request has handled the command, and its reply was not kept; it was not run again\r\n";
 const BEGUN: &[u8] =
@@ -82,6 +87,37 @@ impl Drop for Name {
 
 fn id(high: u64, low: u64) -> RequestId {
     RequestId((u128::from(high) << 64 | u128::from(low)).to_be_bytes())
+}
+
+impl Executor {
+    /// Reads the receipt of a large request that is in doubt.
+    ///
+    /// # Errors
+    /// If there is no linearizable view by the attempt's deadline.
+    pub(crate) async fn receipt_of_large(
+        &self,
+        attempt: &Attempt,
+        (scope, once): (ScopeId, Once),
+        bytes: usize,
+    ) -> Result<Option<Receipt>, Error> {
+        if bytes < LARGE_REQUEST_BYTES {
+            return Ok(None);
+        }
+        Ok(self.reader(attempt.policy.store, scope, attempt.deadline).await?.receipt(scope, once)?)
+    }
+}
+
+impl Response {
+    /// Whether it comes from a receipt that has not kept all replies.
+    pub(crate) fn lacks_replies(&self) -> bool {
+        self.steps().any(|(_, reply)| reply == NOT_KEPT)
+    }
+
+    /// Whether it has the replies that `recorded` has kept, and no further one.
+    pub(crate) fn completes(&self, recorded: &Self) -> bool {
+        let mut replies = self.steps().zip(recorded.steps());
+        self.ended.len() == recorded.ended.len() && replies.all(|((_, own), (_, kept))| kept == own || kept == NOT_KEPT)
+    }
 }
 
 impl Progress {

@@ -8,7 +8,10 @@ use commands::{Database, Load, Outcome, Step};
 use pubsub::Footprint;
 use resp::reply::{Version, Writer};
 use serde::{Deserialize, Serialize};
-use service::{ledger::Reservation, stats::Refusal};
+use service::{
+    ledger::{Reservation, Resource},
+    stats::Refusal,
+};
 use state::{command::Once, ids::Store, outcome::Rejection};
 
 use crate::error::{Class, Error};
@@ -41,6 +44,12 @@ pub struct Request {
     /// feature level 8, and travels with the commit time.
     #[serde(skip)]
     pub is_observed: bool,
+    /// Whether its waits for other commits come out of the commit time too. This and the next travel last.
+    #[serde(skip)]
+    pub is_patient: bool,
+    /// The memory that a follower reserves for the replies before it forwards the request. Set after `Failure::NeedsReplyMemory`.
+    #[serde(skip)]
+    pub reply_bytes: usize,
     /// The memory for computing that the client's request holds on this node.
     #[serde(skip)]
     pub held_bytes: usize,
@@ -71,6 +80,8 @@ impl Request {
             progress: None,
             commit_time: Duration::ZERO,
             is_observed: false,
+            is_patient: false,
+            reply_bytes: 0,
             held_bytes: 0,
         }
     }
@@ -79,6 +90,11 @@ impl Request {
     #[must_use]
     pub fn with_extra_time(self) -> Self {
         Self { load: self.load.max(Load::Scan), has_extra_time: true, ..self }
+    }
+
+    /// The size of its steps.
+    pub(crate) fn bytes(&self) -> usize {
+        self.steps.iter().map(Step::bytes).sum()
     }
 }
 
@@ -109,13 +125,15 @@ pub struct Response {
     /// The memory that large replies take on this node.
     pub reserved: Vec<Reservation>,
     /// The share whose exhaustion on this node has caused `Failure::Overloaded`.
-    pub exhausted: Option<service::ledger::Resource>,
+    pub exhausted: Option<Resource>,
     /// Where the time has gone.
     pub timing: Timing,
     /// The store that a step has flushed.
     pub flushed: Option<Store>,
     /// What an observed step has done. A receipt does not have it.
     pub footprint: Option<Box<Footprint>>,
+    /// After `Failure::OutcomeUnknown` on this node: the response, if the commit has succeeded.
+    pub(crate) unconfirmed: Option<Box<Self>>,
 }
 
 /// How one step of a response has ended.
@@ -169,6 +187,13 @@ impl Response {
         Self { failure: Some(failure), ..Self::default() }
     }
 
+    /// Turns the response of a job that has written into an unknown outcome.
+    pub(crate) fn put_in_doubt(&mut self) {
+        // Only a commit that is known to have succeeded has a position.
+        let ran = Self { published: None, footprint: None, ..mem::take(self) };
+        *self = Self { unconfirmed: Some(Box::new(ran)), ..Self::of(Failure::OutcomeUnknown) };
+    }
+
     /// The response to a request whose first step has failed outside a commit.
     pub(crate) fn failed(request: &Request, error: &Error) -> Self {
         if request.progress.is_some_and(|progress| progress.records_reads || error.class() != Class::Refused) {
@@ -178,7 +203,7 @@ impl Response {
             } else {
                 Failure::Overloaded
             };
-            return Self::of(Failure::of(error).unwrap_or(other));
+            return Self { exhausted: exhausted_by(error), ..Self::of(Failure::of(error).unwrap_or(other)) };
         }
         let mut response = Self::default();
         response.fail(request, error);
@@ -187,16 +212,17 @@ impl Response {
 
     /// Records that the next step has failed. The error becomes its reply, unless it concerns the later steps too.
     pub(crate) fn fail(&mut self, request: &Request, error: &Error) {
-        self.failure = Failure::of(error);
-        if let Error::Service(service::Error::Exhausted(resource)) = error {
-            self.exhausted = Some(*resource);
-        }
+        (self.failure, self.exhausted) = (Failure::of(error), exhausted_by(error));
         if self.failure.is_none() {
             let is_watching = request.steps.get(self.ended.len()).is_some_and(Step::is_watching);
             error.write_for(is_watching, &mut Writer::new(&mut self.replies, request.version));
             self.end_step(Outcome::Error, error.refusal());
         }
     }
+}
+
+fn exhausted_by(error: &Error) -> Option<Resource> {
+    if let Error::Service(service::Error::Exhausted(resource)) = error { Some(*resource) } else { None }
 }
 
 /// Why steps have no reply. They were not executed, except after `Failure::OutcomeUnknown`.
@@ -222,6 +248,9 @@ pub enum Failure {
     RequestReused,
     /// A receipt cannot be stored.
     DiskFull,
+    /// The next step's reply has this many bytes, for which the follower has not [reserved](Request::reply_bytes) enough. Followers of
+    /// earlier releases never get this.
+    NeedsReplyMemory(usize),
 }
 
 impl Failure {
@@ -247,7 +276,9 @@ impl From<Failure> for Error {
             Failure::Contended | Failure::OtherStore => Self::Contended,
             Failure::NoLeader => service::Error::NoLeader.into(),
             Failure::NoQuorum => service::Error::NoQuorum.into(),
-            Failure::Overloaded | Failure::NeedsTime => service::Error::Overloaded.into(),
+            Failure::Overloaded | Failure::NeedsTime | Failure::NeedsReplyMemory(_) => {
+                service::Error::Overloaded.into()
+            }
             Failure::NoAuth => Self::NoAuth,
             Failure::DiskFull => service::Error::DiskFull.into(),
             Failure::RequestReused => {

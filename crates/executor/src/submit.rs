@@ -11,8 +11,11 @@
 //!
 //! After an unknown outcome the command is *in doubt*. It keeps the name of its receipt, and if it ends with any error, that
 //! is an unknown outcome too.
+//!
+//! A patient command is never repeated because its commit is slow. Each attempt may take all of the patience that is left
+//! (`Attempt::outlast`). A repeat would find a receipt that lacks a long reply, and would send a long value again.
 
-use std::{sync::Arc, time::Duration};
+use std::{pin::Pin, sync::Arc, time::Duration};
 
 use commands::Load;
 use service::admission::callers::KnownCaller;
@@ -21,12 +24,13 @@ use state::{
     ids::{ScopeId, Store},
 };
 use timing::{OUTAGE_PAUSE, OUTAGE_TIME_MAX, REQUEST_TIME_MAX, RETRY_PAUSE};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::{
     Executor,
     deadlines::latest_attempt,
     error::{Class, Error, Obstacle},
+    job::Whereabouts,
     receipts::Name,
 };
 
@@ -51,7 +55,7 @@ pub enum Patience {
     /// A blocking pop waits through a short outage, but only until its client's timeout unless it is in doubt. Its attempts on the
     /// leader itself leave no receipt.
     Pop(Option<Instant>),
-    /// It waits as long as its tenant's limit says. A write without a receipt waits that long for its commit.
+    /// It waits as long as its tenant's limit says.
     Tenant(Duration),
 }
 
@@ -254,13 +258,48 @@ impl Attempt {
     }
 
     /// How long the attempt may take beyond its deadline, once it has begun in time.
-    pub fn commit_time(&self) -> Duration {
-        // A script that begins late would be stopped early, with an error that is final.
-        let to_run = if self.load == Load::Light { Duration::ZERO } else { REQUEST_TIME_MAX };
+    pub(crate) fn commit_time(&self) -> Duration {
+        let left = self.until.saturating_duration_since(self.deadline);
         match (self.policy.patience, &self.safeguard) {
-            (Patience::Tenant(_), Safeguard::None) => to_run.max(self.until.saturating_duration_since(self.deadline)),
-            (Patience::Tenant(_), _) => to_run,
-            _ => Duration::ZERO,
+            (Patience::None, _) | (Patience::Outage | Patience::Pop(_), Safeguard::OnlyReads) => Duration::ZERO,
+            // A script that begins late would be stopped early, with an error that is final.
+            (Patience::Tenant(_), _) if self.load != Load::Light => left.max(REQUEST_TIME_MAX),
+            (Patience::Tenant(_) | Patience::Outage | Patience::Pop(_), _) => left,
+        }
+    }
+
+    /// Whether the tenant's own limit sets the patience.
+    pub(crate) fn is_patient(&self) -> bool {
+        matches!(self.policy.patience, Patience::Tenant(_))
+    }
+
+    /// Awaits an attempt, and attends to its client once the deadline has passed. Returns `None` if the client leaves, or if the attempt
+    /// is stranded and can be repeated.
+    pub(crate) async fn outlast<C: Client, F: Future>(
+        &self,
+        client: &mut C,
+        mut under_way: Pin<&mut F>,
+        whereabouts: impl Fn() -> Whereabouts,
+    ) -> Option<F::Output> {
+        if self.commit_time().is_zero() {
+            return Some(under_way.await);
+        }
+        let mut until = self.deadline;
+        loop {
+            if let Ok(output) = timeout_at(until, &mut under_way).await {
+                return Some(output);
+            }
+            Box::pin(client.send_replies()).await;
+            let goes_on = match whereabouts() {
+                Whereabouts::Stranded if !matches!(self.safeguard, Safeguard::None) => false,
+                // It cannot be taken back, and a client that has only closed its sending side still reads the reply.
+                Whereabouts::Stranded | Whereabouts::Sent if self.is_patient() => true,
+                place => Box::pin(client.wait(Duration::ZERO, self.is_in_doubt || place != Whereabouts::Queued)).await,
+            };
+            if !goes_on {
+                return None;
+            }
+            until = Instant::now() + OUTAGE_PAUSE;
         }
     }
 }

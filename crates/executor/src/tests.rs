@@ -214,23 +214,23 @@ async fn only_one_of_two_concurrent_attempts_commits() {
 async fn a_lone_job_has_its_whole_time_once_its_worker_has_a_thread() {
     let ((mut job, mut submitter), began) = (job_of(caller(1), "SET a 1"), Instant::now());
     submitter.allow_delay();
-    let response = tokio::spawn(submitter.response(|_, at| at));
+    let response = tokio::spawn(async move { submitter.response(|at| at).await });
     tokio::time::sleep(2 * REQUEST_TIME_MAX).await;
     job.end_delay();
     assert!(!job.is_withdrawn() && job.deadline == began + 3 * REQUEST_TIME_MAX);
-    assert_eq!(response.await.unwrap().failure, Some(Failure::Overloaded));
+    assert!(response.await.unwrap().is_none());
     assert_eq!(Instant::now(), job.deadline + timing::WAY_BACK);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_job_is_either_claimed_or_withdrawn() {
-    let (job, submitter) = job_of(caller(1), "SET a 1");
-    assert_eq!(submitter.response(|_, at| at).await.failure, Some(Failure::Overloaded));
+    let (job, mut submitter) = job_of(caller(1), "SET a 1");
+    assert!(submitter.response(|at| at).await.is_none());
     assert!(!job.claim(), "its client was told that nothing was done");
 
-    let (job, submitter) = job_of(caller(1), "SET a 1");
+    let (job, mut submitter) = job_of(caller(1), "SET a 1");
     assert!(job.claim());
-    assert_eq!(submitter.response(|_, at| at).await.failure, Some(Failure::OutcomeUnknown));
+    assert_eq!(submitter.response(|at| at).await.unwrap().failure, Some(Failure::OutcomeUnknown));
 }
 
 #[tokio::test(start_paused = true)]

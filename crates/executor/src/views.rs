@@ -54,7 +54,12 @@ impl Executor {
     }
 
     /// A reader that includes all of the scope's writes that were acknowledged before.
-    async fn reader(&self, store: Store, scope: ScopeId, deadline: Instant) -> Result<Box<dyn StoreReader>, Error> {
+    pub(crate) async fn reader(
+        &self,
+        store: Store,
+        scope: ScopeId,
+        deadline: Instant,
+    ) -> Result<Box<dyn StoreReader>, Error> {
         Ok(match self.service.scope_reader(store, Some(scope), Consistency::Linearizable, deadline).await? {
             AnyReader::Values(reader) => Box::new(reader),
             AnyReader::Cache(reader) => Box::new(reader),

@@ -15,8 +15,8 @@ use crate::request::{Ended, Failure, Progress, Request, Response, Timing};
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Message {
     /// Requests for the leader, each with the milliseconds until its deadline. The caller is the hash of an API key, or `None` for
-    /// the root key. A [`Trailer`] follows from feature level 7 on, and from level 8 on each request's commit time and whether it
-    /// is observed, if any has either.
+    /// the root key. A [`Trailer`] follows from feature level 7 on. Then come two lists with an item for each request: from level 8 on its
+    /// commit time and whether it is observed, and from level 9 on whether it is patient and its reply bytes.
     Execute(Option<ApiKeyHash>, Vec<(Request, u64)>),
     /// A question about this node's subscribers.
     Census(pubsub::Question),
@@ -50,27 +50,30 @@ pub(crate) fn encode(message: &impl Serialize) -> Vec<u8> {
 }
 
 pub(crate) fn encode_requests(caller: Option<ApiKeyHash>, requests: Vec<(Request, u64)>, sent_unix_ms: u64) -> Vec<u8> {
-    let (progress, extras): (_, Vec<_>) =
-        requests.iter().map(|(it, _)| (it.progress, (it.commit_time, it.is_observed))).unzip();
-    let mut bytes = encode(&(Message::Execute(caller, requests), Trailer { sent_unix_ms, progress }));
-    if extras.iter().any(|extra| *extra != Default::default()) {
-        bytes.extend(encode(&extras));
-    }
-    bytes
+    let all = || requests.iter().map(|(request, _)| request);
+    let trailer = Trailer { sent_unix_ms, progress: all().map(|it| it.progress).collect() };
+    let times = Vec::from_iter(all().map(|it| (it.commit_time, it.is_observed)));
+    let memory = Vec::from_iter(all().map(|it| (it.is_patient, it.reply_bytes)));
+    encode(&(Message::Execute(caller, requests), trailer, times, memory))
 }
 
 /// Returns the message, and its sender's wall clock if it has said that.
 pub(crate) fn decode_message(bytes: &[u8]) -> Option<(Message, Option<u64>)> {
     let (mut message, rest) = postcard::take_from_bytes(bytes).ok()?;
-    let (Message::Execute(_, requests), Ok((Trailer { sent_unix_ms, progress }, rest))) =
-        (&mut message, postcard::take_from_bytes(rest))
-    else {
+    let Message::Execute(_, requests) = &mut message else { return Some((message, None)) };
+    // A follower of an earlier release cannot be asked to reserve memory.
+    requests.iter_mut().for_each(|(request, _)| request.reply_bytes = usize::MAX);
+    let Ok((Trailer { sent_unix_ms, progress }, rest)) = postcard::take_from_bytes(rest) else {
         return Some((message, None));
     };
-    let mut extras = postcard::from_bytes::<Vec<(Duration, bool)>>(rest).unwrap_or_default().into_iter();
-    for ((request, _), progress) in requests.iter_mut().zip(progress) {
+    let (times, rest) = postcard::take_from_bytes::<Vec<(Duration, bool)>>(rest).unwrap_or_default();
+    let memory = postcard::from_bytes::<Vec<(bool, usize)>>(rest).unwrap_or_default();
+    for (at, ((request, _), progress)) in requests.iter_mut().zip(progress).enumerate() {
         request.progress = progress;
-        (request.commit_time, request.is_observed) = extras.next().unwrap_or_default();
+        (request.commit_time, request.is_observed) = times.get(at).copied().unwrap_or_default();
+        // Earlier releases give only patient requests a commit time.
+        (request.is_patient, request.reply_bytes) =
+            memory.get(at).copied().unwrap_or((!request.commit_time.is_zero(), request.reply_bytes));
     }
     Some((message, Some(sent_unix_ms)))
 }

@@ -264,8 +264,12 @@ impl Worker {
         if matches!(error, service::Error::OutcomeUnknown) {
             // The other jobs have only read, but they may have seen writes that were lost.
             let is_slow = self.executor.service.has_quorum(batch.store);
-            responses.fill_with(|| Response::of(if is_slow { Failure::Overloaded } else { Failure::NoQuorum }));
-            writers.iter().for_each(|at| responses[*at] = Response::of(Failure::OutcomeUnknown));
+            for (at, response) in responses.iter_mut().enumerate() {
+                match writers.binary_search(&at) {
+                    Ok(_) => response.put_in_doubt(),
+                    Err(_) => *response = Response::of(if is_slow { Failure::Overloaded } else { Failure::NoQuorum }),
+                }
+            }
             return Ok(Attempt::Done(responses));
         }
         if is_failed_condition(&error) {
@@ -296,7 +300,8 @@ impl Worker {
     }
 
     async fn run_on_new_view(&self, batch: &mut Batch) -> Result<Ran, Error> {
-        let (service, scope) = (&self.executor.service, self.id.0);
+        let (service, scope, now) = (&self.executor.service, self.id.0, Instant::now());
+        batch.jobs.iter_mut().for_each(|job| job.renew(now));
         let (deadline, first_load) = (batch.jobs[0].deadline, batch.jobs[0].request.load);
         batch.steps_max = self.steps_max;
         batch.views.clear();
@@ -318,7 +323,7 @@ impl Worker {
     /// Waits until the scope's writes that were queued before the hold are applied, by sending an empty command after
     /// them.
     async fn await_queued_writes(&self, batch: &Batch, hold: &Arc<WriteHold>) {
-        let commit = self.commit(batch, batch.jobs[0].deadline, Some(hold));
+        let commit = self.commit(batch, batch.jobs[0].deadline + batch.jobs[0].request.commit_time, Some(hold));
         // After a failure, the next attempt conflicts again or reports the same error.
         drop(Box::pin(commit.submit((Arc::default(), Mode::Atomic(Atomic::default()), false))).await);
     }

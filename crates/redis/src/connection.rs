@@ -2,13 +2,14 @@
 //!
 //! 1. The commands that have arrived are executed in order, and their replies are buffered.
 //! 2. Replies are sent when no more commands are waiting, when the buffer is full, or when the oldest reply has waited
-//!    too long. Nothing more is read until they are sent. So a pipeline may have any length, and a slow client costs
-//!    only one buffer.
+//!    too long. Nothing more is executed until they are sent, and a client that reads them may send a pipeline of any
+//!    length. The [link](crate::link) keeps the commands of a client that does not.
 //! 3. A connection has no idle timeout while its API key is valid. It releases its buffers while it is idle.
 //! 4. A subscriber is sent its messages while the connection waits for commands.
 //! 5. At a shutdown a connection is served once more, since the client may be sending a command. It is closed after
 //!    the replies to that pipeline or transaction, or after a short silence. Clients do not repeat what is half answered.
 
+mod flood;
 mod other_protocol;
 mod relaying;
 
@@ -92,6 +93,9 @@ pub(super) async fn serve(redis: &Arc<Redis>, stream: Box<dyn Stream>, connectio
             return client.pipeline.send().await;
         }
         client.run().await?;
+        if client.pipeline.link.is_flooded {
+            return Box::pin(client.refuse_flood()).await;
+        }
         moved = client.pipeline.moved.take();
         let Some(moved) = &moved else { return Ok(()) };
         Box::pin(client.relay(moved, slots)).await
@@ -192,11 +196,8 @@ impl Serving<'_> {
             if std::mem::replace(&mut database, self.pipeline.session.database) != database {
                 self.redis.follow_database(&self.pipeline.session, &mut self.shutdown);
             }
-            has_read_ahead = !self.pipeline.link.early_input.is_empty();
-            if has_read_ahead {
-                self.input.extend(std::mem::take(&mut self.pipeline.link.early_input));
-            } else {
-                self.pipeline.link.early_reserved = None;
+            has_read_ahead = self.pipeline.take_early(&mut self.input);
+            if !has_read_ahead {
                 let is_last = self.pipeline.budget.skips_rest() || *self.shutdown.borrow();
                 has_read_ahead = is_last && Box::pin(self.read_ahead()).await?;
             }
@@ -209,7 +210,8 @@ impl Serving<'_> {
                 return Ok(());
             }
             if *self.shutdown.borrow() {
-                let is_unfinished = has_read_ahead || self.pipeline.session.queue.is_some();
+                let has_more = has_read_ahead || self.pipeline.link.early.bytes() > 0;
+                let is_unfinished = has_more || self.pipeline.session.queue.is_some();
                 if !is_unfinished || farewell.get_or_insert(now).elapsed() > FAREWELL_TIME_MAX {
                     return Ok(());
                 }
@@ -263,7 +265,7 @@ impl Serving<'_> {
                             // The target gets the handshake, and all that has followed it.
                             resp::request::write(&mut self.input, &args);
                             self.input.extend_from_slice(received);
-                            self.input.append(&mut self.pipeline.link.early_input);
+                            while self.pipeline.take_early(&mut self.input) {}
                             return Ok(0);
                         }
                     } else {
@@ -309,9 +311,7 @@ impl Serving<'_> {
 
     /// Reads more input. Returns false when the connection should be closed.
     async fn receive(&mut self) -> io::Result<bool> {
-        // Tracking may have waited for a leader since the last command.
-        if !self.pipeline.link.early_input.is_empty() {
-            self.input.append(&mut self.pipeline.link.early_input);
+        if self.pipeline.take_early(&mut self.input) {
             return Ok(true);
         }
         self.input.reserve(self.read_bytes);
@@ -399,6 +399,8 @@ impl Serving<'_> {
     /// Reserves memory for the rest of a large command, from a pool that all connections share. If the pool is
     /// exhausted, it waits, and finally closes the connection with an error.
     async fn reserve_input(&mut self, missing_bytes: usize) -> io::Result<()> {
+        // Early input has its own reservation, which may leave nothing for a second one.
+        let missing_bytes = missing_bytes.saturating_sub(self.pipeline.link.early.bytes());
         let bytes = self.input.len() + missing_bytes + ARG_OVERHEAD_BYTES * self.parser.pending_args();
         if bytes <= SMALL_HELD_BYTES {
             if std::mem::take(&mut self.reserved).bytes() > 0 {

@@ -1,65 +1,99 @@
-//! The way to a client: where its replies go, and the input that arrives while one of its commands waits.
+//! The way to a client: where its replies go, and the input that arrives meanwhile.
+//!
+//! Some clients send a whole pipeline before they read a reply. Once the sockets' buffers are full, each side would wait for the other.
+//!
+//! 1. A write that makes no progress for [`READ_AFTER`] reads the client's further commands, within its tenant's memory. A client that
+//!    reads while it sends rarely gets that far, and is held back by TCP.
+//! 2. If that memory is used up and the client still does not read, the link is *flooded*. The connection then
+//!    [refuses](crate::connection) the rest of the pipeline.
 
-use std::{future::pending, io, pin::pin, time::Duration};
+use std::{future::pending, io, time::Duration};
 
 use futures_util::FutureExt;
 use host::listen::Stream;
 use service::ledger::{Reservation, SMALL_ANSWER_BYTES};
+use timing::{OUTAGE_PAUSE, REQUEST_TIME_MAX};
 use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt},
-    time::timeout,
+    io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
+    time::{Instant, sleep, sleep_until, timeout_at},
 };
+
+use self::early::EarlyInput;
+pub(super) use self::early::{Account, CHUNK_BYTES};
+
+mod early;
 
 /// The most bytes of all replies to one HTTP request.
 pub(super) const COLLECTED_BYTES_MAX: usize = 64 << 20;
 /// The most bytes of one write to a socket, between two checkpoints.
 const WRITE_BYTES_MAX: usize = 256 * 1024;
-/// So much input is read before a blocking pop's first attempt. Twice as much needs no reservation.
-pub(super) const SMALL_INPUT_BYTES: usize = 64 * 1024;
+/// How long a write waits for the client to read, before the node reads instead.
+const READ_AFTER: Duration = Duration::from_millis(50);
+/// The error of each command that is not executed because the link is flooded.
+pub(super) const FLOODED: commands::Error = commands::Error::too_large(
+    "the pipeline is over this API key's share of body_bytes_in_flight_max; nothing was done, send shorter ones",
+);
 
 /// The way to a pipeline's client.
 pub(super) struct Link {
     pub(super) transport: Transport,
-    /// Input that has arrived while a command was waiting, and the memory reserved for it.
-    pub(super) early_input: Vec<u8>,
-    pub(super) early_reserved: Option<Reservation>,
+    pub(super) early: EarlyInput,
+    pub(super) is_flooded: bool,
     /// Why the link was lost while commands were being executed.
     pub(super) error: Option<io::Error>,
 }
 
 pub(super) enum Transport {
-    /// A Redis connection, whose client may go without reading any byte of a reply for `write_stall_max`.
+    /// A Redis connection, whose client may go without reading or sending any byte for `write_stall_max` while a reply waits.
     Socket { stream: Box<dyn Stream>, write_stall_max: Duration },
     /// The replies so far to the commands of an HTTP request, and their reservation.
     Collected(Vec<u8>, Reservation),
 }
 
-/// As [`timeout`], without the cost of a timer if the future is ready.
-async fn within<F: Future>(time: Duration, future: F, on_wait: impl FnOnce()) -> io::Result<F::Output> {
-    let mut future = pin!(future);
-    match future.as_mut().now_or_never() {
-        Some(output) => Ok(output),
-        None => {
-            on_wait();
-            Ok(Box::pin(timeout(time, future)).await?)
-        }
-    }
-}
-
 impl Link {
     pub(super) fn new(transport: Transport) -> Self {
-        Self { transport, early_input: Vec::new(), early_reserved: None, error: None }
+        Self { transport, early: EarlyInput::default(), is_flooded: false, error: None }
     }
 
-    /// Reads further commands while one waits, and returns their size. Only so does the node learn that the client has gone,
+    /// Reads further commands while one waits. Only so does the node learn that the client has gone,
     /// because the end of a stream comes after all its data. That is an error.
-    pub(super) async fn read_early(&mut self) -> io::Result<usize> {
-        if self.early_input.len() >= SMALL_INPUT_BYTES {
-            self.early_input.reserve(SMALL_INPUT_BYTES);
-        }
-        match self.transport.read(&mut self.early_input).await? {
+    pub(super) async fn read_early(&mut self) -> io::Result<()> {
+        let Transport::Socket { stream, .. } = &mut self.transport else { return pending().await };
+        match self.early.read(stream).await? {
             0 => Err(io::ErrorKind::UnexpectedEof.into()),
-            count => Ok(count),
+            _ => Ok(()),
+        }
+    }
+
+    /// Passes replies on, and returns how many bytes. Those are all, unless the link is flooded. After an error, the client has only some.
+    ///
+    /// It calls `on_wait` before it waits for the client. Only a client with an `account` has its input read meanwhile.
+    pub(super) async fn write(
+        &mut self,
+        bytes: &[u8],
+        account: Option<Account<'_>>,
+        mut on_wait: impl FnMut(),
+    ) -> io::Result<usize> {
+        let (stream, stall_max) = match &mut self.transport {
+            Transport::Socket { .. } if bytes.is_empty() || self.is_flooded => return Ok(0),
+            Transport::Socket { stream, write_stall_max } => (stream, *write_stall_max),
+            Transport::Collected(replies, reserved) => return collect(replies, reserved, bytes).map(|()| bytes.len()),
+        };
+        let mut rest = bytes;
+        loop {
+            let written = match write_some(stream, rest).now_or_never() {
+                Some(written) => Some(written?),
+                None => {
+                    on_wait();
+                    Box::pin(write_and_read(stream, rest, (&mut self.early, account), stall_max)).await?
+                }
+            };
+            self.is_flooded = written.is_none();
+            let Some(count @ 1..) = written else { return Ok(bytes.len() - rest.len()) };
+            rest = &rest[count..];
+            if !rest.is_empty() {
+                fair::checkpoint();
+            }
         }
     }
 }
@@ -72,44 +106,78 @@ impl Transport {
             Self::Collected(..) => pending().await,
         }
     }
+}
 
-    /// Passes replies on, and calls `on_wait` before it waits for the client. After an error, the client has only some of them.
-    pub(super) async fn write(&mut self, mut bytes: &[u8], mut on_wait: impl FnMut()) -> io::Result<()> {
-        match self {
-            Self::Socket { .. } if bytes.is_empty() => Ok(()),
-            Self::Socket { stream, write_stall_max } => {
-                while !bytes.is_empty() {
-                    match within(
-                        *write_stall_max,
-                        stream.write(&bytes[..bytes.len().min(WRITE_BYTES_MAX)]),
-                        &mut on_wait,
-                    )
-                    .await??
-                    {
-                        0 => return Err(io::ErrorKind::WriteZero.into()),
-                        count => bytes = &bytes[count..],
-                    }
-                    if !bytes.is_empty() {
-                        fair::checkpoint();
-                    }
-                }
-                within(*write_stall_max, stream.flush(), on_wait).await?
+/// Writes the first bytes, and returns how many. Without bytes it flushes. It is safe to cancel.
+pub(super) async fn write_some(to: &mut (impl AsyncWrite + Unpin), bytes: &[u8]) -> io::Result<usize> {
+    if bytes.is_empty() {
+        return to.flush().await.map(|()| 0);
+    }
+    match to.write(&bytes[..bytes.len().min(WRITE_BYTES_MAX)]).await? {
+        0 => Err(io::ErrorKind::WriteZero.into()),
+        count => Ok(count),
+    }
+}
+
+/// As [`write_some`], for a client that is not reading. Returns `None` if it has flooded the link.
+async fn write_and_read(
+    stream: &mut Box<dyn Stream>,
+    bytes: &[u8],
+    (early, account): (&mut EarlyInput, Option<Account<'_>>),
+    stall_max: Duration,
+) -> io::Result<Option<usize>> {
+    let (mut reader, mut writer) = tokio::io::split(stream);
+    tokio::select! {
+        biased;
+        written = write_some(&mut writer, bytes) => written.map(Some),
+        flooded = read_until_flooded(&mut reader, early, account, stall_max) => flooded.map(|()| None),
+    }
+}
+
+/// Reads early input until its memory has been used up for a while.
+///
+/// # Errors
+/// If the client sends nothing for `stall_max`.
+async fn read_until_flooded(
+    from: &mut (impl AsyncRead + Unpin),
+    early: &mut EarlyInput,
+    account: Option<Account<'_>>,
+    stall_max: Duration,
+) -> io::Result<()> {
+    let mut active_at = Instant::now();
+    sleep(READ_AFTER.min(stall_max)).await;
+    while let Some(account) = account {
+        let full_since = Instant::now();
+        while early.reserve(account).is_err() {
+            if full_since.elapsed() >= REQUEST_TIME_MAX {
+                return Ok(());
             }
-            Self::Collected(replies, reserved) => {
-                let free_bytes = COLLECTED_BYTES_MAX - replies.len();
-                let taken = &bytes[..bytes.len().min(free_bytes)];
-                if replies.len() + taken.len() > SMALL_ANSWER_BYTES {
-                    reserved.add(taken.len()).map_err(|_| io::ErrorKind::OutOfMemory)?;
-                }
-                if replies.len() > WRITE_BYTES_MAX && replies.len() + taken.len() > replies.capacity() {
-                    fair::apart(|| fair::grow(replies, (replies.len() + taken.len()).max(2 * replies.capacity())));
-                }
-                for piece in taken.chunks(WRITE_BYTES_MAX) {
-                    replies.extend_from_slice(piece);
-                    fair::checkpoint();
-                }
-                if bytes.len() <= free_bytes { Ok(()) } else { Err(io::ErrorKind::StorageFull.into()) }
-            }
+            sleep(OUTAGE_PAUSE).await;
         }
+        // The end of the input, or its error, shows again when the connection reads next.
+        let Ok(Ok(1..)) = timeout_at(active_at + stall_max, early.read(from)).await else { break };
+        active_at = fair::checkpoint();
+    }
+    sleep_until(active_at + stall_max).await;
+    Err(io::Error::new(io::ErrorKind::TimedOut, "the client does not read its replies"))
+}
+
+/// Adds replies to those of an HTTP request. If their memory cannot be reserved they are kept all the same, because their commands have
+/// run, and the error stops the later commands.
+fn collect(replies: &mut Vec<u8>, reserved: &mut Reservation, bytes: &[u8]) -> io::Result<()> {
+    let free_bytes = COLLECTED_BYTES_MAX - replies.len();
+    let taken = &bytes[..bytes.len().min(free_bytes)];
+    let is_reserved = replies.len() + taken.len() <= SMALL_ANSWER_BYTES || reserved.add(taken.len()).is_ok();
+    if replies.len() > WRITE_BYTES_MAX && replies.len() + taken.len() > replies.capacity() {
+        fair::apart(|| fair::grow(replies, (replies.len() + taken.len()).max(2 * replies.capacity())));
+    }
+    for piece in taken.chunks(WRITE_BYTES_MAX) {
+        replies.extend_from_slice(piece);
+        fair::checkpoint();
+    }
+    match () {
+        () if bytes.len() > free_bytes => Err(io::ErrorKind::StorageFull.into()),
+        () if !is_reserved => Err(io::ErrorKind::OutOfMemory.into()),
+        () => Ok(()),
     }
 }

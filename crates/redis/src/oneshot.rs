@@ -51,11 +51,11 @@ pub struct Commands {
 
 /// The replies to [`Commands`].
 pub struct Collected {
-    /// One reply for each command. A transaction has one: that of `EXEC`, or the first error that prevents it. Each is
-    /// built when it is taken.
-    pub each: Box<dyn Iterator<Item = Reply> + Send>,
-    /// About the size of all replies.
-    pub bytes: usize,
+    encoded: Vec<u8>,
+    count: usize,
+    _reserved: Reservation,
+    /// Whether a command may have changed something. Its reply must then not be dropped for a brief lack of memory.
+    pub may_have_written: bool,
     /// At least the number of their strings, numbers and arrays.
     pub elements: usize,
     /// Set if a command has an unknown outcome, or if the last error was a refusal for the rate limit or for rights. An
@@ -110,7 +110,8 @@ impl Redis {
                 Err(mistake) => Err(commands::Error::invalid((*mistake).clone())),
             })
             .collect();
-        match once.filter(|_| !given.iter().flatten().all(Command::only_reads)) {
+        let may_have_written = !given.iter().flatten().all(Command::only_reads);
+        match once.filter(|_| may_have_written) {
             Some(once) => {
                 self.service.await_level(FEATURE_LEVEL_RECEIPTS, pipeline.budget.deadline()).await?;
                 match pipeline.execute_once(given, is_atomic, once).await {
@@ -132,10 +133,10 @@ impl Redis {
             None => pipeline.execute_each(&given).await,
         }
         pipeline.settle().await;
-        // Sending fails only if the replies are cut off.
-        let lacks_memory = pipeline.send().await.is_err_and(|error| error.kind() == std::io::ErrorKind::OutOfMemory);
+        // Sending fails only if the replies are cut off, which each missing reply says.
+        drop(pipeline.send().await);
         let refusal = match pipeline.recorder.last_refusal {
-            _ if pipeline.recorder.has_unknown_outcome || lacks_memory => Some(service::Error::OutcomeUnknown),
+            _ if pipeline.recorder.has_unknown_outcome => Some(service::Error::OutcomeUnknown),
             Some(Refusal::RateLimited) => Some(rate_limited()),
             Some(Refusal::Forbidden) => Some(service::Error::NotPermitted),
             Some(_) | None => None,
@@ -150,7 +151,7 @@ impl Redis {
             .inspect(|_| _ = fair::checkpoint())
             .map(|piece| memchr::memchr_iter(b'\r', piece).count())
             .sum();
-        Ok(Collected { bytes: encoded.len(), elements, each: Box::new(decode(encoded, reserved, count)), refusal })
+        Ok(Collected { encoded, count, _reserved: reserved, may_have_written, elements, refusal })
     }
 }
 
@@ -230,20 +231,23 @@ fn parse(args: Args<'_>, is_readonly: bool) -> Parsed<'_> {
     Err(commands::Error::invalid(format!("'{}' {mistake}", command.spec.name)))
 }
 
-/// Decodes `count` replies, one at a time.
-fn decode(encoded: Vec<u8>, reserved: Reservation, count: usize) -> impl Iterator<Item = Reply> {
-    let (mut parser, mut parsed) = (Parser::default(), 0);
-    (0..count).map(move |_| {
-        let (mut rest, _kept) = (&encoded[parsed..], &reserved);
-        let reply = match parser.next(&mut rest) {
+impl Collected {
+    /// About the size of all replies.
+    pub fn bytes(&self) -> usize {
+        self.encoded.len()
+    }
+
+    /// One reply for each command. A transaction has one: that of `EXEC`, or the first error that prevents it. Each is built when it is
+    /// taken.
+    pub fn each(&self) -> impl Iterator<Item = Reply> {
+        let (mut parser, mut rest) = (Parser::default(), &self.encoded[..]);
+        (0..self.count).map(move |_| match parser.next(&mut rest) {
             Ok(Some(answer)) => typed(answer),
-            Ok(None) if encoded.len() < COLLECTED_BYTES_MAX => Reply::Error(NO_MEMORY.to_owned()),
+            Ok(None) if self.bytes() < COLLECTED_BYTES_MAX => Reply::Error(NO_MEMORY.to_owned()),
             Ok(None) => Reply::Error(CUT_OFF.to_owned()),
             Err(_) => Reply::Error(TOO_DEEP.to_owned()),
-        };
-        parsed = encoded.len() - rest.len();
-        reply
-    })
+        })
+    }
 }
 
 fn typed(answer: Answer<'_>) -> Reply {

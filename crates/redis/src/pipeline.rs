@@ -20,7 +20,7 @@ use tokio::time::Instant;
 
 use crate::{
     Redis,
-    link::{Link, Transport},
+    link::{FLOODED, Link, Transport},
     recorder::{Recorder, UNKNOWN},
     relay::Moved,
     replies::{REPLIES_BYTES, Replies},
@@ -259,21 +259,45 @@ impl<'a> Pipeline<'a> {
         self.replies.bytes.len() >= REPLIES_BYTES || self.budget.is_reply_old(now)
     }
 
-    /// Sends the buffered replies, and releases their memory.
+    /// Checks that a further command may be executed.
+    fn check_goes_on(&self) -> Result<(), Error> {
+        match () {
+            () if self.link.is_flooded => Err(FLOODED.into()),
+            () if self.budget.skips_rest() => Err(Error::Skipped),
+            () => Ok(()),
+        }
+    }
+
+    /// Sends the buffered replies, and releases their memory. If the client floods the link, the rest stays, and they are the last.
     pub(super) async fn send(&mut self) -> io::Result<()> {
-        let Self { link, session, replies, recorder, views, .. } = self;
+        let Self { redis, link, session, replies, recorder, views, .. } = self;
         link.error.take().map_or(Ok(()), Err)?;
         recorder.flush(session);
         recorder.publish_status(session);
         session.connection.wait_for(WaitsFor::Read);
+        if session.is_http {
+            // The link reserves them anew.
+            replies.reserved.clear();
+        }
         // A view that waited for the client would keep the old versions of all tenants' rows.
-        link.transport.write(replies.unsent(), || views.clear()).await?;
+        let sent = link.write(replies.unsent(), session.input_account(&redis.service), || views.clear()).await?;
         session.connection.wait_for(WaitsFor::Reply);
-        recorder.traffic.output_bytes += replies.unsent().len() as u64;
+        recorder.traffic.output_bytes += sent as u64;
         recorder.publish_traffic(session);
-        replies.clear();
+        if link.is_flooded {
+            replies.keep_after(sent);
+        } else {
+            replies.clear();
+        }
         self.budget.restart();
         Ok(())
+    }
+
+    /// Moves the next chunk of early input to the end of `input`. Returns false if there is none.
+    pub(super) fn take_early(&mut self, input: &mut Vec<u8>) -> bool {
+        let bytes = self.link.early.take_chunk(input);
+        self.recorder.traffic.input_bytes += bytes as u64;
+        bytes > 0
     }
 
     /// Frees the buffers of an idle connection.

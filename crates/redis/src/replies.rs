@@ -51,6 +51,12 @@ impl Replies {
         &self.bytes[..self.cut_at.unwrap_or(usize::MAX).min(self.bytes.len())]
     }
 
+    /// Drops the bytes that were sent to a client that reads no more. The connection ends after the others.
+    pub(super) fn keep_after(&mut self, sent: usize) {
+        self.bytes.drain(..sent);
+        (self.cut_at, self.are_last) = (self.cut_at.map(|at| at - sent), true);
+    }
+
     /// Releases the replies that were sent.
     pub(super) fn clear(&mut self) {
         self.discard(0);

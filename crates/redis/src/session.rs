@@ -27,6 +27,7 @@ pub(super) use self::{
     tracking::NEEDS_RESP3,
     transaction::{QUEUED_MAX, Queue, Watch},
 };
+use crate::link::Account;
 
 mod select;
 mod tracking;
@@ -174,6 +175,11 @@ impl Session {
     /// The tenant's patience.
     pub(super) fn patience(&self) -> Patience {
         patience_of(self.caller.as_deref())
+    }
+
+    /// Where the client's early input is reserved, once it has logged in.
+    pub(super) fn input_account<'a>(&'a self, service: &'a Service) -> Option<Account<'a>> {
+        self.caller.as_ref().map(|known| (&service.in_flight.body_bytes, known.scope_in_flight()))
     }
 
     /// The class of the rate limit and of the metrics.

@@ -20,6 +20,15 @@ impl Service {
         }
     }
 
+    /// The term of the store's leader, if one is known.
+    pub fn leader_term(&self, store: Store) -> Option<u64> {
+        let status = match store {
+            Store::Values => self.values.status(),
+            Store::Cache => self.cache()?.group.status(),
+        };
+        status.leader.map(|_| status.term)
+    }
+
     /// The peer address of the store's leader, if that is another node which can execute forwarded requests.
     pub fn executing_leader(&self, store: Store) -> Option<String> {
         let address = match store {

@@ -187,6 +187,18 @@ impl Reservation {
         self.add(bytes.saturating_sub(self.amount))
     }
 
+    /// Grows or shrinks the reservation to `bytes` in total.
+    ///
+    /// # Errors
+    /// As [`Reservation::grow_to`].
+    pub fn resize(&mut self, bytes: usize) -> Result<(), Error> {
+        if bytes > self.amount {
+            return self.add(bytes - self.amount);
+        }
+        self.release(self.amount - bytes);
+        Ok(())
+    }
+
     /// Attaches the reservation to a finished response. It is released when the returned bytes are dropped.
     pub fn hold(self, bytes: Vec<u8>) -> Bytes {
         debug_assert!(bytes.capacity() <= self.amount, "it takes more than there is room for");
@@ -239,12 +251,7 @@ impl Held {
             self.0 = None;
             return Ok(());
         }
-        let reservation = self.0.get_or_insert_with(|| Reservation::new(pool, scope.cloned()));
-        if bytes > reservation.amount {
-            return reservation.add(bytes - reservation.amount);
-        }
-        reservation.release(reservation.amount - bytes);
-        Ok(())
+        self.0.get_or_insert_with(|| Reservation::new(pool, scope.cloned())).resize(bytes)
     }
 
     /// The reserved size.

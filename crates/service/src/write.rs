@@ -12,7 +12,7 @@ use state::{
     api_keys::{Caller, WhenFull},
     applied::{FEATURE_LEVEL_COLLECTIONS, FEATURE_LEVEL_EIGHTH, FEATURE_LEVEL_FIRST, FEATURE_LEVEL_RECEIPTS},
     bounds::{DELETE_KEY_BYTES_MAX, DELETE_KEYS_MAX, grace_bytes},
-    command::{Command, Eviction, Flush, Mode, Write, Writes},
+    command::{Command, Eviction, Flush, Mode, Once, Write, Writes},
     ids::Store,
     kv::{Page, PageStart},
     moves::Absence,
@@ -127,15 +127,16 @@ impl Service {
     }
 
     /// Deletes all keys of one space of the caller's scope. Returns false, with nothing done, if they are too many for one log entry.
+    /// `once` is as in [`Flush`].
     ///
     /// # Errors
     /// Nothing was deleted, unless the error is [`Error::OutcomeUnknown`].
-    pub async fn flush(&self, request: WriteRequest<'_>, space: Space) -> Result<bool, Error> {
+    pub async fn flush(&self, request: WriteRequest<'_>, space: Space, once: Option<Once>) -> Result<bool, Error> {
         let (store, admitted) = (request.store, self.admit(request)?);
         let Admitted { caller, control_index, deadline, .. } = admitted;
         permit(caller.rights.may_write(b""))?;
         self.await_level(FEATURE_LEVEL_COLLECTIONS, deadline).await?;
-        let flush = Flush { scope: caller.entity.scope, api_key: caller.id, control_index, space };
+        let flush = Flush { scope: caller.entity.scope, api_key: caller.id, control_index, space, once };
         let Some(command) = self.choose_flush(store, flush)? else { return Ok(false) };
         match admitted.submit(command).await? {
             Outcome::Done(Done::Accepted) => Ok(true),
@@ -163,7 +164,11 @@ impl Service {
                 },
             )?;
         }
-        Ok((key_bytes <= DELETE_KEY_BYTES_MAX).then_some(Command::FlushLazily(flush)))
+        if key_bytes <= DELETE_KEY_BYTES_MAX {
+            return Ok(Some(Command::FlushLazily(flush)));
+        }
+        // The state machine refuses this one too, and its receipt stops an earlier attempt.
+        Ok(flush.once.map(|_| Command::Flush(flush)))
     }
 
     /// Binds the request to its store's Raft group, reads the control index, and checks the caller again. The order

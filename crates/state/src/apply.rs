@@ -46,7 +46,7 @@ use self::{data::OpenScope, derived::Derived};
 use crate::{
     applied::{Applied, FEATURE_LEVEL_EIGHTH, FEATURE_LEVEL_RECEIPTS, Membership},
     changes::{IsWatched, Recorded},
-    command::{Batch, Command, Flush, Writes},
+    command::{Batch, Command, Writes},
     hash::StateHash,
     ids::{Position, Store},
     layout::{self, Flushed, damaged, twins::Twins},
@@ -376,12 +376,8 @@ impl<'a, E: Engine> Applying<'a, E> {
             Command::Accessed(accessed) => evict::count_accesses(rows, store, accessed),
             Command::Evict(evict) => evict::apply(rows, store, self.next.time_unix_ms, evict),
             Command::Reclaim(reclaim) => evict::reclaim(rows, store, self.next.time_unix_ms, reclaim),
-            Command::Flush(flush) => {
-                flush::at_once(rows, store, self.next.time_unix_ms, Flush { scope: rows.live(flush.scope)?, ..*flush })
-            }
-            Command::FlushLazily(flush) => {
-                flush::lazily(rows, store, self.next.time_unix_ms, Flush { scope: rows.live(flush.scope)?, ..*flush })
-            }
+            Command::Flush(flush) => flush::apply(rows, &self.next, *flush, flush::at_once),
+            Command::FlushLazily(flush) => flush::apply(rows, &self.next, *flush, flush::lazily),
             Command::Fence(fence) => fence::apply(rows, store, *fence),
             Command::Admin(admin) => {
                 let done = admin::apply(rows, store, admin, self.next.time_unix_ms);

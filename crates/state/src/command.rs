@@ -113,6 +113,9 @@ pub struct Flush {
     /// The space whose keys end. Any other than the home space needs feature level 8.
     #[serde(skip)]
     pub space: Space,
+    /// The [sequenced](Once::sequenced) name under which it takes effect once. Needs feature level 9.
+    #[serde(skip)]
+    pub once: Option<Once>,
 }
 
 /// The cluster's newest scheduled backup. A new leader reads it, so that a cluster makes each backup once.

@@ -75,6 +75,7 @@ enum CommandForm<'a> {
     FlushSpace { flush: Flush, space: Space, is_lazy: bool },
     History(Cow<'a, Box<history::Step>>),
     Restore(Cow<'a, Box<restore::Step>>),
+    FlushOnce { flush: Flush, space: Space, is_lazy: bool, once: Once },
 }
 
 /// The fields that all forms of [`Writes`] begin with.
@@ -222,6 +223,12 @@ impl Serialize for Command {
         use Cow::Borrowed;
         let form = match self {
             Self::Writes(writes) => CommandForm::of(writes),
+            Self::Flush(flush) | Self::FlushLazily(flush) if let Some(once) = flush.once => CommandForm::FlushOnce {
+                flush: *flush,
+                space: flush.space,
+                is_lazy: matches!(self, Self::FlushLazily(_)),
+                once,
+            },
             Self::Flush(flush) | Self::FlushLazily(flush) if flush.space != Space::HOME => CommandForm::FlushSpace {
                 flush: *flush,
                 space: flush.space,
@@ -295,6 +302,10 @@ impl<'de> Deserialize<'de> for Command {
             CommandForm::FlushLazily(flush) => Self::FlushLazily(flush),
             CommandForm::FlushSpace { flush, space, is_lazy: false } => Self::Flush(Flush { space, ..flush }),
             CommandForm::FlushSpace { flush, space, is_lazy: true } => Self::FlushLazily(Flush { space, ..flush }),
+            CommandForm::FlushOnce { flush, space, is_lazy, once } => {
+                let flush = Flush { space, once: Some(once), ..flush };
+                if is_lazy { Self::FlushLazily(flush) } else { Self::Flush(flush) }
+            }
             CommandForm::Admin(admin) => Self::Admin(admin.into_owned()),
             CommandForm::AdminOnce(once) => Self::AdminOnce(once.into_owned()),
             CommandForm::Cleanup(cleanup) => Self::Cleanup(cleanup.into_owned()),

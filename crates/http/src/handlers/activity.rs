@@ -8,7 +8,10 @@ use super::stats::{bounded, names_of};
 use crate::{
     KnownCall,
     error::Error,
-    response::{json::json, long_json::LongJson},
+    response::{
+        json::json,
+        long_json::{LongJson, Memory},
+    },
 };
 
 const ITEMS_DEFAULT: u64 = 100;
@@ -48,7 +51,7 @@ async fn report(viewer: Viewer, call: KnownCall<'_>) -> Result<Response, Error> 
     let limit = bounded(&call.call.query()?, "limit", ITEMS_DEFAULT, ITEMS_MAX as u64)?;
     let service = &call.call.app.service;
     let (activity, _held) = service.activity(&call.known, viewer, Task::Report(Topic::All, limit as usize)).await?;
-    fair::apart(|| LongJson::of(&call, activity).respond())
+    fair::apart(|| LongJson::of(Memory::of(&call), activity).respond())
 }
 
 async fn ids(call: &mut KnownCall<'_>) -> Result<Vec<u64>, Error> {

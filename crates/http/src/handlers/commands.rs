@@ -1,5 +1,7 @@
 //! Executes Redis commands that come as JSON, in the form of Upstash's REST interface.
 
+use std::time::Duration;
+
 use api::{
     header, path,
     redis::{Argument, COMMANDS_MAX, Executed, Reply},
@@ -13,6 +15,8 @@ use service::ledger::Held;
 use sha2::{Digest, Sha256};
 use state::ids::Store;
 use state::{command::Once, ids::RequestId};
+use timing::OUTAGE_TIME_MAX;
+use tokio::time::Instant;
 
 use crate::{
     KnownCall,
@@ -20,7 +24,7 @@ use crate::{
     handlers::CommandsForm,
     long_texts::{self, VALUE_BYTES},
     request::{bytes::BASE64, idempotency},
-    response::long_json::LongJson,
+    response::long_json::{LongJson, Memory, await_memory},
 };
 
 /// Replies are decoded one at a time, and the 16 MiB of one hold no more elements than this.
@@ -83,7 +87,15 @@ async fn respond(
     if let Some(refusal) = replies.refusal.take().filter(|_| form != CommandsForm::Pipeline) {
         return Err(refusal.into());
     }
-    long_texts::work(replies.bytes, || encode(&call, replies, form, in_base64)).map_err(|error| match error {
+    let until = Instant::now() + if replies.may_have_written { OUTAGE_TIME_MAX } else { Duration::ZERO };
+    let memory = Memory::of(&call);
+    let response = async {
+        let encode = || long_texts::work(replies.bytes(), || encode(memory, &replies, form, in_base64));
+        let json = await_memory(until, encode).await?;
+        drop(replies);
+        json.respond_by(until).await
+    };
+    response.await.map_err(|error| match error {
         // The commands have run, so this must not fail as an overload, which says that nothing was done.
         Error::Service(service::Error::Exhausted(_)) => service::Error::OutcomeUnknown.into(),
         Error::Service(service::Error::TooLarge(_)) => Error::Command(TOO_LARGE.to_owned()),
@@ -155,24 +167,28 @@ fn bytes(argument: Argument) -> Result<Vec<u8>, &'static str> {
     Ok(text.into_bytes())
 }
 
-fn encode(call: &KnownCall<'_>, replies: Collected, form: CommandsForm, in_base64: bool) -> Result<Response, Error> {
-    let (Collected { mut each, bytes, elements, .. }, mut held) = (replies, Held::default());
-    call.hold(&mut held, 2 * bytes + VALUE_BYTES * elements.min(ELEMENTS_MAX))?;
+fn encode<'a>(
+    memory: Memory<'a>,
+    replies: &Collected,
+    form: CommandsForm,
+    in_base64: bool,
+) -> Result<LongJson<'a>, Error> {
+    let (mut each, mut held) = (replies.each(), Held::default());
+    memory.hold(&mut held, 2 * replies.bytes() + VALUE_BYTES * replies.elements.min(ELEMENTS_MAX))?;
     let executed = |reply| executed(reply, in_base64);
     let json = match form {
-        CommandsForm::Pipeline => return LongJson::array(call, each.map(executed)).respond(),
+        CommandsForm::Pipeline => LongJson::array(memory, each.map(executed)),
         CommandsForm::Single | CommandsForm::Transaction => match each.next().expect("a command has a reply") {
             redis::Reply::Array(replies) if form == CommandsForm::Transaction => {
-                LongJson::array(call, replies.into_iter().map(executed))
+                LongJson::array(memory, replies.into_iter().map(executed))
             }
             reply => match executed(reply) {
                 Executed::Error(error) => return Err(Error::Command(error)),
-                result => LongJson::of(call, result),
+                result => LongJson::of(memory, result),
             },
         },
     };
-    drop(each);
-    json.respond()
+    json.whole()
 }
 
 fn executed(reply: redis::Reply, in_base64: bool) -> Executed {

@@ -29,7 +29,7 @@ use crate::{
     response::{
         entries::{ANSWER_BYTES_MAX, add_left_out, entry, memory_bytes},
         json::json,
-        long_json::LongJson,
+        long_json::{LongJson, Memory},
     },
 };
 
@@ -126,7 +126,7 @@ pub(super) async fn get(
             left_out += u64::from(!is_shown);
             is_shown.then(|| entry(key.as_bytes(), &stored, now_ms, true))
         });
-        LongJson::of(&call, Entries::new(entries.collect())).respond()
+        LongJson::of(Memory::of(&call), Entries::new(entries.collect())).respond()
     };
     let mut response = long_texts::work(found.bytes, write)?;
     add_staleness(&mut response, staleness);

@@ -1,17 +1,37 @@
 //! Encodes a response that may be large, and reserves its memory while it grows.
 
-use std::io;
+use std::{io, sync::Arc};
 
 use axum::response::Response;
 use serde::Serialize;
-use service::ledger::{Held, count_answer};
+use service::ledger::{Held, InFlight, SMALL_ANSWER_BYTES, ScopeInFlight, count_answer, reserve_answer};
+use timing::OUTAGE_PAUSE;
+use tokio::time::{Instant, sleep};
 
 use super::json::written;
 use crate::{KnownCall, error::Error};
 
+/// The pools of the node, and the scope that is charged. Unlike its request, it can be held across a wait.
+#[derive(Clone, Copy)]
+pub(crate) struct Memory<'a>(&'a InFlight, Option<&'a Arc<ScopeInFlight>>);
+
+impl<'a> Memory<'a> {
+    pub(crate) fn of(call: &'a KnownCall<'a>) -> Self {
+        Self(&call.call.app.service.in_flight, call.known.scope_in_flight())
+    }
+
+    /// Reserves the memory that the request needs to compute.
+    ///
+    /// # Errors
+    /// 503.
+    pub(crate) fn hold(self, held: &mut Held, bytes: usize) -> Result<(), Error> {
+        Ok(held.resize(&self.0.work_bytes, self.1, bytes)?)
+    }
+}
+
 /// JSON that is being written.
 pub(crate) struct LongJson<'a> {
-    call: &'a KnownCall<'a>,
+    memory: Memory<'a>,
     bytes: Vec<u8>,
     held: Held,
     refusal: Option<Error>,
@@ -19,31 +39,55 @@ pub(crate) struct LongJson<'a> {
 
 impl<'a> LongJson<'a> {
     /// Encodes `body`, and drops it.
-    pub(crate) fn of(call: &'a KnownCall<'a>, body: impl Serialize) -> Self {
-        Self::with(call, |json| serde_json::to_writer(json, &body))
+    pub(crate) fn of(memory: Memory<'a>, body: impl Serialize) -> Self {
+        Self::with(memory, |json| serde_json::to_writer(json, &body))
     }
 
     /// Encodes an array, of which only one item is in memory at a time.
-    pub(crate) fn array(call: &'a KnownCall<'a>, items: impl Iterator<Item = impl Serialize>) -> Self {
-        Self::with(call, |json| serde::Serializer::collect_seq(&mut serde_json::Serializer::new(json), items))
+    pub(crate) fn array(memory: Memory<'a>, items: impl Iterator<Item = impl Serialize>) -> Self {
+        Self::with(memory, |json| serde::Serializer::collect_seq(&mut serde_json::Serializer::new(json), items))
     }
 
-    fn with(call: &'a KnownCall<'a>, write: impl FnOnce(&mut Self) -> serde_json::Result<()>) -> Self {
-        let mut json = Self { call, bytes: Vec::with_capacity(128), held: Held::default(), refusal: None };
+    fn with(memory: Memory<'a>, write: impl FnOnce(&mut Self) -> serde_json::Result<()>) -> Self {
+        let mut json = Self { memory, bytes: Vec::with_capacity(128), held: Held::default(), refusal: None };
         assert!(write(&mut json).is_ok() || json.refusal.is_some(), "text and numbers always serialize");
         json
     }
 
     /// # Errors
-    /// 503 if the memory could not be reserved.
-    pub(crate) fn respond(mut self) -> Result<Response, Error> {
-        self.refusal.map_or(Ok(()), Err)?;
+    /// 503 if the memory for encoding could not be reserved.
+    pub(crate) fn whole(mut self) -> Result<Self, Error> {
+        self.refusal.take().map_or(Ok(()), Err)?;
         self.bytes.shrink_to_fit();
-        Ok(written(count_answer(
-            &self.call.call.app.service.in_flight.answer_bytes,
-            self.call.scope_in_flight(),
-            self.bytes,
-        )?))
+        Ok(self)
+    }
+
+    /// # Errors
+    /// 503 if any memory could not be reserved.
+    pub(crate) fn respond(self) -> Result<Response, Error> {
+        let Self { memory: Memory(pools, scope), bytes, held: _held, .. } = self.whole()?;
+        Ok(written(count_answer(&pools.answer_bytes, scope.cloned(), bytes)?))
+    }
+
+    /// As [`LongJson::respond`] for JSON that is [whole](LongJson::whole), but it waits for the memory.
+    pub(crate) async fn respond_by(self, until: Instant) -> Result<Response, Error> {
+        if self.bytes.len() <= SMALL_ANSWER_BYTES {
+            return self.respond();
+        }
+        let (Memory(pools, scope), bytes) = (self.memory, self.bytes.capacity());
+        let reserved = await_memory(until, || Ok(reserve_answer(&pools.answer_bytes, scope.cloned(), bytes)?)).await?;
+        Ok(written(reserved.hold(self.bytes)))
+    }
+}
+
+/// Repeats `attempt` while it finds the tenant's share of a pool used up.
+pub(crate) async fn await_memory<T>(until: Instant, mut attempt: impl FnMut() -> Result<T, Error>) -> Result<T, Error> {
+    loop {
+        match attempt() {
+            Err(Error::Service(service::Error::Exhausted(_))) if Instant::now() + OUTAGE_PAUSE < until => {}
+            result => return result,
+        }
+        sleep(OUTAGE_PAUSE).await;
     }
 }
 
@@ -52,7 +96,7 @@ impl io::Write for LongJson<'_> {
         if self.bytes.len() + bytes.len() > self.bytes.capacity() {
             let capacity = (self.bytes.len() + bytes.len()).max(2 * self.bytes.capacity());
             // The old buffer lives until it is copied, and so does the last one when it shrinks.
-            if let Err(refusal) = self.call.hold(&mut self.held, 2 * capacity) {
+            if let Err(refusal) = self.memory.hold(&mut self.held, 2 * capacity) {
                 self.refusal = Some(refusal);
                 return Err(io::ErrorKind::OutOfMemory.into());
             }

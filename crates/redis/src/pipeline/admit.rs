@@ -26,9 +26,7 @@ impl Operation<Pipeline<'_>> for Admission {
 
 impl Pipeline<'_> {
     pub(crate) async fn admit(&mut self) -> Result<(), Error> {
-        if self.budget.skips_rest() {
-            return Err(Error::Skipped);
-        }
+        self.check_goes_on()?;
         if !fair::may_begin(fair::Turn::Overdue) {
             return Err(service::Error::Exhausted(Resource::ProcessorTime).into());
         }
@@ -40,6 +38,7 @@ impl Pipeline<'_> {
             return Ok(());
         }
         self.settle().await;
+        self.check_goes_on()?;
         Box::pin(self.submit(&mut Admission, Policy { deadline: Instant::now(), ..self.policy() })).await
     }
 

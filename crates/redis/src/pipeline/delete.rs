@@ -7,10 +7,10 @@
 use std::sync::Arc;
 
 use commands::{Args, Arguments, BULK_KEYS_MIN, Load, Outcome, Part, Sizes, delete_time, deletes};
-use executor::{Attempt, Client, Error, Policy};
-use service::{AnyReader, Consistency, WriteRequest, audit::Delete, ledger::Held};
+use executor::{Attempt, Client, Error, Flush, Policy};
+use service::{AnyReader, Consistency, audit::Delete, ledger::Held};
 use state::{
-    applied::FEATURE_LEVEL_COLLECTIONS,
+    applied::{FEATURE_LEVEL_COLLECTIONS, FEATURE_LEVEL_NINTH},
     bounds::{DELETE_KEY_BYTES_MAX, DELETE_KEYS_MAX},
     command::{Atomic, Mode, Write},
     ids::Store,
@@ -107,8 +107,9 @@ impl Pipeline<'_> {
         known.caller.entity.databases.admit(self.session.database).map_err(commands::Error::from)?;
         self.views.clear();
         self.log_flush(self.session.database.store());
-        // Only a flush in a transaction can have a receipt.
-        if self.keeps_receipts() && self.may_flush_in_transaction()? {
+        // Below this level, only a flush in a transaction can have a receipt.
+        let is_upgrading = !self.redis.service.peer_service().has_level(FEATURE_LEVEL_NINTH);
+        if is_upgrading && self.keeps_receipts() && self.may_flush_in_transaction()? {
             let (request, policy) =
                 (self.request(Part::Command(Arguments::new(&[b"FLUSHDB"])), Load::Scan), self.policy());
             let response =
@@ -135,17 +136,12 @@ impl Pipeline<'_> {
 
     /// Deletes all keys atomically. Returns false, with nothing done, if they are too many.
     async fn flush_at_once(&mut self) -> Result<bool, Error> {
-        let (service, database, caller) = (&self.redis.service, self.session.database, self.session.caller()?.clone());
         let keys = self.local_usage()?.keys;
         let deadline = self.budget.deadline_with(delete_time(usize::try_from(keys).unwrap_or(usize::MAX)));
-        let mut flush = |attempt: &Attempt| {
-            let (mut caller, deadline) = (caller.clone(), attempt.deadline + attempt.commit_time());
-            async move { service.flush(WriteRequest::new(&mut caller, database.store(), deadline), database.space()).await }
-        };
-        self.submit(&mut flush, Policy { deadline, ..self.policy() }).await
+        self.submit(&mut Flush(&self.redis.executor, self.session.database), Policy { deadline, ..self.policy() }).await
     }
 
-    /// Whether the database is small enough for that by a wide margin, for this node may lag.
+    /// Whether the database is small enough for a flush in a transaction. The margin is wide, because this node may lag.
     pub(super) fn may_flush_in_transaction(&self) -> Result<bool, Error> {
         let usage = self.local_usage()?;
         Ok(usage.keys <= DELETE_KEYS_MAX as u64 / 2 && usage.bytes <= DELETE_KEY_BYTES_MAX as u64 / 2)

@@ -161,7 +161,7 @@ impl<'a> Pipeline<'a> {
     /// As [`Pipeline::settle_earlier`], before a command that must be skipped after a failure.
     pub(super) async fn await_earlier(&mut self) -> Result<(), Error> {
         self.settle_earlier().await;
-        if self.budget.skips_rest() { Err(Error::Skipped) } else { Ok(()) }
+        self.check_goes_on()
     }
 
     async fn settle_gathered(&mut self) -> Option<Outcome> {
@@ -220,7 +220,7 @@ impl<'a> Pipeline<'a> {
         if order.answered > 0 && self.has_replies_due(fair::checkpoint()) {
             self.send_replies().await;
         }
-        if self.budget.skips_rest() { Err(Error::Skipped) } else { Ok(()) }
+        self.check_goes_on()
     }
 
     async fn settle_writes(

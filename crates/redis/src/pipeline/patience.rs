@@ -17,7 +17,7 @@ use timing::{OUTAGE_PAUSE, OUTAGE_TIME_MAX};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::Pipeline;
-use crate::link::SMALL_INPUT_BYTES;
+use crate::link::CHUNK_BYTES;
 
 impl Client for Pipeline<'_> {
     fn caller(&mut self) -> Result<&mut Arc<KnownCaller>, Error> {
@@ -50,8 +50,8 @@ impl Client for Pipeline<'_> {
         self.send_replies().await;
         let watch = async {
             // The end of a longer pipeline goes unnoticed, and the node executes the pipeline as Redis would.
-            while self.link.early_input.len() < SMALL_INPUT_BYTES {
-                self.recorder.traffic.input_bytes += self.link.read_early().await? as u64;
+            while self.link.early.bytes() < CHUNK_BYTES {
+                self.link.read_early().await?;
             }
             pending::<std::io::Result<()>>().await
         };

@@ -13,14 +13,11 @@ use executor::{
     Attempt, Attempted, Blocked, Class, Client, Error, Obstacle, Operation, Patience, Policy, Response, Steps,
 };
 use futures_util::FutureExt;
-use service::{
-    journal::WaitsFor,
-    ledger::{Held, Reservation},
-};
+use service::{journal::WaitsFor, ledger::Held};
 use tokio::{task::coop::unconstrained, time::Instant};
 
 use super::Pipeline;
-use crate::{link::SMALL_INPUT_BYTES, session::Counted};
+use crate::{link::CHUNK_BYTES, session::Counted};
 
 /// The memory that a blocked client takes for each key, besides its name.
 const WAITER_BYTES: usize = 256;
@@ -39,7 +36,7 @@ impl Operation<Pipeline<'_>> for Pop<'_> {
         let attempted = async {
             self.blocked.confirm_leader().await?;
             // A client may send a long pipeline whose pops all find elements, so this does not read on without a bound.
-            let bytes_max = if self.blocked.waiter().has_waited { usize::MAX } else { SMALL_INPUT_BYTES };
+            let bytes_max = if self.blocked.waiter().has_waited { usize::MAX } else { CHUNK_BYTES };
             pipeline.read_arrived(bytes_max)?.map_err(|error| pipeline.lose_link(error))?;
             pipeline.redis.executor.check_caller(pipeline.caller()?)?;
             pipeline.views.clear();
@@ -94,7 +91,7 @@ impl Pipeline<'_> {
     async fn pop_until_answered(&mut self, blocked: &mut Blocked<'_>, args: &Arguments) -> Result<(), Error> {
         let mut outcome = if self.gathered.is_empty() {
             Some(self.try_pop(blocked, args).await?)
-        } else if let Err(error) = self.read_arrived(SMALL_INPUT_BYTES)? {
+        } else if let Err(error) = self.read_arrived(CHUNK_BYTES)? {
             self.settle().await;
             return Err(self.lose_link(error));
         } else {
@@ -129,10 +126,9 @@ impl Pipeline<'_> {
     /// Waits until an attempt is due, and passes messages on meanwhile. Returns false at the client's timeout.
     async fn block(&mut self, blocked: &mut Blocked<'_>) -> Result<bool, Error> {
         self.check_may_block()?;
-        if self.budget.skips_rest() {
-            return Err(Error::Skipped);
-        }
+        self.check_goes_on()?;
         self.send().await.map_err(|error| self.lose_link(error))?;
+        self.check_goes_on()?;
         self.release();
         let _counted = Counted::new(self.session.caller()?, |meter| &meter.redis.blocked);
         let is_due = loop {
@@ -174,7 +170,7 @@ impl Pipeline<'_> {
             tokio::select! {
                 biased;
                 read = self.link.read_early() => match read {
-                    Ok(count) => self.reserve_early(count)?,
+                    Ok(()) => self.reserve_early()?,
                     Err(error) => return Err(self.lose_link(error)),
                 },
                 is_due = &mut sleep => return is_due.map(Some),
@@ -185,11 +181,11 @@ impl Pipeline<'_> {
 
     /// Reads the input that has arrived, until `bytes_max` are waiting. The inner error says that the client has gone.
     fn read_arrived(&mut self, bytes_max: usize) -> Result<io::Result<()>, Error> {
-        while self.link.early_input.len() < bytes_max
+        while self.link.early.bytes() < bytes_max
             && let Some(read) = unconstrained(self.link.read_early()).now_or_never()
         {
             match read {
-                Ok(count) => self.reserve_early(count)?,
+                Ok(()) => self.reserve_early()?,
                 Err(error) => return Ok(Err(error)),
             }
         }
@@ -198,16 +194,11 @@ impl Pipeline<'_> {
 
     /// Reserves the memory of commands that wait until the pop has its reply. Without it the pop fails, because it could no longer
     /// tell whether its client is there.
-    fn reserve_early(&mut self, bytes: usize) -> Result<(), Error> {
+    fn reserve_early(&mut self) -> Result<(), Error> {
         const TOO_MANY: commands::Error = commands::Error::text(
             "too many commands were sent after a blocking pop; nothing was popped. Use a connection of its own",
         );
-        self.recorder.traffic.input_bytes += bytes as u64;
-        if self.link.early_input.len() > 2 * SMALL_INPUT_BYTES {
-            let new =
-                || Reservation::new(&self.redis.service.in_flight.body_bytes, self.session.scope_in_flight().cloned());
-            self.link.early_reserved.get_or_insert_with(new).add(bytes).map_err(|_| TOO_MANY)?;
-        }
-        Ok(())
+        let account = self.session.input_account(&self.redis.service).ok_or(Error::NoAuth)?;
+        Ok(self.link.early.reserve(account).map_err(|_| TOO_MANY)?)
     }
 }

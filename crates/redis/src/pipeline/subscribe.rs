@@ -8,7 +8,7 @@ use pubsub::{Closed, Mailbox};
 use tokio::time::Instant;
 
 use super::Pipeline;
-use crate::replies::REPLIES_BYTES;
+use crate::{link::FLOODED, replies::REPLIES_BYTES};
 
 /// Subscribes to channels or patterns, and returns the number of subscriptions after each.
 struct Subscribe<'a>(Kind, Args<'a>);
@@ -128,7 +128,11 @@ impl Pipeline<'_> {
             // A large message is sent from the bytes that all its receivers share.
             if let Some(message) = large {
                 self.recorder.traffic.output_bytes += message.tail.len() as u64;
-                self.link.transport.write(&message.tail, || self.views.clear()).await?;
+                let account = self.session.input_account(&self.redis.service);
+                self.link.write(&message.tail, account, || self.views.clear()).await?;
+            }
+            if self.link.is_flooded {
+                return Err(io::Error::other(FLOODED.text));
             }
             mailbox.sent();
         }

@@ -32,8 +32,43 @@ fn a_pipeline_is_longer_than_every_buffer_and_keeps_its_order() {
     sending.join().unwrap();
 }
 
+/// Sends `INCR n` and then so many `ECHO`s of 10 kB, before it reads the first reply. Returns the replies until the connection ends.
+fn send_before_reading(redis: &mut Redis, echoes: usize) -> Vec<String> {
+    let (mut pipeline, mut echo) = (Vec::new(), Vec::new());
+    request::write(&mut pipeline, &["INCR", "n"]);
+    request::write(&mut echo, &["ECHO", &"e".repeat(10_000)]);
+    redis.send(&[pipeline, echo.repeat(echoes)].concat());
+    (0..=echoes).map_while(|_| redis.read()).collect()
+}
+
 #[test]
-fn a_client_that_reads_nothing_is_not_read_either() {
+fn a_client_may_send_a_whole_pipeline_before_it_reads() {
+    let dir = tempdir().unwrap();
+    let server = Server::start(dir.path());
+    let mut redis = Redis::login(&server, &server.create_key("tenant"));
+    let replies = send_before_reading(&mut redis, 5_000);
+    assert_eq!(replies.iter().filter(|reply| reply.len() == 10_000).count(), 5_000);
+    assert_eq!(redis.ask(&["GET", "n"]), "1");
+}
+
+#[test]
+fn a_pipeline_beyond_the_tenants_memory_gets_a_reply_for_each_command_and_ends_the_connection() {
+    let dir = tempdir().unwrap();
+    let server = Server::start_with(dir.path(), &[], &[("INSIDB_BODY_BYTES_IN_FLIGHT_MAX", "33554432")]);
+    let key = server.create_key("tenant");
+    let mut redis = Redis::login(&server, &key);
+    let replies = send_before_reading(&mut redis, 8_000);
+    assert_eq!((replies.len(), &*replies[0]), (8_001, "1"));
+    let refused = Vec::from_iter(replies[1..].iter().skip_while(|reply| reply.len() == 10_000));
+    assert!(!refused.is_empty() && refused.iter().all(|reply| reply.contains("body_bytes_in_flight_max")));
+    assert_eq!(redis.read(), None);
+    // The memory is free again.
+    let replies = send_before_reading(&mut Redis::login(&server, &key), 1_500);
+    assert_eq!((&*replies[0], replies[1_500].len()), ("2", 10_000));
+}
+
+#[test]
+fn the_replies_to_a_client_that_reads_nothing_are_not_buffered() {
     let dir = tempdir().unwrap();
     let server = Server::start(dir.path());
     let mut redis = Redis::login(&server, &server.create_key("tenant"));

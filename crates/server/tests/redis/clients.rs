@@ -261,6 +261,31 @@ fn celery_keeps_its_jobs_in_database_1_through_a_restart_of_all_nodes() {
     assert!(child.wait().unwrap().success());
 }
 
+/// Such a job is too large for a receipt, so only the attempt that has popped it can deliver it.
+#[test]
+fn celery_loses_no_large_job_while_the_followers_stall() {
+    const STALL: Duration = Duration::from_millis(1_200);
+    if programs("large_jobs").is_empty() {
+        return;
+    }
+    let cluster = crate::batches::start();
+    let mut program = celery("large_jobs", &cluster, &choose_for_redis(&cluster, "celery", 1 << 30));
+    let mut child = program.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+    let (output, ran) = (BufReader::new(child.stdout.take().unwrap()), Arc::new(AtomicUsize::new(0)));
+    let counted = ran.clone();
+    spawn(move || output.lines().for_each(|_| _ = counted.fetch_add(1, Relaxed)));
+    for stall in 0..setting("INSIDB_STALLS", 4) {
+        // Celery uses node 1, which leads three times out of four.
+        let (leader, before) = (usize::from(stall % 4 > 0), ran.load(Relaxed));
+        crate::batches::elect(&cluster, leader);
+        wait_for("jobs to run", || (ran.load(Relaxed) > before + 3).then_some(()));
+        cluster.others(leader).into_iter().for_each(|follower| cluster.signal(follower, "STOP"));
+        sleep(STALL);
+        cluster.others(leader).into_iter().for_each(|follower| cluster.signal(follower, "CONT"));
+    }
+    assert!(child.wait().unwrap().success());
+}
+
 #[test]
 fn job_queues_and_a_client_side_cache_lose_nothing_when_leaders_die() {
     let Some(mut program) = programs("../kill_queues").into_iter().next() else { return };

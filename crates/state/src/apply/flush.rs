@@ -11,17 +11,19 @@ use storage::{KeyRange, Row, Transaction};
 use super::{
     accounts::Opened,
     data::check_caller,
-    reap,
+    producers, reap,
     writer::{Target, Writer},
 };
 use crate::{
+    applied::Applied,
     bounds::{DELETE_KEY_BYTES_MAX, DELETE_KEYS_MAX, PURGE_BYTES_MAX},
     changes::Removal,
     command::Flush,
     ids::{ScopeId, Store},
     kv::Key,
     layout::{self, Deadline, Flushed, FlushedSpaces, SpaceUsage, spaces::own_parts},
-    outcome::{Done, Fault, Rejection},
+    outcome::{Accepted, Done, Fault, Rejection},
+    query,
     rows::{Abort, Rows},
     usage::Usage,
 };
@@ -30,6 +32,32 @@ use crate::{
 const PAGE_BYTES: usize = 256 * 1024;
 /// A flushed key counts as so many rows of a step, because its deadline and its access count lie elsewhere.
 const ROWS_PER_KEY: u32 = 4;
+
+/// Ends the keys [`at_once`] or [`lazily`], unless the flush has a [receipt](producers).
+pub(super) fn apply<T: Transaction>(
+    rows: &mut Rows<T>,
+    next: &Applied,
+    flush: Flush,
+    end_keys: fn(&mut Rows<T>, Store, u64, Flush) -> Result<Done, Abort>,
+) -> Result<Done, Abort> {
+    let flush @ Flush { scope, .. } = Flush { scope: rows.live(flush.scope)?, ..flush };
+    let Some(once) = flush.once else { return end_keys(rows, next.store, next.time_unix_ms, flush) };
+    if let Some(last) = query::last_receipt(rows.read(), scope, once)? {
+        return producers::replay(once, &last).map(|_| Done::Accepted).map_err(|aborted| aborted.abort);
+    }
+    let done = end_keys(rows, next.store, next.time_unix_ms, flush);
+    let result = match done {
+        Ok(_) => Ok(Accepted::of(Vec::new())),
+        // The proposer goes on in steps, after which a delayed attempt would succeed.
+        Err(Abort::Refused(Rejection::NotReady)) => Err(Rejection::NotReady.into()),
+        Err(_) => return done,
+    };
+    // Nothing would remove the receipt of a scope without an account.
+    if Opened::find(rows, scope)?.is_some() {
+        producers::replace(rows, scope, next.point().index, &producers::receipt_of(once, &result))?;
+    }
+    done
+}
 
 pub(super) fn at_once<T: Transaction>(
     rows: &mut Rows<T>,
@@ -169,7 +197,7 @@ pub(super) fn count_removed<T: Transaction>(
 
 /// Checks the caller and the number of keys. Returns the scope's account if it has one, and the usage of the space.
 fn open<T: Transaction>(rows: &Rows<T>, store: Store, flush: Flush) -> Result<Option<(Opened, Usage)>, Abort> {
-    let Flush { scope, api_key, control_index, space } = flush;
+    let Flush { scope, api_key, control_index, space, .. } = flush;
     check_caller(rows.read(), store, scope, api_key, control_index)?;
     let Some(opened) = Opened::find(rows, scope)? else { return Ok(None) };
     match SpaceUsage::part(rows.read(), scope, space, opened.account.usage)? {

@@ -19,7 +19,7 @@ use crate::{
     },
     databases::{Layout, Numbers},
     hash::StateHash,
-    ids::{ApiKeyHash, ApiKeyId, NodeId, Position, ScopeId, Slot, Store},
+    ids::{ApiKeyHash, ApiKeyId, NodeId, Position, RequestId, ScopeId, Slot, Store},
     kv::{Key, Value},
     listing::{Listing, Range},
     member::{Edit, Kind, position},
@@ -151,7 +151,8 @@ fn seeds() -> Vec<Vec<u8>> {
         |listing| in_mode(&root, Mode::Atomic(Atomic { listing: Some(Box::new(listing)), ..Atomic::default() }));
     let guarded = guard(Listing::Keys { ranges, hash: StateHash::default(), count: Some(0) });
     let bulk = guard(Listing::BulkKeys { ranges: Vec::new(), hash: StateHash::default(), count: None });
-    let flush = Flush { scope: ScopeId::ROOT, api_key: ApiKeyId::ROOT, control_index: 3, space: Space::HOME };
+    let flush =
+        Flush { scope: ScopeId::ROOT, api_key: ApiKeyId::ROOT, control_index: 3, space: Space::HOME, once: None };
     let layout = Layout::new(4, Numbers::from_iter([1]));
     let allowances = Allowances { patience_ms: Some(5_000), value_bytes_max: Some(1 << 24), layout, epoch: 0 };
     let edit = |kind, is_new, member: Option<&[u8]>| {
@@ -236,6 +237,9 @@ fn seeds() -> Vec<Vec<u8>> {
         vec![guarded, Command::NoteBackup(LastBackup { created_unix_ms: 4, bytes: 9, node: NodeId(1) })],
         vec![bulk, execute(b"one", Eviction::Off), Command::Flush(flush)],
         vec![execute(b"one", Eviction::Off), Command::FlushLazily(flush), execute(b"two", Eviction::Off)],
+        [9, 9, 8]
+            .map(|at| Command::FlushLazily(Flush { once: Some(Once::sequenced(RequestId([1; 16]), at)), ..flush }))
+            .into(),
         vec![in_mode(&published, Mode::Independent(Eviction::ByUse)), Command::Writes(published)],
     ];
     let mut seeds: Vec<_> =

@@ -34,8 +34,13 @@ fn commands(batch: impl Strategy<Value = Vec<Command>>) -> impl Strategy<Value =
                 first.writes = [&[publish], &*first.writes].concat().into();
             }
             (Some(Command::Writes(Writes { scope, .. })), 4..=6) => {
-                let flush =
-                    Flush { scope: *scope, api_key: ApiKeyId::ROOT, control_index: 9, space: Default::default() };
+                let flush = Flush {
+                    scope: *scope,
+                    api_key: ApiKeyId::ROOT,
+                    control_index: 9,
+                    space: Default::default(),
+                    once: None,
+                };
                 commands.push(if variant == 4 { Command::Flush(flush) } else { Command::FlushLazily(flush) });
             }
             (Some(&mut Command::Writes(Writes { scope, .. })), 7) => {

@@ -121,6 +121,7 @@ impl<E: Engine> Model<E> {
             Step::Reap(rows_max) => drop(self.store.apply(Command::Cleanup(Cleanup::Reap { scope: SCOPE, rows_max }))),
             Step::Flush => {
                 self.store.apply(Command::FlushLazily(Flush {
+                    once: None,
                     space: Default::default(),
                     scope: SCOPE,
                     api_key: ApiKeyId::ROOT,

@@ -46,7 +46,8 @@ fn command() -> impl Strategy<Value = Command> {
         1 => (key(), condition()).prop_map(|(key, condition)| Write::Delete { key, condition }),
         1 => key().prop_map(|key| Write::bump(key, 1)),
     ];
-    let flush = Flush { scope: SCOPE, api_key: ApiKeyId::ROOT, control_index: 0, space: Default::default() };
+    let flush =
+        Flush { scope: SCOPE, api_key: ApiKeyId::ROOT, control_index: 0, space: Default::default(), once: None };
     prop_oneof![
         12 => vec(write, 1..3).prop_map(writes),
         1 => prop_oneof![Just(Command::Flush(flush)), Just(Command::FlushLazily(flush))],

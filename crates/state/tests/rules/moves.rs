@@ -173,6 +173,7 @@ impl Pair {
             Step::Flush => {
                 let Entity { id, scope, .. } = self.source.entity();
                 return drop(self.source.apply(Command::FlushLazily(Flush {
+                    once: None,
                     scope,
                     api_key: id,
                     control_index: 0,

@@ -1,10 +1,10 @@
 //! A producer's requests are applied once and in ascending order, and leave one row.
 
 use state::{
-    applied::{FEATURE_LEVEL_EIGHTH, FEATURE_LEVEL_RECEIPTS},
+    applied::{FEATURE_LEVEL_EIGHTH, FEATURE_LEVEL_NINTH, FEATURE_LEVEL_RECEIPTS},
     bounds::{REPLIES_KEPT_BYTES, REQUEST_KEPT_MS},
-    command::{Atomic, Cleanup, Command, Condition, Counter, Mode, Once, Receipt, Write, Writes},
-    ids::{RequestId, ScopeId, Store},
+    command::{Atomic, Cleanup, Command, Condition, Counter, Flush, Mode, Once, Receipt, Write, Writes},
+    ids::{ApiKeyId, RequestId, ScopeId, Store},
     kv::Value,
     outcome::{Done, Outcome, Rejection},
 };
@@ -88,6 +88,32 @@ fn a_receipt_replaces_only_an_earlier_one_and_only_long_replies_are_pushed_out()
     sum(&mut store, with_receipts(&[receipt(request(3, 1), REPLIES_KEPT_BYTES as usize - 100)])).unwrap();
     assert_eq!([short.once, long.once].map(|once| found(&store, once)), [Some(short), Some(receipt(long.once, 0))]);
     store.machine.reader().recount().unwrap();
+}
+
+#[test]
+fn a_flush_takes_effect_once() {
+    for command in [Command::Flush, Command::FlushLazily] {
+        let host = DiskHost::new();
+        let mut store = at_level(&host, FEATURE_LEVEL_NINTH);
+        let flush = |sequence| {
+            let (space, once) = (Default::default(), Some(request(1, sequence)));
+            command(Flush { scope: ScopeId::ROOT, api_key: ApiKeyId::ROOT, control_index: 0, space, once })
+        };
+        assert_eq!(postcard::from_bytes::<Command>(&postcard::to_stdvec(&flush(5)).unwrap()).unwrap(), flush(5));
+        assert_eq!(sum(&mut store, plain(request(2, 1))), Ok(1));
+        assert_eq!(store.apply(flush(5)), Outcome::Done(Done::Accepted));
+        assert_eq!(sum(&mut store, plain(request(2, 2))), Ok(1));
+        assert_eq!(
+            [5, 4].map(|at| store.apply(flush(at))),
+            [Outcome::Done(Done::Accepted), Outcome::Refused(Rejection::Fenced)]
+        );
+        assert_eq!(
+            sum(&mut store, plain(request(2, 3))),
+            Ok(2),
+            "neither the repeat nor the abandoned flush has ended the key"
+        );
+        store.machine.reader().recount().unwrap();
+    }
 }
 
 #[test]

@@ -103,7 +103,7 @@ impl<H: Host> goldenscript::Runner for Runner<H> {
                 let scope = scope(positional(&mut args)?);
                 let api_key = args.take_key("by").map_or(ApiKeyId::ROOT, api_key);
                 let control_index = args.take_key("at").unwrap_or("0").parse()?;
-                self.apply(Command::Flush(Flush { scope, api_key, control_index, space: Space::HOME }))
+                self.apply(Command::Flush(Flush { scope, api_key, control_index, space: Space::HOME, once: None }))
             }
             "seen" => {
                 let scope = scope(positional(&mut args)?);

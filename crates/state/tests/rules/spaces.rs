@@ -69,7 +69,8 @@ fn follow<H: Host>(store: Store, steps: &[Step]) {
                 model.remove(&place);
             }
             Step::Flush(space, is_lazy) => {
-                let flush = Flush { scope: SCOPE, api_key: ApiKeyId::ROOT, control_index: 0, space: SPACES[space] };
+                let flush =
+                    Flush { scope: SCOPE, api_key: ApiKeyId::ROOT, control_index: 0, space: SPACES[space], once: None };
                 timed.apply(if is_lazy { Command::FlushLazily(flush) } else { Command::Flush(flush) });
                 model.retain(|place, _| place.0 != space);
             }

@@ -199,3 +199,54 @@ fn increments_outlast(
         replies.into_iter().find(|reply| reply.starts_with('-')).map_or(Ok(()), Err)
     });
 }
+
+/// Clients that do not read have filled the tenant's memory for replies at the follower, but not at the leader.
+#[test]
+fn a_pop_whose_reply_does_not_fit_is_refused_before_its_commit() {
+    const JOBS: usize = 6;
+    let cluster = start_with("answer_bytes_in_flight_max = 33554432\n");
+    elect(&cluster, LEADER);
+    let job = "j".repeat(1_000_000);
+    undisturbed(|| {
+        let key = tenant(&cluster);
+        let (mut leader, mut worker) = (cluster.redis(LEADER, &key, 0), cluster.redis(FOLLOWER, &key, 0));
+        for command in ["RPUSH jobs"; JOBS].into_iter().chain(["SET report"]) {
+            ask(&mut leader, &[format!("{command} {job}")])?;
+        }
+        // Each reply is larger than the sockets' buffers, and they leave less of the share than three jobs take.
+        let mut readers = [(); 2].map(|()| cluster.redis(FOLLOWER, &key, 0));
+        for reader in &mut readers {
+            reader.send(format!("MGET{}\r\n", " report".repeat(8)).as_bytes());
+            reader.stream.peek(&mut [0]).unwrap();
+        }
+        let refusal = worker.ask(&["RPOP", "jobs", "3"]);
+        check(&mut leader, &[("LLEN jobs", &JOBS.to_string())])?;
+        assert!(refusal.contains("nothing was done"), "{refusal:.200}");
+
+        readers.iter_mut().for_each(|reader| drop(reader.read()));
+        let jobs = wait_for("memory", || {
+            Some(worker.ask(&["RPOP", "jobs", "3"])).filter(|it| !it.contains("nothing was done"))
+        });
+        if jobs.len() < 3 * job.len() {
+            return Err(jobs);
+        }
+        check(&mut leader, &[("LLEN jobs", "3")])
+    });
+}
+
+/// The reply passes through several buffers on its way, and the share has room for only one of them.
+#[test]
+fn a_pop_over_http_needs_memory_for_its_reply_only_once() {
+    let cluster = start_with("answer_bytes_in_flight_max = 16777216\n");
+    elect(&cluster, LEADER);
+    let push = format!("RPUSH jobs {}", "j".repeat(1_000_000));
+    for node in [LEADER, FOLLOWER] {
+        undisturbed(|| {
+            let key = tenant(&cluster);
+            (0..7).try_for_each(|_| ask(&mut cluster.redis(LEADER, &key, 0), &[&push]).map(drop))?;
+            let answer = cluster.client(node, &key).post("/redis/0", json!(["RPOP", "jobs", 7]));
+            let jobs = answer.json()["result"].as_array().map(Vec::len);
+            if jobs == Some(7) { Ok(()) } else { Err(format!("{:.200}", answer.json().to_string())) }
+        });
+    }
+}

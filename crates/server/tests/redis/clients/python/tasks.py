@@ -1,4 +1,4 @@
-"""The Celery application of rounds.py and queues.py."""
+"""The Celery application of the programs in this folder."""
 
 import os
 
@@ -13,4 +13,10 @@ def upper(text: str) -> str:
     return text.upper()
 
 
+def note_number(path: str, number: int, _ballast: str) -> None:
+    with open(path, "a") as notes:
+        print(number, file=notes)
+
+
 shout, report = app.task(upper), app.task(queue_jobs.shout)
+note = app.task(note_number, ignore_result=True)
