@@ -1,4 +1,4 @@
-//! The simulated disk of one process. It can crash in the middle of an operation, fail, fill up, and corrupt data.
+//! The simulated disk of one process. It can crash in the middle of an operation, fail, fill up, corrupt data, and sync slowly.
 
 use std::{
     io,
@@ -8,10 +8,39 @@ use std::{
         atomic::{AtomicBool, AtomicU64, Ordering},
     },
     task::Poll,
+    time::Duration,
 };
 
 use insidb_testkit::Random;
 use storage::fs::{Disk, File, faulty::FaultyDisk};
+
+use crate::threads::await_sync;
+
+/// How long the syncs of a machine's disk take. Clones share it.
+#[derive(Clone, Debug)]
+pub(crate) struct SyncTime(Arc<Mutex<((u64, u64), Random)>>);
+
+impl SyncTime {
+    /// Syncs that take no time.
+    pub(crate) fn new(random: Random) -> Self {
+        Self(Arc::new(Mutex::new(((0, 0), random))))
+    }
+
+    /// Sets the least and the most milliseconds.
+    pub(crate) fn set(&self, range_ms: (u64, u64)) {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).0 = range_ms;
+    }
+
+    /// Waits for a sync at `path`. The store's syncs take no time: it holds locks meanwhile, on which other threads would block for real.
+    fn pass(&self, path: &Path) {
+        let time_ms = match &mut *self.0.lock().unwrap_or_else(PoisonError::into_inner) {
+            ((_, 0), _) => return,
+            _ if path.iter().any(|part| part == "store") => return,
+            ((least_ms, most_ms), random) => random.between(*least_ms, *most_ms),
+        };
+        await_sync(Duration::from_millis(time_ms));
+    }
+}
 
 /// The faults that are scheduled for a process's disk.
 #[derive(Clone, Copy, Debug, Default)]
@@ -25,6 +54,7 @@ struct Plan {
 #[derive(Debug)]
 struct Shared {
     disk: FaultyDisk,
+    sync_time: SyncTime,
     is_dead: AtomicBool,
     operations: AtomicU64,
     plan: Mutex<Plan>,
@@ -35,9 +65,9 @@ struct Shared {
 pub(crate) struct Life(Arc<Shared>);
 
 impl Life {
-    pub(crate) fn new(disk: &FaultyDisk) -> Self {
+    pub(crate) fn new(disk: &FaultyDisk, sync_time: SyncTime) -> Self {
         let (is_dead, operations) = (AtomicBool::new(false), AtomicU64::new(0));
-        Self(Arc::new(Shared { disk: disk.clone(), is_dead, operations, plan: Mutex::default() }))
+        Self(Arc::new(Shared { disk: disk.clone(), sync_time, is_dead, operations, plan: Mutex::default() }))
     }
 
     fn plan(&self) -> MutexGuard<'_, Plan> {
@@ -93,20 +123,20 @@ impl Life {
         }
     }
 
-    fn file(&self, file: Arc<dyn File>) -> Arc<dyn File> {
-        Arc::new(LifeFile { life: self.clone(), file })
+    fn file(&self, path: &Path, file: Arc<dyn File>) -> Arc<dyn File> {
+        Arc::new(LifeFile { life: self.clone(), path: path.to_owned(), file })
     }
 }
 
 impl Disk for Life {
     fn open(&self, path: &Path) -> io::Result<Arc<dyn File>> {
         self.begin()?;
-        Ok(self.file(self.0.disk.open(path)?))
+        Ok(self.file(path, self.0.disk.open(path)?))
     }
 
     fn create(&self, path: &Path) -> io::Result<Arc<dyn File>> {
         self.begin()?;
-        Ok(self.file(self.0.disk.create(path)?))
+        Ok(self.file(path, self.0.disk.create(path)?))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
@@ -130,6 +160,7 @@ impl Disk for Life {
     }
 
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
+        self.0.sync_time.pass(dir);
         self.begin()?;
         self.0.disk.sync_dir(dir)
     }
@@ -143,6 +174,7 @@ impl Disk for Life {
 #[derive(Debug)]
 struct LifeFile {
     life: Life,
+    path: PathBuf,
     file: Arc<dyn File>,
 }
 
@@ -183,6 +215,7 @@ impl File for LifeFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
+        self.life.0.sync_time.pass(&self.path);
         if let Err(error) = self.life.begin() {
             if !self.life.is_dead() {
                 // A failed sync has its own effect: the written pages count as clean.

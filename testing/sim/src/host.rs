@@ -22,7 +22,7 @@ use uuid::Uuid;
 
 use crate::{
     destination::Shelf,
-    disk::{Life, rot},
+    disk::{Life, SyncTime, rot},
     network::{Net, Place, SimNetwork},
     threads::{Clocks, Threads},
 };
@@ -39,6 +39,8 @@ const SMALL: &str = "checkpoint_bytes = 65536\ncheckpoint_interval_ms = 1500\n\
     values_dirty_bytes_max = 1048576\n\
     log_segment_bytes = 1048576\nlog_tail_bytes = 16384\nmax_value_size = 16384\nbody_bytes_in_flight_max = 4194304\n\
     request_timeout_ms = 3000\n";
+/// The defaults, which allow values of 1 MiB, with a log that takes less memory.
+pub(crate) const USUAL: &str = "log_segment_bytes = 4194304\n";
 /// The settings with which a node assumes that its Redis clients can find another node. It opens neither port.
 pub(crate) const SENTINEL: &str = "resp_address = \"127.0.0.1:2\"\nsentinel_address = \"127.0.0.1:3\"\n";
 
@@ -73,6 +75,7 @@ pub(crate) struct Host {
     /// How often its address has changed.
     moves: u64,
     disk: FaultyDisk,
+    pub(crate) sync_time: SyncTime,
     home: PathBuf,
     /// The id of the node on its disk.
     node: u64,
@@ -106,6 +109,7 @@ impl Host {
             address: format!("node{place}:8082"),
             moves: 0,
             disk: FaultyDisk::new(),
+            sync_time: SyncTime::new(random.fork("syncs")),
             home: home.to_owned(),
             node: 1 + place as u64,
             wipes: 0,
@@ -169,7 +173,7 @@ impl Host {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
         let runtime = runtime.expect("a runtime needs nothing");
         let threads = Threads::new(self.clocks.clone(), self.random.fork(&format!("process {}", self.starts)));
-        let life = Life::new(&self.disk);
+        let life = Life::new(&self.disk, self.sync_time.clone());
         let fate = Arc::<Mutex<Fate>>::default();
         let has_served = Arc::<AtomicBool>::default();
         let (stop, stopped) = oneshot::channel();

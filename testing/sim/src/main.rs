@@ -13,7 +13,7 @@ use std::{
 };
 
 use clap::{Parser, ValueEnum};
-use sim::{Fault, Options, Trace, run, run_history, run_transcript};
+use sim::{Fault, Options, Trace, run, run_history, run_slow, run_transcript};
 
 /// Runs seeds until one shows a fault.
 #[derive(Clone, Parser)]
@@ -46,6 +46,9 @@ struct Arguments {
     /// Restores tenants from an archive whose destination fails, instead of running the random clients.
     #[arg(long, conflicts_with_all = ["transcript", "patience_ms"])]
     history: bool,
+    /// Runs a patient tenant's workers on slow disks and links, instead of the random clients. No command may fail.
+    #[arg(long, conflicts_with_all = ["transcript", "history", "faults", "patience_ms"])]
+    slow: bool,
     /// Continues after a seed that fails.
     #[arg(long)]
     keep_going: bool,
@@ -75,6 +78,7 @@ fn run_one(arguments: &Arguments) -> ExitCode {
     let report = match arguments.transcript.clone() {
         Some(path) => run_transcript(options, path),
         None if arguments.history => run_history(options),
+        None if arguments.slow => run_slow(options),
         None => run(options),
     };
     match report {
@@ -143,7 +147,7 @@ fn run_in_a_process(arguments: &Arguments, seed: u64) -> Result<BTreeMap<String,
         Some(path) => command.arg("--transcript").arg(path),
         None => command.args(["--duration-ms", &arguments.duration_ms.to_string()]),
     };
-    command.args(arguments.history.then_some("--history"));
+    command.args(arguments.history.then_some("--history")).args(arguments.slow.then_some("--slow"));
     if let Some(nodes) = arguments.nodes {
         command.args(["--nodes", &nodes.to_string()]);
     }

@@ -75,6 +75,10 @@ pub enum Fault {
     CutLinkAndRestart,
     /// The leader's machine fails, and later the others. All reboot, and only the former leader's wall clock is right.
     RebootWithWrongClocks,
+    /// The syncs of all disks take up to a second.
+    SlowDisks,
+    /// All links have little bandwidth.
+    SlowLinks,
 }
 
 /// Every fault, with its weight in the random choice.
@@ -112,6 +116,8 @@ const FAULTS: &[(Fault, u64)] = &[
     (Fault::CutLink, 2),
     (Fault::CutLinkAndRestart, 2),
     (Fault::RebootWithWrongClocks, 3),
+    (Fault::SlowDisks, 6),
+    (Fault::SlowLinks, 3),
 ];
 
 /// Faults to come.

@@ -31,6 +31,7 @@ use tokio::{
 
 use crate::trace::Trace;
 
+mod bandwidth;
 mod delays;
 mod holds;
 mod names;
@@ -39,6 +40,7 @@ mod redis;
 mod sockets;
 mod way;
 
+use bandwidth::Bandwidth;
 use delays::DelayedVotes;
 use holds::Holds;
 use names::{Directory, NameServer};
@@ -117,6 +119,7 @@ struct State {
     next_id: u64,
     sequence: u64,
     weather: Weather,
+    bandwidth: Bandwidth,
     directory: Directory,
     due: BTreeMap<(Place, u64, u64), (Place, Packet)>,
     links: BTreeMap<(Place, Place), Link>,
@@ -180,7 +183,7 @@ impl State {
 
     fn deliver(&mut self, from: Place, to: Place, packet: Packet) {
         let (low, high) = self.weather.delay_us;
-        let mut at = self.now_ns + 1_000 * self.random.between(low, high);
+        let mut at = self.bandwidth.send(from, packet.bytes(), self.now_ns) + 1_000 * self.random.between(low, high);
         if let Some(lane) = packet.lane() {
             let last = self.lanes.entry(lane).or_default();
             at = at.max(*last);
@@ -212,6 +215,7 @@ impl Net {
             next_id: 0,
             sequence: 0,
             weather,
+            bandwidth: Bandwidth::default(),
             directory: Directory::default(),
             due: BTreeMap::new(),
             links: BTreeMap::new(),

@@ -3,7 +3,7 @@
 //! They are real threads, because their work blocks. But only one runs at a time, and never concurrently with the
 //! node's runtime. A thread yields when it waits for a [`Signal`]. Once per tick, the host resumes the threads in
 //! creation order. So a thread takes at least a tick to respond, like a disk, and stopping a process's threads stalls
-//! its disk.
+//! its disk. A thread also yields during a [slow sync](await_sync).
 
 use std::{
     any::Any,
@@ -67,6 +67,7 @@ struct State {
     turn: Turn,
     waits_for: Option<Arc<Flag>>,
     until_ns: Option<u64>,
+    is_syncing: bool,
     killed: bool,
 }
 
@@ -83,6 +84,15 @@ thread_local! {
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Lets time pass for the current thread. The runtime's own thread cannot wait.
+pub(crate) fn await_sync(time: Duration) {
+    if let Some((threads, slot)) = OWN.with_borrow(Clone::clone) {
+        lock(&slot.state).is_syncing = true;
+        threads.signal().wait(Some(time));
+        lock(&slot.state).is_syncing = false;
+    }
 }
 
 impl Threads {
@@ -111,6 +121,15 @@ impl Threads {
         ran
     }
 
+    /// As [`Threads::run`], while the runtime blocks. No time passes then, so slow syncs end at once.
+    fn run_without_time(&self) -> bool {
+        for slot in lock(&self.0.slots).iter() {
+            let mut state = lock(&slot.state);
+            state.until_ns = if state.is_syncing { Some(0) } else { state.until_ns };
+        }
+        self.run()
+    }
+
     /// Terminates all threads immediately.
     pub(crate) fn kill(&self) {
         let slots = std::mem::take(&mut *lock(&self.0.slots));
@@ -129,7 +148,7 @@ impl Threads {
     }
 
     fn start(&self, name: &str, body: Body) -> io::Result<Arc<Slot>> {
-        let state = State { turn: Turn::Waiting, waits_for: None, until_ns: None, killed: false };
+        let state = State { turn: Turn::Waiting, waits_for: None, until_ns: None, is_syncing: false, killed: false };
         let slot = Arc::new(Slot { name: name.to_owned(), state: Mutex::new(state), changed: Condvar::new() });
         let (threads, own) = (self.clone(), slot.clone());
         // Tokio uses the virtual clock only inside the runtime's context, so the thread must enter it.
@@ -205,7 +224,7 @@ impl Signal for SimSignal {
             // This is the runtime's own thread, which blocks only during a graceful shutdown. Run the other threads
             // while it waits.
             while !std::mem::take(&mut *lock(&self.flag.0)) {
-                assert!(self.threads.run(), "the runtime waits for a signal that nobody raises");
+                assert!(self.threads.run_without_time(), "the runtime waits for a signal that nobody raises");
             }
             return true;
         };
@@ -236,7 +255,7 @@ struct Running {
 impl Join for Running {
     fn join(self: Box<Self>) {
         while lock(&self.slot.state).turn != Turn::Ended {
-            assert!(self.threads.run(), "nobody raises what thread {:?} waits for", self.slot.name);
+            assert!(self.threads.run_without_time(), "nobody raises what thread {:?} waits for", self.slot.name);
         }
     }
 }

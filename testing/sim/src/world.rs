@@ -37,6 +37,7 @@ mod lasting;
 mod names;
 mod newcomer;
 mod reboot;
+pub(crate) mod slow;
 pub(crate) mod transcript;
 
 const MS_NS: u64 = 1_000_000;

@@ -10,7 +10,7 @@ use insidb_oracle::Store;
 use insidb_testkit::streams::Listener;
 use server::peer::{
     Sender,
-    message::{Ask, Told},
+    message::{Ask, Opaque, Told},
 };
 
 use super::{Answer, Pipeline};
@@ -96,11 +96,16 @@ impl Packet {
         }
     }
 
+    /// The size of a message of a Raft group or of an executor. Other packets count as empty.
     pub(super) fn bytes(&self) -> usize {
         match self {
             Self::Call { asked: Asked::Group(_, bytes), .. }
             | Self::Reply { replied: Ok(Reply::Group(bytes)), .. }
             | Self::Frame { bytes, .. } => bytes.len(),
+            Self::Call { asked: Asked::Node(ask), .. } if let Ask::Execute(Opaque(bytes)) = &**ask => bytes.len(),
+            Self::Reply { replied: Ok(Reply::Node(told)), .. } if let Told::Executed(Opaque(bytes)) = &**told => {
+                bytes.len()
+            }
             _ => 0,
         }
     }

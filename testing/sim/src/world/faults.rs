@@ -21,6 +21,8 @@ pub(super) enum End {
     Wake(Place),
     Heal,
     Calm,
+    QuickDisks,
+    QuickLinks,
     RunDisk(Place),
     EmptyDisk(Place),
     SetClock(Place),
@@ -132,6 +134,15 @@ impl World {
                 self.net.set_weather(Weather { delay_us: (50, 5_000), loss_per_mille, doubled_per_mille });
                 self.later(200, 3_000, End::Calm);
             }
+            Fault::SlowDisks => {
+                let most_ms = random.between(20, 1_000);
+                self.set_sync_times((random.below(most_ms), most_ms));
+                self.later(500, 6_000, End::QuickDisks);
+            }
+            Fault::SlowLinks => {
+                self.net.limit_links(Some(random.between(2, 20)));
+                self.later(500, 4_000, End::QuickLinks);
+            }
             Fault::StallDisk if is_up => {
                 self.hosts[place].is_disk_stalled = true;
                 self.later(100, 4_000, End::RunDisk(place));
@@ -213,6 +224,11 @@ impl World {
         }
         self.trace.note(self.now_ns, &format!("fault {fault:?} at {place}"));
         *self.faults.entry(format!("{fault:?}")).or_default() += 1;
+    }
+
+    /// Sets the least and the most milliseconds that a sync takes on each node.
+    pub(super) fn set_sync_times(&self, range_ms: (u64, u64)) {
+        self.hosts.iter().for_each(|host| host.sync_time.set(range_ms));
     }
 
     /// Cuts the links to the leader, and a moment later the links from it. Shortly before the leader gives up its
@@ -297,6 +313,8 @@ impl World {
             }
             End::Heal => self.net.heal(),
             End::Calm => self.net.set_weather(FINE),
+            End::QuickDisks => self.set_sync_times((0, 0)),
+            End::QuickLinks => self.net.limit_links(None),
             End::RunDisk(place) => self.hosts[place].is_disk_stalled = false,
             End::EmptyDisk(place) => self.hosts[place].limit_disk(None),
             End::SetClock(place) => self.hosts[place].set_wall_clock(0),
@@ -334,7 +352,6 @@ impl World {
                 self.end(end);
             }
         }
-        self.end(End::Heal);
-        self.end(End::Calm);
+        [End::Heal, End::Calm, End::QuickDisks, End::QuickLinks].into_iter().for_each(|end| self.end(end));
     }
 }

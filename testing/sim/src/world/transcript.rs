@@ -21,6 +21,7 @@ use server::embed::Embedded;
 
 use super::{MS_NS, Options, RECOVERY_MS, Report, World, faults::End, simulate};
 use crate::{
+    host::USUAL,
     invariants::{Invariant, Violation},
     network::{Kind, Place, Socket},
 };
@@ -30,6 +31,8 @@ const PLACE: Place = 1_002;
 const NODES: [&str; 3] = ["leader", "follower", "third"];
 /// The prefix that stands for every client with an open connection.
 const ALL: &str = "all";
+/// A longer line of a reply is left out.
+const LINE_BYTES_MAX: usize = 1_000;
 
 type Outcome<T = ()> = Result<T, Box<dyn Error>>;
 
@@ -68,13 +71,17 @@ enum Command {
     Pause(String),
     /// Cuts a node off from the other nodes. Clients still reach it.
     Cut(String),
+    /// Limits each node's link to so many Mbit/s.
+    Links(u64),
+    /// Prints how many megabytes the nodes have sent to each other since the last time.
+    Traffic,
     /// Ends the pauses and the cuts.
     Heal,
     /// Lets a node win elections.
     Elect(String),
     /// Ends all faults, and waits until the cluster is as `cluster` left it.
     Restore,
-    /// `CLIENT: > COMMAND; COMMAND` sends a pipeline. `$key` is the client's API key, and `1..3` is `1 2 3`.
+    /// `CLIENT: > COMMAND; COMMAND` sends a pipeline. `$key` is the client's API key, `1..3` is `1 2 3`, and `x*3` is `xxx`.
     #[command(other)]
     Send(goldenscript::Command),
 }
@@ -139,6 +146,8 @@ impl goldenscript::Runner for Runner<'_> {
                     net.cut(other, node);
                 }
             }
+            Command::Links(mbit_per_s) => net.limit_links(Some(*mbit_per_s)),
+            Command::Traffic => return Ok(format!("{:.1} MB", net.take_sent_bytes() as f64 / 1e6)),
             Command::Heal => (0..NODES.len()).map(End::Wake).chain([End::Heal]).for_each(|end| self.world.end(end)),
             Command::Elect(node) => net.admit_candidates(vec![place(node)?]),
             Command::Restore => self.restore()?,
@@ -155,7 +164,7 @@ impl goldenscript::Runner for Runner<'_> {
 impl Runner<'_> {
     fn form_cluster(&mut self, has_sentinel: bool) -> Outcome {
         let world = &mut *self.world;
-        world.hosts.iter_mut().for_each(|host| host.settings = "log_segment_bytes = 4194304\n".to_owned());
+        world.hosts.iter_mut().for_each(|host| host.settings = USUAL.to_owned());
         world.net.admit_candidates(vec![0]);
         world.form_cluster(has_sentinel)?;
         self.restore()?;
@@ -235,6 +244,7 @@ impl Client {
         let expand = |word: &str| match word.split_once("..").map(|(first, last)| (first.parse::<u32>(), last.parse()))
         {
             Some((Ok(first), Ok(last))) => (first..=last).map(|number| number.to_string()).collect(),
+            _ if let Some(Ok(count)) = word.strip_prefix("x*").map(str::parse) => vec!["x".repeat(count)],
             _ => vec![word.replace("$key", &self.key)],
         };
         let mut bytes = Vec::new();
@@ -247,7 +257,9 @@ impl Client {
     fn take_replies(&mut self) -> Outcome<Vec<String>> {
         let (mut rest, mut replies) = (&self.received[..], Vec::new());
         while let Some(reply) = Parser::default().skip(&mut rest)? {
-            replies.push(String::from_utf8_lossy(reply).trim_end().replace("\r\n", " "));
+            let text = String::from_utf8_lossy(reply);
+            let shorten = |line: &str| if line.len() > LINE_BYTES_MAX { "…".to_owned() } else { line.to_owned() };
+            replies.push(Vec::from_iter(text.trim_end().split("\r\n").map(shorten)).join(" "));
         }
         self.received = rest.to_vec();
         Ok(replies)

@@ -113,3 +113,11 @@ fn restored_tenants_equal_their_past_through_faults_of_the_nodes_and_the_destina
         assert!(count(&said, what) >= 4, "{said}");
     }
 }
+
+#[test]
+fn a_cluster_that_is_slow_everywhere_commits_and_loses_no_job() {
+    let said = sim(&["--slow", "--seeds", "6", "--duration-ms", "25000"]);
+    for (what, least) in [(" large jobs delivered", 30), (" additions", 100), (" fault Pause", 1), (" fault Kill", 1)] {
+        assert!(count(&said, what) >= least, "{said}");
+    }
+}
