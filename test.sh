@@ -76,7 +76,7 @@ run_tests() {
 
 clients=crates/server/tests/redis/clients
 
-# Installs the linters, the Redis clients, moto and Valkey. They need no root. Without them their checks are skipped.
+# Installs the linters, the Redis clients, moto, MinIO and Valkey. They need no root. Without them their checks are skipped.
 install_tools() {
     local wanted
     wanted=$(cat $clients/install.sh $clients/requirements-lint.txt $clients/python/requirements.txt $clients/node/package-lock.json | cksum)
@@ -89,12 +89,14 @@ install_tools() {
         fi
     fi
     [ -x "$target/moto/bin/moto_server" ] || install_moto || install_moto || echo "test.sh: cannot install moto" >&2
-    [ -n "${INSIDB_VALKEY:-}" ] || [ -x "$target/valkey/bin/valkey-server" ] || install_valkey || install_valkey || true
+    [ -n "${INSIDB_VALKEY:-}" ] || [ -x "$target/valkey/bin/valkey-server" ] || install_server valkey 9.1.0
+    [ -x "$target/minio/bin/minio" ] || install_server minio 2025.01.20.14.49.07
 }
 
-install_valkey() {
-    command -v micromamba >/dev/null &&
-        micromamba create --quiet --yes --prefix "$(realpath "$target")/valkey" --channel conda-forge valkey-server=9.1.0
+# install_server NAME VERSION: from conda-forge.
+install_server() {
+    local create=(micromamba create --quiet --yes --prefix "$(realpath "$target")/$1" --channel conda-forge "$1-server=$2")
+    ! command -v micromamba >/dev/null || "${create[@]}" || "${create[@]}" || echo "test.sh: cannot install $1" >&2
 }
 
 # moto stands in for the S3 bucket of backups. Of its many modules, only those that it imports for S3 are compiled.

@@ -2,24 +2,31 @@
 //!
 //! The client always gets credentials from the file, so it never looks for any in the environment or at a metadata address.
 
-use std::{io, net::IpAddr, path::PathBuf, sync::Arc, time::Duration};
+use std::{net::IpAddr, sync::Arc, time::Duration};
 
 use anyhow::{Context, ensure};
 use bytes::Bytes;
-use futures_util::{FutureExt, StreamExt, TryStreamExt};
-use host::tls::{self, pem};
+use futures_util::{FutureExt, future::BoxFuture};
+use host::tls::pem;
 use object_store::{
-    Certificate, ClientOptions, ObjectStoreExt, RetryConfig, StaticCredentialProvider,
-    aws::{AmazonS3, AmazonS3Builder, AwsCredential},
+    Certificate, ClientOptions, ObjectStoreExt, RetryConfig,
+    aws::{AmazonS3, AmazonS3Builder},
     list::{PaginatedListOptions, PaginatedListStore},
     path::{DELIMITER, Path},
 };
-use parking_lot::Mutex;
 use reqwest::Url;
 use service::backups::Pieces;
 use state::applied::Totals;
 
-use crate::{Destination, credentials, destination::Answer, retry::Retrier, upload::Upload};
+use crate::{
+    Destination,
+    connector::Connector,
+    destination::Answer,
+    download,
+    retry::Retrier,
+    upload::Upload,
+    versioning::{self, Versioning},
+};
 
 /// The minimum size of an upload part. S3 requires at least 5 MiB.
 const PART_BYTES_MIN: u64 = 8 << 20;
@@ -30,6 +37,8 @@ const KEY_OVERHEAD_BYTES: u64 = 80;
 /// How long a request that lists or deletes is retried, and one that opens a file.
 const RETENTION_BUDGET: Duration = Duration::from_secs(10);
 const READ_BUDGET: Duration = Duration::from_secs(1);
+/// How long a restore retries each read and each page of a listing. Giving up would waste all that it has read.
+const PATIENT_BUDGET: Duration = Duration::from_secs(120);
 /// The first timeout for storing or opening a piece is short, so that a stalled request costs the archive only seconds. It
 /// grows by a second for so many bytes.
 const PIECE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -54,12 +63,12 @@ pub struct BucketOptions<'a> {
 }
 
 /// A folder in a bucket.
+#[derive(Clone)]
 pub struct Bucket {
-    /// The client's configuration, without the credentials.
-    builder: AmazonS3Builder,
-    credentials_file: PathBuf,
-    /// The client that has the credentials last read. It keeps its connections.
-    client: Mutex<Option<(AwsCredential, AmazonS3)>>,
+    connector: Arc<Connector>,
+    region: String,
+    read_budget: Duration,
+    list_budget: Duration,
     folder: Path,
     time_max: Duration,
 }
@@ -80,7 +89,6 @@ impl Bucket {
         let mut builder = AmazonS3Builder::new()
             .with_bucket_name(name)
             .with_region(config.region)
-            .with_client_options(client_options(config).context("`backup_ca_file`")?)
             .with_virtual_hosted_style_request(config.is_virtual_host)
             // `Retrier` handles retries.
             .with_retry(RetryConfig { max_retries: 0, ..RetryConfig::default() })
@@ -89,31 +97,15 @@ impl Bucket {
         if !config.endpoint.is_empty() {
             builder = builder.with_endpoint(endpoint(config, name)?.trim_end_matches('/'));
         }
-        let bucket = Self {
-            builder,
-            credentials_file: config.credentials_file.to_owned(),
-            client: Mutex::default(),
+        let options = client_options(config).context("`backup_ca_file`")?;
+        Ok(Self {
             folder: Path::parse(folder).context("`backup_bucket`")?,
+            connector: Arc::new(Connector::new(builder, &options, config.credentials_file.to_owned())?),
+            region: config.region.to_owned(),
+            read_budget: READ_BUDGET,
+            list_budget: RETENTION_BUDGET,
             time_max: config.time_max,
-        };
-        bucket.client()?;
-        Ok(bucket)
-    }
-
-    /// A client with the current contents of the credentials file.
-    fn client(&self) -> anyhow::Result<AmazonS3> {
-        let (read, mut known) =
-            (credentials::read(&self.credentials_file).context("`backup_credentials_file`")?, self.client.lock());
-        if let Some((_, client)) = known.as_ref().filter(|(credentials, _)| *credentials == read) {
-            return Ok(client.clone());
-        }
-        tls::install_provider();
-        let AwsCredential { key_id, secret_key, token } = &read;
-        let copy = AwsCredential { key_id: key_id.clone(), secret_key: secret_key.clone(), token: token.clone() };
-        let client = self.builder.clone().with_credentials(Arc::new(StaticCredentialProvider::new(copy))).build();
-        let client =
-            client.context("`backup_bucket` cannot be used; a system without authorities needs `backup_ca_file`")?;
-        Ok(known.insert((read, client)).1.clone())
+        })
     }
 
     fn path(&self, name: &str) -> Path {
@@ -123,8 +115,7 @@ impl Bucket {
     async fn upload(&self, name: &str, pieces: Pieces, totals: Totals) -> anyhow::Result<u64> {
         let part_bytes = PART_BYTES_MIN.max((totals.bytes + totals.keys * KEY_OVERHEAD_BYTES) / PARTS);
         let upload = Upload {
-            client: self.client()?,
-            retrier: Retrier::new(self.time_max),
+            retrier: Retrier::new(&self.connector, self.time_max),
             path: self.path(name),
             part_bytes: usize::try_from(part_bytes)?,
         };
@@ -135,14 +126,14 @@ impl Bucket {
     /// such as another program's `folder//file`.
     async fn names(&self, prefix: &str, after: &str) -> anyhow::Result<Vec<String>> {
         let root = if self.folder.as_ref().is_empty() { String::new() } else { format!("{}{DELIMITER}", self.folder) };
-        let (client, prefix, offset) =
-            (self.client()?, format!("{root}{prefix}"), (!after.is_empty()).then(|| format!("{root}{after}")));
-        let (mut retrier, mut names) = (Retrier::new(self.time_max), Vec::new());
+        let (prefix, offset) = (&format!("{root}{prefix}"), (!after.is_empty()).then(|| format!("{root}{after}")));
+        let (mut retrier, mut names) = (Retrier::new(&self.connector, self.time_max), Vec::new());
         let mut options =
             PaginatedListOptions { delimiter: Some(DELIMITER.into()), offset, ..PaginatedListOptions::default() };
         loop {
-            let list = || client.list_paginated(Some(&prefix), options.clone());
-            let page = retrier.send("list the backups", RETENTION_BUDGET, list).await?;
+            let wanted = &options;
+            let list = |client: AmazonS3| async move { client.list_paginated(Some(prefix), wanted.clone()).await };
+            let page = retrier.send("list the backups", self.list_budget, list).await?;
             let found = page.result.objects.iter().filter_map(|object| object.location.as_ref().strip_prefix(&root));
             names.extend(found.filter(|name| *name > after).map(str::to_owned));
             options.page_token = page.page_token.filter(|token| !token.is_empty());
@@ -153,15 +144,15 @@ impl Bucket {
     }
 
     async fn remove(&self, name: &str) -> anyhow::Result<()> {
-        let (client, path) = (self.client()?, self.path(name));
-        let delete = || async {
-            match client.delete(&path).await {
+        let path = &self.path(name);
+        let delete = |client: AmazonS3| async move {
+            match client.delete(path).await {
                 // An earlier attempt has deleted it, and its answer was lost.
                 Err(object_store::Error::NotFound { .. }) => Ok(()),
                 deleted => deleted,
             }
         };
-        Retrier::new(self.time_max).send(&format!("delete {name}"), RETENTION_BUDGET, delete).await
+        Retrier::new(&self.connector, self.time_max).send(&format!("delete {name}"), RETENTION_BUDGET, delete).await
     }
 }
 
@@ -172,20 +163,17 @@ impl Destination for Bucket {
 
     fn put<'a>(&'a self, name: &'a str, bytes: Bytes) -> Answer<'a, ()> {
         Box::pin(async move {
-            let (client, path) = (self.client()?, self.path(name));
+            let (path, bytes) = (&self.path(name), &bytes);
             let timeout = PIECE_TIMEOUT + Duration::from_secs((bytes.len() / PIECE_BYTES_PER_S) as u64);
-            let put = || client.put(&path, bytes.clone().into());
-            Retrier::with_timeout(timeout).send("store a piece", Duration::ZERO, put).await.map(drop)
+            let put = |client: AmazonS3| async move { client.put(path, bytes.clone().into()).await };
+            let mut retrier = Retrier::with_timeout(&self.connector, timeout);
+            retrier.send_body("store a piece", Duration::ZERO, Some(bytes), put).await.map(drop)
         })
     }
 
     fn read<'a>(&'a self, name: &'a str) -> Answer<'a, Pieces> {
-        Box::pin(async move {
-            let (client, path) = (self.client()?, self.path(name));
-            let object =
-                Retrier::with_timeout(PIECE_TIMEOUT).send("read a file", READ_BUDGET, || client.get(&path)).await?;
-            Ok(object.into_stream().map_err(io::Error::other).boxed())
-        })
+        let retrier = Retrier::with_timeout(&self.connector, PIECE_TIMEOUT);
+        download::begin(retrier, self.path(name), self.read_budget).boxed()
     }
 
     fn list<'a>(&'a self, prefix: &'a str, after: &'a str) -> Answer<'a, Vec<String>> {
@@ -194,6 +182,14 @@ impl Destination for Bucket {
 
     fn delete<'a>(&'a self, name: &'a str) -> Answer<'a, ()> {
         self.remove(name).boxed()
+    }
+
+    fn versioning(&self) -> BoxFuture<'_, Versioning> {
+        versioning::ask(&self.connector, &self.region).boxed()
+    }
+
+    fn patient(&self) -> Option<Arc<dyn Destination>> {
+        Some(Arc::new(Self { read_budget: PATIENT_BUDGET, list_budget: PATIENT_BUDGET, ..self.clone() }))
     }
 }
 

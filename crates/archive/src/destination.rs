@@ -1,11 +1,13 @@
 //! Where backups and pieces are stored. [`backup::names`] has their names.
 
-use std::io;
+use std::{io, sync::Arc};
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use service::backups::Pieces;
 use state::applied::Totals;
+
+use crate::versioning::Versioning;
 
 /// The result of a request to a destination.
 pub(crate) type Answer<'a, T> = BoxFuture<'a, anyhow::Result<T>>;
@@ -26,6 +28,16 @@ pub trait Destination: Send + Sync {
 
     /// Deletes a file.
     fn delete<'a>(&'a self, name: &'a str) -> Answer<'a, ()>;
+
+    /// Asks whether deleted files are kept.
+    fn versioning(&self) -> BoxFuture<'_, Versioning> {
+        Box::pin(async { Versioning::Unversioned })
+    }
+
+    /// The same destination with reads and listings that wait through an outage, if it has such a mode.
+    fn patient(&self) -> Option<Arc<dyn Destination>> {
+        None
+    }
 }
 
 /// Tells a file that is missing, and a request that is forbidden, from all other failures.

@@ -11,9 +11,11 @@ mod activity;
 mod archiver;
 mod bucket;
 mod cause;
+mod connector;
 mod credentials;
 mod destination;
 mod directory;
+mod download;
 mod keeper;
 mod marks;
 mod past;
@@ -24,6 +26,7 @@ mod retry;
 mod schedule;
 mod source;
 mod upload;
+mod versioning;
 
 use std::sync::Arc;
 
@@ -33,6 +36,7 @@ pub use self::{
     directory::Directory,
     keeper::{Keeper, Settings, read_identities},
     source::Remote,
+    versioning::Versioning,
 };
 
 /// Runs a node's part in all of this, until the task is aborted.

@@ -3,13 +3,16 @@
 //! The S3 client's own retries are turned off. They have one timeout for all attempts, log no cause, and give up on the
 //! `400 RequestTimeout` with which S3 answers a stalled part.
 
-use std::time::Duration;
+use std::{
+    sync::{Arc, atomic::Ordering::Relaxed},
+    time::Duration,
+};
 
 use anyhow::anyhow;
-use object_store::Error;
+use object_store::{Error, aws::AmazonS3};
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::cause;
+use crate::{cause, connector::Connector};
 
 /// The first timeout of a request is this fraction of `backup_time_max_ms`, so that time remains to send it again.
 const TIMEOUT_DIVISOR: u32 = 16;
@@ -21,51 +24,59 @@ const TIMEOUT_MAX: Duration = Duration::from_secs(300);
 /// The first and the longest pause between two attempts.
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(15);
+/// The longest budget while the bucket has never been reached, so that wrong settings are reported soon.
+const UNREACHED_BUDGET_MAX: Duration = Duration::from_secs(10);
 
 /// Sends requests one at a time, and retries those that fail with a transient error.
-#[derive(Clone, Copy)]
 pub(crate) struct Retrier {
+    connector: Arc<Connector>,
     /// Doubles whenever it expires, and keeps that value for later requests: the link may be slow rather than stalled.
-    timeout: Duration,
+    pub(crate) timeout: Duration,
+}
+
+enum Failure {
+    Transient(anyhow::Error),
+    Refused(Error),
 }
 
 impl Retrier {
-    pub(crate) fn new(backup_time_max: Duration) -> Self {
-        Self { timeout: (backup_time_max / TIMEOUT_DIVISOR).clamp(FIRST_TIMEOUT_MIN, FIRST_TIMEOUT_MAX) }
+    pub(crate) fn new(connector: &Arc<Connector>, backup_time_max: Duration) -> Self {
+        Self::with_timeout(connector, (backup_time_max / TIMEOUT_DIVISOR).clamp(FIRST_TIMEOUT_MIN, FIRST_TIMEOUT_MAX))
     }
 
-    pub(crate) fn with_timeout(timeout: Duration) -> Self {
-        Self { timeout }
+    pub(crate) fn with_timeout(connector: &Arc<Connector>, timeout: Duration) -> Self {
+        Self { connector: connector.clone(), timeout }
     }
 
     /// Repeats `request` until it succeeds, the bucket refuses it, or `budget` has passed since its first failure. `action`
     /// completes the words "cannot …".
-    pub(crate) async fn send<T, F>(
+    pub(crate) async fn send<T, F: Future<Output = Result<T, Error>>>(
         &mut self,
         action: &str,
         budget: Duration,
-        request: impl Fn() -> F,
-    ) -> anyhow::Result<T>
-    where
-        F: Future<Output = Result<T, Error>>,
-    {
+        request: impl Fn(AmazonS3) -> F,
+    ) -> anyhow::Result<T> {
+        self.send_body(action, budget, None, request).await
+    }
+
+    /// As [`Self::send`], with the checksum of the body that `request` uploads.
+    pub(crate) async fn send_body<T, F: Future<Output = Result<T, Error>>>(
+        &mut self,
+        action: &str,
+        budget: Duration,
+        body: Option<&[u8]>,
+        request: impl Fn(AmazonS3) -> F,
+    ) -> anyhow::Result<T> {
         let (mut first_failure, mut pause) = (None, PAUSE_MIN);
         loop {
-            let (error, is_transient) = match timeout(self.timeout, request()).await {
-                Ok(Ok(answer)) => return Ok(answer),
-                Ok(Err(error)) => {
-                    // Refusals such as 403 and 404 have variants of their own.
-                    let is_transient = matches!(error, Error::Generic { .. });
-                    (error.into(), is_transient)
-                }
-                Err(_) => {
-                    let error = anyhow!("the bucket did not answer within {:?}", self.timeout);
-                    self.timeout = TIMEOUT_MAX.min(2 * self.timeout);
-                    (error, true)
-                }
+            let error = match Box::pin(self.attempt(body, &request)).await {
+                Ok(answer) => return Ok(answer),
+                Err(Failure::Refused(error)) => return Err(anyhow!(error).context(format!("cannot {action}"))),
+                Err(Failure::Transient(error)) => error.context(format!("cannot {action}")),
             };
-            let error = anyhow::Error::context(error, format!("cannot {action}"));
-            if !is_transient || first_failure.get_or_insert_with(Instant::now).elapsed() + pause > budget {
+            let budget =
+                if self.connector.is_reached.load(Relaxed) { budget } else { budget.min(UNREACHED_BUDGET_MAX) };
+            if first_failure.get_or_insert_with(Instant::now).elapsed() + pause > budget {
                 return Err(error);
             }
             tracing::warn!(reason = cause::describe(&error), "a request to the bucket has failed, and is sent again");
@@ -73,4 +84,38 @@ impl Retrier {
             pause = PAUSE_MAX.min(2 * pause);
         }
     }
+
+    async fn attempt<T, F: Future<Output = Result<T, Error>>>(
+        &mut self,
+        body: Option<&[u8]>,
+        request: &impl Fn(AmazonS3) -> F,
+    ) -> Result<T, Failure> {
+        // The file may be in the middle of its renewal.
+        let credentials = self.connector.credentials().map_err(Failure::Transient)?;
+        let client = self.connector.client(&credentials, body).map_err(Failure::Transient)?;
+        let Ok(result) = timeout(self.timeout, request(client)).await else {
+            let error = anyhow!("the bucket did not answer within {:?}", self.timeout);
+            self.timeout = TIMEOUT_MAX.min(2 * self.timeout);
+            return Err(Failure::Transient(error));
+        };
+        let status = result.as_ref().err().and_then(status);
+        self.connector.is_reached.fetch_or(result.is_ok() || matches!(status, Some(429 | 503)), Relaxed);
+        result.map_err(|error| match (error, status) {
+            // Amazon S3 answers an expired token with 400, and other services with 403.
+            (error, Some(401 | 403)) if self.connector.credentials().ok().as_ref() != Some(&credentials) => {
+                Failure::Transient(error.into())
+            }
+            // Refusals have variants of their own, except those of a listing.
+            (Error::Generic { source, .. }, Some(401 | 403)) => {
+                Failure::Refused(Error::PermissionDenied { path: "/".to_owned(), source })
+            }
+            (error @ Error::Generic { .. }, _) if status != Some(404) => Failure::Transient(error.into()),
+            (error, _) => Failure::Refused(error),
+        })
+    }
+}
+
+/// The HTTP status of a failure. The client has it only in a private type, and in the text.
+fn status(error: &Error) -> Option<u16> {
+    error.to_string().split_once("status code: ")?.1.get(..3)?.parse().ok()
 }

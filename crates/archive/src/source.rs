@@ -23,8 +23,8 @@ use crate::{Destination, cause, destination::kind_of};
 
 /// How many parts of a file are fetched before they are read.
 const PARTS_AHEAD: usize = 4;
-/// How long a file may stall.
-const STALL_MAX: Duration = Duration::from_secs(60);
+/// How long a file may stall. A bucket gives up earlier, and names the cause.
+const STALL_MAX: Duration = Duration::from_secs(300);
 
 /// A destination as a [`Source`]. Its calls block, so they must not be made on the runtime's threads.
 pub struct Remote {
@@ -48,7 +48,7 @@ struct Download {
 impl Remote {
     /// Makes the requests on `runtime`.
     pub fn new(destination: Arc<dyn Destination>, env: Arc<dyn Env>, runtime: Handle) -> Self {
-        Self { destination, env, runtime, read_bytes: Arc::default() }
+        Self { destination: destination.patient().unwrap_or(destination), env, runtime, read_bytes: Arc::default() }
     }
 }
 

@@ -32,7 +32,6 @@ const CHECK_BUDGET: Duration = Duration::from_secs(10);
 const CLEANUP_TIME_MAX: Duration = Duration::from_secs(10);
 
 pub(crate) struct Upload {
-    pub(crate) client: AmazonS3,
     pub(crate) retrier: Retrier,
     pub(crate) path: Path,
     /// The size of all parts but the last. Some services demand that they are equal.
@@ -42,9 +41,9 @@ pub(crate) struct Upload {
 impl Upload {
     /// Uploads the backup within `time_max`, and returns its size.
     pub(crate) async fn run(mut self, pieces: Pieces, time_max: Duration) -> anyhow::Result<u64> {
-        let mut begun = None;
+        let (mut begun, path) = (None, &self.path.clone());
         let storing = async {
-            let begin = || self.client.create_multipart(&self.path);
+            let begin = |client: AmazonS3| async move { client.create_multipart(path).await };
             let id = begun.insert(self.retrier.send("begin the upload", BEGIN_BUDGET, begin).await?);
             let (parts, bytes) = self.send_parts(id, pieces).await?;
             self.complete(id, parts, bytes).await?;
@@ -53,7 +52,8 @@ impl Upload {
         let stored = timeout(time_max, storing).await.unwrap_or_else(|_| Err(anyhow!(TOO_LONG)));
         if let (Err(_), Some(id)) = (&stored, &begun) {
             // Ignore a failure of the cleanup, and report the original error.
-            drop(timeout(CLEANUP_TIME_MAX, self.client.abort_multipart(&self.path, id)).await);
+            let abort = |client: AmazonS3| async move { client.abort_multipart(path, id).await };
+            drop(timeout(CLEANUP_TIME_MAX, self.retrier.send("abort the upload", Duration::ZERO, abort)).await);
         }
         stored
     }
@@ -74,19 +74,23 @@ impl Upload {
     }
 
     async fn send_part(&mut self, id: &MultipartId, index: usize, part: Bytes) -> anyhow::Result<PartId> {
-        let put = || self.client.put_part(&self.path, id, index, part.clone().into());
-        self.retrier.send(&format!("upload part {}", index + 1), PART_BUDGET, put).await
+        let (path, part) = (&self.path, &part);
+        let put = |client: AmazonS3| async move { client.put_part(path, id, index, part.clone().into()).await };
+        self.retrier.send_body(&format!("upload part {}", index + 1), PART_BUDGET, Some(part), put).await
     }
 
     async fn complete(&mut self, id: &MultipartId, parts: Vec<PartId>, bytes: u64) -> anyhow::Result<()> {
-        let complete = || self.client.complete_multipart(&self.path, id, parts.clone());
+        let (path, parts) = (&self.path, &parts);
+        let complete = |client: AmazonS3| async move { client.complete_multipart(path, id, parts.clone()).await };
         let completed = self.retrier.send("complete the upload", PART_BUDGET, complete).await;
-        let found = self.retrier.send("check the object's size", CHECK_BUDGET, || self.client.head(&self.path)).await;
+        let head = |client: AmazonS3| async move { client.head(path).await };
+        let found = self.retrier.send("check the object's size", CHECK_BUDGET, head).await;
         match (completed, found) {
             // If the answer to the completion was lost, its retry has failed with `NoSuchUpload` although the object exists.
             (_, Ok(object)) if object.size == bytes => Ok(()),
             (_, Ok(object)) => {
-                drop(timeout(CLEANUP_TIME_MAX, self.client.delete(&self.path)).await);
+                let delete = |client: AmazonS3| async move { client.delete(path).await };
+                drop(timeout(CLEANUP_TIME_MAX, self.retrier.send("delete the object", Duration::ZERO, delete)).await);
                 bail!("the bucket has stored {} of the backup's {bytes} bytes", object.size)
             }
             (Err(error), Err(_)) => Err(error),

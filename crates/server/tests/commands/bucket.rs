@@ -1,10 +1,13 @@
-//! Tests backups to a bucket: a working one, emulated by `moto`, and failing ones.
+//! Tests backups to a bucket: working ones, in `moto` and MinIO, and failing ones.
+
+mod reads;
 
 use std::{
     fs,
     io::{BufRead, BufReader, Write},
     net::TcpListener,
     path::Path,
+    process::Command,
     sync::OnceLock,
     thread,
 };
@@ -14,23 +17,18 @@ use tempfile::tempdir;
 
 use crate::{
     backup::restore,
-    harness::{Server, backups::fill, events, metric, names::Names, self_signed, wait_for},
+    harness::{Server, backups::fill, events, insid, metric, names::Names, self_signed, wait_for},
+    minio::{Minio, SECRET, write_credentials},
     mock_bucket::{Fault, MockBucket, Operation},
     moto::Moto,
     schedule::{FAILURES, LAST_FAILURE, LAST_RETENTION_FAILURE, LAST_SUCCESS, RETENTION_FAILED, STORED},
 };
 
-const SECRET: &str = "the-buckets-secret";
 const YEARLY: (&str, &str) = ("INSIDB_BACKUP_EVERY", "365d");
 
 /// Starts a node that makes a backup every second, and logs to `log` in `home`.
 fn start(home: &Path, endpoint: &str, more: &[(&str, &str)]) -> Server {
-    let credentials = home.join("credentials");
-    fs::write(
-        &credentials,
-        format!("\u{feff}[default]\r\naws_access_key_id = id\r\naws_secret_access_key = {SECRET}\r\n"),
-    )
-    .unwrap();
+    let credentials = write_credentials(home, "");
     let settings = [
         ("INSIDB_BACKUP_EVERY", "1s"),
         ("INSIDB_BACKUP_BUCKET", "s3://backups/db"),
@@ -208,4 +206,58 @@ fn backups_go_into_a_bucket_in_parts_and_come_back() {
     assert_eq!(restore(&file, &dir).0, Some(0));
     let restored = Server::start(&dir);
     assert!(restored.client(&restored.root_key).get("/vs/raw?key=noise9").body == value && value.len() == 1 << 20);
+}
+
+#[test]
+fn an_upload_goes_on_with_a_renewed_token() {
+    for status in [400, 403] {
+        let home = tempdir().unwrap();
+        let dir = home.path().to_owned();
+        let bucket = MockBucket::start(move |operation, _, earlier| match (operation, earlier) {
+            (Operation::Part, 0) => {
+                fs::write(dir.join("credentials"), "aws_access_key_id = half written").unwrap();
+                Some(Fault::Refuse(status))
+            }
+            _ => None,
+        });
+        let _server = start(home.path(), &bucket.url(), &[YEARLY]);
+        let log = || fs::read_to_string(home.path().join("log")).unwrap();
+        wait_for("a retry", || log().contains("cannot upload part 1: `backup_credentials_file`").then_some(()));
+        write_credentials(home.path(), "renewed");
+        first(home.path(), STORED, "name");
+        let contents = bucket.contents();
+        assert_eq!((contents.count(Operation::Begin), contents.token.as_deref()), (1, Some("renewed")));
+    }
+}
+
+#[test]
+fn a_site_is_rebuilt_from_a_bucket_with_object_lock() {
+    let home = tempdir().unwrap();
+    let Some(minio) = Minio::start(home.path()) else { return };
+    minio.create_locked("backups");
+    fill(&Server::start(&home.path().join("data")), 9);
+    let server = start(home.path(), &minio.url, &[YEARLY, ("INSIDB_BACKUP_HISTORY", "1d")]);
+    first(home.path(), STORED, "name");
+    let key = server.create_key("later");
+    assert_eq!(server.client(&key).post("/vs", json!({"key": "k", "value": "in a piece"})).status, 200);
+    // A dry run waits for the archive, and reads it.
+    let dry_run = json!({"key_uuid": "later", "at": "now", "dry_run": true}).to_string();
+    wait_for("the history", || (server.admin("POST", "/admin/history/restore", &dry_run).status == 200).then_some(()));
+    let stage = || server.admin("GET", "/admin/history/restores", "").json()["restores"][0]["stage"].clone();
+    wait_for("the dry run", || (stage() == "done").then_some(()));
+    let value = server.client(&server.root_key).get("/vs/raw?key=noise8").body;
+    server.kill();
+
+    let (dir, mut rebuild) = (home.path().join("rebuilt"), Command::new(insid()));
+    rebuild.args(["restore", "s3://backups/db", "--data-dir"]).arg(&dir).env("NO_PROXY", "127.0.0.1");
+    let (config, url) = (home.path().join("lost.toml"), &minio.url);
+    let table =
+        format!("every = '1d'\nbucket = 's3://backups/db'\nendpoint = '{url}'\ncredentials_file = 'credentials'");
+    fs::write(&config, format!("data_dir = 'data'\ninstance_secret_file = 'data/instance_secret'\n[backup]\n{table}"))
+        .unwrap();
+    let output = rebuild.arg("--config").arg(config).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    let rebuilt = Server::start(&dir);
+    assert_eq!(rebuilt.client(&key).get("/vs?key=k").json()["data"], "in a piece");
+    assert!(rebuilt.client(&rebuilt.root_key).get("/vs/raw?key=noise8").body == value && value.len() == 1 << 20);
 }

@@ -18,6 +18,7 @@ mod history;
 mod imports;
 mod lifecycle;
 mod migrate;
+mod minio;
 mod mock_bucket;
 mod moto;
 mod recipes;

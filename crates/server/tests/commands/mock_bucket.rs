@@ -3,17 +3,20 @@
 use std::{
     collections::{BTreeMap, HashMap},
     future::pending,
+    io,
     sync::{Arc, Mutex, MutexGuard},
 };
 
 use axum::{
     Router,
-    body::{Bytes, to_bytes},
+    body::{Body, Bytes, to_bytes},
     extract::{Query, Request, State},
     http::StatusCode,
     response::{IntoResponse, Response},
 };
+use futures_util::{StreamExt, stream};
 use percent_encoding::percent_decode_str;
+use sha2::{Digest, Sha256};
 use tokio::{net::TcpListener, runtime::Runtime};
 
 /// Keys in one page of a listing.
@@ -42,6 +45,10 @@ pub(crate) enum Fault {
     LoseAnswer,
     /// Does the operation without the first byte of the body.
     Truncate,
+    /// Sends half of an object, and closes the connection.
+    BreakHalfway,
+    /// Sends half of an object, and then nothing.
+    StallHalfway,
 }
 
 #[derive(Default)]
@@ -51,6 +58,8 @@ pub(crate) struct Contents {
     operations: Vec<Operation>,
     /// Their hosts and paths.
     pub(crate) urls: Vec<String>,
+    /// The session token of the last part.
+    pub(crate) token: Option<String>,
     /// The parts of unfinished uploads, by key and number.
     uploads: HashMap<String, BTreeMap<u32, Bytes>>,
 }
@@ -59,7 +68,7 @@ pub(crate) struct Contents {
 type Faults = dyn Fn(Operation, &str, usize) -> Option<Fault> + Send + Sync;
 type Shared = (Arc<Mutex<Contents>>, Arc<Faults>);
 
-/// The bucket `backups`.
+/// The bucket `backups`. Like one with object lock, it refuses a body without a checksum.
 pub(crate) struct MockBucket {
     pub(crate) port: u16,
     contents: Arc<Mutex<Contents>>,
@@ -105,19 +114,54 @@ async fn serve(
         ("DELETE", false) => Operation::Delete,
         other => panic!("unexpected request: {other:?}"),
     };
-    let Ok(body) = to_bytes(request.into_body(), usize::MAX).await else { return refusal(400) };
+    let (head, body) = request.into_parts();
+    let header = |name: &str| head.headers.get(name).map(|value| value.to_str().unwrap().to_owned());
+    if matches!(operation, Operation::Part | Operation::Put) && header("content-md5").is_none() {
+        return refusal(400);
+    }
+    if operation == Operation::Part {
+        contents.lock().unwrap().token = header("x-amz-security-token");
+    }
+    let from = header("range").map(|range| range.trim_start_matches("bytes=").trim_end_matches('-').parse().unwrap());
+    let Ok(body) = to_bytes(body, usize::MAX).await else { return refusal(400) };
     let earlier = contents.lock().unwrap().note(operation, url);
-    let perform = |body| contents.lock().unwrap().perform(operation, key, &query, body).unwrap_or_else(|| refusal(404));
+    let perform =
+        |body| contents.lock().unwrap().perform(operation, key, &query, from, body).unwrap_or_else(|| refusal(404));
     match faults(operation, key, earlier) {
         None => perform(body),
         Some(Fault::Refuse(status)) => refusal(status),
         Some(Fault::Stall) => pending().await,
         Some(Fault::Truncate) => perform(body.slice(1..)),
+        Some(fault @ (Fault::BreakHalfway | Fault::StallHalfway)) => halve(perform(body), fault).await,
         Some(Fault::LoseAnswer) => {
             drop(perform(body));
             refusal(500)
         }
     }
+}
+
+async fn halve(response: Response, fault: Fault) -> Response {
+    let (mut head, body) = response.into_parts();
+    let body = to_bytes(body, usize::MAX).await.unwrap();
+    head.headers.insert("content-length", body.len().into());
+    let end = stream::once(async move {
+        // The server sends the first half when it has to wait for the second.
+        if matches!(fault, Fault::StallHalfway) {
+            pending().await
+        } else {
+            tokio::task::yield_now().await
+        }
+        Err(io::Error::other("the connection breaks"))
+    });
+    Response::from_parts(head, Body::from_stream(stream::iter([Ok(body.slice(..body.len() / 2))]).chain(end)))
+}
+
+/// An object, or its range from an offset.
+fn object(bytes: &[u8], from: Option<usize>) -> Response {
+    let tag = ("etag", format!("\"{}\"", u64::from_be_bytes(Sha256::digest(bytes)[..8].try_into().unwrap())));
+    let Some(from) = from else { return ([tag], bytes.to_vec()).into_response() };
+    let range = ("content-range", format!("bytes {from}-{}/{}", bytes.len() - 1, bytes.len()));
+    (StatusCode::PARTIAL_CONTENT, [tag, range], bytes[from..].to_vec()).into_response()
 }
 
 fn refusal(status: u16) -> Response {
@@ -142,6 +186,7 @@ impl Contents {
         operation: Operation,
         key: &str,
         query: &HashMap<String, String>,
+        from: Option<usize>,
         body: Bytes,
     ) -> Option<Response> {
         let answer = match operation {
@@ -168,9 +213,10 @@ impl Contents {
                 self.objects.insert(key.to_owned(), body.into());
                 Vec::new()
             }
-            Operation::Head | Operation::Get => self.objects.get(key)?.clone(),
+            Operation::Head | Operation::Get => return Some(object(self.objects.get(key)?, from)),
             Operation::List => {
-                self.list(&query["prefix"], query.get("continuation-token").or(query.get("start-after"))).into()
+                let prefix = query.get("prefix").map_or("", String::as_str);
+                self.list(prefix, query.get("continuation-token").or(query.get("start-after"))).into()
             }
             Operation::Delete => self.objects.remove(key).map(|_| Vec::new())?,
         };
