@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     access::Rights,
     account::{LimitsPatch, MaxLimits},
-    macros::{answer, request},
+    macros::{answer, request, response},
 };
 
 request! {
@@ -52,6 +52,8 @@ request! {
         name: String,
         /// The SHA-256 of a new alias's secret, in hexadecimal. Without it, the alias must exist.
         secret_sha256?: String,
+        /// The public id of an alias that gets this name, and keeps its secret. Needs feature level 9.
+        alias_uuid?: String,
         /// Its rights.
         #[serde(deserialize_with = "crate::request::object")]
         rights: Rights,
@@ -65,7 +67,32 @@ request! {
         alias: String,
     }
 }
+request! {
+    /// Checks a step of a plan. It is refused as that step would be, and changes nothing.
+    #[serde(deny_unknown_fields)]
+    Precheck {
+        /// The public id or the name of the API key, if it exists.
+        key_uuid?: String,
+        /// Otherwise, the label with which the API key is to be declared.
+        label?: String,
+        /// The name of an alias of that API key, which is to be declared.
+        alias_name?: String,
+        /// The SHA-256 of the secret that is to be declared. Without `label` and `alias_name`, it is only looked up.
+        secret_sha256?: String,
+        /// The limits that the API key is to get.
+        limits?: LimitsPatch,
+    }
+}
 
+response! {
+    /// The use of a secret whose step would be accepted.
+    Prechecked {
+        /// Whether the secret is in use, or was declared before.
+        is_secret_used: bool,
+        /// The public id of the alias that has the secret.
+        alias_uuid?: String,
+    }
+}
 answer! {
     /// An API key or alias that exists now.
     Declared {

@@ -77,6 +77,8 @@ pub const ADMIN_DECLARE: &str = "/admin/api/declare";
 pub const ADMIN_LABEL: &str = "/admin/api/label";
 /// Returns the default limits, and the labels of tenants that have moved away.
 pub const ADMIN_LABELS: &str = "/admin/insight/labels";
+/// Checks a declaration or a change of limits, and changes nothing.
+pub const ADMIN_PRECHECK: &str = "/admin/insight/precheck";
 /// Creates a named alias of any API key, or changes its rights.
 pub const ADMIN_ALIAS_DECLARE: &str = "/admin/alias/declare";
 /// Deletes an alias of any API key.

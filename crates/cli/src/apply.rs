@@ -3,8 +3,10 @@
 //! 1. `file` reads the entries, and refuses a wrong one with its line.
 //! 2. `survey` reads the cluster's tenants.
 //! 3. `plan` matches them by their labels, and lists the steps. A file that does not fit the cluster fails here, before any change.
-//! 4. This module performs the steps. Each may be repeated, so the next run finishes one that broke off.
+//! 4. `check` asks the cluster whether it would refuse any step.
+//! 5. This module performs the steps. Each may be repeated, so the next run finishes one that broke off.
 
+mod check;
 mod file;
 pub(crate) mod listing;
 mod plan;
@@ -50,8 +52,11 @@ pub(crate) async fn run(command: Command, session: &mut Session) -> Result<Exit,
     admin.require_upgraded().await?;
     let survey = Survey::take(&admin, |entity| file.claims(entity)).await?;
     let options = Options { secrets: command.secrets.as_deref(), prunes: command.prune, is_dry: command.dry_run };
-    let plan = Plan::make(&file, &survey, &admin.labels().await?, options)?;
+    let plan = Plan::make(&admin, &file, &survey, options).await?;
     plan.print(out)?;
+    if !check::run(&admin, &file, &plan).await? {
+        out.notice("warning: a node of an earlier release cannot check the plan, so it may still refuse a step")?;
+    }
     if plan.changes() == 0 {
         out.remark(if plan.has(Action::Skip) {
             "All else matches the file."
@@ -62,8 +67,9 @@ pub(crate) async fn run(command: Command, session: &mut Session) -> Result<Exit,
         out.remark("Nothing was changed, because of --dry-run.")?;
     } else if confirm(&plan, &command.confirmation, out)? {
         let mut run = Run { admin: &admin, out, created: String::new() };
+        let hint = "remove the cause, and run the command again. It goes on at this step";
         for step in &plan.steps {
-            run.perform(step).await.map_err(|failure| broken_off(&file, step, &failure))?;
+            run.perform(step).await.map_err(|failure| step.failure(&file, &failure, hint))?;
         }
         out.remark("The plan is applied.")?;
     } else {
@@ -83,12 +89,6 @@ fn confirm(plan: &Plan, confirmation: &Confirmation, out: &mut Output) -> Result
         return Err(Failure::usage(cause, "check the plan, and add --yes"));
     }
     Ok(confirmation.ask(&format!("The plan {harm}."), out)?)
-}
-
-fn broken_off(file: &File, step: &Step, failure: &Failure) -> Failure {
-    let place = step.line.map(|line| format!("{}:{line}: ", file.path.display())).unwrap_or_default();
-    let hint = "remove the cause, and run the command again. It goes on at this step";
-    Failure::new(format!("{place}cannot {} `{}`: {failure}", step.action.name(), step.subject), hint, failure.exit())
 }
 
 struct Run<'a> {
@@ -140,14 +140,25 @@ impl Run<'_> {
         secret: Secret,
         send: impl AsyncFnOnce(String) -> Result<Declared, Error>,
     ) -> Result<String, Failure> {
-        let (hash, file) = match secret {
+        let (hash, file) = match secret.clone() {
             Secret::Hash(hash) => (hash, None),
             Secret::File(path) => SecretFile::open(path).map(|file| (file.hash.clone(), Some(file)))?,
+            Secret::Missing => unreachable!("only a dry run plans without a secret"),
         };
-        let declared = send(hash).await.map_err(|error| match &file {
-            Some(file) => file.explain(error.into()),
-            None => error.into(),
-        })?;
+        let declared = match send(hash).await {
+            Ok(declared) => declared,
+            Err(error) => {
+                let Some(file) = file.filter(|file| file.is_new) else { return Err(secret.explain(error.into())) };
+                // The refusal may be that of a retry, after an attempt that has succeeded.
+                if matches!(error.refusal().map(|refusal| refusal.status), Some(400 | 403 | 404 | 409))
+                    && let Ok(Some(found)) = survey::look_up(self.admin, file.hash.clone()).await
+                    && !found.is_secret_used
+                {
+                    file.discard()?;
+                }
+                return Err(error.into());
+            }
+        };
         if !declared.has_secret {
             file.map(SecretFile::discard).transpose()?;
             self.out

@@ -83,6 +83,9 @@ impl Audit {
                 let id = present.or(alias.new.map(|(id, _)| id)).map(|id| id.to_string());
                 (id, Some(format!("{kind} {:?} of {}", alias.name, alias.owner)))
             }
+            Admin::RenameAlias(id, alias) => {
+                (Some(id.to_string()), Some(format!("name and rights of alias {:?} of {}", alias.name, alias.owner)))
+            }
             Admin::DeleteKey(key) | Admin::DeleteAlias { alias: key, .. } => (id_of(key), None),
             Admin::SetLimits(key, patch) => (id_of(key), Some(format!("{patch:?}"))),
             Admin::SetConnections(key, patch, when_full, connections) => {

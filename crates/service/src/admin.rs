@@ -60,7 +60,7 @@ impl Takes {
             Admin::SetRights(key, _) | Admin::SetExpiry(key, _) | Admin::FenceDatabases(key, _) => {
                 Self::Part(key.clone())
             }
-            Admin::DeclareAlias(alias) => Self::Part(KeyRef::Id(alias.owner)),
+            Admin::DeclareAlias(alias) | Admin::RenameAlias(_, alias) => Self::Part(KeyRef::Id(alias.owner)),
             Admin::RotateKey { hash, .. } => Self::Part(KeyRef::Hash(*hash)),
             Admin::DeleteAlias { .. } => Self::Alias,
             Admin::DeleteKey(_) => Self::Scope,

@@ -45,7 +45,8 @@ impl Service {
         Ok(Err(used))
     }
 
-    async fn first_used(
+    /// The first of these databases that has keys.
+    pub async fn first_used(
         &self,
         entity: &Entity,
         numbers: Numbers,

@@ -1,5 +1,7 @@
 //! Compares a file with a cluster, and lists the steps from one to the other.
 
+mod aliases;
+
 use std::{
     collections::{HashMap, HashSet},
     io,
@@ -7,18 +9,18 @@ use std::{
 };
 
 use insidb_client::{
-    access::{AliasRights, Rights},
+    Admin,
+    access::Rights,
     account::{Entity, LimitsPatch},
     labels::{DeclareAlias, DeclareKey, Labels, SetLabel},
     moves::MoveState,
 };
 use serde::{Serialize, Serializer};
-use state::bounds::ALIASES_MAX;
 
 use super::{
     file::{Alias, Entry, File},
-    secrets::{self, Secret},
-    settings::{self, Fields, Settings, differences, normal, rights_fields},
+    secrets::Secret,
+    settings::{self, Fields, Settings, differences},
     survey::Survey,
 };
 use crate::{failure::Failure, output::Output, size};
@@ -94,19 +96,34 @@ impl Serialize for Action {
     }
 }
 
+impl Step {
+    /// The failure of this step, with its line.
+    pub(super) fn failure(&self, file: &File, cause: &Failure, hint: &str) -> Failure {
+        let place = self.line.map(|line| format!("{}:{line}: ", file.path.display())).unwrap_or_default();
+        Failure::new(format!("{place}cannot {} `{}`: {cause}", self.action.name(), self.subject), hint, cause.exit())
+    }
+}
+
 impl Plan {
-    pub(super) fn make(file: &File, survey: &Survey, labels: &Labels, options: Options<'_>) -> Result<Self, Failure> {
-        let mut planner = Planner { file, survey, labels, options, steps: Vec::new() };
+    pub(super) async fn make(
+        admin: &Admin,
+        file: &File,
+        survey: &Survey,
+        options: Options<'_>,
+    ) -> Result<Self, Failure> {
+        let labels = &admin.labels().await?;
+        let mut planner = Planner { admin, file, survey, labels, options, steps: Vec::new(), deletions: Vec::new() };
         let matched = planner.match_entries()?;
         let taken: HashSet<_> = matched.iter().flatten().map(|entity| &entity.key_uuid).collect();
         let others = Vec::from_iter(survey.entities.iter().filter(|entity| !taken.contains(&entity.key_uuid)));
         for (entry, entity) in file.entries.iter().zip(matched) {
             match entity {
-                Some(entity) => planner.update(entry, entity)?,
-                None => planner.create(entry, &others)?,
+                Some(entity) => planner.update(entry, entity).await?,
+                None => planner.create(entry, &others).await?,
             }
         }
         others.into_iter().for_each(|entity| planner.prune(entity));
+        planner.steps.append(&mut planner.deletions);
         Ok(Self { steps: planner.steps })
     }
 
@@ -132,11 +149,14 @@ impl Plan {
 }
 
 struct Planner<'a> {
+    admin: &'a Admin,
     file: &'a File,
     survey: &'a Survey,
     labels: &'a Labels,
     options: Options<'a>,
     steps: Vec<Step>,
+    /// These follow all other steps, so that a run that breaks off has destroyed nothing.
+    deletions: Vec<Step>,
 }
 
 impl<'a> Planner<'a> {
@@ -163,7 +183,7 @@ impl<'a> Planner<'a> {
         Ok(matched)
     }
 
-    fn create(&mut self, entry: &Entry, others: &[&Entity]) -> Result<(), Failure> {
+    async fn create(&mut self, entry: &Entry, others: &[&Entity]) -> Result<(), Failure> {
         let (label, defaults) = (self.file.label(entry), &self.labels.default_limits);
         if self.labels.departed.contains(&label) {
             self.skip(&entry.key, Some(entry.line), MOVED);
@@ -177,7 +197,7 @@ impl<'a> Planner<'a> {
         (key.label, key.limits) = (label, wanted.patch_for(&plain));
         (key.key_name, key.expires_at, key.rights) = (wanted.name, wanted.expires_at, wanted.rights);
         self.push(Action::Create, &entry.key, Some(entry.line), details, vec![Change::Create(key, secret)]);
-        self.aliases(entry, "", &[])
+        self.aliases(entry, "", &[]).await
     }
 
     /// Refuses to create a tenant if the entry may mean one that exists.
@@ -198,7 +218,7 @@ impl<'a> Planner<'a> {
         Err(self.file.error(entry.line, cause, "adopt that tenant with uuid = \"…\", or give the entry another `name`"))
     }
 
-    fn update(&mut self, entry: &Entry, entity: &Entity) -> Result<(), Failure> {
+    async fn update(&mut self, entry: &Entry, entity: &Entity) -> Result<(), Failure> {
         if let Some(why) = absence(entity) {
             self.skip(&entry.key, Some(entry.line), why);
             return Ok(());
@@ -228,42 +248,7 @@ impl<'a> Planner<'a> {
         if !changes.is_empty() {
             self.push(action, &entry.key, Some(entry.line), details, changes);
         }
-        self.aliases(entry, id, &rights.aliases)
-    }
-
-    fn aliases(&mut self, entry: &Entry, id: &str, present: &[AliasRights]) -> Result<(), Failure> {
-        let subject = |name: &str| format!("{} alias {name}", entry.key);
-        let is_unlisted = |alias: &&AliasRights| entry.aliases.iter().all(|it| Some(&it.name) != alias.name.as_ref());
-        let staying =
-            present.iter().filter(is_unlisted).filter(|alias| !(alias.is_declared && self.options.prunes)).count();
-        if entry.aliases.len() + staying > ALIASES_MAX {
-            let cause = format!("`{}` has {staying} other aliases, and a tenant has at most {ALIASES_MAX}", entry.key);
-            return Err(self.file.error(entry.line, cause, "delete some with --prune or `insic alias delete`"));
-        }
-        // Deletions come first, because a tenant's aliases are few.
-        for alias in present.iter().filter(is_unlisted).filter(|alias| alias.is_declared) {
-            let change = Change::DeleteAlias(alias.alias_uuid.clone());
-            self.delete(&subject(alias.name.as_deref().unwrap_or_default()), Vec::new(), change);
-        }
-        for alias in &entry.aliases {
-            let (mut declared, fields) = (DeclareAlias::default(), rights_fields(&alias.rights));
-            (declared.key_uuid, declared.name, declared.rights) =
-                (id.to_owned(), alias.name.clone(), alias.rights.clone());
-            let (action, details, change) = match present.iter().find(|it| it.name.as_ref() == Some(&alias.name)) {
-                None => {
-                    let mut details = settings::lines(rights_fields(&Rights::all()), fields);
-                    let secret = self.secret(entry, Some(alias), &mut details)?;
-                    (Action::Create, details, Change::CreateAlias(declared, secret))
-                }
-                Some(present) if present.is_declared && normal(present.rights.clone()) == alias.rights => continue,
-                Some(present) => {
-                    let action = if present.is_declared { Action::Change } else { Action::Adopt };
-                    (action, changed(rights_fields(&normal(present.rights.clone())), fields), Change::Alias(declared))
-                }
-            };
-            self.push(action, &subject(&alias.name), Some(alias.line), details, vec![change]);
-        }
-        Ok(())
+        self.aliases(entry, id, &rights.aliases).await
     }
 
     /// Plans for a tenant that has no entry.
@@ -274,40 +259,41 @@ impl<'a> Planner<'a> {
         }
         let [disk, memory] = [entity.usage.usage.bytes_on_disk, entity.usage.usage.bytes_in_memory].map(size::round);
         let id = entity.key_uuid.clone();
-        self.delete(
-            key,
-            vec![format!("{id}, with {disk} in the Value Store and {memory} in the Cache")],
-            Change::Delete { id, label },
-        );
+        let details = vec![format!("{id}, with {disk} in the Value Store and {memory} in the Cache")];
+        self.deletions.push(self.deletion(key, details, Change::Delete { id, label }));
     }
 
-    fn delete(&mut self, subject: &str, details: Vec<String>, change: Change) {
-        if self.options.prunes {
-            self.push(Action::Delete, subject, None, details, vec![change]);
+    fn deletion(&self, subject: &str, details: Vec<String>, change: Change) -> Step {
+        let (action, details, changes) = if self.options.prunes {
+            (Action::Delete, details, vec![change])
         } else {
-            self.skip(subject, None, "it is no longer in the file; --prune deletes it");
-        }
+            (Action::Skip, vec!["it is no longer in the file; --prune deletes it".to_owned()], Vec::new())
+        };
+        Step { action, subject: subject.to_owned(), details, line: None, changes }
+    }
+
+    fn source(&self, entry: &Entry, alias: Option<&Alias>) -> Secret {
+        let hash = alias.map_or(&entry.hash, |alias| &alias.hash).as_ref();
+        Secret::choose(hash, self.options.secrets, &self.file.label(entry), alias.map(|alias| &*alias.name))
     }
 
     /// Chooses the secret of a new tenant or alias, and says so in `details`.
     fn secret(&self, entry: &Entry, alias: Option<&Alias>, details: &mut Vec<String>) -> Result<Secret, Failure> {
-        let (line, hash) = alias.map_or((entry.line, &entry.hash), |alias| (alias.line, &alias.hash));
-        if let Some(hash) = hash {
-            return Ok(Secret::Hash(hash.clone()));
-        }
-        let Some(dir) = self.options.secrets.or(self.options.is_dry.then_some(Path::new("DIR"))) else {
-            let hint = "pass --secrets DIR, or give the entry the secret_sha256 of `insic keys secret`";
-            return Err(self.file.error(line, "the new entry needs a secret", hint));
-        };
-        let path = secrets::path(dir, &self.file.label(entry), alias.map(|alias| &*alias.name));
-        details.push(match self.options.secrets {
-            None => "it needs --secrets DIR, or a secret_sha256".to_owned(),
-            Some(_) if path.exists() => {
-                secrets::read(&path).map(|_| format!("its secret is the one in {}", path.display()))?
+        let secret = self.source(entry, alias);
+        details.push(match &secret {
+            Secret::Hash(_) => return Ok(secret),
+            Secret::File(path) if secret.known_hash()?.is_some() => {
+                format!("its secret is the one in {}", path.display())
             }
-            Some(_) => format!("its secret goes to {}", path.display()),
+            Secret::File(path) => format!("its secret goes to {}", path.display()),
+            Secret::Missing if self.options.is_dry => "it needs --secrets DIR, or a secret_sha256".to_owned(),
+            Secret::Missing => {
+                let hint = "pass --secrets DIR, or give the entry the secret_sha256 of `insic keys secret`";
+                let line = alias.map_or(entry.line, |alias| alias.line);
+                return Err(self.file.error(line, "the new entry needs a secret", hint));
+            }
         });
-        Ok(Secret::File(path))
+        Ok(secret)
     }
 
     fn skip(&mut self, subject: &str, line: Option<usize>, why: &str) {

@@ -2,7 +2,12 @@
 
 use std::collections::HashMap;
 
-use insidb_client::{Admin, ApiKey, access::KeyRights, account::Entity};
+use insidb_client::{
+    Admin, ApiKey, Code, Error,
+    access::KeyRights,
+    account::Entity,
+    labels::{Precheck, Prechecked},
+};
 
 use crate::failure::Failure;
 
@@ -33,6 +38,25 @@ impl Survey {
             survey.entities.push(entity);
         }
         Ok(survey)
+    }
+}
+
+/// `None` from a node of an earlier release, which cannot check.
+pub(super) async fn precheck(admin: &Admin, request: &Precheck) -> Result<Option<Prechecked>, Error> {
+    match admin.precheck(request).await {
+        Err(error) if error.code() == Some(Code::RouteNotFound) => Ok(None),
+        answer => answer.map(Some),
+    }
+}
+
+/// Finds out whether the secret with this hash is used. `None` if the node cannot tell.
+pub(super) async fn look_up(admin: &Admin, hash: String) -> Result<Option<Prechecked>, Error> {
+    let mut request = Precheck::default();
+    request.secret_sha256 = Some(hash);
+    match precheck(admin, &request).await {
+        // The check of the plan reports an invalid hash, with its line.
+        Err(error) if error.code() == Some(Code::InvalidParameter) => Ok(None),
+        answer => answer,
     }
 }
 

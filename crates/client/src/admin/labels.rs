@@ -1,6 +1,6 @@
 //! Tenants with labels, as `insic apply` keeps them. The declarations may be repeated, so they are retried like reads.
 
-use api::labels::{DeclareAlias, DeclareKey, Declared, Labels, SetLabel, WhichAlias};
+use api::labels::{DeclareAlias, DeclareKey, Declared, Labels, Precheck, Prechecked, SetLabel, WhichAlias};
 use api::path;
 
 use super::{Admin, call, get};
@@ -14,6 +14,14 @@ impl Admin {
     /// See [`Error`].
     pub async fn labels(&self) -> Result<Labels, Error> {
         self.client.read_json(&get(path::ADMIN_LABELS)).await
+    }
+
+    /// Checks a declaration or a change of limits, and changes nothing.
+    ///
+    /// # Errors
+    /// Those of the step itself, and `route_not_found` from a node of an earlier release; see [`Error`].
+    pub async fn precheck(&self, step: &Precheck) -> Result<Prechecked, Error> {
+        self.client.read_json(&call(Effect::Read, path::ADMIN_PRECHECK).json(step)).await
     }
 
     /// Creates an API key with all its settings, unless one has its label.

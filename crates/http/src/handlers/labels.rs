@@ -1,6 +1,6 @@
 //! Declaring API keys and aliases, for `insic apply`. [`state::labels`] has the rules.
 
-use api::labels::{DeclareAlias, DeclareKey, Declared, Labels, SetLabel, WhichAlias};
+use api::labels::{DeclareAlias, DeclareKey, Declared, Labels, Precheck, Prechecked, SetLabel, WhichAlias};
 use axum::{body::Body, response::Response};
 use consensus::env::random_bytes;
 use service::admission::callers::hash_api_key;
@@ -18,7 +18,7 @@ use uuid::Uuid;
 use super::{
     account::check_alias_name,
     api_keys::{KEY_NAMES, check_name, id_or_hash, subject},
-    limits::{Given, max_limits},
+    limits::{Given, max_limits, refusal},
     rights,
 };
 use crate::{App, KnownCall, error::Error, response::json::json, timestamp};
@@ -31,6 +31,40 @@ pub(crate) async fn list(call: KnownCall<'_>) -> Result<Response, Error> {
     let state = app.service.values().read(call.call.deadline()).await.map_err(service::Error::from)?;
     let new = Entity { limits: app.new_api_key_limits, ..Caller::root().entity };
     Ok(json(&Labels::new(max_limits(&new), fair::apart(|| state.departed_labels())?)))
+}
+
+/// `POST /admin/insight/precheck`.
+pub(crate) async fn precheck(mut call: KnownCall<'_>) -> Result<Response, Error> {
+    let Precheck { key_uuid, label, alias_name, secret_sha256, limits, .. } = call.call.json_nested().await?;
+    label.as_deref().map(check_label).transpose()?;
+    alias_name.as_deref().map(check_alias_name).transpose()?;
+    let (app, deadline, given) = (call.call.app, call.call.deadline(), Given::parse(limits.unwrap_or_default())?);
+    let hash = secret_sha256.map(|hash| parse_hash(app, &hash)).transpose()?;
+    let mut id = None;
+    if let Some(key_uuid) = key_uuid {
+        let entity = app.service.entity(&tenant(app, deadline, key_uuid).await?, deadline).await?;
+        let old = entity.databases.layout();
+        let changed = old.changed_by(given.layout(old)?);
+        if let Some(used) = app.service.first_used(&entity, changed, deadline).await? {
+            return Err(refusal(used));
+        }
+        id = Some(entity.id);
+    } else {
+        given.layout(Layout::default())?;
+    }
+    let mut answer = Prechecked::default();
+    let Some(hash) = hash else { return Ok(json(&answer)) };
+    // One view shows the hash and its subject. If another run has just created the subject, its declaration succeeds.
+    let state = app.service.values().read(deadline).await.map_err(service::Error::from)?;
+    let id = id.or(label.as_ref().map(|label| state.labelled(label)).transpose()?.flatten());
+    let is_new = match (id.map(|id| state.entity(&KeyRef::Id(id))).transpose()?.flatten(), &alias_name) {
+        (Some(entity), Some(name)) => state.alias_named(&entity, name)?.is_none(),
+        (Some(_), None) => false,
+        (None, _) => label.is_some() || alias_name.is_some(),
+    };
+    answer.is_secret_used = state.is_hash_used(&hash)?;
+    answer.alias_uuid = state.caller(&hash)?.filter(|caller| caller.is_alias).map(|caller| caller.id.to_string());
+    if is_new && answer.is_secret_used { Err(Error::invalid(SPENT)) } else { Ok(json(&answer)) }
 }
 
 /// `POST /admin/api/declare`.
@@ -75,14 +109,19 @@ pub(crate) async fn set(mut call: KnownCall<'_>) -> Result<Response, Error> {
 
 /// `POST /admin/alias/declare`.
 pub(crate) async fn declare_alias(mut call: KnownCall<'_>) -> Result<Response, Error> {
-    let DeclareAlias { key_uuid, name, secret_sha256, rights, .. } = call.call.json().await?;
+    let DeclareAlias { key_uuid, name, secret_sha256, alias_uuid, rights, .. } = call.call.json().await?;
     check_alias_name(&name)?;
     let (app, rights) = (call.call.app, rights::parse(rights)?);
     let hash = secret_sha256.map(|hash| parse_hash(app, &hash)).transpose()?;
     let key = tenant(call.call.app, call.call.deadline(), key_uuid).await?;
     let owner = app.service.entity(&key, call.call.deadline()).await?.id;
     let new = hash.map(|hash| (ApiKeyId(random_id(app)), hash));
-    administer(&mut call, Admin::DeclareAlias(DeclaredAlias { owner, name: name.clone(), rights, new }.into())).await?;
+    let alias = Box::new(DeclaredAlias { owner, name: name.clone(), rights, new });
+    match alias_uuid.as_deref().map(id_or_hash) {
+        None => administer(&mut call, Admin::DeclareAlias(alias)).await?,
+        Some(KeyRef::Id(id)) => call.administer(Admin::RenameAlias(id, alias)).await?,
+        Some(KeyRef::Hash(_)) => return Err(Error::AliasNotFound),
+    }
     let owner = app.service.entity(&key, call.call.deadline()).await.map_err(|_| service::Error::OutcomeUnknown)?;
     respond(app, app.service.values().local().alias_named(&owner, &name)?.ok_or(Error::AliasNotFound)?, hash)
 }

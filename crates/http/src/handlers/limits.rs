@@ -113,13 +113,16 @@ async fn vacate(call: &mut KnownCall<'_>, which: &KeyRef, given: &Given) -> Resu
     let entity = service.entity(which, deadline).await?;
     let new = given.layout(entity.databases.layout())?;
     call.renew_caller()?;
-    match service.vacate(&entity, new, deadline).await? {
-        Ok(epoch) => Ok((new, epoch)),
-        Err(Unchanged::Overtaken) => Err(Error::invalid(OVERTAKEN)),
-        Err(Unchanged::NotEmpty(number, keys)) => Err(Error::invalid(format!(
+    Ok((new, service.vacate(&entity, new, deadline).await?.map_err(refusal)?))
+}
+
+pub(super) fn refusal(unchanged: Unchanged) -> Error {
+    match unchanged {
+        Unchanged::Overtaken => Error::invalid(OVERTAKEN),
+        Unchanged::NotEmpty(number, keys) => Error::invalid(format!(
             "Database {number} has {keys} keys, and only an empty one can change its store or be taken away; nothing was changed. \
              Export it, and empty it with FLUSHDB"
-        ))),
+        )),
     }
 }
 

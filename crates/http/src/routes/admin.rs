@@ -2,7 +2,7 @@
 
 use api::{
     access, account, history as past,
-    labels::{DeclareAlias, DeclareKey, Declared, Labels, SetLabel, WhichAlias},
+    labels::{DeclareAlias, DeclareKey, Declared, Labels, Precheck, Prechecked, SetLabel, WhichAlias},
     moves::{Move, MoveStatus},
     operating, path,
     request::{self, WhichKey},
@@ -38,6 +38,8 @@ pub(super) fn routes() -> Vec<Route> {
             .doc(to("Give an API key a label and a name").about::<SetLabel>().gives_nothing().fails(&[409])),
         get(path::ADMIN_LABELS, Observer, handler(|call| Box::pin(labels::list(call))))
             .doc(to("Get the default limits, and the labels of moved tenants").gives::<Labels>()),
+        post(path::ADMIN_PRECHECK, Observer, handler(|call| Box::pin(labels::precheck(call))))
+            .doc(to("Check a declaration or new limits beforehand").about::<Precheck>().gives::<Prechecked>()),
         post(path::ADMIN_ALIAS_DECLARE, Admin, handler(|call| Box::pin(labels::declare_alias(call)))).doc(
             to("Create or change an API key's named alias").about::<DeclareAlias>().gives::<Declared>().fails(&[409]),
         ),

@@ -1,5 +1,7 @@
 //! `insic apply` and its file, and the metrics for billing, against real nodes.
 
+mod checks;
+
 use std::{
     fs,
     os::unix::fs::PermissionsExt,

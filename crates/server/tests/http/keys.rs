@@ -70,6 +70,7 @@ pub(crate) const PRIVATE: &[(&str, &str, &str)] = &[
     ("POST", "/admin/api/expiry", r#"{"key":"insi_none","expires_at":null}"#),
     ("POST", "/admin/rights/set", r#"{"key":"insi_none","rights":{"read":[""]}}"#),
     ("POST", "/admin/rights/get", r#"{"key":"insi_none"}"#),
+    ("POST", "/admin/insight/precheck", "{}"),
     ("POST", "/admin/reload", ""),
     ("POST", "/admin/operators/create", r#"{"name":"walked","role":"admin"}"#),
     ("POST", "/admin/operators/delete", r#"{"name":"walked"}"#),

@@ -74,6 +74,8 @@ def admin_example(route, name, post):
     match route:
         case "/api/declare":
             return {"body": secret | {"label": name, "key_name": name, "limits": {}}}
+        case "/insight/precheck":
+            return {"body": tenant()}
         case "/api/label":
             return {"body": tenant() | {"label": name, "key_name": name}}
         case "/alias/declare":

@@ -60,6 +60,7 @@ pub(super) fn apply<T: Transaction>(
         Admin::DeclareKey(key) => labels::declare_key(rows, key, now_unix_ms),
         Admin::SetLabel { key, label, name } => labels::set(rows, key, label, name),
         Admin::DeclareAlias(alias) => labels::declare_alias(rows, alias),
+        Admin::RenameAlias(id, alias) => labels::rename_alias(rows, *id, alias),
         Admin::CreateAlias { owner, id, hash } => create_alias(rows, *owner, *id, *hash),
         Admin::DeleteAlias { owner, alias } => delete_alias(rows, *owner, alias),
         Admin::GrantAlias { asked_by, id, hash, rights } => {

@@ -69,6 +69,22 @@ pub(super) fn declare_alias<T: Transaction>(rows: &mut Rows<T>, alias: &Declared
     admin::set_rights(rows, id, rights)
 }
 
+pub(super) fn rename_alias<T: Transaction>(
+    rows: &mut Rows<T>,
+    id: ApiKeyId,
+    alias: &DeclaredAlias,
+) -> Result<Done, Abort> {
+    let (_, entity) = admin::find_entity(rows, &KeyRef::Id(alias.owner))?;
+    if !entity.aliases.contains(&id) {
+        return Err(Rejection::NoSuchKey.into());
+    }
+    if layout::alias_named(rows.read(), &entity.aliases, &alias.name)?.is_some_and(|other| other != id) {
+        return Err(Rejection::NameInUse.into());
+    }
+    rows.store(&layout::alias_name_key(id), &AliasName(alias.name.clone()))?;
+    declare_alias(rows, alias)
+}
+
 /// Records a secret of an entity key, if that has a label.
 pub(super) fn spend<T: Transaction>(rows: &mut Rows<T>, id: ApiKeyId, hash: &ApiKeyHash) -> Result<(), Fault> {
     if rows.contains(&label_key(id))? { rows.store(&spent_hash_key(hash), &Flag) } else { Ok(()) }

@@ -6,8 +6,8 @@ use super::Once;
 use crate::{
     api_keys::{Allowances, Limits, LimitsPatch, Operator, Seed, WhenFull},
     applied::{
-        FEATURE_LEVEL_ACCESS, FEATURE_LEVEL_COLLECTIONS, FEATURE_LEVEL_EIGHTH, FEATURE_LEVEL_FIRST, FEATURE_LEVEL_ONCE,
-        FEATURE_LEVEL_RECEIPTS,
+        FEATURE_LEVEL_ACCESS, FEATURE_LEVEL_COLLECTIONS, FEATURE_LEVEL_EIGHTH, FEATURE_LEVEL_FIRST,
+        FEATURE_LEVEL_NINTH, FEATURE_LEVEL_ONCE, FEATURE_LEVEL_RECEIPTS,
     },
     databases::Numbers,
     ids::{ApiKeyHash, ApiKeyId, ScopeId},
@@ -129,6 +129,8 @@ pub enum Admin {
     },
     /// Creates a named alias without its owner's secret, or changes the rights of the alias that has the name.
     DeclareAlias(Box<DeclaredAlias>),
+    /// Gives the alias with this id the declared name and rights. It keeps its secret.
+    RenameAlias(ApiKeyId, Box<DeclaredAlias>),
 }
 
 /// A change that issues a secret, with the idempotency key of its request. Needs [`FEATURE_LEVEL_COLLECTIONS`].
@@ -164,6 +166,7 @@ impl Admin {
             | Self::DeclareKey(_)
             | Self::SetLabel { .. }
             | Self::DeclareAlias(_) => FEATURE_LEVEL_EIGHTH,
+            Self::RenameAlias(..) => FEATURE_LEVEL_NINTH,
         }
     }
 
@@ -177,7 +180,7 @@ impl Admin {
             Self::GrantNamedAlias { rights, name, .. } => rights.weight_bytes() + name.len(),
             Self::DeclareKey(key) => key.label.len() + key.name.len() + key.rights.weight_bytes(),
             Self::SetLabel { label, name, .. } => label.len() + name.len(),
-            Self::DeclareAlias(alias) => alias.name.len() + alias.rights.weight_bytes(),
+            Self::DeclareAlias(alias) | Self::RenameAlias(_, alias) => alias.name.len() + alias.rights.weight_bytes(),
             Self::DeleteKey(_)
             | Self::SetLimits(..)
             | Self::CreateAlias { .. }

@@ -126,17 +126,17 @@ fn seeds() -> Vec<Vec<u8>> {
     let rights = Rights::new(vec!["a".to_owned()], vec!["b".to_owned()]);
     let operator = Operator { id: alias, name: "o".to_owned(), role: Role::Admin, expires_at_unix_ms: Some(9) };
     let (secret, hash) = (ApiKeyHash([6; 32]), ApiKeyHash([7; 32]));
+    let declared = |name: &str| {
+        let (name, rights, new) = (name.to_owned(), rights.clone(), Some((alias, hash)));
+        Box::new(crate::labels::DeclaredAlias { owner: entity, name, rights, new })
+    };
     let access = [
         Admin::RotateKey { key: KeyRef::Id(entity), hash: secret, grace_until_unix_ms: Some(9), deletes_aliases: true },
         Admin::GrantAlias { asked_by: secret, id: alias, hash, rights: rights.clone() },
         Admin::GrantNamedAlias { asked_by: secret, id: alias, hash, rights: rights.clone(), name: "n".to_owned() },
         Admin::SetLabel { key: KeyRef::Id(entity), label: "l".to_owned(), name: "n".to_owned() },
-        Admin::DeclareAlias(Box::new(crate::labels::DeclaredAlias {
-            owner: entity,
-            name: "d".to_owned(),
-            rights: rights.clone(),
-            new: Some((alias, hash)),
-        })),
+        Admin::DeclareAlias(declared("d")),
+        Admin::RenameAlias(alias, declared("e")),
         Admin::SetRights(KeyRef::Id(entity), rights),
         Admin::CreateOperator(hash, operator),
         Admin::DeleteOperator("o".to_owned()),

@@ -4,10 +4,10 @@ use storage::{KeyRange, View};
 
 use super::Reader;
 use crate::{
-    ids::ApiKeyId,
+    ids::{ApiKeyHash, ApiKeyId},
     layout::{
         self,
-        labels::{LABELLED_PREFIX, Label, Labelled, declared_alias_key, label_key, labelled_key},
+        labels::{LABELLED_PREFIX, Label, Labelled, declared_alias_key, label_key, labelled_key, spent_hash_key},
     },
     outcome::Fault,
 };
@@ -33,6 +33,12 @@ impl<V: View> Reader<V> {
             }
         }
         Ok(labels)
+    }
+
+    /// Whether a hash is spent, or belongs to an API key, an alias or an operator. Such a hash cannot be declared.
+    pub fn is_hash_used(&self, hash: &ApiKeyHash) -> Result<bool, Fault> {
+        let has = |key: &[u8]| layout::contains(self.view(), key);
+        Ok(has(&spent_hash_key(hash))? || has(&layout::credential_key(hash))? || has(&layout::operator_key(hash))?)
     }
 
     /// Whether an admin has declared this alias.

@@ -1,0 +1,92 @@
+//! Checks a whole plan before its first step: the files of its secrets, and all that the cluster would refuse.
+
+use std::collections::HashMap;
+
+use insidb_client::{Admin, labels::Precheck};
+use state::applied::FEATURE_LEVEL_NINTH;
+
+use super::{
+    file::File,
+    plan::{Change, Plan, Step},
+    secrets::Secret,
+    survey::precheck,
+};
+use crate::failure::Failure;
+
+const HINT: &str = "nothing was changed. Remove the cause, and run the command again";
+const KEEP_SECRET: &str = "nothing was changed. To rename a tenant's entry, give it its `uuid`. To rename an alias, \
+    take its old name out of the file";
+
+/// Returns `false` if a node of an earlier release could not check a step.
+pub(super) async fn run(admin: &Admin, file: &File, plan: &Plan) -> Result<bool, Failure> {
+    let mut checker = Checker { admin, subjects: HashMap::new(), label: None, has_deleted: false, is_complete: true };
+    for step in &plan.steps {
+        for change in &step.changes {
+            checker.check(step, change).await.map_err(|failure| {
+                let is_in_use = failure.to_string().contains("is in use");
+                step.failure(file, &failure, if is_in_use { KEEP_SECRET } else { HINT })
+            })?;
+        }
+    }
+    Ok(checker.is_complete)
+}
+
+struct Checker<'a> {
+    admin: &'a Admin,
+    /// The step that takes each hash.
+    subjects: HashMap<String, &'a str>,
+    /// The label of the last new tenant. The steps of its aliases follow its own.
+    label: Option<String>,
+    /// Whether an earlier step deletes an alias to free its place.
+    has_deleted: bool,
+    is_complete: bool,
+}
+
+impl<'a> Checker<'a> {
+    async fn check(&mut self, step: &'a Step, change: &Change) -> Result<(), Failure> {
+        let mut request = Precheck::default();
+        match change {
+            Change::Create(key, secret) => {
+                self.label = Some(key.label.clone());
+                (request.label, request.limits) = (self.label.clone(), Some(key.limits));
+                self.check_new(step, request, secret).await?;
+            }
+            Change::CreateAlias(alias, secret) => {
+                request.key_uuid = Some(alias.key_uuid.clone()).filter(|id| !id.is_empty());
+                request.label = self.label.clone().filter(|_| request.key_uuid.is_none());
+                request.alias_name = Some(alias.name.clone());
+                self.check_new(step, request, secret).await?;
+            }
+            Change::Limits(id, limits) => {
+                (request.key_uuid, request.limits) = (Some(id.clone()), Some(*limits));
+                self.is_complete &= precheck(self.admin, &request).await?.is_some();
+            }
+            Change::Alias(alias) if alias.alias_uuid.is_some() => {
+                let status = self.admin.cluster_status().await?;
+                if status.feature_level < FEATURE_LEVEL_NINTH && !status.outdated_nodes.is_empty() {
+                    return Err(Failure::usage("a node runs an earlier release. Upgrade the cluster first", ""));
+                }
+            }
+            Change::DeleteAlias(_) => self.has_deleted = true,
+            // Reading the file and planning have checked these.
+            Change::Label(_) | Change::Rights(..) | Change::Expiry(..) | Change::Alias(_) | Change::Delete { .. } => {}
+        }
+        Ok(())
+    }
+
+    async fn check_new(&mut self, step: &'a Step, mut request: Precheck, secret: &Secret) -> Result<(), Failure> {
+        secret.check_writable()?;
+        request.secret_sha256 = secret.known_hash()?;
+        if let Some(other) = request.secret_sha256.clone().and_then(|hash| self.subjects.insert(hash, &step.subject)) {
+            return Err(secret.explain(Failure::usage(format!("`{other}` has the same secret"), "")));
+        }
+        let is_checked = precheck(self.admin, &request).await.map_err(|error| secret.explain(error.into()))?.is_some();
+        if !is_checked && self.has_deleted && request.secret_sha256.is_some() {
+            let cause = "a node of an earlier release cannot tell whether an alias that is deleted before has this \
+                secret. Upgrade the cluster, or prune in a run of its own";
+            return Err(Failure::usage(cause, ""));
+        }
+        self.is_complete &= is_checked;
+        Ok(())
+    }
+}
