@@ -89,6 +89,7 @@ check queues as_tested env INSIDB_QUEUE_KILLS=10 cargo nextest run --workspace -
 check outage as_tested env INSIDB_OUTAGE_S=600 cargo test --workspace --test commands --locked history::destination::an_outage_of_the_bucket
 check n8n as_tested run_n8n
 check upgrade as_tested testing/upgrade.sh
+check upgrade-656d023 as_tested env INSIDB_UPGRADE_FROM=656d023 testing/upgrade.sh
 check upgrade-944e4c7 as_tested env INSIDB_UPGRADE_FROM=944e4c7 testing/upgrade.sh
 check macos testing/link-macos.sh
 for file in fuzz/fuzz_targets/*.rs; do

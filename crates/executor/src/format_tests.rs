@@ -3,8 +3,8 @@
 use insidb_testkit::recorded;
 
 use crate::{
-    request::Timing,
-    wire::{Message, ResponseForm, Trailer},
+    request::{Response, Timing},
+    wire::{Message, ResponseForm, Trailer, decode_message, encode, encode_requests},
 };
 
 #[test]
@@ -15,6 +15,28 @@ fn recorded_requests_to_the_executor_keep_their_bytes() {
     recorded::check::<Vec<ResponseForm>>("Executed::Requests");
     recorded::check::<(Message, Trailer)>("Execute::TimedRequests");
     recorded::check::<(Vec<ResponseForm>, Vec<Timing>)>("Executed::TimedRequests");
+}
+
+/// From feature level 8 on, optional parts follow. Later releases may append more.
+#[test]
+fn recorded_requests_keep_their_optional_parts() {
+    for bytes in recorded::labelled("Execute::ExtendedRequests") {
+        let Some((Message::Execute(caller, requests), Some(sent_unix_ms))) = decode_message(&bytes) else {
+            panic!("{bytes:02x?}");
+        };
+        assert!(encode_requests(caller, requests, sent_unix_ms).starts_with(&bytes), "{bytes:02x?}");
+    }
+    let mut response = Response::default();
+    for bytes in recorded::labelled("Executed::ExtendedRequests") {
+        let (timed, mut rest) = postcard::take_from_bytes::<(Vec<ResponseForm>, Vec<Timing>)>(&bytes).unwrap();
+        let mut encoded = encode(&timed);
+        while !rest.is_empty() {
+            let at: usize;
+            ((at, response.flushed, response.footprint), rest) = postcard::take_from_bytes(rest).unwrap();
+            encoded.extend(encode(&(at, response.flushed, &response.footprint)));
+        }
+        assert_eq!(encoded, bytes);
+    }
 }
 
 #[test]

@@ -180,7 +180,7 @@ impl Reporter for App {
 mod tests {
     use insidb_testkit::recorded;
 
-    use super::{Endpoints, Health, Listeners, NodeId, Question, Report};
+    use super::{Endpoints, Health, Listeners, NodeId, Question, Report, TurnedAway};
 
     /// Nodes of earlier releases exchanged these bytes.
     #[test]
@@ -194,6 +194,9 @@ mod tests {
                 "Warnings" => matches!(question, Question::Warnings),
                 "Activity" => matches!(question, Question::Activity(..)),
                 "Endpoints" => matches!(question, Question::Endpoints),
+                "TurnedAway" => matches!(question, Question::TurnedAway),
+                "OpenPorts" => matches!(question, Question::OpenPorts),
+                "Archive" => matches!(question, Question::Archive),
                 _ => false,
             };
             assert!(is_same, "{label} {bytes:02x?}");
@@ -202,6 +205,9 @@ mod tests {
         recorded::check::<Health>("Reported::Health");
         recorded::check::<(NodeId, Listeners)>("Reported::Listeners");
         recorded::check::<(NodeId, Vec<String>)>("Reported::Warnings");
+        recorded::check::<TurnedAway>("Reported::TurnedAway");
+        recorded::check::<(NodeId, service::findings::OpenPorts)>("Reported::OpenPorts");
+        recorded::check::<(NodeId, service::history::Health)>("Reported::Archive");
         for mut bytes in recorded::labelled("Reported::TimedStats") {
             // The tenants come in the order of a hash table.
             let mut encoded = Report::decode(&bytes).unwrap().encode();

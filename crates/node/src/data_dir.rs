@@ -240,9 +240,9 @@ mod tests {
     fn a_later_format_is_refused_with_both_numbers() {
         let dir = tempfile::tempdir().unwrap();
         fresh(dir.path()).unwrap();
-        std::fs::write(dir.path().join(IDENTITY), br#"{"format":13,"something":"new"}"#).unwrap();
+        std::fs::write(dir.path().join(IDENTITY), br#"{"format":14,"something":"new"}"#).unwrap();
         let refusal = DataDir::open(dir.path()).unwrap_err().to_string();
-        assert!(refusal.contains("has format 13; this program reads formats 2 to 12"), "{refusal}");
+        assert!(refusal.contains("has format 14; this program reads formats 2 to 13"), "{refusal}");
     }
 
     #[test]

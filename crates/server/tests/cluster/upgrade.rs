@@ -29,6 +29,8 @@ const GROUPS: [&str; 2] = ["values", "cache"];
 const LEVEL: u64 = state::applied::FEATURE_LEVEL as u64;
 /// The feature level of streams, and of the trees of ranks.
 const STREAMS_LEVEL: u64 = 7;
+/// The feature level of the archive and of restores.
+const HISTORY_LEVEL: u64 = 8;
 
 #[derive(Clone, Copy)]
 enum Release {
@@ -195,20 +197,38 @@ fn an_import_leaves_streams_out_only_below_their_level() {
 
 #[test]
 #[ignore = "needs the insid of the release before, in EARLIER_INSID: run `just upgrade`"]
-fn a_history_that_is_turned_on_with_the_upgrade_begins_after_the_last_node() {
+fn a_history_goes_on_through_the_upgrade_or_begins_after_the_last_node() {
     let (mut upgrade, archive) = (Upgrade::start(), tempfile::tempdir().unwrap());
     let (key, _) = upgrade.cluster.create_key(0, "shop");
     upgrade.cluster.set_until_done(0, &key, "/vs", "k", "old");
     upgrade.cluster.add_settings(&in_directory(archive.path()));
-    for node in 0..3 {
+    let before = (upgrade.level >= HISTORY_LEVEL).then(|| {
+        for node in 0..3 {
+            upgrade.cluster.stop(node);
+            upgrade.cluster.restart(node);
+            upgrade.cluster.await_voters();
+        }
+        upgrade.cluster.position("shop")
+    });
+    for node in 0..2 {
         upgrade.restart(node, This);
-        if node < 2 {
-            transfer(&upgrade.cluster, 2, node);
-            let refusal = upgrade.cluster.restore_refusal(&json!({"key_uuid": "shop", "at": "now"}));
+        let cluster = &upgrade.cluster;
+        let Some(at) = &before else {
+            transfer(cluster, 2, node);
+            let refusal = cluster.restore_refusal(&json!({"key_uuid": "shop", "at": "now"}));
             assert!(refusal.contains("once every node runs this release"), "{refusal}");
+            continue;
+        };
+        for (from, to) in [(2, node), (node, 2)] {
+            transfer(cluster, from, to);
+            cluster.set_until_done(0, &key, "/vs", "k", "new");
+            cluster.restore(&json!({"key_uuid": "shop", "at": at}));
+            // This leader reads the pieces of both releases.
+            assert_eq!(cluster.client(to, &cluster.copy_of("shop", "now")).get("/vs?key=k").json()["data"], "old");
         }
     }
-    let (cluster, at) = (&upgrade.cluster, upgrade.cluster.position("shop"));
+    upgrade.restart(2, This);
+    let (cluster, at) = (&upgrade.cluster, before.unwrap_or_else(|| upgrade.cluster.position("shop")));
     cluster.set_until_done(0, &key, "/vs", "k", "new");
     cluster.restore(&json!({"key_uuid": "shop", "at": at}));
     assert_eq!(cluster.client(2, &key).get("/vs?key=k").json()["data"], "old");
@@ -260,7 +280,14 @@ impl Upgrade {
         let patient = cluster.admin(0, "POST", "/admin/limits/set", &patient);
         let for_redis = json!({"api_key": key, "limits": {"databases": 16, "max_value_size": 16 << 20}}).to_string();
         let for_redis = cluster.admin(0, "POST", "/admin/limits/set", &for_redis);
-        for (answer, needed_level) in [(expiring, 2), (grant, 5), (patient, 8), (for_redis, 8)] {
+        let aliases = cluster.client(0, key).get("/rights").json()["aliases"].take();
+        let renamed = aliases[0].get("alias_uuid").map(|alias| {
+            let body = json!({"key_uuid": "tenant", "alias_uuid": alias, "name": "renamed", "rights": {"read": [""]}});
+            (cluster.admin(0, "POST", "/admin/alias/declare", &body.to_string()), 9)
+        });
+        for (answer, needed_level) in
+            [(expiring, 2), (grant, 5), (patient, 8), (for_redis, 8)].into_iter().chain(renamed)
+        {
             let text = answer.text();
             if outdated.is_empty() || self.level >= needed_level {
                 assert_eq!(answer.status, 200, "{text}");

@@ -50,7 +50,8 @@ fn a_tenant_moves_to_the_release_before_and_back_with_all_that_both_releases_kno
     let (key, id) = pair.clusters[SOURCE].create_key(0, "shop");
     wait_for("the feature level", || pair.ask(SOURCE, &key, large_sorted_set()).as_u64());
     let mut reads = vec![json!(["ZRANGE", "top", 0, -1, "WITHSCORES"])];
-    if pair.clusters[TARGET].root(0).get("/ping").json()["feature_level"] == 6 {
+    let level = pair.clusters[TARGET].root(0).get("/ping").json()["feature_level"].as_u64().unwrap();
+    if level == 6 {
         refuse_a_stream(&mut pair, &key, &earlier);
     } else {
         let mut commands = vec![json!(["XGROUP", "CREATE", "jobs", "g", 0, "MKSTREAM"])];
@@ -71,27 +72,37 @@ fn a_tenant_moves_to_the_release_before_and_back_with_all_that_both_releases_kno
     assert!(before.iter().all(|reply| reply.as_array().is_some_and(|items| !items.is_empty())), "{before:?}");
 
     set_patience(&mut pair, "source", "5s", 0);
-    pair.is_refused(&key);
-    set_patience(&mut pair, "source", "0s", 0);
-    let (other, _) = pair.clusters[SOURCE].create_key(0, "application");
-    let for_redis = |pair: &mut Pair, profile, name| {
-        pair.run(&["--profile", profile, "limits", "set", name, "--databases", "16"], None)
-    };
-    assert_eq!(for_redis(&mut pair, "source", "application").0, Some(0));
-    let (exit, printed) = pair.carry("application", &[], None);
-    assert!(exit == Some(3) && printed.contains("Upgrade all nodes of the target"), "{printed}");
-    assert_eq!(pair.statuses(SOURCE, &other), [200].into());
-    pair.succeed("shop", &[]);
-    assert!(for_redis(&mut pair, "target", "shop").1.contains("nothing was done; upgrade the cluster first"));
-    assert!(set_patience(&mut pair, "target", "5s", 2).contains("has ignored the limit `patience_ms`"));
-    // The console relies on this header.
-    let limits = json!({"key_uuid": "shop", "limits": {"patience_ms": 5_000}}).to_string();
-    let ignored = pair.clusters[TARGET].admin(0, "POST", "/admin/limits/set", &limits);
-    assert_eq!(ignored.header("x-insidb-ignored-fields"), Some("limits.patience_ms"));
+    if level < 8 {
+        move_without_allowances(&mut pair, &key);
+    } else {
+        pair.succeed("shop", &[]);
+        assert_eq!(pair.client(TARGET, &key).get("/limits").json()["max_limits"]["patience_ms"], 5_000);
+    }
     assert!(before == contents(&pair, TARGET));
     assert_eq!(pair.run(&["--profile", "source", "keys", "delete", "--if-moved", &id], None).0, Some(0));
     let (exit, printed) = pair.run(&["--profile", "target", "keys", "move", "shop", "--to", "source"], None);
     assert!(exit == Some(0) && before == contents(&pair, SOURCE), "{printed}");
+}
+
+/// A target below feature level 8 knows neither patience nor databases.
+fn move_without_allowances(pair: &mut Pair, key: &str) {
+    pair.is_refused(key);
+    set_patience(pair, "source", "0s", 0);
+    let (other, _) = pair.clusters[SOURCE].create_key(0, "application");
+    let for_redis = |pair: &mut Pair, profile, name| {
+        pair.run(&["--profile", profile, "limits", "set", name, "--databases", "16"], None)
+    };
+    assert_eq!(for_redis(pair, "source", "application").0, Some(0));
+    let (exit, printed) = pair.carry("application", &[], None);
+    assert!(exit == Some(3) && printed.contains("Upgrade all nodes of the target"), "{printed}");
+    assert_eq!(pair.statuses(SOURCE, &other), [200].into());
+    pair.succeed("shop", &[]);
+    assert!(for_redis(pair, "target", "shop").1.contains("nothing was done; upgrade the cluster first"));
+    assert!(set_patience(pair, "target", "5s", 2).contains("has ignored the limit `patience_ms`"));
+    // The console relies on this header.
+    let limits = json!({"key_uuid": "shop", "limits": {"patience_ms": 5_000}}).to_string();
+    let ignored = pair.clusters[TARGET].admin(0, "POST", "/admin/limits/set", &limits);
+    assert_eq!(ignored.header("x-insidb-ignored-fields"), Some("limits.patience_ms"));
 }
 
 /// Returns what `insic` has printed.

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Runs every kind of write through a cluster of a release, and stores what later versions are tested against.
 
-Needs root, and a release with feature level 7 or later. Run write.py first: it makes the folder. README.md describes
+Needs root, age, and a release with feature level 8 or later. Run write.py first: it makes the folder. README.md describes
 the files.
 """
 
@@ -16,9 +16,11 @@ from pathlib import Path
 from typing import Any
 
 import record_collections
+import record_history
 import record_moves
 import record_peers
 import record_streams
+import record_tenants
 from record_cluster import DAY_MS, ROOT, SECRET, Cluster, Json, Request, wait_for
 
 # Each node has a loopback address of its own, with the tap at port 1. Nobody listens there later, when a test starts
@@ -306,6 +308,12 @@ def anonymous(member: tarfile.TarInfo) -> tarfile.TarInfo:
     return member.replace(uid=0, gid=0, uname="", gname="", mtime=0, deep=False)
 
 
+def pack(directory: Path, file: Path, names: tuple[str, ...] = (".",)) -> None:
+    with tarfile.open(file, "w:gz", compresslevel=9) as archive:
+        for name in names:
+            archive.add(directory / name, arcname=name, filter=anonymous)
+
+
 def replay_text(replay: Json) -> str:
     """JSON with one line for each exchange."""
 
@@ -318,10 +326,17 @@ def replay_text(replay: Json) -> str:
 
 
 def record(cluster: Cluster, other: Cluster, folder: Path) -> None:
+    cluster.encrypt()
     cluster.start()
     other.start()
+    # All writes then follow the first backup, so the archive has each kind in its pieces.
+    record_history.await_window(cluster)
+    secrets = record_tenants.declare(cluster, folder)
     requests, later = run(cluster, other)
-    exchanges = [exchange(cluster, request) for request in requests]
+    declared, later_declared = record_tenants.run(cluster, secrets)
+    restored, later_restored, moments = record_history.run(cluster)
+    later += later_declared + later_restored
+    exchanges = [exchange(cluster, request) for request in requests + declared + restored]
     brief = cluster.tenant("brief")
     cluster.expect(200, Request(brief, "/vs", {"key": "brief", "value": "v", "ttl_ms": BRIEF_TTL_MS}))
     # The backup follows at once, so it usually finds the rows of these collections and keys before they are reaped.
@@ -329,6 +344,7 @@ def record(cluster: Cluster, other: Cluster, folder: Path) -> None:
     cluster.expect(200, Request(brief, "/vs/clear", {"prefix": "unreaped/"}))
     later += flush_lazily(cluster)
     (folder / "replay.backup.zst").write_bytes(cluster.expect(200, Request(ROOT, "/admin/backup")))
+    record_history.await_archive(cluster, "brief")
     wait_for(cluster.is_in_step)
     cluster.expect(200, Request(brief, "/vs?key=brief"))
     # Node 0 stops in order, so its checkpoint holds the state as this release computed it.
@@ -339,9 +355,10 @@ def record(cluster: Cluster, other: Cluster, folder: Path) -> None:
     assert cluster.nodes[0].wait(60) == 0
     for time_file in cluster.home.glob("data/node*/time"):
         change_boot_id(time_file)
-    with tarfile.open(folder / "replay.tar.gz", "w:gz", compresslevel=9) as archive:
-        archive.add(cluster.home / "data", arcname=".", filter=anonymous)
+    pack(cluster.home / "data", folder / "replay.tar.gz")
+    pack(cluster.home, folder / "archive.tar.gz", ("archive", "backup.key"))
     replay = {"secret": SECRET, "stopped_unix_s": int(time.time()), "brief_key": brief, "exchanges": exchanges}
+    replay["moments"] = moments
     cluster.restart()
     replay["later"] = [exchange(cluster, request) for request in later]
     (folder / "replay.json").write_text(replay_text(replay))

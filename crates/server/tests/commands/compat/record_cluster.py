@@ -54,9 +54,17 @@ class Cluster:
         self.nodes: list[subprocess.Popen[bytes]] = []
         self.addresses: list[dict[str, str]] = []
         self.root_key = ""
+        self.encryption: Json = {}
         self.tap = Tap()
         for host in hosts:
             self.tap.forward((host, 1), (host, 2))
+
+    def encrypt(self) -> None:
+        """Makes the identity `backup.key`, for a cluster that has not started."""
+        identity = str(self.home / "backup.key")
+        subprocess.run(["age-keygen", "-o", identity], check=True, capture_output=True)
+        recipient = subprocess.check_output(["age-keygen", "-y", identity], text=True).strip()
+        self.encryption = {"backup_identity_file": identity, "backup_recipients": [recipient]}
 
     def start(self) -> None:
         """Founds the cluster at node 0, and lets the others join one after another."""
@@ -70,7 +78,9 @@ class Cluster:
                 "peer_advertise": f"{host}:1",
                 "join": [f"{other}:1" for other in self.hosts if number > 0],
                 "backup_every": "1d",
-                "backup_directory": str(self.home / "backups"),
+                "backup_directory": str(self.home / "archive"),
+                "backup_history": "1d",
+                **self.encryption,
             }
             config = self.home / f"node{number}.toml"
             config.write_text("".join(f"{name} = {json.dumps(value)}\n" for name, value in settings.items()))
@@ -132,6 +142,11 @@ class Cluster:
 
     def admin(self, path: str, **body: Any) -> Any:
         return self.expect(200, Request(ROOT, f"/admin/{path}", body))
+
+    def insic(self, *arguments: str) -> str:
+        """Runs the `insic` that is beside `insid`."""
+        environment = {"INSIDB_ADMIN_URL": f"http://{self.address(1, 'private')}", "INSIDB_API_KEY": self.root_key}
+        return subprocess.check_output([self.insid.with_name("insic"), *arguments], env=environment, text=True)
 
     def tenant(self, name: str, **limits: Any) -> str:
         key: str = self.admin("api/create", key_name=name)["key"]

@@ -43,7 +43,7 @@ def pipeline(tenant: str, script: str) -> Request:
 def execute(cluster: Cluster, tenant: str, database: int, commands: list[Command]) -> None:
     """One request for each command, so that each is a log entry of its own."""
     for command in commands:
-        cluster.expect(200, Request(tenant, f"/redis/{database}", command, {"Upstash-Encoding": "base64"}))
+        cluster.expect(200, Request(tenant, f"/databases/{database}/redis", command, {"Upstash-Encoding": "base64"}))
 
 
 def fill(kind: str, key: str, count: int) -> Command:

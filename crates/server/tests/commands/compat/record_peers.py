@@ -16,10 +16,13 @@ VARIANTS = {
 # The second byte of a forwarded write and of its answer. All of these are kept.
 FORWARDED = {"Question": 4, "Answer": 3}
 # The variants of the opaque contents of these questions. Since feature level 7, times follow `Requests` and `Stats`.
+# Since level 8, further parts may follow the times of `Requests`.
 CONTENTS = {
-    "Ask::Execute": ["TimedRequests", "Census"],
-    "Ask::Report": ["TimedStats", "Health", "Listeners", "Warnings", "Activity", "Endpoints"],
-}
+    "Ask::Execute": ["ExtendedRequests", "Census"],
+    "Ask::Report": [
+        "TimedStats", "Health", "Listeners", "Warnings", "Activity", "Endpoints", "TurnedAway", "OpenPorts", "Archive",
+    ],
+}  # fmt: skip
 # The labels of those contents, and of the contents of the answers.
 OPAQUE = {"Ask::Execute": "Execute", "Told::Executed": "Executed", "Ask::Report": "Report", "Told::Report": "Reported"}
 # Longer messages are left out. Reports in JSON are longer than the others.
@@ -144,7 +147,7 @@ def lines(messages: list[Message]) -> list[str]:
             inner = f"{OPAQUE[name]}::{CONTENTS[label('Ask', question)][contents(question)[0]]}"
             # The first messages are those of `send_all_kinds`, which differ in more than their length.
             is_early = sum(line.startswith(inner) for line in found.values()) < 60
-            found.setdefault(body if is_early else (inner, len(body)), f"{inner} {contents(body).hex()}\n")
+            found.setdefault((inner, body if is_early else len(body)), f"{inner} {contents(body).hex()}\n")
             found.setdefault(inner + name, f"{name} {body.hex()}\n")
         else:
             found.setdefault(body if is_forwarded else (name, variant, len(body)), f"{name} {body.hex()}\n")

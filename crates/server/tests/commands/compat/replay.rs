@@ -4,6 +4,8 @@
 //! checkpoint, so today's code computes their state from the log. The three state hashes must be equal.
 //! Both kinds of node must answer as the release did, and so must the writes that go on from the stored state.
 
+mod history;
+
 use std::{
     collections::BTreeMap,
     net::SocketAddr,
@@ -45,6 +47,8 @@ struct Recording {
     /// Requests that change the stored state, and read the result. The release answered them after a restart.
     #[serde(default)]
     later: Vec<Exchange>,
+    #[serde(default)]
+    moments: Vec<history::Moment>,
 }
 
 /// A request, and the release's answer.

@@ -1,10 +1,11 @@
-//! The Rust SDK's public interface. These modules use all that commit b9c4c64 offered. `a0312c3`, `r944e4c7` and
-//! `r656d023` use what those commits added. They change only when the SDK may break its callers.
+//! The Rust SDK's public interface. These modules use all that commit b9c4c64 offered. `a0312c3`, `r944e4c7`,
+//! `r656d023` and `d26d81f` use what those commits added. They change only when the SDK may break its callers.
 
 mod a0312c3;
 mod bodies;
 mod calls;
 mod codes;
+mod d26d81f;
 mod errors;
 mod r656d023;
 mod r944e4c7;
@@ -21,6 +22,7 @@ fn what_callers_construct_and_match_stays() {
     a0312c3::bodies::check();
     r944e4c7::bodies::check();
     r656d023::bodies::check();
+    d26d81f::bodies::check();
 }
 
 #[test]
@@ -33,4 +35,5 @@ fn every_call_of_the_sdk_is_served() {
     runtime.block_on(a0312c3::calls::check(&public, &private, &server.root_key)).unwrap();
     runtime.block_on(r944e4c7::calls::check(&public, &private, &server.root_key)).unwrap();
     runtime.block_on(r656d023::calls::check(&public, &private, &server.root_key)).unwrap();
+    runtime.block_on(d26d81f::calls::check(&public, &private, &server.root_key)).unwrap();
 }
