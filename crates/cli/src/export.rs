@@ -4,11 +4,10 @@
 //! after its last page, and all keys are listed again at the end.
 
 mod target;
+mod transfer;
+mod versions;
 
-use std::{
-    collections::BTreeSet,
-    hash::{BuildHasher, BuildHasherDefault, DefaultHasher},
-};
+use std::collections::BTreeSet;
 
 use clap::Args;
 use insidb_client::{
@@ -17,9 +16,8 @@ use insidb_client::{
     many::{Entry, Iterate},
 };
 
-use self::target::Target;
+use self::{transfer::Transfer, versions::Versions};
 use crate::failure::{Exit, Failure};
-use crate::import::routes::{Layout, refuse_choice};
 use crate::listing::Listing;
 use crate::members::{Pages, SMALL_MEMBERS, read_together};
 use crate::output::Output;
@@ -43,15 +41,8 @@ pub(crate) struct Export {
     /// Write the keys into a Redis or Valkey, such as redis://host:6379/0. The password may be in REDISCLI_AUTH
     #[arg(long, value_name = "URL", conflicts_with = "format")]
     to: Option<String>,
-    /// With --to: all databases of the API key, each into the database of the same number
-    #[arg(long, requires = "to")]
-    pub(crate) all_databases: bool,
-    /// With --to: accept a target that has keys. Those of the same names are overwritten, and the others are kept
-    #[arg(long, requires = "to")]
-    overwrite: bool,
-    /// With --to: check the target and count the keys, and write nothing
-    #[arg(long, requires = "to")]
-    dry_run: bool,
+    #[command(flatten)]
+    pub(crate) transfer: Transfer,
     #[command(flatten)]
     tls: TargetTls,
 }
@@ -92,35 +83,24 @@ pub(crate) async fn run<S: Keyspace>(
     (client, store): (&Client, &Store<S>),
     out: &mut Output,
 ) -> Result<Exit, Failure> {
-    let Export { prefix, mut printer, to, all_databases, overwrite, dry_run, tls } = export;
-    let Some(url) = to else {
-        send(&prefix, store, &mut printer, out).await.inspect_err(|_| printer.break_off(out))?;
-        return printer.finish(out);
-    };
-    let address = Address::parse(&url, Side::Target)?;
-    let mut databases = vec![address.database.unwrap_or(0)];
-    if all_databases {
-        refuse_choice(store, &address)?;
-        databases.clear();
-        for number in 0..Layout::of(client).await.0.len() as u8 {
-            let first = Listing::of_keys(&prefix).next(&client.database(number)).await?;
-            databases.extend(first.is_some_and(|entries| !entries.is_empty()).then_some(u32::from(number)));
-        }
+    let Export { prefix, mut printer, to, transfer, tls } = export;
+    if let Some(url) = to {
+        return Box::pin(transfer.run(
+            &prefix,
+            (client, store),
+            (Address::parse(&url, Side::Target)?, tls.into()),
+            out,
+        ))
+        .await;
     }
-    let mut target = Target::open(&address, &tls.into(), dry_run, out).await?;
-    target.check(&databases, overwrite).await?;
-    let sent = async {
-        for number in databases {
-            target.select(number).await?;
-            match all_databases {
-                true => send(&prefix, &client.database(number as u8), &mut target, out).await?,
-                false => send(&prefix, store, &mut target, out).await?,
-            }
-        }
-        Ok(())
+    let printed = async {
+        let versions = send(&prefix, store, &mut printer, out).await?;
+        if versions.is_snapshot { Ok(None) } else { versions.warning(&prefix, store).await }
     };
-    let sent = Box::pin(sent).await;
-    target.finish(sent, out).await
+    if let Some(warning) = printed.await.inspect_err(|_| printer.break_off(out))? {
+        out.notice(&format!("warning: {warning}"))?;
+    }
+    printer.finish(out)
 }
 
 async fn send<S: Keyspace>(
@@ -128,32 +108,14 @@ async fn send<S: Keyspace>(
     store: &Store<S>,
     sink: &mut impl Sink,
     out: &mut Output,
-) -> Result<(), Failure> {
+) -> Result<Versions, Failure> {
     let mut reader = Reader { store, sink, out, changed: 0 };
-    let (mut listing, mut is_snapshot, mut digest) = (Listing::of_keys(prefix).with_values(true), true, 0);
-    while let (place, Some(entries)) = (listing.clone(), listing.next(store).await?) {
-        digest = fold(digest, &entries);
-        is_snapshot &= entries.iter().all(|entry| entry.kind.is_none()) && listing.has_ended();
+    let (mut listing, mut versions) = (Listing::of_keys(prefix).with_values(true), Versions::new());
+    while let (place, Some(entries)) = (listing.clone(), versions.list(&mut listing, store).await?) {
         reader.page(entries, place.with_values(false)).await?;
     }
-    let (mut again, mut now) = (Listing::of_keys(prefix), 0);
-    while !is_snapshot && let Some(entries) = again.next(store).await? {
-        now = fold(now, &entries);
-    }
-    if reader.changed > 0 || (!is_snapshot && now != digest) {
-        out.notice(
-            "warning: keys changed during the export, which may lack some changes. For a consistent copy, stop the writers, \
-             or use `insic backup extract`",
-        )?;
-    }
-    Ok(())
-}
-
-/// Adds keys with their revisions to a hash. It omits keys that expire, since those end without any writer.
-fn fold(digest: u64, entries: &[Entry]) -> u64 {
-    let hasher = BuildHasherDefault::<DefaultHasher>::default();
-    let add = |digest, entry: &Entry| hasher.hash_one((digest, &entry.key, &entry.key_base64, entry.revision));
-    entries.iter().filter(|entry| entry.ttl_ms.is_none()).fold(digest, add)
+    versions.has_changed = reader.changed > 0;
+    Ok(versions)
 }
 
 struct Reader<'a, S, K> {

@@ -5,18 +5,20 @@
 //! 3. [`writes`] sends a group or a step of a large collection. A dry run makes a [`forecast`] instead.
 //! 4. The [`tally`] counts every key as set, expired or left out.
 //!
-//! [`routes`] says which database goes where, and [`follow`] keeps a copy equal to a server that takes writes.
+//! [`routes`] says which database goes where, and [`follow`] keeps a copy equal to a server that takes writes. Its
+//! [`guard`] ends it when another client writes to the copy.
 //!
 //! An import that ends with exit code 0 and no warning has copied everything as it was.
 
 pub(crate) mod entry;
 mod follow;
 mod forecast;
+mod guard;
 mod importer;
-mod redis;
+pub(crate) mod redis;
 pub(crate) mod routes;
 pub(crate) mod stream;
-mod tally;
+pub(crate) mod tally;
 pub(crate) mod writes;
 
 use std::{
@@ -93,6 +95,9 @@ struct Options {
     /// From Redis: keep copying what changes. At Ctrl-C, finish, and exit with 0 only if both sides are equal
     #[arg(long, conflicts_with_all = ["only_missing", "dry_run"])]
     follow: bool,
+    /// From Redis: go on even if the source is empty, has restarted with other data, or is the target. This can empty the target
+    #[arg(long)]
+    trust_source: bool,
 }
 
 pub(crate) async fn run<S: Keyspace>(
@@ -116,7 +121,7 @@ pub(crate) async fn run<S: Keyspace>(
         return importer.finish(read).await;
     }
     let address = Address::parse(&source, Side::Source)?;
-    let (origin, layout) = (Origin { address, tls, pattern, all_databases }, Layout::of(client).await);
+    let (origin, layout) = (Origin { address, tls, pattern, all_databases }, Layout::of(client, all_databases).await?);
     if all_databases {
         routes::refuse_choice(store, &origin.address)?;
         Box::pin(read_server(&origin, &layout.all(client), options, until_quiet, out)).await

@@ -35,13 +35,6 @@ impl Listing {
         self.request.is_none()
     }
 
-    /// The generation of the Cache, from a page of one key.
-    pub(crate) async fn cache_generation<S: Keyspace>(self, store: &Store<S>) -> Result<Option<u64>, Error> {
-        let mut request = self.request.unwrap_or_default();
-        request.limit = Some(1);
-        Ok(store.page(request).await?.cache_generation)
-    }
-
     pub(crate) async fn next<S: Keyspace>(&mut self, store: &Store<S>) -> Result<Option<Vec<Entry>>, Error> {
         let Some(mut request) = self.request.take() else { return Ok(None) };
         let Page { entries, next, next_base64, .. } = store.page(request.clone()).await?.value;

@@ -38,13 +38,13 @@ impl Pages {
     pub(crate) fn new(key: Value, kind: Type, member_bytes: u64) -> Self {
         let steps = Vec::from_iter((kind == Type::Stream).then_some(Step::Info));
         let mut pages = Self { key, kind, count: 0, from: Some(0), steps, read: 0 };
-        pages.resize(member_bytes);
+        pages.resize(member_bytes, PAGE_MEMBERS);
         pages
     }
 
     /// Fits the next pages to the expected size of a member.
-    pub(crate) fn resize(&mut self, member_bytes: u64) {
-        self.count = (PAGE_BYTES / member_bytes.max(1)).clamp(1, PAGE_MEMBERS);
+    pub(crate) fn resize(&mut self, member_bytes: u64, count_max: u64) {
+        self.count = (PAGE_BYTES / member_bytes.max(1)).min(count_max).clamp(1, PAGE_MEMBERS);
     }
 
     /// The command that reads the next page. `None` after the last.

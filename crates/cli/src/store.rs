@@ -171,7 +171,7 @@ pub(crate) async fn run_values(command: ValueCommand, session: &mut Session) -> 
             run(command, (&client, &client.database(number)), session).await
         }
         (ValueCommand::Common(command), None) => {
-            let is_export = matches!(&command, Command::Export(export) if !export.all_databases);
+            let is_export = matches!(&command, Command::Export(export) if !export.transfer.all_databases);
             let exit = run(command, (&client, &values), session).await?;
             if is_export {
                 crate::export::mention_databases(crate::export::further_databases(&client).await, &mut session.out)?;

@@ -24,10 +24,10 @@ const COMMANDS_MAX: usize = 2_000;
 const BYTES_MAX: usize = 1 << 20;
 
 pub(super) struct Target {
-    redis: Connection,
-    info: Option<Info>,
+    pub(super) redis: Connection,
+    pub(super) info: Option<Info>,
     progress: Progress,
-    tally: Tally,
+    pub(super) tally: Tally,
     /// For each command that is not answered: its key, and whether it completes that key.
     sent: Vec<(Value, bool)>,
     sent_bytes: usize,
@@ -35,12 +35,15 @@ pub(super) struct Target {
 }
 
 #[derive(Default, Serialize)]
-struct Tally {
+pub(super) struct Tally {
     keys: u64,
     expired: u64,
     /// The streams that a server before Redis 7 cannot rebuild.
     left_out: u64,
     evicted: u64,
+    /// With `--replace`: the keys that were removed, or that a dry run would remove.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) removed: Option<u64>,
     #[serde(skip)]
     is_dry_run: bool,
 }
@@ -73,8 +76,8 @@ impl Target {
         self.info.as_ref()?.field(name)
     }
 
-    /// Checks that the server can take these databases, before anything is written.
-    pub(super) async fn check(&mut self, databases: &[u32], may_have_keys: bool) -> Result<(), Failure> {
+    /// Checks that the server can take any key.
+    pub(super) fn check(&self) -> Result<(), Failure> {
         let refused = |message: &str, hint: &str| Err(Failure::new(message, hint, Exit::Refused));
         if self.field("cluster_enabled") == Some("1") {
             return refused(
@@ -85,20 +88,24 @@ impl Target {
         if self.field("role") == Some("slave") {
             return refused("the target is a replica", "name the primary in the URL");
         }
-        for number in databases {
-            self.select(*number).await?;
-            match self.redis.ask(&[b"DBSIZE"]).await? {
-                Reply::Integer(keys) if keys == 0 || may_have_keys => {}
-                Reply::Integer(keys) => {
-                    return refused(
-                        &format!("database {number} of the target has {keys} keys"),
-                        "empty it, or give --overwrite",
-                    );
-                }
-                reply => return Err(Side::Target.refused("DBSIZE", &reply)),
-            }
-        }
         Ok(())
+    }
+
+    /// The number of a database's keys. The server may lack a database that is not needed.
+    pub(super) async fn count(&mut self, database: u32, is_needed: bool) -> Result<u64, Failure> {
+        if let Err(refusal) = self.redis.select(database).await? {
+            let has_keys = self.info.as_ref().is_some_and(|info| info.figure(database, "keys") > 0);
+            return if is_needed || has_keys { Err(refusal) } else { Ok(0) };
+        }
+        match self.redis.ask(&[b"DBSIZE"]).await? {
+            Reply::Integer(keys) => Ok(keys.unsigned_abs()),
+            reply => Err(Side::Target.refused("DBSIZE", &reply)),
+        }
+    }
+
+    pub(super) fn remove(&mut self, key: &[u8]) {
+        self.queue(&key.into(), &["UNLINK".into()]);
+        *self.tally.removed.get_or_insert(0) += 1;
     }
 
     pub(super) async fn select(&mut self, database: u32) -> Result<(), Failure> {
@@ -106,11 +113,10 @@ impl Target {
         self.redis.select(database).await?
     }
 
-    /// Writes what is left, unless the export has failed, and reports the counts.
+    /// Reports the counts.
     pub(super) async fn finish(mut self, sent: Result<(), Failure>, out: &mut Output) -> Result<Exit, Failure> {
         let written = async {
             sent?;
-            self.flush().await?;
             Ok(Info::of(&self.redis.ask(&[b"INFO", b"stats"]).await?))
         };
         let written: Result<_, Failure> = written.await;
@@ -119,7 +125,9 @@ impl Target {
         let broke_off = |_: &Failure| drop(out.notice(&format!("{} keys were exported before the error", tally.keys)));
         let [before, now] = [info, written.inspect_err(broke_off)?].map(|info| info?.number("evicted_keys"));
         tally.evicted = now.zip(before).map_or(0, |(now, before)| now.saturating_sub(before));
+        let removed = format!("that the source lacks {} removed", if tally.is_dry_run { "would be" } else { "were" });
         let counts = [
+            (tally.removed.unwrap_or(0), &removed[..]),
             (tally.expired, "have expired and were left out"),
             (tally.left_out, "streams were left out"),
             (tally.evicted, "keys were evicted by the target, whose maxmemory is too low"),
@@ -158,7 +166,7 @@ impl Target {
         if self.sent.len() >= COMMANDS_MAX || self.sent_bytes >= BYTES_MAX { self.flush().await } else { Ok(()) }
     }
 
-    async fn flush(&mut self) -> Result<(), Failure> {
+    pub(super) async fn flush(&mut self) -> Result<(), Failure> {
         self.sent_bytes = 0;
         for (key, completes) in mem::take(&mut self.sent) {
             let reply = self.redis.reply().await?;

@@ -7,8 +7,10 @@
 //! 4. Consumer groups change in silence. A pass over the streams alone follows them.
 //! 5. When the changes are unknown, as after a flush or a lost connection, it begins again at 1. Without a tracker it repeats 2.
 //!
-//! The sides are equal when a round of 3 and 4 finds nothing to write, and the target shows no sign of a loss since 2.
+//! The sides are equal when a round of 3 and 4 finds nothing to write, and the target shows no sign of a loss since 2. A replica
+//! must also have heard from its primary. After a restart of the source, 2 must find no difference.
 
+mod quiet;
 mod tracker;
 
 use std::{
@@ -22,8 +24,9 @@ use std::{
 use insidb_client::Keyspace;
 use tokio::time::{Instant, sleep};
 
-use self::tracker::Tracker;
+use self::{quiet::Traces, tracker::Tracker};
 use super::{
+    guard::Guard,
     redis::{Mode, Source},
     routes::Route,
     tally::Alteration,
@@ -50,6 +53,11 @@ const NO_TRACKING: &str = "the source refuses HELLO 3, CLIENT TRACKING or INFO c
 const STILL_WRITTEN: &str =
     "the source still takes writes. Stop its application, and import again with --follow --replace";
 const LACKS_KEYS: &str = "the target has fewer keys than the source, so something else has deleted there";
+const UNWATCHED: &str =
+    "the target has restarted or lost its Cache, so keys that a client deleted there meanwhile are copied again";
+const MAY_BE_WRITTEN: &str = "the source takes writes that may concern the imported keys, so --until-quiet waits. If the \
+    application has stopped, press Ctrl-C";
+const AWAITS_PRIMARY: &str = "waiting until the source, which is a replica, hears from its primary";
 
 /// Why the changes since the last pass are unknown.
 enum Break {
@@ -73,13 +81,15 @@ enum Pass {
 struct Follower<'a, 'i, S> {
     source: Source<'a, 'i, S>,
     tracker: Option<Tracker>,
+    traces: Traces,
     until_quiet: Option<Duration>,
     is_interrupted: Rc<Cell<bool>>,
     /// The databases in which either side may have keys.
     used: BTreeSet<u32>,
     /// The target has all tracked changes up to this time.
     current_at: Instant,
-    caught_up_at: Instant,
+    /// A pass lets changes wait until then. It gets at least half of the time, however many there are.
+    catch_up_at: Instant,
     /// The last sign of a write at the source, and the differences that were counted by then.
     written_at: Instant,
     differences: u64,
@@ -88,10 +98,11 @@ struct Follower<'a, 'i, S> {
     /// Since when one side has been away.
     failing_since: Option<Instant>,
     reported_at: Instant,
-    has_lacked_keys: bool,
+    has_told_of_doubt: bool,
 }
 
 pub(super) async fn run<S: Keyspace>(source: Source<'_, '_, S>, until_quiet: Option<Duration>) -> Result<(), Failure> {
+    source.importer.writer.guard = Guard::open(source.routes, &source.selection).await?;
     let is_empty = !source.target_has_keys().await?;
     if !is_empty && !source.importer.options.replace {
         let message = "the target has keys, and --follow removes those that the source lacks";
@@ -101,17 +112,18 @@ pub(super) async fn run<S: Keyspace>(source: Source<'_, '_, S>, until_quiet: Opt
     let mut follower = Follower {
         source,
         tracker: None,
+        traces: Traces::default(),
         until_quiet,
         is_interrupted: is_interrupted.clone(),
         used: BTreeSet::new(),
         current_at: now,
-        caught_up_at: now,
+        catch_up_at: now,
         written_at: now,
         differences: 0,
         writes: 0,
         failing_since: None,
         reported_at: now,
-        has_lacked_keys: false,
+        has_told_of_doubt: false,
     };
     let interrupt_twice = async {
         signals.next().await;
@@ -162,22 +174,33 @@ impl<'a, 'i, S: Keyspace> Follower<'a, 'i, S> {
         self.source.importer.discard();
         self.source.unfit.clear();
         self.tracker = None;
+        let Source { survey, importer, redis, .. } = &mut self.source;
+        // Without a `run_id`, only a connection that has lasted rules a restart out.
+        if survey.field("run_id").is_none() && !importer.options.trust_source && !importer.writer.is_frozen {
+            importer.writer.is_frozen = redis.ask(&[b"DBSIZE"]).await.is_err();
+        }
         self.source.redis = origin.connect().await?;
         self.tracker = Tracker::open(origin).await?;
         if self.tracker.is_none() {
             self.source.importer.warn(NO_TRACKING)?;
         }
         (self.current_at, self.written_at) = (Instant::now(), Instant::now());
-        let generation = self.source.cache_generation().await.map_err(Failure::from)?;
+        self.has_missed_deletes().await?;
         if is_empty {
             self.pass(Pass::Fill).await?;
         }
         let (mut covered, mut due_at, mut last_rounds) = (self.silent_calls(), Instant::now(), 0);
         self.pass(Pass::All).await?;
+        // The source's host name may lead to the target by now.
+        self.source.refuse_same().await?;
+        self.source.importer.writer.is_frozen = false;
         self.source.importer.tell("all keys are copied and compared; following the changes")?;
+        // A replica's offset when the import was first ready to end, and whether the target has lacked keys since then.
+        let (mut ready_at, mut has_lacked_keys) = (None, false);
         loop {
-            let is_quiet = self.until_quiet.is_some_and(|time| self.written_at.elapsed() >= time);
-            let (is_last, writes) = (is_quiet || self.is_interrupted.get(), self.writes);
+            let (is_interrupted, written_at) = (self.is_interrupted.get(), self.written_at);
+            let is_last = is_interrupted || self.until_quiet.is_some_and(|time| written_at.elapsed() >= time);
+            let (writes, offset) = (self.writes, self.replica_offset());
             self.catch_up().await?;
             let (calls, began) = (self.silent_calls(), Instant::now());
             if (calls.is_none() || calls != covered) && (is_last || began >= due_at) {
@@ -185,11 +208,23 @@ impl<'a, 'i, S: Keyspace> Follower<'a, 'i, S> {
                 (covered, due_at) = (calls, Instant::now() + PASS_PAUSE.max(began.elapsed()));
                 self.current_at = if calls.is_some() { self.current_at } else { began };
             }
-            last_rounds += u32::from(self.is_interrupted.get() && is_last);
-            if is_last && self.writes == writes {
-                return self.check_target(generation).await;
+            if !is_last || self.writes != writes || (self.written_at != written_at && !is_interrupted) {
+                last_rounds += u32::from(is_interrupted);
+                (ready_at, has_lacked_keys) = (None, false);
+            } else if offset.is_some() && ready_at.is_none() {
+                ready_at = self.replica_offset();
+                self.source.importer.tell(AWAITS_PRIMARY)?;
+            } else if offset.is_none() || offset > ready_at {
+                if self.has_kept_keys().await? {
+                    return Ok(true);
+                }
+                // The source's count can be one round ahead.
+                if std::mem::replace(&mut has_lacked_keys, true) {
+                    self.source.importer.warn(LACKS_KEYS)?;
+                    return Ok(false);
+                }
             }
-            if is_last && last_rounds > LAST_ROUNDS_MAX {
+            if last_rounds > LAST_ROUNDS_MAX {
                 self.source.importer.warn(STILL_WRITTEN)?;
                 return Ok(false);
             }
@@ -198,18 +233,26 @@ impl<'a, 'i, S: Keyspace> Follower<'a, 'i, S> {
         }
     }
 
-    /// Returns whether the target has kept its copy. After a first loss, the import copies again.
-    async fn check_target(&mut self, generation: Option<u64>) -> Result<bool, Break> {
-        self.source.warn_of_rest().await?;
-        if self.source.cache_generation().await.map_err(Failure::from)? != generation {
-            return Err(Break::Unknown("the target has lost its Cache"));
+    /// It also grows with the pings of an idle primary.
+    fn replica_offset(&self) -> Option<u64> {
+        self.source.survey.number("slave_repl_offset")
+    }
+
+    /// Returns whether the target has kept its copy.
+    async fn has_kept_keys(&mut self) -> Result<bool, Break> {
+        self.source.look_around().await?;
+        if self.has_missed_deletes().await? {
+            return Err(Break::Unknown("the target may have lost keys"));
         }
-        match self.source.target_lacks_keys().await? {
-            true if std::mem::replace(&mut self.has_lacked_keys, true) => self.source.importer.warn(LACKS_KEYS)?,
-            true => return Err(Break::Unknown(LACKS_KEYS)),
-            false => return Ok(true),
+        Ok(!self.source.target_lacks_keys().await?)
+    }
+
+    async fn has_missed_deletes(&mut self) -> Result<bool, Failure> {
+        let has_missed = self.source.importer.writer.guard.settle().await?;
+        if has_missed {
+            self.source.importer.warn(UNWATCHED)?;
         }
-        Ok(false)
+        Ok(has_missed)
     }
 
     fn silent_calls(&self) -> Option<u64> {
@@ -233,8 +276,7 @@ impl<'a, 'i, S: Keyspace> Follower<'a, 'i, S> {
             while pass == Pass::All
                 && let Some(keys) = self.turn_to(route).await?.lacked_keys(&mut listing).await?
             {
-                self.check().await?;
-                self.source.differences += self.source.importer.remove(&keys).await?;
+                self.source.remove(&keys, mode).await?;
                 self.report(doing, None)?;
             }
             while let Some(keys) = self.turn_to(route).await?.scan(&mut cursor, kind).await? {
@@ -249,7 +291,7 @@ impl<'a, 'i, S: Keyspace> Follower<'a, 'i, S> {
 
     /// Copies the changes if they have waited for long enough, and selects a database.
     async fn turn_to(&mut self, route: &'i Route<S>) -> Result<&mut Source<'a, 'i, S>, Break> {
-        if self.tracker.is_some() && self.caught_up_at.elapsed() >= 5 * INTERVAL {
+        if Instant::now() >= self.catch_up_at {
             self.catch_up().await?;
         }
         self.source.turn_to(route).await?;
@@ -259,7 +301,7 @@ impl<'a, 'i, S: Keyspace> Follower<'a, 'i, S> {
     /// Compares the keys that have changed, in each database that may have them.
     async fn catch_up(&mut self) -> Result<(), Break> {
         let (began, origin) = (Instant::now(), self.source.origin);
-        let mut keys = Vec::new();
+        let (mut keys, writes) = (Vec::new(), self.writes);
         if let Some(tracker) = &mut self.tracker {
             keys.extend(tracker.changes(origin).await?.map_err(Break::Unknown)?);
         }
@@ -273,21 +315,44 @@ impl<'a, 'i, S: Keyspace> Follower<'a, 'i, S> {
         self.source.importer.flush().await?;
         let has_differed = std::mem::replace(&mut self.differences, self.source.differences) != self.source.differences;
         self.note_write(has_differed);
-        (self.failing_since, self.caught_up_at) = (None, Instant::now());
+        if self.until_quiet.is_some() && self.writes == writes && !self.has_exact_count() {
+            let may_be_written = self.traces.show_write(&mut self.source, &keys, self.current_at.elapsed()).await?;
+            self.note_doubt(may_be_written)?;
+        }
+        (self.failing_since, self.catch_up_at) = (None, Instant::now() + began.elapsed().max(5 * INTERVAL));
         self.current_at = if self.tracker.is_some() { began } else { self.current_at };
         Ok(())
     }
 
-    /// Asks the source which databases it uses, and whether it takes writes.
+    /// Asks the source which databases it uses, and both sides whether they take writes.
     async fn check(&mut self) -> Result<(), Failure> {
         self.source.check().await?;
-        let Source { survey, routes, origin, .. } = &self.source;
+        let Source { survey, routes, importer, .. } = &mut self.source;
+        importer.writer.guard.poll().await?;
         self.used.extend(routes.iter().map(|route| route.database).filter(|number| survey.may_have_keys(*number)));
-        // The server's count of writes also has those that leave no trace, such as a job that is added and taken. But it includes
-        // the keys that are not imported, and on a replica the expiries.
-        let is_whole =
-            origin.pattern.is_none() && survey.databases().iter().all(|(number, _)| self.used.contains(number));
-        self.note_write(survey.was_written && is_whole && survey.field("role") == Some("master"));
+        let (was_written, is_exact) = (std::mem::take(&mut survey.was_written), self.has_exact_count());
+        self.note_write(was_written && is_exact);
+        self.note_doubt(was_written && !is_exact && self.tracker.is_none())
+    }
+
+    /// The server's count of writes also has those that leave no trace, such as a job that is added and taken. But it includes
+    /// the keys that are not imported, and on a replica the expiries.
+    fn has_exact_count(&self) -> bool {
+        let Source { survey, origin, .. } = &self.source;
+        origin.pattern.is_none()
+            && survey.databases().iter().all(|(number, _)| self.used.contains(number))
+            && survey.field("role") == Some("master")
+            && survey.field("rdb_changes_since_last_save").is_some()
+    }
+
+    /// A write that may be another application's delays `--until-quiet`, but not Ctrl-C.
+    fn note_doubt(&mut self, may_be_written: bool) -> Result<(), Failure> {
+        if may_be_written && self.until_quiet.is_some() {
+            self.written_at = Instant::now();
+            if !std::mem::replace(&mut self.has_told_of_doubt, true) {
+                self.source.importer.tell(MAY_BE_WRITTEN)?;
+            }
+        }
         Ok(())
     }
 

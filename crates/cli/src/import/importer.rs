@@ -13,6 +13,7 @@ use super::{
     Options,
     entry::{Entry, Place, bytes, request_bytes},
     forecast::DryRun,
+    guard::Guard,
     stream::{self, Rebuild},
     tally::{Alteration, Reason, TOLERANCE_MS, Tally},
     writes::{Access, STAGED_SUFFIX, Unwritten, Writer},
@@ -33,7 +34,7 @@ const PAGE_COMMANDS: usize = 500;
 const UNIX_SECONDS: Range<u64> = 10_000_000..10_000_000_000;
 
 pub(super) struct Importer<'a, S> {
-    writer: Writer<'a, S>,
+    pub(super) writer: Writer<'a, S>,
     pub(super) options: Options,
     out: &'a mut Output,
     pub(super) progress: Progress,
@@ -82,7 +83,13 @@ impl<'a, S: Keyspace> Importer<'a, S> {
     pub(super) fn new(store: &'a Store<S>, options: Options, out: &'a mut Output) -> Self {
         let tally = Tally { removed: (options.replace || options.follow).then_some(0), ..Tally::default() };
         let (progress, group) = (Progress::new(out.json), Group::default());
-        let writer = Writer { store, only_missing: options.only_missing, overwritten: Some(0) };
+        let writer = Writer {
+            store,
+            only_missing: options.only_missing,
+            overwritten: Some(0),
+            guard: Guard(Vec::new()),
+            is_frozen: false,
+        };
         let (share, value_bytes_max, evicted_keys, dry_run, held) = (None, None, None, None, None);
         Self {
             writer,
@@ -476,7 +483,7 @@ fn page_words<'w>(members: impl Iterator<Item = &'w [Value]>, bytes_max: usize) 
 
 fn unwritten(name: String, error: Unwritten) -> Failure {
     match error {
-        Unwritten::Failed(error) => error.into(),
+        Unwritten::Failed(failure) => failure,
         Unwritten::Refused { cause, hint } => Failure::Unserved {
             message: format!("{name}: {cause}"),
             hint: hint.map(str::to_owned),

@@ -5,6 +5,7 @@
 //!
 //! The [`survey`] reports what such a scan can miss.
 
+mod budget;
 mod copy;
 mod keys;
 mod server;
@@ -17,18 +18,21 @@ use insidb_client::{Error, Keyspace, Reply};
 use resp::glob;
 
 pub(super) use self::copy::Mode;
-use self::{
-    server::{Server, command},
-    survey::Survey,
+pub(crate) use self::server::{Server, command};
+use self::survey::Survey;
+use super::{
+    entry::bytes,
+    importer::Importer,
+    routes::{Route, Selection, empty_source, refuse_same, replaced_source},
+    tally::Reason,
 };
-use super::{entry::bytes, importer::Importer, routes::Route, tally::Reason};
 use crate::failure::{Exit, Failure};
 use crate::listing::{Listing, key_of};
 use crate::members::scanned;
 use crate::records::key_name;
-use crate::remote::{Address, Connection, Side, Tls};
+use crate::remote::{Address, Connection, Info, Side, Tls};
 
-const SCAN_COUNT: &[u8] = b"1000";
+const SCAN_COUNT_MAX: u64 = 1_000;
 
 /// What the command line says about the source.
 pub(super) struct Origin {
@@ -47,6 +51,9 @@ pub(super) struct Source<'a, 'i, S> {
     /// The database that both sides have selected, and whether the source has that database.
     route: &'i Route<S>,
     has_database: bool,
+    pub(super) selection: Selection,
+    /// The database and the cursor at which a scan has last shown that the source has keys.
+    found_at: Option<(u32, u64)>,
     /// How often a comparison has found a key that differs, other than by its expiry.
     pub(super) differences: u64,
     /// With `--follow`: the keys that cannot be imported as they are now, with their databases.
@@ -70,9 +77,7 @@ impl<'a, 'i, S: Keyspace> Source<'a, 'i, S> {
         routes: &'i [Route<S>],
         importer: &'a mut Importer<'i, S>,
     ) -> Result<Self, Failure> {
-        if origin.address.has_options {
-            importer.warn("the options at the end of the URL are ignored, as in redis-cli")?;
-        }
+        origin.address.warning().map_or(Ok(()), |warning| importer.warn(warning))?;
         let mut redis = origin.connect().await?;
         let keys = redis.ask(&[b"DBSIZE"]).await?;
         if matches!(&keys, Reply::Error(error) if error.starts_with("NOAUTH")) {
@@ -81,19 +86,76 @@ impl<'a, 'i, S: Keyspace> Source<'a, 'i, S> {
         let survey = Survey::start(&mut redis).await?;
         importer.is_in_cache_alone = !importer.options.follow && routes.iter().all(|route| route.is_volatile);
         let (route, unfit) = (&routes[0], BTreeMap::new());
-        let mut source =
-            Self { origin, redis, survey, importer, routes, route, has_database: true, differences: 0, unfit };
-        source.judge()?;
-        source.warn_of_rest().await?;
-        if source.importer.options.replace && !source.may_have_keys() && source.target_has_keys().await? {
-            let hint = "check the URL and its database. To empty the target, use `insic redis FLUSHDB`";
-            return Err(Failure::new("the source has no keys, so --replace would only remove", hint, Exit::Refused));
+        let pattern = origin.pattern.as_deref().unwrap_or("*").to_owned();
+        let selection = Selection { prefix: importer.options.prefix.clone(), pattern };
+        let mut source = Self {
+            origin,
+            redis,
+            survey,
+            importer,
+            routes,
+            route,
+            has_database: true,
+            selection,
+            found_at: None,
+            differences: 0,
+            unfit,
+        };
+        source.look_around().await?;
+        source.refuse_same().await?;
+        if source.importer.options.replace {
+            source.refuse_empty().await?;
         }
         Ok(source)
     }
 
-    /// Warns of the data that is not imported, or that goes to an unexpected place.
-    pub(super) async fn warn_of_rest(&mut self) -> Result<(), Failure> {
+    /// Refuses to read the keys that the import writes. A copy to another prefix of the same database is allowed.
+    pub(super) async fn refuse_same(&mut self) -> Result<(), Failure> {
+        let (start, options) = (self.selection.start(), &self.importer.options);
+        let overlaps = start.as_bytes().starts_with(glob::literal_prefix(self.origin.pattern()));
+        let is_due = overlaps
+            && !options.dry_run
+            && !options.trust_source
+            && self.survey.info.as_ref().is_some_and(Info::is_insidb);
+        if is_due && self.redis.try_select(self.route.database).await? {
+            refuse_same(&mut self.redis, &mut &self.route.store, &start).await?;
+        }
+        Ok(())
+    }
+
+    /// Refuses a source without any selected key, if the target has some.
+    async fn refuse_empty(&mut self) -> Result<(), Failure> {
+        let mut may_go_on = self.importer.options.trust_source;
+        for (database, from) in self.found_at.into_iter().chain(self.routes.iter().map(|route| (route.database, 0))) {
+            self.has_database = !may_go_on && self.redis.try_select(database).await?;
+            let mut cursor = Some(from);
+            while !may_go_on && let (Some(at), Some(keys)) = (cursor, self.scan(&mut cursor, None).await?) {
+                (may_go_on, self.found_at) = (!keys.is_empty(), Some((database, at)));
+            }
+        }
+        self.has_database = self.redis.try_select(self.route.database).await?;
+        if may_go_on || !self.target_has_keys().await? { Ok(()) } else { Err(empty_source()) }
+    }
+
+    /// Removes the copies of keys that the source lacks. Only changes that the source has announced may empty the target.
+    pub(super) async fn remove(&mut self, keys: &[Vec<u8>], mode: Mode) -> Result<(), Failure> {
+        if !keys.is_empty() {
+            self.check().await?;
+            if mode != Mode::Changed {
+                self.refuse_empty().await?;
+            }
+            self.differences += self.importer.remove(keys).await?;
+        }
+        Ok(())
+    }
+
+    /// Refuses or warns of the data that is not imported, or that goes to an unexpected place.
+    pub(super) async fn look_around(&mut self) -> Result<(), Failure> {
+        if self.survey.info.is_none() {
+            self.survey.probe(&mut self.redis).await?;
+            self.check().await?;
+        }
+        self.judge()?;
         let Self { origin, survey, routes, redis, .. } = self;
         let mut warnings = Vec::from_iter(survey.libraries(redis).await?);
         warnings.extend(survey.other_databases(origin.address.database).filter(|_| !origin.all_databases));
@@ -101,12 +163,6 @@ impl<'a, 'i, S: Keyspace> Source<'a, 'i, S> {
             routes.iter().filter(|route| survey.may_have_keys(route.database)).filter_map(|it| it.warning.clone()),
         );
         warnings.iter().try_for_each(|warning| self.importer.warn(warning))
-    }
-
-    /// The generation of the target's Cache, if the import writes there.
-    pub(super) async fn cache_generation(&self) -> Result<Option<u64>, Error> {
-        let Some(route) = self.routes.iter().find(|route| route.is_volatile) else { return Ok(None) };
-        self.listing().cache_generation(&route.store).await
     }
 
     /// Whether a database of the target has fewer keys than the source has without an expiry.
@@ -121,21 +177,26 @@ impl<'a, 'i, S: Keyspace> Source<'a, 'i, S> {
         Ok(false)
     }
 
-    fn may_have_keys(&self) -> bool {
-        self.routes.iter().any(|route| self.survey.may_have_keys(route.database))
-    }
-
     /// Asks the source about itself again.
     pub(super) async fn check(&mut self) -> Result<(), Failure> {
-        self.survey.check(&mut self.redis).await?;
+        let continues = self.survey.check(&mut self.redis).await?;
+        let Importer { options, writer, .. } = &mut *self.importer;
+        if !continues && options.follow {
+            writer.is_frozen = !options.trust_source;
+            return Err(Failure::new("the source has restarted or failed over", "check the source", Exit::Unknown));
+        }
+        if !continues && options.replace && !options.trust_source {
+            return Err(replaced_source());
+        }
         self.judge()
     }
 
     fn judge(&mut self) -> Result<(), Failure> {
         let (follows, removes) = (self.importer.options.follow, self.importer.tally.removed.is_some());
-        if removes && self.survey.is_shard() {
+        if removes && self.survey.is_shard {
             let message = "the source is one shard of a Redis Cluster, so --replace and --follow would remove the other shards' keys";
-            return Err(Failure::new(message, "stop the writers, and import each primary without them", Exit::Refused));
+            let hint = "stop the writers, and import each primary without them. If this one has all slots, give the user +cluster|nodes";
+            return Err(Failure::new(message, hint, Exit::Refused));
         }
         if removes && self.survey.is_stale() {
             let message = "the source is a replica that is not in sync with its primary, so it may lack keys";
@@ -159,18 +220,14 @@ impl<'a, 'i, S: Keyspace> Source<'a, 'i, S> {
     pub(super) async fn turn_to(&mut self, route: &'i Route<S>) -> Result<(), Failure> {
         self.importer.turn_to(&route.store, route.is_volatile != self.route.is_volatile).await?;
         self.route = route;
-        self.has_database = match self.redis.select(route.database).await? {
-            Ok(()) => true,
-            Err(refusal) if ["out of range", "cluster mode"].iter().any(|it| refusal.to_string().contains(it)) => false,
-            Err(refusal) => return Err(refusal),
-        };
+        self.has_database = self.redis.try_select(route.database).await?;
         Ok(())
     }
 
     /// Copies each database once.
     pub(super) async fn copy_all(&mut self) -> Result<(), Failure> {
         let options = &self.importer.options;
-        let (replaces, looks_for_others) = (options.replace, !options.only_missing && !self.survey.is_shard());
+        let (replaces, looks_for_others) = (options.replace, !options.only_missing && !self.survey.is_shard);
         // An API key that may only write cannot tell.
         let has_others = replaces || (looks_for_others && self.target_has_keys().await.unwrap_or(false));
         let (total, mut seen) = (self.total_keys(), 0);
@@ -184,6 +241,12 @@ impl<'a, 'i, S: Keyspace> Source<'a, 'i, S> {
                 self.importer.share = total.map(|total| (seen.min(total), total));
             }
         }
+        // A key that has vanished does not say why, so the server's count of evictions decides.
+        let tally = &mut self.importer.tally;
+        if let evicted @ 1.. = self.survey.evicted.min(tally.expired + total.unwrap_or(0).saturating_sub(seen)) {
+            tally.expired = tally.expired.saturating_sub(evicted);
+            tally.left_out.insert(Reason::Evicted, evicted);
+        }
         if has_others { self.look_for_others(replaces).await } else { Ok(()) }
     }
 
@@ -195,8 +258,7 @@ impl<'a, 'i, S: Keyspace> Source<'a, 'i, S> {
             let mut listing = self.listing();
             while let Some(keys) = self.lacked_keys(&mut listing).await? {
                 if replaces {
-                    self.check().await?;
-                    self.importer.remove(&keys).await?;
+                    self.remove(&keys, Mode::Compare).await?;
                 }
                 (others, first) = (others + keys.len(), first.or(keys.into_iter().next()));
             }
@@ -223,7 +285,9 @@ impl<'a, 'i, S: Keyspace> Source<'a, 'i, S> {
         kind: Option<&str>,
     ) -> Result<Option<Vec<Vec<u8>>>, Failure> {
         let Some(from) = cursor.filter(|_| self.has_database).map(|it| it.to_string()) else { return Ok(None) };
-        let mut words = vec![&b"SCAN"[..], from.as_bytes(), b"MATCH", self.origin.pattern(), b"COUNT", SCAN_COUNT];
+        let count = self.survey.budget().names().min(SCAN_COUNT_MAX).to_string();
+        let mut words =
+            vec![&b"SCAN"[..], from.as_bytes(), b"MATCH", self.origin.pattern(), b"COUNT", count.as_bytes()];
         words.extend(kind.into_iter().flat_map(|kind| [b"TYPE", kind.as_bytes()]));
         let reply = self.redis.ask(&words).await?;
         let keys;
@@ -234,18 +298,14 @@ impl<'a, 'i, S: Keyspace> Source<'a, 'i, S> {
     }
 
     pub(super) fn listing(&self) -> Listing {
-        let pattern = self.origin.pattern.as_deref().unwrap_or_default();
-        Listing::of_keys(
-            &[&self.importer.options.prefix, &pattern[..glob::literal_prefix(pattern.as_bytes()).len()]].concat(),
-        )
+        Listing::of_keys(&self.selection.start())
     }
 
     /// The next keys of the target within the prefix and the pattern, by their names at the source.
     async fn listed_keys(&self, route: &Route<S>, listing: &mut Listing) -> Result<Option<Vec<Vec<u8>>>, Error> {
         let Some(entries) = listing.next(&route.store).await? else { return Ok(None) };
-        let keys =
-            entries.into_iter().map(|entry| bytes(&key_of(entry))[self.importer.options.prefix.len()..].to_vec());
-        Ok(Some(keys.filter(|key| glob::matches(self.origin.pattern(), key)).collect()))
+        let name = |entry| self.selection.source_name(bytes(&key_of(entry))).map(<[u8]>::to_vec);
+        Ok(Some(entries.into_iter().filter_map(name).collect()))
     }
 
     /// Whether the target has any key within the prefix and the pattern.

@@ -1,8 +1,14 @@
 //! Which database of a Redis server goes into which of the tenant's, and what its application will find there.
 
-use insidb_client::{Client, Keyspace, Numbered, Store, Values};
+use insidb_client::{Client, Keyspace, Numbered, Reply, Store, Values};
+use resp::glob;
 
-use crate::failure::Failure;
+use super::{
+    entry::bytes,
+    redis::{Server, command},
+    writes::staging,
+};
+use crate::failure::{Exit, Failure};
 use crate::remote::Address;
 
 /// A database of the source, and its place.
@@ -15,20 +21,46 @@ pub(super) struct Route<S> {
     pub(super) warning: Option<String>,
 }
 
+/// The keys of the target that an import concerns: `--prefix`, followed by a match of `--match`.
+#[derive(Clone)]
+pub(super) struct Selection {
+    pub(super) prefix: String,
+    pub(super) pattern: String,
+}
+
+impl Selection {
+    /// The text with which they all begin.
+    pub(super) fn start(&self) -> String {
+        [&self.prefix, &self.pattern[..glob::literal_prefix(self.pattern.as_bytes()).len()]].concat()
+    }
+
+    /// The source's name for a key of the target, if it is selected.
+    pub(super) fn source_name<'k>(&self, key: &'k [u8]) -> Option<&'k [u8]> {
+        key.strip_prefix(self.prefix.as_bytes()).filter(|name| glob::matches(self.pattern.as_bytes(), name))
+    }
+}
+
 /// Whether each database of the tenant is in the Cache.
 pub(crate) struct Layout(pub(crate) Vec<bool>);
 
 impl Layout {
-    /// If the node does not tell, it is the layout of a tenant that has not chosen any.
-    pub(crate) async fn of(client: &Client) -> Self {
-        let (count, in_cache) = client.all_limits().await.map(|limits| limits.max_limits).unwrap_or_default().layout();
-        Self((0..count).map(|number| in_cache.iter().any(|it| u64::from(it) == number)).collect())
+    /// If the node does not tell and a guess will do, it is the layout of a tenant that has not chosen any.
+    pub(crate) async fn of(client: &Client, must_be_known: bool) -> Result<Self, Failure> {
+        let limits = client.all_limits().await.map(|limits| limits.max_limits);
+        let (count, in_cache) = if must_be_known { limits? } else { limits.unwrap_or_default() }.layout();
+        Ok(Self((0..count).map(|number| in_cache.iter().any(|it| u64::from(it) == number)).collect()))
+    }
+
+    /// The number by which Redis clients select a store, if they can.
+    pub(crate) fn number<S: Keyspace>(&self, store: &Store<S>) -> Option<u8> {
+        let is_at_home = self.0.get(usize::from(S::DATABASE)) == Some(&(S::DATABASE != Values::DATABASE));
+        store.number().or(is_at_home.then_some(S::DATABASE))
     }
 
     pub(super) fn one<S: Keyspace>(&self, database: u32, store: &Store<S>) -> Route<S> {
         let is_in_cache = |number: u8| self.0.get(usize::from(number)).copied();
         let is_volatile = store.number().and_then(is_in_cache).unwrap_or(S::DATABASE != Values::DATABASE);
-        let number = store.number().or((is_in_cache(S::DATABASE) == Some(is_volatile)).then_some(S::DATABASE));
+        let number = self.number(store);
         let warning = (number.map(u32::from) != Some(database)).then(|| {
             let place = number.map_or_else(|| "a place that only HTTP reaches".to_owned(), |it| format!("database {it}"));
             let found = match self.0.get(database as usize) {
@@ -68,4 +100,41 @@ pub(crate) fn refuse_choice<S: Keyspace>(_: &Store<S>, address: &Address) -> Res
     }
     let hint = "leave out `cache`, --database, and the number at the end of the URL";
     Err(Failure::usage("--all-databases keeps the number of each database, so none can be chosen", hint))
+}
+
+/// Refuses two sides that are one database of InsiDB. Nodes, aliases and relays give it many names, so this writes a key to the
+/// target, and looks for it at the source.
+pub(crate) async fn refuse_same(
+    source: &mut impl Server,
+    target: &mut impl Server,
+    prefix: &str,
+) -> Result<(), Failure> {
+    let random = getrandom::u64().expect("the operating system always has randomness once it has started");
+    let key = staging(&format!("{prefix}{random:x}").into());
+    let probe = |name, rest| vec![command(name, bytes(&key), rest)];
+    let hint = "check the URL, the API key and the databases. --trust-source skips this check";
+    if let [Reply::Error(error)] = &target.ask_all(probe("SET", &["", "EX", "600"])).await?[..] {
+        let message = format!("the target refuses the key that shows whether it is the source: {error}");
+        return Err(Failure::new(message, hint, Exit::Refused));
+    }
+    let found = source.ask_all(probe("EXISTS", &[])).await;
+    target.ask_all(probe("DEL", &[])).await?;
+    if found? == [Reply::Integer(1)] {
+        return Err(Failure::new("the source is the target, so a copy could take writes back", hint, Exit::Refused));
+    }
+    Ok(())
+}
+
+/// The refusal to empty a target.
+pub(crate) fn empty_source() -> Failure {
+    let hint = "the target may have the last copy. Check the source, its database, and the pattern or prefix. \
+        To empty the target, give --replace --trust-source";
+    Failure::new("the source has no keys to copy, so the target's would only be removed", hint, Exit::Refused)
+}
+
+/// The refusal to roll a target back.
+pub(super) fn replaced_source() -> Failure {
+    let hint = "the target may have the last copy of some writes. If the source has the right data, import again with --replace. \
+        --trust-source follows a source through restarts";
+    Failure::new("the source may have lost writes in a restart or a failover, so the import stops", hint, Exit::Refused)
 }

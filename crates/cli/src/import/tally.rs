@@ -7,7 +7,7 @@ use serde::Serialize;
 use super::forecast::Forecast;
 
 /// Deadlines that differ by no more than this are equal. Each side's is read with the delay of a request.
-pub(super) const TOLERANCE_MS: u64 = 2_000;
+pub(crate) const TOLERANCE_MS: u64 = 2_000;
 
 #[derive(Default, Serialize)]
 pub(super) struct Tally {
@@ -50,6 +50,7 @@ pub(super) enum Reason {
     TooLarge,
     EmptyKey,
     StreamBounds,
+    Evicted,
 }
 
 /// Why a key may not have arrived as it was.
@@ -77,6 +78,7 @@ impl Reason {
             Self::TooLarge => "larger than max_value_size",
             Self::EmptyKey => "with an empty name",
             Self::StreamBounds => "with too large a stream entry, group name or consumer name",
+            Self::Evicted => "that the source has probably evicted",
         }
     }
 }

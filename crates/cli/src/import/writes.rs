@@ -1,18 +1,23 @@
 //! The requests of an import.
 //!
 //! A group of values goes in a batch, which every release accepts and which is retried safely. A group with a collection,
-//! and `--only-missing`, need scripts: one script writes many keys of any type, each whole or not at all, for one token of
+//! `--only-missing` and `--follow` need scripts: one script writes many keys of any type, each whole or not at all, for one token of
 //! the rate limit.
 
 use std::{collections::BTreeSet, time::Duration};
 
 use api::write::{Op, TTL_MS_MAX};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use insidb_client::{Batch, BatchWrite, Code, Error, Keyspace, Reply, Store, Value};
+use insidb_client::{Batch, BatchWrite, ChangeKind, Code, Error, Keyspace, Reply, Store, Value};
 use state::applied::FEATURE_LEVEL_RECEIPTS;
 use tokio::time::sleep;
 
-use super::entry::{Entry, bytes};
+use super::{
+    entry::{Entry, bytes},
+    guard::{CHECK_FINGERPRINTS, FINGERPRINT, Guard, READ_FINGERPRINTS},
+    routes::replaced_source,
+};
+use crate::failure::Failure;
 use crate::members::Command;
 use crate::records::Type;
 use crate::remote::Info;
@@ -128,7 +133,7 @@ pub(super) enum Unwritten {
         cause: String,
         hint: Option<&'static str>,
     },
-    Failed(Error),
+    Failed(Failure),
 }
 
 impl Unwritten {
@@ -158,7 +163,7 @@ impl From<Error> for Unwritten {
             Error::Refused(refusal) if refusal.status == 400 => {
                 Self::by_node(refusal.code, refusal.to_string().replace(" (write 1 of the batch)", ""))
             }
-            error => Self::Failed(error),
+            error => Self::Failed(error.into()),
         }
     }
 }
@@ -168,6 +173,9 @@ pub(super) struct Writer<'a, S> {
     pub(super) only_missing: bool,
     /// The number of keys that it has overwritten. `None` if the cluster could not tell.
     pub(super) overwritten: Option<u64>,
+    pub(super) guard: Guard<S>,
+    /// With `--follow`: whether the source may have lost writes, so that no key may change.
+    pub(super) is_frozen: bool,
 }
 
 impl<S: Keyspace> Writer<'_, S> {
@@ -202,23 +210,25 @@ impl<S: Keyspace> Writer<'_, S> {
 
     /// Writes whole keys. Returns for each whether it was set.
     pub(super) async fn set_all(&mut self, entries: &[Entry]) -> Result<Vec<bool>, Unwritten> {
-        if !self.only_missing && entries.iter().all(|entry| entry.kind.is_none()) {
+        if !self.only_missing && self.guard.0.is_empty() && entries.iter().all(|entry| entry.kind.is_none()) {
             let overwritten = self.overwritten_after(entries).await;
             self.store.batch(&entries.iter().map(set).collect::<Batch>()).await?;
             self.overwritten = overwritten;
             return Ok(vec![true; entries.len()]);
         }
-        let mut arguments = vec![flag(self.only_missing)];
-        for entry in entries {
-            let name = entry.kind.map_or("SET", add_command);
-            arguments.extend([name.into(), ttl_word(entry), entry.words.len().to_string().into()]);
-            arguments.extend(entry.words.iter().cloned());
-        }
+        let only_missing = self.only_missing;
+        let arguments = || {
+            let mut arguments = vec![flag(only_missing)];
+            for entry in entries {
+                let name = entry.kind.map_or("SET", add_command);
+                arguments.extend([name.into(), ttl_word(entry), entry.words.len().to_string().into()]);
+                arguments.extend(entry.words.iter().cloned());
+            }
+            arguments
+        };
         let source = adding(SET_ALL, entries.iter().any(|entry| entry.kind == Some(Type::Stream)));
-        let script = script(&source, entries.iter().map(|entry| entry.key.clone()).collect(), arguments);
-        // A refused group does not wait, because its keys are then written one by one.
-        let reply =
-            if entries.len() == 1 { self.grow(script).await? } else { retries::write(script, self.store).await? };
+        let keys = entries.iter().map(|entry| entry.key.clone()).collect();
+        let reply = self.change(ChangeKind::Set, &source, keys, arguments).await?;
         Ok(numbers(reply, entries.len())?.into_iter().map(|result| self.was_set(result)).collect())
     }
 
@@ -237,9 +247,9 @@ impl<S: Keyspace> Writer<'_, S> {
 
     /// Puts a staged collection in the place of its key. Returns whether it was set.
     pub(super) async fn publish(&mut self, entry: &Entry, usage_bytes: u64) -> Result<bool, Unwritten> {
-        let arguments = vec![usage_bytes.to_string().into(), ttl_word(entry), flag(self.only_missing)];
-        let script = script(PUBLISH, vec![staging(&entry.key), entry.key.clone()], arguments);
-        let result = staged(retries::write(script, self.store).await?)?;
+        let (only_missing, keys) = (self.only_missing, vec![staging(&entry.key), entry.key.clone()]);
+        let arguments = || vec![usage_bytes.to_string().into(), ttl_word(entry), flag(only_missing)];
+        let result = staged(self.change(ChangeKind::Set, PUBLISH, keys, arguments).await?)?;
         Ok(self.was_set(result))
     }
 
@@ -248,8 +258,40 @@ impl<S: Keyspace> Writer<'_, S> {
     }
 
     /// Removes keys. Returns how many had more than `ttl_ms` to live.
-    pub(super) async fn remove(&self, keys: Vec<Value>, ttl_ms: u64) -> Result<u64, Unwritten> {
-        number(retries::write(script(REMOVE, keys, vec![ttl_ms.to_string().into()]), self.store).await?)
+    pub(super) async fn remove(&mut self, keys: Vec<Value>, ttl_ms: u64) -> Result<u64, Unwritten> {
+        number(self.change(ChangeKind::Delete, REMOVE, keys, || vec![ttl_ms.to_string().into()]).await?)
+    }
+
+    /// Runs a script that sets or deletes keys, with the steps of the [guard](super::guard). The arguments are built last,
+    /// because they have times to live.
+    async fn change(
+        &mut self,
+        kind: ChangeKind,
+        source: &str,
+        keys: Vec<Value>,
+        arguments: impl Fn() -> Vec<Value>,
+    ) -> Result<Reply, Unwritten> {
+        if self.is_frozen {
+            return Err(Unwritten::Failed(replaced_source()));
+        }
+        loop {
+            let write = if self.guard.0.is_empty() {
+                script(source, keys.clone(), arguments())
+            } else {
+                let read = script(&[FINGERPRINT, READ_FINGERPRINTS].concat(), keys.clone(), Vec::new());
+                let reply = retries::read(vec![read], self.store).await?.remove(0);
+                let Reply::Bytes(fingerprints) = reply else { return Err(unexpected(reply)) };
+                Box::pin(self.guard.announce(self.store, kind, &keys)).await.map_err(Unwritten::Failed)?;
+                let arguments = arguments().into_iter().chain([fingerprints.into()]).collect();
+                script(&[FINGERPRINT, CHECK_FINGERPRINTS, source].concat(), keys.clone(), arguments)
+            };
+            // A refused group does not wait, because its keys are then written one by one.
+            match if keys.len() == 1 { self.grow(write).await? } else { retries::write(write, self.store).await? } {
+                // The next barrier shows whether a client has changed the key, or an expiry or eviction.
+                Reply::Null => self.guard.withdraw(self.store),
+                reply => return Ok(reply),
+            }
+        }
     }
 
     /// The present usage of each key. Refused if the API key lacks the right for one.

@@ -22,10 +22,14 @@ pub(crate) struct Address {
     pub(crate) port: u16,
     pub(crate) database: Option<u32>,
     /// Whether the URL has a query or a fragment, which redis-cli ignores too.
-    pub(crate) has_options: bool,
+    has_options: bool,
 }
 
 impl Address {
+    pub(crate) fn warning(&self) -> Option<&'static str> {
+        self.has_options.then_some("the options at the end of the URL are ignored, as in redis-cli")
+    }
+
     pub(crate) fn parse(url: &str, side: Side) -> Result<Self, Failure> {
         let wrong = |cause: &str| Failure::usage(format!("the {side}'s URL {cause}"), URL_HINT);
         let (scheme, rest) = url.trim().split_once("://").unwrap_or_default();

@@ -62,6 +62,16 @@ impl Connection {
         Ok(Ok(()))
     }
 
+    /// Selects a database, and returns false if the server has none of that number.
+    pub(crate) async fn try_select(&mut self, database: u32) -> Result<bool, Failure> {
+        match self.select(database).await? {
+            Err(refusal) if ["out of range", "cluster mode"].iter().any(|it| refusal.to_string().contains(it)) => {
+                Ok(false)
+            }
+            selected => selected.map(|()| true),
+        }
+    }
+
     async fn authenticate(&mut self, credentials: &[Vec<u8>]) -> Result<(), Failure> {
         let variable = environment("REDISCLI_AUTH").or_else(|| environment("VALKEYCLI_AUTH")).map(String::into_bytes);
         let credentials: Vec<_> = credentials.iter().map(Vec::as_slice).collect();

@@ -20,6 +20,21 @@ impl Info {
         self.field(name)?.parse().ok()
     }
 
+    pub(crate) fn is_insidb(&self) -> bool {
+        self.field("insidb_version").is_some()
+    }
+
+    /// Whether the server has all writes that it had at an earlier reply: it is the same primary, or has replicated them.
+    pub(crate) fn continues(&self, before: &Self) -> bool {
+        let (id, offset) = (before.field("master_replid"), before.number("master_repl_offset"));
+        let (has_same_id, is_primary) = (self.field("master_replid") == id, self.field("role") == Some("master"));
+        let has_replicated = (has_same_id && self.number("master_repl_offset") >= offset)
+            || (self.field("master_replid2") == id && self.number("second_repl_offset") > offset);
+        // Without a backlog, the offset does not count writes.
+        (self.field("run_id") == before.field("run_id") && (is_primary || has_same_id))
+            || (has_replicated && before.field("repl_backlog_active") == Some("1"))
+    }
+
     /// The numbers of the databases that have keys.
     pub(crate) fn databases(&self) -> impl Iterator<Item = u32> {
         self.0.lines().filter_map(|line| line.strip_prefix("db")?.split_once(':')?.0.parse().ok())

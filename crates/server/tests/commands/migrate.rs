@@ -3,10 +3,13 @@
 //! `INSIDB_TEST_REDIS` names another program for `redis-server`, such as `valkey-server`.
 
 mod cuts;
+mod ending;
 mod files;
 mod follow;
 mod limits;
+mod losses;
 mod out;
+mod relay;
 mod replace;
 mod servers;
 mod sources;
@@ -72,6 +75,14 @@ impl Tenant {
         let level = || server.client(&key).get("/ping").json()["feature_level"].clone();
         wait_for("the feature level", || (level() == state::applied::FEATURE_LEVEL).then_some(()));
         Self { server, key, dir }
+    }
+
+    /// Kills the node, and starts it at the same addresses.
+    fn restart(self) -> Self {
+        let server = self.server;
+        let (dir, addresses) = (server.dir.clone(), [server.public, server.private, server.resp.unwrap()]);
+        server.kill();
+        Self { server: Server::start_at(&dir, addresses), ..self }
     }
 
     fn command(&self, arguments: &[&str]) -> Command {

@@ -1,6 +1,6 @@
 //! Brings some keys of the selected database over, or only those of them that differ.
 //!
-//! Small keys are read together, in pipelines of bounded size. A large collection is read by itself, page by page.
+//! Small keys are read together, in pipelines that fit the [`Budget`]. A large collection is read by itself, page by page.
 
 use std::time::{Duration, Instant};
 
@@ -8,18 +8,17 @@ use insidb_client::{Keyspace, Reply};
 
 use super::{
     Source,
+    budget::{Budget, measure},
     keys::{Content, Shape, are_near, contents, is_retyped, shapes},
     server::Server,
     walk::Walk,
 };
 use crate::failure::{Exit, Failure};
 use crate::import::tally::{Alteration, Reason, TOLERANCE_MS};
-use crate::members::Command;
+use crate::members::{Command, SMALL_MEMBERS};
 use crate::records::{Member, Record, Type, key_name, unix_ms};
 use crate::remote::Side;
 
-/// About the most bytes that one pipeline makes a server buffer.
-const PIPELINE_BYTES: u64 = 8 << 20;
 /// A collection that changes is named if one copy of it takes longer.
 const SLOW_COPY: Duration = Duration::from_secs(1);
 /// `--follow` remembers the keys that it leaves out, and gives up beyond this many.
@@ -64,10 +63,25 @@ impl<S: Keyspace> Source<'_, '_, S> {
                 .zip(shapes(&mut &self.route.store, &places).await?)
                 .for_each(|(at, shape)| targets[at] = shape);
         }
+        let short = Vec::from_iter(keys.iter().zip(&sources).filter_map(|(key, shape)| match shape {
+            Shape::Sized(Some(_), length @ ..=SMALL_MEMBERS) => Some((&key[..], *length)),
+            _ => None,
+        }));
+        let (mut sizes, bytes_max) =
+            (measure(&mut self.redis, &short).await?.into_iter(), self.survey.budget().pipeline_bytes());
         let (mut small, mut small_bytes, mut stale) = (Vec::new(), 0, Vec::new());
         for ((key, source), target) in keys.iter().zip(sources).zip(targets) {
             let pair = Pair { key, source, target };
-            match (source, source.small_bytes()) {
+            let bytes = match source {
+                Shape::Sized(None, length) => Some(length),
+                Shape::Sized(_, ..=SMALL_MEMBERS) => sizes.next().map(|it| it.bytes).filter(|it| *it <= bytes_max),
+                _ => None,
+            };
+            if small_bytes + bytes.unwrap_or(0) > bytes_max {
+                self.copy_small(&std::mem::take(&mut small), mode, &mut stale).await?;
+                small_bytes = 0;
+            }
+            match (source, bytes) {
                 (Shape::Absent, _) => self.count_absent(),
                 (Shape::Retyped, _) => self.count_retyped(key)?,
                 (Shape::Foreign, _) => self.importer.leave_out(None, key, Reason::OtherType)?,
@@ -81,15 +95,9 @@ impl<S: Keyspace> Source<'_, '_, S> {
                 }
             }
             self.settle(pair, &mut stale)?;
-            if small_bytes >= PIPELINE_BYTES {
-                self.copy_small(&std::mem::take(&mut small), mode, &mut stale).await?;
-                small_bytes = 0;
-            }
         }
         self.copy_small(&small, mode, &mut stale).await?;
-        if !stale.is_empty() {
-            self.differences += self.importer.remove(&stale).await?;
-        }
+        self.remove(&stale, mode).await?;
         if mode == Mode::Blind { Ok(()) } else { self.importer.flush().await }
     }
 
@@ -183,20 +191,24 @@ impl<S: Keyspace> Source<'_, '_, S> {
 
     async fn copy_large(&mut self, pair: Pair<'_>, kind: Type, mode: Mode) -> Result<(), Failure> {
         let (key, began) = (pair.key, Instant::now());
+        let length = if let Shape::Sized(_, length) = pair.source { length } else { 0 };
+        let (size, budget) = (measure(&mut self.redis, &[(key, length)]).await?[0], self.survey.budget());
+        let mut has_field_ttl = false;
         if mode == Mode::Compare && pair.source == pair.target {
-            let place = self.importer.place_of(key);
-            let mut store = &self.route.store;
-            let (ours, theirs) =
-                (Walk::new(key, kind).finish(&mut self.redis), Walk::new(&place, kind).finish(&mut store));
-            let (ours, theirs) = tokio::try_join!(ours, theirs)?;
+            let (place, mut store) = (self.importer.place_of(key), &self.route.store);
+            let mut ours = Walk::new(key, kind, size, budget);
+            let read = async {
+                while self.next_page(key, &mut ours, &mut has_field_ttl).await?.is_some() {}
+                Ok(())
+            };
+            let ((), theirs) =
+                tokio::try_join!(read, Walk::new(&place, kind, size, Budget::UNBOUNDED).finish(&mut store))?;
             if ours.digest == theirs.digest && are_near(ours.expires_at_ms, theirs.expires_at_ms) {
                 return Ok(());
             }
         }
-        let (mut walk, mut has_field_ttl) = (Walk::new(key, kind), false);
-        while let Some(record) = walk.next(&mut self.redis).await? {
-            let fields = self.field_ttls(key, &record).filter(|_| !has_field_ttl).map(|command| (key, command));
-            has_field_ttl |= self.check_fields(Vec::from_iter(fields)).await?;
+        let mut walk = Walk::new(key, kind, size, budget);
+        while let Some(record) = self.next_page(key, &mut walk, &mut has_field_ttl).await? {
             self.importer.add(None, record).await?;
         }
         let has_changed = match (walk.digest.members, walk.has_vanished) {
@@ -217,6 +229,19 @@ impl<S: Keyspace> Source<'_, '_, S> {
             self.importer.warn(&format!("{} {text}", key_name(key)))?;
         }
         Ok(())
+    }
+
+    /// Reads a page at the source, and reports the collection's first field that expires.
+    async fn next_page(
+        &mut self,
+        key: &[u8],
+        walk: &mut Walk<'_>,
+        has_field_ttl: &mut bool,
+    ) -> Result<Option<Record>, Failure> {
+        let Some(record) = walk.next(&mut self.redis).await? else { return Ok(None) };
+        let fields = self.field_ttls(key, &record).filter(|_| !*has_field_ttl).map(|command| (key, command));
+        *has_field_ttl |= self.check_fields(Vec::from_iter(fields)).await?;
+        Ok(Some(record))
     }
 
     /// The `HPTTL` for the fields of a record, if any may expire.

@@ -9,7 +9,7 @@ use super::{
 };
 use crate::failure::Failure;
 use crate::import::tally::TOLERANCE_MS;
-use crate::members::{Pages, SMALL_MEMBERS, parse_members, read_together};
+use crate::members::{Pages, parse_members, read_together};
 use crate::records::{Record, Type, unix_ms};
 
 /// The assumed size of a member until some are read.
@@ -34,17 +34,6 @@ pub(super) enum Content {
     /// A stream with many groups or pending entries.
     Large,
     Whole(Box<Record>),
-}
-
-impl Shape {
-    /// About the size of the key's content, if one reply can have it.
-    pub(super) fn small_bytes(self) -> Option<u64> {
-        match self {
-            Self::Sized(None, length) => Some(length),
-            Self::Sized(Some(_), length) => (length <= SMALL_MEMBERS).then_some(length.max(1) * MEMBER_BYTES),
-            Self::Absent | Self::Foreign | Self::Retyped => None,
-        }
-    }
 }
 
 impl Content {

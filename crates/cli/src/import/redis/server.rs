@@ -20,10 +20,10 @@ return replies";
 const COMMANDS_MAX: usize = 2_000;
 const REQUEST_BYTES_MAX: usize = 512 << 10;
 
-pub(in crate::import) trait Server {
+pub(crate) trait Server {
     const SIDE: Side;
 
-    /// Returns the replies to these reads.
+    /// Returns the replies to these reads, or to one write that may be repeated.
     async fn ask_all(&mut self, commands: Vec<Command>) -> Result<Vec<Reply>, Failure>;
 }
 
@@ -72,6 +72,6 @@ impl<S: Keyspace> Server for &Store<S> {
 }
 
 /// A command on a key.
-pub(super) fn command(name: &str, key: &[u8], rest: &[&str]) -> Command {
+pub(crate) fn command(name: &str, key: &[u8], rest: &[&str]) -> Command {
     [name.into(), key.into()].into_iter().chain(rest.iter().copied().map(Value::from)).collect()
 }

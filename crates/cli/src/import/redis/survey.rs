@@ -1,15 +1,24 @@
 //! Asks the source's `INFO` for reasons why a scan would not find all of its data.
 //!
 //! It is asked before the first page of the scan and after each page. A replica can lose its primary at any time, and each
-//! snapshot resets the count of writes.
+//! snapshot resets the count of writes. If the source refuses `INFO`, other commands give some of the answers.
 
 use insidb_client::Reply;
 
+use super::budget::Budget;
 use crate::failure::{Exit, Failure};
-use crate::remote::{Connection, Info};
+use crate::remote::{Connection, Info, Side};
 
-const NO_INFO: &str = "the source refuses INFO, so the import cannot notice a stale replica, a cluster, other databases, \
-    writes, or hash fields that expire. Give the user +info";
+/// A primary pings its replicas every 10 s by default.
+const SILENCE_SECONDS_MAX: u64 = 12;
+const PROBED_DATABASES_MAX: u32 = 1_024;
+
+const NO_INFO: &str = "the source refuses INFO, so the import cannot notice a stale replica, low memory, evictions, or writes \
+    such as a job that is added and taken. Give the user +info";
+const EVICTS: &str =
+    "the source has evicted keys during the import, which the target may lack too. Raise the source's maxmemory";
+const SILENT_PRIMARY: &str = "the source is a replica that has not heard from its primary for over 12 s, so keys may be missing \
+    or old. Import from the primary";
 const CLUSTER: &str = "the server is a node of a Redis Cluster, and has only its own keys: import each primary";
 const STALE_REPLICA: &str = "the source is a replica that is not in sync with its primary, so keys may be missing or old. Import from the primary";
 const WRITTEN: &str = "the source server took writes during the import, which may be missing. Stop the writers, and \
@@ -19,9 +28,22 @@ const WRITTEN: &str = "the source server took writes during the import, which ma
 pub(in crate::import) struct Survey {
     /// The last reply. `None` if the source refuses the command.
     pub(in crate::import) info: Option<Info>,
-    /// Whether the server took a write between the last two checks.
+    /// Whether the server took a write since this was last cleared.
     pub(in crate::import) was_written: bool,
+    /// The keys of all databases that it has evicted since the first check.
+    pub(super) evicted: u64,
+    /// Whether it is a node of a Redis Cluster that is not known to have all slots.
+    pub(super) is_shard: bool,
+    probed: Probed,
     warned: Vec<&'static str>,
+}
+
+/// What is known of a source that refuses `INFO`.
+#[derive(Default)]
+struct Probed {
+    databases: Vec<(u32, u64)>,
+    is_cluster: bool,
+    has_hpttl: bool,
 }
 
 impl Survey {
@@ -37,10 +59,40 @@ impl Survey {
         Ok(survey)
     }
 
-    pub(super) async fn check(&mut self, redis: &mut Connection) -> Result<(), Failure> {
-        let before = std::mem::replace(&mut self.info, Info::of(&redis.ask(&[b"INFO"]).await?));
-        let [before, now] = [&before, &self.info].map(|info| info.as_ref()?.number("rdb_changes_since_last_save"));
-        self.was_written = before.zip(now).is_some_and(|(before, now)| now != before && now > 0);
+    /// Returns false if the server may have lost writes since the last check.
+    pub(super) async fn check(&mut self, redis: &mut Connection) -> Result<bool, Failure> {
+        let reply = redis.ask(&[b"INFO"]).await?;
+        if matches!(&reply, Reply::Error(error) if error.starts_with("BUSY ")) {
+            return Err(Side::Source.refused("INFO", &reply));
+        }
+        let info = Info::of(&reply);
+        let is_cluster =
+            info.as_ref().map_or(self.probed.is_cluster, |info| info.field("cluster_enabled") == Some("1"));
+        self.is_shard = is_cluster && !has_all_slots(&redis.ask(&[b"CLUSTER", b"NODES"]).await?);
+        let before = std::mem::replace(&mut self.info, info);
+        let (Some(before), Some(now)) = (&before, &self.info) else { return Ok(before.is_none()) };
+        let both = |name| before.number(name).zip(now.number(name));
+        self.was_written |= both("rdb_changes_since_last_save").is_some_and(|(before, now)| now != before && now > 0);
+        self.evicted += both("evicted_keys").map_or(0, |(before, now)| now.saturating_sub(before));
+        Ok(now.continues(before))
+    }
+
+    /// Asks in place of `INFO`, and leaves any database selected. Every user may send `HELLO`.
+    pub(super) async fn probe(&mut self, redis: &mut Connection) -> Result<(), Failure> {
+        let (hello, hpttl) = (redis.ask(&[b"HELLO", b"2"]).await?, redis.ask(&[b"HPTTL"]).await?);
+        self.probed = Probed {
+            databases: Vec::new(),
+            is_cluster: matches!(hello, Reply::Array(fields) if fields.contains(&Reply::Bytes(b"cluster".into()))),
+            has_hpttl: matches!(hpttl, Reply::Error(error) if error.contains("wrong number of arguments")),
+        };
+        for number in 0..PROBED_DATABASES_MAX {
+            if redis.select(number).await?.is_err() {
+                break;
+            }
+            if let Reply::Integer(keys @ 1..) = redis.ask(&[b"DBSIZE"]).await? {
+                self.probed.databases.push((number, keys.unsigned_abs()));
+            }
+        }
         Ok(())
     }
 
@@ -48,7 +100,9 @@ impl Survey {
     pub(super) fn warnings(&mut self, expects_writes: bool) -> Vec<&'static str> {
         let all = [
             (self.info.is_none(), NO_INFO),
-            (self.is_shard(), CLUSTER),
+            (self.is_shard, CLUSTER),
+            (self.evicted > 0, EVICTS),
+            (self.number("master_last_io_seconds_ago") > Some(SILENCE_SECONDS_MAX), SILENT_PRIMARY),
             (self.is_stale(), STALE_REPLICA),
             (self.was_written && !expects_writes, WRITTEN),
         ];
@@ -62,8 +116,17 @@ impl Survey {
         self.info.as_ref()?.field(name)
     }
 
-    pub(super) fn is_shard(&self) -> bool {
-        self.field("cluster_enabled") == Some("1")
+    pub(in crate::import) fn number(&self, name: &str) -> Option<u64> {
+        self.info.as_ref()?.number(name)
+    }
+
+    pub(super) fn budget(&self) -> Budget {
+        Budget::of(self.info.as_ref())
+    }
+
+    /// The count of keys that have ended without a writer. A replica has none.
+    pub(in crate::import) fn expiries(&self) -> Option<u64> {
+        Some(self.number("expired_keys").filter(|_| self.field("role") == Some("master"))? + self.evicted)
     }
 
     pub(super) fn is_stale(&self) -> bool {
@@ -79,7 +142,8 @@ impl Survey {
 
     /// The databases that have keys, with the number of those.
     pub(in crate::import) fn databases(&self) -> Vec<(u32, u64)> {
-        self.info.iter().flat_map(|info| info.databases().map(|number| (number, info.figure(number, "keys")))).collect()
+        let Some(info) = &self.info else { return self.probed.databases.clone() };
+        info.databases().map(|number| (number, info.figure(number, "keys"))).collect()
     }
 
     /// Whether a database has keys, or the source does not tell.
@@ -87,9 +151,9 @@ impl Survey {
         self.info.as_ref().is_none_or(|info| info.figure(database, "keys") > 0)
     }
 
-    /// Whether any hash of a database has a field that expires. Redis and Valkey have different names for the count.
+    /// Whether any hash of a database may have a field that expires. Redis and Valkey have different names for the count.
     pub(super) fn has_field_expiries(&self, database: u32) -> bool {
-        let has = |name| self.info.as_ref().is_some_and(|info| info.figure(database, name) > 0);
+        let has = |name| self.info.as_ref().map_or(self.probed.has_hpttl, |info| info.figure(database, name) > 0);
         has("subexpiry") || has("keys_with_volatile_items")
     }
 
@@ -98,18 +162,20 @@ impl Survey {
         let (imported, mut others) = (chosen.unwrap_or(0), self.databases());
         others.retain(|(number, _)| *number != imported);
         let others = Vec::from_iter(others.iter().map(|(number, keys)| format!("{keys} in database {number}")));
-        (!others.is_empty() && chosen.is_none_or(|number| !self.may_have_keys(number))).then(|| {
-            format!(
-                "only database {imported} is imported, and the source has other keys: {}. To import those, give \
+        (!others.is_empty() && chosen.is_none_or(|number| self.databases().iter().all(|it| it.0 != number))).then(
+            || {
+                format!(
+                    "only database {imported} is imported, and the source has other keys: {}. To import those, give \
                  --all-databases, or end the URL with their database's number",
-                others.join(", ")
-            )
-        })
+                    others.join(", ")
+                )
+            },
+        )
     }
 
     /// Names the source's libraries of functions, if it has any and the user may list them.
     pub(super) async fn libraries(&self, redis: &mut Connection) -> Result<Option<String>, Failure> {
-        let Some(count @ 1..) = self.info.as_ref().and_then(|info| info.number("number_of_libraries")) else {
+        let Some(count @ 1..) = self.number("number_of_libraries") else {
             return Ok(None);
         };
         let name = |library: &Reply| match library {
@@ -126,4 +192,10 @@ impl Survey {
             "the source has libraries of functions ({names}), which are not imported: InsiDB has EVAL, but no FCALL"
         )))
     }
+}
+
+/// Whether the reply to `CLUSTER NODES` gives all slots to the server itself. A migrating slot would follow the range.
+fn has_all_slots(reply: &Reply) -> bool {
+    let Reply::Bytes(nodes) = reply else { return false };
+    String::from_utf8_lossy(nodes).lines().any(|node| node.contains(" myself,") && node.ends_with(" 0-16383"))
 }

@@ -8,6 +8,7 @@ use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use insidb_client::Reply;
 
 use super::{
+    budget::{Budget, Size},
     keys::{MEMBER_BYTES, is_retyped, with_expiry},
     server::{Server, command},
 };
@@ -55,6 +56,8 @@ pub(super) struct Walk<'k> {
     key: &'k [u8],
     pages: Pages,
     member_bytes: u64,
+    size: Size,
+    budget: Budget,
     pub(super) digest: Digest,
     pub(super) expires_at_ms: Option<u64>,
     /// Whether the key has ended since the first page, or has another type.
@@ -62,15 +65,24 @@ pub(super) struct Walk<'k> {
 }
 
 impl<'k> Walk<'k> {
-    pub(super) fn new(key: &'k [u8], kind: Type) -> Self {
+    pub(super) fn new(key: &'k [u8], kind: Type, size: Size, budget: Budget) -> Self {
         let member_bytes = 16 * MEMBER_BYTES;
         let pages = Pages::new(key.into(), kind, member_bytes);
-        Self { key, pages, member_bytes, digest: Digest::default(), expires_at_ms: None, has_vanished: false }
+        Self {
+            key,
+            pages,
+            member_bytes,
+            size,
+            budget,
+            digest: Digest::default(),
+            expires_at_ms: None,
+            has_vanished: false,
+        }
     }
 
     /// The next page that has members.
     pub(super) async fn next<T: Server>(&mut self, server: &mut T) -> Result<Option<Record>, Failure> {
-        self.pages.resize(self.member_bytes);
+        self.pages.resize(self.member_bytes, self.budget.members(self.size, self.member_bytes));
         while let Some(read) = self.pages.command().filter(|_| !self.has_vanished) {
             let replies = server.ask_all(vec![read, command("PTTL", self.key, &[])]).await?;
             let (page, record) = (&replies[0], with_expiry::<T>(self.key, unix_ms(), &replies[1])?);
@@ -98,7 +110,8 @@ impl<'k> Walk<'k> {
 
     /// Reads the collection again, and returns whether it differs from this read. A single page is a snapshot.
     pub(super) async fn has_changed(&self, server: &mut impl Server) -> Result<bool, Failure> {
-        let again = Self { member_bytes: self.member_bytes, ..Self::new(self.key, self.pages.kind) };
+        let again =
+            Self { member_bytes: self.member_bytes, ..Self::new(self.key, self.pages.kind, self.size, self.budget) };
         Ok(self.pages.read > 1 && again.finish(server).await?.digest != self.digest)
     }
 }

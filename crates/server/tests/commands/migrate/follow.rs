@@ -21,8 +21,8 @@ use crate::harness::{
 
 const DATABASES: [u8; 4] = [0, 1, 2, 9];
 /// A user with the rights that hosted services give. It can change nothing.
-const READER: &str = "ACL SETUSER reader on >pw ~* +@read +select +info +hello +client|tracking";
-const FOLLOWING: &str = "following the changes";
+pub(super) const READER: &str = "ACL SETUSER reader on >pw ~* +@read +select +info +hello +client|tracking";
+pub(super) const FOLLOWING: &str = "following the changes";
 const AGAIN: &str = "comparing all keys again";
 
 /// Makes random writes from a seed. Keys change their types, and some collections are large.
@@ -42,31 +42,31 @@ for _ = 1, 20 do
 end";
 
 /// A running import.
-struct Following {
+pub(super) struct Following {
     child: Child,
     said: BufReader<ChildStderr>,
 }
 
 impl Following {
-    fn start(tenant: &Tenant, port: u16, options: &[&str]) -> Self {
+    pub(super) fn start(tenant: &Tenant, port: u16, options: &[&str]) -> Self {
         let url = format!("redis://reader:pw@127.0.0.1:{port}");
         let mut child = tenant.command(&[&["import", &url, "--follow"], options].concat()).spawn().unwrap();
         Self { said: BufReader::new(child.stderr.take().unwrap()), child }
     }
 
     #[track_caller]
-    fn await_line(&mut self, words: &str) -> &mut Self {
+    pub(super) fn await_line(&mut self, words: &str) -> &mut Self {
         // The import prints its state every ten seconds, so this ends.
         let mut lines = (&mut self.said).lines().map(Result::unwrap).take(20).inspect(|line| println!("{line}"));
         assert!(lines.any(|line| line.contains(words)), "no line has {words:?}");
         self
     }
 
-    fn signal(&self, name: &str) {
+    pub(super) fn signal(&self, name: &str) {
         assert!(Command::new("kill").args([name, &self.child.id().to_string()]).status().unwrap().success());
     }
 
-    fn end(self) -> Ran {
+    pub(super) fn end(self) -> Ran {
         let said = String::from_iter(self.said.lines().map(|line| line.unwrap() + "\n"));
         let Ran(exit, printed, _) = Ran::of(self.child);
         Ran(exit, printed, said)
@@ -164,6 +164,7 @@ fn more_changes_than_memory_holds_end_in_a_new_pass_and_a_key_that_cannot_fit_in
     tenant.ask(json!(["SET", "kept", "1"]));
     let mut following = Following::start(&tenant, port, &["--match", "app:*", "--prefix", "old/"]);
     following.await_line(FOLLOWING);
+    tenant.ask(json!(["INCR", "kept"]));
     let flood = "for n = 1, 600 do local key = 'app:' .. string.rep('x', 65536) .. n redis.call('SET', key, 1) redis.call('DEL', key) end";
     redis.pipeline(&["MULTI", "DEL app:gone", "SETRANGE app:grows 2000000 x", &format!("EVAL \"{flood}\" 0"), "EXEC"]);
     following.await_line(&format!("than the import can remember; {AGAIN}")).await_line(FOLLOWING).signal("-INT");
@@ -172,23 +173,14 @@ fn more_changes_than_memory_holds_end_in_a_new_pass_and_a_key_that_cannot_fit_in
 }
 
 #[test]
-fn a_target_that_loses_its_cache_or_its_keys_is_filled_again() {
-    for (loses_cache, cause) in [(true, AGAIN), (false, "has fewer keys")] {
-        let mut tenant = Tenant::start();
-        let Some((_source, port)) = Source::redis(tenant.dir.path(), &[]) else { return };
-        login(port).pipeline(&[READER, "SET durable 1", "SELECT 1", "SET volatile 1 EX 5000"]);
-        let mut following = Following::start(&tenant, port, &["--all-databases"]);
-        following.await_line(FOLLOWING);
-        if loses_cache {
-            let (dir, addresses) =
-                (tenant.server.dir.clone(), [tenant.server.public, tenant.server.private, tenant.server.resp.unwrap()]);
-            tenant.server.kill();
-            tenant.server = crate::harness::Server::start_at(&dir, addresses);
-        } else {
-            tenant.ask(json!(["FLUSHDB"]));
-        }
-        following.signal("-INT");
-        following.end().is(0, cause).is(0, "both sides are equal");
-        assert_equal([&format!("redis://127.0.0.1:{port}"), &tenant.url()], &[0, 1]);
-    }
+fn a_target_that_loses_its_cache_is_filled_again() {
+    let mut tenant = Tenant::start();
+    let Some((_source, port)) = Source::redis(tenant.dir.path(), &[]) else { return };
+    login(port).pipeline(&[READER, "SET durable 1", "SELECT 1", "SET volatile 1 EX 5000"]);
+    let mut following = Following::start(&tenant, port, &["--all-databases"]);
+    following.await_line(FOLLOWING);
+    tenant = tenant.restart();
+    following.signal("-INT");
+    following.end().is(0, AGAIN).is(0, "both sides are equal");
+    assert_equal([&format!("redis://127.0.0.1:{port}"), &tenant.url()], &[0, 1]);
 }

@@ -2,10 +2,14 @@
 
 use super::{
     Tenant,
+    relay::before,
     servers::{FILL, Source, Start, ask, assert_equal, connect},
     sources::login,
 };
-use crate::collections::streams;
+use crate::{
+    collections::streams,
+    harness::{redis::Redis, wait_for},
+};
 
 fn round_trip(start: Start) {
     let tenant = Tenant::for_redis();
@@ -25,7 +29,8 @@ fn round_trip(start: Start) {
     export(&[]).is(3, "database 0 of the target has").is(3, "--overwrite");
     export(&["--overwrite"]).is_quiet("keys exported");
     assert_equal([&old, &new], &[0, 1, 2, 15]);
-    tenant.run(&["--database", "15", "export", "set", "--to", &format!("{new}/7")]).is_quiet("4 keys exported");
+    let moved = tenant.run(&["--database", "15", "export", "set", "--to", &format!("{new}/7")]);
+    assert_eq!(moved.is(0, "4 keys exported").is(0, "database 15 goes into database 7").2.lines().count(), 1);
 }
 
 #[test]
@@ -61,4 +66,43 @@ fn a_target_that_cannot_take_the_keys_is_refused_with_the_cause() {
     redis.pipeline(&["CONFIG SET requirepass pw"]);
     export(&[]).is(3, "REDISCLI_AUTH");
     tenant.run(&["export", "--to", "http://127.0.0.1"]).is(2, "the target's URL");
+}
+
+#[test]
+fn keys_that_only_one_side_has_are_named_or_removed() {
+    let tenant = Tenant::start();
+    let Some((_target, port)) = Source::redis(tenant.dir.path(), &[]) else { return };
+    let (mut redis, url) = (login(port), format!("redis://127.0.0.1:{port}"));
+    let export = |options: &[&str]| tenant.run(&[&["export", "a*", "--to", &url], options].concat());
+    redis.pipeline(&["MSET a*done 1 another 1"]);
+    Redis::login(&tenant.server, &tenant.key).pipeline(&["SELECT 1", "SET a*new 1"]);
+    export(&["--replace"]).is(3, "the source has no keys").is(3, "the Cache has keys");
+    export(&["--all-databases"])
+        .is(0, "database 0 of the target has 1 keys that the source lacks, such as key `a*done`");
+    export(&["--all-databases", "--replace", "--dry-run"]).is_quiet("1 that the source lacks would be removed");
+    export(&["--all-databases", "--replace"]).is_quiet("1 that the source lacks were removed");
+    redis.pipeline(&["SET a*done 1"]);
+    export(&["--replace", "--trust-source"]).is(0, "1 that the source lacks were removed");
+    assert_eq!([redis.ask(&["DBSIZE"]), redis.ask(&["EXISTS", "another"])], ["1", "1"]);
+    redis.pipeline(&["SELECT 9", "SET a 1"]);
+    export(&["--all-databases", "--replace"]).is(0, "keeps its keys in database 9");
+    redis.pipeline(&["ACL SETUSER default -info"]);
+    export(&["--overwrite"]).is(0, "the target refuses INFO");
+}
+
+#[test]
+fn every_change_during_an_export_is_reported_and_an_expiry_is_none() {
+    let tenant = Tenant::for_redis();
+    let Some((_target, port)) = Source::redis(tenant.dir.path(), &[]) else { return };
+    for change in ["", "SET s 2 KEEPTTL", "DEL s", "EXPIRE s 9000", "SET t 1 EX 5000", "COPY s s DB 4"] {
+        let mut ours = Redis::login(&tenant.server, &tenant.key);
+        ours.pipeline(&["SET s 1 EX 5000", if change.is_empty() { "SET brief 1 PX 700" } else { "PING" }]);
+        let port = before(port, "\nSET\r", move || match change {
+            "" => wait_for("the expiry", || (ours.ask(&["EXISTS", "brief"]) == "0").then_some(())),
+            change => drop(ours.pipeline(&[change])),
+        });
+        let ran =
+            tenant.run(&["export", "--to", &format!("redis://127.0.0.1:{port}"), "--all-databases", "--overwrite"]);
+        assert_eq!(ran.is(0, "keys exported").2.contains("keys changed"), !change.is_empty(), "{change}");
+    }
 }

@@ -34,15 +34,24 @@ impl Source {
     }
 
     pub(super) fn redis(dir: &Path, settings: &[&str]) -> Option<(Self, u16)> {
-        Self::program(&env::var("INSIDB_TEST_REDIS").unwrap_or_else(|_| "redis-server".to_owned()), dir, settings)
+        Self::redis_at(dir, free_port(), settings)
+    }
+
+    pub(super) fn redis_at(dir: &Path, port: u16, settings: &[&str]) -> Option<(Self, u16)> {
+        Self::program(&env::var("INSIDB_TEST_REDIS").unwrap_or_else(|_| "redis-server".to_owned()), dir, port, settings)
     }
 
     pub(super) fn valkey(dir: &Path, settings: &[&str]) -> Option<(Self, u16)> {
-        Self::program(&env::var("INSIDB_VALKEY").unwrap_or_else(|_| "valkey-server".to_owned()), dir, settings)
+        Self::program(
+            &env::var("INSIDB_VALKEY").unwrap_or_else(|_| "valkey-server".to_owned()),
+            dir,
+            free_port(),
+            settings,
+        )
     }
 
-    fn program(program: &str, dir: &Path, settings: &[&str]) -> Option<(Self, u16)> {
-        let (mut command, port) = (Command::new(program), free_port());
+    fn program(program: &str, dir: &Path, port: u16, settings: &[&str]) -> Option<(Self, u16)> {
+        let mut command = Command::new(program);
         command
             .current_dir(dir)
             .args(["--bind", "127.0.0.1", "--save", "", "--port", &port.to_string()])
@@ -173,8 +182,9 @@ fn every_type_arrives_equal_from_redis() {
     ask::<Reply>(&mut redis, &[b"SAVE"]);
     tenant
         .import(fs::read(tenant.dir.path().join("dump.rdb")).unwrap(), &[])
-        .is(2, "insic import redis://")
+        .is(2, "insic import redis://127.0.0.1:6380 --all-databases")
         .is(2, "start Valkey");
+    tenant.import("*2\r\n$6\r\nSELECT", &[]).is(2, "redis://HOST --all-databases");
 }
 
 #[test]
