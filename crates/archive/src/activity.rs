@@ -6,7 +6,7 @@ use state::{
     Fault,
     apply::Entry,
     command::{Atomic, Command, Expire, KeyRef, Mode, Write, Writes},
-    history::{Activity, Clock, Event, EventKind, HOUR_MS, MINUTE_MS, Point, Step},
+    history::{Activity, Clock, Event, EventKind, HOUR_MS, LARGE_DELETE_KEYS, MINUTE_MS, Point, Step},
     ids::ScopeId,
     moves::Move,
     query::Reader,
@@ -15,8 +15,8 @@ use state::{
 };
 use storage::View;
 
-/// So many deletes in a second are an event. So are the fewer that leave a tenant with at most half of its keys.
-const LARGE_KEYS: u64 = 100;
+const LARGE_KEYS: u64 = LARGE_DELETE_KEYS as u64;
+/// So many deletes in a second are an event too, if they leave a tenant with at most half of its keys.
 const FEW_KEYS: u64 = 3;
 
 /// Whether a command must reach the archive soon. The others go with the next one that must.
@@ -48,7 +48,7 @@ pub(crate) fn of(
             };
             let count = |is: fn(&Write) -> bool| command.writes.iter().filter(|write| is(write)).count() as u64;
             let written = count(|write| !matches!(write, Write::Check { .. } | Write::Publish { .. }));
-            let (deleted, flushed) = (count(is_delete), flushed_by(command));
+            let (deleted, flushed) = (count(Write::is_delete), flushed_by(command));
             events.extend((flushed != 0).then(|| (command.scope, event(EventKind::Flush(flushed)))));
             if written > 0 {
                 let minutes = &mut hours.entry((command.scope, unix_ms / HOUR_MS)).or_default().minutes;
@@ -78,14 +78,10 @@ pub(crate) fn of(
     Ok(hours.into_iter().map(|((scope, unix_hour), hour)| (scope, Activity { unix_hour, ..hour })).collect())
 }
 
-fn is_delete(write: &Write) -> bool {
-    matches!(write, Write::Delete { .. } | Write::DeleteUpTo { .. })
-}
-
 /// The databases that a transaction has flushed. The log has only its deletes, and that it has listed all keys.
 fn flushed_by(command: &Writes) -> u16 {
     let Mode::Atomic(Atomic { listing: Some(listing), .. }) = &command.mode else { return 0 };
-    let spaces = command.writes.iter().filter(|write| is_delete(write)).map(|write| write.key().space());
+    let spaces = command.writes.iter().filter(|write| write.is_delete()).map(|write| write.key().space());
     spaces.filter(|space| listing.covers(*space)).fold(0, |set, space| set | bit(space))
 }
 

@@ -13,7 +13,7 @@ use state::{
     compare::Comparison,
     moves::Progress,
     outcome::Rejection,
-    restore::{Action, Job, Kind, Step, Work},
+    restore::{Action, Job, Kind, Step, Work, attempt_number},
 };
 use tokio::{
     runtime::Handle,
@@ -50,7 +50,8 @@ pub(crate) async fn run(keeper: &Arc<Keeper>) {
 
 async fn work_on(keeper: &Arc<Keeper>, job: Job) {
     for tried in 1..=ATTEMPTS_MAX {
-        let attempt = Attempt { keeper: keeper.clone(), job: job.clone(), number: keeper.env().random_u64() };
+        let attempt =
+            Attempt { keeper: keeper.clone(), job: job.clone(), number: attempt_number(keeper.env().random_u64()) };
         let result = attempt.run().await;
         let scratch = keeper.scratch.clone();
         if let Err(error) = env::blocking(keeper.env(), move || scratch.clear()).await {

@@ -6,7 +6,9 @@ use anyhow::{Context, Result};
 use arc_swap::ArcSwapOption;
 use consensus::Group;
 use state::{
+    applied::FEATURE_LEVEL_NINTH,
     command::Command,
+    ids::ScopeId,
     restore::{self, Action, Stage, Work},
 };
 use storage::Engine;
@@ -27,7 +29,7 @@ pub(crate) struct Restores {
     /// Whether this node archives its log, and so runs the restores that are not decided.
     pub(crate) is_archived: bool,
     /// The jobs whose pause this node has ended.
-    pub(crate) opened: BTreeSet<u64>,
+    pub(crate) opened: BTreeSet<(ScopeId, u64)>,
 }
 
 impl Job for Restores {
@@ -36,7 +38,7 @@ impl Job for Restores {
     async fn step<E: Engine>(&mut self, values: &Group<E>) -> Result<bool> {
         let mut jobs = values.local().jobs()?;
         jobs.retain(|job| !job.has_ended());
-        self.opened.retain(|id| jobs.iter().any(|job| job.id() == *id));
+        self.opened.retain(|id| jobs.iter().any(|job| (job.scope, job.id()) == *id));
         for job in jobs {
             // The next poll tries again. A tenant that waits for its Cache must not hold up another.
             drop(self.advance(values, &job).await);
@@ -55,12 +57,23 @@ impl Restores {
             }
             return Ok(());
         }
-        if !self.opened.contains(&job.id()) {
+        if !self.opened.contains(&(job.scope, job.id())) {
             // The generation is bound before the stage is read. So a deposed leader's step reaches no generation that began
             // after the job had ended.
             let cache = self.cache.load_full().context("no generation of the Cache is running")?;
             let now = values.read(Instant::now() + STEP_WAIT_MAX).await?.job(job.scope)?;
             match now.filter(|now| now.id() == job.id()).map(|now| now.stage) {
+                Some(Stage::Switching) if job.is_stuck() => {
+                    if cache.group.read(Instant::now() + STEP_WAIT_MAX).await?.is_paused_by(job)? {
+                        submit(&cache.group, step(Action::OpenCache)).await?;
+                    }
+                    // No command of an earlier level ends a decided job without its switch, so the job waits until then.
+                    if values.local().applied()?.feature_level >= FEATURE_LEVEL_NINTH {
+                        submit(values, step(Action::GiveUp)).await?;
+                        tracing::warn!(job = job.id(), key_uuid = %job.order.key, "cancelled a stuck restore; the tenant was not restored");
+                    }
+                    return Ok(());
+                }
                 Some(Stage::Switching) => {
                     submit(&cache.group, step(Action::EmptyCache)).await?;
                     submit(values, step(Action::Switch)).await?;
@@ -69,7 +82,7 @@ impl Restores {
                 Some(_) | None => return Ok(()),
             }
             submit(&cache.group, step(Action::OpenCache)).await?;
-            self.opened.insert(job.id());
+            self.opened.insert((job.scope, job.id()));
             tracing::info!(job = job.id(), key_uuid = %job.order.key, "a tenant has its restored state");
         }
         let archived = values.local().history()?.filter(|_| self.is_archived).map_or(u64::MAX, |it| it.archived());

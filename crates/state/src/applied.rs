@@ -28,7 +28,7 @@ pub const FEATURE_LEVEL_RECEIPTS: u32 = 7;
 /// Adds the index of a stream's pending entries by consumer, the receipts of producers, the bodies of long values, a tenant's
 /// patience, databases and limit on values, the archive, restores and scrubs.
 pub const FEATURE_LEVEL_EIGHTH: u32 = 8;
-/// Adds receipts of flushes, the lines of the archive, and ids of restores that differ within one entry.
+/// Adds receipts of flushes, the lines of the archive, and two steps of restores: to give a stuck one up, and to skip revisions.
 pub const FEATURE_LEVEL_NINTH: u32 = 9;
 /// The highest feature level that this release supports.
 pub const FEATURE_LEVEL: u32 = FEATURE_LEVEL_NINTH;

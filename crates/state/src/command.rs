@@ -274,6 +274,22 @@ impl Command {
         if let Self::Writes(writes) = self { Some(writes) } else { None }
     }
 
+    /// Whether the command must come before the related commands of its log entry. The entry's index identifies a restore or a move. The
+    /// index before it undoes a flush, a large delete, a switch or a tenant's deletion, and so must include every earlier write.
+    pub fn is_landmark(&self) -> bool {
+        match self {
+            Self::Writes(Writes { writes, mode, .. }) => {
+                let has_listed = matches!(mode, Mode::Atomic(Atomic { listing: Some(_), .. }));
+                let deletes_min = if has_listed { 1 } else { history::LARGE_DELETE_KEYS };
+                writes.len() >= deletes_min && writes.iter().filter(|write| write.is_delete()).count() >= deletes_min
+            }
+            Self::Flush(_) | Self::FlushLazily(_) | Self::Admin(Admin::DeleteKey(_)) => true,
+            Self::Restore(step) => matches!(step.action, restore::Action::Begin(_) | restore::Action::Switch),
+            Self::Move(step) => matches!(**step, Move::Expect(..)),
+            _ => false,
+        }
+    }
+
     /// Estimates the work of logging and applying the command, as the bytes of a value that would take as long.
     pub fn cost_bytes(&self) -> usize {
         const ROW_BYTES: usize = 256;

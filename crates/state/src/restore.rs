@@ -26,6 +26,14 @@ use crate::{
     moves::Item,
 };
 
+/// The upper half of an attempt's number, since the release of feature level 9. See [`Job::is_stuck`].
+const ATTEMPT_TAG: u64 = 0x4c76_6c39;
+
+/// The number of a new attempt.
+pub fn attempt_number(random: u64) -> u64 {
+    ATTEMPT_TAG << 32 | random >> 32
+}
+
 /// A step of the job of one scope. A scope has one job at a time.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Step {
@@ -42,7 +50,7 @@ pub struct Step {
 pub enum Action {
     /// Begins a job, unless one is unfinished. A repeat of the same order is accepted.
     Begin(Order),
-    /// Begins an attempt with this random number, and discards the copy of the attempt before.
+    /// Begins an attempt with this [number](attempt_number), and discards the copy of the attempt before.
     Claim(u64),
     /// A step of the attempt with this number.
     Work(u64, Work),
@@ -58,6 +66,8 @@ pub enum Action {
     Cancel,
     /// Removes up to so many rows of a spare that is no longer needed, in either store.
     Discard(u32),
+    /// Cancels a job that [is stuck](Job::is_stuck). Needs feature level 9.
+    GiveUp,
 }
 
 /// A step of one attempt.
@@ -195,9 +205,15 @@ pub struct Keys {
 }
 
 impl Job {
-    /// Identifies the job within its cluster.
+    /// Identifies the job within its scope. Jobs of several scopes share an id only if a leader of an earlier release has begun them.
     pub fn id(&self) -> u64 {
         self.began.index
+    }
+
+    /// Whether a leader of an earlier release has decided the job, and has not switched it. That release can leave a job so for good, and
+    /// report it as done. A late switch would discard all writes since.
+    pub fn is_stuck(&self) -> bool {
+        self.stage == Stage::Switching && self.order.kind == Kind::InPlace && self.attempt >> 32 != ATTEMPT_TAG
     }
 
     /// Whether nothing is left to do.

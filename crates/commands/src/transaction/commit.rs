@@ -4,6 +4,7 @@ use std::mem;
 
 use state::{
     applied::{FEATURE_LEVEL_ACCESS, FEATURE_LEVEL_COLLECTIONS},
+    history::LARGE_DELETE_KEYS,
     ids::Store,
     listing::{Budget, Listing},
 };
@@ -76,7 +77,9 @@ impl Transaction<'_> {
         if keys > KEYS_MAX || (keys > 1 && bytes > bytes_max) {
             return Err(Error::TOO_MUCH_AT_ONCE.into());
         }
-        if !batch.is_new() && batch.may_refuse(effects.growth_bytes) {
+        // The state before a large delete must be restorable, so no earlier write shares its commit.
+        let is_large_delete = effects.writes.len() - keys >= LARGE_DELETE_KEYS;
+        if !batch.is_new() && (is_large_delete || batch.may_refuse(effects.growth_bytes)) {
             return Err(Abort::NeedsOwnBatch);
         }
         effects.listing = self.listing(level_min)?;

@@ -10,6 +10,9 @@
 //! [`HEAVY_BYTES`] of an entry. A command of that cost is *heavy*. It gets an entry to itself, and only one is in flight.
 //! After a *huge* one, the next huge one waits for longer (`batcher.rs`).
 //!
+//! A [landmark](state::command::Command::is_landmark) goes to the front of its entry. It waits for the next entry if this one already has a
+//! command of its queue.
+//!
 //! While the disk is behind (`backpressure.rs`), a tenant that has sent [`RATION_BYTES`] waits until it has caught up.
 
 use std::{
@@ -189,11 +192,12 @@ impl FairQueue {
             && let Some(&scope) = self.round.front()
             && let Some(queue) = self.scopes.get_mut(&scope)
         {
-            let next_bytes = queue.commands[0].bytes;
+            let (next_bytes, is_landmark) = (queue.commands[0].bytes, queue.commands[0].command.is_landmark());
             if queue.is_heavy(is_shared) != heavy
                 || (is_shared && queue.taken_bytes >= HEAVY_BYTES)
                 || (queue.is_huge(is_shared) && self.huge.available_permits() == 0)
                 || self.rations.is_used_up(scope)
+                || (is_landmark && queue.taken_bytes > 0)
             {
                 skipped.extend(self.round.pop_front());
             } else if next_bytes > queue.credit_bytes {
@@ -203,6 +207,9 @@ impl FairQueue {
                 (bytes, queue.taken_bytes) = (bytes + next_bytes, queue.taken_bytes + next_bytes);
                 self.rations.count(scope, next_bytes);
                 together.extend(self.pop());
+                if is_landmark {
+                    together.rotate_right(1);
+                }
             } else {
                 break;
             }
@@ -253,7 +260,7 @@ mod tests {
     use std::time::Duration;
 
     use state::{
-        command::{Cleanup, Command, Mode, Writes},
+        command::{Admin, Cleanup, Command, Flush, KeyRef, Mode, Writes},
         ids::ApiKeyId,
     };
     use tokio::{sync::oneshot, time::Instant};
@@ -287,6 +294,24 @@ mod tests {
     fn take(fair: &mut FairQueue) -> Vec<(u128, usize)> {
         let scope = |pending: &PendingCommand| pending.command.scope().unwrap().0.as_u128();
         fair.take().0.iter().map(|pending| (scope(pending), pending.bytes)).collect()
+    }
+
+    #[test]
+    fn no_write_comes_before_a_landmark_in_its_entry() {
+        let (scope, api_key) = (ScopeId(Uuid::from_u128(1)), ApiKeyId::ROOT);
+        let flush = Command::Flush(Flush { scope, api_key, control_index: 0, space: Default::default(), once: None });
+        let delete = Command::Admin(Admin::DeleteKey(KeyRef::Id(api_key)));
+        let with = |command: &Command, bytes| PendingCommand { command: command.clone(), ..pending(1, bytes) };
+        let (_queue, mut fair) = queue_of([
+            pending(1, 1),
+            with(&flush, 2),
+            pending(1, 3),
+            pending(2, 4),
+            with(&delete, 5),
+            with(&delete, 6),
+        ]);
+        let entries = [(); 2].map(|()| Vec::from_iter(fair.take().0.iter().map(|pending| pending.bytes)));
+        assert_eq!(entries, [[5, 1, 4], [6, 2, 3]]);
     }
 
     #[test]

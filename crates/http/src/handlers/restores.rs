@@ -22,6 +22,7 @@ use crate::{KnownCall, error::Error, response::json::json};
 
 const NO_BACKUP: &str =
     "Nothing can be restored yet: the history's first backup is not stored. The cluster's status says if it fails";
+const SHARED_ID: &str = "An earlier release has given this id to the restores of several tenants, so none was cancelled. Let the restore end, and undo it";
 const UNKNOWN: &str = "No restore has this id. Only a tenant's newest restore is kept";
 
 /// `POST /admin/history/restore`.
@@ -140,7 +141,9 @@ pub(crate) async fn cancel(mut call: KnownCall<'_>) -> Result<Response, Error> {
 }
 
 fn find(state: &Reader<impl View>, id: u64) -> Result<Job, Error> {
-    state.jobs()?.into_iter().find(|job| job.id() == id).ok_or_else(|| Error::invalid(UNKNOWN))
+    let mut jobs = state.jobs()?.into_iter().filter(|job| job.id() == id);
+    let job = jobs.next().ok_or_else(|| Error::invalid(UNKNOWN))?;
+    if jobs.next().is_some() { Err(Error::RestoreRefused(SHARED_ID.to_owned())) } else { Ok(job) }
 }
 
 fn describe(timeline: &Timeline, job: &Job, sees_data: bool) -> body::Restore {

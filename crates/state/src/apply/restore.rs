@@ -107,6 +107,7 @@ fn advance<T: Transaction>(rows: &mut Rows<T>, scope: ScopeId, id: u64, action: 
             apply_work(rows, &mut job, work)?;
         }
         (Action::Cancel, _) if job.is_open() => end_early(rows, &mut job, Stage::Cancelled)?,
+        (Action::GiveUp, _) if job.is_stuck() => end_early(rows, &mut job, Stage::Cancelled)?,
         (Action::Switch, Stage::Switching) => {
             let live = spare::swap(rows, scope, REVISION_GAP, false)?;
             // The slots of the idempotency records so far name the other id.

@@ -141,6 +141,11 @@ pub enum Condition {
 }
 
 impl Write {
+    /// Whether it deletes its key.
+    pub fn is_delete(&self) -> bool {
+        matches!(self, Self::Delete { .. } | Self::DeleteUpTo { .. })
+    }
+
     /// A [`Write::Put`] of a key that never expires.
     pub fn put(key: Key, value: Value, condition: Condition) -> Self {
         Self::Put { key, value, condition, expiry: None }

@@ -11,6 +11,8 @@ use super::Point;
 pub const MINUTE_MS: u64 = 60_000;
 /// The milliseconds of an hour.
 pub const HOUR_MS: u64 = 60 * MINUTE_MS;
+/// So many deletes in a second are an event.
+pub const LARGE_DELETE_KEYS: usize = 100;
 /// The most events of one kind in an hour.
 const EVENTS_MAX: usize = 60;
 /// Deletes or flushes with shorter pauses between them are one event.

@@ -11,7 +11,8 @@ use crate::{
     layout::{
         self, Record,
         history::{
-            BASE_PREFIX, DELETED_PREFIX, HISTORY_KEY, JOB_PREFIX, SCRUB_KEY, activity_key, all, created_key, job_key,
+            BASE_PREFIX, CachePause, DELETED_PREFIX, HISTORY_KEY, JOB_PREFIX, SCRUB_KEY, activity_key, all,
+            cache_pause_key, created_key, job_key,
         },
         twins::{SPARE_PREFIX, Spare},
     },
@@ -59,6 +60,11 @@ impl<V: View> Reader<V> {
     /// The newest job of a scope.
     pub fn job(&self, scope: ScopeId) -> Result<Option<Job>, Fault> {
         self.load(&job_key(scope))
+    }
+
+    /// Whether a job has paused its scope's writes in this generation of the Cache.
+    pub fn is_paused_by(&self, job: &Job) -> Result<bool, Fault> {
+        Ok(self.load(&cache_pause_key(job.scope))? == Some(CachePause { job: job.id(), lasts: true }))
     }
 
     /// Whether the scope has a spare, in any state.
