@@ -277,5 +277,7 @@ response! {
         /// About until when scheduled backups and the archive hold those tenants, if they go on as they are set. `null` without a
         /// schedule.
         archived_until: Option<String>,
+        /// The places at the destination that may hold those tenants beyond that time, each in words.
+        kept_longer_by?: Vec<String>,
     }
 }

@@ -22,7 +22,8 @@ const FEW_KEYS: u64 = 3;
 /// Whether a command must reach the archive soon. The others go with the next one that must.
 pub(crate) fn is_change(command: &Command) -> bool {
     match command {
-        Command::History(step) => matches!(**step, Step::Seal),
+        // Retention always keeps the newest piece. After a scrub, that must not be the one with a deleted tenant's last writes.
+        Command::History(step) => matches!(**step, Step::Seal | Step::Scrubbed(..)),
         Command::Registry(_) | Command::NoteBackup(_) | Command::Expire(Expire { keys_max: 0, .. }) => false,
         _ => true,
     }

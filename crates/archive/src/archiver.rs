@@ -1,28 +1,37 @@
 //! Stores the committed log at the destination, in pieces.
 //!
-//! 1. Every node looks for the oldest change after the index that the state says is archived. The archive's own notes are no
-//!    changes, so an idle cluster stores nothing.
+//! 1. Every node looks for the oldest change after the index that the state says is archived (`backlog`).
 //! 2. When that change is a few seconds old, the leader stores all entries from that index on as one piece, and then commits the new index.
 //! 3. If the index stands still for longer, any follower that has the entries does so. That covers a leader that came by a snapshot
 //!    or cannot reach the destination. Pieces may overlap then, and hold the same entries.
 //! 4. If nobody does although the destination works, the entries are lost. The leader opens a new span, for which the schedule makes
 //!    a backup.
+//! 5. A *stranger* is a node whose destination lacks the newest piece. It leaves the work to the others for a while, and then goes on where it is.
 
-use std::{collections::VecDeque, sync::atomic::Ordering::Relaxed, time::Duration};
+use std::{
+    collections::VecDeque,
+    sync::{Arc, atomic::Ordering::Relaxed},
+    time::Duration,
+};
 
 use anyhow::Context;
-use backup::piece::{self, BYTES_MAX, Head};
+use backup::{
+    Origin,
+    piece::{self, BYTES_MAX, Head},
+};
 use consensus::env;
 use state::{
     apply::Entry,
-    history::{History, Piece, Step},
+    history::{History, LineId, Piece, Step},
 };
 use tokio::time::{Instant, sleep};
 
 use crate::{
-    activity::{self, is_change},
+    activity,
+    backlog::{Backlog, Scan},
     cause,
     keeper::{Keeper, POLL_INTERVAL},
+    line, mount,
     probe::Probe,
 };
 
@@ -39,15 +48,16 @@ const QUIET_ENTRIES_MAX: u64 = 100_000;
 /// The most pieces that are stored and wait for their note.
 const UNNOTED_MAX: usize = 16;
 
-pub(crate) async fn run(keeper: &Keeper) {
+pub(crate) async fn run(keeper: Arc<Keeper>) {
     let mut archiver = Archiver {
-        keeper,
+        keeper: &keeper,
         probe: Probe::default(),
         scan: Scan::default(),
         unnoted: VecDeque::new(),
         archived: 0,
         waiting_since: Instant::now(),
         works_since: None,
+        has_sealed: false,
     };
     loop {
         let result = archiver.step().await;
@@ -79,25 +89,8 @@ struct Archiver<'a> {
     waiting_since: Instant,
     /// Since when the destination has worked for a leader that cannot continue the span.
     works_since: Option<Instant>,
-}
-
-/// How far the log is searched for a change.
-#[derive(Default)]
-struct Scan {
-    from: u64,
-    next: u64,
-    change_ms: Option<u64>,
-}
-
-/// What the log holds after the archived index.
-#[derive(Clone, Copy, PartialEq)]
-enum Backlog {
-    /// No change up to this index.
-    Quiet(u64),
-    /// A change of this time.
-    Change(u64),
-    /// This node no longer has the entries.
-    Purged,
+    /// Whether this node has logged a change since it became a stranger.
+    has_sealed: bool,
 }
 
 impl Archiver<'_> {
@@ -106,24 +99,29 @@ impl Archiver<'_> {
         let keeper = self.keeper;
         self.note_pieces().await;
         let Some(history) = keeper.values.local().history()? else { return Ok(false) };
-        let first = 1 + self.unnoted.back().map_or(0, |(piece, _)| piece.last).max(history.archived());
-        let backlog = self.backlog(first).await?;
-        let oldest_ms = match backlog {
-            Backlog::Quiet(_) => None,
-            Backlog::Change(time_ms) => Some(time_ms),
-            Backlog::Purged => Some(history.span.last.time_ms),
-        };
-        keeper.backups.health.lock().unarchived_ms = oldest_ms;
-        if history.archived() > self.archived || oldest_ms.is_none() {
+        let unnoted = self.unnoted.back().map_or(0, |(piece, _)| piece.last);
+        keeper.unnoted.store(unnoted, Relaxed);
+        let first = 1 + unnoted.max(history.archived());
+        let backlog = self.scan.backlog(keeper, first).await?;
+        if history.archived() > self.archived || matches!(backlog, Backlog::Quiet(_)) {
             (self.archived, self.waiting_since, self.works_since) = (history.archived(), Instant::now(), None);
         }
         let is_due = self.is_due(first, backlog);
         self.probe.look(keeper, history.piece, is_due).await;
+        let is_stranger = keeper.backups.health.lock().is_stranger;
+        // An idle cluster needs a change to replace a newest piece that is lost.
+        self.has_sealed =
+            is_stranger && (self.has_sealed || (keeper.is_leader() && keeper.note(Step::Seal).await.is_ok()));
         if !is_due {
             return Ok(false);
         }
-        if backlog == Backlog::Purged || keeper.backups.health.lock().is_stranger {
+        mount::check(keeper).await?;
+        if backlog == Backlog::Purged {
             return self.open_span(&history, first).await;
+        }
+        if is_stranger && !self.goes_on_as_stranger() {
+            sleep(RETRY).await;
+            return Ok(false);
         }
         let stored = self.store(&history, first, false).await?;
         Ok(stored.map(|stored| self.unnoted.push_back(stored)).is_some())
@@ -146,22 +144,10 @@ impl Archiver<'_> {
             && (self.keeper.is_leader() || self.waiting_since.elapsed() > FOLLOWER_WAIT)
     }
 
-    async fn backlog(&mut self, first: u64) -> anyhow::Result<Backlog> {
-        let Keeper { values, log, .. } = self.keeper;
-        if self.scan.from != first {
-            self.scan = Scan { from: first, next: first, change_ms: None };
-        }
-        if values.first_index(log) > first {
-            return Ok(Backlog::Purged);
-        }
-        while self.scan.change_ms.is_none() {
-            let Some(entries) = values.applied_entries(log, self.scan.next).await? else { return Ok(Backlog::Purged) };
-            let Some(last) = entries.last() else { return Ok(Backlog::Quiet(self.scan.next - 1)) };
-            self.scan.next = last.position.index + 1;
-            let mut batches = entries.iter().filter_map(Entry::batch);
-            self.scan.change_ms = batches.find(|batch| batch.commands.iter().any(is_change)).map(|it| it.time_unix_ms);
-        }
-        Ok(self.scan.change_ms.map_or(Backlog::Purged, Backlog::Change))
+    /// Whether this node stores pieces although its destination lacks the newest one. The leader does once no follower can be expected to.
+    fn goes_on_as_stranger(&self) -> bool {
+        let has_waited = self.waiting_since.elapsed() >= GAP_WAIT || self.keeper.values.members().members.len() == 1;
+        self.keeper.is_leader() && has_waited
     }
 
     /// Goes on after a gap, once no follower can be expected to close it.
@@ -187,16 +173,21 @@ impl Archiver<'_> {
         Ok(!self.unnoted.is_empty())
     }
 
-    /// Stores the entries from `first` on. Returns the piece and its note, or `None` if the log has dropped them meanwhile.
+    /// Stores the entries from `first` on. Returns the piece and its note, or `None` if the log has dropped them meanwhile, or this process has
+    /// no line yet.
     async fn store(&self, history: &History, first: u64, opens_span: bool) -> anyhow::Result<Option<(Piece, Step)>> {
         let Keeper { settings, backups, values, names, .. } = self.keeper;
-        let applied = values.local().applied()?;
+        let state = values.local();
+        let (applied, line) = (state.applied()?, state.lineage()?.current());
+        if !line::may_store(self.keeper, &applied) {
+            return Ok(None);
+        }
         let entries = self.entries(first, applied.point().index).await?;
         let Some(last) = entries.last().map(|entry| entry.position.index) else { return Ok(None) };
         let is_whole = last == applied.point().index;
         let times = entries.iter().filter_map(|entry| Some(entry.batch()?.time_unix_ms));
         let last_ms = if is_whole { applied.time_unix_ms } else { times.max().unwrap_or(0) };
-        let head = Head {
+        let mut head = Head {
             cluster_id: backups.cluster_id.to_string(),
             first,
             last,
@@ -206,17 +197,24 @@ impl Archiver<'_> {
                 .map(|it| it.to_string()),
             opens_span: opens_span || history.piece.is_none(),
             clock: history.clock.clone(),
+            origin: None,
         };
-        let (recipients, values) = (settings.recipients.clone(), values.clone());
+        let recipients = settings.recipients.clone();
         let encode = move || {
-            let activity = activity::of(&entries, &head.clock, &values.local())?;
+            head.origin = Origin::of(&state)?;
+            let activity = activity::of(&entries, &head.clock, &state)?;
+            drop(state);
             anyhow::Ok((piece::encode(&head, &entries, &recipients)?, activity))
         };
         let (file, activity) = env::blocking(self.keeper.env(), encode).await?;
         let is_encrypted = !settings.recipients.is_empty();
         let piece = Piece { first, last, last_ms, bytes: file.len() as u64, opens_span, is_encrypted };
-        settings.destination.put(&names.piece((first, last), is_encrypted), file.into()).await?;
-        Ok(Some((piece, Step::Archived(piece, activity))))
+        settings.destination.put(&names.piece(line, (first, last), is_encrypted), file.into()).await?;
+        let note = match line {
+            LineId::NONE => Step::Archived(piece, activity),
+            line => Step::ArchivedIn(line, mount::own(self.keeper), piece, activity),
+        };
+        Ok(Some((piece, note)))
     }
 
     async fn entries(&self, first: u64, last: u64) -> anyhow::Result<Vec<Entry>> {

@@ -17,6 +17,11 @@ pub trait Destination: Send + Sync {
     /// Stores a backup of a state with these totals, and returns its size. `stem` begins the names of this cluster's backups.
     fn store<'a>(&'a self, stem: &'a str, name: &'a str, pieces: Pieces, totals: Totals) -> Answer<'a, u64>;
 
+    /// Its path, if it is a directory.
+    fn directory(&self) -> Option<&std::path::Path> {
+        None
+    }
+
     /// Stores a small file. One that exists is replaced.
     fn put<'a>(&'a self, name: &'a str, bytes: Bytes) -> Answer<'a, ()>;
 

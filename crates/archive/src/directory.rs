@@ -47,6 +47,10 @@ impl Destination for Directory {
         })
     }
 
+    fn directory(&self) -> Option<&Path> {
+        Some(&self.path)
+    }
+
     fn put<'a>(&'a self, name: &'a str, bytes: Bytes) -> Answer<'a, ()> {
         // Two nodes may store the same piece at once.
         let suffix = format!(".{:x}{PARTIAL}", System::new().random_u64());

@@ -1,9 +1,10 @@
 //! What the tasks of this crate share.
 
 use std::{
+    collections::BTreeSet,
     path::{Path, PathBuf},
     sync::{
-        Arc,
+        Arc, OnceLock,
         atomic::{AtomicU64, Ordering},
     },
     time::Duration,
@@ -13,6 +14,7 @@ use anyhow::{Context, anyhow};
 use backup::{Identities, Recipients, names::Names};
 use consensus::{Group, env::Env, log::disk::DiskLog};
 use node::{Node, scratch::Scratch};
+use parking_lot::Mutex;
 use service::backups::Backups;
 use state::{
     command::Command,
@@ -65,6 +67,14 @@ pub struct Keeper {
     pub(crate) awaited: AtomicU64,
     /// This node has found nothing left to archive up to this index.
     pub(crate) settled: AtomicU64,
+    /// The last index in this node's pieces that wait for their note, or 0.
+    pub(crate) unnoted: AtomicU64,
+    /// An index by which this process has begun its line.
+    pub(crate) branched_by: OnceLock<u64>,
+    /// Since when the directory has had none of the cluster's files.
+    pub(crate) empty_since: Mutex<Option<Instant>>,
+    /// The files that a restore has found to be damaged.
+    pub(crate) damaged: Mutex<BTreeSet<String>>,
 }
 
 impl Keeper {
@@ -80,6 +90,10 @@ impl Keeper {
             scratch: node.scratch().clone(),
             awaited: AtomicU64::new(0),
             settled: AtomicU64::new(0),
+            unnoted: AtomicU64::new(0),
+            branched_by: OnceLock::new(),
+            empty_since: Mutex::default(),
+            damaged: Mutex::default(),
         })
     }
 

@@ -4,11 +4,13 @@
 //! 2. The `archiver` stores the committed log after it, in pieces. `marks` gives the entries their time of day.
 //! 3. `retention` deletes what no second of the window needs.
 //! 4. The `restorer` builds one tenant's `past` from these files, and copies it back through the log.
+//! 5. The `inventory` compares the destination with what the state remembers of it. The other tasks and the status go by its result.
 //!
 //! Each node runs all of these tasks, and they work where the Value Store's leader is. No write waits for them.
 
 mod activity;
 mod archiver;
+mod backlog;
 mod bucket;
 mod cause;
 mod connector;
@@ -16,8 +18,12 @@ mod credentials;
 mod destination;
 mod directory;
 mod download;
+mod erasure;
+mod inventory;
 mod keeper;
+mod line;
 mod marks;
+mod mount;
 mod past;
 mod probe;
 mod restorer;
@@ -28,7 +34,9 @@ mod source;
 mod upload;
 mod versioning;
 
-use std::sync::Arc;
+use std::{panic::resume_unwind, sync::Arc};
+
+use tokio::task::{JoinError, JoinSet};
 
 pub use self::{
     bucket::{Bucket, BucketOptions},
@@ -41,10 +49,20 @@ pub use self::{
 
 /// Runs a node's part in all of this, until the task is aborted.
 pub async fn run(keeper: Arc<Keeper>) {
-    let history = async {
-        if keeper.settings.window.is_some() {
-            tokio::join!(marks::run(&keeper), archiver::run(&keeper), restorer::run(&keeper));
+    // They are separate tasks, because a request to a directory blocks its task.
+    let mut tasks = JoinSet::new();
+    tasks.spawn(line::begin(keeper.clone()));
+    tasks.spawn(schedule::run(keeper.clone()));
+    tasks.spawn(inventory::run(keeper.clone()));
+    if keeper.settings.window.is_some() {
+        tasks.spawn(marks::run(keeper.clone()));
+        tasks.spawn(backlog::report(keeper.clone()));
+        tasks.spawn(archiver::run(keeper.clone()));
+        tasks.spawn(restorer::run(keeper));
+    }
+    while let Some(ended) = tasks.join_next().await {
+        if let Err(Ok(panic)) = ended.map_err(JoinError::try_into_panic) {
+            resume_unwind(panic);
         }
-    };
-    tokio::join!(Box::pin(schedule::run(&keeper)), Box::pin(history));
+    }
 }

@@ -1,6 +1,6 @@
 //! Begins the history, notes each step of the leader's wall clock in the log, and bounds the log that waits for the archive.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use state::{applied::FEATURE_LEVEL_EIGHTH, history::Step};
 use tokio::time::{Instant, sleep};
@@ -14,8 +14,8 @@ const KEPT_BYTES_MIN: u64 = 32 << 20;
 /// On a full disk, the archiver has this long for the entries that the log is about to drop.
 const FULL_DISK_GRACE: Duration = Duration::from_secs(5);
 
-pub(crate) async fn run(keeper: &Keeper) {
-    tokio::join!(mark_steps(keeper), bound_log(keeper));
+pub(crate) async fn run(keeper: Arc<Keeper>) {
+    tokio::join!(mark_steps(&keeper), bound_log(&keeper));
 }
 
 async fn mark_steps(keeper: &Keeper) {

@@ -2,7 +2,7 @@
 
 use std::{io, sync::Arc};
 
-use backup::archive::{Archive, Wanted};
+use backup::archive::{Archive, Choice, Error, Files, Tip, Wanted};
 use state::{
     api_keys::{Entity, Limits},
     apply::StateMachine,
@@ -11,6 +11,7 @@ use state::{
     moves::Residence,
     query::Reader,
     restore::{Fit, Job, Kind, Past},
+    usage::{RECOVERY_GAP, REVISION_GAP},
 };
 use storage::{
     Engine,
@@ -53,6 +54,17 @@ pub(crate) struct Built {
     pub(crate) reader: Reader<DiskView>,
     pub(crate) entity: Entity,
     pub(crate) past: Past,
+    /// The histories that a rollback has abandoned.
+    forks: Vec<Tip>,
+}
+
+impl Built {
+    /// A revision above all that the forks can have issued to a tenant whose own is now `revision`.
+    pub(crate) fn revision_floor(&self, revision: u64) -> Option<u64> {
+        // After its last file, each fork may have switched one more restore, which has jumped past the forks before it.
+        let margin = 4 * REVISION_GAP * self.forks.len() as u64;
+        self.forks.iter().map(|fork| fork.revision_max.unwrap_or(revision + RECOVERY_GAP) + margin).max()
+    }
 }
 
 /// Checks that the disk has room for the scratch store and for the copy, if the tenant was about as large as it is.
@@ -77,13 +89,17 @@ pub(crate) fn build(keeper: &Keeper, job: &Job, source: &Remote, is_over: impl F
     let mut machine = StateMachine::open(Arc::new(keeper.scratch.open()?), Store::Values)?;
     let watch =
         |_| if is_over() || needs_bytes(keeper, 0).is_err() { Err(io::ErrorKind::Interrupted.into()) } else { Ok(()) };
-    let archive = Archive::new(source, &identities, &keeper.backups.cluster_id.to_string());
-    match archive.build(&mut machine, &Wanted { at: Some(job.order.at), only: Some(scope), watch: &watch }) {
-        Ok(_) => {}
-        Err(_) if is_over() => return Err(Stop::Over),
-        Err(error) if error.may_pass() => return Err(Stop::Failed(error.to_string())),
-        Err(error) => return needs_bytes(keeper, 0).and(Err(Stop::Refused(error.to_string()))),
-    }
+    let note = |error: &Error| keeper.damaged.lock().extend(error.damaged().iter().cloned());
+    let stop = |error: Error| match note(&error) {
+        () if is_over() => Stop::Over,
+        () if error.may_pass() => Stop::Failed(error.to_string()),
+        () => needs_bytes(keeper, 0).err().unwrap_or_else(|| Stop::Refused(error.to_string())),
+    };
+    let (bases, lineage) = (keeper.values.local().bases()?, keeper.values.local().lineage()?);
+    let files = Files::new(source, &identities, &keeper.backups.cluster_id.to_string());
+    let archive = Archive::open(files, Choice::Own(&lineage, &bases)).map_err(stop)?;
+    let (forks, wanted) = (archive.forks.clone(), Wanted { at: Some(job.order.at), only: Some(scope), watch: &watch });
+    archive.build(&mut machine, &wanted).map_err(stop)?.passed.iter().for_each(note);
     let point = machine.applied().point();
     let Some(entity) = machine.reader().entity(&KeyRef::Id(id))?.filter(|entity| entity.scope == scope) else {
         return Err(Stop::Refused("the tenant did not exist at that moment".to_owned()));
@@ -97,6 +113,7 @@ pub(crate) fn build(keeper: &Keeper, job: &Job, source: &Remote, is_over: impl F
     Ok(Built {
         reader,
         entity,
+        forks,
         past: Past { point, keys: usage.keys, bytes: usage.bytes, expired_keys: keys_then - usage.keys },
     })
 }
@@ -112,7 +129,7 @@ fn expire(machine: &mut StateMachine<DiskEngine>, job: &Job, now_ms: u64) -> Res
 }
 
 /// Checks that the past fits the tenant that gets it.
-pub(crate) fn fit(keeper: &Keeper, job: &Job, Built { reader, entity: then, past }: &Built) -> Result<Fit, Stop> {
+pub(crate) fn fit(keeper: &Keeper, job: &Job, Built { reader, entity: then, past, .. }: &Built) -> Result<Fit, Stop> {
     needs_bytes(keeper, past.bytes + past.keys * KEY_OVERHEAD_BYTES)?;
     if job.order.kind == Kind::Copy {
         let limits = Limits { bytes_on_disk: then.limits.bytes_on_disk.max(past.bytes), ..then.limits };

@@ -21,6 +21,8 @@ pub(crate) struct Probe {
     at: Option<Instant>,
     /// The piece that it has found.
     found: Option<Piece>,
+    /// The piece that it has not found.
+    missed: Option<Piece>,
     is_denied: bool,
     may_list: bool,
 }
@@ -30,6 +32,7 @@ impl Probe {
     pub(crate) async fn look(&mut self, keeper: &Keeper, piece: Option<Piece>, is_storing: bool) {
         let interval = if self.is_denied { DENIED_INTERVAL } else { INTERVAL };
         let is_stale = self.at.is_none_or(|at| at.elapsed() >= interval) && self.found != piece;
+        let is_stale = is_stale || self.missed.take_if(|missed| Some(*missed) != piece).is_some();
         let Some(piece) = piece.filter(|_| is_stale || (is_storing && !self.is_denied)) else { return };
         let read = self.read(keeper, piece).await;
         let kind = read.as_ref().err().map(kind_of);
@@ -40,6 +43,7 @@ impl Probe {
         }
         let problem = read.err().map(|error| cause::describe(&error)).or_else(|| identity_problem(keeper, piece));
         (self.at, self.found) = (Some(Instant::now()), problem.is_none().then_some(piece));
+        self.missed = (kind == Some(ErrorKind::NotFound)).then_some(piece);
         self.is_denied = kind == Some(ErrorKind::PermissionDenied);
         let mut health = keeper.backups.health.lock();
         (health.is_stranger, health.read_problem) = (kind == Some(ErrorKind::NotFound), problem);
@@ -47,7 +51,10 @@ impl Probe {
 
     async fn read(&mut self, keeper: &Keeper, piece: Piece) -> anyhow::Result<()> {
         let (destination, names) = (&keeper.settings.destination, &keeper.names);
-        drop(destination.read(&names.piece((piece.first, piece.last), piece.is_encrypted)).await?);
+        let line = keeper.values.local().lineage()?.of_piece(piece.last);
+        if let Some(line) = line {
+            drop(destination.read(&names.piece(line, (piece.first, piece.last), piece.is_encrypted)).await?);
+        }
         if !self.may_list {
             destination.list(&names.log(), &names.before_pieces_after(piece.last)).await?;
             self.may_list = true;

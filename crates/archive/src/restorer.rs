@@ -9,6 +9,7 @@ use std::{
 
 use consensus::env;
 use state::{
+    applied::FEATURE_LEVEL_NINTH,
     command::Command,
     compare::Comparison,
     moves::Progress,
@@ -35,16 +36,18 @@ const RETRY: Duration = Duration::from_secs(3);
 const ARCHIVE_WAIT_MAX: Duration = Duration::from_secs(60);
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 
-pub(crate) async fn run(keeper: &Arc<Keeper>) {
+pub(crate) async fn run(keeper: Arc<Keeper>) {
     loop {
-        sleep(POLL_INTERVAL).await;
         let jobs = if keeper.is_leader() { keeper.values.local().jobs().unwrap_or_default() } else { Vec::new() };
         // The position before a switch is what undoes it.
         let switches = jobs.iter().filter(|job| !job.has_ended()).filter_map(|job| job.switched_at);
         keeper.awaited.fetch_max(switches.max().unwrap_or(0), Relaxed);
-        if let Some(job) = jobs.into_iter().filter(Job::is_open).min_by_key(Job::id) {
-            work_on(keeper, job).await;
-        }
+        let Some(job) = jobs.into_iter().filter(Job::is_open).min_by_key(Job::id) else {
+            sleep(POLL_INTERVAL).await;
+            continue;
+        };
+        work_on(&keeper, job).await;
+        sleep(POLL_INTERVAL / 25).await;
     }
 }
 
@@ -166,6 +169,11 @@ impl Attempt {
     async fn copy(&self, built: Arc<Built>) -> Result<(), Stop> {
         while self.keeper.values.local().has_spare(self.job.scope)? {
             self.pause().await?;
+        }
+        let floor = built.revision_floor(self.keeper.values.local().usage(self.job.scope)?.revision);
+        let has_level = self.keeper.values.local().applied()?.feature_level >= FEATURE_LEVEL_NINTH;
+        if let Some(floor) = floor.filter(|_| has_level && self.job.order.kind == Kind::InPlace) {
+            self.work(Work::SkipRevisions(floor)).await?;
         }
         let mut progress = Progress::default();
         for number in 0.. {

@@ -1,10 +1,12 @@
 //! Deletes the backups and pieces that no second of the window needs, except for the newest `keep` backups.
 //!
-//! The window shrinks in the state first, so it never promises a file that is deleted.
+//! The window shrinks in the state first, so it never promises a file that is deleted. The files of a fork stay until the rollback
+//! has left the window, because the rollback may have been a mistake.
 
 use std::time::Duration;
 
 use anyhow::Context;
+use backup::names::Listed;
 use futures_util::{StreamExt, stream};
 use state::{
     history::{Base, History, Step},
@@ -12,7 +14,7 @@ use state::{
 };
 use tokio::time::timeout;
 
-use crate::keeper::Keeper;
+use crate::{inventory, keeper::Keeper};
 
 /// How long one pass may delay the next backup. The next pass deletes the rest.
 const TIME_MAX: Duration = Duration::from_secs(600);
@@ -30,9 +32,13 @@ pub(crate) fn due(keeper: &Keeper) -> anyhow::Result<Option<u64>> {
     if keeper.settings.window.is_none() && history.span.last.time_ms.saturating_add(history.window_ms) < now_ms {
         return Ok(Some(u64::MAX));
     }
-    let bases = state.bases()?;
+    let mut bases = state.bases()?;
+    let oldest = bases.first().map(|base| base.point.index);
+    // A lost backup replaces no earlier one.
+    keeper.backups.inventory.lock().correct(&mut history.clone(), &mut bases);
     let unneeded = unneeded(&history, &bases, now_ms, keeper.settings.bytes_max);
-    Ok((unneeded > 0).then(|| bases[unneeded].point.index))
+    let first = bases.get(unneeded).filter(|first| unneeded > 0 || first.point.time_ms + history.window_ms <= now_ms);
+    Ok(first.map(|first| first.point.index).filter(|index| Some(*index) > oldest))
 }
 
 /// How many of the oldest backups the window does not need, or has no room for.
@@ -57,6 +63,10 @@ fn bytes(history: &History, bases: &[Base]) -> u64 {
 /// When the files cannot be listed, or some cannot be deleted. One failed delete does not stop the others.
 pub(crate) async fn prune(keeper: &Keeper, newest: Option<&str>) -> anyhow::Result<()> {
     let pruning = async {
+        if due(keeper)?.is_some() {
+            // The window moves even if the destination cannot be listed, as with credentials that only write.
+            drop(inventory::take(keeper).await);
+        }
         let trimmed = due(keeper)?;
         while let Some(index) = trimmed
             && keeper.note(Step::Trim(index)).await?? == (Done::Purged { rows: 0, done: false })
@@ -88,12 +98,18 @@ async fn old_files(
     backups.retain(|name| bases.iter().all(|base| base.name != *name));
 
     let Some(before) = bases.first().map(|base| base.point.index).or(trimmed) else { return Ok((backups, Vec::new())) };
+    let pieces = names.pieces(settings.destination.list(&names.log(), "").await?);
+    let lineage = values.local().lineage()?;
     // The nodes look for the newest piece, and a restore takes the time of day from it.
-    let before = before.min(history.map_or(u64::MAX, |history| history.archived().saturating_sub(1)));
-    let mut pieces = settings.destination.list(&names.log(), "").await?;
-    pieces.retain(|name| names.piece_range(name).is_some_and(|(_, last)| last <= before));
-    pieces.sort_unstable();
-    Ok((backups, pieces))
+    let own_before = before.min(history.map_or(u64::MAX, |history| history.archived().saturating_sub(1)));
+    let is_own = |piece: &Listed| lineage.includes(piece.line, piece.last);
+    let is_old =
+        |piece: &Listed| if is_own(piece) { piece.last <= own_before } else { Some(piece.line) < lineage.at(before) };
+    let (old, kept): (Vec<_>, Vec<_>) = pieces.into_iter().partition(is_old);
+    if let Some(oldest) = bases.first().filter(|_| !kept.iter().all(is_own)) {
+        backups.retain(|name| *name < oldest.name);
+    }
+    Ok((backups, old.into_iter().map(|piece| piece.name).collect()))
 }
 
 async fn delete(keeper: &Keeper, names: &[String], what: &str) -> anyhow::Result<()> {

@@ -1,19 +1,20 @@
 //! Scheduled backups.
 //!
 //! 1. Time is divided into periods. A backup is due when the current period has none, so a missed backup is made late.
-//!    One is also due when the history needs it: at its start, after a gap, for new recipients, and when its log outgrows its bound.
+//!    One is also due when the history needs it: at its start, after a gap, a loss of files or a rollback, for new recipients, and when
+//!    its log outgrows its bound.
 //! 2. The leader of the `values` group makes the backup and records it in the Raft log, so that the next leader does
 //!    not repeat it.
 //! 3. This cluster's old backups are deleted only after a new one is complete. If deleting fails, the new backup still
 //!    counts, and the failure is reported separately.
 //! 4. A failed backup is logged, counted and retried with backoff. Writes never wait for a backup.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use state::{
     applied::FEATURE_LEVEL_ACCESS,
     command::{Command, LastBackup},
-    history::{Base, Step},
+    history::{Base, LineId, Step},
     query::Reader,
 };
 use storage::View;
@@ -22,7 +23,7 @@ use tokio::time::{Instant, sleep};
 use crate::{
     cause,
     keeper::{Keeper, POLL_INTERVAL},
-    retention,
+    line, mount, retention,
 };
 
 /// The first and the longest pause after a failure.
@@ -34,10 +35,11 @@ const URGENT_RETRY_MAX: Duration = Duration::from_secs(30);
 const RETENTION_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Makes each backup when it is due, until the task is aborted.
-pub(crate) async fn run(keeper: &Keeper) {
-    let Keeper { settings, backups, .. } = keeper;
+pub(crate) async fn run(keeper: Arc<Keeper>) {
+    let keeper @ Keeper { settings, backups, .. } = &*keeper;
     let periods = Periods { every_ms: settings.every.as_millis() as u64, from_ms: settings.from.as_millis() as u64 };
-    let mut schedule = Schedule { keeper, periods, unrecorded: None, base: None };
+    let mut schedule =
+        Schedule { keeper, periods, unrecorded: None, base: None, replaced: (Instant::now(), Duration::ZERO) };
     let (mut retry, mut checked_at) = (RETRY_MIN, Instant::now());
     loop {
         sleep(POLL_INTERVAL).await;
@@ -71,6 +73,8 @@ struct Schedule<'a> {
     unrecorded: Option<LastBackup>,
     /// The same, for the history.
     base: Option<Base>,
+    /// When a backup has last made up for lost files, and the pause before the next. It grows, because a destination may lose every file.
+    replaced: (Instant, Duration),
 }
 
 impl Schedule<'_> {
@@ -91,9 +95,20 @@ impl Schedule<'_> {
         let outgrows = |(newest, bytes_max): (&Base, u64)| {
             history.log_bytes.saturating_sub(newest.log_bytes) > newest.bytes.max(bytes_max / 4)
         };
+        // Until the current line has a file, the rebuild of a site would follow the fork. Files without a line may hide one.
+        let (lineage, is_forked) = (state.lineage()?, self.keeper.backups.inventory.lock().is_forked);
+        let based_in = newest.as_ref().and_then(|base| lineage.at(base.point.index));
         Ok(history.lacks_base(newest.as_ref())
+            || (based_in != Some(lineage.current()) && (is_forked || based_in == Some(LineId::NONE)))
+            || (self.replaced.0.elapsed() >= self.replaced.1 && self.has_lost_base(state)?)
             || newest.as_ref().is_some_and(|base| base.recipients != self.keeper.settings.recipients.texts())
             || newest.as_ref().zip(self.keeper.settings.bytes_max).is_some_and(outgrows))
+    }
+
+    /// Whether the newest backup is lost, or a piece after it.
+    fn has_lost_base(&self, state: &Reader<impl View>) -> anyhow::Result<bool> {
+        let Some((mut history, newest)) = state.history()?.zip(state.newest_base()?) else { return Ok(false) };
+        Ok(self.keeper.backups.inventory.lock().correct(&mut history, &mut vec![newest]))
     }
 
     fn makes_bases(&self) -> bool {
@@ -106,17 +121,25 @@ impl Schedule<'_> {
         if !self.is_due(&values.local(), backups.env.unix_ms())? {
             return Ok(());
         }
+        mount::check(self.keeper).await?;
         let turn = backups.turn.clone().acquire_owned().await?;
         // A failed read, as without a quorum, is not counted as a failed backup. The next poll tries again.
         let Ok(state) = values.read(self.keeper.deadline()).await else { return Ok(()) };
         let (applied, history, created_unix_ms) = (state.applied()?, state.history()?, backups.env.unix_ms());
-        if !self.keeper.is_leader() || !self.is_due(&state, created_unix_ms)? {
+        if !self.keeper.is_leader()
+            || !line::may_store(self.keeper, &applied)
+            || !self.is_due(&state, created_unix_ms)?
+        {
             return Ok(());
         }
+        let replaces = self.has_lost_base(&state)?;
         let name = names.backup(created_unix_ms, !settings.recipients.is_empty());
-        let pieces = backups.begin(turn, state, values.unix_offset_ms(), settings.recipients.clone());
+        let pieces = backups.begin(turn, state, values.unix_offset_ms(), Some(settings.recipients.clone()));
         let bytes = settings.destination.store(names.stem(), &name, pieces, applied.totals).await?;
         tracing::info!(name, bytes, "a scheduled backup is stored");
+        if replaces {
+            self.replaced = (Instant::now(), (2 * self.replaced.1).clamp(RETRY_MIN, RETRY_MAX));
+        }
         self.unrecorded = Some(LastBackup { created_unix_ms, bytes, node: values.member().node });
         let recipients = settings.recipients.texts().to_vec();
         let base = |log_bytes| Base { point: applied.point(), name: name.clone(), bytes, log_bytes, recipients };

@@ -4,11 +4,12 @@
 //! | file | name |
 //! | --- | --- |
 //! | a backup | `insidb-CLUSTER-20260301T140259Z.zst` |
-//! | a piece of the log | `insidb-CLUSTER-log/LAST-FIRST.zst`, with indexes of twenty digits |
+//! | a piece of the log | `insidb-CLUSTER-log/LAST-FIRST-LINE.zst`, with indexes of twenty digits. Before feature level 9 it has no line |
 //!
 //! An encrypted file's name ends in `.age`. Pieces sort by their last index, so a listing can begin at the first one that is needed.
 
 use jiff::{Timestamp, civil::DateTime, tz::Offset};
+use state::history::LineId;
 
 /// The start of every name.
 pub const START: &str = "insidb-";
@@ -19,6 +20,19 @@ const CLUSTER_ID_BYTES: usize = 36;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Names {
     stem: String,
+}
+
+/// A piece, as far as its name tells. Pieces sort by their last index.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Listed {
+    /// The index of its last entry.
+    pub last: u64,
+    /// The index of its first entry.
+    pub first: u64,
+    /// The line in which it was stored.
+    pub line: LineId,
+    /// Its name.
+    pub name: String,
 }
 
 impl Names {
@@ -55,8 +69,9 @@ impl Names {
     }
 
     /// The name of the piece with these entries.
-    pub fn piece(&self, (first, last): (u64, u64), is_encrypted: bool) -> String {
-        format!("{}{last:020}-{first:020}{}", self.log(), ending(is_encrypted))
+    pub fn piece(&self, line: LineId, (first, last): (u64, u64), is_encrypted: bool) -> String {
+        let line = if line == LineId::NONE { String::new() } else { format!("-{line}") };
+        format!("{}{last:020}-{first:020}{line}{}", self.log(), ending(is_encrypted))
     }
 
     /// A name that sorts just before the pieces that have entries after `index`.
@@ -64,10 +79,18 @@ impl Names {
         format!("{}{:020}", self.log(), index.saturating_add(1))
     }
 
-    /// The first and the last index in the name of one of its pieces.
-    pub fn piece_range(&self, name: &str) -> Option<(u64, u64)> {
-        let (last, first) = without_ending(name.strip_prefix(&self.stem)?.strip_prefix("log/")?)?.split_once('-')?;
-        first.parse().ok().zip(last.parse().ok()).filter(|(first, last)| first <= last)
+    /// Its pieces among these names, in order.
+    pub fn pieces(&self, names: Vec<String>) -> Vec<Listed> {
+        let mut pieces = Vec::from_iter(names.into_iter().filter_map(|name| self.listed(name)));
+        pieces.sort_unstable();
+        pieces
+    }
+
+    fn listed(&self, name: String) -> Option<Listed> {
+        let mut parts = without_ending(name.strip_prefix(&self.stem)?.strip_prefix("log/")?)?.splitn(3, '-');
+        let (last, first) = (parts.next()?.parse().ok()?, parts.next()?.parse().ok()?);
+        let line = parts.next().map_or(Ok(LineId::NONE), str::parse).ok()?;
+        (1..=last).contains(&first).then_some(Listed { last, first, line, name })
     }
 }
 

@@ -9,9 +9,12 @@
 use std::io::{self, BufWriter, Read, Write};
 
 use serde::{Deserialize, Serialize};
-use state::{apply::Entry, history::Clock};
+use state::{
+    apply::Entry,
+    history::{Clock, Point},
+};
 
-use crate::{Error, Recipients, write::encoder};
+use crate::{Error, Origin, Recipients, write::encoder};
 
 const TITLE: &str = "InsiDB log 1";
 /// A piece ends after the entry with which it reaches this size.
@@ -34,6 +37,9 @@ pub struct Head {
     pub opens_span: bool,
     /// The time of day of all entries so far.
     pub clock: Clock,
+    /// Earlier releases do not list a piece that has it, because its name has the line.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub origin: Option<Origin>,
 }
 
 /// A piece that is read and decompressed.
@@ -75,6 +81,14 @@ impl Piece {
         }
         let head = serde_json::from_slice(lines.next().unwrap_or_default()).map_err(damaged)?;
         Ok(Self { head, entries_at: bytes.len() - lines.next().map_or(0, <[u8]>::len), bytes })
+    }
+
+    /// The state after its last entry. The time is 0 if no entry has one.
+    ///
+    /// # Errors
+    /// If an entry cannot be decoded.
+    pub fn end(&self) -> Result<Point, Error> {
+        self.entries().try_fold(Point::default(), |point, entry| Ok(entry?.point_after(point)))
     }
 
     /// Decodes the entries, and checks that they are those that the head names.

@@ -5,7 +5,7 @@ use std::io::{self, BufRead, BufReader, Read};
 use state::{ids::ApiKeyId, snapshot};
 use zstd::Decoder;
 
-use crate::{Head, TITLE, TITLE_WITHOUT_RIGHTS};
+use crate::{Head, TITLE, TITLE_WITH_ORIGIN, TITLE_WITHOUT_RIGHTS};
 
 /// The size of one read.
 const PIECE_BYTES: usize = 256 * 1024;
@@ -45,6 +45,15 @@ pub enum Error {
 }
 
 impl Error {
+    /// Whether the file is damaged or gone, so that neither another attempt nor another key helps.
+    pub fn is_loss(&self) -> bool {
+        match self {
+            Self::Source(error) => error.kind() == io::ErrorKind::NotFound,
+            Self::Foreign | Self::Damaged { .. } => true,
+            Self::Later(_) | Self::Encrypted { .. } => false,
+        }
+    }
+
     /// The error for a failed read. Decryption reports damage in this way.
     pub(crate) fn of_source(error: io::Error) -> Self {
         match error.kind() {
@@ -74,7 +83,7 @@ impl<R: Read> Backup<R> {
         let decoder = Decoder::new(counted).map_err(Error::Source)?;
         let mut pieces = Pieces(BufReader::with_capacity(PIECE_BYTES, decoder));
         let title = pieces.line()?;
-        if title != TITLE && title != TITLE_WITHOUT_RIGHTS {
+        if ![TITLE, TITLE_WITH_ORIGIN, TITLE_WITHOUT_RIGHTS].contains(&&*title) {
             let is_later = title.strip_prefix("InsiDB backup ").is_some_and(|version| version.parse::<u32>().is_ok());
             return Err(if is_later { Error::Later(title) } else { Error::Foreign });
         }

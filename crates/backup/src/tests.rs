@@ -16,6 +16,7 @@ fn head() -> Head {
         cluster_id: "a".to_owned(),
         version: "0.1.0".to_owned(),
         unix_offset_ms: -7,
+        origin: None,
     }
 }
 
@@ -96,6 +97,6 @@ fn other_files_are_named_as_such() {
     for other in [&b""[..], b"key,value\n", b"\x1f\x8b\x08", &zstd::encode_all(&b"text\nmore"[..], 1).unwrap()] {
         assert!(matches!(check(other), Err(Error::Foreign)), "{other:?}: {:?}", check(other));
     }
-    let later = zstd::encode_all(&b"InsiDB backup 3\n"[..], 1).unwrap();
+    let later = zstd::encode_all(&b"InsiDB backup 4\n"[..], 1).unwrap();
     assert!(matches!(check(&later[..]), Err(Error::Later(_))));
 }

@@ -8,7 +8,7 @@ use std::{
 use state::applied::FEATURE_LEVEL_ACCESS;
 use zstd::Encoder;
 
-use crate::{Head, TITLE, TITLE_WITHOUT_RIGHTS};
+use crate::{Head, TITLE, TITLE_WITH_ORIGIN, TITLE_WITHOUT_RIGHTS};
 
 /// The fastest compression level, because a backup competes with requests for CPU time.
 const LEVEL: i32 = 1;
@@ -40,7 +40,11 @@ where
     /// # Errors
     /// If the compressor cannot allocate its memory.
     pub fn new(head: &Head, feature_level: u32, frames: I) -> io::Result<Self> {
-        let title = if feature_level < FEATURE_LEVEL_ACCESS { TITLE_WITHOUT_RIGHTS } else { TITLE };
+        let title = match head.origin {
+            Some(_) => TITLE_WITH_ORIGIN,
+            None if feature_level < FEATURE_LEVEL_ACCESS => TITLE_WITHOUT_RIGHTS,
+            None => TITLE,
+        };
         Ok(Self { frames, encoder: Some(encoder(title, head)?) })
     }
 

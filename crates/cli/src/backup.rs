@@ -51,6 +51,10 @@ pub(crate) struct Command {
     #[arg(long, value_name = "ID", requires = "check")]
     cluster: Option<String>,
 
+    /// With --check of the archive of a cluster that was rolled back: the line of another history [default: the history that was written last]
+    #[arg(long, value_name = "ID", requires = "check")]
+    line: Option<state::history::LineId>,
+
     /// With --check: the file with the age secret key, if the backups are encrypted
     #[arg(long, value_name = "FILE", requires = "check")]
     identity: Option<PathBuf>,
@@ -94,7 +98,7 @@ pub(crate) async fn run(command: Command, session: &mut Session) -> Result<Exit,
     match (command.check, identities(command.identity)?) {
         (false, _) => take(&file, session).await,
         (true, identities) if file.is_dir() => {
-            archive::check(&file, command.cluster.as_deref(), &identities, &mut session.out)
+            archive::check(&file, (command.cluster.as_deref(), command.line), &identities, &mut session.out)
         }
         (true, identities) => check(&file, &identities, session),
     }

@@ -15,7 +15,7 @@ use std::{
     time::Duration,
 };
 
-use state::command::Command;
+use state::{command::Command, history::Step};
 
 use crate::log::LocalLog;
 
@@ -25,12 +25,13 @@ const DISK_FULL_RETRY: Duration = Duration::from_secs(1);
 /// Returns whether the log's disk is full. Called for every proposal, so it must be fast.
 pub type DiskFull = Arc<dyn Fn() -> bool + Send + Sync>;
 
-/// Whether a command is accepted even when the disk is full. A node needs these few small entries to start and serve
-/// reads. They normally fit: the log preallocates its next segment, so most of a segment is free when the disk fills
+/// Whether a command is accepted even when the disk is full. A node needs these few small entries to start, serve
+/// reads and store backups. They normally fit: the log preallocates its next segment, so most of a segment is free when the disk fills
 /// up. On a copy-on-write file system, they may have to wait for disk space.
 pub(crate) fn is_vital(command: &Command) -> bool {
     match command {
         Command::Registry(_) | Command::RaiseLevel(_) => true,
+        Command::History(step) => matches!(**step, Step::Branch(_)),
         Command::Writes(_)
         | Command::Admin(_)
         | Command::AdminOnce(_)
@@ -43,7 +44,6 @@ pub(crate) fn is_vital(command: &Command) -> bool {
         | Command::Flush(_)
         | Command::FlushLazily(_)
         | Command::Move(_)
-        | Command::History(_)
         | Command::Restore(_)
         | Command::NoteBackup(_) => false,
     }

@@ -12,7 +12,7 @@ use std::{io::Read, path::Path, sync::Arc};
 use anyhow::{Context, anyhow};
 use backup::{
     Backup, Head,
-    archive::{Archive, Wanted},
+    archive::{Archive, Built, Wanted},
 };
 use consensus::{
     TimeFile,
@@ -42,7 +42,7 @@ pub enum Origin<'a> {
     /// One backup.
     Backup(Box<dyn Read + 'a>),
     /// An archive, at this moment or else at its end. The function gives the wall clock minus the group's time at a state.
-    Archive(&'a Archive<'a>, Option<Moment>, &'a dyn Fn(Point) -> i64),
+    Archive(Box<Archive<'a>>, Option<Moment>, &'a dyn Fn(Point) -> i64),
 }
 
 /// The result of a restore.
@@ -55,6 +55,8 @@ pub struct Restored {
     pub totals: Totals,
     /// The ids of the new node and its new cluster.
     pub identity: Identity,
+    /// The failures of the archive's files that were not needed.
+    pub passed: Vec<backup::archive::Error>,
 }
 
 /// Restores the backup into the directory at `path`.
@@ -80,11 +82,13 @@ async fn fill(source: Origin<'_>, path: &Path, is_of_first_node: bool) -> anyhow
     let options = storage::disk::Options { cache_bytes: PAGE_CACHE_BYTES };
     let engine = DiskEngine::open(Arc::new(OsDisk), &path.join("store"), options)?;
     let mut machine = StateMachine::open(Arc::new(engine), Store::Values)?;
-    let head = match source {
-        Origin::Backup(file) => install(&mut machine, file)?,
+    let (head, passed) = match source {
+        Origin::Backup(file) => (install(&mut machine, file)?, Vec::new()),
         Origin::Archive(archive, at, offset_ms) => {
-            let head = archive.build(&mut machine, &Wanted { at, only: None, watch: &|_| Ok(()) })?;
-            Head { unix_offset_ms: offset_ms(machine.applied().point()), ..head }
+            let revision_max = archive.revision_max()?;
+            let Built { head, passed } = archive.build(&mut machine, &Wanted { at, only: None, watch: &|_| Ok(()) })?;
+            machine.skip_revisions(revision_max)?;
+            (Head { unix_offset_ms: offset_ms(machine.applied().point()), ..head }, passed)
         }
     };
     let point = machine.applied().point();
@@ -97,7 +101,7 @@ async fn fill(source: Origin<'_>, path: &Path, is_of_first_node: bool) -> anyhow
     recover::begin_log(&mut log, member(identity), position).await.context("beginning the log")?;
     log.close().context("closing the log")?;
     sync_dir(path)?;
-    Ok(Restored { head, point, totals, identity })
+    Ok(Restored { head, point, totals, identity, passed })
 }
 
 fn install(machine: &mut StateMachine<DiskEngine>, file: impl Read) -> anyhow::Result<Head> {

@@ -200,6 +200,9 @@ pub(crate) struct RestoreArgs {
     /// With an archive that holds several clusters: the id of one, or its start
     #[arg(long, value_name = "ID")]
     pub(crate) cluster: Option<String>,
+    /// With the archive of a cluster that was rolled back: the line of another history [default: the history that was written last]
+    #[arg(long, value_name = "ID")]
+    pub(crate) line: Option<state::history::LineId>,
     /// A configuration file whose table [backup] has the bucket's credentials and endpoint, and the identity
     #[arg(long, value_name = "FILE")]
     pub(crate) config: Option<PathBuf>,

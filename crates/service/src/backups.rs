@@ -9,7 +9,7 @@
 
 use std::{convert::Infallible, io, path::PathBuf, sync::Arc, time::Duration};
 
-use backup::{Head, Recipients, Writer};
+use backup::{Head, Origin, Recipients, Writer};
 use bytes::Bytes;
 use consensus::env::{Env, block_on};
 use futures_util::{
@@ -29,7 +29,10 @@ use tokio::{
 };
 use uuid::Uuid;
 
-use crate::{history::Health, metrics::BackupMetrics};
+use crate::{
+    history::{Health, Inventory},
+    metrics::BackupMetrics,
+};
 
 /// How often the supervisor checks the elapsed time and the free disk space.
 const WATCH: Duration = Duration::from_millis(50);
@@ -59,23 +62,26 @@ pub struct Backups {
     pub counted: BackupMetrics,
     /// How this node fares with the archive.
     pub health: Mutex<Health>,
+    /// What this node has last found at its destination.
+    pub inventory: Mutex<Inventory>,
 }
 
 impl Backups {
-    /// Starts a backup of `reader`'s view. `unix_offset_ms` converts the store's time to Unix time.
+    /// Starts a backup of `reader`'s view. `unix_offset_ms` converts the store's time to Unix time. A scheduled backup has `recipients`,
+    /// which may be none.
     pub fn begin(
         self: &Arc<Self>,
         turn: OwnedSemaphorePermit,
         reader: Reader<impl View>,
         unix_offset_ms: i64,
-        recipients: Recipients,
+        recipients: Option<Recipients>,
     ) -> Pieces {
         let (made, from_thread) = mpsc::channel(1);
         let (to_reader, pieces) = mpsc::channel(1);
         let backups = self.clone();
         self.env.run_in_background(Box::new(move || {
             let send = |piece| block_on(&*backups.env, made.send(piece)).is_ok();
-            let end = backups.compress(reader, unix_offset_ms, &recipients, |piece| send(Ok(Some(piece))));
+            let end = backups.compress(reader, unix_offset_ms, recipients, |piece| send(Ok(Some(piece))));
             drop(turn);
             send(end.map(|()| None));
         }));
@@ -88,7 +94,7 @@ impl Backups {
         &self,
         reader: Reader<impl View>,
         unix_offset_ms: i64,
-        recipients: &Recipients,
+        recipients: Option<Recipients>,
         send: impl Fn(Bytes) -> bool,
     ) -> io::Result<()> {
         let head = Head {
@@ -96,12 +102,13 @@ impl Backups {
             cluster_id: self.cluster_id.to_string(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
             unix_offset_ms,
+            origin: if recipients.is_some() { Origin::of(&reader).map_err(io::Error::other)? } else { None },
         };
         let feature_level = reader.applied().map_err(io::Error::other)?.feature_level;
         let send = |piece: Vec<u8>| {
             if piece.is_empty() || send(piece.into()) { Ok(()) } else { Err(io::Error::other(READER_GONE)) }
         };
-        let mut encrypting = recipients.begin()?;
+        let mut encrypting = recipients.unwrap_or_default().begin()?;
         for piece in Writer::new(&head, feature_level, reader.export())? {
             send(match &mut encrypting {
                 Some(encrypting) => encrypting.push(&piece?)?,

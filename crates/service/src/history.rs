@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use state::{
     applied::FEATURE_LEVEL_EIGHTH,
     command::Command,
-    history::{Clock, Moment, Point, Window},
+    history::{Base, Clock, History, Moment, Point, Window},
     query::Reader,
 };
 use storage::{View, disk::DiskView};
@@ -31,6 +31,30 @@ pub struct Health {
     pub is_stranger: bool,
 }
 
+/// How a node's destination differs from what the state remembers.
+#[derive(Clone, Debug, Default)]
+pub struct Inventory {
+    /// The names of the backups that are missing or damaged.
+    pub lost_bases: Vec<String>,
+    /// The ranges of the log without a usable piece, in order. Each is the state before it, and its last index.
+    pub holes: Vec<(Point, u64)>,
+    /// Whether a fork has stored a piece since the newest backup.
+    pub is_forked: bool,
+    /// The index of a scrub, and the places that keep its tenants beyond retention.
+    pub outlasting: Option<(u64, Vec<String>)>,
+}
+
+impl Inventory {
+    /// Takes the losses out of a history and its backups. Returns whether any lies within the window.
+    pub fn correct(&self, history: &mut History, bases: &mut Vec<Base>) -> bool {
+        let (oldest, counts) =
+            (bases.first().map_or(u64::MAX, |base| base.point.index), (bases.len(), history.ended.len()));
+        self.holes.iter().filter(|(_, last)| *last > oldest).for_each(|(before, last)| history.cut(*before, *last));
+        bases.retain(|base| !self.lost_bases.contains(&base.name));
+        counts != (bases.len(), history.ended.len())
+    }
+}
+
 /// What can be restored.
 pub struct Timeline {
     /// The time of day of the entries.
@@ -39,14 +63,18 @@ pub struct Timeline {
     pub windows: Vec<Window>,
     /// The newest state, at the present time.
     pub now: Point,
+    /// Whether files of the window are missing or damaged.
+    pub has_losses: bool,
 }
 
 impl Timeline {
     /// The timeline of a state at the group's time `now_ms`. `None` before the history has begun.
-    pub fn of(state: &Reader<impl View>, now_ms: u64) -> Result<Option<Self>, Error> {
-        let Some(history) = state.history()? else { return Ok(None) };
-        let (windows, applied) = (history.windows(&state.bases()?), state.applied()?.point());
-        Ok(Some(Self { windows, clock: history.clock, now: Point { time_ms: now_ms.max(applied.time_ms), ..applied } }))
+    pub fn of(state: &Reader<impl View>, inventory: &Inventory, now_ms: u64) -> Result<Option<Self>, Error> {
+        let Some(mut history) = state.history()? else { return Ok(None) };
+        let (mut bases, applied) = (state.bases()?, state.applied()?.point());
+        let has_losses = inventory.correct(&mut history, &mut bases);
+        let now = Point { time_ms: now_ms.max(applied.time_ms), ..applied };
+        Ok(Some(Self { windows: history.windows(&bases), clock: history.clock, now, has_losses }))
     }
 
     /// Leaves only the states from `first` to `last`.

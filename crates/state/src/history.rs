@@ -8,11 +8,13 @@ use serde::{Deserialize, Serialize};
 pub use self::{
     activity::{Activity, Counts, Event, EventKind, HOUR_MS, LARGE_DELETE_KEYS, MINUTE_MS},
     clock::Clock,
+    lineage::{LineId, Lineage},
 };
 use crate::ids::{ApiKeyId, NodeId, ScopeId};
 
 mod activity;
 mod clock;
+mod lineage;
 
 /// A change of the [`History`] or of the [`Scrub`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -24,7 +26,7 @@ pub enum Step {
         /// See [`History::window_ms`].
         window_ms: u64,
     },
-    /// Notes a stored piece. It is refused unless it continues the archive or opens a span.
+    /// As [`Step::ArchivedIn`], before the first line.
     Archived(Piece, Vec<(ScopeId, Activity)>),
     /// Notes a stored backup.
     Based(Base),
@@ -36,7 +38,15 @@ pub enum Step {
     Seal,
     /// Notes that a node has finished the scrub that began at this index.
     Scrubbed(NodeId, u64),
+    /// Begins a [line](Lineage), with this random number. Needs feature level 9.
+    Branch(u64),
+    /// Notes a stored piece. It is refused unless it is of the current line, and continues the archive or opens a span. Needs feature level 9.
+    ArchivedIn(LineId, Mount, Piece, Vec<(ScopeId, Activity)>),
 }
+
+/// The path of the directory in which a piece was stored. `None` for a bucket.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Mount(pub Option<String>);
 
 /// A stored range of the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -158,6 +168,13 @@ impl History {
             to.is_none_or(|to| from.index <= to.index).then_some(Window { from, to })
         };
         ended.chain([(self.span.after, None)]).filter_map(window).collect()
+    }
+
+    /// Takes the entries after `before` and up to `last` out of their span, because their pieces are lost.
+    pub fn cut(&mut self, before: Point, last: u64) {
+        let at = self.ended.partition_point(|span| span.last.index < last);
+        let after = std::mem::replace(&mut self.ended.get_mut(at).unwrap_or(&mut self.span).after, last);
+        self.ended.insert(at, Span { after, last: before });
     }
 
     /// Whether the growing span needs a backup before any of it can be restored.

@@ -63,6 +63,8 @@
 //! | `3e` | label | [`Labelled`](labels::Labelled) |
 //! | `3f` | alias's id | a [`Flag`](labels::Flag): an admin has declared it |
 //! | `40` | SHA-256 of an API key | a [`Flag`](labels::Flag): the secret is spent |
+//! | `41` | | [`Lineage`](crate::history::Lineage) |
+//! | `42` | | the [`Mount`](crate::history::Mount) of the newest piece |
 //!
 //! A client's key is in its [stored form](crate::space). The rows of a scope's keys, and those that count or index them, have the id of the
 //! scope or of its twin. All other rows have the scope's own, whichever their function is given.

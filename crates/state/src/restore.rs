@@ -85,6 +85,8 @@ pub enum Work {
     Compared(Difference),
     /// Ends the job as [`Action::Cancel`] does, for this reason.
     Fail(String),
+    /// Before the first page: gives the past revisions above this one, which a fork may have issued. Needs feature level 9.
+    SkipRevisions(u64),
 }
 
 /// What an admin has asked for.

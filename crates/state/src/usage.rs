@@ -4,9 +4,16 @@ use serde::{Deserialize, Serialize};
 
 use crate::{api_keys::Limits, ids::Store};
 
-/// The jump of a scope's revision at a recovery or a restore. It exceeds what the scope can have written meanwhile. It is small enough
+/// The jump of a scope's revision at a restore. It exceeds what the scope can have written meanwhile. It is small enough
 /// that a revision is still exact as a JSON number after a million of them.
-pub(crate) const REVISION_GAP: u64 = 1 << 32;
+pub const REVISION_GAP: u64 = 1 << 32;
+/// The jump past a history whose end is unknown, as at a recovery. That history may have restored the scope up to 255 times.
+pub const RECOVERY_GAP: u64 = 256 * REVISION_GAP;
+
+/// Raises a revision to at least `floor`. It adds whole gaps, which do not age the idempotency records.
+pub(crate) fn raised_to(floor: u64, revision: u64) -> u64 {
+    revision + floor.saturating_sub(revision).next_multiple_of(REVISION_GAP)
+}
 
 /// A scope's usage in one store.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

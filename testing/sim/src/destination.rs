@@ -39,7 +39,7 @@ impl Trouble {
 pub(crate) struct Shelf(Mutex<State>);
 
 pub(crate) struct State {
-    files: BTreeMap<String, Bytes>,
+    pub(crate) files: BTreeMap<String, Bytes>,
     random: Random,
     pub(crate) trouble: Trouble,
     pub(crate) lost_replies: u64,

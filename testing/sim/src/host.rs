@@ -74,7 +74,7 @@ pub(crate) struct Host {
     address: String,
     /// How often its address has changed.
     moves: u64,
-    disk: FaultyDisk,
+    pub(crate) disk: FaultyDisk,
     pub(crate) sync_time: SyncTime,
     home: PathBuf,
     /// The id of the node on its disk.

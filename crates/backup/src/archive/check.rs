@@ -8,7 +8,7 @@ use state::{
 };
 use storage::Engine;
 
-use super::{Archive, Base, Error, Listed, Replay, Wanted};
+use super::{Archive, Base, Error, Replay, Wanted};
 
 /// An archive that is whole.
 pub struct Checked {
@@ -26,13 +26,13 @@ impl Archive<'_> {
     /// # Errors
     /// The first file that is damaged or missing.
     pub fn check<E: Engine>(
-        &self,
+        mut self,
         machine: &mut StateMachine<E>,
         watch: &dyn Fn(Option<Point>) -> io::Result<()>,
     ) -> Result<Checked, Error> {
-        let (bases, failure) = self.bases()?;
-        failure.map_or(Ok(()), Err)?;
-        let (pieces, mut windows) = (self.pieces_after(0)?, Vec::<(Point, Point)>::new());
+        self.unread.pop().map_or(Ok(()), Err)?;
+        self.refuse_ambiguity(&self.bases[0], None)?;
+        let (Self { files, bases, pieces, .. }, mut windows) = (&self, Vec::<(Point, Point)>::new());
         for (base, next) in bases.iter().zip(bases.iter().skip(1).map(Some).chain([None])) {
             let wanted = Wanted { at: next.map(|next| Moment::Index(next.point.index)), only: None, watch };
             let replayed = windows.pop_if(|(_, to)| to.index == base.point.index);
@@ -40,30 +40,28 @@ impl Archive<'_> {
             self.install(machine, base, &wanted)?;
             if replayed.is_some_and(|(_, hash)| hash != machine.applied().state_hash) {
                 let (place, detail) = ("or the log before it is".to_owned(), "their states differ".to_owned());
-                let error = crate::Error::Damaged { place, detail };
-                return Err(Error::File { name: base.name.clone(), error, reached: None });
+                return Err(Error::in_file(&base.name, crate::Error::Damaged { place, detail }));
             }
-            let is_reached = Replay { archive: self, wanted: &wanted }.run(machine, &pieces)?;
-            let reached = machine.applied().point();
-            if !is_reached {
-                self.check_hole(&pieces, base, reached)?;
+            if next.is_none() {
+                self.replay(machine, &wanted)?;
+            } else if !(Replay { files, wanted: &wanted }).run(machine, pieces)? {
+                self.check_hole(base, machine.applied().point())?;
             }
-            windows.push((replayed.map_or(base.point, |(from, _)| from), reached));
+            windows.push((replayed.map_or(base.point, |(from, _)| from), machine.applied().point()));
         }
-        let oldest = bases.first().ok_or(Error::NoBackup)?.point.index;
+        let oldest = bases[0].point.index;
         Ok(Checked { backups: bases.len(), pieces: pieces.iter().filter(|piece| piece.last > oldest).count(), windows })
     }
 
-    /// Checks that the entries after `reached` were never archived, or have left the window.
-    fn check_hole(&self, pieces: &[Listed], base: &Base, reached: Point) -> Result<(), Error> {
-        let later = pieces.iter().filter(|piece| piece.last > reached.index);
+    /// Checks that the entries between `reached` and the next backup were never archived, or have left the window.
+    fn check_hole(&self, base: &Base, reached: Point) -> Result<(), Error> {
+        let later = self.pieces.iter().filter(|piece| piece.last > reached.index);
         let Some(first) = later.clone().map(|piece| piece.first).min() else { return Ok(()) };
-        if reached == base.point && pieces.iter().all(|piece| piece.first >= first) {
+        if reached == base.point && self.pieces.iter().all(|piece| piece.first >= first) {
             return Ok(());
         }
         for listed in later.filter(|piece| piece.first == first) {
-            let piece = self.read_piece(listed, self.source.open(&listed.name));
-            if piece.map_err(|error| Error::File { name: listed.name.clone(), error, reached: None })?.head.opens_span {
+            if self.files.piece(listed)?.head.opens_span {
                 return Ok(());
             }
         }

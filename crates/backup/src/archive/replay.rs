@@ -2,11 +2,11 @@
 
 use std::collections::VecDeque;
 
-use state::{Fault, apply::StateMachine, history::Point};
+use state::{Fault, apply::StateMachine};
 use storage::Engine;
 
-use super::{Archive, Error, Listed, Wanted};
-use crate::piece::Piece;
+use super::{Error, Files, Wanted};
+use crate::{names::Listed, piece::Piece};
 
 /// So many pieces are fetched at a time, because a day has thousands of small ones.
 const FETCHED_MAX: usize = 16;
@@ -16,7 +16,7 @@ const DIRTY_BYTES_MAX: u64 = 32 << 20;
 const COMMANDS_MAX: usize = 4_096;
 
 pub(super) struct Replay<'a> {
-    pub(super) archive: &'a Archive<'a>,
+    pub(super) files: &'a Files<'a>,
     pub(super) wanted: &'a Wanted<'a>,
 }
 
@@ -27,12 +27,12 @@ impl Replay<'_> {
         let mut fetched = VecDeque::new();
         loop {
             let wanted = chain.by_ref().take(FETCHED_MAX - fetched.len());
-            fetched.extend(wanted.map(|listed| (listed, self.archive.source.open(&listed.name))));
+            fetched.extend(wanted.map(|listed| (listed, self.files.source.open(&listed.name))));
             let reached = machine.applied().point();
             let is_reached = self.wanted.at == Some(state::history::Moment::Index(reached.index));
             let Some((listed, file)) = fetched.pop_front().filter(|_| !is_reached) else { return Ok(is_reached) };
             let failed = |error| Error::File { name: listed.name.clone(), error, reached: Some(reached) };
-            let piece = self.archive.read_piece(listed, file).map_err(failed)?;
+            let piece = self.files.read_piece(listed, file).map_err(failed)?;
             if self.apply(machine, &piece, failed)? {
                 return Ok(true);
             }
@@ -56,8 +56,7 @@ impl Replay<'_> {
             while commands < COMMANDS_MAX
                 && let Some(entry) = entries.next().transpose().map_err(&failed)?
             {
-                let time_ms = entry.batch().map_or(0, |batch| batch.time_unix_ms).max(point.time_ms);
-                let next = Point { index: entry.position.index, time_ms };
+                let next = entry.point_after(point);
                 if next.index <= point.index {
                     continue;
                 }
@@ -107,7 +106,7 @@ mod tests {
     #[test]
     fn a_chain_passes_overlaps_and_ends_at_a_hole() {
         let ranges = [(1, 4), (5, 7), (5, 9), (8, 12), (13, 13), (15, 20)];
-        let pieces = ranges.map(|(first, last)| Listed { name: String::new(), first, last });
+        let pieces = ranges.map(|(first, last)| Listed { name: String::new(), first, last, line: Default::default() });
         let lasts = |index| Vec::from_iter(chain(&pieces, index).iter().map(|piece| piece.last));
         assert_eq!((lasts(2), lasts(13), lasts(14)), (vec![4, 9, 12, 13], vec![], vec![20]));
     }

@@ -4,10 +4,14 @@ use std::{path::Path, sync::Arc};
 
 use ::backup::{
     Identities,
-    archive::{Archive, Error, Folder, choose},
+    archive::{Archive, Choice, Error, Files, Folder, Tip, choose, clusters},
 };
 use serde_json::json;
-use state::{apply::StateMachine, history::Point, ids::Store};
+use state::{
+    apply::StateMachine,
+    history::{LineId, Point},
+    ids::Store,
+};
 use storage::{
     disk::{DiskEngine, Options},
     fs::OsDisk,
@@ -19,7 +23,7 @@ use crate::progress::Progress;
 
 pub(super) fn check(
     dir: &Path,
-    cluster: Option<&str>,
+    (cluster, line): (Option<&str>, Option<LineId>),
     identities: &Identities,
     out: &mut Output,
 ) -> Result<Exit, Failure> {
@@ -37,14 +41,15 @@ pub(super) fn check(
             "name a backup, or its directory",
             Exit::Negative,
         ),
+        Error::NoSuchLine(_) => Failure::usage(error.to_string(), "give one of those, or no --line"),
         error => Failure::new(
             format!("{} is no good: {error}", dir.display()),
-            "what follows it cannot be restored, up to the next backup",
+            "what follows a lost piece cannot be restored, up to the next backup. A lost backup needs an earlier one and the log since",
             Exit::Negative,
         ),
     };
     let source = Folder(dir.to_owned());
-    let clusters = Archive::clusters(&source).map_err(unusable)?;
+    let clusters = clusters(&source).map_err(unusable)?;
     let wrong =
         |problem| Failure::usage(format!("{} {problem}", dir.display()), "name the `directory` of the table [backup]");
     let cluster = choose(&clusters, cluster).map_err(wrong)?;
@@ -53,7 +58,8 @@ pub(super) fn check(
     let mut machine = StateMachine::open(Arc::new(engine.map_err(|error| no_room(&error))?), Store::Values)
         .map_err(|error| no_room(&error))?;
 
-    let (archive, progress) = (Archive::new(&source, identities, cluster), Progress::new(out.json));
+    let archive = Archive::open(Files::new(&source, identities, cluster), Choice::Line(line)).map_err(unusable)?;
+    let (clock, forks, progress) = (archive.clock().map_err(unusable)?, archive.forks.clone(), Progress::new(out.json));
     let watch = |point: Option<Point>| {
         progress.show_share(
             None,
@@ -62,9 +68,14 @@ pub(super) fn check(
         Ok(())
     };
     let checked = archive.check(&mut machine, &watch).map_err(unusable)?;
-    let clock = archive.clock().map_err(unusable)?;
     drop(progress);
     let time = |point: Point| text::moment::show(clock.unix_ms(point.time_ms));
+    for Tip { line, end, .. } in forks {
+        let end = time(end);
+        out.notice(&format!(
+            "the cluster was rolled back. Another of its histories ends at {end}; to check it, give --line {line}"
+        ))?;
+    }
     if out.json {
         let point = |point: Point| json!({ "position": point.index, "time": time(point) });
         let windows =

@@ -100,6 +100,8 @@ pub(crate) async fn status(call: KnownCall<'_>) -> Result<Response, Error> {
     let mut status = ClusterStatus::new(cluster, outdated, call.call.app.backup_every_ms, last_backup);
     status.attention = attention::find(&status, &health, (service.env.unix_ms() / 1_000).cast_signed());
     let (history, timeline) = super::history::status(call.call.app)?.unzip();
+    status.attention.extend(archive::losses(service.values().member().node, timeline.as_ref()));
+    status.attention.extend(archive::stuck(service.values().member().node, &service.values().local().jobs()?));
     let clock_ahead_ms =
         timeline.map_or(0, |it| it.clock.unix_ms(it.now.time_ms).saturating_sub(service.env.unix_ms()));
     status.attention.extend(archive::problems(history.as_ref(), clock_ahead_ms, &archives));

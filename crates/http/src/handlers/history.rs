@@ -3,7 +3,7 @@
 use api::history::{self as body, HistoryEventKind, HistoryStatus, Minute, TenantHistory, WhichHistory};
 use axum::response::Response;
 use consensus::env;
-use service::history::Timeline;
+use service::history::{Inventory, Timeline};
 use state::{
     command::{Command, KeyRef},
     history::{Deleted, Event, EventKind, HOUR_MS, MINUTE_MS, Point, Step},
@@ -19,6 +19,7 @@ use crate::{App, KnownCall, error::Error, response::json::json};
 const DAY_MS: u64 = 24 * HOUR_MS;
 const OFF: &str = "This node keeps no history. Set `history` in the table [backup] of every node, or start `insid dev` with --history 1d";
 const ROOT: &str = "The root key is no tenant: its data comes back only with the whole cluster, by `insid restore`";
+const UNCHECKED: &str = "the destination, which this node has not checked yet; ask again in a moment";
 const NOT_BEGUN: &str =
     "The history has not begun: it does once every node runs this release, with `history` in the table [backup]";
 
@@ -64,9 +65,15 @@ impl Tenant {
     }
 }
 
-pub(super) fn timeline(app: &App, state: &Reader<impl View>) -> Result<Timeline, Error> {
+/// The timeline without the files that this node has found to be lost.
+fn checked_timeline(app: &App, state: &Reader<impl View>) -> Result<Timeline, Error> {
+    let inventory = app.backups.inventory.lock().clone();
+    timeline(app, state, &inventory)
+}
+
+pub(super) fn timeline(app: &App, state: &Reader<impl View>, inventory: &Inventory) -> Result<Timeline, Error> {
     let is_on = app.backups.health.lock().is_on;
-    let timeline = Timeline::of(state, app.service.values().now_ms())?.filter(|_| is_on);
+    let timeline = Timeline::of(state, inventory, app.service.values().now_ms())?.filter(|_| is_on);
     timeline.ok_or_else(|| Error::RestoreRefused(if is_on { NOT_BEGUN } else { OFF }.to_owned()))
 }
 
@@ -89,7 +96,7 @@ fn describe_window(timeline: &Timeline, (from, to): (Point, Point)) -> body::Win
 /// The state of the archive, as this node sees it. `None` without history.
 pub(crate) fn status(app: &App) -> Result<Option<(HistoryStatus, Timeline)>, Error> {
     let (state, health) = (app.service.values().local(), app.backups.health.lock().clone());
-    let (Ok(timeline), Some(history)) = (timeline(app, &state), state.history()?) else { return Ok(None) };
+    let (Ok(timeline), Some(history)) = (checked_timeline(app, &state), state.history()?) else { return Ok(None) };
     let mut status = HistoryStatus::default();
     status.windows = timeline.ranges().map(|range| describe_window(&timeline, range)).collect();
     status.lag_ms = health.unarchived_ms.map_or(0, |time_ms| timeline.now.time_ms.saturating_sub(time_ms));
@@ -103,7 +110,7 @@ pub(crate) async fn tenant(mut call: KnownCall<'_>) -> Result<Response, Error> {
     let since = since.map(|since| parse_moment("since", &since)).transpose()?;
     let (app, deadline) = (call.call.app, call.call.deadline());
     let state = app.service.values().read(deadline).await.map_err(service::Error::from)?;
-    let timeline = timeline(app, &state)?;
+    let timeline = checked_timeline(app, &state)?;
     let now_unix_ms = timeline.clock.unix_ms(timeline.now.time_ms);
     let since_unix_ms = match since {
         None => now_unix_ms.saturating_sub(DAY_MS),
@@ -186,6 +193,10 @@ fn describe_scrub(app: &App, state: &Reader<impl View>) -> Result<Response, Erro
     let window_ms = state.history()?.map_or(0, |history| history.window_ms);
     let kept_ms = |every_ms: u64| every_ms + window_ms.max(every_ms * (app.backup_keep - 1));
     described.archived_until = app.backup_every_ms.map(|every_ms| show(scrub.began.time_ms + kept_ms(every_ms)));
+    described.kept_longer_by = app.backup_every_ms.map(|_| match &app.backups.inventory.lock().outlasting {
+        Some((index, places)) if *index == scrub.began.index => places.clone(),
+        _ => vec![UNCHECKED.to_owned()],
+    });
     described.began = Some(show(scrub.began.time_ms));
     Ok(json(&described))
 }

@@ -2,7 +2,10 @@
 
 use api::history::{self as body, BeginRestore, RestoreKind, RestoreStage, Restores, WhichRestore};
 use axum::response::Response;
-use service::{admission::callers::Kind as Caller, history::Timeline};
+use service::{
+    admission::callers::Kind as Caller,
+    history::{Inventory, Timeline},
+};
 use state::{
     api_keys::Role,
     command::{Admin, Command, KeyRef},
@@ -37,7 +40,9 @@ pub(crate) async fn begin(mut call: KnownCall<'_>) -> Result<Response, Error> {
     };
     let (named, nonce) = (parse_moment("at", &request.at)?, nonce(&call, &request)?);
     let state = app.service.values().read(deadline).await.map_err(service::Error::from)?;
-    let (mut timeline, tenant) = (timeline(app, &state)?, Tenant::find(&state, &request.key_uuid)?);
+    // The restore looks for its files itself, and names one that is lost.
+    let (mut timeline, tenant) =
+        (timeline(app, &state, &Inventory::default())?, Tenant::find(&state, &request.key_uuid)?);
     let created = state.created(tenant.scope)?;
     timeline.narrow(created, tenant.last);
     drop(state);
@@ -116,7 +121,7 @@ pub(crate) async fn list(call: KnownCall<'_>) -> Result<Response, Error> {
     let state = call.call.app.service.values().read(call.call.deadline()).await.map_err(service::Error::from)?;
     let (mut jobs, mut list) = (state.jobs()?, Restores::default());
     jobs.sort_by_key(|job| std::cmp::Reverse(job.id()));
-    if let Some(timeline) = Timeline::of(&state, 0)? {
+    if let Some(timeline) = Timeline::of(&state, &Inventory::default(), 0)? {
         let sees_data = call.known.kind != Caller::Operator(Role::Observer);
         list.restores = jobs.iter().map(|job| describe(&timeline, job, sees_data)).collect();
     }
@@ -136,7 +141,7 @@ pub(crate) async fn cancel(mut call: KnownCall<'_>) -> Result<Response, Error> {
     let too_late =
         "The restore has ended or is switching, and can no longer be cancelled. A restore in place can be undone";
     let state = service.step_history(step, deadline).await.map_err(|error| refusal(error, too_late))?;
-    let timeline = Timeline::of(&state, 0)?.ok_or_else(|| Error::invalid(UNKNOWN))?;
+    let timeline = Timeline::of(&state, &Inventory::default(), 0)?.ok_or_else(|| Error::invalid(UNKNOWN))?;
     Ok(json(&describe(&timeline, &find(&state, id)?, true)))
 }
 

@@ -11,7 +11,7 @@ use anyhow::{Context, anyhow};
 use archive::Remote;
 use backup::{
     Identities,
-    archive::{self as files, Archive, Folder, Source},
+    archive::{self as files, Archive, Choice, Files, Folder, Source},
 };
 use consensus::env::{Env, System};
 use node::{
@@ -40,7 +40,7 @@ pub(crate) fn restore(arguments: &RestoreArgs, environment: &Environment) -> Res
         arguments.identity.as_deref().or(config.as_ref().and_then(|it| it.backup_identity_file.as_deref()));
     let identities = identity_file.map(archive::read_identities).transpose();
     let identities = identities.map_err(|error| Failure::Usage(format!("{error:#}")))?.unwrap_or_default();
-    let (Restored { head, totals, identity, .. }, as_of) =
+    let (Restored { head, totals, identity, .. }, as_of, notes) =
         match arguments.file.to_str().filter(|it| it.starts_with("s3://")) {
             Some(location) => from_bucket(location, config.as_ref(), &identities, arguments, &dir)?,
             None if arguments.file.is_dir() => {
@@ -65,6 +65,7 @@ pub(crate) fn restore(arguments: &RestoreArgs, environment: &Environment) -> Res
         totals.keys, totals.bytes, totals.entities, head.cluster_id,
     );
     stdout().write_all(said.as_bytes()).context("cannot write to standard output")?;
+    notes.iter().for_each(|note| drop(writeln!(stderr(), "\n{note}")));
     if Owner::of(&dir).is_some_and(|owner| owner.is_root()) {
         let dir = quoted(&dir.to_string_lossy());
         drop(writeln!(stderr(), "\nThe files belong to root. If another user runs the node: chown -R USER: {dir}"));
@@ -72,13 +73,13 @@ pub(crate) fn restore(arguments: &RestoreArgs, environment: &Environment) -> Res
     Ok(())
 }
 
-/// What was restored, and up to when.
-type Done = Result<(Restored, String), Failure>;
+/// What was restored, up to when, and what else the operator should know.
+type Done = Result<(Restored, String, Vec<String>), Failure>;
 
 fn from_file(identities: &Identities, arguments: &RestoreArgs, dir: &Path) -> Done {
-    if arguments.at.is_some() || arguments.cluster.is_some() {
+    if arguments.at.is_some() || arguments.cluster.is_some() || arguments.line.is_some() {
         return Err(Failure::Usage(
-            "--at and --cluster are for an archive: name its directory or bucket, not a file".to_owned(),
+            "--at, --cluster and --line are for an archive: name its directory or bucket, not a file".to_owned(),
         ));
     }
     let source: Box<dyn Read> = if arguments.file == Path::new("-") {
@@ -89,7 +90,7 @@ fn from_file(identities: &Identities, arguments: &RestoreArgs, dir: &Path) -> Do
     };
     let restored = write(Origin::Backup(identities.open(source).context("the backup cannot be used")?), dir)?;
     let created = restored.head.created.clone();
-    Ok((restored, created))
+    Ok((restored, created, Vec::new()))
 }
 
 fn from_bucket(
@@ -108,11 +109,11 @@ fn from_bucket(
 }
 
 fn from_archive(source: &dyn Source, identities: &Identities, arguments: &RestoreArgs, dir: &Path) -> Done {
-    let clusters =
-        Archive::clusters(source).with_context(|| format!("{}: cannot read it", arguments.file.display()))?;
+    let clusters = files::clusters(source).with_context(|| format!("{}: cannot read it", arguments.file.display()))?;
     let cluster = files::choose(&clusters, arguments.cluster.as_deref());
     let cluster = cluster.map_err(|problem| Failure::Usage(format!("{} {problem}", arguments.file.display())))?;
-    let archive = Archive::new(source, identities, cluster);
+    let archive = Archive::open(Files::new(source, identities, cluster), Choice::Line(arguments.line));
+    let archive = archive.context("the archive cannot be used")?;
     let clock = archive.clock().context("the archive cannot be used")?;
     let at = arguments.at.map(|at| match at {
         moment::Moment::Position(index) => Moment::Index(index),
@@ -123,17 +124,31 @@ fn from_archive(source: &dyn Source, identities: &Identities, arguments: &Restor
     });
     let name = |point: Point| format!("{}, position {}", moment::show(clock.unix_ms(point.time_ms)), point.index);
     let offset_ms = |point: Point| clock.unix_ms(point.time_ms).wrapping_sub(point.time_ms).cast_signed();
-    let restored = write(Origin::Archive(&archive, at, &offset_ms), dir).map_err(|failure| match failure {
-        Failure::Other(error) => match error.downcast_ref().and_then(files::Error::nearest) {
-            Some(point) => {
-                anyhow!("{error:#}. Nothing was restored. To restore {}, give --at {}", name(point), point.index).into()
+    let mut notes = Vec::from_iter(archive.forks.iter().map(|files::Tip { line, end, .. }| {
+        format!(
+            "The cluster was rolled back. Another of its histories ends at {}. To restore that one, give --line {line}",
+            name(*end)
+        )
+    }));
+    let restored = write(Origin::Archive(archive.into(), at, &offset_ms), dir).map_err(|failure| {
+        let Failure::Other(error) = failure else { return failure };
+        let advice = match error.downcast_ref::<files::Error>() {
+            Some(cause) if cause.may_pass() => "The archive may be whole: run the same command again".to_owned(),
+            Some(cause) if let Some(point) = cause.nearest() => {
+                format!("To restore {}, give --at {}", name(point), point.index)
             }
-            None => error.into(),
-        },
-        usage @ Failure::Usage(_) => usage,
+            _ => return error.into(),
+        };
+        anyhow!("{error:#}. Nothing was restored. {}", [&[advice], &notes[..]].concat().join(". ")).into()
     })?;
+    notes.extend(
+        restored
+            .passed
+            .iter()
+            .map(|error| format!("A file was passed over, which does not change the result: {error}")),
+    );
     let as_of = name(restored.point);
-    Ok((restored, as_of))
+    Ok((restored, as_of, notes))
 }
 
 fn write(origin: Origin<'_>, dir: &Path) -> Result<Restored, Failure> {

@@ -103,6 +103,7 @@ pub(crate) fn app(
         cluster_id: node.cluster_id(),
         counted: metrics.backups(),
         health: Default::default(),
+        inventory: Default::default(),
     });
     let in_flight = InFlight {
         slots: Pool::new(Resource::Slots, config.requests_in_flight_max, 1),

@@ -5,8 +5,11 @@
 mod bank;
 mod destination;
 mod kills;
+mod losses;
+mod rollback;
 mod secrecy;
 mod tenant;
+mod together;
 
 use std::{
     fs,
@@ -83,6 +86,20 @@ fn files(dir: &Path) -> Vec<PathBuf> {
     let mut entries = Vec::from_iter(fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path()));
     entries.sort();
     entries.into_iter().flat_map(|path| if path.is_dir() { files(&path) } else { vec![path] }).collect()
+}
+
+/// The finished backups in an archive, oldest first.
+fn backups(archive: &Path) -> Vec<PathBuf> {
+    files(archive).into_iter().filter(|file| path_text(file).ends_with("Z.zst")).collect()
+}
+
+/// Rebuilds a site from an archive. Returns its data directory, and what `insid restore` said.
+fn rebuild(archive: &Path, more: &[&str]) -> (TempDir, String) {
+    let dir = tempdir().unwrap();
+    let (code, said) =
+        run("insid", &[&["restore", path_text(archive), "--data-dir", path_text(dir.path())], more].concat(), &[]);
+    assert_eq!(code, 0, "{said}");
+    (dir, said)
 }
 
 /// Runs one of the two programs, and returns its exit code and what it said.

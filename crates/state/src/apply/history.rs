@@ -4,13 +4,13 @@ use storage::{KeyRange, Transaction};
 
 use crate::{
     applied::Applied,
-    history::{Activity, Base, Clock, Deleted, HOUR_MS, History, Piece, Point, Scrub, Span, Step},
+    history::{Activity, Base, Clock, Deleted, HOUR_MS, History, LineId, Lineage, Piece, Point, Scrub, Span, Step},
     ids::{ApiKeyId, ScopeId, Store},
     layout::{
         self, EntityRow,
         history::{
-            ACTIVITY_PREFIX, BASE_PREFIX, CREATED_PREFIX, DELETED_PREFIX, HISTORY_KEY, JOB_PREFIX, SCRUB_KEY,
-            activity_key, all, base_key, created_key, deleted_key,
+            ACTIVITY_PREFIX, BASE_PREFIX, CREATED_PREFIX, DELETED_PREFIX, HISTORY_KEY, JOB_PREFIX, LINEAGE_KEY,
+            MOUNT_KEY, SCRUB_KEY, activity_key, all, base_key, created_key, deleted_key,
         },
     },
     outcome::{Done, Fault, Rejection},
@@ -29,7 +29,18 @@ pub(super) fn apply<T: Transaction>(rows: &mut Rows<T>, next: &Applied, step: &S
     }
     match step {
         Step::Mark { offset_ms, window_ms } => mark(rows, next.point(), *offset_ms, *window_ms)?,
-        Step::Archived(piece, activity) => note_piece(rows, *piece, activity)?,
+        Step::Archived(piece, activity) => note_piece(rows, LineId::NONE, *piece, activity)?,
+        Step::ArchivedIn(line, mount, piece, activity) => {
+            note_piece(rows, *line, *piece, activity)?;
+            rows.store(&MOUNT_KEY, mount)?;
+        }
+        Step::Branch(random) => {
+            let (mut lineage, entry) = (lineage(rows)?, next.point());
+            let archived =
+                rows.load::<History>(&HISTORY_KEY)?.map_or(entry.index.saturating_sub(1), |it| it.archived());
+            lineage.branch(entry, archived, *random);
+            rows.store(&LINEAGE_KEY, &lineage)?;
+        }
         Step::Based(base) => {
             history(rows)?;
             rows.store(&base_key(base.point.index), base)?;
@@ -60,6 +71,10 @@ fn history<T: Transaction>(rows: &Rows<T>) -> Result<History, Abort> {
     Ok(rows.load(&HISTORY_KEY)?.ok_or(Rejection::NotReady)?)
 }
 
+fn lineage<T: Transaction>(rows: &Rows<T>) -> Result<Lineage, Fault> {
+    Ok(rows.load(&LINEAGE_KEY)?.unwrap_or_default())
+}
+
 fn mark<T: Transaction>(rows: &mut Rows<T>, now: Point, offset_ms: i64, window_ms: u64) -> Result<(), Fault> {
     let mut history = rows.load(&HISTORY_KEY)?.unwrap_or_else(|| {
         let last = Point { index: now.index.saturating_sub(1), ..now };
@@ -70,10 +85,16 @@ fn mark<T: Transaction>(rows: &mut Rows<T>, now: Point, offset_ms: i64, window_m
     rows.store(&HISTORY_KEY, &History { window_ms, ..history })
 }
 
-fn note_piece<T: Transaction>(rows: &mut Rows<T>, piece: Piece, activity: &[(ScopeId, Activity)]) -> Result<(), Abort> {
+fn note_piece<T: Transaction>(
+    rows: &mut Rows<T>,
+    line: LineId,
+    piece: Piece,
+    activity: &[(ScopeId, Activity)],
+) -> Result<(), Abort> {
     let mut history = history(rows)?;
     let after = piece.first.checked_sub(1).filter(|after| *after >= history.archived() && *after < piece.last);
     match after {
+        _ if line != lineage(rows)?.current() => return Err(Rejection::NotReady.into()),
         Some(after) if piece.opens_span => {
             history.ended.push(history.span);
             history.ended.drain(..history.ended.len().saturating_sub(SPANS_MAX));

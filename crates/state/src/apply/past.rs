@@ -12,6 +12,7 @@ use super::{Applying, Payload, StateMachine, expire};
 use crate::{
     bounds::EXPIRE_KEYS_MAX,
     command::{Batch, Cleanup, Command, Expire},
+    history::Point,
     ids::{Position, ScopeId, Slot, Store},
     layout::{self, EntityRow},
     moves::Move,
@@ -41,6 +42,12 @@ pub enum Content {
 }
 
 impl Entry {
+    /// The index and the time of the state after it, if it is applied to the state at `before`.
+    pub fn point_after(&self, before: Point) -> Point {
+        let time_ms = self.batch().map_or(0, |batch| batch.time_unix_ms).max(before.time_ms);
+        Point { index: self.position.index, time_ms }
+    }
+
     /// Its commands and their time, if it has any.
     pub fn batch(&self) -> Option<&Batch> {
         if let Content::Batch(batch) = &self.content { Some(batch) } else { None }

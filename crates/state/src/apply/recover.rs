@@ -11,7 +11,7 @@ use crate::{
     registry::RegistryState,
     restore::Job,
     rows::Rows,
-    usage::{Account, REVISION_GAP},
+    usage::{Account, RECOVERY_GAP, raised_to},
 };
 
 impl<E: Engine> StateMachine<E> {
@@ -34,23 +34,33 @@ impl<E: Engine> StateMachine<E> {
             restore::abandon(rows, job.scope)?;
         }
         while !history::trim(rows, u64::MAX)? {}
-        raise_revisions(rows, &layout::ACCOUNT_PREFIX, |account: &mut Account| &mut account.usage.revision)?;
+        rows.discard(&layout::history::LINEAGE_KEY)?;
+        rows.discard(&layout::history::MOUNT_KEY)?;
+        change_all(rows, &layout::ACCOUNT_PREFIX, |account: &mut Account| account.usage.revision += RECOVERY_GAP)?;
         // The age of an idempotency record is its distance from the account's revision, which must not change.
-        raise_revisions(rows, &layout::REQUEST_RECORD_PREFIX, |record: &mut RequestRecord| &mut record.revision)?;
-        raise_revisions(rows, &layout::REQUEST_LIST_PREFIX, |list: &mut RequestList| &mut list.revision)?;
+        change_all(rows, &layout::REQUEST_RECORD_PREFIX, |record: &mut RequestRecord| record.revision += RECOVERY_GAP)?;
+        change_all(rows, &layout::REQUEST_LIST_PREFIX, |list: &mut RequestList| list.revision += RECOVERY_GAP)?;
+        transaction.commit().map(drop)
+    }
+
+    /// Raises the revision of each scope to at least `floor`, outside the log.
+    pub fn skip_revisions(&mut self, floor: u64) -> Result<(), Fault> {
+        let mut transaction = self.begin();
+        let raise = |Account { usage, .. }: &mut Account| usage.revision = raised_to(floor, usage.revision);
+        change_all(&mut transaction.rows, &layout::ACCOUNT_PREFIX, raise)?;
         transaction.commit().map(drop)
     }
 }
 
-/// Adds [`REVISION_GAP`] to the revision of each record under `prefix`.
-fn raise_revisions<T: Transaction, R: Record>(
+/// Changes each record under `prefix`.
+fn change_all<T: Transaction, R: Record>(
     rows: &mut Rows<T>,
     prefix: &[u8],
-    revision: impl Fn(&mut R) -> &mut u64,
+    change: impl Fn(&mut R),
 ) -> Result<(), Fault> {
     for (key, row) in rows.scan(KeyRange::prefix(prefix)).collect::<Result<Vec<_>, _>>()? {
         let mut record: R = layout::decode(&row)?;
-        *revision(&mut record) += REVISION_GAP;
+        change(&mut record);
         rows.replace(&key, Some(&row), &layout::encode(&record));
     }
     Ok(())

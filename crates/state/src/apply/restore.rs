@@ -2,7 +2,7 @@
 
 use storage::Transaction;
 
-use super::{accounts::Opened, admin, spare};
+use super::{accounts::Opened, admin, receive, spare};
 use crate::{
     applied::Applied,
     bounds::REQUEST_KEPT_MS,
@@ -128,6 +128,10 @@ fn apply_work<T: Transaction>(rows: &mut Rows<T>, job: &mut Job, work: &Work) ->
         (Work::Fill(number, page), Some(past), Kind::Copy | Kind::InPlace) => {
             let bytes = spare::fill(rows, job.scope, *number, page)?.bytes;
             job.percent = (bytes.saturating_mul(100) / past.bytes.max(1)).min(100) as u8;
+        }
+        (Work::SkipRevisions(floor), Some(_), Kind::InPlace) => {
+            receive::check_revision(*floor)?;
+            spare::begin(rows, job.scope, *floor)?;
         }
         (Work::Commit(fit), Some(past), Kind::Copy | Kind::InPlace) => {
             check_target(rows, job.scope, job.order)?;

@@ -9,26 +9,36 @@ use crate::{
     outcome::{Done, Fault, Rejection},
     restore::Page,
     rows::{Abort, Rows},
-    usage::{Account, REVISION_GAP, Usage},
+    usage::{Account, REVISION_GAP, Usage, raised_to},
 };
 
-/// Stores a page of the past, and returns the spare's usage. The caller rolls a refusal back.
+/// Creates an empty spare, unless the scope has a spare.
 ///
-/// The keys get new revisions, in the middle of the gap that the switch will leave. So no condition that a client or the executor has
-/// built from the present holds for a key of the past.
+/// Its keys get new revisions above `floor`, in the middle of a gap that the switch will leave. So no condition that a client or the executor
+/// has built from the present holds for a key of the past.
+pub(super) fn begin<T: Transaction>(rows: &mut Rows<T>, scope: ScopeId, floor: u64) -> Result<(), Fault> {
+    let spare = rows.live(scope)?.twin();
+    if rows.contains(&Spare::key(scope))? || Opened::find(rows, spare)?.is_some() {
+        return Ok(());
+    }
+    let revision = raised_to(floor, account_of(rows, scope)?.account.usage.revision) + REVISION_GAP / 2;
+    let usage = Usage { revision, ..Usage::default() };
+    Opened::new(spare, Account { usage, limits: None, closed: true }).store(rows)?;
+    rows.store(&Spare::key(scope), &Spare::Filling { pages: 0, collections: 0 })
+}
+
+/// Stores a page of the past, and returns the spare's usage. The caller rolls a refusal back.
 pub(super) fn fill<T: Transaction>(
     rows: &mut Rows<T>,
     scope: ScopeId,
     number: u64,
     page: &Page,
 ) -> Result<Usage, Abort> {
+    if number == 0 {
+        begin(rows, scope, 0)?;
+    }
     let spare = rows.live(scope)?.twin();
     let (mut opened, mut collections) = match (rows.load(&Spare::key(scope))?, Opened::find(rows, spare)?) {
-        (None, None) if number == 0 => {
-            let revision = account_of(rows, scope)?.account.usage.revision + REVISION_GAP / 2;
-            let usage = Usage { revision, ..Usage::default() };
-            (Opened::new(spare, Account { usage, limits: None, closed: true }), 0)
-        }
         (Some(Spare::Filling { pages, collections }), Some(opened)) if number == pages => (opened, collections),
         (Some(Spare::Filling { pages, .. }), Some(opened)) if number < pages => return Ok(opened.account.usage),
         _ => return Err(Rejection::NotReady.into()),
@@ -51,7 +61,7 @@ pub(super) fn filled<T: Transaction>(rows: &Rows<T>, scope: ScopeId) -> Result<O
     Ok(Opened::find(rows, rows.live(scope)?.twin())?.map(|opened| opened.account.usage))
 }
 
-/// Makes the spare live, or an empty twin if there is none. The scope's revision jumps by `gap`. Returns the live id.
+/// Makes the spare live, or an empty twin if there is none. The scope's revision jumps by `gap`, and past the spare's. Returns the live id.
 pub(super) fn swap<T: Transaction>(
     rows: &mut Rows<T>,
     scope: ScopeId,
@@ -60,7 +70,7 @@ pub(super) fn swap<T: Transaction>(
 ) -> Result<ScopeId, Fault> {
     let (live, mut former) = (rows.live(scope)?.twin(), account_of(rows, scope)?);
     let mut next = Opened::find(rows, live)?.unwrap_or_else(|| Opened::new(live, Account::default()));
-    let revision = former.account.usage.revision + gap;
+    let revision = raised_to(next.account.usage.revision, former.account.usage.revision + gap);
     next.account = Account { usage: Usage { revision, ..next.account.usage }, limits: former.account.limits, closed };
     former.account = Account { limits: None, closed: true, ..former.account };
     next.store(rows)?;

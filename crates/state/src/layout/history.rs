@@ -5,7 +5,7 @@ use storage::{Bytes, KeyRange, Read};
 
 use super::{IdKey, Record, decode, id_key};
 use crate::{
-    history::{Activity, Base, Deleted, History, Point, Scrub},
+    history::{Activity, Base, Deleted, History, Lineage, Mount, Point, Scrub},
     ids::ScopeId,
     outcome::Fault,
     restore::Job,
@@ -19,6 +19,8 @@ pub(crate) const DELETED_PREFIX: [u8; 1] = [0x39];
 pub(crate) const ACTIVITY_PREFIX: [u8; 1] = [0x3a];
 pub(crate) const SCRUB_KEY: [u8; 1] = [0x3b];
 pub(crate) const CREATED_PREFIX: [u8; 1] = [0x3c];
+pub(crate) const LINEAGE_KEY: [u8; 1] = [0x41];
+pub(crate) const MOUNT_KEY: [u8; 1] = [0x42];
 
 /// The last job that has emptied a scope in this generation of the Cache.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -64,6 +66,8 @@ records! {
     Base => "the note of an archived backup",
     Deleted => "the note of a deleted tenant",
     Activity => "an hour of a tenant's history",
+    Lineage => "the lines of the archive",
+    Mount => "the note of the archive's directory",
     Scrub => "a scrub",
     Point => "the note of a new tenant",
 }

@@ -6,24 +6,41 @@ use storage::{KeyRange, View};
 
 use super::Reader;
 use crate::{
-    history::{Activity, Base, Deleted, History, Point, Scrub},
+    history::{Activity, Base, Deleted, History, Lineage, Mount, Point, Scrub},
     ids::ScopeId,
     layout::{
         self, Record,
         history::{
-            BASE_PREFIX, CachePause, DELETED_PREFIX, HISTORY_KEY, JOB_PREFIX, SCRUB_KEY, activity_key, all,
-            cache_pause_key, created_key, job_key,
+            BASE_PREFIX, CachePause, DELETED_PREFIX, HISTORY_KEY, JOB_PREFIX, LINEAGE_KEY, MOUNT_KEY, SCRUB_KEY,
+            activity_key, all, cache_pause_key, created_key, job_key,
         },
         twins::{SPARE_PREFIX, Spare},
     },
     outcome::Fault,
     restore::Job,
+    usage::Account,
 };
 
 impl<V: View> Reader<V> {
     /// The progress of the archive, once it has begun.
     pub fn history(&self) -> Result<Option<History>, Fault> {
         self.load(&HISTORY_KEY)
+    }
+
+    /// The lines of the archive that lead to this state.
+    pub fn lineage(&self) -> Result<Lineage, Fault> {
+        Ok(self.load(&LINEAGE_KEY)?.unwrap_or_default())
+    }
+
+    /// Where the newest piece was stored, if that is known.
+    pub fn mount(&self) -> Result<Option<Mount>, Fault> {
+        self.load(&MOUNT_KEY)
+    }
+
+    /// The highest revision of any scope. It reads a row for each.
+    pub fn revision_max(&self) -> Result<u64, Fault> {
+        let mut rows = self.view().scan(KeyRange::prefix(&layout::ACCOUNT_PREFIX));
+        rows.try_fold(0, |max, row| Ok(layout::decode::<Account>(&row?.1)?.usage.revision.max(max)))
     }
 
     /// The backups of the archive, oldest first.

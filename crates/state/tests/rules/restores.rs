@@ -21,6 +21,7 @@ use crate::{
 struct Case {
     pair: Pair,
     backup: (u64, Vec<Vec<u8>>),
+    attempt: u64,
 }
 
 fn export(side: &Side) -> Vec<Vec<u8>> {
@@ -37,7 +38,7 @@ impl Case {
         let mut pair = Pair::new();
         pair.stay();
         pair.source.upgrade();
-        Self { backup: (pair.source.index, export(&pair.source)), pair }
+        Self { backup: (pair.source.index, export(&pair.source)), pair, attempt: 1 }
     }
 
     fn run(&mut self, steps: &[Step]) {
@@ -84,14 +85,16 @@ impl Case {
         let order =
             Order { kind: Kind::InPlace, source: (KEY, scope), key: KEY, at: Moment::Index(point.index), nonce: job };
         let found = Work::Found(Past { point, keys: usage.keys, bytes: usage.bytes, expired_keys: 0 });
-        for action in [Action::Begin(order), Action::Claim(1), Action::Work(1, found)] {
+        for action in [Action::Begin(order), Action::Claim(self.attempt), Action::Work(self.attempt, found)] {
             assert_eq!(self.act(job, action), ACCEPTED);
         }
         self.discard_spare();
         let mut progress = Progress::default();
         for number in 0.. {
             let (page, is_last) = reader.page(scope, &mut progress, bytes_max).unwrap();
-            (0..2).for_each(|_| assert_eq!(self.act(job, Action::Work(1, Work::Fill(number, page.clone()))), ACCEPTED));
+            (0..2).for_each(|_| {
+                assert_eq!(self.act(job, Action::Work(self.attempt, Work::Fill(number, page.clone()))), ACCEPTED)
+            });
             self.run(if number == 0 { meanwhile } else { &[] });
             if is_last {
                 break;
@@ -198,5 +201,21 @@ fn a_cancelled_job_and_an_earlier_attempt_change_nothing() {
             assert!(matches!(case.act(job, late), Outcome::Refused(_)));
         }
         assert_eq!((case.act(job, Action::Cancel), case.pair.source.contents()), (ACCEPTED, present.clone()));
+    }
+}
+
+#[test]
+fn only_a_job_that_an_earlier_release_has_decided_can_be_given_up() {
+    for (attempt, is_stuck) in [(1, true), (restore::attempt_number(1), false)] {
+        let mut case = Case { attempt, ..Case::new() };
+        let past = case.past(&case.backup, case.backup.0, true);
+        let job = case.fill(&past, 1_000, &[]);
+        assert_eq!(case.act(job, Action::Work(attempt, Work::Commit(Fit::Keep(0)))), ACCEPTED);
+        case.run(&[Step::Set('a', 1, None)]);
+        let accepted = [Action::Cancel, Action::GiveUp, Action::Switch].map(|action| case.act(job, action) == ACCEPTED);
+        assert_eq!(
+            (accepted, contents(&case.pair.source) == contents(&past)),
+            ([false, is_stuck, !is_stuck], !is_stuck)
+        );
     }
 }

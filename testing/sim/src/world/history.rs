@@ -4,13 +4,16 @@
 //!    tenants' contents are always known.
 //! 2. Between batches, moments are noted by position or by the true time of day, and aliases are created and revoked.
 //! 3. Moments of the window are restored, in place or into a new tenant. The result must equal the contents of that moment.
-//! 4. After the faults, the oldest moments are restored, and the whole archive is replayed.
+//! 4. After the faults, the oldest moments are restored, one of the [`mishaps`] follows, and the whole archive is replayed.
 
 use std::{collections::BTreeMap, sync::Arc};
 
 use api::path;
 use axum::http::Method;
-use backup::{Identities, archive::Archive};
+use backup::{
+    Identities,
+    archive::{Archive, Choice, Files, clusters},
+};
 use serde_json::{Value, json};
 use state::{apply::StateMachine, ids::Store};
 use storage::MemoryEngine;
@@ -21,6 +24,8 @@ use crate::{
     invariants::{Invariant, Violation, holds},
     nemesis::{Fault, Nemesis},
 };
+
+mod mishaps;
 
 const SETTINGS: &str =
     "backup_every = \"5s\"\nbackup_keep = 1\nbackup_history = \"20s\"\nbackup_directory = \"/unused\"\n";
@@ -128,6 +133,7 @@ impl Operator<'_> {
             let is_restored = self.restore(tenant, 0, true)?;
             check(is_restored, || "a restore fails after the faults".to_owned())?;
         }
+        self.mishap()?;
         self.check_archive()
     }
 
@@ -338,9 +344,10 @@ impl Operator<'_> {
     fn check_archive(&mut self) -> Result<(), Violation> {
         let (shelf, identities) = (self.shelf.clone(), Identities::default());
         self.world.clients.counts.insert("replies of the destination lost", shelf.state().lost_replies);
-        let cluster = Archive::clusters(&*shelf).ok().and_then(|mut all| all.pop_first()).unwrap_or_default();
+        let cluster = clusters(&*shelf).ok().and_then(|mut all| all.pop_first()).unwrap_or_default();
         let mut machine = StateMachine::open(Arc::<MemoryEngine>::default(), Store::Values).expect("it is empty");
-        match Archive::new(&*shelf, &identities, &cluster).check(&mut machine, &|_| Ok(())) {
+        let archive = Archive::open(Files::new(&*shelf, &identities, &cluster), Choice::Line(None));
+        match archive.and_then(|archive| archive.check(&mut machine, &|_| Ok(()))) {
             Ok(_) => self.windows().map(drop),
             Err(error) => check(false, || format!("the archive is not whole: {error}")),
         }

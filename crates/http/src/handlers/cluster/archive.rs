@@ -7,8 +7,8 @@ use api::{
         Level::{Error, Warning},
     },
 };
-use service::history::Health;
-use state::ids::NodeId;
+use service::history::{Health, Timeline};
+use state::{ids::NodeId, restore::Job};
 
 /// The threshold of the alert in `deploy/monitoring`.
 const LAG_MS_MAX: u64 = 60_000;
@@ -50,16 +50,39 @@ pub(super) fn problems(
             Health { is_on: false, .. } if is_any_on => {
                 (Warning, "keeps no history. Give it the table [backup] of the others.".to_owned())
             }
+            Health { write_problem: Some(problem), .. } => (Error, format!("cannot archive the log: {problem}")),
             Health { is_stranger: true, .. } => (
                 Error,
                 "does not find the archive at its destination. All nodes must share one directory or bucket."
                     .to_owned(),
             ),
-            Health { write_problem: Some(problem), .. } => (Error, format!("cannot archive the log: {problem}")),
             Health { read_problem: Some(problem), .. } => (Warning, format!("cannot restore a tenant: {problem}")),
             Health { .. } => continue,
         };
         problems.push(Attention::new(level, format!("Node {node} {predicate}"), Some(node.to_string())));
     }
     problems
+}
+
+/// Reports the files that the answering node has found to be lost.
+pub(super) fn losses(node: NodeId, timeline: Option<&Timeline>) -> Option<Attention> {
+    let (level, consequence) = match timeline.filter(|timeline| timeline.has_losses)?.windows.last() {
+        Some(newest) if newest.to.is_none() => (Warning, "The history shows what can still be restored"),
+        _ => (Error, "The present cannot be restored until a new backup is stored"),
+    };
+    let message =
+        format!("Node {node} finds files of the archive missing or damaged; its log names them. {consequence}.");
+    Some(Attention::new(level, message, Some(node.to_string())))
+}
+
+/// Reports the restores that wait to be cancelled.
+pub(super) fn stuck(node: NodeId, jobs: &[Job]) -> impl Iterator<Item = Attention> {
+    jobs.iter().filter(|job| job.is_stuck()).map(move |job| {
+        let message = format!(
+            "An earlier release has left the restore of tenant {} stuck. It is cancelled once all nodes are upgraded. Let no other node of \
+             that release lead, which would discard the tenant's writes since.",
+            job.order.key
+        );
+        Attention::new(Error, message, Some(node.to_string()))
+    })
 }

@@ -1,10 +1,11 @@
 //! A destination that is away, forbids reading, is not shared, or has a damaged piece.
 
 use std::{
+    collections::BTreeSet,
     fs,
     process::Command,
     sync::{
-        Arc,
+        Arc, Mutex,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
     time::{Duration, Instant},
@@ -13,7 +14,7 @@ use std::{
 use serde_json::json;
 use tempfile::{TempDir, tempdir};
 
-use super::{files, get, in_bucket, path_text, run, set, start, start_with};
+use super::{files, get, in_bucket, losses::pieces_with, path_text, run, set, start, start_with};
 use crate::{
     harness::{Server, archive::in_directory, cluster::Cluster, metric, setting, wait_for},
     mock_bucket::{Fault, MockBucket, Operation},
@@ -141,8 +142,11 @@ fn a_restore_that_waits_for_its_bucket_can_be_cancelled() {
 fn a_site_is_rebuilt_from_many_pieces_after_a_first_attempt_was_killed() {
     let is_slow = Arc::<AtomicBool>::default();
     let flag = is_slow.clone();
+    // The first read of a backup is for its head, before anything is written.
+    let opened = Mutex::new(BTreeSet::new());
     let bucket = MockBucket::start(move |operation, key, _| {
-        (flag.load(Relaxed) && operation == Operation::Get && key.ends_with("Z.zst")).then_some(Fault::Stall)
+        let is_backup = flag.load(Relaxed) && operation == Operation::Get && key.ends_with("Z.zst");
+        (is_backup && !opened.lock().unwrap().insert(key.to_owned())).then_some(Fault::Stall)
     });
     let (home, mut random) = (tempdir().unwrap(), insidb_testkit::Random::new(1));
     let (mut cluster, key) = start_with(1, &in_bucket(home.path(), &bucket.url()));
@@ -183,21 +187,20 @@ fn nodes_notice_that_they_share_no_directory() {
 
 #[test]
 fn a_damaged_or_missing_piece_is_named_and_nothing_is_built_past_it() {
-    let (cluster, key, archive) = start(1, "");
+    let (mut cluster, key, archive) = start(1, "");
     let moments = ["1", "2", "3"].map(|value| {
         set(&cluster, &key, value);
         let at = cluster.position("shop");
         cluster.await_archive("shop");
         at
     });
-    let holds_second = |name: &str| {
-        let (last, first) = name.strip_suffix(".zst")?.split_once('-')?;
-        (first.parse::<u64>().ok()?..=last.parse().ok()?).contains(&moments[1].parse().ok()?).then_some(())
-    };
-    let piece = files(archive.path())
-        .into_iter()
-        .find(|it| holds_second(it.file_name().unwrap().to_str().unwrap()).is_some())
-        .unwrap();
+    // The cluster mends its own archive by a new backup.
+    let copy = tempdir().unwrap();
+    cluster.stop(0);
+    assert!(Command::new("cp").arg("-R").arg(archive.path().join(".")).arg(copy.path()).status().unwrap().success());
+    cluster.restart(0);
+    let [own, piece] = [&archive, &copy].map(|it| pieces_with(it.path(), moments[1].parse().unwrap()).next().unwrap());
+    let archive = &copy;
     let check = || run("insic", &["backup", "--check", path_text(archive.path())], &[]);
     assert_eq!(check().0, 0, "{}", check().1);
 
@@ -213,7 +216,9 @@ fn a_damaged_or_missing_piece_is_named_and_nothing_is_built_past_it() {
     flipped[whole.len() / 2] ^= 4;
     let name = piece.file_name().unwrap().to_str().unwrap();
     for (bytes, named) in [(Some(&flipped[..]), name), (Some(&whole[..whole.len() - 2]), name), (None, "is missing")] {
-        bytes.map_or_else(|| fs::remove_file(&piece), |bytes| fs::write(&piece, bytes)).unwrap();
+        for piece in [&own, &piece] {
+            bytes.map_or_else(|| fs::remove_file(piece), |bytes| fs::write(piece, bytes)).unwrap();
+        }
         let refusal = cluster.restore_refusal(&json!({"key_uuid": "shop", "at": moments[2]}));
         for (code, said) in [check(), rebuild(&[]), (1, refusal)] {
             assert!(code == 1 && said.contains(named), "{code}: {said}");

@@ -19,6 +19,8 @@ pub(super) fn batches((key, scope): (ApiKeyId, ScopeId), present: &[Command]) ->
         history::Step::Mark { offset_ms: 7, window_ms: 9 },
         history::Step::Based(base),
         history::Step::Archived(piece, vec![(scope, Default::default())]),
+        history::Step::Branch(3),
+        history::Step::ArchivedIn(Default::default(), history::Mount(None), piece, Vec::new()),
         history::Step::Scrub,
         history::Step::Scrubbed(NodeId(1), 0),
         history::Step::Trim(1),
@@ -43,6 +45,10 @@ pub(super) fn batches((key, scope): (ApiKeyId, ScopeId), present: &[Command]) ->
     let steps = [
         archive.map(|step| Command::History(step.into())).into(),
         job(Kind::InPlace, &[Action::Work(1, Work::Commit(Fit::Keep(0))), Action::Switch, Action::Finish]),
+        job(
+            Kind::InPlace,
+            &[Action::Work(1, Work::SkipRevisions(9)), Action::Work(1, Work::Commit(Fit::Keep(0))), Action::GiveUp],
+        ),
         [job(Kind::Copy, &[Action::Cancel]), vec![purge]].concat(),
         [Action::EmptyCache, Action::OpenCache, Action::Discard(2)].map(|action| step(1, action)).into(),
     ];
