@@ -292,8 +292,9 @@ impl Attempt {
             Box::pin(client.send_replies()).await;
             let goes_on = match whereabouts() {
                 Whereabouts::Stranded if !matches!(self.safeguard, Safeguard::None) => false,
-                // It cannot be taken back, and a client that has only closed its sending side still reads the reply.
-                Whereabouts::Stranded | Whereabouts::Sent if self.is_patient() => true,
+                // A client that has only closed its sending side still reads the reply. But a repeat may still be waiting for a
+                // leader, and must not outlive its client.
+                Whereabouts::Stranded | Whereabouts::Sent if self.is_patient() && !self.is_repeat => true,
                 place => Box::pin(client.wait(Duration::ZERO, self.is_in_doubt || place != Whereabouts::Queued)).await,
             };
             if !goes_on {
