@@ -1,13 +1,35 @@
 //! Names what may keep a deleted tenant at the destination after retention has deleted the cluster's own old files.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use backup::names::{Names, START};
+use tokio::time::{Instant, sleep};
 
-use crate::{Versioning, cause, keeper::Keeper};
+use crate::{
+    Versioning, cause,
+    keeper::{Keeper, POLL_INTERVAL},
+};
+
+/// The longest pause between two checks. It begins at a second after each scrub, and doubles.
+const PAUSE_MAX: Duration = Duration::from_secs(600);
+
+pub(crate) async fn run(keeper: Arc<Keeper>) {
+    let (mut known, mut checked_at, mut pause) = (None, Instant::now(), Duration::ZERO);
+    loop {
+        sleep(POLL_INTERVAL).await;
+        let Ok(Some(index)) = keeper.values.local().scrub().map(|scrub| Some(scrub?.began.index)) else { continue };
+        pause = match known.replace(index) == Some(index) {
+            true if checked_at.elapsed() < pause => continue,
+            true => PAUSE_MAX.min(2 * pause),
+            false => Duration::from_secs(1),
+        };
+        let places = outlasting(&keeper).await;
+        (keeper.backups.inventory.lock().outlasting, checked_at) = (Some((index, places)), Instant::now());
+    }
+}
 
 /// Each place completes the words "that date does not hold for".
-pub(crate) async fn outlasting(keeper: &Keeper) -> Vec<String> {
+async fn outlasting(keeper: &Keeper) -> Vec<String> {
     let (destination, own) = (&keeper.settings.destination, keeper.backups.cluster_id.to_string());
     let versions = match destination.versioning().await {
         Versioning::Versioned => Some("the bucket's noncurrent versions. Expire them with a lifecycle rule"),

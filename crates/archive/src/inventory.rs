@@ -16,7 +16,7 @@ use tokio::{
 };
 
 use crate::{
-    Remote, erasure,
+    Remote,
     keeper::{Keeper, POLL_INTERVAL},
 };
 
@@ -32,10 +32,6 @@ pub(crate) async fn run(keeper: Arc<Keeper>) {
         if seen.replace(reasons) == Some(reasons) && Instant::now() < due_at {
             continue;
         }
-        if let Some(index) = reasons.scrub {
-            let places = erasure::outlasting(&keeper).await;
-            keeper.backups.inventory.lock().outlasting = Some((index, places));
-        }
         // A destination that cannot be listed has lost nothing for that. The archiver and the probe report it.
         let pieces = take(&keeper).await.unwrap_or(0);
         due_at = Instant::now() + INTERVAL + INTERVAL_PER_PIECE * pieces as u32;
@@ -48,7 +44,6 @@ struct Reasons {
     is_stranger: bool,
     damaged_files: usize,
     failed_restore: Option<u64>,
-    scrub: Option<u64>,
 }
 
 impl Reasons {
@@ -56,7 +51,6 @@ impl Reasons {
         let state = keeper.values.local();
         Ok(Self {
             failed_restore: state.jobs()?.iter().filter(|job| matches!(job.stage, Stage::Failed(_))).map(Job::id).max(),
-            scrub: state.scrub()?.map(|scrub| scrub.began.index),
             damaged_files: keeper.damaged.lock().len(),
             is_stranger: keeper.backups.health.lock().is_stranger,
         })

@@ -53,9 +53,10 @@ pub async fn run(keeper: Arc<Keeper>) {
     let mut tasks = JoinSet::new();
     tasks.spawn(line::begin(keeper.clone()));
     tasks.spawn(schedule::run(keeper.clone()));
-    tasks.spawn(inventory::run(keeper.clone()));
+    tasks.spawn(erasure::run(keeper.clone()));
     if keeper.settings.window.is_some() {
         tasks.spawn(marks::run(keeper.clone()));
+        tasks.spawn(inventory::run(keeper.clone()));
         tasks.spawn(backlog::report(keeper.clone()));
         tasks.spawn(archiver::run(keeper.clone()));
         tasks.spawn(restorer::run(keeper));

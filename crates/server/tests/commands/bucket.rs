@@ -245,6 +245,9 @@ fn a_site_is_rebuilt_from_a_bucket_with_object_lock() {
     wait_for("the history", || (server.admin("POST", "/admin/history/restore", &dry_run).status == 200).then_some(()));
     let stage = || server.admin("GET", "/admin/history/restores", "").json()["restores"][0]["stage"].clone();
     wait_for("the dry run", || (stage() == "done").then_some(()));
+    wait_for("a scrub", || (server.admin("POST", "/admin/cluster/scrub", "").status == 200).then_some(()));
+    let scrub = || server.admin("GET", "/admin/cluster/scrub", "");
+    wait_for("its warning", || scrub().text().contains("the bucket's noncurrent versions").then_some(()));
     let value = server.client(&server.root_key).get("/vs/raw?key=noise8").body;
     server.kill();
 

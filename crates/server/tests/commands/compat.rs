@@ -8,6 +8,7 @@ mod replay;
 mod requests;
 mod sdk;
 mod settings;
+mod stuck;
 
 use std::path::{Path, PathBuf};
 

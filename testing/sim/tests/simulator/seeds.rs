@@ -112,6 +112,7 @@ fn restored_tenants_equal_their_past_through_faults_of_the_nodes_and_the_destina
     for what in [" tenants restored", " tenants copied", " replies of the destination lost", " fault Kill"] {
         assert!(count(&said, what) >= 4, "{said}");
     }
+    assert!(count(&said, " rollbacks") > 0, "{said}");
 }
 
 #[test]
