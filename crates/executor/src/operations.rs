@@ -31,7 +31,8 @@ impl<C: Client> Operation<C> for Writes<'_> {
         let (once, mut writes) = (attempt.name(executor, caller.scope(), store), writes.clone());
         if let Some(once) = once.filter(|_| attempt.is_in_doubt) {
             let bytes = writes.iter().map(Write::weight_bytes).sum();
-            if Box::pin(executor.receipt_of_large(attempt, (caller.scope(), once), bytes)).await?.is_some() {
+            let receipt = executor.receipt_of_large(store, (caller.scope(), once), bytes, attempt.deadline);
+            if Box::pin(receipt).await?.is_some() {
                 // The state machine answers from the receipt, whatever the writes are.
                 writes = Arc::default();
             }

@@ -20,12 +20,12 @@ use state::{
     ids::{RequestId, ScopeId, Store},
     kv::Value,
 };
+use tokio::time::Instant;
 
 use crate::{
     Executor,
     error::Error,
     request::{Failure, Progress, Response},
-    submit::Attempt,
 };
 
 /// The most bytes of replies in one receipt. A reply that does not fit is not kept.
@@ -93,17 +93,18 @@ impl Executor {
     /// Reads the receipt of a large request that is in doubt.
     ///
     /// # Errors
-    /// If there is no linearizable view by the attempt's deadline.
+    /// If there is no linearizable view by the deadline.
     pub(crate) async fn receipt_of_large(
         &self,
-        attempt: &Attempt,
+        store: Store,
         (scope, once): (ScopeId, Once),
         bytes: usize,
+        deadline: Instant,
     ) -> Result<Option<Receipt>, Error> {
         if bytes < LARGE_REQUEST_BYTES {
             return Ok(None);
         }
-        Ok(self.reader(attempt.policy.store, scope, attempt.deadline).await?.receipt(scope, once)?)
+        Ok(self.reader(store, scope, deadline).await?.receipt(scope, once)?)
     }
 }
 

@@ -106,9 +106,8 @@ impl<'a> Steps<'a> {
     async fn recorded<C: Client>(&self, request: &Request, client: &mut C, attempt: &Attempt) -> Attempted<Response> {
         let (Some(progress), caller) = (request.progress, client.caller()?) else { return Ok(None) };
         let name = (caller.scope(), progress.receipt_name());
-        let Some(receipt) = self.executor.receipt_of_large(attempt, name, request.bytes()).await? else {
-            return Ok(None);
-        };
+        let receipt = self.executor.receipt_of_large(attempt.policy.store, name, request.bytes(), attempt.deadline);
+        let Some(receipt) = receipt.await? else { return Ok(None) };
         let mut response = progress.replay(&receipt, &request.steps);
         let pool = &self.executor.service.in_flight.answer_bytes;
         response.reserved.extend(reserve_reply(pool, caller.scope_in_flight(), response.replies.len())?);
