@@ -18,7 +18,7 @@ export const turnOnAdvice = () => [
  * @param {HistoryWindow[]} windows
  */
 export function windowList(windows) {
-  if (windows.length === 0) return div("muted", "Nothing yet. The history's first backup is not stored.");
+  if (windows.length === 0) return div("muted", "Nothing yet. The destination has no backup of the history.");
   const items = windows.flatMap(({ from, to }, index) => {
     const gapMs = Date.parse(from.time) - Date.parse(windows[index - 1]?.to.time ?? from.time);
     const gap = index > 0 && h("li", {}, badge(`Gap of ${duration(gapMs)}`, "warning"), " cannot be restored");

@@ -32,7 +32,9 @@ pub(crate) async fn run(keeper: Arc<Keeper>) {
 async fn outlasting(keeper: &Keeper) -> Vec<String> {
     let (destination, own) = (&keeper.settings.destination, keeper.backups.cluster_id.to_string());
     let versions = match destination.versioning().await {
-        Versioning::Versioned => Some("the bucket's noncurrent versions. Expire them with a lifecycle rule"),
+        Versioning::Versioned => {
+            Some("the bucket's noncurrent versions. Expire them with a lifecycle rule, which waits for any object lock")
+        }
         Versioning::Unknown => {
             Some("noncurrent versions, if the bucket is versioned. Allow s3:GetBucketVersioning to find out")
         }

@@ -10,15 +10,9 @@ use state::{
     history::{Base, History, Point},
     restore::{Job, Stage},
 };
-use tokio::{
-    runtime::Handle,
-    time::{Instant, sleep},
-};
+use tokio::time::{Instant, sleep};
 
-use crate::{
-    Remote,
-    keeper::{Keeper, POLL_INTERVAL},
-};
+use crate::keeper::{Keeper, POLL_INTERVAL};
 
 /// The pause between two listings grows with the archive, so that a bucket gets about one request in twenty seconds.
 const INTERVAL: Duration = Duration::from_secs(20);
@@ -120,8 +114,7 @@ async fn point_at(keeper: &Keeper, index: u64, base: Option<&Base>, pieces: &[Li
     let point = Point { index, time_ms: base.map_or(0, |base| base.point.time_ms) };
     let piece = base.and_then(|_| pieces.iter().find(|piece| piece.last == index)).cloned();
     let (Some(piece), Ok(identities)) = (piece, keeper.identities()) else { return point };
-    let source = Remote::new(keeper.settings.destination.clone(), keeper.backups.env.clone(), Handle::current());
-    let cluster_id = keeper.backups.cluster_id.to_string();
+    let (source, cluster_id) = (keeper.source(), keeper.backups.cluster_id.to_string());
     let end = env::background(keeper.env(), move || Files::new(&source, &identities, &cluster_id).end_of(&piece)).await;
     end.ok().filter(|end| end.time_ms > point.time_ms).unwrap_or(point)
 }

@@ -22,9 +22,12 @@ use state::{
     outcome::{Done, Outcome, Rejection},
 };
 use storage::disk::DiskEngine;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::{
+    runtime::Handle,
+    time::{Instant, sleep, timeout},
+};
 
-use crate::Destination;
+use crate::{Destination, Remote};
 
 /// How often each task looks for work.
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -120,6 +123,10 @@ impl Keeper {
 
     pub(crate) fn deadline(&self) -> Instant {
         Instant::now() + GROUP_WAIT_MAX
+    }
+
+    pub(crate) fn source(&self) -> Remote {
+        Remote::new(self.settings.destination.clone(), self.backups.env.clone(), Handle::current())
     }
 
     pub(crate) fn identities(&self) -> anyhow::Result<Identities> {

@@ -31,6 +31,7 @@ mod retention;
 mod retry;
 mod schedule;
 mod source;
+mod undo;
 mod upload;
 mod versioning;
 

@@ -16,15 +16,13 @@ use state::{
     outcome::Rejection,
     restore::{Action, Job, Kind, Step, Work, attempt_number},
 };
-use tokio::{
-    runtime::Handle,
-    time::{Instant, sleep, timeout},
-};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::{
-    Remote,
+    inventory,
     keeper::{Keeper, POLL_INTERVAL},
     past::{self, Built, Stop},
+    undo,
 };
 
 /// The size of a page. Other tenants' writes wait while one is applied.
@@ -32,7 +30,7 @@ const PAGE_BYTES: usize = 256 << 10;
 /// How often a job is tried on one leader, and the pause in between.
 const ATTEMPTS_MAX: usize = 3;
 const RETRY: Duration = Duration::from_secs(3);
-/// How long a job waits for the archive to reach its moment without any progress.
+/// How long a job waits for the archive to reach its moment without any progress, and for a backup that makes up for a loss.
 const ARCHIVE_WAIT_MAX: Duration = Duration::from_secs(60);
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -93,6 +91,9 @@ impl Attempt {
         }
         past::fit(&self.keeper, &self.job, &built)?;
         self.copy(built.clone()).await?;
+        if self.job.order.kind == Kind::InPlace {
+            self.secure_undo().await?;
+        }
         self.work(Work::Commit(past::fit(&self.keeper, &self.job, &built)?)).await
     }
 
@@ -127,7 +128,7 @@ impl Attempt {
     /// Builds the past on a thread of low priority, and reports how much of the archive it has read.
     async fn build(&self) -> Result<Built, Stop> {
         let (keeper, attempt, total_bytes) = (&self.keeper, self.clone(), self.bytes_to_read()?);
-        let source = Remote::new(keeper.settings.destination.clone(), keeper.backups.env.clone(), Handle::current());
+        let source = keeper.source();
         let read_bytes = source.read_bytes.clone();
         let build = move || past::build(&attempt.keeper, &attempt.job, &source, || attempt.is_over());
         let mut building = std::pin::pin!(env::background(keeper.env(), build));
@@ -188,6 +189,24 @@ impl Attempt {
             progress = next;
         }
         Ok(())
+    }
+
+    /// Waits for a new backup if the archive has lost a part of the present. The next attempt then checks that backup.
+    async fn secure_undo(&self) -> Result<(), Stop> {
+        let (keeper, attempt, source) = (&self.keeper, self.clone(), self.keeper.source());
+        let newest = keeper.values.local().newest_base()?;
+        let find = move || undo::find_loss(&attempt.keeper, &source, || attempt.is_over());
+        let Some(loss) = env::background(keeper.env(), find).await? else { return Ok(()) };
+        inventory::take(keeper).await?;
+        let (reason, began) =
+            (format!("it could not be undone: {loss}. Try again after the next backup"), Instant::now());
+        while keeper.values.local().newest_base()? == newest {
+            if began.elapsed() > ARCHIVE_WAIT_MAX {
+                return Err(Stop::Refused(reason));
+            }
+            self.pause().await?;
+        }
+        Err(Stop::Failed(reason))
     }
 
     async fn work(&self, work: Work) -> Result<(), Stop> {

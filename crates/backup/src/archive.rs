@@ -50,6 +50,8 @@ pub struct Archive<'a> {
     revision_max: u64,
     /// The other histories of the cluster.
     pub forks: Vec<Tip>,
+    /// Whether a later line that cannot be read uses positions of this history again.
+    pub may_be_abandoned: bool,
 }
 
 /// Which history to read.
@@ -90,6 +92,7 @@ impl<'a> Archive<'a> {
         let mut forks = tips::find(&files, &bases, &pieces, own)?;
         let of_bases = bases.iter().filter_map(|base| Some(base.head.origin.as_ref()?.revision_max));
         let revision_max = forks.iter().filter_map(|tip| tip.revision_max).chain(of_bases).max().unwrap_or(0);
+        let mut may_be_abandoned = false;
         let lineage = match choice {
             Choice::Own(lineage, known) => {
                 bases.retain(|base| known.iter().any(|it| it.name == base.name && it.point == base.point));
@@ -103,9 +106,11 @@ impl<'a> Archive<'a> {
                     return Err(unread.pop().or(unknown).unwrap_or(Error::NoBackup));
                 };
                 // Nothing says whether a later line that cannot be read continues this one.
+                let end = forks[at].end.index;
                 for later in forks.extract_if(at.., |tip| tip.lineage.is_none() && line.is_none()) {
-                    unread
-                        .extend(pieces.iter().rfind(|it| it.line == later.line).and_then(|it| files.end_of(it).err()));
+                    let mut own = pieces.iter().filter(|piece| piece.line == later.line);
+                    may_be_abandoned |= own.clone().any(|piece| piece.first <= end);
+                    unread.extend(own.next_back().and_then(|piece| files.end_of(piece).err()));
                 }
                 forks.remove(at).lineage.unwrap_or_default()
             }
@@ -115,7 +120,7 @@ impl<'a> Archive<'a> {
         if bases.is_empty() {
             return Err(unread.pop().unwrap_or(Error::NoBase));
         }
-        Ok(Self { files, lineage, bases, pieces, unread, revision_max, forks })
+        Ok(Self { files, lineage, bases, pieces, unread, revision_max, forks, may_be_abandoned })
     }
 
     /// The time of day of the entries, from the newest piece that can be read, or else from the newest backup.
@@ -151,7 +156,7 @@ impl<'a> Archive<'a> {
             let Some(base) = usable.next() else {
                 return Err(most_hopeful(passed).unwrap_or(Error::Outside { nearest: self.bases[0].point }));
             };
-            self.refuse_ambiguity(base, wanted.at)?;
+            self.refuse_ambiguity(base, wanted)?;
             match self.install(machine, base, wanted) {
                 Err(error @ Error::File { .. }) => passed.push(error),
                 installed => break installed.map(|()| base)?,

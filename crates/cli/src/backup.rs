@@ -100,6 +100,7 @@ pub(crate) async fn run(command: Command, session: &mut Session) -> Result<Exit,
         (true, identities) if file.is_dir() => {
             archive::check(&file, (command.cluster.as_deref(), command.line), &identities, &mut session.out)
         }
+        (true, _) if command.line.is_some() => Err(Failure::usage("--line is for an archive", "name its directory")),
         (true, identities) => check(&file, &identities, session),
     }
 }

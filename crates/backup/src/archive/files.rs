@@ -1,7 +1,7 @@
 //! Lists and opens the files of a destination.
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeSet, VecDeque},
     fs::{self, File},
     io::{self, Read},
     path::PathBuf,
@@ -18,6 +18,9 @@ use crate::{
     names::{self, Listed, Names},
     piece::Piece,
 };
+
+/// So many pieces are fetched at a time, because a day has thousands of small ones.
+const FETCHED_MAX: usize = 16;
 
 /// The files of a destination.
 pub trait Source {
@@ -98,11 +101,20 @@ impl<'a> Files<'a> {
         self.read_piece(listed, self.source.open(&listed.name)).map_err(|error| Error::in_file(&listed.name, error))
     }
 
-    pub(super) fn read_piece(
+    /// Reads these pieces in turn, and fetches ahead.
+    pub(super) fn read_each<'p>(
         &self,
-        listed: &Listed,
-        file: io::Result<Box<dyn Read + Send>>,
-    ) -> Result<Piece, crate::Error> {
+        pieces: impl IntoIterator<Item = &'p Listed>,
+    ) -> impl Iterator<Item = (&'p Listed, Result<Piece, crate::Error>)> {
+        let (mut pieces, mut fetched) = (pieces.into_iter(), VecDeque::new());
+        std::iter::from_fn(move || {
+            let wanted = pieces.by_ref().take(FETCHED_MAX - fetched.len());
+            fetched.extend(wanted.map(|listed| (listed, self.source.open(&listed.name))));
+            fetched.pop_front().map(|(listed, file)| (listed, self.read_piece(listed, file)))
+        })
+    }
+
+    fn read_piece(&self, listed: &Listed, file: io::Result<Box<dyn Read + Send>>) -> Result<Piece, crate::Error> {
         let piece = Piece::read(self.identities.open(file.map_err(crate::Error::Source)?)?)?;
         let range = (piece.head.first, piece.head.last, Origin::line(piece.head.origin.as_ref()));
         if piece.head.cluster_id == self.cluster_id && range == (listed.first, listed.last, listed.line) {

@@ -1,15 +1,11 @@
 //! Replays the pieces that continue a state.
 
-use std::collections::VecDeque;
-
 use state::{Fault, apply::StateMachine};
 use storage::Engine;
 
 use super::{Error, Files, Wanted};
 use crate::{names::Listed, piece::Piece};
 
-/// So many pieces are fetched at a time, because a day has thousands of small ones.
-const FETCHED_MAX: usize = 16;
 /// The state is written to its disk when so much of it waits in memory.
 const DIRTY_BYTES_MAX: u64 = 32 << 20;
 /// A transaction takes no further entry once it has this many commands.
@@ -23,16 +19,15 @@ pub(super) struct Replay<'a> {
 impl Replay<'_> {
     /// Replays until the wanted moment, the first hole, or the end. Returns whether it has seen an entry after the moment.
     pub(super) fn run<E: Engine>(&self, machine: &mut StateMachine<E>, pieces: &[Listed]) -> Result<bool, Error> {
-        let mut chain = chain(pieces, machine.applied().point().index).into_iter();
-        let mut fetched = VecDeque::new();
+        let mut chain = self.files.read_each(chain(pieces, machine.applied().point().index));
         loop {
-            let wanted = chain.by_ref().take(FETCHED_MAX - fetched.len());
-            fetched.extend(wanted.map(|listed| (listed, self.files.source.open(&listed.name))));
             let reached = machine.applied().point();
-            let is_reached = self.wanted.at == Some(state::history::Moment::Index(reached.index));
-            let Some((listed, file)) = fetched.pop_front().filter(|_| !is_reached) else { return Ok(is_reached) };
+            if self.wanted.at == Some(state::history::Moment::Index(reached.index)) {
+                return Ok(true);
+            }
+            let Some((listed, piece)) = chain.next() else { return Ok(false) };
             let failed = |error| Error::File { name: listed.name.clone(), error, reached: Some(reached) };
-            let piece = self.files.read_piece(listed, file).map_err(failed)?;
+            let piece = piece.map_err(failed)?;
             if self.apply(machine, &piece, failed)? {
                 return Ok(true);
             }
@@ -76,7 +71,7 @@ impl Replay<'_> {
 }
 
 /// The pieces that continue from `index` without a hole. Of two that do, the one that reaches further is taken.
-fn chain(pieces: &[Listed], mut index: u64) -> Vec<&Listed> {
+pub(super) fn chain(pieces: &[Listed], mut index: u64) -> Vec<&Listed> {
     let (mut by_first, mut chain) = (Vec::from_iter(pieces), Vec::new());
     by_first.sort_by_key(|piece| piece.first);
     let mut rest = &by_first[..];

@@ -74,7 +74,9 @@ impl<'a> Cluster<'a> {
     fn new(shelf: &'a Shelf, has_lines: bool) -> Self {
         let mut cluster = Self { shelf, log: Vec::new(), has_lines };
         cluster.append(Command::History(Step::Mark { offset_ms: 0, window_ms: 0 }.into()));
-        cluster.restart().backup();
+        let (name, point) = (cluster.restart().backup(), cluster.state().applied().point());
+        let base = history::Base { point, name, bytes: 0, log_bytes: 0, recipients: Vec::new() };
+        cluster.append(Command::History(Step::Based(base).into()));
         cluster
     }
 
@@ -129,8 +131,13 @@ impl<'a> Cluster<'a> {
         let file = piece::encode(&head, &self.log[first as usize - 1..], &Default::default()).unwrap();
         let name = Names::of(&CLUSTER).piece(line, (first, last), false);
         self.shelf.files.borrow_mut().insert(name.clone(), Some(file));
-        let piece = history::Piece { first, last, last_ms: 0, bytes: 0, opens_span: false, is_encrypted: false };
-        self.append(Command::History(Step::ArchivedIn(line, history::Mount(None), piece, Vec::new()).into()));
+        let last_ms = self.shelf.now_ms.get();
+        let piece = history::Piece { first, last, last_ms, bytes: 0, opens_span: false, is_encrypted: false };
+        let note = match line {
+            LineId::NONE => Step::Archived(piece, Vec::new()),
+            line => Step::ArchivedIn(line, history::Mount(None), piece, Vec::new()),
+        };
+        self.append(Command::History(note.into()));
         (name, last, state.applied().unwrap().state_hash)
     }
 }
@@ -170,6 +177,48 @@ fn a_rollback_without_lines_is_named_wherever_it_leaves_a_choice() {
     cluster.write(20).backup();
     let (.., hash) = cluster.write(1).archive();
     assert_eq!(shelf.rebuild(None, None).unwrap(), hash);
+}
+
+#[test]
+fn pieces_that_a_rollback_has_replaced_are_named_from_the_first_on() {
+    let shelf = Shelf::default();
+    let mut abandoned = Cluster::new(&shelf, false);
+    let (_, common, common_hash) = abandoned.write(3).archive();
+    let mut cluster = abandoned.clone();
+    let ends = [(); 3].map(|()| abandoned.write(2).archive().1);
+    assert_eq!([(); 2].map(|()| cluster.write(2).archive().1), ends[..2]);
+    for result in ends.map(|end| shelf.rebuild(None, Some(end))) {
+        assert!(matches!(result, Err(Error::Ambiguous { .. })), "{result:?}");
+    }
+    assert_eq!(shelf.rebuild(None, Some(common)).unwrap(), common_hash);
+}
+
+#[test]
+fn a_later_line_that_cannot_be_read_casts_doubt_if_it_overlaps() {
+    for is_rolled_back in [false, true] {
+        let (shelf, identities) = (Shelf::default(), Identities::default());
+        let mut cluster = Cluster::new(&shelf, true);
+        let copy = cluster.clone();
+        cluster.write(3).archive();
+        let (name, ..) = if is_rolled_back { copy } else { cluster }.restart().write(9).archive();
+        shelf.change(&name, |file| *file = Some(Vec::new()));
+        let archive = Archive::open(Files::new(&shelf, &identities, CLUSTER), Choice::Line(None)).unwrap();
+        assert_eq!(archive.may_be_abandoned, is_rolled_back);
+    }
+}
+
+#[test]
+fn the_check_tells_a_lost_first_piece_from_retention() {
+    let shelf = Shelf::default();
+    let mut cluster = Cluster::new(&shelf, true);
+    let [(first, ..), (second, ..)] = [(); 2].map(|()| cluster.write(2).archive());
+    cluster.write(1).backup();
+    cluster.write(1).archive();
+    cluster.write(1).archive();
+    shelf.files.borrow_mut().remove(&first);
+    assert!(matches!(shelf.check(), Err(Error::Missing { .. })));
+    shelf.files.borrow_mut().remove(&second);
+    assert_eq!(shelf.check().unwrap().windows.len(), 2);
 }
 
 #[test]

@@ -35,7 +35,12 @@ pub(super) fn check(
     };
     let unusable = |error: Error| match error {
         Error::State(state::Fault::Storage(error)) => no_room(&error),
-        Error::File { error: error @ ::backup::Error::Encrypted { .. }, .. } => super::unusable(dir, &error),
+        Error::File { name, error: error @ ::backup::Error::Encrypted { .. }, .. } => {
+            super::unusable(&dir.join(name), &error)
+        }
+        Error::Ambiguous { .. } => {
+            Failure::new(error.to_string(), "a file's modification time shows when it was stored", Exit::Negative)
+        }
         Error::NoBackup => Failure::new(
             format!("cannot read {}: {error}", dir.display()),
             "name a backup, or its directory",

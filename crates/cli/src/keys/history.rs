@@ -56,7 +56,7 @@ pub(super) async fn run(command: Command, admin: &Admin, session: &mut Session) 
     }
     let TenantHistory { windows, minutes, events, events_omitted, deleted_after, .. } = history;
     if windows.is_empty() {
-        out.line("nothing can be restored yet: the history's first backup is not stored")?;
+        out.line("nothing can be restored yet: the destination has no backup of the history")?;
     }
     for window in &windows {
         let (from, to) = (show(&window.from.time), show(&window.to.time));

@@ -23,8 +23,7 @@ use super::{
 };
 use crate::{KnownCall, error::Error, response::json::json};
 
-const NO_BACKUP: &str =
-    "Nothing can be restored yet: the history's first backup is not stored. The cluster's status says if it fails";
+const NO_BACKUP: &str = "Nothing can be restored yet: the destination has no backup of the history. The cluster's status says if one fails or is lost";
 const SHARED_ID: &str = "An earlier release has given this id to the restores of several tenants, so none was cancelled. Let the restore end, and undo it";
 const UNKNOWN: &str = "No restore has this id. Only a tenant's newest restore is kept";
 

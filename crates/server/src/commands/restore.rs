@@ -130,6 +130,10 @@ fn from_archive(source: &dyn Source, identities: &Identities, arguments: &Restor
             name(*end)
         )
     }));
+    if archive.may_be_abandoned {
+        notes
+            .push("A rollback may have abandoned this history: a later one overlaps it, and cannot be read".to_owned());
+    }
     let restored = write(Origin::Archive(archive.into(), at, &offset_ms), dir).map_err(|failure| {
         let Failure::Other(error) = failure else { return failure };
         let advice = match error.downcast_ref::<files::Error>() {

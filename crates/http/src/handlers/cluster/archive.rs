@@ -79,8 +79,8 @@ pub(super) fn losses(node: NodeId, timeline: Option<&Timeline>) -> Option<Attent
 pub(super) fn stuck(node: NodeId, jobs: &[Job]) -> impl Iterator<Item = Attention> {
     jobs.iter().filter(|job| job.is_stuck()).map(move |job| {
         let message = format!(
-            "An earlier release has left the restore of tenant {} stuck. It is cancelled once all nodes are upgraded. Let no other node of \
-             that release lead, which would discard the tenant's writes since.",
+            "An earlier release has left the restore of tenant {} stuck. It is cancelled once all nodes are upgraded: run it again then. \
+             Upgrade the leader last, because a new leader of that release would discard the tenant's writes since.",
             job.order.key
         );
         Attention::new(Error, message, Some(node.to_string()))

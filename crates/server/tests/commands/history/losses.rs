@@ -52,6 +52,19 @@ fn the_window_leaves_out_what_has_vanished_and_goes_on_from_a_new_backup() {
     assert_eq!(code, 0, "{said}");
 }
 
+#[test]
+fn a_restore_in_place_can_be_undone_although_a_later_piece_is_lost() {
+    for lose in [fs::remove_file, |piece| fs::write(piece, "damaged")] {
+        let (cluster, key, archive) = start(1, "");
+        let [before, lost, _] = ["1", "2", "3"].map(|value| archived(&cluster, &key, value));
+        pieces_with(archive.path(), lost).try_for_each(lose).unwrap();
+        let restored = cluster.restore(&json!({"key_uuid": "shop", "at": before.to_string()}));
+        assert_eq!(get(&cluster, &key), "1");
+        cluster.restore(&json!({"key_uuid": "shop", "at": restored["undo_position"].to_string()}));
+        assert_eq!(get(&cluster, &key), "3");
+    }
+}
+
 /// Restarts a single node with a backup every second, or with its own settings again.
 fn back_up_often(cluster: &mut Cluster, is_often: bool) {
     cluster.stop(0);
