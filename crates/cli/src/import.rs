@@ -95,7 +95,7 @@ struct Options {
     /// From Redis: keep copying what changes. At Ctrl-C, finish, and exit with 0 only if both sides are equal
     #[arg(long, conflicts_with_all = ["only_missing", "dry_run"])]
     follow: bool,
-    /// From Redis: go on even if the source is empty, has restarted with other data, or is the target. This can empty the target
+    /// From Redis: go on even if the source is empty, has restarted with other data, evicts keys, or is the target. This can empty the target
     #[arg(long)]
     trust_source: bool,
 }

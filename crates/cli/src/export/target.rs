@@ -22,6 +22,10 @@ use crate::remote::{Address, Connection, Info, Side, Tls};
 /// A pipeline is sent at one of these bounds. A collection is staged beyond them.
 const COMMANDS_MAX: usize = 2_000;
 const BYTES_MAX: usize = 1 << 20;
+/// About what a server needs for a word beyond its bytes.
+const WORD_OVERHEAD_BYTES: usize = 16;
+/// What a server that evicts keeps free for its own buffers.
+const SPARE_BYTES: u64 = 64 << 10;
 
 pub(super) struct Target {
     pub(super) redis: Connection,
@@ -31,6 +35,8 @@ pub(super) struct Target {
     /// For each command that is not answered: its key, and whether it completes that key.
     sent: Vec<(Value, bool)>,
     sent_bytes: usize,
+    /// The free memory of a server that would evict keys beyond it.
+    pub(super) free_bytes: Option<u64>,
     held: Option<Held>,
 }
 
@@ -69,7 +75,8 @@ impl Target {
         let mut redis = Connection::open(address, tls).await?;
         let (info, progress) = (Info::of(&redis.ask(&[b"INFO"]).await?), Progress::new(out.json));
         let tally = Tally { is_dry_run, ..Tally::default() };
-        Ok(Self { redis, info, progress, tally, sent: Vec::new(), sent_bytes: 0, held: None })
+        let free_bytes = info.as_ref().and_then(Info::bytes_until_eviction);
+        Ok(Self { redis, info, progress, tally, sent: Vec::new(), sent_bytes: 0, free_bytes, held: None })
     }
 
     fn field(&self, name: &str) -> Option<&str> {
@@ -149,7 +156,7 @@ impl Target {
         if !self.tally.is_dry_run {
             self.redis.send(words);
             self.sent.push((key.clone(), false));
-            self.sent_bytes += words.iter().map(|word| word.len()).sum::<usize>();
+            self.sent_bytes += words.iter().map(|word| word.len() + WORD_OVERHEAD_BYTES).sum::<usize>();
         }
     }
 
@@ -163,10 +170,17 @@ impl Target {
     }
 
     async fn flush_if_full(&mut self) -> Result<(), Failure> {
-        if self.sent.len() >= COMMANDS_MAX || self.sent_bytes >= BYTES_MAX { self.flush().await } else { Ok(()) }
+        let bytes_max = self.free_bytes.map_or(BYTES_MAX, |bytes| BYTES_MAX.min(bytes as usize / 8));
+        if self.sent.len() >= COMMANDS_MAX || self.sent_bytes >= bytes_max { self.flush().await } else { Ok(()) }
     }
 
     pub(super) async fn flush(&mut self) -> Result<(), Failure> {
+        // The server holds the commands beside the keys that they make.
+        let adds_bytes = if self.tally.removed.is_some() { 0 } else { 2 * self.sent_bytes as u64 };
+        if self.free_bytes.is_some_and(|bytes| bytes.saturating_sub(SPARE_BYTES) < adds_bytes) {
+            let hint = "raise the target's maxmemory, or give --trust-source to accept evictions";
+            return Err(Failure::new("the target would evict keys for the rest of the export", hint, Exit::Negative));
+        }
         self.sent_bytes = 0;
         for (key, completes) in mem::take(&mut self.sent) {
             let reply = self.redis.reply().await?;
@@ -175,6 +189,9 @@ impl Target {
                 return Err(Side::Target.refused(&format!("the {}", key_name(bytes(&key))), error));
             }
             self.tally.keys += u64::from(completes);
+        }
+        if self.free_bytes.is_some() && adds_bytes > 0 {
+            self.free_bytes = Info::of(&self.redis.ask(&[b"INFO", b"memory"]).await?).and_then(|it| it.free_bytes());
         }
         self.progress.show(self.tally.keys, None, "keys");
         Ok(())

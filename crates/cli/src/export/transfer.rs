@@ -33,7 +33,7 @@ pub(crate) struct Transfer {
     /// With --to: as --overwrite, and also remove the target's keys within the prefix that InsiDB lacks
     #[arg(long, requires = "to")]
     replace: bool,
-    /// With --to: go on even if --replace would only remove, or if the target is the source
+    /// With --to: go on even if --replace would only remove, or if the target evicts keys or is the source
     #[arg(long, requires = "to")]
     trust_source: bool,
     /// With --to: check the target and count the keys, and write nothing
@@ -96,6 +96,7 @@ impl Transfer {
         out: &mut Output,
     ) -> Result<Exit, Failure> {
         target.check()?;
+        target.free_bytes.take_if(|_| self.trust_source);
         if target.info.as_ref().is_some_and(Info::is_insidb) && !self.dry_run && !self.trust_source {
             refuse_same(&mut &routes[0].1, &mut target.redis, prefix).await?;
         }

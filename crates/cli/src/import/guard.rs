@@ -196,7 +196,7 @@ impl<S: Keyspace> Watched<S> {
     fn foreign(&self, key: &[u8]) -> Failure {
         let database = self.store.number().map(|number| format!("database {number} of ")).unwrap_or_default();
         let clash =
-            if self.own.1.contains_key(key) { ". Its last write had that key too: check the value" } else { "" };
+            if self.own.1.contains_key(key) { ". If both wrote it at the same instant, check its value" } else { "" };
         let message = format!(
             "another client has changed the {} in {database}the target, so the import stops{clash}",
             key_name(key)

@@ -7,6 +7,7 @@
 
 mod budget;
 mod copy;
+mod evictions;
 mod keys;
 mod server;
 mod survey;
@@ -101,6 +102,7 @@ impl<'a, 'i, S: Keyspace> Source<'a, 'i, S> {
             differences: 0,
             unfit,
         };
+        source.check_fullness()?;
         source.look_around().await?;
         source.refuse_same().await?;
         if source.importer.options.replace {
@@ -141,6 +143,7 @@ impl<'a, 'i, S: Keyspace> Source<'a, 'i, S> {
     pub(super) async fn remove(&mut self, keys: &[Vec<u8>], mode: Mode) -> Result<(), Failure> {
         if !keys.is_empty() {
             self.check().await?;
+            self.refuse_evictions()?;
             if mode != Mode::Changed {
                 self.refuse_empty().await?;
             }
@@ -187,6 +190,10 @@ impl<'a, 'i, S: Keyspace> Source<'a, 'i, S> {
         }
         if !continues && options.replace && !options.trust_source {
             return Err(replaced_source());
+        }
+        // Any other import goes on, and saves the keys that are left.
+        if options.follow || options.dry_run {
+            self.refuse_evictions()?;
         }
         self.judge()
     }

@@ -24,6 +24,21 @@ impl Info {
         self.field("insidb_version").is_some()
     }
 
+    /// The bytes left below `maxmemory`. InsiDB's is a quota, which buffers do not use.
+    pub(crate) fn free_bytes(&self) -> Option<u64> {
+        let [max, used, uncounted] =
+            ["maxmemory", "used_memory", "mem_not_counted_for_evict"].map(|name| self.number(name).unwrap_or(0));
+        (max > 0 && !self.is_insidb()).then(|| max.saturating_add(uncounted).saturating_sub(used))
+    }
+
+    /// The same, if the server evicts keys beyond them.
+    pub(crate) fn bytes_until_eviction(&self) -> Option<u64> {
+        let (policy, has_expiries) =
+            (self.field("maxmemory_policy")?, self.databases().any(|it| self.figure(it, "expires") > 0));
+        let evicts = policy.starts_with("allkeys") || (policy.starts_with("volatile") && has_expiries);
+        self.free_bytes().filter(|_| evicts && self.field("role") == Some("master"))
+    }
+
     /// Whether the server has all writes that it had at an earlier reply: it is the same primary, or has replicated them.
     pub(crate) fn continues(&self, before: &Self) -> bool {
         let (id, offset) = (before.field("master_replid"), before.number("master_repl_offset"));

@@ -11,7 +11,7 @@ use state::bounds::ALIASES_MAX;
 use super::{Action, Change, Planner, changed};
 use crate::{
     apply::{
-        file::Entry,
+        file::{Alias, Entry},
         settings::{self, normal, rights_fields},
         survey::look_up,
     },
@@ -26,7 +26,11 @@ impl Planner<'_> {
         let renamed = self.take_renamed(entry, &mut dropped).await?;
         let staying = own.len() + if self.options.prunes { 0 } else { dropped.len() };
         if entry.aliases.len() + staying > ALIASES_MAX {
-            let cause = format!("`{}` has {staying} other aliases, and a tenant has at most {ALIASES_MAX}", entry.key);
+            let cause = format!(
+                "`{}` has {} aliases in the file and {staying} others, and a tenant has at most {ALIASES_MAX}",
+                entry.key,
+                entry.aliases.len()
+            );
             return Err(self.file.error(entry.line, cause, "delete some with --prune or `insic alias delete`"));
         }
         let deletion = |it: &AliasRights| {
@@ -39,7 +43,13 @@ impl Planner<'_> {
                 (id.to_owned(), alias.name.clone(), alias.rights.clone());
             let changes_of = |old: &AliasRights| changed(rights_fields(&normal(old.rights.clone())), fields.clone());
             let namesake = present.iter().find(|it| it.name.as_ref() == Some(&alias.name));
-            let (action, details, change) = match (namesake, renamed.get(&alias.name).copied()) {
+            let mut former = renamed.get(&alias.name).copied();
+            // If two entries have swapped their names, each secret would get the other's rights.
+            if let Some(old) = namesake.filter(|old| !changes_of(old).is_empty()) {
+                let holder = self.holder(entry, alias).await?.filter(|uuid| *uuid != old.alias_uuid);
+                former = present.iter().find(|it| Some(&it.alias_uuid) == holder.as_ref());
+            }
+            let (action, details, change) = match (namesake, former) {
                 (None, None) => {
                     let mut details = settings::lines(rights_fields(&Rights::all()), fields.clone());
                     let secret = self.secret(entry, Some(alias), &mut details)?;
@@ -81,17 +91,21 @@ impl Planner<'_> {
     ) -> Result<HashMap<String, &'p AliasRights>, Failure> {
         let mut renamed = HashMap::new();
         for alias in &entry.aliases {
-            // An unreadable file matters only to a new alias, whose step reports it.
             if !dropped.is_empty()
-                && let Ok(Some(hash)) = self.source(entry, Some(alias)).known_hash()
+                && let Some(holder) = self.holder(entry, alias).await?
+                && let Some(at) = dropped.iter().position(|it| it.alias_uuid == holder)
             {
-                let holder = look_up(self.admin, hash).await?.and_then(|found| found.alias_uuid);
-                if let Some(at) = dropped.iter().position(|it| Some(&it.alias_uuid) == holder.as_ref()) {
-                    renamed.insert(alias.name.clone(), dropped.remove(at));
-                }
+                renamed.insert(alias.name.clone(), dropped.remove(at));
             }
         }
         Ok(renamed)
+    }
+
+    /// The UUID of the alias that has this entry's secret.
+    async fn holder(&self, entry: &Entry, alias: &Alias) -> Result<Option<String>, Failure> {
+        // An unreadable file matters only to a new alias, whose step reports it.
+        let Ok(Some(hash)) = self.source(entry, Some(alias)).known_hash() else { return Ok(None) };
+        Ok(look_up(self.admin, hash).await?.and_then(|found| found.alias_uuid))
     }
 }
 

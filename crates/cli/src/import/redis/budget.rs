@@ -10,7 +10,7 @@ use crate::remote::{Connection, Info};
 const PIPELINE_BYTES_MIN: u64 = 16 << 10;
 const PIPELINE_BYTES_MAX: u64 = 8 << 20;
 /// The assumptions about a source that refuses `INFO` or `MEMORY USAGE`.
-const UNKNOWN_FREE_BYTES: u64 = 4 << 20;
+const UNKNOWN_FREE_BYTES: u64 = 512 << 10;
 const UNKNOWN_MEMBER_BYTES: u64 = 64 << 10;
 /// The bytes that a reply may need for a member beyond those in memory, and for a key in a page of `SCAN`.
 const MEMBER_OVERHEAD_BYTES: u64 = 32;
@@ -35,16 +35,9 @@ pub(super) struct Size {
 impl Budget {
     pub(super) const UNBOUNDED: Self = Self(u64::MAX);
 
-    /// A quarter of the free memory. InsiDB's `maxmemory` is a quota, which replies do not use.
+    /// A quarter of the free memory.
     pub(super) fn of(info: Option<&Info>) -> Self {
-        let Some(info) = info else { return Self(UNKNOWN_FREE_BYTES / 4) };
-        let [max, used, uncounted] =
-            ["maxmemory", "used_memory", "mem_not_counted_for_evict"].map(|name| info.number(name).unwrap_or(0));
-        if max == 0 || info.is_insidb() {
-            Self::UNBOUNDED
-        } else {
-            Self(max.saturating_add(uncounted).saturating_sub(used) / 4)
-        }
+        info.map_or(Some(UNKNOWN_FREE_BYTES), Info::free_bytes).map_or(Self::UNBOUNDED, |bytes| Self(bytes / 4))
     }
 
     pub(super) fn pipeline_bytes(self) -> u64 {

@@ -90,6 +90,7 @@ impl<S: Keyspace> Source<'_, '_, S> {
                 }
                 (Shape::Sized(Some(kind), _), None) => self.copy_large(pair, kind, mode).await?,
                 (Shape::Sized(..), bytes) => {
+                    self.admit_read(key, bytes.unwrap_or(0))?;
                     small.push(pair);
                     small_bytes += bytes.unwrap_or(0);
                 }
@@ -193,6 +194,7 @@ impl<S: Keyspace> Source<'_, '_, S> {
         let (key, began) = (pair.key, Instant::now());
         let length = if let Shape::Sized(_, length) = pair.source { length } else { 0 };
         let (size, budget) = (measure(&mut self.redis, &[(key, length)]).await?[0], self.survey.budget());
+        self.admit_read(key, size.bytes / length.max(1))?;
         let mut has_field_ttl = false;
         if mode == Mode::Compare && pair.source == pair.target {
             let (place, mut store) = (self.importer.place_of(key), &self.route.store);

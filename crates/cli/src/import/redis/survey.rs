@@ -32,6 +32,8 @@ pub(in crate::import) struct Survey {
     pub(in crate::import) was_written: bool,
     /// The keys of all databases that it has evicted since the first check.
     pub(super) evicted: u64,
+    /// Whether it has evicted some between two checks without a write.
+    pub(super) evicts_for_reads: bool,
     /// Whether it is a node of a Redis Cluster that is not known to have all slots.
     pub(super) is_shard: bool,
     probed: Probed,
@@ -72,8 +74,11 @@ impl Survey {
         let before = std::mem::replace(&mut self.info, info);
         let (Some(before), Some(now)) = (&before, &self.info) else { return Ok(before.is_none()) };
         let both = |name| before.number(name).zip(now.number(name));
-        self.was_written |= both("rdb_changes_since_last_save").is_some_and(|(before, now)| now != before && now > 0);
-        self.evicted += both("evicted_keys").map_or(0, |(before, now)| now.saturating_sub(before));
+        let writes = both("rdb_changes_since_last_save");
+        self.was_written |= writes.is_some_and(|(before, now)| now != before && now > 0);
+        let evicted = both("evicted_keys").map_or(0, |(before, now)| now.saturating_sub(before));
+        self.evicted += evicted;
+        self.evicts_for_reads |= evicted > 0 && writes.is_some_and(|(before, now)| now == before);
         Ok(now.continues(before))
     }
 

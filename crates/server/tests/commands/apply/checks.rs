@@ -35,6 +35,10 @@ fn a_plan_with_a_step_that_would_be_refused_changes_nothing() {
         (shop.replace("shop", "store"), "give it its `uuid`"),
         (shop.clone() + &alias("worker", &of_worker).replace("shop", "wiki"), "is in use"),
         (shop.clone() + &alias("other", &of_worker), "`other` exists, and its entry has the secret of `worker`"),
+        (
+            format!("{shop}{}write = [\"pay\"]\n[tenants.shop.aliases.worker]\n", alias("other", &of_worker)),
+            "the secret of `worker`",
+        ),
         (format!("{shop}{}[tenants.copy]\n", alias("new", &of_fresh)), "has the same secret"),
         (format!("[tenants.{}.aliases.\"{}\"]\n", "t".repeat(64), "/".repeat(64)), "the name is too long"),
     ] {

@@ -56,6 +56,43 @@ fn evicted_keys_are_not_counted_as_expired() {
 }
 
 #[test]
+fn a_read_that_cannot_fit_is_refused() {
+    let tenant = Tenant::for_redis();
+    let Some((_source, port)) = Source::redis(tenant.dir.path(), &["--maxmemory-policy", "allkeys-lru"]) else {
+        return;
+    };
+    let (mut redis, url) = (login(port), format!("redis://127.0.0.1:{port}"));
+    for write in ["SET", "RPUSH"] {
+        redis.pipeline(&["FLUSHALL", "CONFIG SET maxmemory 0"]);
+        redis.eval("redis.call(ARGV[1], 'large', string.rep('x', 3000000))", &["0", write]);
+        let bytes_max = figure(&mut redis, "used_memory") + 1_000_000;
+        redis.ask(&["CONFIG", "SET", "maxmemory", &bytes_max.to_string()]);
+        tenant.run(&["import", &url]).is(3, "would evict keys");
+        assert_eq!(figure(&mut redis, "evicted_keys"), 0);
+    }
+    redis.pipeline(&["CONFIG SET maxmemory 1"]);
+    tenant.run(&["import", &url, "--dry-run"]).is(3, "is at its maxmemory");
+    tenant.run(&["import", &url]).is(0, "warning: the source is at its maxmemory");
+}
+
+#[test]
+fn the_target_keeps_what_the_source_evicts_for_a_read() {
+    let tenant = Tenant::start();
+    let Some((_source, port)) = Source::redis(tenant.dir.path(), &["--maxmemory-policy", "volatile-lru"]) else {
+        return;
+    };
+    tenant.ask(json!(["SET", "a", "1"]));
+    for options in [&[][..], &["--follow", "--until-quiet", "1s"], &["--dry-run"]] {
+        let mut redis = login(port);
+        redis.pipeline(&["SET kept 1", "SET a 1 EX 5000"]);
+        let evict = move || drop(redis.pipeline(&["CONFIG SET maxmemory 1", "CONFIG SET maxmemory 0"]));
+        let url = format!("redis://127.0.0.1:{}", before(port, "TYPE", evict));
+        tenant.run(&[&["import", &url, "--replace"], options].concat()).is(1, "keeps its copies");
+        assert_eq!(tenant.ask(json!(["GET", "a"])), "1");
+    }
+}
+
+#[test]
 fn follow_stops_at_any_write_of_a_switched_application() {
     let tenant = Tenant::for_redis();
     let Some((_source, port)) = Source::redis(tenant.dir.path(), &[]) else { return };

@@ -61,8 +61,10 @@ fn a_target_that_cannot_take_the_keys_is_refused_with_the_cause() {
     assert_eq!(redis.ask(&["DBSIZE"]), "0");
     redis.pipeline(&["CONFIG SET maxmemory 3mb"]);
     export(&[]).is(3, "raise the target's maxmemory").is(3, "keys were exported before the error");
-    redis.pipeline(&["CONFIG SET maxmemory-policy allkeys-random"]);
-    export(&["--overwrite"]).is(1, "were evicted by the target");
+    redis.pipeline(&["FLUSHALL", "CONFIG SET maxmemory-policy allkeys-random"]);
+    export(&[]).is(1, "would evict keys");
+    assert!(redis.ask(&["INFO", "stats"]).contains("evicted_keys:0"));
+    export(&["--overwrite", "--trust-source"]).is(1, "were evicted by the target");
     redis.pipeline(&["CONFIG SET requirepass pw"]);
     export(&[]).is(3, "REDISCLI_AUTH");
     tenant.run(&["export", "--to", "http://127.0.0.1"]).is(2, "the target's URL");
