@@ -26,6 +26,9 @@ use crate::{
     types::{MemberId, TypeConfig, log_id},
 };
 
+/// The extra time for a peer whose last response was prompt. It allows two syncs of a second, and yet replaces a dead stream soon.
+const PROMPT_EXTRA_MAX: Duration = Duration::from_millis(1_250);
+
 type AppendResult = Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>;
 pub(super) type AppendResults = BoxStream<'static, AppendResult>;
 
@@ -37,13 +40,13 @@ pub(super) fn append_results(
     from: MemberId,
 ) -> AppendResults {
     let own_contact = contact.clone();
-    let results = stream::unfold(Some(answers), move |answers| {
+    let results = stream::unfold(Some((answers, SLOW_DISK_WAIT_MAX)), move |open| {
         let (unanswered, contact) = (unanswered.clone(), own_contact.clone());
         async move {
-            let mut answers = answers?;
+            let (mut answers, mut extra_max) = open?;
             let is_alive = || contact.ack_age(from).is_some_and(|age| age < SILENCE_MAX);
-            match next_answer(&mut answers, &unanswered, is_alive).await? {
-                Ok(result) => Some((Ok(result), Some(answers))),
+            match next_answer(&mut answers, &unanswered, &mut extra_max, is_alive).await? {
+                Ok(result) => Some((Ok(result), Some((answers, extra_max)))),
                 Err(error) => Some((Err(error), None)),
             }
         }
@@ -52,10 +55,11 @@ pub(super) fn append_results(
     results.map(move |result| refuse_lost_entries(&contact, from, result)).boxed()
 }
 
-/// A peer that `is_alive` acknowledges heartbeats. It gets more time, because its disk may only be slow.
+/// A peer that `is_alive` acknowledges heartbeats. It gets up to `extra_max` more time, because its disk may only be slow.
 async fn next_answer(
     answers: &mut Frames,
     unanswered: &Unanswered,
+    extra_max: &mut Duration,
     is_alive: impl Fn() -> bool,
 ) -> Option<AppendResult> {
     let mut extra = Duration::ZERO;
@@ -66,6 +70,7 @@ async fn next_answer(
         match timeout_at(until, answers.next()).await {
             Ok(None) => return None,
             Ok(Some(Ok(frame))) => {
+                *extra_max = if extra.is_zero() { PROMPT_EXTRA_MAX } else { SLOW_DISK_WAIT_MAX };
                 unanswered.answered(Instant::now());
                 return Some(decode_appended(&frame));
             }
@@ -73,10 +78,10 @@ async fn next_answer(
             Err(_) => {}
         }
         if unanswered.deadline().is_some_and(|end| end + extra <= Instant::now()) {
-            if extra >= SLOW_DISK_WAIT_MAX || !is_alive() {
+            if extra >= *extra_max || !is_alive() {
                 return Some(Err(broken("the peer does not answer").into()));
             }
-            extra += SILENCE_MAX;
+            extra = (extra + SILENCE_MAX).min(*extra_max);
         }
     }
 }
