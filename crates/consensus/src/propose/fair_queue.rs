@@ -192,7 +192,7 @@ impl FairQueue {
             && let Some(&scope) = self.round.front()
             && let Some(queue) = self.scopes.get_mut(&scope)
         {
-            let (next_bytes, is_landmark) = (queue.commands[0].bytes, queue.commands[0].command.is_landmark());
+            let PendingCommand { bytes: next_bytes, is_landmark, .. } = queue.commands[0];
             if queue.is_heavy(is_shared) != heavy
                 || (is_shared && queue.taken_bytes >= HEAVY_BYTES)
                 || (queue.is_huge(is_shared) && self.huge.available_permits() == 0)
@@ -279,7 +279,13 @@ mod tests {
             mode: Mode::Plain,
         };
         let deadline = Instant::now() + Duration::from_secs(60);
-        PendingCommand { command: Command::Writes(data), bytes, deadline, answer: oneshot::channel().0 }
+        PendingCommand {
+            command: Command::Writes(data),
+            bytes,
+            is_landmark: false,
+            deadline,
+            answer: oneshot::channel().0,
+        }
     }
 
     fn queue_of(commands: impl IntoIterator<Item = PendingCommand>) -> (mpsc::Sender<PendingCommand>, FairQueue) {
@@ -301,7 +307,11 @@ mod tests {
         let (scope, api_key) = (ScopeId(Uuid::from_u128(1)), ApiKeyId::ROOT);
         let flush = Command::Flush(Flush { scope, api_key, control_index: 0, space: Default::default(), once: None });
         let delete = Command::Admin(Admin::DeleteKey(KeyRef::Id(api_key)));
-        let with = |command: &Command, bytes| PendingCommand { command: command.clone(), ..pending(1, bytes) };
+        let with = |command: &Command, bytes| PendingCommand {
+            command: command.clone(),
+            is_landmark: command.is_landmark(),
+            ..pending(1, bytes)
+        };
         let (_queue, mut fair) = queue_of([
             pending(1, 1),
             with(&flush, 2),

@@ -16,6 +16,8 @@ pub(crate) struct PendingCommand {
     pub(crate) command: Command,
     /// Its [cost](Command::cost_bytes), which is at least its size.
     pub(crate) bytes: usize,
+    /// Whether it is a [landmark](Command::is_landmark), which takes a pass over its writes to find out.
+    pub(crate) is_landmark: bool,
     /// The time at which the caller stops waiting for the result.
     pub(crate) deadline: Instant,
     pub(crate) answer: oneshot::Sender<CommandResult>,

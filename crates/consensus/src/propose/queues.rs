@@ -83,10 +83,10 @@ impl ProposalQueues {
 
     /// Queues `command` and waits for its outcome. If the future is dropped, the command may or may not be applied.
     pub(crate) async fn enqueue(&self, queue: &CommandQueue, command: Command, deadline: Instant) -> CommandResult {
-        let bytes = command.cost_bytes();
+        let (bytes, is_landmark) = (command.cost_bytes(), command.is_landmark());
         let _place = self.limit.take(command.scope(), command.weight_bytes()).ok_or(Error::Overloaded)?;
         let (answer, outcome) = oneshot::channel();
-        match queue.try_send(PendingCommand { command, bytes, deadline, answer }) {
+        match queue.try_send(PendingCommand { command, bytes, is_landmark, deadline, answer }) {
             Ok(()) => outcome.await.unwrap_or(Err(Error::OutcomeUnknown.into())),
             Err(mpsc::error::TrySendError::Full(_)) => Err(Error::Overloaded.into()),
             Err(mpsc::error::TrySendError::Closed(_)) => Err(Error::Stopped.into()),
