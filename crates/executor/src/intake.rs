@@ -73,8 +73,7 @@ impl Executor {
         let (mut job, mut submitter) = Job::new(request, caller, deadline, Origin::Connection);
         job.muster = summons.as_ref().and_then(Summons::muster);
         match self.queues.push([job]) {
-            // If each worker waited for further jobs, the commands of a thousand tenants would all be read before the first one
-            // runs, and the last ones would miss their deadlines.
+            // The commands of a thousand tenants may all be read before the first one runs. The last must not miss their deadlines.
             Some(id) if is_lone => {
                 submitter.allow_delay();
                 tokio::spawn(Worker::prompt(self.clone(), id).run());

@@ -53,6 +53,10 @@ impl Queues {
         needs_worker.then_some(id)
     }
 
+    pub(crate) fn count(&self) -> usize {
+        self.0.lock().len()
+    }
+
     /// Tells the waiting jobs that their worker has begun.
     pub(crate) fn end_delay(&self, id: QueueId) {
         self.0.lock().get_mut(&id).into_iter().flat_map(|queue| &mut queue.jobs).for_each(Job::end_delay);

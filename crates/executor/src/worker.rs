@@ -36,6 +36,12 @@ use crate::{
 /// The most steps of one batch.
 const STEPS_MAX: usize = 1_024;
 
+/// With so many busy queues, their workers go in *passes*: all of a thread's ready commands are read, then run, and then proposed. Each
+/// stage finds its code in the processor's cache, and the commands share log entries.
+const PASS_QUEUES_MIN: usize = 8;
+/// If reading has taken longer, the pass is too long for a commit to wait for its end.
+const PASS_READING_MAX: Duration = Duration::from_millis(5);
+
 /// Serves a queue until it is empty.
 pub(crate) struct Worker {
     executor: Arc<Executor>,
@@ -49,6 +55,8 @@ pub(crate) struct Worker {
     has_ended: bool,
     /// Whether its first job begins without waiting for others.
     is_prompt: bool,
+    /// Whether its next commit waits until the other batches of the pass have run.
+    is_in_pass: bool,
 }
 
 /// How one attempt at a batch ended.
@@ -65,7 +73,15 @@ enum Attempt {
 
 impl Worker {
     pub(crate) fn new(executor: Arc<Executor>, id: QueueId) -> Self {
-        Self { executor, id, steps_max: STEPS_MAX, is_undisturbed: None, has_ended: false, is_prompt: false }
+        Self {
+            executor,
+            id,
+            steps_max: STEPS_MAX,
+            is_undisturbed: None,
+            has_ended: false,
+            is_prompt: false,
+            is_in_pass: false,
+        }
     }
 
     /// A worker that does not wait for further jobs before its first batch.
@@ -83,6 +99,11 @@ impl Worker {
         let mut taken = 0;
         loop {
             if mem::take(&mut self.is_prompt) {
+                if self.executor.queues.count() >= PASS_QUEUES_MIN {
+                    let began = Instant::now();
+                    yield_now().await;
+                    self.is_in_pass = began.elapsed() < PASS_READING_MAX;
+                }
                 self.executor.queues.end_delay(self.id);
             } else {
                 // Connections of this thread that are ready add their jobs first.
@@ -238,6 +259,9 @@ impl Worker {
             self.steps_max = STEPS_MAX.min(2 * self.steps_max);
             return Ok(Attempt::Done(ran.responses));
         };
+        if mem::take(&mut self.is_in_pass) {
+            yield_now().await;
+        }
         // The steps may have waited for their tenant's share. A refusal tells more than an unknown outcome.
         if Instant::now() + COMMIT_TIME_MIN >= self.executor.service.extend(batch.store, ran.deadline) {
             return Err(service::Error::Overloaded.into());
