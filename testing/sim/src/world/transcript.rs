@@ -66,6 +66,8 @@ enum Command {
     },
     /// Sets a limit of a client's tenant.
     Limit(String, String, u64),
+    /// Deletes a client's API key, and waits until that is acknowledged.
+    Revoke(String),
     /// Prints how many entries the Value Store's log has gained since the last time.
     Commits,
     /// Closes the connections of clients.
@@ -156,6 +158,10 @@ impl goldenscript::Runner for Runner<'_> {
             Command::Limit(client, limit, value) => {
                 let limits = json!({"api_key": self.key_of(client)?, "limits": {limit: value}});
                 self.world.insist(0, None, (Method::POST, path::ADMIN_LIMITS_SET, Some(limits)))?;
+            }
+            Command::Revoke(client) => {
+                let key = json!({"key": self.key_of(client)?});
+                self.world.insist(0, None, (Method::POST, path::ADMIN_DELETE, Some(key)))?;
             }
             Command::Commits => {
                 let (index, _) = self.world.hosts[0]
