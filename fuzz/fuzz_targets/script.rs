@@ -1,3 +1,5 @@
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|input: &[u8]| _ = lua::fuzz::script(input));
+libfuzzer_sys::fuzz_target!(|input: &[u8]| {
+    lua::fuzz::script(input);
+});
