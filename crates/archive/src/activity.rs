@@ -48,7 +48,8 @@ pub(crate) fn of(
                 continue;
             };
             let count = |is: fn(&Write) -> bool| command.writes.iter().filter(|write| is(write)).count() as u64;
-            let written = count(|write| !matches!(write, Write::Check { .. } | Write::Publish { .. }));
+            let written =
+                count(|write| !matches!(write, Write::Check { .. } | Write::Publish { .. } | Write::Script { .. }));
             let (deleted, flushed) = (count(Write::is_delete), flushed_by(command));
             events.extend((flushed != 0).then(|| (command.scope, event(EventKind::Flush(flushed)))));
             if written > 0 {

@@ -7,7 +7,7 @@ use state::collection::{Kind, Member, Score, cursor};
 
 use crate::{
     arguments::{Args, bounded, choice, double, integer},
-    collection::Collection,
+    collection::{Collection, INTEGERS_MAX},
     error::{Abort, Done, Error},
     members::{Shape, reply_members},
     options::Options,
@@ -175,6 +175,8 @@ impl Op<'_> {
                         tx.context.work.tick();
                         Score::new(*score)
                     });
+                } else if result.len() <= INTEGERS_MAX {
+                    result.sort_by_cached_key(|((_, name), _)| resp::integer::parse(name));
                 }
                 let value = |score| if shape == Shape::Pairs { Score::new(score).value().to_vec() } else { Vec::new() };
                 let members = result

@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 
 use resp::reply::Sink;
 use state::{
-    collection::{Edit, Kind, Member, Members, Source},
+    collection::{Kind, Member, Members, Source},
     kv::Key,
     query::Stored,
 };
@@ -131,11 +131,7 @@ impl<'a> BlockingPop<'a> {
         let Take::Entries(read) = self.take else { return summary.map_or(0, |summary| summary.length) };
         let members =
             summary.and(stored).and_then(|stored| Members::of(stored).ok()?).unwrap_or(Members::new(Kind::Stream));
-        read.available(
-            at,
-            key.clone(),
-            Collection { members: Arc::new(members), edit: Edit::new(Kind::Stream, false), source, work },
-        )
+        read.available(at, key.clone(), Collection::new(Arc::new(members), false, source, work))
     }
 
     /// Makes one attempt, and returns whether it has found anything. There is no `waiter` inside an `EXEC` or a script.

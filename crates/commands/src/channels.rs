@@ -13,6 +13,9 @@ use crate::{
 /// The most bytes of a pattern.
 const PATTERN_BYTES_MAX: usize = 1_024;
 
+/// The channel on which the target of a `REDIRECT` gets invalidations over RESP2.
+pub const INVALIDATIONS: &[u8] = b"__redis__:invalidate";
+
 /// What a subscription names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
@@ -74,10 +77,12 @@ impl Kind {
             || (self == Self::Pattern && notifications::may_begin_with(self.prefix(name)))
     }
 
-    /// Whether a caller may subscribe. Anybody may ask for notifications, because each is filtered by its key.
+    /// Whether a caller may subscribe. Anybody may ask for notifications and invalidations, because each is filtered by its key.
     pub fn is_permitted(self, name: &[u8], rights: &Rights) -> bool {
         let prefix = self.prefix(name);
-        rights.may_read(prefix) || (prefix.starts_with(notifications::STEM) && self.hears_notifications(name))
+        rights.may_read(prefix)
+            || (self == Self::Channel && name == INVALIDATIONS)
+            || (prefix.starts_with(notifications::STEM) && self.hears_notifications(name))
     }
 }
 

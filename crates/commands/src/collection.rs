@@ -7,6 +7,7 @@
 
 use std::sync::Arc;
 
+use resp::integer;
 use state::collection::{Edit, Kind, Member, MemberValue, Members, Order, Scan, Source, stream};
 
 use crate::{
@@ -14,7 +15,11 @@ use crate::{
     work::Work,
 };
 
+mod deadlines;
 mod sample;
+
+/// A set of up to so many integers is listed in ascending order.
+pub(crate) const INTEGERS_MAX: usize = 512;
 
 /// A command's copy of a collection. An absent key is an empty collection.
 pub(crate) struct Collection<'a> {
@@ -23,13 +28,19 @@ pub(crate) struct Collection<'a> {
     pub(crate) edit: Edit,
     pub(crate) source: Source<'a>,
     pub(crate) work: &'a Work<'a>,
+    /// Set for a hash that had deadlines when it was opened.
+    moment: Option<deadlines::Moment>,
 }
 
 impl<'a> Collection<'a> {
+    /// If it `is_new`, it replaces whatever its key holds.
+    pub(crate) fn new(members: Arc<Members>, is_new: bool, source: Source<'a>, work: &'a Work<'a>) -> Self {
+        Self { edit: Edit::new(members.summary().kind, is_new), members, source, work, moment: None }
+    }
+
     /// A copy to read while this one changes.
     pub(crate) fn copy(&self) -> Self {
-        let (members, edit) = (self.members.clone(), Edit::new(self.kind(), false));
-        Self { members, edit, source: self.source, work: self.work }
+        Self { moment: self.moment, ..Self::new(self.members.clone(), false, self.source, self.work) }
     }
 
     pub(crate) fn kind(&self) -> Kind {
@@ -37,7 +48,7 @@ impl<'a> Collection<'a> {
     }
 
     pub(crate) fn len(&self) -> u64 {
-        self.members.summary().length
+        self.members.summary().length - self.moment.map_or(0, |moment| moment.expired)
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -46,7 +57,8 @@ impl<'a> Collection<'a> {
 
     /// The value of a member.
     pub(crate) fn get(&self, name: &[u8]) -> Result<Option<MemberValue<'_>>, Abort> {
-        let value = self.members.get(self.source, name)?;
+        let is_hidden = self.moment.map_or(Ok(false), |moment| self.has_expired(moment, name))?;
+        let value = if is_hidden { None } else { self.members.get(self.source, name)? };
         self.work.member(name.len() + value.as_ref().map_or(0, |value| value.len()))?;
         Ok(value)
     }
@@ -63,21 +75,42 @@ impl<'a> Collection<'a> {
 
     /// Removes all members, at a cost that does not depend on their number.
     pub(crate) fn clear(&mut self) {
-        (self.members, self.edit) = (Arc::new(Members::new(self.kind())), Edit::new(self.kind(), true));
+        *self = Self::new(Arc::new(Members::new(self.kind())), true, self.source, self.work);
     }
 
     fn change(&mut self, name: &[u8], value: Option<&[u8]>) -> Result<bool, Abort> {
+        self.count_change(name.len() + value.map_or(0, <[u8]>::len))?;
+        let is_hidden = self.moment.map_or(Ok(false), |moment| self.has_expired(moment, name))?;
+        if is_hidden && value.is_none() {
+            return Ok(false);
+        }
+        if let Some(moment) = &mut self.moment {
+            moment.expired -= u64::from(is_hidden);
+        }
+        Ok(Arc::make_mut(&mut self.members).change(self.source, &mut self.edit, name, value)? && !is_hidden)
+    }
+
+    #[inline]
+    fn count_change(&self, bytes: usize) -> Result<(), Abort> {
         self.work.check_bound(
             self.edit.weight_bytes(),
             [3 * state::bounds::VALUE_BYTES_MAX_LIMIT; 2],
             Error::TOO_MANY_CHANGES,
         )?;
-        self.work.change(name.len() + value.map_or(0, <[u8]>::len))?;
-        Ok(Arc::make_mut(&mut self.members).change(self.source, &mut self.edit, name, value)?)
+        self.work.change(bytes)
     }
 
     /// The members from a start on.
     pub(crate) fn scan<'s>(&'s self, order: Order<'_>) -> Walk<'s> {
+        let all = self.scan_with_expired(order);
+        if self.moment.is_none() {
+            return all;
+        }
+        Box::new(all.filter_map(|member| member.and_then(|it| Ok((!self.hides(&it.name)?).then_some(it))).transpose()))
+    }
+
+    /// As [`Collection::scan`], with the fields that it [hides](Collection::hides).
+    pub(crate) fn scan_with_expired<'s>(&'s self, order: Order<'_>) -> Walk<'s> {
         self.counted(self.members.scan(self.source, order))
     }
 
@@ -103,6 +136,24 @@ impl<'a> Collection<'a> {
             Kind::List => Order::Position(self.members.first()),
             Kind::Stream => Order::Names(&[], stream::END),
         })
+    }
+
+    /// All members in Redis's order, if Redis would keep them in an ordered array. Libraries rely on that.
+    pub(crate) fn compact(&self) -> Result<Option<Vec<Member<'_>>>, Abort> {
+        const SCORED_MAX: u64 = 128;
+        const SCORED_BYTES_MAX: u64 = SCORED_MAX * (64 + 8);
+        match self.kind() {
+            Kind::SortedSet if self.len() <= SCORED_MAX && self.members.summary().bytes <= SCORED_BYTES_MAX => {
+                self.all().collect::<Result<_, _>>().map(Some)
+            }
+            Kind::Set if self.len() <= INTEGERS_MAX as u64 => {
+                let integers = self.all().map(|member| member.map(|it| integer::parse(&it.name).map(|_| it)));
+                let mut integers: Option<Vec<_>> = integers.collect::<Result<_, _>>()?;
+                integers.iter_mut().for_each(|all| all.sort_by_cached_key(|member| integer::parse(&member.name)));
+                Ok(integers)
+            }
+            _ => Ok(None),
+        }
     }
 }
 

@@ -14,14 +14,14 @@ use crate::{
     connection::{Control, Local},
     database::select,
     error::{Abort, Done, Error},
-    hashes, hyperloglog,
+    geo, hashes, hyperloglog,
     keys::{self, deletes},
     lists, members,
     script::{self, Eval},
     server, sets,
     sort::Sort,
     sorted_sets, streams,
-    strings::{self, bitmaps, bits},
+    strings::{self, bitmaps, bits, subsequence},
     transaction::{Answer, Sizes, Transaction},
 };
 
@@ -50,6 +50,12 @@ pub enum Op<'a> {
     Bits(bits::Op),
     /// A command on a hash.
     Hash(hashes::Op<'a>),
+    /// A command on the deadlines of a hash's fields.
+    Fields(hashes::expiry::Op<'a>),
+    /// A command that reads the places in a sorted set.
+    Geo(geo::Op<'a>),
+    /// `LCS`
+    Lcs(Result<subsequence::Lcs, Error>),
     /// A command on a set.
     Set(sets::Op<'a>),
     /// A command on a sorted set.
@@ -230,6 +236,9 @@ impl<'a> Command<'a> {
             Op::String(op) => op.run(key(tx)?, tx, reply)?,
             Op::Bits(op) => op.run(key(tx)?, tx, reply)?,
             Op::Hash(op) => op.run(&key(tx)?, tx, reply)?,
+            Op::Fields(op) => op.run(&key(tx)?, tx, reply)?,
+            Op::Geo(op) => op.run(self.args, tx, reply)?,
+            Op::Lcs(lcs) => subsequence::run(lcs, self.args, tx, reply)?,
             Op::Set(op) => op.run(&key(tx)?, tx, reply)?,
             Op::SortedSet(op) => op.run(&key(tx)?, tx, reply)?,
             Op::List(op) => op.run(&key(tx)?, tx, reply)?,

@@ -1,4 +1,4 @@
-//! The commands of hashes. [`members`](crate::members) has those that other types have too.
+//! The commands of hashes. [`members`](crate::members) has those that other types have too, and [`expiry`] those on deadlines.
 
 use resp::reply::Sink;
 use state::{collection::Kind::Hash, kv::Key};
@@ -9,6 +9,8 @@ use crate::{
     error::{Done, Error},
     transaction::{Answer, Transaction},
 };
+
+pub(crate) mod expiry;
 
 /// A command on a hash.
 pub enum Op<'a> {
@@ -64,7 +66,7 @@ impl Op<'_> {
                 let old = hash.get(field)?.map_or(Ok(0), |old| integer(&old));
                 let old = old.map_err(|_| Error::text("hash value is not an integer"))?;
                 let sum = old.checked_add(delta).ok_or(Error::OVERFLOW)?;
-                hash.set(field, sum.to_string().as_bytes())?;
+                hash.update(field, sum.to_string().as_bytes())?;
                 reply.integer(sum);
             }
             Self::AddFraction(field, delta) => {
@@ -72,7 +74,7 @@ impl Op<'_> {
                 let old = Decimal::parse(hash.get(field)?.as_deref().unwrap_or(b"0"));
                 let sum = old.ok_or(Error::text("hash value is not a float"))?.plus(delta).ok_or(Error::NOT_FINITE)?;
                 let sum = sum.to_text();
-                hash.set(field, sum.as_bytes())?;
+                hash.update(field, sum.as_bytes())?;
                 reply.bytes(sum.as_bytes());
             }
         }

@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use state::{
     api_keys::Entity,
     collection::Kind,
+    feature::Feature,
     ids::{ScopeId, Store},
     kv::Key,
     space::Space,
@@ -37,6 +38,9 @@ pub trait Host: Sync {
     fn has_watcher(&self, store: Store, scope: ScopeId, key: &Key) -> bool;
     /// The number of subscriptions on this node that match a channel.
     fn receivers(&self, scope: ScopeId, is_sharded: bool, channel: &[u8]) -> usize;
+    /// The most connections that a tenant may have to this node.
+    fn connections_max(&self, tenant: &Entity) -> u64;
+
     /// How many nodes have each acknowledged write of a store at least.
     fn quorum(&self, store: Store) -> usize;
     /// A tenant's figures on this node, for `INFO`. Counting the keys that expire may be slow.
@@ -51,6 +55,11 @@ pub trait Host: Sync {
     fn has_waiters(&self, queue: QueueName<'_>, length: u64) -> bool;
     /// Removes a waiter from a wait queue.
     fn leave(&self, queue: QueueName<'_>, ticket: Ticket);
+}
+
+/// The version of Redis that a cluster at this feature level reports.
+pub fn redis_version(level: u32) -> &'static str {
+    if Feature::FieldExpiry.is_in(level) { resp::REDIS_VERSION } else { resp::FORMER_REDIS_VERSION }
 }
 
 /// The cursors, scripts and interpreters of a node, and its random numbers.
@@ -74,6 +83,11 @@ impl Caches {
     /// A tenant's script.
     pub fn script(&self, scope: ScopeId, digest: Digest) -> Option<Source> {
         self.scripts.get(scope, digest)
+    }
+
+    /// Adds a script that is known to compile.
+    pub fn add_script(&self, scope: ScopeId, source: &Source) {
+        self.scripts.remember(scope, source.digest(), source.clone());
     }
 
     /// Forgets all scripts of a tenant.
@@ -139,8 +153,12 @@ pub struct Figures {
     pub blocked: u64,
     /// The connections that have authenticated, the closed ones included.
     pub connections: u64,
+    /// The logins that were refused for the limit on connections.
+    pub rejected_connections: u64,
     /// Their traffic.
     pub traffic: Traffic,
+    /// The keys that have expired in both stores.
+    pub expired_keys: u64,
     /// The keys that the Cache has evicted.
     pub evicted_keys: u64,
     /// The bytes that count against the quota of each store.

@@ -4,23 +4,26 @@ use resp::reply::Sink;
 use state::{
     collection::Kind,
     command::{Condition, Write},
-    kv::{Key, Value},
 };
 
-use self::{expiry::Expire, scan::Scan};
+use self::{
+    expiry::Expire,
+    moving::{copy_key, move_key, rename},
+    scan::Scan,
+};
 use crate::{
     Database,
-    arguments::{Args, integer, is},
-    collection::Collection,
+    arguments::{Args, bounded, integer, is},
     database::select,
     error::{Abort, Done, Error},
     options::Options,
+    strings::set::{Expiry, SetOptions, Syntax},
     time::Unit,
-    transaction::Sizes,
-    transaction::{Entry, Transaction},
+    transaction::{Answer, Entry, Sizes, Transaction},
 };
 
 pub(crate) mod expiry;
+mod moving;
 pub(crate) mod scan;
 
 /// A command on keys.
@@ -48,8 +51,14 @@ pub enum Op<'a> {
     GetMany(Args<'a>),
     SetMany {
         pairs: &'a [[&'a [u8]; 2]],
-        if_absent: bool,
+
+        /// Whether all keys must exist, or none may.
+        must_exist: Option<bool>,
+        expiry: Expiry,
+        answer: Answer,
     },
+    /// `MOVE`, with the number of the other database.
+    Move(&'a [u8], i64),
     Count,
     Random,
     /// `KEYS`
@@ -84,9 +93,27 @@ pub(crate) fn copy(args: Args<'_>) -> Parsed<'_> {
 /// `<MSET | MSETNX> key value [key value ...]`
 pub(crate) fn set_many(args: Args<'_>, if_absent: bool) -> Parsed<'_> {
     match args[1..].as_chunks() {
-        (pairs, []) => Ok(Op::SetMany { pairs, if_absent }),
+        (pairs, []) => Ok(Op::SetMany {
+            pairs,
+            must_exist: if_absent.then_some(false),
+            expiry: Expiry::Never,
+            answer: if if_absent { Answer::Integer } else { Answer::Status },
+        }),
         _ => Err(Error::arity(if if_absent { "msetnx" } else { "mset" })),
     }
+}
+
+/// `MSETEX numkeys key value [key value ...] [NX | XX] [EX s | PX ms | EXAT unix-s | PXAT unix-ms | KEEPTTL]`
+pub(crate) fn set_many_expiring(args: Args<'_>) -> Parsed<'_> {
+    let count = bounded(args[1], 1..=i32::MAX.into(), "invalid numkeys value or out of range")? as usize;
+    let (pairs, options) = args[2..].split_at_checked(2 * count).ok_or(Error::SYNTAX)?;
+    let options = SetOptions::parse(options, Syntax::SetMany)?;
+    Ok(Op::SetMany {
+        pairs: pairs.as_chunks().0,
+        must_exist: options.condition.existence(),
+        expiry: options.expiry("msetex")?,
+        answer: Answer::Integer,
+    })
 }
 
 /// The writes of `DEL` and `UNLINK`.
@@ -140,10 +167,10 @@ impl Op<'_> {
                     tx.check_reply(reply)?;
                 }
             }
-            Self::SetMany { pairs, if_absent } => match set_pairs(pairs, if_absent, tx)? {
-                is_set if if_absent => reply.count(is_set),
-                _ => reply.ok(),
-            },
+            Self::SetMany { pairs, must_exist, expiry, answer } => {
+                answer.write(set_pairs(pairs, must_exist, expiry, tx)?.then_some(1), reply)
+            }
+            Self::Move(key, number) => reply.count(move_key(key, select(tx.databases(), number)?, tx)?),
             Self::Count => reply.count(tx.count()?),
             Self::Random => reply.optional(scan::random_key(tx)?.as_deref()),
             Self::Matching(pattern) => scan::matching(pattern, tx, reply)?,
@@ -178,76 +205,25 @@ fn encoding(entry: &Entry) -> &'static str {
 }
 
 /// Sets all keys or none, and returns whether it has set them.
-fn set_pairs(pairs: &[[&[u8]; 2]], if_absent: bool, tx: &mut Transaction<'_>) -> Result<bool, Abort> {
-    for [key, _] in if if_absent { pairs } else { &[] } {
-        if peek(tx, key)?.is_some() {
+fn set_pairs(
+    pairs: &[[&[u8]; 2]],
+    must_exist: Option<bool>,
+    expiry: Expiry,
+    tx: &mut Transaction<'_>,
+) -> Result<bool, Abort> {
+    for [key, _] in if must_exist.is_some() { pairs } else { &[] } {
+        if must_exist != Some(peek(tx, key)?.is_some()) {
             return Ok(false);
         }
     }
     let pairs = pairs.iter().map(|[key, value]| Ok((tx.key(key)?, tx.value(*value)?)));
     for (key, value) in pairs.collect::<Result<Vec<_>, Error>>()? {
-        tx.put(key, value, None)?;
+        let expires_at_ms = match expiry {
+            Expiry::Never => None,
+            Expiry::Kept => tx.peek(&key)?.and_then(|old| old.expires_at_ms),
+            Expiry::At(time) => Some(time.at_ms(tx)?),
+        };
+        tx.put(key, value, expires_at_ms)?;
     }
     Ok(true)
-}
-
-/// Returns whether the key was moved.
-fn rename(from: Key, to: Key, replaces: bool, tx: &mut Transaction<'_>) -> Result<bool, Abort> {
-    let entry = tx.peek(&from)?.ok_or(Error::NO_SUCH_KEY)?;
-    if from == to || (!replaces && tx.peek(&to)?.is_some()) {
-        return Ok(false);
-    }
-    if tx.may_move(&entry) {
-        tx.rename(&from, &to)?;
-    } else if let Some(entry) = tx.get(&from)? {
-        tx.put(to, tx.value(entry.value())?, entry.expires_at_ms)?;
-        tx.delete(&from)?;
-    }
-    Ok(true)
-}
-
-/// Returns whether the key was copied.
-fn copy_key(
-    from: &Key,
-    (to, target): (Key, Database),
-    replaces: bool,
-    tx: &mut Transaction<'_>,
-) -> Result<bool, Abort> {
-    let home = tx.database;
-    if *from == to && target.store() == home.store() {
-        return Err(Error::text("source and destination objects are the same").into());
-    }
-    let Some(entry) = tx.get(from)? else { return Ok(false) };
-    let source = entry.members().map(|_| tx.any_collection(from, Kind::Hash)).transpose()?;
-    let home_now_ms = tx.now_ms()?;
-    let write = |tx: &mut Transaction<'_>| {
-        // Each store has its own time, so the copy gets the same time to live instead of the same deadline.
-        let now_ms = tx.now_ms()?;
-        let expires_at_ms = entry.expires_at_ms.map(|at_ms| now_ms + at_ms.saturating_sub(home_now_ms));
-        match source {
-            _ if !replaces && tx.peek(&to)?.is_some() => return Ok(false),
-            Some(source) => copy_members(&source, &to, expires_at_ms, tx)?,
-            None => tx.put(to, Value::new(entry.value(), usize::MAX)?, expires_at_ms)?,
-        }
-        Ok(true)
-    };
-    tx.database = target;
-    let is_copied = write(tx);
-    tx.database = home;
-    is_copied
-}
-
-fn copy_members(source: &Collection<'_>, to: &Key, expires_at_ms: Option<u64>, tx: &mut Transaction<'_>) -> Done {
-    let mut copy = tx.new_collection(source.kind())?;
-    let too_large =
-        "the collection is too large to copy: COPY takes at most 100000 members. Page through it, or use RENAME";
-    copy.work.expect_changes(source.len()).map_err(|error| {
-        if copy.work.patience.is_some() { error } else { Error { text: too_large.into(), ..error } }
-    })?;
-    for member in source.all() {
-        let member = member?;
-        copy.set(&member.name, &member.value)?;
-    }
-    std::sync::Arc::make_mut(&mut copy.members).set_first(&mut copy.edit, source.members.first());
-    tx.replace(to, copy, expires_at_ms, "copy_to")
 }

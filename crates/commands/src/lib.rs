@@ -26,7 +26,7 @@ pub use self::{
     command::{Command, Load, Op, Route, Spec},
     database::select,
     error::{Abort, Done, Error, ErrorKind},
-    host::{Caches, DatabaseFigures, Figures, Host, QueueName, Ticket, Waiter},
+    host::{Caches, DatabaseFigures, Figures, Host, QueueName, Ticket, Waiter, redis_version},
     keys::deletes,
     portion::Trimmed,
     seen::Seen,
@@ -49,6 +49,7 @@ mod database;
 mod decimal;
 mod error;
 mod fair_cache;
+mod geo;
 mod hashes;
 mod host;
 mod hyperloglog;
@@ -74,5 +75,6 @@ pub mod testing;
 mod time;
 pub mod tracking;
 mod transaction;
+mod validity;
 mod views;
 mod work;

@@ -106,6 +106,9 @@ pub(crate) fn random<'a>(args: Args<'a>, with_values: Option<&str>) -> Result<Op
 impl Op<'_> {
     pub(crate) fn run(&self, key: &Key, kind: Kind, tx: &mut Transaction<'_>, reply: &mut dyn Sink) -> Done {
         let mut collection = tx.open(key, kind)?;
+        if !matches!(self, Self::Contains(_) | Self::Remove(..)) {
+            collection.check_logged()?;
+        }
         match *self {
             Self::Length => reply.count(collection.len()),
             Self::Contains(name) => reply.count(collection.get(name)?.is_some()),
@@ -170,18 +173,24 @@ fn page<'c>(
     start: u64,
     options: ScanOptions<'_>,
 ) -> Result<(u64, Vec<Member<'c>>), Abort> {
+    if let Some(all) = collection.compact()? {
+        return Ok((0, collection.work.matching(options.pattern, all)?));
+    }
     let count = if collection.members.is_inline() { usize::MAX } else { options.count.min(EXAMINED_MAX) };
     let (mut page, mut bytes, mut next) = (Vec::<Member<'_>>::new(), 0, 0);
-    for member in collection.scan(Order::Cursor(start)) {
+    let mut last = None;
+    for (examined, member) in collection.scan_with_expired(Order::Cursor(start)).enumerate() {
         let member = member?;
-        let is_full = page.len() >= count || bytes >= PAGE_BYTES_MAX;
+        let is_full = page.len() >= count || bytes >= PAGE_BYTES_MAX || examined >= EXAMINED_MAX;
         // Members with the same hash stay on one page.
-        if is_full && page.last().is_some_and(|last| last.cursor() != member.cursor()) {
+        if last.replace(member.cursor()) != last && is_full {
             next = member.cursor();
             break;
         }
         bytes += member.name.len() + member.value.len();
-        page.push(member);
+        if !collection.hides(&member.name)? {
+            page.push(member);
+        }
     }
     Ok((next, collection.work.matching(options.pattern, page)?))
 }

@@ -1,6 +1,6 @@
 //! Keyspace notifications: the channels and events by which Redis announces changes of keys.
 
-use state::changes::{Change, Effect, Removal};
+use state::changes::{Change, Effect, FIELDS_EXPIRED, Removal};
 
 use crate::Database;
 
@@ -22,7 +22,9 @@ pub(crate) fn may_begin_with(start: &[u8]) -> bool {
 
 /// The events of one change, in order.
 pub fn events(change: &Change) -> impl Iterator<Item = &str> {
-    change.events.split_terminator(' ').chain(generic_events(&change.effect).iter().copied())
+    let has_lost_last_field = change.events == FIELDS_EXPIRED && matches!(change.effect, Effect::Delete(_));
+    let generic = if has_lost_last_field { &["del"] } else { generic_events(&change.effect) };
+    change.events.split_terminator(' ').chain(generic.iter().copied())
 }
 
 fn generic_events(effect: &Effect) -> &'static [&'static str] {

@@ -18,7 +18,7 @@ pub use crate::source::{Source, Text};
 use crate::{
     arguments::{Args, Arguments, integer},
     error::{Error, ErrorKind},
-    host::Host,
+    host::{Host, redis_version},
     work::Work,
 };
 
@@ -78,32 +78,29 @@ impl Eval<'_> {
     }
 }
 
-/// The result of looking a script up in a node's cache.
-pub enum Found {
-    /// The script can run.
-    Cached(Source),
-    /// The script must be [compiled](Source::compile) first.
-    New(Source),
-}
-
-impl Source {
-    /// Looks a tenant's script up in this node's cache.
+impl Named<'_> {
+    /// The script's SHA-1.
     ///
     /// # Errors
-    /// If a digest is unknown, or a text is too long.
-    pub fn find(script: Named<'_>, host: &dyn Host, scope: ScopeId) -> Result<Found, Error> {
-        let digest = match script {
-            Named::Digest(digest) => digest,
-            Named::Text(text) if text.len() <= SCRIPT_BYTES_MAX => Digest::of(text),
-            Named::Text(_) => return Err(Error::too_large("a script has at most 256 KiB")),
-        };
-        match (host.caches().script(scope, digest), script) {
-            (Some(source), _) => Ok(Found::Cached(source)),
-            (None, Named::Text(text)) => Ok(Found::New(Self::new(digest, text))),
-            (None, Named::Digest(_)) => Err(Error::NO_SCRIPT),
+    /// If its text is too long.
+    pub fn digest(self) -> Result<Digest, Error> {
+        match self {
+            Self::Digest(digest) => Ok(digest),
+            Self::Text(text) if text.len() <= SCRIPT_BYTES_MAX => Ok(Digest::of(text)),
+            Self::Text(_) => Err(Error::too_large("a script has at most 256 KiB")),
         }
     }
 
+    /// The source of a script that the node does not know. It must be [compiled](Source::compile).
+    ///
+    /// # Errors
+    /// If the command has only its digest.
+    pub fn new_source(self, digest: Digest) -> Result<Source, Error> {
+        if let Self::Text(text) = self { Ok(Source::new(digest, text)) } else { Err(Error::NO_SCRIPT) }
+    }
+}
+
+impl Source {
     /// Compiles the script, and adds it to the node's cache. It may take as long as running a script.
     ///
     /// # Errors
@@ -112,7 +109,7 @@ impl Source {
         let (caches, (code, _)) = (host.caches(), first_line(self.as_ref())?);
         let compile = |heap| {
             work.in_script(heap, || {
-                caches.interpreters.compile(scope.0.as_u128(), bounds(work, heap), self.digest(), code)
+                caches.interpreters.compile(scope.0.as_u128(), bounds(host, work, heap), self.digest(), code)
             })
         };
         match compile(Heap::Small)? {
@@ -120,7 +117,7 @@ impl Source {
             compiled => compiled,
         }
         .map_err(refusal)?;
-        caches.scripts.remember(scope, self.digest(), self.clone());
+        caches.add_script(scope, self);
         Ok(())
     }
 
@@ -170,8 +167,14 @@ pub(crate) fn first_line(text: &[u8]) -> Result<(&[u8], bool), Error> {
     Ok((&text[end..], is_readonly))
 }
 
-pub(crate) fn bounds(work: &Work<'_>, heap: Heap) -> Bounds {
-    Bounds { deadline: work.deadline, lua_time: work.lua_time(), clock: work.clock, heap }
+pub(crate) fn bounds(host: &dyn Host, work: &Work<'_>, heap: Heap) -> Bounds {
+    Bounds {
+        deadline: work.deadline,
+        lua_time: work.lua_time(),
+        clock: work.clock,
+        heap,
+        redis_version: redis_version(host.feature_level()),
+    }
 }
 
 pub(crate) fn refusal(error: lua::Error) -> Error {

@@ -24,6 +24,12 @@ impl Seen {
         Self { revision: row.revision(), expires_at_ms: row.expires_at_ms() }
     }
 
+    /// A version for `WATCH` that also changes when a field expires. It is no condition any more.
+    pub(crate) fn until(self, next_deadline: Option<u64>) -> Self {
+        let mixed = next_deadline.map(|at_ms| at_ms.rotate_left(32) ^ self.expires_at_ms.unwrap_or(0));
+        Self { expires_at_ms: mixed.or(self.expires_at_ms), ..self }
+    }
+
     pub(crate) fn existed(self) -> bool {
         self.revision > 0
     }

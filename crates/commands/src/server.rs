@@ -1,7 +1,11 @@
 //! The commands that use no key: `PING`, `ECHO`, `TIME`, `ROLE`, `WAIT` and `CONFIG`. [`info`] has `INFO`.
 
 use resp::reply::Sink;
-use state::{api_keys::Caller, ids::ScopeId, limits::Limit};
+use state::{
+    api_keys::Caller,
+    ids::{ScopeId, Store},
+    limits::Limit,
+};
 
 use crate::{
     arguments::{Args, integer, is},
@@ -97,10 +101,12 @@ fn write_settings(patterns: Args<'_>, tx: &Transaction<'_>, reply: &mut dyn Sink
     let Quotas { memory_bytes, policy, .. } = Quotas::of(tx.context.caller);
     let (memory_bytes, value_bytes_max) = (memory_bytes.to_string(), tx.value_bytes_max().to_string());
     let databases = tx.databases().layout().count().to_string();
+    let connections_max = tx.context.host.connections_max(&tx.context.caller.entity).to_string();
     let mut settings = vec![
         ("save", ""),
         ("appendonly", "yes"),
         ("databases", &databases),
+        ("maxclients", &connections_max),
         ("maxmemory", &memory_bytes),
         ("maxmemory-policy", policy),
         ("proto-max-bulk-len", &value_bytes_max),
@@ -119,6 +125,8 @@ fn write_settings(patterns: Args<'_>, tx: &Transaction<'_>, reply: &mut dyn Sink
 /// The caller's quotas, and its eviction policy under the name that Redis uses. The root key has no quotas and reports
 /// 0, which Redis clients read as unlimited.
 struct Quotas {
+    /// The store that stands for Redis's memory: the Cache, unless it has none of the tenant's databases.
+    memory: Store,
     memory_bytes: u64,
     disk_bytes: u64,
     policy: &'static str,
@@ -127,10 +135,14 @@ struct Quotas {
 impl Quotas {
     fn of(Caller { entity, .. }: &Caller) -> Self {
         let quota = |bytes| if entity.scope == ScopeId::ROOT { 0 } else { bytes };
+        let uses_cache = entity.databases.layout().iter().any(|database| database.store() == Store::Cache);
+        let (memory, limit) =
+            if uses_cache { (Store::Cache, Limit::BytesInMemory) } else { (Store::Values, Limit::BytesOnDisk) };
         Self {
-            memory_bytes: quota(entity.limits[Limit::BytesInMemory]),
+            memory,
+            memory_bytes: quota(entity.limits[limit]),
             disk_bytes: quota(entity.limits[Limit::BytesOnDisk]),
-            policy: if entity.limits.evicts() { "allkeys-lru" } else { "noeviction" },
+            policy: if uses_cache && entity.limits.evicts() { "allkeys-lru" } else { "noeviction" },
         }
     }
 }

@@ -56,12 +56,12 @@ type Parsed<'a> = Result<Op<'a>, Error>;
 /// The options of `ZADD`.
 #[derive(Clone, Copy, Default)]
 pub struct Add {
-    if_absent: bool,
-    if_present: bool,
-    if_greater: bool,
-    if_less: bool,
-    counts_changes: bool,
-    increments: bool,
+    pub(crate) if_absent: bool,
+    pub(crate) if_present: bool,
+    pub(crate) if_greater: bool,
+    pub(crate) if_less: bool,
+    pub(crate) counts_changes: bool,
+    pub(crate) increments: bool,
 }
 
 impl Add {

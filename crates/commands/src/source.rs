@@ -2,11 +2,15 @@
 
 use std::sync::{
     Arc,
-    atomic::{AtomicU32, Ordering::Relaxed},
+    atomic::{AtomicU32, AtomicU64, Ordering::Relaxed},
 };
 
 use lua::Digest;
 use serde::{Deserialize, Serialize};
+use state::{
+    command::Write,
+    kv::{Key, Value},
+};
 
 /// A script is tried as a read until so many runs in a row have written, and from then on once in this many calls.
 const WRITES_MAX: u32 = 8;
@@ -28,16 +32,29 @@ pub struct Text {
     /// The calls since the last one that is known to have only read.
     #[serde(skip)]
     calls: AtomicU32,
+    /// The Value Store's version of its scripts at which it had this one, plus 1.
+    #[serde(skip)]
+    pub stored_at: AtomicU64,
+    /// The tenant's count of flushes when the script was last valid.
+    #[serde(skip)]
+    pub flushes: AtomicU64,
 }
 
 impl Source {
-    pub(crate) fn new(digest: Digest, text: &[u8]) -> Self {
-        Self { digest: digest.0, text: Arc::new(Text { bytes: text.into(), calls: 0.into() }) }
+    /// A text with this digest.
+    pub fn new(digest: Digest, text: &[u8]) -> Self {
+        Self { digest: digest.0, text: Arc::new(Text { bytes: text.into(), ..Text::default() }) }
     }
 
     /// The SHA-1.
     pub fn digest(&self) -> Digest {
         Digest(self.digest)
+    }
+
+    /// The write that stores it for all nodes.
+    pub fn to_write(&self) -> Write {
+        let digest = Key::new(self.digest().to_string(), usize::MAX).expect("it is not empty");
+        Write::Script { digest, text: Value::new(self.as_ref(), usize::MAX).expect("it has no bound") }
     }
 
     /// Counts a call, and returns whether to try it as a read.

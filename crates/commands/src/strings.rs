@@ -8,7 +8,7 @@ use state::{
     kv::Key,
 };
 
-use self::set::{Condition, Expiry, Set, SetOptions};
+use self::set::{Condition, Expiry, Set, SetOptions, Syntax};
 use crate::{
     arguments::{Args, choice, integer},
     decimal::Decimal,
@@ -19,6 +19,7 @@ use crate::{
 pub(crate) mod bitmaps;
 pub(crate) mod bits;
 pub(crate) mod set;
+pub(crate) mod subsequence;
 
 /// Redis's limit on the string that `SETRANGE` produces, in bytes.
 const STRING_BYTES_MAX: usize = 512 << 20;
@@ -50,7 +51,7 @@ type Parsed<'a> = Result<Op<'a>, Error>;
 
 /// `GETEX key [EX s | PX ms | EXAT unix-s | PXAT unix-ms | PERSIST]`
 pub(crate) fn get_and_expire(args: Args<'_>) -> Parsed<'_> {
-    Ok(Op::GetAndExpire(SetOptions::parse(&args[2..], false)?.expiry("getex")))
+    Ok(Op::GetAndExpire(SetOptions::parse(&args[2..], Syntax::Get)?.expiry("getex")))
 }
 
 /// `GETRANGE key start end`

@@ -145,6 +145,10 @@ impl Host for Node {
         0
     }
 
+    fn connections_max(&self, _: &state::api_keys::Entity) -> u64 {
+        1
+    }
+
     fn quorum(&self, _: Store) -> usize {
         1
     }

@@ -70,6 +70,11 @@ impl Time {
         if is_valid { Ok(time) } else { Err(invalid(command)) }
     }
 
+    /// Parses the time of a field, which may be 0.
+    pub(crate) fn unsigned(text: &[u8], unit: Unit, command: &'static str) -> Result<Self, Error> {
+        if text == b"0" { Self::parse(text, unit, command) } else { Self::positive(text, unit, command) }
+    }
+
     /// The time to live, if it does not depend on a clock.
     pub(crate) fn ttl_ms(self) -> Option<u64> {
         (!self.unit.is_absolute()).then_some(self.ms.max(0).cast_unsigned())

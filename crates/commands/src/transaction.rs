@@ -279,15 +279,27 @@ impl<'a> Transaction<'a> {
     /// The key's version in the view, for `WATCH`.
     pub(crate) fn see(&self, key: &Key) -> Result<Seen, Abort> {
         self.permit_read(key.as_bytes())?;
-        Ok(Seen::of(self.context.views.get(self.database.store(), self.scope(), key)?.as_ref()))
+        let stored = self.context.views.get(self.database.store(), self.scope(), key)?;
+        Ok(Seen::of(stored.as_ref()).until(self.next_deadline(stored.map(Entry::of).transpose()?)?))
+    }
+
+    /// When the next field of a watched hash expires.
+    fn next_deadline(&self, entry: Option<Entry>) -> Result<Option<u64>, Abort> {
+        match entry.map(|entry| entry.content) {
+            Some(Content::Collection(members)) if members.first_deadline().is_some() => Ok(self
+                .read_copy(members, false)?
+                .next_deadline()?
+                .inspect(|at_ms| self.context.work.validity.rely_on(self.database.store(), b"", *at_ms))),
+            Some(_) | None => Ok(None),
+        }
     }
 
     /// Whether the key still has this version. If so, that becomes a condition of the batch.
     pub(crate) fn is_unchanged(&mut self, key: &Key, seen: Seen) -> Result<bool, Abort> {
-        self.peek(key)?;
+        let entry = self.peek(key)?;
         self.watched.push(self.database.store());
         match self.rows().get(key).map(|row| row.base) {
-            Some(Base::View(now)) => Ok(now == seen),
+            Some(Base::View(now)) => Ok(now.until(self.next_deadline(entry)?) == seen),
             // The client may have seen that write, whose version only a new view has.
             Some(Base::Batch) if self.context.batch.is_some_and(WriteBatch::is_ahead) => Err(Abort::NeedsOwnBatch),
             Some(Base::Batch | Base::Unread) | None => Ok(false),
@@ -316,6 +328,15 @@ impl<'a> Transaction<'a> {
         self.count_added(channel.as_bytes().len() + payload.as_bytes().len());
         self.messages.push(Write::Publish { channel, payload, after: self.context.published_before });
         Ok(())
+    }
+
+    /// Notes that the selected database was emptied, and tells the clients that cache keys.
+    pub(crate) fn announce_flush(&mut self) {
+        if self.flushed.replace(self.database.store()).is_none()
+            && Feature::Redirects.is_in(self.context.host.feature_level())
+        {
+            self.messages.push(Write::flushed());
+        }
     }
 
     /// Gives the key another expiry, or none, if it exists. An expiry in the past deletes the key.

@@ -16,6 +16,7 @@ use timing::LUA_TIME_MAX;
 use crate::{
     error::{Abort, Done, Error},
     glob,
+    validity::Validity,
 };
 
 /// A transaction that deletes this many keys needs extra time, and may list more keys.
@@ -80,6 +81,7 @@ pub struct Work<'a> {
     pub patience: Option<Duration>,
     /// Whether scripts end with [`Abort::Writes`] at their first command that writes.
     pub only_reads: bool,
+    pub(crate) validity: Validity,
     spent_bytes: Cell<usize>,
     next_check_bytes: Cell<usize>,
     ticks: Cell<usize>,
@@ -114,6 +116,7 @@ impl<'a> Work<'a> {
             heap: HeapSize::Full,
             patience: None,
             only_reads: false,
+            validity: Validity::default(),
             spent_bytes: 0.into(),
             next_check_bytes: BYTES_PER_CHECK.into(),
             began: None.into(),

@@ -211,6 +211,11 @@ impl<E: Engine> Group<E> {
         self.inner.shared.control_version()
     }
 
+    /// Returns a counter that increases before the removal of any script is acknowledged.
+    pub fn scripts_version(&self) -> u64 {
+        self.inner.shared.scripts_version()
+    }
+
     /// Returns how long ago this member last received an append or a heartbeat from the leader, or `None` if it never
     /// did. Stale reads report this value. It does not include any lag in replicating or applying entries. On the
     /// leader it is the age of its last quorum.

@@ -55,8 +55,6 @@ impl Ahead {
     }
 
     fn run_waiting(&mut self, executor: &Executor) {
-        let Ok(now_ms) = executor.service.now_ms(self.batch.store) else { return self.ran.is_open = false };
-        self.batch.views.advance(self.batch.store, now_ms);
         self.batch.run_waiting(executor, &mut self.ran);
     }
 

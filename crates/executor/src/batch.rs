@@ -131,6 +131,8 @@ impl Batch {
 
     /// Takes and runs the jobs that have arrived since. The batch must have writes, or be confirmed later.
     pub(crate) fn run_waiting(&mut self, executor: &Executor, ran: &mut Ran) {
+        let Ok(now_ms) = executor.service.now_ms(self.store) else { return ran.is_open = false };
+        self.views.advance(self.store, now_ms);
         let (id, steps_max) = ((self.caller.scope(), self.store), self.steps_max.saturating_sub(ran.steps));
         let (mut jobs, now) = (executor.queues.take_of(id, &self.caller, steps_max, Purpose::Batch), Instant::now());
         ran.is_open = !jobs.is_empty();
@@ -276,6 +278,7 @@ impl Batch {
                             && Feature::Receipts.is_in(node.0.feature_level()) =>
                     {
                         response.end_step(Outcome::Continue(Default::default()), None);
+                        store_scripts(job, ran, response);
                         ran.steps += 1;
                         return Ok(false);
                     }
@@ -297,6 +300,7 @@ impl Batch {
             if response.failure.is_some() {
                 break;
             }
+            store_scripts(job, ran, response);
             ran.steps += 1;
             // Reads of two stores are ordered only within one step.
             if ran.steps >= self.steps_max || ran.writes.is_full() || self.views.older().is_some() {
@@ -351,6 +355,7 @@ impl Batch {
             response.fail(request, &error);
             return Ok(());
         }
+
         if effects.publishes {
             // The worker fills the position in after the commit.
             response.published = Some(0);
@@ -404,6 +409,14 @@ impl Batch {
             Store::Values => entity.limits[Limit::BytesOnDisk],
         };
         Some(i64::try_from(quota_bytes).unwrap_or(i64::MAX).saturating_sub_unsigned(used_bytes))
+    }
+}
+
+/// Adds a job's new scripts to the commit of its first step.
+fn store_scripts(job: &Job, ran: &mut Ran, response: &Response) {
+    if !job.request.scripts.is_empty() && response.ended.len() == 1 {
+        job.request.scripts.iter().for_each(|source| ran.writes.add_script(source));
+        ran.add_writer(job.deadline + job.request.commit_time);
     }
 }
 

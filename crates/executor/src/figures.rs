@@ -57,10 +57,15 @@ impl Info {
             redis.traffic.each().map(|it| it.load(Relaxed));
         let (run_id, traffic) = (self.run_id, Traffic { commands, errors, hits, misses, input_bytes, output_bytes });
         let mut figures = Figures { run_id, uptime, connected, blocked, connections, traffic, ..Figures::default() };
+        figures.rejected_connections = redis.rejected_connections.load(Relaxed);
         for store in [Store::Values, Store::Cache] {
             let Some(reader) = service.local_reader(store) else { continue };
             let usage = reader.usage(scope)?;
             figures.used_bytes[store as usize] = usage.bytes;
+            figures.expired_keys += match &reader {
+                AnyReader::Values(reader) => reader.expired_keys(scope)?,
+                AnyReader::Cache(reader) => reader.expired_keys(scope)?,
+            };
             if let AnyReader::Cache(reader) = &reader {
                 figures.evicted_keys = reader.evicted_keys(scope)?;
             }

@@ -5,6 +5,7 @@ use state::{
     api_keys::Entity,
     ids::{ScopeId, Store},
     kv::Key,
+    limits::Limit,
 };
 
 use crate::Executor;
@@ -40,6 +41,11 @@ impl Host for Executor {
 
     fn receivers(&self, scope: ScopeId, is_sharded: bool, channel: &[u8]) -> usize {
         self.hubs.receivers(scope, if is_sharded { Kind::Shard } else { Kind::Channel }, channel)
+    }
+
+    fn connections_max(&self, tenant: &Entity) -> u64 {
+        (self.service.in_flight.connections.share_max() as u64)
+            .min(tenant.limits.get(Limit::Connections).unwrap_or(u64::MAX))
     }
 
     fn quorum(&self, store: Store) -> usize {

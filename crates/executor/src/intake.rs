@@ -53,6 +53,9 @@ pub(crate) async fn serve_peers(executor: Weak<Executor>, mut inbox: UnboundedRe
                 Some((executor, (Message::Census(question), _))) => {
                     Some(wire::encode(&question.answer(&executor.hubs).await))
                 }
+                Some((executor, (Message::Invalidate(message), _))) => {
+                    Some(wire::encode(&executor.receive_invalidations(message)))
+                }
                 None => None,
             }));
         });

@@ -40,6 +40,7 @@ pub use self::{
     error::{Class, Error, Obstacle, is_failed_condition},
     operations::{Flush, Writes},
     request::{Ended, Progress, Request, Response},
+    scripts::Found,
     steps::Steps,
     submit::{Attempt, Attempted, Client, Operation, Patience, Policy},
     summons::Summons,
@@ -62,7 +63,9 @@ mod job;
 mod operations;
 mod queues;
 mod receipts;
+mod redirects;
 mod request;
+mod scripts;
 mod steps;
 mod submit;
 mod summons;
@@ -90,6 +93,7 @@ pub struct Executor {
     threads: Threads,
     caches: Caches,
     queues: queues::Queues,
+    routes: redirects::Routes,
     wait_queues: wait_queues::WaitQueues,
 }
 
@@ -108,6 +112,7 @@ impl Executor {
             threads,
             caches,
             queues,
+            routes: redirects::Routes::default(),
             wait_queues,
         });
         tokio::spawn(intake::serve_peers(Arc::downgrade(&executor), inbox));

@@ -4,7 +4,7 @@
 
 use std::{collections::BTreeSet, mem, ops::Range, sync::Arc, time::Duration};
 
-use commands::{Database, Load, Outcome, Step};
+use commands::{Database, Load, Outcome, Step, script::Source};
 use pubsub::Footprint;
 use resp::reply::{Version, Writer};
 use serde::{Deserialize, Serialize};
@@ -50,9 +50,12 @@ pub struct Request {
     /// The memory that a follower reserves for the replies before it forwards the request. Set after `Failure::NeedsReplyMemory`.
     #[serde(skip)]
     pub reply_bytes: usize,
-    /// The database of each step, unless all have `database`. They are of one store. This needs feature level 9, and travels last.
+    /// The database of each step, unless all have `database`. They are of one store. This needs feature level 9, and travels after those.
     #[serde(skip)]
     pub databases: Vec<Database>,
+    /// The [scripts](crate::scripts) that are stored with the first commit. This needs feature level 9, and travels last.
+    #[serde(skip)]
+    pub scripts: Vec<Source>,
     /// The memory for computing that the client's request holds on this node.
     #[serde(skip)]
     pub held_bytes: usize,
@@ -86,6 +89,7 @@ impl Request {
             is_patient: false,
             reply_bytes: 0,
             databases: Vec::new(),
+            scripts: Vec::new(),
             held_bytes: 0,
         }
     }
@@ -115,9 +119,9 @@ impl Request {
         self.bytes() + sources.map(|source| source.as_ref().len()).sum::<usize>()
     }
 
-    /// The size of its steps.
+    /// The size of its steps and new scripts.
     pub(crate) fn bytes(&self) -> usize {
-        self.steps.iter().map(Step::bytes).sum()
+        self.steps.iter().map(Step::bytes).chain(self.scripts.iter().map(|source| source.as_ref().len())).sum()
     }
 }
 

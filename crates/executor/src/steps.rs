@@ -2,7 +2,7 @@
 
 use std::{mem, pin::pin, sync::Arc};
 
-use commands::{Load, Part, Step, Views};
+use commands::{Load, Outcome, Part, Step, Views};
 use state::ids::{ScopeId, Store};
 use timing::{RETRY_PAUSE, TRIAL_TIME_MAX};
 use tokio::time::Instant;
@@ -14,7 +14,7 @@ use crate::{
     error::Error,
     job::Submitter,
     request::{Failure, Progress, Request, Response},
-    reserve_reply,
+    reserve_reply, scripts,
     submit::{Attempt, Attempted, Client, Operation, Patience, Safeguard},
     summons::Summons,
 };
@@ -57,7 +57,10 @@ impl<'a> Steps<'a> {
             all.store = Store::Cache;
         }
         let next = all.clone();
-        let has_trial = all.load == Load::Script && all.progress.is_none() && Step::may_only_read(&all.steps);
+        let has_trial = all.load == Load::Script
+            && all.progress.is_none()
+            && all.scripts.is_empty()
+            && Step::may_only_read(&all.steps);
         Self {
             executor,
             next,
@@ -198,6 +201,15 @@ impl<C: Client> Operation<C> for Steps<'_> {
             // The leader does not tell a request with a receipt that its tenant has moved.
             executor.check_caller(caller)?;
         }
+        if !self.next.scripts.is_empty() && !scripts::share_commit(&self.next) {
+            let stored = Box::pin(executor.store_scripts(
+                caller,
+                &mut self.next.scripts,
+                attempt.deadline + attempt.commit_time(),
+            ))
+            .await;
+            stored.inspect(|()| self.all.scripts.clear())?;
+        }
         (attempt.policy.store, attempt.load) = (store, self.all.load);
         let request = Request {
             progress: self.progress(caller.scope(), attempt),
@@ -227,6 +239,10 @@ impl<C: Client> Operation<C> for Steps<'_> {
             return Ok(None);
         }
         self.answered += done;
+        // A step that the quota has refused has had no commit.
+        if response.ended.iter().any(|ended| ended.outcome != Outcome::Error) {
+            self.all.scripts.clear();
+        }
         if self.answered < self.all.steps.len() {
             // Whatever ended this request early may end the next one too, so that one is not much longer.
             self.next = self.all.part(self.answered..self.all.steps.len().min(self.answered + 4 * done));

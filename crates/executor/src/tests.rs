@@ -2,11 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use commands::{
-    Abort, Arguments, Database, Load, Part, QueueName, Step, Views, Waiter,
-    script::{Found, Source},
-    testing::Node,
-};
+use commands::{Abort, Arguments, Database, Load, Part, QueueName, Step, Views, Waiter, testing::Node};
 use futures_util::FutureExt;
 use resp::reply::Version;
 use service::{
@@ -137,7 +133,7 @@ async fn a_script_that_begins_late_has_its_whole_time_only_if_its_client_waits_l
     let (node, mut batch) = (Node::new(1), batch_of(&["PING", "PING"]));
     let args: [&[u8]; 3] = [b"EVAL", b"for i = 1, 5000 do redis.call('GET', 'a') end return 1", b"0"];
     let commands::Op::Eval(eval) = commands::Command::parse(&args).unwrap().op else { panic!() };
-    let (Found::New(source) | Found::Cached(source)) = Source::find(eval.script, &node, ScopeId::ROOT).unwrap();
+    let source = eval.script.new_source(eval.script.digest().unwrap()).unwrap();
     let steps: Arc<[Step]> = [Step::Single(Part::Script(eval.invocation(source)))].into();
     batch.jobs.iter_mut().for_each(|job| job.request.steps = steps.clone());
     batch.jobs[1].request.commit_time = REQUEST_TIME_MAX;

@@ -7,7 +7,10 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use commands::{Database, Load, Outcome, Step, script::Source};
 use serde::{Deserialize, Serialize};
 use service::stats::Refusal;
-use state::ids::ApiKeyHash;
+use state::{
+    ids::{ApiKeyHash, ScopeId},
+    kv::Key,
+};
 
 use crate::request::{Ended, Failure, Progress, Request, Response, Timing};
 
@@ -17,10 +20,12 @@ pub(crate) enum Message {
     /// Requests for the leader, each with the milliseconds until its deadline. The caller is the hash of an API key, or `None` for
     /// the root key. A [`Trailer`] follows from feature level 7 on. Then come two lists with an item for each request: from level 8 on its
     /// commit time and whether it is observed, and from level 9 on whether it is patient and its reply bytes. A third
-    /// list from level 9 on has its databases. From that level on, a script that the message has called before has no text.
+    /// list from level 9 on has its databases and new scripts. From that level on, a script that the message has called before has no text.
     Execute(Option<ApiKeyHash>, Vec<(Request, u64)>),
     /// A question about this node's subscribers.
     Census(pubsub::Question),
+    /// Invalidations for a connection of this node. Needs feature level 9.
+    Invalidate(Invalidations),
 }
 
 #[derive(Serialize, Deserialize)]
@@ -28,6 +33,17 @@ pub(crate) struct Trailer {
     /// The sender's wall clock, in milliseconds since the Unix epoch.
     sent_unix_ms: u64,
     progress: Vec<Option<Progress>>,
+}
+
+/// One message of a [route](crate::redirects). Its response is a [`Target`](pubsub::Target).
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct Invalidations {
+    pub(crate) route: u64,
+    pub(crate) scope: ScopeId,
+    pub(crate) target: u64,
+    /// `None` stands for all keys.
+    pub(crate) keys: Vec<Option<Key>>,
+    pub(crate) is_last: bool,
 }
 
 /// A [`Response`]. The timings of all responses follow from feature level 7 on, and from level 8 on the position, the flushed store and the
@@ -55,7 +71,7 @@ pub(crate) fn encode_requests(caller: Option<ApiKeyHash>, requests: Vec<(Request
     let trailer = Trailer { sent_unix_ms, progress: all().map(|it| it.progress).collect() };
     let times = Vec::from_iter(all().map(|it| (it.commit_time, it.is_observed)));
     let memory = Vec::from_iter(all().map(|it| (it.is_patient, it.reply_bytes)));
-    let databases = Vec::from_iter(all().map(|it| it.databases.clone()));
+    let databases = Vec::from_iter(all().map(|it| (it.databases.clone(), it.scripts.clone())));
     encode(&(Message::Execute(caller, requests), trailer, times, memory, databases))
 }
 
@@ -80,9 +96,9 @@ pub(crate) fn decode_message(bytes: &[u8]) -> Option<(Message, Option<u64>)> {
     };
     let (times, rest) = postcard::take_from_bytes::<Vec<(Duration, bool)>>(rest).unwrap_or_default();
     let (memory, rest) = postcard::take_from_bytes::<Vec<(bool, usize)>>(rest).unwrap_or_default();
-    let mut databases = postcard::from_bytes::<Vec<Vec<Database>>>(rest).unwrap_or_default().into_iter();
+    let mut databases = postcard::from_bytes::<Vec<(Vec<Database>, Vec<Source>)>>(rest).unwrap_or_default().into_iter();
     for (at, ((request, _), progress)) in requests.iter_mut().zip(progress).enumerate() {
-        (request.progress, request.databases) = (progress, databases.next().unwrap_or_default());
+        (request.progress, (request.databases, request.scripts)) = (progress, databases.next().unwrap_or_default());
         (request.commit_time, request.is_observed) = times.get(at).copied().unwrap_or_default();
         // Earlier releases give only patient requests a commit time.
         (request.is_patient, request.reply_bytes) =

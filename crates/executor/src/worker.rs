@@ -331,6 +331,10 @@ impl Worker {
         if is_failed_condition(&error) {
             return Ok(Attempt::Conflict { steps });
         }
+        if matches!(error, service::Error::DiskFull) && batch.jobs.iter().any(|job| !job.request.scripts.is_empty()) {
+            batch.jobs.iter_mut().for_each(|job| job.request.scripts.clear());
+            return Ok(Attempt::Again);
+        }
         let error = Error::from(error);
         if matches!(error.class(), Class::TryAgain(Obstacle::Outage | Obstacle::Overload)) {
             return Err(error);

@@ -1,7 +1,5 @@
 //! The functions of the library `redis` that need no transaction. The others are in [`calls`](super::calls).
 
-use resp::REDIS_VERSION;
-
 use super::{
     Digest,
     arguments::c_string,
@@ -24,8 +22,8 @@ pub(super) const FUNCTIONS: &[(&str, Function)] = &[
 ];
 
 /// `REDIS_VERSION_NUM`, which has a byte for each part of the version.
-pub(super) fn version_number() -> u32 {
-    REDIS_VERSION.split('.').filter_map(|part| part.parse::<u32>().ok()).fold(0, |number, part| number << 8 | part)
+pub(super) fn version_number(version: &str) -> u32 {
+    version.split('.').filter_map(|part| part.parse::<u32>().ok()).fold(0, |number, part| number << 8 | part)
 }
 
 /// The first argument as C's `int`; 0 if it is not a number.

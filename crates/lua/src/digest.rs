@@ -5,7 +5,7 @@ use std::fmt;
 use sha1::{Digest as _, Sha1};
 
 /// A script's SHA-1, as clients pass it to `EVALSHA`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Digest(pub [u8; 20]);
 
 impl Digest {

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use resp::{REDIS_VERSION, reply::Version};
+use resp::reply::Version;
 
 use crate::{
     Bounds, Commands, Digest, Error, Script, api, bits,
@@ -42,6 +42,11 @@ pub(super) struct Interpreter {
 impl Interpreter {
     pub(super) fn new(bounds: Bounds) -> Result<Self> {
         Ok(Self { machine: Machine::new(Limits::new(bounds), push_host)?, compiled: BTreeMap::new(), code_bytes: 0 })
+    }
+
+    /// The version of Redis is part of its read-only globals, and changes with an upgrade.
+    pub(super) fn suits(&self, bounds: Bounds) -> bool {
+        self.limits().redis_version() == bounds.redis_version
     }
 
     pub(super) fn limits(&self) -> &Limits {
@@ -141,8 +146,9 @@ fn push_host(stack: &Stack<'_>) -> Result {
     }
     stack.set_field("ballast", || stack.push(&[0; BALLAST_BYTES]))?;
     stack.set_field("null", || stack.push(Value::Null))?;
-    stack.set_field("redis_version", || stack.push(REDIS_VERSION))?;
-    stack.set_field("redis_version_number", || stack.push(f64::from(api::version_number())))
+    let version = stack.limits.redis_version();
+    stack.set_field("redis_version", || stack.push(version))?;
+    stack.set_field("redis_version_number", || stack.push(f64::from(api::version_number(version))))
 }
 
 /// Returns a caught error with its [location](crate::location) corrected.

@@ -97,6 +97,8 @@ pub struct Bounds {
     pub clock: Clock,
     /// The memory that the script may use.
     pub heap: Heap,
+    /// The version of Redis that the script sees.
+    pub redis_version: &'static str,
 }
 
 /// The size limit of a script's heap, and of each buffer that Rust fills for it.

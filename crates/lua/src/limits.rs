@@ -70,6 +70,10 @@ impl Heap {
 }
 
 impl Limits {
+    pub(super) fn redis_version(&self) -> &'static str {
+        self.bounds.get().redis_version
+    }
+
     /// The limits of a new interpreter. It must be [renewed](Limits::renew) before each run.
     pub(super) fn new(bounds: Bounds) -> Self {
         Self {

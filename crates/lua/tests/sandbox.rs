@@ -47,6 +47,7 @@ fn run(code: &str) -> Result<String, Error> {
         lua_time: Duration::from_secs(1),
         clock,
         heap: Heap::Small,
+        redis_version: resp::REDIS_VERSION,
     };
     let script = Script {
         digest: Digest::of(code.as_bytes()),

@@ -98,11 +98,6 @@ impl Hubs {
         Ok(hub)
     }
 
-    /// Whether a connection of this scope has subscriptions on this node, or tracks keys.
-    pub fn has_member(&self, scope: ScopeId, id: u64) -> bool {
-        self.find(scope).is_some_and(|hub| hub.index().members.contains_key(&id))
-    }
-
     /// The number of subscriptions on this node that match a channel. It leaves out the patterns that are not reached
     /// within `COUNT_STEPS_MAX`.
     pub fn receivers(&self, scope: ScopeId, kind: Kind, channel: &[u8]) -> usize {
@@ -162,6 +157,7 @@ impl Hub {
     pub(crate) fn end(&self) {
         let mut index = self.index();
         index.has_ended = true;
+        index.flush_redirected();
         index.members.values().for_each(|mailbox| mailbox.close(Closed::Missed));
     }
 }

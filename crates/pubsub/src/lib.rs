@@ -26,12 +26,14 @@ pub use self::{
         tracked::{Footprint, Tracked},
     },
     mailbox::{Closed, Delivery, Encoded, Mailbox},
+    route::{Route, Target},
     subscriptions::Subscriptions,
 };
 
 mod census;
 mod hub;
 mod mailbox;
+mod route;
 mod subscriptions;
 
 /// The most steps that one pattern may take to match one channel.

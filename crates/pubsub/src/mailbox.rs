@@ -2,6 +2,7 @@
 
 use std::{collections::VecDeque, fmt, io, ops::Range, sync::Arc, time::Duration};
 
+use commands::channels::INVALIDATIONS;
 use parking_lot::Mutex;
 use resp::reply::{Sink, Version, Writer};
 use service::ledger::Reservation;
@@ -109,7 +110,7 @@ impl Delivery {
             Cause::Channel(Kind::Shard) => (3, &[b"smessage"]),
             Cause::Channel(_) => (3, &[b"message"]),
             Cause::Pattern(pattern) => (4, &[b"pmessage", pattern]),
-            Cause::Redirect if reply.version() == Version::Resp2 => (3, &[b"message", b"__redis__:invalidate"]),
+            Cause::Redirect if reply.version() == Version::Resp2 => (3, &[b"message", INVALIDATIONS]),
             Cause::Tracking | Cause::Redirect => (2, &[b"invalidate"]),
             Cause::Broken => (2, &[b"tracking-redir-broken"]),
         };
@@ -134,6 +135,7 @@ pub enum Closed {
     CostlyPattern,
     NotPermitted,
     LostTouch,
+    LostRoute,
 }
 
 impl fmt::Display for Closed {
@@ -143,6 +145,7 @@ impl fmt::Display for Closed {
             Self::Missed => "the subscriber may have missed a message",
             Self::CostlyPattern => "a pattern of the subscriber takes too long to match",
             Self::NotPermitted => "the subscriber's API key or right has ended",
+            Self::LostRoute => "the target of its REDIRECT cannot be reached",
             Self::LostTouch => "the subscriber's node has lost touch with a store",
         })
     }

@@ -316,6 +316,7 @@ impl Serving<'_> {
 
     /// Reads input that has arrived already, so that it shares a commit with the gathered commands. Returns whether there was any.
     fn receive_more(&mut self, input: &mut Vec<u8>) -> bool {
+        self.pipeline.has_all_scripts = false;
         if self.pipeline.take_early(input) {
             return true;
         }

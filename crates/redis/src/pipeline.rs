@@ -42,6 +42,7 @@ mod patience;
 mod pop;
 mod read;
 mod relayed;
+mod scripts;
 mod subscribe;
 mod track;
 mod trim;
@@ -67,6 +68,8 @@ pub(super) struct Pipeline<'a> {
     /// The views and the in-flight slot that the received commands share.
     views: Views,
     slot: Option<Reservation>,
+    /// Whether this node's replica has caught up with the scripts since the last input arrived.
+    pub(super) has_all_scripts: bool,
 }
 
 impl<'a> Pipeline<'a> {
@@ -74,7 +77,7 @@ impl<'a> Pipeline<'a> {
         let (link, recorder, budget) =
             (Link::new(transport), Recorder::new(&redis.service), TimeBudget::new(Instant::now()));
         let (replies, moved, gathered, views, slot) = Default::default();
-        Self { redis, link, session, replies, recorder, budget, moved, gathered, views, slot }
+        Self { redis, link, session, replies, recorder, budget, moved, gathered, views, slot, has_all_scripts: false }
     }
 
     /// Carries out one command. It has its reply after the next [`Pipeline::settle`]. It ends with a checkpoint, and returns that time.
@@ -167,7 +170,8 @@ impl<'a> Pipeline<'a> {
             }
             Route::Read => self.gathered.push_read(command, offset),
             _ if self.observes(command) => {
-                let step = Step::Single(self.part(command)?);
+                self.settle_earlier().await;
+                let step = Step::Single(self.part(command).await?);
                 Box::pin(self.observe(step, command.load())).await;
             }
             Route::Write if self.writes_busy_key(command) => self.gathered.push_command(command, offset),
@@ -176,7 +180,7 @@ impl<'a> Pipeline<'a> {
             }
             Route::Executor => {
                 self.note_busy(command);
-                let step = Step::Single(self.part(command)?);
+                let step = Step::Single(self.part(command).await?);
                 self.gather(step, command.load());
                 if command.args.len() > QUICK_ARGS_MAX {
                     self.budget.restart();
@@ -333,5 +337,6 @@ impl<'a> Pipeline<'a> {
     pub(super) fn release(&mut self) {
         self.views.clear();
         self.slot = None;
+        self.has_all_scripts = false;
     }
 }

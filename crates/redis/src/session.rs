@@ -71,6 +71,8 @@ pub(super) struct Session {
     /// `None` while the connection has no subscription, and tracks no keys.
     pub(super) subscriptions: Option<Box<Subscriptions>>,
     pub(super) tracking: Option<Arc<Tracking>>,
+    /// Set if the target of its `REDIRECT` is on another node.
+    pub(super) route: Option<Arc<pubsub::Route>>,
     /// Whether the client caches the reply of this command or transaction, and what it has said about the next.
     pub(super) caches: bool,
     caches_next: Option<bool>,
@@ -137,6 +139,7 @@ impl Session {
             queue: None,
             subscriptions: None,
             tracking: None,
+            route: None,
             caches: false,
             caches_next: None,
             published: [0; 2],

@@ -44,7 +44,7 @@ impl Sentinel {
                 View { master: None, .. } => reply.array(0),
             },
             Query::Sentinels => known().map(|_| write_sentinels(&self.roster.view(), reply))?,
-            Query::Replicas => known().map(|_| reply.array(0))?,
+            Query::Replicas => known().map(|_| write_replicas(&self.roster.view(), reply))?,
             Query::Quorum => known().map(|_| write_quorum(&self.roster.view(), reply))?,
             Query::Id => reply.bytes(run_id(self.service.values().member().node).as_bytes()),
             Query::Scripts => reply.array(0),
@@ -59,7 +59,7 @@ impl Sentinel {
             ("role-reported", "master".to_owned()),
             ("role-reported-time", silence_ms),
             ("config-epoch", values.status().term.to_string()),
-            ("num-slaves", "0".to_owned()),
+            ("num-slaves", view.replicas().count().to_string()),
             ("num-other-sentinels", view.sentinels().count().to_string()),
             ("quorum", (values.members().voters.len() / 2 + 1).to_string()),
             ("failover-timeout", DOWN_AFTER.as_millis().to_string()),
@@ -94,9 +94,10 @@ impl Sentinel {
             None => ("odown", "?:0"),
         };
         for (number, name) in self.names.iter().enumerate() {
-            let count = 1 + view.sentinels().count();
-            masters +=
-                &format!("master{number}:name={name},status={status},address={address},slaves=0,sentinels={count}\r\n");
+            let (count, replicas) = (1 + view.sentinels().count(), view.replicas().count());
+            masters += &format!(
+                "master{number}:name={name},status={status},address={address},slaves={replicas},sentinels={count}\r\n"
+            );
         }
         let is_wanted = |section: &str| {
             let names = [section, "all", "everything", "default"].map(str::as_bytes);
@@ -106,6 +107,30 @@ impl Sentinel {
         let text = Vec::from_iter(sections.map(|(name, lines)| format!("# {name}\r\n{lines}"))).join("\r\n");
         // Unlike a server, a Sentinel sends no verbatim string.
         reply.bytes(text.as_bytes());
+    }
+}
+
+/// StackExchange.Redis must know every node that was ever its master, or Hangfire stops after a failover. It ignores the flags. Clients that
+/// prefer replicas skip one that is down, and must do so: each node's `ROLE` is master.
+fn write_replicas(view: &View, reply: &mut Writer<'_>) {
+    let (host, port) = view.master.as_ref().map_or(("?", 0), |master| split(&master.presence.advertised.resp));
+    reply.array(view.replicas().count());
+    for node in view.replicas() {
+        let (address, silence_ms) = (&node.presence.advertised.resp, node.silence.as_millis().to_string());
+        let rest = [
+            ("info-refresh", &*silence_ms),
+            ("role-reported", "slave"),
+            ("role-reported-time", &silence_ms),
+            ("master-link-down-time", "0"),
+            ("master-link-status", "err"),
+            ("master-host", host),
+            ("master-port", &port.to_string()),
+            ("slave-priority", "100"),
+            ("slave-repl-offset", "0"),
+            ("replica-announced", "1"),
+        ];
+        let head = (address.as_deref().unwrap_or_default(), address, "s_down,slave,disconnected");
+        write_entry(node, head, &rest.map(|(name, value)| (name, value.to_owned())), reply);
     }
 }
 

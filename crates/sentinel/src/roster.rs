@@ -39,6 +39,14 @@ impl View {
         self.nodes.iter().filter(|node| node.presence.node != self.own && node.presence.advertised.sentinel.is_some())
     }
 
+    /// The other nodes that serve Redis clients, beside the master.
+    pub(crate) fn replicas(&self) -> impl Iterator<Item = &Node> {
+        let master = self.master.as_ref().map(|master| &master.presence.advertised.resp);
+        self.nodes.iter().filter(move |node| {
+            node.presence.advertised.resp.is_some() && Some(&node.presence.advertised.resp) != master
+        })
+    }
+
     fn findings(&self) -> Option<Findings> {
         let own = self.nodes.iter().find(|node| node.presence.node == self.own)?;
         let warning = |address| {

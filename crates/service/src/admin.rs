@@ -119,6 +119,19 @@ impl Service {
         }
     }
 
+    /// Removes the scripts that a tenant has now, on all nodes.
+    ///
+    /// # Errors
+    /// Some of them may have been removed.
+    pub async fn flush_scripts(&self, scope: ScopeId, deadline: Instant) -> Result<(), Error> {
+        let before = self.values().read(deadline).await?.scripts(scope)?.next;
+        let step = Command::Cleanup(Cleanup::ForgetScripts { scope, before });
+        while let Outcome::Done(Done::Purged { done: false, .. }) = self.values().submit(step.clone(), deadline).await?
+        {
+        }
+        self.await_in_force(deadline).await.map(drop)
+    }
+
     /// Waits until every node that may serve requests has applied the change. Returns the log index that all of them
     /// have applied.
     pub(super) async fn await_in_force(&self, deadline: Instant) -> Result<u64, Error> {

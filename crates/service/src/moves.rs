@@ -48,6 +48,8 @@ pub enum NoChunk {
     FellBehind,
     /// The tenant has a stream, and the target's feature level is below 7.
     TargetLacksStreams,
+    /// The tenant has a hash whose fields expire, and the target's feature level is below 9.
+    TargetLacksFieldExpiry,
     /// The tenant has this limit, which the target's feature level lacks.
     TargetLacks(Limit),
 }
@@ -108,10 +110,11 @@ impl Service {
             if let Some(cache_revision) = cache_revision.filter(|_| chunk.is_current) {
                 chunk.handover = Some(reader.handover(&entity, cache_revision, feature_level)?);
             }
-            if lacks_streams && chunk.has_stream() {
-                return Ok(Err(NoChunk::TargetLacksStreams));
-            }
-            Ok(Ok(Parcel(chunk)))
+            Ok(match chunk.feature_level() {
+                level if level <= feature_level.max(Feature::Moves.level()) => Ok(Parcel(chunk)),
+                level if Feature::FieldExpiry.is_in(level) => Err(NoChunk::TargetLacksFieldExpiry),
+                _ => Err(NoChunk::TargetLacksStreams),
+            })
         };
         consensus::env::blocking(&*self.env, pack).await
     }

@@ -34,6 +34,7 @@ mod recover;
 mod registry;
 mod requests;
 mod restore;
+mod scripts;
 mod spare;
 mod tenant;
 mod writer;
@@ -47,11 +48,12 @@ pub use self::past::{Content, Entry};
 use self::{data::OpenScope, derived::Derived};
 use crate::{
     applied::{Applied, Membership},
-    changes::{IsWatched, Recorded},
+    changes::{IsWatched, Message, Recorded},
     command::{Batch, Command, Writes},
     feature::Feature,
     hash::StateHash,
     ids::{Position, Store},
+    kv::Value,
     layout::{self, Flushed, damaged, row, twins::Twins},
     moves::{Chunk, Move},
     outcome::{Done, Fault, Outcome, Rejection},
@@ -155,6 +157,7 @@ impl<E: Engine> StateMachine<E> {
     pub fn adopt(&mut self, installed: Installed) {
         self.applied = installed.0;
         self.shared.derived.control_version.fetch_add(1, Ordering::Release);
+        self.shared.derived.scripts_version.fetch_add(1, Ordering::Release);
     }
 
     /// A reader of the newest commit.
@@ -249,6 +252,11 @@ impl<E: Engine> Shared<E> {
     /// older than its version.
     pub fn control_version(&self) -> u64 {
         self.derived.control_version.load(Ordering::Acquire)
+    }
+
+    /// As [`Shared::control_version`], for the removal of any script.
+    pub fn scripts_version(&self) -> u64 {
+        self.derived.scripts_version.load(Ordering::Acquire)
     }
 }
 
@@ -400,6 +408,13 @@ impl<'a, E: Engine> Applying<'a, E> {
             }
             Command::Expire(step) => expire::apply(rows, store, self.next.time_unix_ms, *step),
         };
+        if let (Command::Flush(flush) | Command::FlushLazily(flush), Ok(_)) = (command, &decided) {
+            let (channel, position) = (Message::flush_channel(), self.first_revision + rows.entry.index);
+            rows.recorder
+                .recorded
+                .messages
+                .push((flush.scope, Message { channel, payload: Value::default(), position, after: 0 }));
+        }
         outcome(decided)
     }
 
@@ -413,7 +428,7 @@ impl<'a, E: Engine> Applying<'a, E> {
     pub fn commit(mut self) -> Result<Recorded, Fault> {
         self.next.state_hash = self.rows.hash();
         self.next.totals = self.rows.totals();
-        let Rows { may_have_flushed, real_growth, replaced_bytes, .. } = self.rows;
+        let Rows { may_have_flushed, has_forgotten_scripts, real_growth, replaced_bytes, .. } = self.rows;
         let has_flushed = may_have_flushed && !Flushed::all(self.rows.read())?.is_empty();
         self.derived.set_may_have_flushed(may_have_flushed);
         self.derived.set_twins(self.rows.twins);
@@ -426,6 +441,9 @@ impl<'a, E: Engine> Applying<'a, E> {
         *self.applied = self.next;
         if self.control_changed {
             self.derived.control_version.fetch_add(1, Ordering::Release);
+        }
+        if has_forgotten_scripts {
+            self.derived.scripts_version.fetch_add(1, Ordering::Release);
         }
         Ok(recorded)
     }

@@ -77,6 +77,12 @@ pub const REQUEST_KEPT_MS: u64 = timing::RECEIPT_KEPT.as_millis() as u64;
 pub const REQUEST_KEPT_WRITES: u64 = 1_000_000;
 /// The most bytes of replies that a scope's receipts keep in one store. Changing it requires a new feature level.
 pub const REPLIES_KEPT_BYTES: u64 = 4 * 1_048_576;
+/// The most bytes of a tenant's scripts. Changing it or the next requires a new feature level.
+pub const SCRIPTS_BYTES_MAX: u64 = 32 * 1_048_576;
+
+/// The bytes that a script counts beside its text.
+pub const SCRIPT_OVERHEAD_BYTES: u64 = 256;
+
 /// The most scopes that one scan for expired keys returns.
 pub const EXPIRIES_PAGE_MAX: usize = 256;
 /// The most scopes that one scan for unfinished deletions returns.

@@ -9,7 +9,11 @@ use crate::{
     ids::ScopeId,
     kv::{Key, Value},
     member::{Edit, Summary},
+    space::Space,
 };
+
+/// The event of a hash whose fields have expired.
+pub const FIELDS_EXPIRED: &str = "hexpired";
 
 /// One change of one key. A scope's changes have consecutive revisions.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -98,6 +102,13 @@ pub struct Message {
     pub position: u64,
     /// The position, in the other store's log, of its publisher's last message there. 0 if there is none.
     pub after: u64,
+}
+
+impl Message {
+    /// The channel that announces a flush to the clients who cache keys. No client can name it.
+    pub fn flush_channel() -> Key {
+        Key::within(Space::numbered(1), b"flush", usize::MAX).expect("it is not empty")
+    }
 }
 
 /// Tells whether the changes of a scope are recorded.

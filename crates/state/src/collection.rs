@@ -21,7 +21,7 @@ pub use crate::member::{Edit, Gap, Kind, Member, Order, Score, Summary, cursor, 
 use crate::{
     ids::ScopeId,
     layout::{
-        Head, damaged,
+        Head, damaged, fields,
         members::{Collection, DRAFT_ID, ReadRows},
         pending,
         ranks::Tree,
@@ -232,7 +232,7 @@ impl Members {
         })))
     }
 
-    /// The ranks of a sorted set. `None` if it is inline, or has not got its tree yet.
+    /// The ranks of a sorted set, or of a hash's deadlines. `None` if it is inline, or has not got its tree yet.
     pub fn ranks<'a>(&'a self, source: Source<'a>) -> Result<Option<Ranks<'a>>, Fault> {
         let Some(set) = self.collection(source) else { return Ok(None) };
         let rows = Draft(source, self.order.rows(source, set)?);
@@ -282,6 +282,35 @@ impl Members {
         }
         (edit.first, edit.bytes_after) = (self.head.first, self.head.summary.bytes);
         Ok(existed)
+    }
+
+    /// Gives an existing field of a hash a deadline, or none, and records the change in `edit`.
+    pub fn change_deadline(
+        &mut self,
+        source: Source<'_>,
+        edit: &mut Edit,
+        name: &[u8],
+        at_ms: Option<u64>,
+    ) -> Result<(), Fault> {
+        let (mut rows, mut reorders) = (Draft(source, &mut self.overlay), Vec::new());
+        self.head.change_deadline((&mut rows, &mut reorders), (source.scope, DRAFT_ID), name, at_ms)?;
+        reorders.iter().for_each(|change| self.order.note(change));
+        edit.push_deadline(name, at_ms);
+        edit.bytes_after = self.head.summary.bytes;
+        Ok(())
+    }
+
+    /// No field expires before this time. `None` if none has a deadline.
+    #[inline]
+    pub fn first_deadline(&self) -> Option<u64> {
+        (self.head.deadlines.count > 0).then_some(self.head.deadlines.first_ms)
+    }
+
+    /// The deadline of a hash's field, which may have passed.
+    pub fn deadline(&self, source: Source<'_>, name: &[u8]) -> Result<Option<u64>, Fault> {
+        self.head
+            .expiring_hash(source.scope)
+            .map_or(Ok(None), |hash| fields::deadline(&Draft(source, &self.overlay), hash, name))
     }
 
     /// Sets [`Members::first`], and records it in `edit`.

@@ -216,6 +216,13 @@ pub enum Cleanup {
         /// The most rows to read in this step.
         rows_max: u32,
     },
+    /// One step of the removal of a tenant's scripts (`values` group). Needs feature level 9.
+    ForgetScripts {
+        /// The scope.
+        scope: ScopeId,
+        /// The [number](crate::query::Scripts::next) of the first script that stays, so that a late step removes no later one.
+        before: u64,
+    },
 }
 
 /// A change to the cache group's registry. Rule numbers refer to "The volatile group" in `ARCHITECTURE.md`.
@@ -310,6 +317,7 @@ impl Command {
                 | Cleanup::IndexPending { rows_max, .. },
             )
             | Self::Expire(Expire { keys_max: rows_max, .. }) => *rows_max as usize,
+            Self::Cleanup(Cleanup::ForgetScripts { .. }) => crate::bounds::PURGE_ROWS_MAX as usize,
             Self::Restore(step) if let restore::Action::Discard(rows_max) = step.action => rows_max as usize,
             other => other.writes().map_or(0, |writes| writes.writes.iter().map(rows).sum()),
         };

@@ -93,8 +93,7 @@ impl<'a, V: View> Side<'a, V> {
         let range = KeyRange { start, ..KeyRange::prefix(&layout::values(Store::Values).key(self.live)) };
         let unexpired = move |row: storage::Result<Row>| {
             let (key, row) = row?;
-            let has_expired =
-                layout::decode_value(&row)?.expires_at_ms.is_some_and(|at| layout::has_passed(at, now_ms));
+            let has_expired = layout::decode_value(&row)?.has_expired(now_ms);
             Ok((!has_expired).then_some((Bytes::from(layout::client_key(&key)?), row)))
         };
         Ok(self
@@ -124,6 +123,12 @@ impl<'a, V: View> Side<'a, V> {
         }
         let head = Head::decode(stored.value)?;
         head.inline().for_each(|(name, value)| hash.insert(name, value));
+        if let Some(expiring) = head.expiring_hash(self.live) {
+            for field in layout::fields::in_order(self.reader, expiring, false)? {
+                let field = field?;
+                hash.insert(&field.value, &field.name);
+            }
+        }
         if let Some(id) = head.id {
             let collection = Collection { scope: self.live, id, kind: head.summary.kind };
             for row in view.scan(collection.named_from(&[])) {

@@ -38,7 +38,7 @@ use crate::{
     ids::{ApiKeyId, RequestId, ScopeId},
     kv::{Key, Value},
     listing::Listing,
-    member::{Edit, Kind},
+    member::Edit,
     moves::Move,
     outcome::{Accepted, Done, Outcome, Refusal, Rejection, WriteOutcome, WritesOutcome},
     restore,
@@ -117,6 +117,7 @@ enum WriteForm<'a> {
         Cow<'a, str>,
     ),
     Patch(Cow<'a, Key>, Cow<'a, Box<Patch>>, Cow<'a, Condition>, Option<Expiry>),
+    Script(Cow<'a, Key>, Cow<'a, Value>),
 }
 
 /// An [`Outcome`].
@@ -188,6 +189,10 @@ impl Writes {
 fn write_level(write: &Write) -> u32 {
     let own = match write {
         Write::Patch { .. } => Feature::Patches.level(),
+        Write::Script { .. } => Feature::Scripts.level(),
+        Write::Edit { key, edit, .. } if key.space() != Space::HOME => {
+            edit.feature().level().max(Feature::Databases.level())
+        }
         _ if write.key().space() != Space::HOME => Feature::Databases.level(),
         // Earlier releases would apply such a key, and then fail to list it.
         Write::Put { key, .. } | Write::Add { key, .. } if !is_text(key.as_bytes()) => Feature::Collections.level(),
@@ -200,14 +205,14 @@ fn write_level(write: &Write) -> u32 {
         | Write::Check { .. }
         | Write::DeleteUpTo { .. } => Feature::Expiry.level(),
         Write::Add { counter: Counter::Signed, .. } => Feature::Pipelines.level(),
-        Write::Edit { edit, .. } if edit.kind == Kind::Stream => Feature::Streams.level(),
-        Write::Edit { edit, .. } if !edit.events.is_empty() => Feature::CollectionEvents.level(),
-        Write::Publish { .. } | Write::Edit { .. } | Write::Rename { .. } => Feature::Collections.level(),
+        Write::Edit { edit, .. } => edit.feature().level(),
+        Write::Publish { .. } | Write::Rename { .. } => Feature::Collections.level(),
     };
     match write.condition() {
         None | Some(Condition::Always | Condition::Absent | Condition::ValueIs(_) | Condition::RevisionIs(_)) => own,
         Some(Condition::RevisionAmong(_) | Condition::RevisionNotAmong(_)) => own.max(Feature::Expiry.level()),
         Some(Condition::Unchanged { .. }) => own.max(Feature::Pipelines.level()),
+        Some(Condition::Until(_)) => Feature::FieldExpiry.level(),
     }
 }
 
@@ -377,6 +382,7 @@ impl Serialize for Write {
             Self::Patch { patch, condition, expiry, .. } => {
                 WriteForm::Patch(key, Borrowed(patch), Borrowed(condition), *expiry)
             }
+            Self::Script { text, .. } => WriteForm::Script(key, Borrowed(text)),
             Self::Rename { from, .. } => WriteForm::Rename(key, Borrowed(from)),
             Self::Publish { payload, after, .. } => WriteForm::Publish(key, Borrowed(payload), *after),
         };
@@ -419,6 +425,7 @@ impl<'de> Deserialize<'de> for Write {
             WriteForm::Patch(key, patch, condition, expiry) => {
                 Self::Patch { key: own(key), patch: own(patch), condition: own(condition), expiry }
             }
+            WriteForm::Script(digest, text) => Self::Script { digest: own(digest), text: own(text) },
             WriteForm::Rename(key, from) => Self::Rename { key: own(key), from: own(from) },
             WriteForm::Publish(channel, payload, after) => {
                 Self::Publish { channel: own(channel), payload: own(payload), after }

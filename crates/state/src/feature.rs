@@ -73,4 +73,7 @@ features! {
     9 Patches          "Long strings that change in place are stored in pages, and nodes announce the prefixes that are watched."
     9 SharedRequests   "A forwarded request may use several databases, and a message has each script's text once."
     9 Capacity         "The larger transactions of patient tenants."
+    9 FieldExpiry      "Fields of hashes have deadlines, and each scope counts what has expired."
+    9 Scripts          "The Value Store keeps the tenants' scripts."
+    9 Redirects        "Invalidations go to a connection on another node, and a transaction announces its flush."
 }

@@ -19,7 +19,7 @@ const INLINE_KEY_BYTES: usize = 48;
 
 /// A stored value: any bytes within the bound, the empty string included. Clones share the bytes. Its `Debug` shows its
 /// length alone.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Value(Bytes);
 
 /// The reason why a key, value or prefix is invalid.

@@ -15,6 +15,7 @@ pub(crate) use self::{
 use crate::outcome::Fault;
 
 pub(crate) mod body;
+pub(crate) mod fields;
 mod flushed;
 mod head;
 mod keys;
@@ -24,6 +25,7 @@ pub(crate) mod pending;
 pub(crate) mod ranks;
 mod records;
 pub(crate) mod row;
+pub(crate) mod scripts;
 pub(crate) mod spaces;
 pub(crate) mod twins;
 mod value;

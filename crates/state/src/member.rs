@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
 pub use self::edit::Edit;
+pub(crate) use self::edit::Update;
 
 mod edit;
 pub(crate) mod packed;

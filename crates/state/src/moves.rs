@@ -29,10 +29,11 @@ use uuid::Uuid;
 
 pub use crate::api_keys::Absence;
 use crate::{
+    feature::Feature,
     hash::StateHash,
     ids::{ApiKeyHash, ApiKeyId, RequestId, ScopeId},
     kv::{Key, Value},
-    member::{Edit, Kind},
+    member::Edit,
     outcome::RequestRecord,
     tenant::Tenant,
 };
@@ -233,12 +234,13 @@ impl Identity {
 }
 
 impl Chunk {
-    /// Whether it has members of a stream, and so needs feature level 7.
-    pub fn has_stream(&self) -> bool {
-        self.items.iter().any(|item| match &item.content {
-            Content::Inline(edit) | Content::Rows(edit) => edit.kind == Kind::Stream,
-            Content::Absent | Content::Value(_) => false,
-        })
+    /// The feature level that its keys need.
+    pub fn feature_level(&self) -> u32 {
+        let level = |item: &Item| match &item.content {
+            Content::Inline(edit) | Content::Rows(edit) => Some(edit.feature().level()),
+            Content::Absent | Content::Value(_) => None,
+        };
+        self.items.iter().filter_map(level).fold(Feature::Moves.level(), u32::max)
     }
 }
 

@@ -16,8 +16,8 @@ use crate::{
     ids::{RequestId, ScopeId, Store},
     kv::{Key, Value},
     layout::{
-        self, Head, RequestCursor, RequestList, StoredValue,
-        members::{Collection, PREFIX_BYTES},
+        self, Head, RequestCursor, RequestList, StoredValue, fields,
+        members::{Collection, PREFIX_BYTES, RowsOf},
         row,
     },
     member::Edit,
@@ -147,6 +147,7 @@ impl<V: View> Packer<'_, V> {
         while let Some((name, _)) = names.next_if(|_| self.bytes_left > 0) {
             let value = self.view.get(&large.collection.key(name))?;
             edit.push(name, value.as_deref());
+            self.pack_deadline(large, name, &mut edit)?;
             self.spend(name.len() + value.map_or(0, |value| value.len()));
             self.progress.members_sent += 1;
         }
@@ -192,9 +193,21 @@ impl<V: View> Packer<'_, V> {
             }
             let member = large.collection.member(&row_key, &value)?;
             edit.push(&member.name, Some(&member.value));
+            self.pack_deadline(large, &member.name, &mut edit)?;
             self.spend(member.name.len() + member.value.len());
         }
         self.push_rows(key, large, edit);
+        Ok(())
+    }
+
+    /// A field's deadline travels as its time to live, as a key's does.
+    fn pack_deadline(&mut self, large: Large<'_>, name: &[u8], edit: &mut Edit) -> Result<(), Fault> {
+        if large.has_deadlines
+            && let Some(at_ms) = fields::deadline(&RowsOf(self.view), large.collection, name)?
+        {
+            edit.push_deadline(name, Some(at_ms.saturating_sub(self.now_ms)));
+            self.spend(name.len());
+        }
         Ok(())
     }
 
@@ -256,8 +269,13 @@ impl<V: View> Packer<'_, V> {
         if !stored.is_collection {
             return Ok(None);
         }
-        let (Head { summary, first, id, .. }, _) = Head::split(stored.value)?;
-        Ok(id.map(|id| Large { stored, first, collection: Collection { scope: self.scope, id, kind: summary.kind } }))
+        let (Head { summary, first, id, deadlines, .. }, _) = Head::split(stored.value)?;
+        Ok(id.map(|id| Large {
+            stored,
+            first,
+            has_deadlines: deadlines.count > 0,
+            collection: Collection { scope: self.scope, id, kind: summary.kind },
+        }))
     }
 
     fn push_rows(&mut self, key: &Key, large: Large<'_>, edit: Edit) {
@@ -280,6 +298,7 @@ impl<V: View> Packer<'_, V> {
 struct Large<'a> {
     stored: StoredValue<'a>,
     first: i64,
+    has_deadlines: bool,
     collection: Collection,
 }
 

@@ -10,7 +10,6 @@ use std::{
 
 use storage::{Bytes, KeyRange, View};
 
-pub use crate::usage::Usage;
 use crate::{
     applied::{Applied, Totals},
     bounds::{ACCESS_COUNT_MAX, DELETIONS_PAGE_MAX, EXPIRIES_PAGE_MAX},
@@ -27,8 +26,9 @@ use crate::{
     outcome::Fault,
     registry::RegistryState,
     space::Space,
-    usage::Account,
+    usage::{Account, Expired},
 };
+pub use crate::{layout::scripts::Scripts, usage::Usage};
 
 mod api_keys;
 mod history;
@@ -36,6 +36,7 @@ mod labels;
 mod listing;
 pub(crate) mod moves;
 mod receipts;
+mod scripts;
 mod stored;
 
 pub(crate) use self::receipts::last_receipt;
@@ -256,15 +257,20 @@ impl<V: View> Reader<V> {
         };
         let row_keys = self.view.keys(layout::deadlines_left(&self.view, scope)?, 0);
         let row_keys = row_keys.filter(move |row_key| !row_key.as_ref().is_ok_and(is_flushed));
-        Ok((0_u64..).zip(row_keys).map(move |(number, row_key)| {
+        // The index also lists the hashes whose fields expire. Once one has been met, every key is looked up.
+        let mut has_fields = false;
+        let mut expiry = move |number: u64, row_key: storage::Result<Bytes>| {
             let row_key = row_key?;
             let space = Space::split(layout::deadline_of(&row_key)?.key).0.unwrap_or_default();
-            if !number.is_multiple_of(step) {
-                return Ok((space, None));
+            if !has_fields && !number.is_multiple_of(step) {
+                return Ok(Some((space, None)));
             }
             let row = row_of(&row_key)?;
-            Ok((space, row.as_deref().map(layout::decode_value).transpose()?.and_then(|stored| stored.expires_at_ms)))
-        }))
+            let at_ms = row.as_deref().map(layout::decode_value).transpose()?.and_then(|stored| stored.expires_at_ms);
+            has_fields |= at_ms.is_none();
+            Ok(at_ms.map(|_| (space, at_ms)))
+        };
+        Ok((0..).zip(row_keys).filter_map(move |(number, row_key)| expiry(number, row_key).transpose()))
     }
 
     /// Returns the keys of one page in byte order. Expired keys may be included. The iterator reads lazily, so a page
@@ -303,6 +309,11 @@ impl<V: View> Reader<V> {
     /// The number of a scope's keys that this generation of the Cache has evicted since feature level 6. Costs one row.
     pub fn evicted_keys(&self, scope: ScopeId) -> Result<u64, Fault> {
         Ok(self.load::<EvictedKeys>(&row::EVICTED.key(scope))?.unwrap_or_default().0)
+    }
+
+    /// The number of a scope's keys that have expired in this store since feature level 9.
+    pub fn expired_keys(&self, scope: ScopeId) -> Result<u64, Fault> {
+        Ok(self.load::<Expired>(&row::EXPIRED.key(scope))?.unwrap_or_default().keys)
     }
 
     /// Like [`Reader::evicted_keys`], for each scope that has lost a key.

@@ -77,6 +77,7 @@ pub(crate) struct Rows<T: Transaction> {
     pub(crate) recorder: Recorder,
     /// False if no scope has [flushed](layout::Flushed) rows, which saves a lookup for each write.
     pub(crate) may_have_flushed: bool,
+    pub(crate) has_forgotten_scripts: bool,
     /// The scopes whose twin may be live.
     pub(crate) twins: Twins,
     /// The entry that is being applied.
@@ -115,6 +116,7 @@ impl<T: Transaction> Rows<T> {
             deadlines,
             recorder,
             may_have_flushed: true,
+            has_forgotten_scripts: false,
             twins: Twins::ANY,
             entry: Point::default(),
             level: applied.feature_level,

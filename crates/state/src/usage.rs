@@ -47,3 +47,10 @@ impl Account {
         }
     }
 }
+
+/// What has expired in one store of a scope, since feature level 9.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Expired {
+    /// The keys.
+    pub keys: u64,
+}

@@ -186,3 +186,9 @@ const _: () = assert!(
     ms(HAND_OVER_WAIT_MAX) + ms(SHUTDOWN_TIMEOUT_DEFAULT) + ms(LAST_CHECKPOINT_MAX) + ms(PURGE_WAIT_MAX)
         < ms(STOP_TIME_MAX)
 );
+
+/// How often an idle route of invalidations sends a message to the node of its target.
+pub const ROUTE_HEARTBEAT: Duration = Duration::from_secs(1);
+
+/// How long such a route lasts without an acknowledgement. The target gets a flush one heartbeat later.
+pub const ROUTE_LEASE: Duration = Duration::from_secs(4);

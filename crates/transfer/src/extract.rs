@@ -44,6 +44,9 @@ impl Extractor {
         let (kind, members) = match entry.content {
             Content::Value(value) => return self.print(record.with_value(value), out),
             Content::Members { kind, members, .. } => (kind, members),
+            Content::Deadlines(_) => {
+                return Err(io::Error::other(format!("the {} has fields that expire", record.name())));
+            }
         };
         let record_of = |members: &[Stored<'_>]| {
             let members: Option<_> = members.iter().map(|stored| member(kind, stored, unix_offset_ms)).collect();

@@ -3,12 +3,17 @@
 use resp::reply::Sink;
 
 use super::{Spec, lookup::lookup, spec::Access, table::COMMANDS};
-use crate::{arguments::Args, error::Error};
+use crate::{
+    arguments::{Args, is},
+    error::Error,
+    glob,
+};
 
 /// A question about the commands. Without names it concerns all of them.
 pub enum Describe<'a> {
     Count,
-    List,
+    /// The names that match a pattern, of the commands that pass a test.
+    List(&'a [u8], fn(&Spec) -> bool),
     Info(Args<'a>),
     /// `redis-cli` takes its hints from this. Each command's documentation is empty, so only names are shown.
     Docs(Args<'a>),
@@ -16,6 +21,29 @@ pub enum Describe<'a> {
     Keys(Args<'a>),
     /// The subcommands of the parent command.
     Help,
+}
+
+/// `COMMAND LIST [FILTERBY <MODULE name | ACLCAT category | PATTERN pattern>]`
+pub(super) fn list(args: Args<'_>) -> Result<Describe<'_>, Error> {
+    const PATTERN_BYTES_MAX: usize = 256;
+    let (kind, value) = match args[2..] {
+        [] => return Ok(Describe::List(b"*", |_| true)),
+        [option, kind, value] if is(option, "FILTERBY") => (kind, value),
+        _ => return Err(Error::SYNTAX),
+    };
+    match &kind.to_ascii_uppercase()[..] {
+        b"PATTERN" if value.len() > PATTERN_BYTES_MAX => Err(Error::too_large("the pattern is over 256 bytes")),
+        b"PATTERN" => Ok(Describe::List(value, |_| true)),
+        b"MODULE" => Ok(Describe::List(b"*", |_| false)),
+        b"ACLCAT" if is(value, "READ") => {
+            Ok(Describe::List(b"*", |it| it.is_readonly() && !it.name.starts_with("eval")))
+        }
+        b"ACLCAT" if is(value, "WRITE") => {
+            Ok(Describe::List(b"*", |it| matches!(it.access, Access::Writes | Access::Takes)))
+        }
+        b"ACLCAT" => Err(Error::text("InsiDB has no ACLs, and only the categories read and write: filter by PATTERN")),
+        _ => Err(Error::SYNTAX),
+    }
 }
 
 impl Describe<'_> {
@@ -27,10 +55,13 @@ impl Describe<'_> {
         };
         match *self {
             Self::Count => reply.count(named(&[]).len()),
-            Self::List => {
-                let all = named(&[]);
+            Self::List(pattern, passes) => {
+                let pattern = pattern.to_ascii_lowercase();
+                let all = Vec::from_iter(
+                    COMMANDS.iter().filter(|it| passes(it) && glob::matches(&pattern, it.name.as_bytes())),
+                );
                 reply.array(all.len());
-                all.into_iter().flatten().for_each(|command| reply.bytes(command.name.as_bytes()));
+                all.iter().for_each(|command| reply.bytes(command.name.as_bytes()));
             }
             Self::Info(names) => {
                 let named = named(names);

@@ -133,10 +133,7 @@ fn not_found(name: &str, text: String) -> Error {
 
 /// Whether Redis has this command, which applications may use and InsiDB lacks.
 fn is_left_out(name: &[u8]) -> bool {
-    const NAMES: &str = "module dump restore migrate cluster asking move swapdb \
-        geoadd geodist geohash geopos georadius georadius_ro georadiusbymember \
-        georadiusbymember_ro geosearch geosearchstore function fcall fcall_ro hexpire hexpireat hexpiretime hpexpire \
-        hpexpireat hpexpiretime httl hpttl hpersist hgetex hgetdel hsetex lcs";
+    const NAMES: &str = "module dump restore migrate cluster asking swapdb function fcall fcall_ro";
     NAMES.split(' ').any(|known| known.as_bytes().eq_ignore_ascii_case(name))
 }
 

@@ -50,11 +50,18 @@ pub(super) struct Keys {
     written: (usize, usize),
     /// Finds the positions of further keys, which depend on the arguments.
     movable: Option<FindKeys>,
+    movable_step: usize,
 }
 
 impl Keys {
+    /// The first argument counts the pairs of a key and a value that follow it.
+    pub(super) const COUNTED_PAIRS: Self = Self {
+        movable_step: 2,
+        ..Self::at(0, 0, 0).and(|args| Some(2..2 + 2 * counted::<1>(args)?.len()).filter(|keys| keys.end <= args.len()))
+    };
+
     pub(super) const fn at(first: i8, last: i8, step: i8) -> Self {
-        Self { positions: (first, last, step), written: (0, usize::MAX), movable: None }
+        Self { positions: (first, last, step), written: (0, usize::MAX), movable: None, movable_step: 1 }
     }
 
     pub(super) const fn writing(self, first: usize, last: usize) -> Self {
@@ -100,10 +107,11 @@ impl Spec {
 
     /// The keys among the arguments, and whether the command itself writes each.
     pub(super) fn keys<'a>(&self, args: Args<'a>) -> impl Iterator<Item = (&'a [u8], bool)> + use<'a> {
-        let (Keys { positions: (first, last, step), written, movable }, writes) = (self.keys, self.writes());
+        let (Keys { positions: (first, last, step), written, movable, movable_step }, writes) =
+            (self.keys, self.writes());
         let end = usize::try_from(last).unwrap_or_else(|_| args.len() - usize::from(last.unsigned_abs())) + 1;
         let fixed = (usize::from(first.unsigned_abs().max(1))..end).step_by(step.unsigned_abs().max(1).into());
-        let positions = fixed.chain(movable.and_then(|find| find(args)).unwrap_or_default());
+        let positions = fixed.chain(movable.and_then(|find| find(args)).unwrap_or_default().step_by(movable_step));
         positions.map(move |at| (args[at], writes && (written.0..=written.1).contains(&at)))
     }
 

@@ -22,7 +22,12 @@ use crate::{
     },
     connection::{self, Hello},
     error::Error,
-    hashes, hyperloglog,
+    geo::{
+        self,
+        search::{Form, search},
+    },
+    hashes::{self, expiry as fields},
+    hyperloglog,
     inspect::{self, Inspect},
     keys::{self, expiry::expire},
     lists::{self, End::*, Move},
@@ -60,6 +65,7 @@ const COUNTED: spec::Keys = NONE.and(spec::counted::<1>);
 const COUNTED_LATER: spec::Keys = NONE.and(spec::counted::<2>);
 const STORED: spec::Keys = ONE.and(spec::counted::<2>).writing(1, 1);
 const STREAMS: spec::Keys = NONE.and(Read::positions);
+const SEARCHED: spec::Keys = ONE.and(geo::search::target_position).writing(2, usize::MAX);
 const SORTED: spec::Keys = ONE.and(sort::Sort::target_position).writing(2, usize::MAX);
 
 const OPEN: &str = "noscript loading stale fast no_auth allow_busy";
@@ -154,7 +160,7 @@ pub(super) static COMMANDS: &[Spec] = &[
     row("command|docs", -2, Nothing, "loading stale", NONE, |a| Ok(Describe(describe::Describe::Docs(&a[2..])))),
     row("command|info", -2, Nothing, "loading stale", NONE, |a| Ok(Describe(describe::Describe::Info(&a[2..])))),
     row("command|getkeys", -3, Nothing, "loading stale", NONE, |a| Ok(Describe(describe::Describe::Keys(&a[2..])))),
-    row("command|list", -2, Nothing, "loading stale", NONE, |_| Ok(Describe(describe::Describe::List))),
+    row("command|list", -2, Nothing, "loading stale", NONE, |a| describe::list(a).map(Describe)),
     row("info", -1, Nothing, "loading stale", NONE, |a| Ok(Info(&a[1..]))),
     row("config", -2, Nothing, "", NONE, no_subcommand),
     row("config|help", 2, Nothing, "loading stale", NONE, |_| Ok(Describe(describe::Describe::Help))),
@@ -179,6 +185,7 @@ pub(super) static COMMANDS: &[Spec] = &[
     row("getrange", 4, Reads, "", ONE, |a| strings::get_range(a).map(String)),
     row("substr", 4, Reads, "", ONE, |a| strings::get_range(a).map(String)),
     row("setrange", 4, Writes, "denyoom", ONE, |a| strings::set_range(a).map(String)),
+    row("lcs", -3, Reads, "", TWO, |a| Ok(Lcs(strings::subsequence::Lcs::parse(a)))),
     row("getbit", 3, Reads, "fast", ONE, |a| bits::get(a).map(Bits)),
     row("setbit", 4, Writes, "denyoom", ONE, |a| bits::set(a).map(Bits)),
     row("bitcount", -2, Reads, "", ONE, |a| bits::count(a).map(Bits)),
@@ -200,6 +207,7 @@ pub(super) static COMMANDS: &[Spec] = &[
     row("pfmerge", -2, Writes, "denyoom", ALL.writing(1, 1), |a| Ok(HyperLogLog(hyperloglog::Op::Merge(&a[1..])))),
     row("mget", -2, Reads, "fast", ALL, |a| Ok(Keys(keys::Op::GetMany(&a[1..])))),
     row("mset", -3, Writes, "denyoom", PAIRS, |a| keys::set_many(a, false).map(Keys)),
+    row("msetex", -4, Writes, "denyoom movablekeys", spec::Keys::COUNTED_PAIRS, |a| keys::set_many_expiring(a).map(Keys)),
     row("msetnx", -3, Writes, "denyoom", PAIRS, |a| keys::set_many(a, true).map(Keys)),
     row("del", -2, Writes, "", ALL, |a| Ok(Delete(&a[1..]))),
     row("unlink", -2, Writes, "fast", ALL, |a| Ok(Delete(&a[1..]))),
@@ -209,6 +217,7 @@ pub(super) static COMMANDS: &[Spec] = &[
     row("type", 2, Reads, "fast", ONE, |a| Ok(Keys(keys::Op::Type(a[1])))),
     row("rename", 3, Writes, "", TWO, |a| Ok(Keys(keys::Op::Rename { from: a[1], to: a[2], replaces: true }))),
     row("renamenx", 3, Writes, "fast", TWO, |a| Ok(Keys(keys::Op::Rename { from: a[1], to: a[2], replaces: false }))),
+    row("move", 3, Writes, "fast", ONE, |a| Ok(Keys(keys::Op::Move(a[1], integer(a[2])?)))),
     row("copy", -3, Writes, "denyoom", TWO.writing(2, 2), |a| keys::copy(a).map(Keys)),
     row("randomkey", 1, Reads, "", NONE, |_| Ok(Keys(keys::Op::Random))),
     row("object", -2, Nothing, "", NONE, no_subcommand),
@@ -248,6 +257,18 @@ pub(super) static COMMANDS: &[Spec] = &[
     row("hlen", 2, Reads, "fast", ONE, |_| Ok(Members(Kind::Hash, members::Op::Length))),
     row("hstrlen", 3, Reads, "fast", ONE, |a| Ok(Hash(hashes::Op::ValueLength(a[2])))),
     row("hrandfield", -2, Reads, "", ONE, |a| Ok(Members(Kind::Hash, members::random(a, Some("WITHVALUES"))?))),
+    row("hexpire", -6, Writes, "fast", ONE, |a| fields::expire(a, Seconds, "hexpire").map(Fields)),
+    row("hpexpire", -6, Writes, "fast", ONE, |a| fields::expire(a, Millis, "hpexpire").map(Fields)),
+    row("hexpireat", -6, Writes, "fast", ONE, |a| fields::expire(a, UnixSeconds, "hexpireat").map(Fields)),
+    row("hpexpireat", -6, Writes, "fast", ONE, |a| fields::expire(a, UnixMillis, "hpexpireat").map(Fields)),
+    row("httl", -5, Reads, "fast", ONE, |a| fields::deadline(a, Seconds).map(Fields)),
+    row("hpttl", -5, Reads, "fast", ONE, |a| fields::deadline(a, Millis).map(Fields)),
+    row("hexpiretime", -5, Reads, "fast", ONE, |a| fields::deadline(a, UnixSeconds).map(Fields)),
+    row("hpexpiretime", -5, Reads, "fast", ONE, |a| fields::deadline(a, UnixMillis).map(Fields)),
+    row("hpersist", -5, Writes, "fast", ONE, |a| fields::persist(a).map(Fields)),
+    row("hgetex", -5, Writes, "fast", ONE, |a| fields::get(a).map(Fields)),
+    row("hsetex", -6, Writes, "denyoom fast", ONE, |a| fields::set(a).map(Fields)),
+    row("hgetdel", -5, Takes, "fast", ONE, |a| fields::get_and_delete(a).map(Fields)),
     row("hscan", -3, Reads, "", ONE, |a| Ok(Members(Kind::Hash, members::scan(a, Some(b"NOVALUES"))?))),
 
     row("sadd", -3, Writes, "denyoom fast", ONE, |a| Ok(Set(sets::Op::Add(&a[2..])))),
@@ -312,6 +333,17 @@ pub(super) static COMMANDS: &[Spec] = &[
     row("zmpop", -4, Takes, "movablekeys", COUNTED, |a| BlockingPop::several(&a[1..], Kind::SortedSet).map(try_pop)),
     row("bzmpop", -5, Takes, "blocking movablekeys", COUNTED_LATER,
         |a| BlockingPop::await_several(a, Kind::SortedSet).map(pop)),
+
+    row("geoadd", -5, Writes, "denyoom", ONE, |a| geo::add(a).map(SortedSet)),
+    row("geodist", -4, Reads, "", ONE, |a| geo::distance(a).map(Geo)),
+    row("geohash", -2, Reads, "", ONE, |a| Ok(Geo(geo::Op::Hashes(&a[2..])))),
+    row("geopos", -2, Reads, "", ONE, |a| Ok(Geo(geo::Op::Positions(&a[2..])))),
+    row("georadius", -6, Writes, "denyoom movablekeys", SEARCHED, |a| Ok(Geo(search(a, Form::Radius { may_store: true })))),
+    row("georadius_ro", -6, Reads, "", ONE, |a| Ok(Geo(search(a, Form::Radius { may_store: false })))),
+    row("georadiusbymember", -5, Writes, "denyoom movablekeys", SEARCHED, |a| Ok(Geo(search(a, Form::RadiusByMember { may_store: true })))),
+    row("georadiusbymember_ro", -5, Reads, "", ONE, |a| Ok(Geo(search(a, Form::RadiusByMember { may_store: false })))),
+    row("geosearch", -7, Reads, "", ONE, |a| Ok(Geo(search(a, Form::Search)))),
+    row("geosearchstore", -8, Writes, "denyoom", TWO.writing(1, 1), |a| Ok(Geo(search(a, Form::SearchAndStore)))),
 
     row("lpush", -3, Writes, "denyoom fast", ONE, |a| lists::push(a, Left, true).map(List)),
     row("rpush", -3, Writes, "denyoom fast", ONE, |a| lists::push(a, Right, true).map(List)),
@@ -378,7 +410,7 @@ pub(super) static COMMANDS: &[Spec] = &[
     row("script|help", 2, Nothing, "loading stale", NONE, |_| Ok(Describe(describe::Describe::Help))),
     row("script|load", 3, Node, "noscript stale", NONE, |a| Ok(Local(connection::Local::LoadScript(a[2])))),
     row("script|exists", -3, Nothing, "noscript", NONE, |a| Ok(Local(connection::Local::ScriptsExist(&a[2..])))),
-    row("script|flush", -2, Nothing, "noscript", NONE, |a| connection::flush_scripts(a).map(Local)),
+    row("script|flush", -2, Node, "noscript", NONE, |a| connection::flush_scripts(a).map(Local)),
 
     row("publish", 3, Publishes, "pubsub loading stale fast", NONE,
         |a| Ok(Publish(channels::Publish { kind: Channel, channel: a[1], payload: a[2] }))),

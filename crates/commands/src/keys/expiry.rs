@@ -14,7 +14,7 @@ use crate::{
 /// Gives a key an expiry, on conditions about its current one.
 #[derive(Clone, Copy)]
 pub struct Expire {
-    time: Time,
+    pub(crate) time: Time,
     /// `NX`: only if the key has no expiry.
     if_none: bool,
     /// `XX`: only if the key has an expiry.
@@ -27,7 +27,12 @@ pub struct Expire {
 
 /// `<EXPIRE | PEXPIRE | EXPIREAT | PEXPIREAT> key time [NX | XX] [GT | LT]`
 pub(crate) fn expire<'a>(args: Args<'a>, unit: Unit, name: &'static str) -> Parsed<'a> {
-    let ([mut if_none, mut if_any, mut if_later, mut if_earlier], mut options) = ([false; 4], Options::new(&args[3..]));
+    Ok(Op::Expire(args[1], conditional(&args[3..], Time::parse(args[2], unit, name))?))
+}
+
+/// Parses the conditions of an expiry.
+pub(crate) fn conditional(args: Args<'_>, time: Result<Time, Error>) -> Result<Expire, Error> {
+    let ([mut if_none, mut if_any, mut if_later, mut if_earlier], mut options) = ([false; 4], Options::new(args));
     while options.advance() {
         let flags = [("NX", &mut if_none), ("XX", &mut if_any), ("GT", &mut if_later), ("LT", &mut if_earlier)];
         let unsupported = || Error::invalid(format!("Unsupported option {}", String::from_utf8_lossy(options.given)));
@@ -39,7 +44,7 @@ pub(crate) fn expire<'a>(args: Args<'a>, unit: Unit, name: &'static str) -> Pars
     if if_later && if_earlier {
         return Err(Error::text("GT and LT options at the same time are not compatible"));
     }
-    Ok(Op::Expire(args[1], Expire { time: Time::parse(args[2], unit, name)?, if_none, if_any, if_later, if_earlier }))
+    Ok(Expire { time: time?, if_none, if_any, if_later, if_earlier })
 }
 
 impl Expire {
@@ -55,7 +60,7 @@ impl Expire {
 
     /// Whether the expiry may change from `before_ms` to `at_ms`. For `GT` and `LT`, no expiry counts as an infinite
     /// TTL.
-    fn allows(self, before_ms: Option<u64>, at_ms: u64) -> bool {
+    pub(crate) fn allows(self, before_ms: Option<u64>, at_ms: u64) -> bool {
         !(self.if_none && before_ms.is_some()
             || self.if_any && before_ms.is_none()
             || self.if_later && before_ms.is_none_or(|before_ms| at_ms <= before_ms)

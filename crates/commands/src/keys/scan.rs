@@ -49,7 +49,7 @@ pub(crate) fn flush(tx: &mut Transaction<'_>) -> Done {
     for_each_page(b"", tx, |tx, keys| {
         keys.into_iter().try_for_each(|key| tx.remove(Key::within(tx.database.space(), &key, usize::MAX)?))
     })?;
-    tx.flushed = Some(tx.database.store());
+    tx.announce_flush();
     Ok(())
 }
 

@@ -74,7 +74,11 @@ fn bounded<'m>(
 /// Replies with all members of a collection.
 pub(crate) fn reply_all(collection: &Collection<'_>, shape: Shape, tx: &Transaction<'_>, reply: &mut dyn Sink) -> Done {
     let summary = collection.members.summary();
-    check_size(summary.kind, summary.length, if shape == Shape::Names { 0 } else { summary.bytes }, tx)?;
+    let has_all_bytes = shape != Shape::Names && collection.len() == summary.length;
+    check_size(summary.kind, collection.len(), if has_all_bytes { summary.bytes } else { 0 }, tx)?;
+    if let Some(all) = collection.compact()? {
+        return reply_members(summary.kind, all.into_iter().map(Ok), shape, tx, reply);
+    }
     reply_members(summary.kind, collection.all(), shape, tx, reply)
 }
 

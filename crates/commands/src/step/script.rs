@@ -48,7 +48,7 @@ pub(super) fn run(
         abort: None,
         refusal: None,
     };
-    let run = || host.caches().interpreters.run(scope.0.as_u128(), bounds(work, heap), &script, &mut calls);
+    let run = || host.caches().interpreters.run(scope.0.as_u128(), bounds(host, work, heap), &script, &mut calls);
     let reply = work.in_script(heap, run)?;
     // The script may have selected another database.
     calls.tx.database = database;

@@ -139,7 +139,7 @@ pub(crate) fn read_fields(args: Args<'_>) -> Result<Op, Error> {
     Ok(Op::Several(steps))
 }
 
-/// `BITCOUNT key [start end [BYTE | BIT]]`
+/// `BITCOUNT key [start [end [BYTE | BIT]]]`
 pub(crate) fn count(args: Args<'_>) -> Result<Op, Error> {
     Ok(Op::Count(Range::parse(&args[2..])))
 }
@@ -178,6 +178,7 @@ impl Range {
     fn parse(args: Args<'_>) -> Result<Self, Error> {
         let (start, end) = match args {
             [] => (0, -1),
+            [start] => (integer(start)?, -1),
             [start, end] | [start, end, _] => (integer(start)?, integer(end)?),
             _ => return Err(Error::SYNTAX),
         };

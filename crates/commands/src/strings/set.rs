@@ -1,4 +1,4 @@
-//! `SET` and its older forms, and the options that it shares with `GETEX`.
+//! `SET` and its older forms, and the options that it shares with `GETEX`, `MSETEX`, `HGETEX` and `HSETEX`.
 
 use resp::reply::Sink;
 use state::{
@@ -46,7 +46,7 @@ pub enum Expiry {
 
 /// `SET key value [NX | XX | IFEQ value | IFNE value] [GET] [EX s | PX ms | EXAT unix-s | PXAT unix-ms | KEEPTTL]`
 pub(crate) fn set(args: Args<'_>) -> Parsed<'_> {
-    let options = SetOptions::parse(&args[3..], true)?;
+    let options = SetOptions::parse(&args[3..], Syntax::Set)?;
     let answer = (!options.returns_old).then_some(Answer::Status);
     Ok(Op::Set(Set { value: args[2], condition: options.condition, expiry: options.expiry("set")?, answer }))
 }
@@ -113,6 +113,16 @@ impl Set<'_> {
 }
 
 impl Condition<'_> {
+    fn choose(&mut self, condition: Self) -> Result<(), Error> {
+        let old = std::mem::replace(self, condition);
+        if old == Self::Always || old == condition { Ok(()) } else { Err(Error::SYNTAX) }
+    }
+
+    /// Whether `NX` or `XX` requires something to exist or not to exist.
+    pub(crate) fn existence(self) -> Option<bool> {
+        (self != Self::Always).then_some(self == Self::Exists)
+    }
+
     /// Whether the condition holds for the key's current value, which is `None` if the key does not exist.
     pub(super) fn holds(self, value: Option<&[u8]>) -> bool {
         match self {
@@ -125,21 +135,40 @@ impl Condition<'_> {
     }
 }
 
-/// The options that follow the value of `SET`, or the key of `GETEX`.
-pub(super) struct SetOptions<'a> {
+/// The commands whose options are parsed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Syntax {
+    /// `GETEX` and `HGETEX`.
+    Get,
+    Set,
+    SetMany,
+    SetFields,
+}
+
+/// The options of those commands.
+pub(crate) struct SetOptions<'a> {
     /// `EX`, `PX`, `EXAT` or `PXAT`.
     time: Option<(Unit, &'a [u8])>,
     /// Whether the key keeps its expiry if there is no time.
     keeps_expiry: bool,
-    condition: Condition<'a>,
+    pub(crate) condition: Condition<'a>,
+    /// `FNX` or `FXX`.
+    pub(crate) field_condition: Condition<'a>,
     /// `GET`
     returns_old: bool,
 }
 
 impl<'a> SetOptions<'a> {
     /// An option may be repeated, and its last time wins. Two different expiries or conditions are a syntax error.
-    pub(super) fn parse(args: Args<'a>, is_set: bool) -> Result<Self, Error> {
-        let mut set = Self { time: None, keeps_expiry: !is_set, condition: Condition::Always, returns_old: false };
+    pub(crate) fn parse(args: Args<'a>, syntax: Syntax) -> Result<Self, Error> {
+        let is_set = syntax != Syntax::Get;
+        let mut set = Self {
+            time: None,
+            keeps_expiry: !is_set,
+            condition: Condition::Always,
+            field_condition: Condition::Always,
+            returns_old: false,
+        };
         let mut options = Options::new(args);
         while options.advance() {
             match options.name() {
@@ -149,11 +178,13 @@ impl<'a> SetOptions<'a> {
                 b"PXAT" => set.expire(Unit::UnixMillis, options.value()?)?,
                 b"PERSIST" if !is_set => set.keeps_expiry = false,
                 b"KEEPTTL" if is_set => set.keeps_expiry = true,
-                b"GET" if is_set => set.returns_old = true,
-                b"NX" if is_set => set.require(Condition::Absent)?,
-                b"XX" if is_set => set.require(Condition::Exists)?,
-                b"IFEQ" if is_set => set.require(Condition::Equals(options.value()?))?,
-                b"IFNE" if is_set => set.require(Condition::Differs(options.value()?))?,
+                b"GET" if syntax == Syntax::Set => set.returns_old = true,
+                b"NX" if is_set => set.condition.choose(Condition::Absent)?,
+                b"XX" if is_set => set.condition.choose(Condition::Exists)?,
+                b"FNX" if syntax == Syntax::SetFields => set.field_condition.choose(Condition::Absent)?,
+                b"FXX" if syntax == Syntax::SetFields => set.field_condition.choose(Condition::Exists)?,
+                b"IFEQ" if syntax == Syntax::Set => set.condition.choose(Condition::Equals(options.value()?))?,
+                b"IFNE" if syntax == Syntax::Set => set.condition.choose(Condition::Differs(options.value()?))?,
                 _ => return Err(Error::SYNTAX),
             }
         }
@@ -164,14 +195,13 @@ impl<'a> SetOptions<'a> {
         if self.time.replace((unit, time)).is_none_or(|(old, _)| old == unit) { Ok(()) } else { Err(Error::SYNTAX) }
     }
 
-    fn require(&mut self, condition: Condition<'a>) -> Result<(), Error> {
-        let old = std::mem::replace(&mut self.condition, condition);
-        if old == Condition::Always || old == condition { Ok(()) } else { Err(Error::SYNTAX) }
+    pub(crate) fn expiry(&self, command: &'static str) -> Result<Expiry, Error> {
+        self.expiry_by(|time, unit| Time::positive(time, unit, command))
     }
 
-    pub(super) fn expiry(&self, command: &'static str) -> Result<Expiry, Error> {
+    pub(crate) fn expiry_by(&self, parse: impl Fn(&[u8], Unit) -> Result<Time, Error>) -> Result<Expiry, Error> {
         match self.time {
-            Some((unit, time)) => Time::positive(time, unit, command).map(Expiry::At),
+            Some((unit, time)) => parse(time, unit).map(Expiry::At),
             None => Ok(if self.keeps_expiry { Expiry::Kept } else { Expiry::Never }),
         }
     }

@@ -14,6 +14,7 @@ use std::{
     sync::Arc,
 };
 
+use lua::Digest;
 use state::{
     collection::{Kind, stream},
     command::{Atomic, Condition, Mode, Once, Receipt, Write},
@@ -30,6 +31,7 @@ use super::{
 use crate::{
     error::{Abort, Done},
     seen::Seen,
+    source::Source,
     views::Views,
 };
 
@@ -55,6 +57,7 @@ pub struct WriteBatch {
     bytes: usize,
     listing: Option<Listing>,
     receipts: Vec<Receipt>,
+    scripts: BTreeMap<Digest, Source>,
     /// A lower bound on the bytes that the quota has left after the writes so far. `None` if it refuses no write.
     free_bytes: Option<i64>,
     is_closed: bool,
@@ -100,6 +103,7 @@ impl WriteBatch {
             bytes: 0,
             listing: None,
             receipts: Vec::new(),
+            scripts: BTreeMap::new(),
             free_bytes,
             is_closed: false,
             only_takes: true,
@@ -236,6 +240,13 @@ impl WriteBatch {
         self.receipts.push(receipt);
     }
 
+    /// Lets the next commit store a script.
+    pub fn add_script(&mut self, source: &Source) {
+        if self.scripts.insert(source.digest(), source.clone()).is_none() {
+            (self.count, self.bytes) = (self.count + 1, self.bytes + source.as_ref().len());
+        }
+    }
+
     /// Whether the batch has a receipt with this name.
     pub fn has_receipt(&self, once: Once) -> bool {
         self.names.contains(&once)
@@ -245,6 +256,9 @@ impl WriteBatch {
     /// [grace](state::bounds::grace_bytes). `None` if no transaction needs a commit.
     pub fn take_commit(&mut self) -> Option<(Arc<[Write]>, Mode, bool)> {
         self.commits += 1;
+        while let Some((_, source)) = self.scripts.pop_first() {
+            self.writes.push(source.to_write());
+        }
         let has_grace = mem::replace(&mut self.only_takes, true);
         let mode = match (self.writes.len(), self.listing.take(), self.receipts.len()) {
             (0, _, 0) => return None,

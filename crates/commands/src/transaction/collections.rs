@@ -3,7 +3,7 @@
 use std::{cell::OnceCell, mem, sync::Arc};
 
 use state::{
-    collection::{Edit, Kind, Members},
+    collection::{Kind, Members},
     command::Write,
     feature::Feature,
     kv::Key,
@@ -83,17 +83,25 @@ impl<'a> Transaction<'a> {
     }
 
     fn copy_of(&mut self, members: Arc<Members>, is_new: bool) -> Result<Collection<'a>, Abort> {
-        let (edit, source) = (Edit::new(members.summary().kind, is_new), self.source()?);
         self.has_opened_collection = true;
-        Ok(Collection { members, edit, source, work: self.context.work })
+        self.read_copy(members, is_new)
+    }
+
+    #[inline]
+    pub(super) fn read_copy(&self, members: Arc<Members>, is_new: bool) -> Result<Collection<'a>, Abort> {
+        let mut collection = Collection::new(members, is_new, self.source()?, self.context.work);
+        if collection.members.first_deadline().is_some() {
+            collection.hide_expired(self.context.views, self.database.store())?;
+        }
+        Ok(collection)
     }
 
     /// Stores the changes of a collection that was opened at this key. The key keeps its expiry, and is deleted with its
     /// last member. `event` names the keyspace notification for the changes, if there are any.
     pub(crate) fn store(&mut self, key: &Key, collection: Collection<'_>, event: &'static str) -> Done {
-        let Collection { members, edit, .. } = collection;
-        let is_empty = members.summary().length == 0;
-        if if is_empty { self.rows().get(key).is_none_or(|row| row.entry.is_none()) } else { edit.is_empty() } {
+        let (is_empty, Collection { members, edit, .. }) = (collection.is_empty(), collection);
+        if (edit.is_empty() && !edit.is_new) || (is_empty && self.rows().get(key).is_none_or(|row| row.entry.is_none()))
+        {
             return Ok(());
         }
         self.has_taken |= self.is_taking;

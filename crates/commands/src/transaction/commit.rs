@@ -4,6 +4,7 @@ use std::mem;
 
 use smallvec::SmallVec;
 use state::{
+    command::{Condition, Write},
     feature::Feature,
     history::LARGE_DELETE_KEYS,
     ids::Store,
@@ -44,6 +45,7 @@ impl Transaction<'_> {
         let batch = self.context.batch.filter(|batch| batch.store == store).ok_or(Abort::OtherStore)?;
         self.database = Database::home(store);
         let (now_ms, sizes) = (self.now_ms()?, self.sizes());
+        let validity = self.validity();
         let mut rows = mem::take(&mut self.rows[store as usize]);
         let (rows, work) = (rows.get_mut().all.as_mut_slice(), self.context.work);
         // Watchers get the changes of a transaction in the order of their keys.
@@ -54,6 +56,7 @@ impl Transaction<'_> {
         });
         let mut effects =
             Effects { writes: mem::take(&mut self.renames), renamed_bytes: self.renamed_bytes, ..Effects::default() };
+        effects.writes.extend(validity);
         effects.writes.reserve_exact(rows.len());
         let renames = effects.writes.iter().map(|write| write.weight_bytes() + WRITE_OVERHEAD_BYTES);
         let (mut keys, mut bytes) = (effects.writes.len(), renames.sum::<usize>());
@@ -108,8 +111,17 @@ impl Transaction<'_> {
             // The rows no longer have the conditions of the renamed keys.
             return Err(Abort::NeedsOwnBatch);
         }
-        let writes = self.rows().drain(..).filter_map(|(key, row)| row.into_check(key)).collect();
+        let validity = self.validity();
+        let writes = self.rows().drain(..).filter_map(|(key, row)| row.into_check(key)).chain(validity).collect();
         Ok(Effects { writes, ..Effects::default() })
+    }
+
+    /// The check that no field has expired which the transaction has found alive. Any of its keys can carry that.
+    fn validity(&mut self) -> Option<Write> {
+        let (until_ms, rights) =
+            (self.context.work.validity.until_ms(self.database.store())?, &self.context.caller.rights);
+        let key = self.rows().keys().find(|key| rights.may_read(key.as_bytes()))?.clone();
+        Some(Write::Check { key, condition: Condition::Until(until_ms) })
     }
 
     fn has_changed(&self, store: Store) -> bool {

@@ -93,20 +93,26 @@ impl Row {
                 (Base::View(Seen::of(stored.as_ref())), stored.map(Entry::of).transpose()?)
             }
         };
-        if let Some(batch) = batch.filter(|batch| batch.is_ahead())
-            && let Some(at_ms) = entry.as_ref().and_then(|entry| entry.expires_at_ms)
-        {
-            batch.note_expiry(at_ms, views.now_ms(store)?)?;
+        if let (Some(batch), Some(entry)) = (batch.filter(|batch| batch.is_ahead()), &entry) {
+            if entry.members().is_some_and(|members| members.first_deadline().is_some()) {
+                return Err(Abort::NeedsOwnBatch);
+            }
+            if let Some(at_ms) = entry.expires_at_ms {
+                batch.note_expiry(at_ms, views.now_ms(store)?)?;
+            }
         }
         Ok(Self { base, before: entry.as_ref().map(Before::of), entry, ..Self::default() })
     }
 
-    /// Adds an event, unless the row has it.
+    /// Adds the events that the row does not have yet.
     pub(super) fn announce(&mut self, event: &'static str) {
         if self.events.is_empty() {
-            self.events = event.into();
-        } else if !self.events.split(' ').any(|known| known == event) {
-            self.events = format!("{} {event}", self.events).into();
+            return self.events = event.into();
+        }
+        for event in event.split(' ') {
+            if !self.events.split(' ').any(|known| known == event) {
+                self.events = format!("{} {event}", self.events).into();
+            }
         }
     }
 

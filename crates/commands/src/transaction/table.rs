@@ -74,13 +74,14 @@ impl Table {
         (store, scope): (Store, ScopeId),
         key: &Key,
     ) -> Result<(Base, Option<Entry>), Abort> {
-        let (mut seen, mut entry) = (Seen::of(None), None);
+        let (mut seen, mut entry, mut ends_at_ms) = (Seen::of(None), None, None);
         views.reader(store)?.visit(scope, key, &mut |row| {
+            ends_at_ms = row.ends_at_ms();
             (seen, entry) =
                 (Seen::of_row(&row), Some(Entry { expires_at_ms: row.expires_at_ms(), content: self.decode(row) }));
         })?;
         let now_ms = views.now_ms(store)?;
-        let is_due = entry.as_ref().and_then(|entry| entry.expires_at_ms).is_some_and(|at_ms| at_ms <= now_ms);
+        let is_due = ends_at_ms.is_some_and(|at_ms| at_ms <= now_ms);
         Ok(if is_due && views.get(store, scope, key)?.is_none() {
             (Base::View(Seen::of(None)), None)
         } else {

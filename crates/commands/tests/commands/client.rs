@@ -11,7 +11,7 @@ use commands::{
     Abort, Args, Arguments, Command, Context, Database, Error, ErrorKind, Host, Op, Part, Route, Step, Transaction,
     Views, Work, WriteBatch,
     connection::{Control, Local},
-    script::{Digest, Found, Named, Source},
+    script::{Digest, Named, Source},
     testing::Node,
 };
 use resp::reply::{Sink, Version, Writer};
@@ -118,10 +118,11 @@ impl<'n> Client<'n> {
     }
 
     fn source(&self, script: Named<'_>) -> Result<Source, Error> {
-        match Source::find(script, self.node, ScopeId::ROOT)? {
-            Found::Cached(source) => Ok(source),
-            Found::New(source) => source.compile(self.node, ScopeId::ROOT, &Node::work()).map(|()| source),
-        }
+        let digest = script.digest()?;
+        let compiled = || {
+            script.new_source(digest).and_then(|new| new.compile(self.node, ScopeId::ROOT, &Node::work()).map(|()| new))
+        };
+        self.node.caches().script(ScopeId::ROOT, digest).map_or_else(compiled, Ok)
     }
 
     fn write(&self, command: &Command<'_>, reply: &mut dyn Sink) -> Result<(), Error> {

@@ -175,7 +175,8 @@ fn bytes_of(write: &Write) -> u64 {
         | Write::Check { .. }
         | Write::DeleteUpTo { .. }
         | Write::Rename { .. }
-        | Write::Publish { .. } => 0,
+        | Write::Publish { .. }
+        | Write::Script { .. } => 0,
     }
 }
 
@@ -202,7 +203,11 @@ fn growth_bytes<V: View>(command: &Writes, state: &Reader<V>) -> Result<u64, Fau
                 let (_, moved_bytes) = sizes.entry(from).or_insert((stored_bytes, stored_bytes));
                 key_bytes + std::mem::take(moved_bytes).saturating_sub(from_bytes)
             }
-            Write::Touch { .. } | Write::Check { .. } | Write::DeleteUpTo { .. } | Write::Publish { .. } => continue,
+            Write::Touch { .. }
+            | Write::Check { .. }
+            | Write::DeleteUpTo { .. }
+            | Write::Publish { .. }
+            | Write::Script { .. } => continue,
         };
         sizes.insert(key, (before, if is_atomic { after } else { after.max(earlier.unwrap_or(before)) }));
     }

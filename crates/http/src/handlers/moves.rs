@@ -30,6 +30,8 @@ const CHUNK_BYTES_EXTRA: usize = 3 * state::bounds::VALUE_BYTES_MAX_LIMIT;
 
 const TARGET_LACKS_STREAMS: &str = "The tenant has a stream, which needs feature level 7, and the target's level is lower. \
     Upgrade all nodes of the target, or delete the tenant's streams";
+const TARGET_LACKS_FIELD_EXPIRY: &str = "The tenant has a hash whose fields expire, which needs feature level 9, and the target's level is \
+    lower. Upgrade all nodes of the target";
 
 pub(crate) async fn step(mut call: KnownCall<'_>) -> Result<Response, Error> {
     let (app, service) = (call.call.app, &*call.call.app.service);
@@ -74,6 +76,9 @@ async fn perform(
                     (status.is_current, status.parcel) = (parcel.0.is_current, Some(BASE64.encode(parcel.encode())))
                 }
                 Err(NoChunk::FellBehind) => {}
+                Err(NoChunk::TargetLacksFieldExpiry) => {
+                    return Err(Error::MoveConflict(TARGET_LACKS_FIELD_EXPIRY.into()));
+                }
                 Err(NoChunk::TargetLacksStreams) => return Err(Error::MoveConflict(TARGET_LACKS_STREAMS.into())),
                 Err(NoChunk::TargetLacks(limit)) => return Err(lacking(limit.spec())),
             }

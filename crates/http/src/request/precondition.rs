@@ -88,7 +88,8 @@ fn holds(condition: &Condition, revision: u64) -> bool {
         | Condition::Absent
         | Condition::ValueIs(_)
         | Condition::RevisionIs(_)
-        | Condition::Unchanged { .. } => true,
+        | Condition::Unchanged { .. }
+        | Condition::Until(_) => true,
     }
 }
 

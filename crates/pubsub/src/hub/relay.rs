@@ -8,6 +8,7 @@ use std::{
 
 use commands::{Database, notifications};
 use feed::{Cursor, Filter, Reset};
+use futures_util::FutureExt;
 use service::{
     Error, Messages, Service,
     ledger::{Reservation, ScopeInFlight},
@@ -123,11 +124,14 @@ impl Relay {
 
     async fn work(&mut self, hub: &Hub, work: Work) -> Result<(), Reset> {
         match work {
-            Work::Message(next) => {
-                let (_, Message { channel, payload, .. }) = next?;
-                self.pass_on(hub, (Kind::of(&channel), channel.as_bytes()), payload.as_bytes(), None).await;
+            Work::Message(next) => self.pass_on_message(hub, next?.1).await,
+            Work::Changes(store) => {
+                // A flush comes before the changes that it consists of, and spares the trackers those.
+                if let Some(next) = self.messages.next().now_or_never() {
+                    self.pass_on_message(hub, next?.1).await;
+                }
+                self.pass_on_changes(hub, store).await;
             }
-            Work::Changes(store) => self.pass_on_changes(hub, store).await,
             Work::CatchUp(request) => {
                 if request.needs_changes
                     && self.changes.is_none()
@@ -143,6 +147,14 @@ impl Relay {
             Work::Poll => {}
         }
         Ok(())
+    }
+
+    async fn pass_on_message(&mut self, hub: &Hub, Message { channel, payload, .. }: Message) {
+        if channel == Message::flush_channel() {
+            let forgotten = hub.index().flush_all();
+            return fair::apart(|| drop(forgotten));
+        }
+        self.pass_on(hub, (Kind::of(&channel), channel.as_bytes()), payload.as_bytes(), None).await;
     }
 
     fn check_logs(&self) -> Result<(), Reset> {

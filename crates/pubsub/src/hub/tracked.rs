@@ -23,6 +23,7 @@ use crate::{
     Name,
     hub::{Hub, Index},
     mailbox::{Cause, Delivery, Encoded, Mailbox},
+    route::Route,
 };
 
 /// A connection that has held more bytes of changes gets a flush.
@@ -60,6 +61,8 @@ struct Tracker {
     options: Arc<Tracking>,
     caller: Arc<KnownCaller>,
     mailbox: Arc<Mailbox>,
+    /// Set if the target of its `REDIRECT` is on another node.
+    route: Option<Arc<Route>>,
     keys: BTreeMap<Name, Read>,
     /// With `NOLOOP`, its commits that the relay may not have passed yet.
     commits: Vec<(Store, RangeInclusive<u64>)>,
@@ -75,7 +78,23 @@ struct Read {
     _memory: Reservation,
 }
 
+impl Tracker {
+    /// Tells the client once that the target of its `REDIRECT` has missed an invalidation.
+    fn set_broken(&mut self, is_broken: bool) {
+        if let (false, true, Some(target)) =
+            (mem::replace(&mut self.is_broken, is_broken), is_broken, self.options.redirect)
+        {
+            self.mailbox.push(Delivery { message: Arc::new(Encoded::id(target)), cause: Cause::Broken });
+        }
+    }
+}
+
 impl Trackers {
+    pub(crate) fn note_route(&mut self, route: &Arc<Route>, is_broken: bool) {
+        let users = self.all.values_mut().filter(|it| it.route.as_ref().is_some_and(|own| Arc::ptr_eq(own, route)));
+        users.for_each(|tracker| tracker.set_broken(is_broken));
+    }
+
     /// The trackers that must [hear](Index::hear) of the relay's next change.
     pub(crate) fn concerned(&mut self, store: Store, revision: u64, key: &[u8]) -> Vec<u64> {
         self.reached[store as usize] = revision;
@@ -112,6 +131,18 @@ impl Index {
         }
     }
 
+    /// Tells all clients to drop all keys. Returns those keys, which the caller frees without the lock.
+    pub(crate) fn flush_all(&mut self) -> impl Sized + use<> {
+        let message = Arc::new(Encoded::invalidation(None));
+        Vec::from_iter(self.trackers.all.keys().copied())
+            .into_iter()
+            .for_each(|id| self.invalidate(id, message.clone()));
+        (
+            mem::take(&mut self.trackers.by_key),
+            Vec::from_iter(self.trackers.all.values_mut().map(|it| mem::take(&mut it.keys))),
+        )
+    }
+
     /// Tells the clients that redirect to drop all keys. Their own connections may be busy.
     pub(crate) fn flush_redirected(&mut self) {
         let redirecting = self.trackers.all.iter().filter(|(_, it)| it.options.redirect.is_some());
@@ -130,12 +161,15 @@ impl Index {
         let Some(target) = tracker.options.redirect else {
             return tracker.mailbox.push(Delivery { message, cause: Cause::Tracking });
         };
-        let mailbox = self.members.get(&target);
-        let was_broken = mem::replace(&mut tracker.is_broken, mailbox.is_none());
-        match mailbox {
-            Some(mailbox) => mailbox.push(Delivery { message, cause: Cause::Redirect }),
-            None if was_broken => {}
-            None => tracker.mailbox.push(Delivery { message: Arc::new(Encoded::id(target)), cause: Cause::Broken }),
+        let delivery = Delivery { message, cause: Cause::Redirect };
+        match (&tracker.route, self.members.get(&target)) {
+            (Some(route), _) => route.mailbox.push(delivery),
+            (None, mailbox) => {
+                tracker.set_broken(mailbox.is_none());
+                if let Some(mailbox) = mailbox {
+                    mailbox.push(delivery);
+                }
+            }
         }
     }
 }
@@ -153,7 +187,7 @@ pub struct Tracked {
 impl Tracked {
     pub(crate) fn new(id: u64, hub: Arc<Hub>, mailbox: Arc<Mailbox>, caller: Arc<KnownCaller>) -> Self {
         let (options, keys, commits) = Default::default();
-        let tracker = Tracker { options, caller, mailbox, keys, commits, held: None, is_broken: false };
+        let tracker = Tracker { options, caller, mailbox, route: None, keys, commits, held: None, is_broken: false };
         hub.index().trackers.all.insert(id, tracker);
         Self { id, hub, prefixes: Vec::new(), is_holding: false }
     }
@@ -162,11 +196,11 @@ impl Tracked {
     ///
     /// # Errors
     /// If there is no memory for the prefixes.
-    pub fn configure(&mut self, options: &Arc<Tracking>) -> Result<(), commands::Error> {
+    pub fn configure(&mut self, options: &Arc<Tracking>, route: Option<Arc<Route>>) -> Result<(), commands::Error> {
         self.prefixes = fair::paced(&options.prefixes).map(|it| self.hub.reserve(it)).collect::<Result<_, _>>()?;
         let trackers = &mut self.hub.index().trackers;
         let tracker = trackers.of(self.id);
-        (tracker.options, tracker.is_broken) = (options.clone(), false);
+        (tracker.options, tracker.route, tracker.is_broken) = (options.clone(), route, false);
         if options.mode == Mode::Broadcast {
             trackers.broad.insert(self.id);
         }
@@ -176,6 +210,11 @@ impl Tracked {
     /// Whether the target of its `REDIRECT` has missed the last invalidation.
     pub fn is_broken(&self) -> bool {
         self.hub.index().trackers.of(self.id).is_broken
+    }
+
+    /// Tells the client that its route is lost.
+    pub fn lose_route(&self) {
+        self.hub.index().trackers.of(self.id).set_broken(true);
     }
 
     /// Tracks a key that is about to be read. Without memory for that, the client gets a flush.

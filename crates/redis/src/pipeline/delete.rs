@@ -164,11 +164,15 @@ impl Pipeline<'_> {
         let (mut start, mut has_begun) = (PageStart::Offset(0), false);
         loop {
             let step = self.list_step(&reader, start).map_err(|error| error.of_delete(has_begun))?;
-            let Some(step) = step else { return Ok(()) };
+            let Some(step) = step else { break };
             start = PageStart::After(step[step.len() - 1].key().as_bytes().to_vec());
             self.delete_step(step, has_begun).await?;
             has_begun = true;
         }
+        if service.peer_service().has(Feature::Redirects) {
+            self.delete_step([Write::flushed()].into(), has_begun).await?;
+        }
+        Ok(())
     }
 
     /// The deletes of the step that begins at `start`.

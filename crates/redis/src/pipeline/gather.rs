@@ -7,9 +7,12 @@
 //! Commands that need no store, such as `PING`, `MULTI` and `SELECT`, are answered at once. Their replies wait in the connection's
 //! buffer, and the replies of the gathered commands are inserted between them.
 
-use std::{mem, sync::Arc};
+use std::{collections::BTreeMap, mem, sync::Arc};
 
-use commands::{Answer, Arena, Command, Database, Load, Outcome, Part, Sizes, Step};
+use commands::{
+    Answer, Arena, Command, Database, Load, Outcome, Part, Sizes, Step,
+    script::{Digest, Source},
+};
 use executor::{Class, Client, Ended, Error, Policy, Progress, Request, Response, Steps, Writes, is_failed_condition};
 use service::{Written, journal::shorten_all, stats::Refusal};
 use state::{
@@ -41,6 +44,8 @@ pub(super) struct Gathered {
     /// The writes of the steps that read nothing, and the answer of each such step.
     writes: Vec<Write>,
     answers: Vec<Answer>,
+    /// The scripts that the cluster lacks.
+    pub(super) scripts: BTreeMap<Digest, Source>,
     reads: usize,
     load: Load,
     bytes: usize,
@@ -74,6 +79,12 @@ impl Gathered {
     pub(super) fn push_command(&mut self, command: &Command<'_>, offset: usize) {
         let step = Step::Single(Part::Command(self.arena.copy(command.args)));
         self.push(command.spec.name, step, Load::Light, offset);
+    }
+
+    pub(super) fn push_script(&mut self, source: &Source) {
+        if self.scripts.insert(source.digest(), source.clone()).is_none() {
+            self.bytes += source.as_ref().len();
+        }
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -150,7 +161,8 @@ impl<'a> Pipeline<'a> {
 
     async fn settle_gathered(&mut self) -> Option<Outcome> {
         let keeps_receipts = self.keeps_receipts();
-        let Gathered { arena: _, steps, places, databases, writes, answers, reads, load, bytes } = &mut self.gathered;
+        let Gathered { arena: _, scripts: _, steps, places, databases, writes, answers, reads, load, bytes } =
+            &mut self.gathered;
         let (places, answers) = (mem::take(places), mem::take(answers));
         let (reads, load, bytes) = (mem::take(reads), mem::take(load), mem::take(bytes));
         // Writes with a receipt are atomic, so the executor decides those that may fail on their conditions.
@@ -337,6 +349,10 @@ impl<'a> Pipeline<'a> {
         let mut request = Request::new(rest, session.database, session.version, load);
         (request.progress, request.held_bytes, request.databases) =
             (progress, session.request_bytes, order.databases_left().to_vec());
+        if !self.gathered.scripts.is_empty() {
+            request.scripts.extend(mem::take(&mut self.gathered.scripts).into_values());
+            self.has_all_scripts = false;
+        }
         request.is_observed = self.session.tracked().is_some_and(|tracked| tracked.is_holding());
         let mut steps = Steps::new(&self.redis.executor, request, patience, self.session.published);
         while !order.is_done() {

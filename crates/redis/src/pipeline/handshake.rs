@@ -7,7 +7,7 @@ use std::{
 
 use commands::connection::Hello;
 use executor::{Attempt, Client, Error, Policy};
-use resp::{REDIS_VERSION, reply::Version};
+use resp::reply::Version;
 use service::{
     Class,
     admission::callers::{Kind, KnownCaller},
@@ -68,6 +68,7 @@ impl Pipeline<'_> {
             .take(&self.redis.service.in_flight, &caller, &self.session.connection)
             .map_err(Error::from)
         {
+            caller.meter.redis.rejected_connections.fetch_add(1, Relaxed);
             let cause = (Refusal::Overloaded, &*error.to_text());
             caller.refuse_login(&*self.redis.service.env, cause, self.session.peer.to_string());
             self.replies.are_last = true;
@@ -82,6 +83,7 @@ impl Pipeline<'_> {
         self.session.dismissal = Some(self.redis.dismissal(&caller.caller.entity, self.session.relayed.is_some()));
         // A view is valid only for the scope that has asked for it.
         self.views.clear();
+        (self.gathered.scripts, self.has_all_scripts) = Default::default();
         if !self.session.counted.as_ref().is_some_and(|counted| Arc::ptr_eq(&counted.0, &caller.meter)) {
             caller.meter.redis.connections.fetch_add(1, Relaxed);
             self.session.counted = Some(Counted::new(&caller, |meter| &meter.redis.connected));
@@ -103,12 +105,13 @@ impl Pipeline<'_> {
     }
 
     fn describe_server(&mut self) {
+        let server = commands::redis_version(self.redis.service.peer_service().level());
         let (id, version, mut reply) = (self.session.connection.id, self.session.version, self.reply());
         reply.map(7);
         reply.bytes(b"server");
         reply.bytes(b"redis");
         reply.bytes(b"version");
-        reply.bytes(REDIS_VERSION.as_bytes());
+        reply.bytes(server.as_bytes());
         reply.bytes(b"proto");
         reply.integer(if version == Version::Resp3 { 3 } else { 2 });
         reply.bytes(b"id");

@@ -2,11 +2,7 @@
 
 use std::future::ready;
 
-use commands::{
-    ErrorKind, Host,
-    connection::Local,
-    script::{Digest, Named},
-};
+use commands::{Load, Part, Step, connection::Local};
 use executor::{Attempt, Error, Policy};
 use pubsub::Question;
 use resp::reply::{Sink, Writer};
@@ -21,14 +17,7 @@ use crate::{
 
 impl Pipeline<'_> {
     pub(super) async fn local(&mut self, local: Local<'_>) -> Result<(), Error> {
-        let caller = &self.session.caller()?.caller;
-        // All aliases of an API key share its scripts.
-        if matches!(local, Local::FlushScripts) && caller.rights != caller.entity.rights {
-            let text = "an alias with fewer rights than its API key cannot flush the scripts";
-            return Err(commands::Error::new(ErrorKind::NotPermitted, text).into());
-        }
-        let (scope, caches, session) =
-            (self.session.caller()?.scope(), self.redis.executor.caches(), &mut self.session);
+        let session = &mut self.session;
         let reply: &mut dyn Sink = &mut Writer::new(&mut self.replies.bytes, session.version);
         match local {
             Local::Id => reply.count(session.connection.id),
@@ -54,20 +43,15 @@ impl Pipeline<'_> {
                 session.watched = Watch::default();
                 reply.ok();
             }
-            Local::ScriptsExist(digests) => {
-                reply.array(digests.len());
-                for text in fair::paced(digests) {
-                    reply.count(Digest::parse(text).is_some_and(|digest| caches.script(scope, digest).is_some()));
+            Local::ScriptsExist(digests) => self.scripts_exist(digests).await?,
+            Local::FlushScripts => self.flush_scripts().await?,
+            Local::LoadScript(text) => match self.load_script(text).await? {
+                reply if self.gathered.scripts.is_empty() => self.replies.bytes.extend(reply),
+                reply => {
+                    self.gather(Step::Single(Part::Answered(reply)), Load::Light);
+                    self.settle_if_full().await;
                 }
-            }
-            Local::FlushScripts => {
-                caches.forget_scripts(scope);
-                reply.ok();
-            }
-            Local::LoadScript(text) => {
-                let digest = self.source(Named::Text(text))?.digest();
-                self.reply().bytes(digest.to_string().as_bytes());
-            }
+            },
             Local::Inspect(inspect) => {
                 let start = self.prepare_report().await?;
                 self.recorder.flush(&self.session);

@@ -49,6 +49,7 @@ impl Pipeline<'_> {
         let is_watching = !watched.is_empty();
         if let Err(error) = self.gather_exec(&mut queue, watched).await {
             self.settle().await;
+            self.gathered.scripts.clear();
             self.refuse_for(is_watching, &error);
         }
         Ok(())

@@ -1,20 +1,17 @@
 //! Prepares a command so that any node can run it.
 
-use std::{cell::RefCell, mem};
+use std::mem;
 
-use commands::{
-    Arguments, Command, Op, Part,
-    script::{Found, Named, Source, permit},
-};
-use executor::{Error, Patience, deadlines};
+use commands::{Arguments, Command, Op, Part, connection::Local};
+use executor::Error;
 
 use super::Pipeline;
 
 impl Pipeline<'_> {
     /// A script gets its source, and a `PUBLISH` the number of its receivers on this node.
-    pub(super) fn part(&mut self, command: &Command<'_>) -> Result<Part, Error> {
+    pub(super) async fn part(&mut self, command: &Command<'_>) -> Result<Part, Error> {
         Ok(match &command.op {
-            Op::Eval(eval) => Part::Script(eval.invocation(self.source(eval.script)?)),
+            Op::Eval(eval) => Part::Script(eval.invocation(self.source(eval.script).await?)),
             Op::Publish(publish) => {
                 let receivers =
                     self.redis.executor.hubs.receivers(self.session.caller()?.scope(), publish.kind, publish.channel);
@@ -28,8 +25,9 @@ impl Pipeline<'_> {
     pub(super) async fn part_or_reply(&mut self, command: &Command<'_>) -> Result<Part, Error> {
         match &command.op {
             Op::Invalid(error) => return Err(error.clone().into()),
+            Op::Local(Local::LoadScript(text)) => return Box::pin(self.load_script(text)).await.map(Part::Answered),
             Op::Local(_) | Op::Info(_) => {}
-            _ => return self.part(command),
+            _ => return self.part(command).await,
         }
         // The command may send the buffer while it waits, so the earlier replies stand aside.
         let earlier = mem::take(&mut self.replies.bytes);
@@ -39,23 +37,5 @@ impl Pipeline<'_> {
         };
         let reply = mem::replace(&mut self.replies.bytes, earlier);
         done.map(|()| Part::Answered(reply))
-    }
-
-    /// Finds a script in this node's cache, or compiles it and adds it there.
-    pub(super) fn source(&self, script: Named<'_>) -> Result<Source, Error> {
-        permit(&self.session.caller()?.caller.entity)?;
-        let scope = self.session.caller()?.scope();
-        let source = match Source::find(script, &*self.redis.executor, scope)? {
-            Found::Cached(source) => return Ok(source),
-            Found::New(source) => source,
-        };
-        let (executor, held) = (&*self.redis.executor, RefCell::default());
-        let allowance = executor.allowance(self.session.caller()?, &held, self.session.request_bytes);
-        let patience = if let Patience::Tenant(patience) = self.session.patience() { Some(patience) } else { None };
-        let mut work = deadlines::work(self.budget.deadline() + patience.unwrap_or_default(), None, &allowance);
-        work.patience = patience;
-        let compile = || source.compile(executor, scope, &work);
-        if source.is_long() { fair::apart(compile) } else { compile() }?;
-        Ok(source)
     }
 }

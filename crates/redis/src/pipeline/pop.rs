@@ -105,6 +105,10 @@ impl Pipeline<'_> {
                 self.reply().null_array();
                 break;
             }
+            if self.session.tracking.is_some() {
+                // A change that was no element has ended the tracking of its key.
+                self.track(&Command::parse(&args.split())?, false);
+            }
             outcome = Some(self.try_pop(blocked, args).await?);
         }
         Ok(())

@@ -93,6 +93,7 @@ impl Pipeline<'_> {
         if self.session.has_missed_invalidations() {
             Box::pin(self.track_again()).await?;
         }
+        self.session.check_route()?;
         let Some(subscriptions) = &self.session.subscriptions else { return Ok(()) };
         let mailbox = subscriptions.mailbox.clone();
         tokio::select! {

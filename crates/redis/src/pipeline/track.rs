@@ -15,7 +15,7 @@ use state::feature::Feature;
 use super::Pipeline;
 use crate::session::NEEDS_RESP3;
 
-struct StartTracking(Arc<Tracking>);
+struct StartTracking(Arc<Tracking>, Option<Arc<pubsub::Route>>);
 
 impl Operation<Pipeline<'_>> for StartTracking {
     type Reply = ();
@@ -25,7 +25,9 @@ impl Operation<Pipeline<'_>> for StartTracking {
         let subscriptions = session.join_hub(redis)?.0;
         subscriptions.track();
         let caught_up = subscriptions.catch_up(&redis.service, (Kind::Channel, &[]), attempt.deadline).await;
-        let started = caught_up.map_err(Error::from).and_then(|()| Ok(subscriptions.track().configure(&self.0)?));
+        let started = caught_up
+            .map_err(Error::from)
+            .and_then(|()| Ok(subscriptions.track().configure(&self.0, self.1.clone())?));
         Ok(Some(started.inspect_err(|_| session.stop_tracking())?))
     }
 }
@@ -34,40 +36,27 @@ impl Pipeline<'_> {
     pub(super) async fn set_tracking(&mut self, tracking: Option<Box<Tracking>>) -> Result<(), Error> {
         let Some(mut tracking) = tracking else {
             self.session.stop_tracking();
-            self.session.tracking = None;
+            (self.session.tracking, self.session.route) = (None, None);
             return Ok(());
         };
-        match tracking.redirect {
-            Some(target) => self.check_target(target)?,
+        let route = match tracking.redirect {
+            Some(target) if target != self.session.connection.id => {
+                self.admit().await?;
+                self.redis.executor.route_to(self.session.caller()?.scope(), target).await?
+            }
             None if self.session.version == Version::Resp2 => return Err(NEEDS_RESP3.into()),
-            None => {}
-        }
+            Some(_) | None => None,
+        };
         tracking.follow(self.session.tracking.as_deref())?;
         let tracking = Arc::from(tracking);
         if let Some(tracked) = self.session.tracked() {
-            tracked.configure(&tracking)?;
+            tracked.configure(&tracking, route.clone())?;
         } else {
             self.admit().await?;
-            self.submit(&mut StartTracking(tracking.clone()), self.policy()).await?;
+            self.submit(&mut StartTracking(tracking.clone(), route.clone()), self.policy()).await?;
         }
-        self.session.tracking = Some(tracking);
+        (self.session.tracking, self.session.route) = (Some(tracking), route);
         Ok(())
-    }
-
-    /// Checks that invalidations can reach the target of a `REDIRECT`. Over RESP2 it may subscribe later.
-    fn check_target(&self, id: u64) -> Result<(), Error> {
-        let caller = self.session.caller()?;
-        if id == self.session.connection.id || self.redis.executor.hubs.has_member(caller.scope(), id) {
-            return Ok(());
-        }
-        Err(Error::from(commands::Error::text(match caller.journal.connection(id) {
-            Some(target) if target.status().protocol == "resp2" => return Ok(()),
-            Some(_) => "The client you want redirect to must subscribe to __redis__:invalidate first",
-            None => {
-                "The client ID you want redirect to does not exist on this node: both connections must reach the same node \
-                 with the same API key, so use Sentinel or one node's address"
-            }
-        })))
     }
 
     /// Whether tracking needs the [`Footprint`] of a command.
@@ -108,7 +97,9 @@ impl Pipeline<'_> {
         let tracking = self.session.tracking.clone().ok_or(Closed::Missed)?;
         self.session.stop_tracking();
         self.budget.restart();
-        self.submit(&mut StartTracking(tracking), self.policy()).await.map_err(|_| Closed::Missed)?;
+        self.submit(&mut StartTracking(tracking, self.session.route.clone()), self.policy())
+            .await
+            .map_err(|_| Closed::Missed)?;
         self.session.tracked().iter().for_each(|tracked| tracked.flush());
         Ok(())
     }

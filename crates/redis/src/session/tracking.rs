@@ -131,6 +131,16 @@ impl Session {
         }
     }
 
+    /// Tells the client if its invalidations no longer reach their target. Over RESP2 only the end of the connection can say that.
+    pub(crate) fn check_route(&mut self) -> Result<(), Closed> {
+        match self.route.as_ref().filter(|route| route.is_lost()) {
+            Some(_) if self.version == Version::Resp2 => return Err(Closed::LostRoute),
+            Some(_) => self.tracked().iter().for_each(|tracked| tracked.lose_route()),
+            None => {}
+        }
+        Ok(())
+    }
+
     /// Whether the relay has had a gap that a flush makes up for. A subscriber is disconnected instead.
     pub(crate) fn has_missed_invalidations(&self) -> bool {
         self.subscriptions.as_ref().is_some_and(|it| it.count() == 0 && it.mailbox.count() == Err(Closed::Missed))

@@ -113,6 +113,8 @@ pub struct RedisCounters {
     pub blocked: AtomicU64,
     /// The connections that have authenticated, the closed ones included.
     pub connections: AtomicU64,
+    /// The logins that were refused for the limit on connections.
+    pub rejected_connections: AtomicU64,
     /// Their traffic, and that of Redis commands over HTTP.
     pub traffic: Traffic<AtomicU64>,
     /// Whether their last commands overlapped, so that it pays to collect a batch.
@@ -128,6 +130,11 @@ pub struct RedisCounters {
 impl Meter {
     pub(super) fn new(share: fair::Share) -> Self {
         Self { share: Arc::new(share), ..Self::default() }
+    }
+
+    /// One of the tenant's connections to this node.
+    pub fn connection(&self, id: u64) -> Option<Arc<crate::journal::Connection>> {
+        self.journals.all().iter().find_map(|journal| journal.connection(id))
     }
 
     pub(crate) fn holdings(&self) -> Holdings {

@@ -8,7 +8,7 @@
 
 use storage::{Bytes, KeyRange, Transaction};
 
-use super::{accounts::Opened, edit, flush, reap, requests, spare};
+use super::{accounts::Opened, edit, flush, reap, requests, scripts, spare};
 use crate::{
     bounds::PURGE_BYTES_MAX,
     command::Cleanup,
@@ -36,10 +36,10 @@ pub(super) fn apply<T: Transaction>(rows: &mut Rows<T>, store: Store, cleanup: &
         (&Cleanup::IndexPending { scope, id, rows_max }, Store::Values | Store::Cache) => {
             edit::index_pending(rows, layout::members::Collection { scope, id, kind: Kind::Stream }, rows_max)
         }
+        (&Cleanup::ForgetScripts { scope, before }, Store::Values) => Ok(scripts::flush(rows, scope, before)?),
         (Cleanup::Finish(scope), Store::Values) => finish(rows, *scope),
-        (Cleanup::CloseScope(_), Store::Values) | (Cleanup::Finish(_), Store::Cache) => {
-            Err(Rejection::WrongGroup.into())
-        }
+        (Cleanup::CloseScope(_), Store::Values)
+        | (Cleanup::Finish(_) | Cleanup::ForgetScripts { .. }, Store::Cache) => Err(Rejection::WrongGroup.into()),
     }
 }
 
@@ -68,10 +68,13 @@ fn purge<T: Transaction>(rows: &mut Rows<T>, store: Store, scope: ScopeId, rows_
     if rows.contains(&row::SPARE.key(scope))? {
         return spare::discard(rows, store, scope, rows_max).map(|_| Done::Purged { rows: 0, done: false });
     }
-    let (live, remove_records) = (rows.live(scope)?, |rows: &mut Rows<T>| requests::delete_all(rows, scope, rows_max));
+    let (live, remove_records) = (rows.live(scope)?, |rows: &mut Rows<T>| {
+        Ok(requests::delete_all(rows, scope, rows_max)? && scripts::purge(rows, scope)?)
+    });
     let (removed, done) = remove_keys(rows, (store, live), &mut deletion.cursor, rows_max, remove_records)?;
     if done {
         rows.discard(&row::EVICTED.key(scope))?;
+        rows.discard(&row::EXPIRED.key(scope))?;
         rows.discard(&row::TWIN.key(scope))?;
         deletion = Deletion { cursor: Vec::new(), purged: true };
     }

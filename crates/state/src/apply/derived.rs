@@ -16,6 +16,8 @@ use crate::{
 pub(super) struct Derived {
     /// See [`Shared::control_version`](super::Shared::control_version).
     pub(super) control_version: AtomicU64,
+    /// See [`Shared::scripts_version`](super::Shared::scripts_version).
+    pub(super) scripts_version: AtomicU64,
     /// See [`Shared::real_bytes`](super::Shared::real_bytes).
     pub(super) real_bytes: AtomicU64,
     /// See [`Shared::held_bytes`](super::Shared::held_bytes).

@@ -20,7 +20,7 @@ use crate::{
         members::{Collection, MemberCounts, MemberRows, ReadRows, unreaped_key},
         pending, ranks,
     },
-    member::{Edit, Kind},
+    member::{Edit, Kind, Update},
     outcome::{Done, Fault, Rejection},
     rows::{Abort, Rows, Savepoint},
 };
@@ -43,13 +43,26 @@ impl<'a, T: Transaction> Guarded<'a, T> {
         Self { rows, needs_savepoint: false, savepoint: None }
     }
 
-    /// Makes the changes of an edit. If the members outgrow the head, they get rows under `new_id`.
-    pub(super) fn apply(&mut self, head: &mut Head, (scope, new_id): (ScopeId, u64), edit: &Edit) -> Result<(), Fault> {
+    /// Makes the changes of an edit. If the members outgrow the head, they get rows under `new_id`. Its deadlines count from `origin_ms`.
+    pub(super) fn apply(
+        &mut self,
+        head: &mut Head,
+        (scope, new_id): (ScopeId, u64),
+        edit: &Edit,
+        origin_ms: u64,
+    ) -> Result<(), Fault> {
         let (mut is_empty, mut reorders, mut changes) =
-            (head.row_members() == 0, Vec::new(), edit.changes().peekable());
+            (head.row_members() == 0, Vec::new(), edit.updates().peekable());
         let mut may_append = edit.kind == Kind::Set && head.id.is_none();
-        while let Some((name, value)) = changes.next() {
-            head.change((self, &mut reorders), (scope, new_id), name, value)?;
+        while let Some((name, update)) = changes.next() {
+            let (rows, place) = ((&mut *self, &mut reorders), (scope, new_id));
+            match update {
+                Update::Remove => _ = head.change(rows, place, name, None)?,
+                Update::Set(value) => _ = head.change(rows, place, name, Some(value))?,
+                Update::Deadline(at_ms) => {
+                    head.change_deadline(rows, place, name, at_ms.map(|at_ms| origin_ms.saturating_add(at_ms)))?
+                }
+            }
             if let Some(id) = head.id.filter(|_| mem::take(&mut may_append)) {
                 self.append(head, Collection { scope, id, kind: Kind::Set }, &mut changes)?;
             }
@@ -61,6 +74,12 @@ impl<'a, T: Transaction> Guarded<'a, T> {
         }
         head.first = edit.first;
         Ok(())
+    }
+
+    /// Completes the head of a hash with deadlines after an edit at `now_ms`.
+    #[inline]
+    pub(super) fn settle(&self, head: &mut Head, scope: ScopeId, now_ms: u64) -> Result<(), Fault> {
+        head.expiring_hash(scope).map_or(Ok(()), |hash| head.deadlines.settle(self, hash, now_ms))
     }
 
     /// Gives a stream its whole index. Only a new stream has few enough pending entries for that.
@@ -82,12 +101,12 @@ impl<'a, T: Transaction> Guarded<'a, T> {
         &mut self,
         head: &mut Head,
         set: Collection,
-        changes: &mut Peekable<impl Iterator<Item = (&'e [u8], Option<&'e [u8]>)>>,
+        changes: &mut Peekable<impl Iterator<Item = (&'e [u8], Update<'e>)>>,
     ) -> Result<(), Fault> {
         let Some((last, _)) = self.rows.scan(set.named_from(&[])).last().transpose()? else { return Ok(()) };
         // The first key has its row already.
         let (mut keys, mut bytes) = (vec![last.to_vec()], 0);
-        while let Some(&(name, Some([]))) = changes.peek()
+        while let Some(&(name, Update::Set([]))) = changes.peek()
             && let key = set.key(name).into_vec()
             && keys.last() < Some(&key)
         {
@@ -188,7 +207,8 @@ impl Writer {
         if before.kind != edit.kind {
             return Err(Rejection::WrongType.into());
         }
-        guarded.apply(&mut head, (self.scope, self.next_id()), edit)?;
+        guarded.apply(&mut head, (self.scope, self.next_id()), edit, 0)?;
+        guarded.settle(&mut head, self.scope, self.now_ms)?;
         if head.summary.length == 0 {
             return Err(Rejection::KeyAbsent.into());
         }
@@ -245,9 +265,11 @@ impl Writer {
         let quota_bytes = self.quota_bytes.take();
         self.unlink(rows, from, &source, Removal::Requested)?;
         if moved.is_collection {
-            rows.recorder.announce(self.scope, self.usage.revision, || "rename_from".into());
+            let [left, arrived] =
+                if from.space() == to.space() { ["rename_from", "rename_to"] } else { ["move_from", "move_to"] };
+            rows.recorder.announce(self.scope, self.usage.revision, || left.into());
             self.store_head(rows, to, row, (moved.value, None), moved.expires_at_ms)?;
-            rows.recorder.announce(self.scope, self.usage.revision, || "rename_to".into());
+            rows.recorder.announce(self.scope, self.usage.revision, || arrived.into());
         } else {
             // Only watchers need the value.
             let copy =

@@ -29,7 +29,7 @@ impl<V: View> Reader<V> {
         }
         let rejection = |write: &Write| -> Result<Option<Rejection>, Fault> {
             let target = Target::read(read, store, scope, write.key())?;
-            let has_expired = target.expires_at_ms()?.is_some_and(|at_ms| layout::has_passed(at_ms, now_ms()));
+            let has_expired = target.ends_at_ms()?.is_some_and(|at_ms| layout::has_passed(at_ms, now_ms()));
             match write.condition() {
                 Some(condition) if !has_expired => target.refusal(read, scope, condition),
                 Some(_) | None => Ok(None),

@@ -108,7 +108,8 @@ impl Writer {
             .large_stream(self.scope)
             .map_or(Ok(false), |it| pending::has_counters(&guarded, it))
             .map(|has| !has)?;
-        guarded.apply(&mut head, (self.scope, new_id), edit)?;
+        guarded.apply(&mut head, (self.scope, new_id), edit, self.now_ms)?;
+        guarded.settle(&mut head, self.scope, self.now_ms)?;
         match head.large_stream(self.scope) {
             Some(stream) if head.summary.length == 0 => pending::remove(&mut guarded, stream)?,
             Some(stream) if is_new => guarded.index_new(stream)?,

@@ -7,9 +7,9 @@ use std::str;
 
 use storage::{Bytes, Read, Transaction};
 
-use super::{evict, flush};
+use super::{evict, flush, scripts};
 use crate::{
-    changes::{Effect, Message, Removal},
+    changes::{Effect, FIELDS_EXPIRED, Message, Removal},
     command::{Condition, Counter, Eviction, Expiry, Write},
     feature::Feature,
     ids::{ScopeId, Store},
@@ -17,7 +17,7 @@ use crate::{
     layout::{self, Body, Deadline, StoredValue, ValueKey, body::INLINE_BYTES_MAX},
     outcome::{Fault, Rejection},
     rows::{Abort, Rows},
-    usage::Usage,
+    usage::{Expired, Usage},
 };
 
 /// Applies the writes of one command to one scope.
@@ -73,6 +73,8 @@ impl Writer {
                 .messages
                 .push((self.scope.owner(), Message { channel, payload, position, after: *after }));
             return Ok(Some(position.cast_signed()));
+        } else if let Write::Script { digest, text } = write {
+            return Ok(scripts::keep(rows, self.scope, digest.as_bytes(), text.as_bytes()).map(|()| None)?);
         }
         let key = write.key();
         let row = self.target(rows, key)?;
@@ -119,7 +121,7 @@ impl Writer {
                     self.delete(rows, key, row, Removal::Requested)?;
                 }
             }
-            Write::Publish { .. } => unreachable!("it was done above"),
+            Write::Publish { .. } | Write::Script { .. } => unreachable!("it was done above"),
         }
         Ok(None)
     }
@@ -133,13 +135,23 @@ impl Writer {
             flush::remove(rows, self.store, self.scope, &[(row.key.as_slice().into(), stored.clone())])?;
             return Ok(Target { stored: None, ..row });
         }
-        if row.expires_at_ms()?.is_none_or(|at_ms| !layout::has_passed(at_ms, self.now_ms)) {
+        if row.ends_at_ms()?.is_none_or(|at_ms| !layout::has_passed(at_ms, self.now_ms)) {
             return Ok(row);
         }
         let gone = Target { key: row.key.clone(), stored: None };
         self.delete(rows, key, row, Removal::Expired)?;
+        self.count_expired(rows, 1)?;
         self.settled = self.usage;
         Ok(gone)
+    }
+
+    pub(super) fn count_expired<T: Transaction>(&self, rows: &mut Rows<T>, keys: u64) -> Result<(), Fault> {
+        if keys == 0 || !rows.has(Feature::FieldExpiry) {
+            return Ok(());
+        }
+        let key = layout::row::EXPIRED.key(self.scope);
+        let before: Expired = rows.load(&key)?.unwrap_or_default();
+        rows.store(&key, &Expired { keys: before.keys + keys })
     }
 
     /// Refuses the writes if together they raised the usage and it now exceeds the quota.
@@ -199,6 +211,9 @@ impl Writer {
     }
 
     fn check<T: Transaction>(&self, rows: &Rows<T>, row: &Target, condition: &Condition) -> Result<(), Abort> {
+        if matches!(condition, Condition::Until(at_ms) if layout::has_passed(*at_ms, self.now_ms)) {
+            return Err(Rejection::RevisionDiffers.into());
+        }
         row.refusal(rows.read(), self.scope, condition)?.map_or(Ok(()), |rejection| Err(rejection.into()))
     }
 
@@ -256,8 +271,9 @@ impl Writer {
         let keeps_expiry = stored.and_then(|stored| stored.expires_at_ms) == new.expires_at_ms;
         let concerns_value = !new.is_collection || stored.is_some_and(|stored| !stored.is_collection);
         rows.recorder.change(self.scope, self.usage.revision, (key, concerns_value), || effect(keeps_expiry));
-        let extended_from_ms =
-            self.schedule(rows, key, stored.and_then(|stored| stored.indexed_at_ms()), new.expires_at_ms)?;
+        let extended_from_ms = self
+            .schedule(rows, key, stored.and_then(|stored| stored.indexed_at_ms()), new.due_at_ms(self.now_ms))?
+            .filter(|at_ms| Some(*at_ms) != new.expires_at_ms);
         let new = StoredValue { revision: self.usage.revision, extended_from_ms, ..new };
         rows.replace_value(&row.key, row.stored.as_deref(), new);
         if self.eviction.evicts() && row.stored.is_some() {
@@ -278,7 +294,9 @@ impl Writer {
         self.advance()?;
         rows.recorder
             .change(self.scope, self.usage.revision, (key, !stored.is_collection), || Effect::Touch { expires_at_ms });
-        let extended_from_ms = self.schedule(rows, key, stored.indexed_at_ms(), expires_at_ms)?;
+        let due_at_ms = StoredValue { expires_at_ms, ..stored }.due_at_ms(self.now_ms);
+        let extended_from_ms =
+            self.schedule(rows, key, stored.indexed_at_ms(), due_at_ms)?.filter(|at_ms| Some(*at_ms) != expires_at_ms);
         let new = StoredValue { expires_at_ms, extended_from_ms, ..stored };
         if stored.value.len() > INLINE_BYTES_MAX && !stored.is_collection && rows.has(Feature::Bodies) {
             let body = Body::of(self.scope, self.usage.revision, stored.value);
@@ -342,10 +360,12 @@ impl Writer {
         why: Removal,
     ) -> Result<(), Abort> {
         // A flush or an eviction may find an expired key, whose watchers still wait for its expiry.
-        let has_expired = stored.expires_at_ms.is_some_and(|at_ms| layout::has_passed(at_ms, self.now_ms));
-        let why = if has_expired { Removal::Expired } else { why };
+        let why = if stored.has_expired(self.now_ms) { Removal::Expired } else { why };
         self.advance()?;
         rows.recorder.change(self.scope, self.usage.revision, (key, !stored.is_collection), || Effect::Delete(why));
+        if why == Removal::Expired && stored.ends_at_ms() != stored.expires_at_ms {
+            rows.recorder.announce(self.scope, self.usage.revision, || FIELDS_EXPIRED.into());
+        }
         Ok(())
     }
 
@@ -357,8 +377,8 @@ impl Writer {
         Ok(())
     }
 
-    /// Moves the key's entry in the deadline index from `old_ms` to `new_ms`. Returns `old_ms` if the entry stays
-    /// there although the key expires later.
+    /// Moves the key's entry in the deadline index from `old_ms` to `new_ms`. Returns its time, which
+    /// may stay `old_ms` although the key is due later.
     fn schedule<T: Transaction>(
         &self,
         rows: &mut Rows<T>,
@@ -366,21 +386,18 @@ impl Writer {
         old_ms: Option<u64>,
         new_ms: Option<u64>,
     ) -> Result<Option<u64>, Fault> {
-        if old_ms == new_ms {
-            return Ok(None);
-        }
-        if self.extends_lazily && old_ms.is_some() && old_ms < new_ms {
+        if old_ms == new_ms || (self.extends_lazily && old_ms.is_some() && old_ms < new_ms) {
             return Ok(old_ms);
         }
         let deadline = |at_ms| Deadline { scope: self.scope, at_ms, key: key.stored() };
         if let Some(at_ms) = old_ms {
             rows.remove_deadline(deadline(at_ms));
         }
-        new_ms.map_or(Ok(()), |at_ms| rows.add_deadline(deadline(at_ms))).map(|()| None)
+        new_ms.map_or(Ok(()), |at_ms| rows.add_deadline(deadline(at_ms))).map(|()| new_ms)
     }
 
     /// Increments the scope's revision, for an accepted write or a deleted key.
-    fn advance(&mut self) -> Result<(), Fault> {
+    pub(super) fn advance(&mut self) -> Result<(), Fault> {
         self.usage.revision = self.usage.revision.checked_add(1).ok_or(Fault::Unbalanced { scope: self.scope })?;
         Ok(())
     }
@@ -440,8 +457,13 @@ impl Target {
         }?)
     }
 
+    /// As [`StoredValue::ends_at_ms`].
+    pub(super) fn ends_at_ms(&self) -> Result<Option<u64>, Fault> {
+        Ok(self.stored()?.and_then(|stored| stored.ends_at_ms()))
+    }
+
     /// Returns the key's deadline, or `None` if the key does not exist or never expires.
-    pub(super) fn expires_at_ms(&self) -> Result<Option<u64>, Fault> {
+    fn expires_at_ms(&self) -> Result<Option<u64>, Fault> {
         Ok(self.stored()?.and_then(|stored| stored.expires_at_ms))
     }
 
@@ -455,7 +477,7 @@ impl Target {
         let stored = self.stored()?;
         let revision = || stored.map_or(0, |stored| stored.revision);
         let (holds, rejection) = match condition {
-            Condition::Always => return Ok(None),
+            Condition::Always | Condition::Until(_) => return Ok(None),
             Condition::Absent => (stored.is_none(), Rejection::KeyExists),
             Condition::ValueIs(_) if self.is_collection() => (false, Rejection::WrongType),
             Condition::ValueIs(expected) => {

@@ -99,7 +99,7 @@ fn prepare<T: Transaction>(
 ) -> Result<(Savepoint<T>, bool), Abort> {
     let mut is_first_absent = None;
     for write in writes {
-        if matches!(write, Write::Publish { .. }) {
+        if matches!(write, Write::Publish { .. } | Write::Script { .. }) {
             continue;
         }
         let target = writer.target(rows, write.key())?;

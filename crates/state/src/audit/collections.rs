@@ -7,7 +7,8 @@ use storage::{KeyRange, View};
 use crate::{
     ids::ScopeId,
     layout::{
-        self, Head,
+        self, Head, StoredValue,
+        fields::{self, Deadlines},
         members::{self, Collection, MemberCounts, Unreaped},
         pending,
         ranks::Tree,
@@ -36,7 +37,7 @@ impl<V: View> Reader<V> {
                 owned_rows += self.add_rows(Collection { scope, id, kind }, &mut found, true)?;
                 counts.entry(scope).or_default().members += found.length;
             }
-            if found != head.summary || found.length == 0 {
+            if found != head.summary || found.length == 0 || !self.has_sound_deadlines(scope, stored, &head)? {
                 return Err(Fault::Unbalanced { scope });
             }
         }
@@ -63,12 +64,28 @@ impl<V: View> Reader<V> {
         counts.into_keys().next().map_or(Ok(unreaped_bytes), |scope| Err(Fault::Unbalanced { scope }))
     }
 
+    /// Whether a head agrees with the tree of its deadlines, and the index lists its key in time.
+    fn has_sound_deadlines(&self, scope: ScopeId, stored: StoredValue<'_>, head: &Head) -> Result<bool, Fault> {
+        let Some(id) = head.id.filter(|_| head.summary.kind == Kind::Hash) else {
+            return Ok(head.deadlines.count == 0);
+        };
+        let all = fields::in_order(self, Collection { scope, id, kind: Kind::Hash }, false)?;
+        let all = all.map(|field| Ok(field?.score().0)).collect::<Result<Vec<_>, Fault>>()?;
+        let (Deadlines { count, first_ms, last_ms }, now_ms) = (head.deadlines, self.applied()?.time_unix_ms);
+        Ok(all.len() as u64 == count
+            && all.last().is_none_or(|last| {
+                all[0] == first_ms
+                    && (*last..=now_ms.max(*last)).contains(&last_ms)
+                    && stored.indexed_at_ms().is_some_and(|at_ms| at_ms <= first_ms.max(now_ms))
+            }))
+    }
+
     /// Adds a collection's members to `found`, and returns the number of its rows.
     fn add_rows(&self, collection: Collection, found: &mut Summary, checks_order: bool) -> Result<usize, Fault> {
         let tree = if checks_order { Tree::open(self, collection)? } else { None };
         let (mut expected_rows, ranked) = tree.as_ref().map_or(Ok((0, 0)), |tree| tree.check(self))?;
         let frontier = if collection.kind == Kind::Stream { pending::frontier(self, collection)? } else { None };
-        let mut lacks_index_row = false;
+        let (mut lacks_index_row, mut deadlines) = (false, 0);
         expected_rows += usize::from(frontier.is_some());
         let (mut rows, mut has_order_rows, mut order_rows) = (0, false, 0);
         for row in self.view().scan(KeyRange::prefix(&collection.join(&[]))) {
@@ -78,6 +95,8 @@ impl<V: View> Reader<V> {
             let Some(name) = collection.name(&key)? else { continue };
             add(found, name, &value);
             expected_rows += 1;
+            deadlines +=
+                usize::from(collection.kind == Kind::Hash && fields::deadline(self, collection, name)?.is_some());
             if frontier.as_ref().is_some_and(|frontier| *name < **frontier)
                 && let Some(key) = pending::key(collection, name, &value)
             {
@@ -89,7 +108,8 @@ impl<V: View> Reader<V> {
             }
         }
         let ordered = if tree.is_some_and(|tree| tree.is_complete()) { ranked } else { order_rows as u64 / 2 };
-        let is_right = rows == expected_rows + order_rows
+        let is_right = rows == expected_rows + order_rows + deadlines
+            && (collection.kind != Kind::Hash || ranked == deadlines as u64)
             && !lacks_index_row
             && (collection.kind != Kind::SortedSet || ordered == found.length);
         if is_right || !checks_order { Ok(rows) } else { Err(Fault::Unbalanced { scope: collection.scope }) }

@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Patch;
 use crate::{
+    changes::Message,
     kv::{Key, Value},
     member::Edit,
     rights::Rights,
@@ -101,6 +102,13 @@ pub enum Write {
         /// The old key.
         from: Key,
     },
+    /// Keeps a script for all nodes, and changes no key. It needs no right, and counts against no quota. Needs feature level 9.
+    Script {
+        /// Its SHA-1 in hexadecimal.
+        digest: Key,
+        /// Its text.
+        text: Value,
+    },
 }
 
 /// The rules of [`Write::Add`].
@@ -150,6 +158,8 @@ pub enum Condition {
         /// When it expires, in the time of the state.
         expires_at_ms: Option<u64>,
     },
+    /// The state's time is at most this, whatever the key holds. A field that the proposer has read expires then. Needs feature level 9.
+    Until(u64),
 }
 
 impl Write {
@@ -161,6 +171,11 @@ impl Write {
     /// A [`Write::Put`] of a key that never expires.
     pub fn put(key: Key, value: Value, condition: Condition) -> Self {
         Self::Put { key, value, condition, expiry: None }
+    }
+
+    /// Announces a flush that consists of other writes.
+    pub fn flushed() -> Self {
+        Self::Publish { channel: Message::flush_channel(), payload: Value::default(), after: 0 }
     }
 
     /// A [`Write::Add`] to a [`Counter::Clamped`], without a condition or a time to live.
@@ -180,7 +195,8 @@ impl Write {
             | Self::Edit { key, .. }
             | Self::Patch { key, .. }
             | Self::Rename { key, .. }
-            | Self::Publish { channel: key, .. } => key,
+            | Self::Publish { channel: key, .. }
+            | Self::Script { digest: key, .. } => key,
         }
     }
 
@@ -199,6 +215,7 @@ impl Write {
             | Self::Check { .. }
             | Self::DeleteUpTo { .. }
             | Self::Publish { .. }
+            | Self::Script { .. }
             | Self::Rename { .. } => false,
         }
     }
@@ -216,6 +233,7 @@ impl Write {
             Self::Add { counter: Counter::Signed, .. }
             | Self::DeleteUpTo { .. }
             | Self::Publish { .. }
+            | Self::Script { .. }
             | Self::Rename { .. } => return None,
         };
         if matches!(condition, Condition::Always) { None } else { Some(condition) }
@@ -224,7 +242,9 @@ impl Write {
     /// The bytes of its key, its value and its condition.
     pub fn weight_bytes(&self) -> usize {
         let value_bytes = match self {
-            Self::Put { value, .. } | Self::Publish { payload: value, .. } => value.as_bytes().len(),
+            Self::Put { value, .. } | Self::Publish { payload: value, .. } | Self::Script { text: value, .. } => {
+                value.as_bytes().len()
+            }
             Self::Edit { edit, .. } => edit.weight_bytes(),
             Self::Patch { patch, .. } => patch.weight_bytes(),
             Self::Rename { from, .. } => from.stored().len(),
@@ -241,7 +261,7 @@ impl Write {
     /// prefix, because a read-only API key must not append to the log.
     pub fn is_allowed_by(&self, rights: &Rights) -> bool {
         match (rights, self) {
-            (Rights::All, _) => true,
+            (Rights::All, _) | (_, Self::Script { .. }) => true,
             (Rights::Prefixes { write, .. }, Self::Check { key, .. }) => {
                 !write.is_empty() && rights.may_read(key.as_bytes())
             }
@@ -255,7 +275,7 @@ impl Condition {
         match self {
             Self::ValueIs(value) => value.as_bytes().len(),
             Self::RevisionAmong(revisions) | Self::RevisionNotAmong(revisions) => size_of_val(&**revisions),
-            Self::Always | Self::Absent | Self::RevisionIs(_) | Self::Unchanged { .. } => 0,
+            Self::Always | Self::Absent | Self::RevisionIs(_) | Self::Unchanged { .. } | Self::Until(_) => 0,
         }
     }
 }

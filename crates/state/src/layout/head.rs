@@ -4,6 +4,7 @@ use std::{iter, mem, ops::Range};
 
 use super::{
     damaged,
+    fields::Deadlines,
     members::{self, MemberRows},
     pending,
     ranks::Reorder,
@@ -15,7 +16,7 @@ use crate::{
     outcome::Fault,
 };
 
-/// The value of a collection's key: its first three fields in postcard, and then the inline members.
+/// The value of a collection's key: its first three fields in postcard, and then the inline members or the deadlines.
 #[derive(Clone)]
 pub(crate) struct Head {
     pub(crate) summary: Summary,
@@ -23,13 +24,21 @@ pub(crate) struct Head {
     pub(crate) first: i64,
     /// The id of the members' rows. `None` while the members are inline.
     pub(crate) id: Option<u64>,
+    /// The deadlines of a hash's fields.
+    pub(crate) deadlines: Deadlines,
     /// The name and the value of each member, in the order in which they were added.
     inline: Vec<u8>,
 }
 
 impl Head {
     pub(crate) fn new(kind: Kind) -> Self {
-        Self { summary: Summary { kind, length: 0, bytes: 0 }, first: 0, id: None, inline: Vec::new() }
+        Self {
+            summary: Summary { kind, length: 0, bytes: 0 },
+            first: 0,
+            id: None,
+            deadlines: Deadlines::default(),
+            inline: Vec::new(),
+        }
     }
 
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, Fault> {
@@ -47,9 +56,13 @@ impl Head {
 
     /// Decodes a head without its inline members, and returns their bytes.
     pub(crate) fn split(bytes: &[u8]) -> Result<(Self, &[u8]), Fault> {
-        let ((summary, first, id), inline) =
-            postcard::take_from_bytes(bytes).map_err(|error| damaged("a collection's head", error))?;
-        Ok((Self { summary, first, id, inline: Vec::new() }, inline))
+        let invalid = |error| damaged("a collection's head", error);
+        let ((summary, first, id), rest) = postcard::take_from_bytes(bytes).map_err(invalid)?;
+        let (deadlines, inline) = match (id, rest) {
+            (Some(_), [_, ..]) => (postcard::from_bytes(rest).map_err(invalid)?, &[][..]),
+            _ => (Deadlines::default(), rest),
+        };
+        Ok((Self { summary, first, id, deadlines, inline: Vec::new() }, inline))
     }
 
     pub(crate) fn encode(&self) -> Vec<u8> {
@@ -57,7 +70,11 @@ impl Head {
         let mut bytes =
             postcard::to_extend(&(self.summary, self.first, self.id), bytes).expect("numbers always serialize");
         bytes.extend_from_slice(&self.inline);
-        bytes
+        if self.deadlines.count == 0 {
+            bytes
+        } else {
+            postcard::to_extend(&self.deadlines, bytes).expect("numbers always serialize")
+        }
     }
 
     /// The summary for clients, to whom a stream's length is the number of its entries.
@@ -77,12 +94,17 @@ impl Head {
         self.id.filter(|_| kind == Kind::Stream).map(|id| members::Collection { scope, id, kind })
     }
 
+    /// The rows of a hash that has deadlines.
+    pub(crate) fn expiring_hash(&self, scope: ScopeId) -> Option<members::Collection> {
+        self.id.filter(|_| self.deadlines.count > 0).map(|id| members::Collection { scope, id, kind: Kind::Hash })
+    }
+
     /// The name and the value of each inline member.
     pub(crate) fn inline(&self) -> impl Iterator<Item = (&[u8], &[u8])> {
         unpack(&self.inline).map(|(_, name, value)| (name, value))
     }
 
-    /// Sets a member, or removes it. Returns whether it existed. If the members outgrow the head, they get rows under
+    /// Sets a member, or removes it, and ends its deadline. Returns whether it existed. If the members outgrow the head, they get rows under
     /// `new_id`. The caller must pass `reorders` to [`reorder`](super::ranks::reorder) before the order is read.
     pub(crate) fn change(
         &mut self,
@@ -98,6 +120,9 @@ impl Head {
                 let key = collection.key(name);
                 let old = rows.get(&key)?;
                 change_rows((rows, reorders), collection, (name, &key), old.as_deref(), value)?;
+                if self.deadlines.count > 0 && old.is_some() {
+                    self.deadlines.change((rows, reorders), collection, name, None)?;
+                }
                 old.map(|old| kind.member_bytes(name, &old))
             }
             None => self.change_inline(name, value),
@@ -109,12 +134,37 @@ impl Head {
             (*length, *bytes) = (*length + 1, *bytes + kind.member_bytes(name, value));
         }
         if self.inline.len() > INLINE_BYTES_MAX {
-            let collection = members::Collection { scope, id: *self.id.insert(new_id), kind };
-            for (_, name, value) in unpack(&mem::take(&mut self.inline)) {
-                change_rows((rows, reorders), collection, (name, &collection.key(name)), None, Some(value))?;
-            }
+            self.spill((rows, reorders), (scope, new_id))?;
         }
         Ok(old_bytes.is_some())
+    }
+
+    /// As [`Head::change`], for the deadline of a hash's field. An absent field gets none.
+    pub(crate) fn change_deadline(
+        &mut self,
+        (rows, reorders): (&mut impl MemberRows, &mut Vec<Reorder>),
+        place: (ScopeId, u64),
+        name: &[u8],
+        at_ms: Option<u64>,
+    ) -> Result<(), Fault> {
+        let hash = self.spill((rows, reorders), place)?;
+        if rows.get(&hash.key(name))?.is_some() {
+            self.deadlines.change((rows, reorders), hash, name, at_ms)?;
+        }
+        Ok(())
+    }
+
+    /// Gives the inline members rows.
+    fn spill(
+        &mut self,
+        (rows, reorders): (&mut impl MemberRows, &mut Vec<Reorder>),
+        (scope, new_id): (ScopeId, u64),
+    ) -> Result<members::Collection, Fault> {
+        let collection = members::Collection { scope, id: *self.id.get_or_insert(new_id), kind: self.summary.kind };
+        for (_, name, value) in unpack(&mem::take(&mut self.inline)) {
+            change_rows((rows, reorders), collection, (name, &collection.key(name)), None, Some(value))?;
+        }
+        Ok(collection)
     }
 
     /// Returns the bytes that the member counted before.

@@ -9,6 +9,7 @@
 //! | `02` in a list or stream | the member's name | its value |
 //! | `02` otherwise | the hash of the member's name (6 bytes), the name | its value |
 //! | `03` in a sorted set | an id (8 bytes, big-endian) | a node of its [tree](super::ranks), or a piece of a long name |
+//! | `03` in a hash | see [`fields`](super::fields) | the deadlines of its fields, and their tree |
 //! | `03` in a stream | see [`pending`](super::pending) | its index of pending entries |
 //!
 //! The hash makes a position among the members a small number. So a scan's cursor is valid on any node, and a random
@@ -29,6 +30,8 @@ const ASCENDING: u8 = 0;
 const DESCENDING: u8 = 1;
 const BY_NAME: u8 = 2;
 pub(super) const INDEX: u8 = 3;
+/// The deadlines of a hash's fields. No node of their tree has an id that begins so.
+pub(super) const DEADLINES: [u8; 2] = [INDEX, u8::MAX];
 
 /// The length of the tag, the scope and the id.
 pub(crate) const PREFIX_BYTES: usize = SCOPE_PREFIX_BYTES + size_of::<u64>();
@@ -43,6 +46,21 @@ pub(crate) type MemberKey = SmallVec<[u8; 96]>;
 /// The rows in which a collection is read: those of the state, or a proposer's on top of a view.
 pub(crate) trait ReadRows {
     fn get(&self, key: &[u8]) -> Result<Option<storage::Bytes>, Fault>;
+}
+
+impl<R: ReadRows> ReadRows for &R {
+    fn get(&self, key: &[u8]) -> Result<Option<storage::Bytes>, Fault> {
+        R::get(self, key)
+    }
+}
+
+/// The rows of a view or of a transaction.
+pub(crate) struct RowsOf<'a, R>(pub(crate) &'a R);
+
+impl<R: storage::Read> ReadRows for RowsOf<'_, R> {
+    fn get(&self, key: &[u8]) -> Result<Option<storage::Bytes>, Fault> {
+        Ok(self.0.get(key)?)
+    }
 }
 
 /// The rows in which a collection is changed.
@@ -152,6 +170,10 @@ impl Collection {
     /// The order rows, from the one whose key has `rest` after the id.
     pub(crate) fn order_rows_from(self, rest: &[u8]) -> KeyRange {
         KeyRange { start: self.join(&[rest]).into(), end: Some(self.join(&[&[BY_NAME]]).into()) }
+    }
+
+    pub(super) fn deadline_key(self, name: &[u8]) -> Vec<u8> {
+        self.join(&[&DEADLINES, &cursor(name).to_be_bytes(), name])
     }
 
     pub(crate) fn node_key(self, id: u64) -> Vec<u8> {

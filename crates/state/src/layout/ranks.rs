@@ -12,7 +12,10 @@
 use self::{node::Stage, update::update};
 pub(crate) use self::{read::Tree, upgrade::upgrade_step};
 use super::members::{Collection, MemberRows};
-use crate::{member::Score, outcome::Fault};
+use crate::{
+    member::{Kind, Score},
+    outcome::Fault,
+};
 
 mod node;
 mod read;
@@ -34,7 +37,7 @@ impl Reorder {
 }
 
 /// Makes changes of a sorted set's order, of which the last for each member counts. If the set has no tree, `plants` says
-/// whether it gets one. That requires a set without order rows.
+/// whether it gets one. That requires a set without order rows. The [deadlines](super::fields) of a hash always get one.
 pub(crate) fn reorder(
     rows: &mut impl MemberRows,
     set: Collection,
@@ -44,6 +47,7 @@ pub(crate) fn reorder(
     changes.reverse();
     changes.sort_by(|one, other| one.key().cmp(&other.key()));
     changes.dedup_by(|one, other| one.key() == other.key());
+    let plants = plants || set.kind == Kind::Hash;
     let Some(tree) = Tree::open(rows, set)?.or_else(|| plants.then(|| Tree::empty(set, Stage::Ready))) else {
         return change_order_rows(rows, set, changes.iter());
     };

@@ -252,6 +252,8 @@ records! {
     super::spaces::SpaceUsage => "the usage of a scope's databases",
     super::members::Unreaped => "a removed collection",
     super::members::MemberCounts => "the count of a scope's members",
+    super::scripts::Scripts => "the scripts of a scope",
+    crate::usage::Expired => "the count of expired keys",
     super::twins::Spare => "the spare of a scope",
     super::flushed::Flushed => "the flushed keys of a scope",
     super::flushed::FlushedSpaces => "the flushed databases of a scope",

@@ -84,6 +84,8 @@ kinds! {
     0x42 MOUNT           Single Cluster "The [`Mount`](crate::history::Mount) of the newest piece"
     0x43 LATER_LIMITS    Id     ApiKey  "The [`Limits`](crate::limits::Limits) that have no other row, if any is set"
     0x44 CARRIED_LABEL   Id     Tenant  "[`Carried`](crate::labels::Carried), from a move until its label is set"
+    0x45 SCRIPT          Scope  Data    "nothing, a number or a digest: the tenant's [scripts](super::scripts)"
+    0x46 EXPIRED         Scope  Data    "[`Expired`](crate::usage::Expired)"
 }
 
 /// [`CacheStart`](super::CacheStart), under the bare tag of another kind.

@@ -16,6 +16,10 @@ pub(crate) fn has_passed(at_ms: u64, now_ms: u64) -> bool {
     at_ms < now_ms
 }
 
+fn earliest(one: Option<u64>, other: Option<u64>) -> Option<u64> {
+    one.into_iter().chain(other).min()
+}
+
 const VALUE_VERSION: u8 = 1;
 /// The key never expires.
 const NO_FLAGS: u8 = 0;
@@ -23,7 +27,9 @@ const NO_FLAGS: u8 = 0;
 /// rather than misread.
 const EXPIRES: u8 = 1;
 /// The key expires, and the deadline index lists it under an earlier time. Needs feature level 6.
-const EXTENDED: u8 = EXPIRES | 4;
+const EXTENDED: u8 = EXPIRES | LISTED;
+/// Alone, this is for a hash that the index lists because of its [fields](super::fields). Needs feature level 9.
+const LISTED: u8 = 4;
 /// The value is a collection's [`Head`]. It combines with the other flags. Needs feature level 6.
 const COLLECTION: u8 = 2;
 /// The value is the reference to a [`Body`]. It combines with the flags of an expiry. Needs feature level 8.
@@ -43,7 +49,7 @@ pub(crate) struct StoredValue<'a> {
     pub(crate) revision: u64,
     /// The key's deadline, if it has one. See [`Deadline`](super::Deadline).
     pub(crate) expires_at_ms: Option<u64>,
-    /// The earlier deadline under which the index still lists the key, if its expiry was extended.
+    /// The earlier time under which the index lists the key, if its expiry was extended or a field expires first.
     pub(crate) extended_from_ms: Option<u64>,
     /// Whether `value` is the head of a collection.
     pub(crate) is_collection: bool,
@@ -97,6 +103,32 @@ impl<'a> StoredValue<'a> {
         name_bytes as u64 + if is_inline { self.value.len() as u64 } else { elsewhere().unwrap_or(0) }
     }
 
+    /// When the key ends: at its deadline, or with its last field.
+    #[inline]
+    pub(crate) fn ends_at_ms(&self) -> Option<u64> {
+        if !self.is_collection || self.extended_from_ms.is_none() {
+            return self.expires_at_ms;
+        }
+        let Head { summary, deadlines, .. } = Head::split(self.value).expect("it was decoded with the row").0;
+        earliest(self.expires_at_ms, (deadlines.count == summary.length).then_some(deadlines.last_ms))
+    }
+
+    #[inline]
+    pub(crate) fn has_expired(&self, now_ms: u64) -> bool {
+        self.ends_at_ms().is_some_and(|at_ms| has_passed(at_ms, now_ms))
+    }
+
+    /// When the key or its first field is due. A deadline of a field may have passed before its write was applied, but no row of the index
+    /// may be added in the past.
+    #[inline]
+    pub(crate) fn due_at_ms(&self, now_ms: u64) -> Option<u64> {
+        if !self.is_collection {
+            return self.expires_at_ms;
+        }
+        let deadlines = Head::split(self.value).expect("it was decoded with the row").0.deadlines;
+        earliest(self.expires_at_ms, (deadlines.count > 0).then_some(deadlines.first_ms.max(now_ms)))
+    }
+
     /// The time under which the deadline index lists the key.
     pub(crate) fn indexed_at_ms(&self) -> Option<u64> {
         self.extended_from_ms.or(self.expires_at_ms)
@@ -104,13 +136,13 @@ impl<'a> StoredValue<'a> {
 }
 
 /// Encodes a client's value: version (1 byte), flags (1), revision (8, little-endian), the deadline if [`EXPIRES`] is
-/// set (8, little-endian), the earlier deadline if the flags are [`EXTENDED`] (8, little-endian), the space if [`MARKED`]
+/// set (8, little-endian), the earlier time if [`LISTED`] is set (8, little-endian), the space if [`MARKED`]
 /// is set (1), then the value's bytes.
 pub(crate) fn encode_value_into(stored: StoredValue<'_>, row: &mut Vec<u8>) {
     let StoredValue { revision, expires_at_ms, extended_from_ms, is_collection, is_long, space, value } = stored;
     row.clear();
     row.reserve_exact(VALUE_HEADER_BYTES + 2 * EXPIRY_BYTES + 1 + value.len());
-    let flags = expires_at_ms.map_or(NO_FLAGS, |_| extended_from_ms.map_or(EXPIRES, |_| EXTENDED));
+    let flags = (u8::from(expires_at_ms.is_some()) * EXPIRES) | (u8::from(extended_from_ms.is_some()) * LISTED);
     row.extend_from_slice(&[
         VALUE_VERSION,
         flags
@@ -121,9 +153,9 @@ pub(crate) fn encode_value_into(stored: StoredValue<'_>, row: &mut Vec<u8>) {
     row.extend_from_slice(&revision.to_le_bytes());
     if let Some(at_ms) = expires_at_ms {
         row.extend_from_slice(&at_ms.to_le_bytes());
-        if let Some(from_ms) = extended_from_ms {
-            row.extend_from_slice(&from_ms.to_le_bytes());
-        }
+    }
+    if let Some(from_ms) = extended_from_ms {
+        row.extend_from_slice(&from_ms.to_le_bytes());
     }
     if let Some(space) = space {
         row.push(space.byte());
@@ -149,7 +181,9 @@ pub(crate) fn decode_value(row: &[u8]) -> Result<StoredValue<'_>, Fault> {
     let cut_short = || damaged("a value", "its header is cut short");
     const OTHERS: u8 = COLLECTION | LONG | MARKED;
     let (flags, kind, mut rest) = match row {
-        [VALUE_VERSION, flags, rest @ ..] if matches!(flags & !OTHERS, NO_FLAGS | EXPIRES | EXTENDED) => {
+        [VALUE_VERSION, flags, rest @ ..]
+            if matches!(flags & !OTHERS, NO_FLAGS | EXPIRES | EXTENDED) || flags & !MARKED == LISTED | COLLECTION =>
+        {
             (flags & !OTHERS, flags & (COLLECTION | LONG), rest)
         }
         [version, flags, ..] => return Err(unknown_value(*version, *flags)),
@@ -161,8 +195,8 @@ pub(crate) fn decode_value(row: &[u8]) -> Result<StoredValue<'_>, Fault> {
         Ok::<_, Fault>(u64::from_le_bytes(*bytes))
     };
     let revision = number()?;
-    let expires_at_ms = if flags == NO_FLAGS { None } else { Some(number()?) };
-    let extended_from_ms = if flags == EXTENDED { Some(number()?) } else { None };
+    let expires_at_ms = if flags & EXPIRES == 0 { None } else { Some(number()?) };
+    let extended_from_ms = if flags & LISTED != 0 { Some(number()?) } else { None };
     let space = match row[1] & MARKED {
         NO_FLAGS => None,
         _ => Some(

@@ -79,7 +79,7 @@ impl Move {
             Form::Record(_, tenant) => Feature::Records.level().max(tenant.limits.level()),
             Form::TakeOver(..) => Feature::Databases.level(),
             Form::Relay(..) | Form::Admit(..) => Feature::Relays.level(),
-            Form::Receive(chunk) if chunk.has_stream() => Feature::Streams.level(),
+            Form::Receive(chunk) => chunk.feature_level(),
             _ => Feature::Moves.level(),
         }
     }

@@ -1,10 +1,11 @@
 //! The changes that one transaction makes to one collection.
 
-use std::{borrow::Cow, fmt, iter};
+use std::{borrow::Cow, fmt, iter, mem};
 
 use serde::{Deserialize, Deserializer, Serialize, de::Error};
 
 use super::{Kind, packed};
+use crate::feature::Feature;
 
 /// Changes of members, in the order in which they take effect. It is valid only under the condition that the collection
 /// is the one that the proposer has read. The order of the fields is the format of the log.
@@ -18,19 +19,38 @@ pub struct Edit {
     pub first: i64,
     /// The bytes of the members after the changes. Only the leader's check of free memory uses it.
     pub bytes_after: u64,
-    /// Each change as a name and a value, or no value for a removal.
+    /// Each change as a name and an [`Update`].
     #[serde(with = "serde_bytes")]
     changes: Vec<u8>,
+    #[serde(skip)]
+    has_deadlines: bool,
     /// The names of the keyspace notifications that announce the changes, separated by spaces. They are no part of the
     /// state, and need feature level 7.
     #[serde(skip)]
     pub events: Cow<'static, str>,
 }
 
+/// What happens to one member. The order of the variants is the format of the log.
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub(crate) enum Update<'a> {
+    Remove,
+    Set(&'a [u8]),
+    /// A hash's field gets this deadline in the state's time, or none. Both other variants end its deadline.
+    Deadline(Option<u64>),
+}
+
 impl Edit {
     /// An edit without changes.
     pub fn new(kind: Kind, is_new: bool) -> Self {
-        Self { kind, is_new, first: 0, bytes_after: 0, changes: Vec::new(), events: Cow::Borrowed("") }
+        Self {
+            kind,
+            is_new,
+            first: 0,
+            bytes_after: 0,
+            changes: Vec::new(),
+            has_deadlines: false,
+            events: Cow::Borrowed(""),
+        }
     }
 
     /// Whether it has no change.
@@ -51,6 +71,7 @@ impl Edit {
     /// Appends the changes of a later edit, which does not begin a new collection.
     pub fn append(&mut self, mut later: Self) {
         self.changes.append(&mut later.changes);
+        self.has_deadlines |= later.has_deadlines;
         (self.first, self.bytes_after) = (later.first, later.bytes_after);
     }
 
@@ -64,31 +85,69 @@ impl Edit {
         }
     }
 
+    /// Adds the change of a field's deadline.
+    pub fn push_deadline(&mut self, name: &[u8], at_ms: Option<u64>) {
+        packed::push(&mut self.changes, name);
+        self.changes = postcard::to_extend(&Update::Deadline(at_ms), mem::take(&mut self.changes))
+            .expect("numbers always serialize");
+        self.has_deadlines = true;
+    }
+
+    /// The newest feature that the changes need.
+    pub fn feature(&self) -> Feature {
+        match self.kind {
+            _ if self.has_deadlines => Feature::FieldExpiry,
+            Kind::Stream => Feature::Streams,
+            _ if !self.events.is_empty() => Feature::CollectionEvents,
+            _ => Feature::Collections,
+        }
+    }
+
     /// An edit that only names the same members.
     pub(crate) fn without_values(&self) -> Self {
         let mut names = Self::new(self.kind, self.is_new);
-        self.changes().for_each(|(name, _)| names.push(name, None));
+        self.updates().for_each(|(name, _)| names.push(name, None));
         names
     }
 
-    /// The changes, in order.
+    /// The changes of values, in order. A removal has none.
     pub fn changes(&self) -> impl Iterator<Item = (&[u8], Option<&[u8]>)> {
+        self.updates().filter_map(|(name, update)| match update {
+            Update::Remove => Some((name, None)),
+            Update::Set(value) => Some((name, Some(value))),
+            Update::Deadline(_) => None,
+        })
+    }
+
+    pub(crate) fn updates(&self) -> impl Iterator<Item = (&[u8], Update<'_>)> {
         let mut rest = &self.changes[..];
         iter::from_fn(move || {
             let name = packed::take(&mut rest)?;
-            Some((name, if *rest.split_off_first()? == 0 { None } else { Some(packed::take(&mut rest)?) }))
+            let update = match rest.split_off_first()? {
+                0 => Update::Remove,
+                1 => Update::Set(packed::take(&mut rest)?),
+                _ => {
+                    let (at_ms, after) = postcard::take_from_bytes(rest).ok()?;
+                    rest = after;
+                    Update::Deadline(at_ms)
+                }
+            };
+            Some((name, update))
         })
     }
 
     /// Decodes an edit, and refuses changes that are cut off or do not fit its kind.
     pub(crate) fn decode<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Box<Self>, D::Error> {
-        let edit = Box::<Self>::deserialize(deserializer)?;
+        let mut edit = Box::<Self>::deserialize(deserializer)?;
         let mut rest = &edit.changes[..];
         while !rest.is_empty() {
-            let ((name, value), after): ((&[u8], Option<&[u8]>), _) =
+            let ((name, update), after): ((&[u8], Update<'_>), _) =
                 postcard::take_from_bytes(rest).map_err(D::Error::custom)?;
+            let value = if let Update::Set(value) = update { Some(value) } else { None };
+            edit.has_deadlines |= matches!(update, Update::Deadline(_));
             let fits = match edit.kind {
                 Kind::Hash => true,
+                _ if edit.has_deadlines => false,
                 Kind::Set => value.is_none_or(<[u8]>::is_empty),
                 Kind::SortedSet => value.is_none_or(|score| score.len() == size_of::<u64>()),
                 Kind::List => name.len() == size_of::<i64>(),

@@ -1,7 +1,7 @@
 //! Hashes a stretch of a scope's keys and members, alike on the source and on the target.
 //!
 //! The hash leaves out what differs between exact copies: the scope, the ids of collections, and the deadlines, of which
-//! it covers only whether there is one.
+//! it covers only whether a key has one, and how many fields do.
 
 use storage::{KeyRange, Read};
 use xxhash_rust::xxh3::xxh3_128;
@@ -41,6 +41,7 @@ pub(crate) fn digest(
         }
         let mut head = Head::decode(stored.value)?;
         let id = head.id.as_mut().map(std::mem::take);
+        (head.deadlines.first_ms, head.deadlines.last_ms) = (0, 0);
         let without_id = head.encode();
         hash.insert(&header, &without_id);
         bytes += without_id.len();

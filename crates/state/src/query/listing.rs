@@ -79,9 +79,7 @@ fn hash_keys(
             if !range.reaches(layout::client_key(&key)?) {
                 break;
             }
-            if !horizon.hides(&row)
-                && layout::decode_value(&row)?.expires_at_ms.is_none_or(|at_ms| !layout::has_passed(at_ms, now_ms))
-            {
+            if !horizon.hides(&row) && !layout::decode_value(&row)?.has_expired(now_ms) {
                 hash.insert(&[], &key);
             }
         }

@@ -81,12 +81,12 @@ impl Stored {
 
     /// The slot in which the key expires, if it has a deadline.
     pub fn slot(&self) -> Option<Slot> {
-        self.parts().expires_at_ms.map(Slot::of)
+        self.parts().ends_at_ms().map(Slot::of)
     }
 
     /// Whether the key has expired at `now_ms`, in its group's time.
     pub fn has_expired(&self, now_ms: u64) -> bool {
-        self.parts().expires_at_ms.is_some_and(|at_ms| layout::has_passed(at_ms, now_ms))
+        self.parts().has_expired(now_ms)
     }
 
     /// The key's remaining time to live at `now_ms`, or `None` if it never expires. It is at least 1, even if the key
@@ -112,6 +112,11 @@ impl<'a> Borrowed<'a> {
     /// When the key expires, in its group's time.
     pub fn expires_at_ms(&self) -> Option<u64> {
         self.parts.expires_at_ms
+    }
+
+    /// When the key ends: at its deadline, or with its last field.
+    pub fn ends_at_ms(&self) -> Option<u64> {
+        self.parts.ends_at_ms()
     }
 
     /// The value, unless it is [long](Stored::is_long) or a collection.

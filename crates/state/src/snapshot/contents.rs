@@ -55,7 +55,7 @@ pub fn contents(pieces: impl Iterator<Item = io::Result<Vec<u8>>>) -> Result<Con
             }
         } else if layout::values(Store::Values).has(&key) && !spares.contains(&layout::row_id(&key)?) {
             let stored = layout::decode_value(&row)?;
-            match stored.expires_at_ms {
+            match stored.indexed_at_ms() {
                 Some(_) => contents.expiring_keys += 1,
                 None if let Some(body) = stored.body() => {
                     long.insert(Body::key(ScopeId(layout::row_id(&key)?), body.id), key.clone());

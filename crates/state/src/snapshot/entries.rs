@@ -12,7 +12,7 @@ use super::{
 };
 use crate::{
     ids::{ApiKeyId, ScopeId, Store},
-    layout::{self, Body, EntityRow, Head, members, row},
+    layout::{self, Body, EntityRow, Head, fields, members, row},
     member::{Kind, Member},
     space::Space,
 };
@@ -55,6 +55,8 @@ pub enum Content<'a> {
         /// Whether an earlier part has come before.
         continues: bool,
     },
+    /// Fields of a hash that expire. They come after all its members. The [score](Member::score) of each wraps its deadline, in the store's time.
+    Deadlines(&'a [Member<'a>]),
 }
 
 /// A collection whose members come in later rows.
@@ -62,6 +64,8 @@ struct Large {
     key: Vec<u8>,
     kind: Kind,
     length: u64,
+    /// The number of fields that expire.
+    deadlines: u64,
     expires_at_ms: Option<u64>,
     visited: u64,
 }
@@ -95,7 +99,10 @@ impl Collections {
         let head = Head::decode(stored.value).map_err(Error::from)?;
         let (kind, length) = (head.summary.kind, head.summary.length);
         if let Some(id) = head.id {
-            self.large.insert(id, Large { key: key.to_vec(), kind, length, expires_at_ms, visited: 0 });
+            self.large.insert(
+                id,
+                Large { key: key.to_vec(), kind, length, deadlines: head.deadlines.count, expires_at_ms, visited: 0 },
+            );
             return Ok(());
         }
         let mut members: Vec<_> =
@@ -114,16 +121,24 @@ impl Collections {
         // The rows of a removed collection belong to no key.
         let Some(large) = self.large.get_mut(&id) else { return Ok(()) };
         let collection = members::Collection { scope, id, kind: large.kind };
-        let Some(name) = collection.name(key).map_err(Error::from)? else { return Ok(()) };
+        let expiring = fields::name_in(key).filter(|_| large.deadlines > 0);
+        let Some(name) = collection.name(key).map_err(Error::from)?.or(expiring) else { return Ok(()) };
         self.part.push(Member { name: name.to_vec().into(), value: row.to_vec().into() });
         self.part_bytes += name.len() + row.len();
         let visited = large.visited + self.part.len() as u64;
-        if visited < large.length && self.part.len() < PART_MEMBERS && self.part_bytes < PART_BYTES {
+        if ![large.length, large.length + large.deadlines].contains(&visited)
+            && self.part.len() < PART_MEMBERS
+            && self.part_bytes < PART_BYTES
+        {
             return Ok(());
         }
         let (part, continues) = (mem::take(&mut self.part), mem::replace(&mut large.visited, visited) > 0);
         self.part_bytes = 0;
-        let content = Content::Members { kind: large.kind, members: &part, continues };
+        let content = if expiring.is_some() {
+            Content::Deadlines(&part)
+        } else {
+            Content::Members { kind: large.kind, members: &part, continues }
+        };
         visit(Entry::new(&large.key, content, large.expires_at_ms))
     }
 }

@@ -167,7 +167,11 @@ impl Tenant {
                 self.revision += 1;
             }
             Write::Check { condition, .. } => self.check(key, condition)?,
-            Write::Publish { .. } | Write::Edit { .. } | Write::Patch { .. } | Write::Rename { .. } => {
+            Write::Publish { .. }
+            | Write::Script { .. }
+            | Write::Edit { .. }
+            | Write::Patch { .. }
+            | Write::Rename { .. } => {
                 unreachable!("this model has only values")
             }
             Write::DeleteUpTo { revision, .. } => {
@@ -217,6 +221,7 @@ impl Tenant {
             Condition::RevisionIs(expected) => (stored.is_some() && revision == *expected, Rejection::ValueDiffers),
             Condition::RevisionAmong(revisions) => (revisions.contains(&revision), Rejection::RevisionDiffers),
             Condition::RevisionNotAmong(revisions) => (!revisions.contains(&revision), Rejection::RevisionDiffers),
+            Condition::Until(_) => unreachable!("not generated"),
             Condition::Unchanged { revision: expected, expires_at_ms } => {
                 let found = (revision, stored.and_then(|entry| entry.expires_at_ms));
                 (found == (*expected, *expires_at_ms), Rejection::RevisionDiffers)

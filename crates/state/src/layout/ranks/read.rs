@@ -150,6 +150,8 @@ impl Tree {
                 let (below, count) = self.check_node(rows, &self.load(rows, item.id)?, key, next)?;
                 nodes += below;
                 count == item.count && count > 0
+            } else if self.set.kind == crate::member::Kind::Hash {
+                rows.get(&self.set.deadline_key(name))?.is_some_and(|at_ms| *at_ms == item.score.value())
             } else {
                 rows.get(&self.set.key(name))?.is_some_and(|score| *score == item.score.value())
             };
