@@ -197,6 +197,8 @@ fn encoding(entry: &Entry) -> &'static str {
         None if entry.value().len() <= EMBEDDED_BYTES_MAX => "embstr",
         None => "raw",
         Some((Kind::Stream, _)) => "stream",
+        // Exports ask for the deadlines of these hashes alone.
+        _ if entry.members().is_some_and(|members| members.first_deadline().is_some()) => "listpackex",
         Some((_, true)) => "listpack",
         Some((Kind::Hash | Kind::Set, false)) => "hashtable",
         Some((Kind::SortedSet, false)) => "skiplist",

@@ -43,3 +43,12 @@ pub(crate) fn with_key<'a>(key: &'a Value, command: &'a [Value]) -> impl Iterato
 pub(crate) fn expiry(ttl_ms: u64) -> Command {
     vec!["PEXPIRE".into(), ttl_ms.to_string().into()]
 }
+
+/// Counts a page in a field of a staged hash whose other fields expire. So the hash stays, and its progress can be checked.
+pub(crate) fn mark() -> Command {
+    vec!["HINCRBY".into(), STAGED_SUFFIX.into(), "1".into()]
+}
+
+pub(crate) fn unmark() -> Command {
+    vec!["HDEL".into(), STAGED_SUFFIX.into()]
+}

@@ -16,6 +16,12 @@ use crate::records::{Member, Record, Text, Type, key_name, unix_ms};
 /// An upper bound on the bytes that a node adds to a write when it weighs a command.
 const WRITE_OVERHEAD_BYTES: usize = 80;
 
+/// A smaller time is in seconds, or a duration. As milliseconds it is in 1970.
+pub(crate) const SECONDS_END: u64 = 10_000_000_000;
+
+/// Over a thousand years. Redis refuses deadlines that are twice as far.
+const FIELD_TTL_MS_MAX: u64 = 1 << 45;
+
 /// Where a file has a record: the word for what is counted, and the number.
 pub(crate) type Place = Option<(&'static str, u64)>;
 
@@ -26,6 +32,10 @@ pub(crate) struct Entry {
     pub(crate) kind: Option<Type>,
     /// The value, or the arguments that add the members which are not written yet.
     pub(crate) words: Vec<Value>,
+    /// For each field in `words`, when it expires.
+    pub(crate) deadlines: Vec<Option<u64>>,
+    /// The number of all its fields that expire.
+    pub(crate) expiring: usize,
     /// What the key and all its members count against the quota.
     pub(crate) usage_bytes: u64,
     /// The number of all its members.
@@ -42,12 +52,12 @@ pub(crate) struct Entry {
 impl Entry {
     /// Checks a record, and puts `prefix` before its key. The error says what is wrong.
     pub(crate) fn new(place: Place, record: &Record, prefix: &str, stream: &mut Rebuild) -> Result<Self, String> {
-        let Content { words, usage_bytes: content_bytes, packed_sizes } = match record.kind {
+        let Content { words, deadlines, usage_bytes: content_bytes, packed_sizes } = match record.kind {
             Some(kind) => members(kind, record, stream)?,
             None if record.is_collection() => return Err("`members`, `more` and `continues` need a `type`".to_owned()),
             None => {
                 let value = record.value()?;
-                Content { usage_bytes: bytes(&value).len(), words: vec![value], packed_sizes: Vec::new() }
+                Content { usage_bytes: bytes(&value).len(), words: vec![value], ..Content::default() }
             }
         };
         let key = match record.key()? {
@@ -60,6 +70,8 @@ impl Entry {
             key,
             kind: record.kind,
             words,
+            expiring: deadlines.iter().flatten().count(),
+            deadlines,
             usage_bytes,
             members: packed_sizes.len() as u64,
             packed_bytes: packed_sizes.iter().sum(),
@@ -74,7 +86,25 @@ impl Entry {
         self.usage_bytes += more.usage_bytes - bytes(&more.key).len() as u64;
         (self.members, self.packed_bytes) = (self.members + more.members, self.packed_bytes + more.packed_bytes);
         self.member_bytes_max = self.member_bytes_max.max(more.member_bytes_max);
+        self.expiring += more.expiring;
+        self.deadlines.append(&mut more.deadlines);
         self.words.append(&mut more.words);
+    }
+
+    /// The commands that write its words, without the key.
+    pub(crate) fn additions(&self) -> Vec<Command> {
+        additions(self.kind, &self.words, &self.deadlines)
+    }
+
+    /// Takes so many words out, as the commands that write them.
+    pub(crate) fn take_page(&mut self, words: usize) -> Vec<Command> {
+        let fields = self.deadlines.len().min(words / 2);
+        additions(self.kind, self.words.drain(..words).as_slice(), self.deadlines.drain(..fields).as_slice())
+    }
+
+    /// An upper bound on the size of its commands, as a multiple of its words. Each deadline takes a command.
+    pub(crate) fn weight(&self) -> usize {
+        if self.expiring > 0 { 5 } else { 1 }
     }
 
     /// The size of the largest command that a collection needs and that cannot be split. 0 for a value.
@@ -104,7 +134,7 @@ impl Entry {
 
     /// About the size of its write.
     pub(crate) fn request_bytes(&self) -> usize {
-        request_bytes(std::slice::from_ref(&self.key)) + request_bytes(&self.words)
+        request_bytes(std::slice::from_ref(&self.key)) + self.weight() * request_bytes(&self.words)
     }
 
     /// Names the entry in a message.
@@ -125,12 +155,19 @@ fn members(kind: Type, record: &Record, stream: &mut Rebuild) -> Result<Content,
     let (Some(members @ [_, ..]), None, None) = (record.members.as_deref(), &record.value, &record.value_base64) else {
         return Err("a line with `type` must have one or more `members`, and no value".to_owned());
     };
-    let mut content = Content::default();
+    let (mut content, now_ms) = (Content::default(), unix_ms());
     for member in members {
         let mut push = |text: &Text| text.value().map(|word| bytes(content.words.push_mut(word)).len());
         let (name_bytes, value_bytes) = match (kind, member) {
             (Type::Stream, _) => return stream.content(members, record.continues),
-            (Type::Hash, Member::Pair(field, value)) => (push(field)?, push(value)?),
+            (Type::Hash, Member::Expiring(.., ..SECONDS_END)) => {
+                return Err("the expiry of a field must count milliseconds since 1970".to_owned());
+            }
+            (Type::Hash, Member::Expiring(.., at_ms)) if *at_ms <= now_ms => continue,
+            (Type::Hash, Member::Pair(field, value) | Member::Expiring(field, value, _)) => {
+                content.deadlines.push(member.deadline());
+                (push(field)?, push(value)?)
+            }
             (Type::Zset, Member::Pair(name, score @ Text::Text(text))) if is_score(text) => {
                 push(score)?;
                 (push(name)?, size_of::<f64>())
@@ -147,21 +184,20 @@ fn members(kind: Type, record: &Record, stream: &mut Rebuild) -> Result<Content,
     Ok(content)
 }
 
-/// The command that adds members of a type. A stream's arguments name their own commands.
-pub(crate) fn add_command(kind: Type) -> &'static str {
-    match kind {
-        Type::Hash => "HSET",
-        Type::Set => "SADD",
-        Type::Zset => "ZADD",
-        Type::List => "RPUSH",
-        Type::Stream => "",
-    }
-}
-
-/// The commands that write the [words](Entry::words) of an entry, without the key.
-pub(crate) fn additions(kind: Option<Type>, words: &[Value]) -> Vec<Command> {
-    match kind {
-        Some(Type::Stream) => stream::commands(words).map(|counted| counted[1..].to_vec()).collect(),
-        kind => vec![[&[kind.map_or("SET", add_command).into()], words].concat()],
-    }
+/// A field that has expired while it waited for its request lives for one millisecond.
+fn additions(kind: Option<Type>, words: &[Value], deadlines: &[Option<u64>]) -> Vec<Command> {
+    let name = match kind {
+        _ if words.is_empty() => return Vec::new(),
+        None => "SET",
+        Some(Type::Hash) => "HSET",
+        Some(Type::Set) => "SADD",
+        Some(Type::Zset) => "ZADD",
+        Some(Type::List) => "RPUSH",
+        Some(Type::Stream) => return stream::commands(words).map(|counted| counted[1..].to_vec()).collect(),
+    };
+    let expiries = deadlines.iter().zip(words.iter().step_by(2)).filter_map(|(&at_ms, field)| {
+        let ttl_ms = at_ms?.saturating_sub(unix_ms()).clamp(1, FIELD_TTL_MS_MAX);
+        Some(vec!["HPEXPIRE".into(), ttl_ms.to_string().into(), "FIELDS".into(), "1".into(), field.clone()])
+    });
+    [[&[name.into()], words].concat()].into_iter().chain(expiries).collect()
 }

@@ -1,12 +1,16 @@
 //! Prints the entries of a backup as records.
 //!
-//! A backup has a stream's entries before its groups, and an export has them after. So the entries wait until the next key.
+//! A backup has a stream's entries before its groups, and an export has them after. It has a hash's deadlines after all fields.
+//! So the entries and those fields wait until the next key.
 
 use std::{
+    collections::VecDeque,
     io::{self, BufRead, BufReader, Seek, Write},
+    marker::PhantomData,
     mem,
 };
 
+use serde::{Serialize, de::DeserializeOwned};
 use state::{
     collection::{Kind, Member as Stored, stream},
     snapshot::{Content, Entry},
@@ -23,8 +27,10 @@ const MEMORY_BYTES_MAX: usize = 64 << 20;
 /// Prints the entries of one tenant in a backup as an export.
 pub struct Extractor {
     printer: Printer,
-    /// The JSON lines of the last stream's entries and counters.
-    waiting: Option<SpooledTempFile>,
+    /// The records of the last key that are not printed yet.
+    waiting: Spool<Record>,
+    /// Its expiring fields, in the order of the records.
+    deadlines: Spool<Vec<(Text, u64)>>,
     /// Whether a record of the last key is printed.
     continues: bool,
 }
@@ -32,20 +38,22 @@ pub struct Extractor {
 impl Extractor {
     /// Begins an output in the printer's format.
     pub fn new(printer: Printer) -> Self {
-        Self { printer, waiting: None, continues: false }
+        Self { printer, waiting: Spool::default(), deadlines: Spool::default(), continues: false }
     }
 
     /// Takes the next entry. `unix_offset_ms` converts the store's time to Unix time.
     pub fn add(&mut self, entry: Entry<'_>, unix_offset_ms: i64, out: &mut Output) -> io::Result<()> {
-        if !matches!(entry.content, Content::Members { continues: true, .. }) {
+        if !matches!(entry.content, Content::Members { continues: true, .. } | Content::Deadlines(_)) {
             self.end_key(out)?;
         }
         let record = Record::new(entry.key, entry.expires_at_ms);
-        let (kind, members) = match entry.content {
+        let (kind, members, has_deadlines) = match entry.content {
             Content::Value(value) => return self.print(record.with_value(value), out),
-            Content::Members { kind, members, .. } => (kind, members),
-            Content::Deadlines(_) => {
-                return Err(io::Error::other(format!("the {} has fields that expire", record.name())));
+            Content::Members { kind, members, has_deadlines, .. } => (kind, members, has_deadlines),
+            Content::Deadlines(fields) => {
+                let deadline =
+                    |it: &Stored<'_>| (Text::new(&it.name), it.score().0.saturating_add_signed(unix_offset_ms));
+                return self.deadlines.push(&fields.iter().map(deadline).collect(), &record);
             }
         };
         let record_of = |members: &[Stored<'_>]| {
@@ -53,14 +61,11 @@ impl Extractor {
             let members = members.ok_or_else(|| io::Error::other(format!("the {} is damaged", record.name())))?;
             io::Result::Ok(Record { kind: Type::named(kind.name()), members: Some(members), ..record.clone() })
         };
-        let (later, now) =
-            members.split_at(members.partition_point(|it| kind == Kind::Stream && *it.name < *stream::GROUPS));
+        let (later, now) = members.split_at(
+            members.partition_point(|it| has_deadlines || (kind == Kind::Stream && *it.name < *stream::GROUPS)),
+        );
         if !later.is_empty() {
-            let line = serde_json::to_string(&record_of(later)?)?;
-            let file = self.waiting.get_or_insert_with(|| SpooledTempFile::new(MEMORY_BYTES_MAX));
-            writeln!(file, "{line}").map_err(|error| {
-                io::Error::other(format!("the {} needs a temporary file in TMPDIR: {error}", record.name()))
-            })?;
+            self.waiting.push(&record_of(later)?, &record)?;
         }
         if now.is_empty() { Ok(()) } else { self.print(record_of(now)?, out) }
     }
@@ -77,9 +82,20 @@ impl Extractor {
     }
 
     fn end_key(&mut self, out: &mut Output) -> io::Result<()> {
-        if let Some(mut file) = self.waiting.take() {
-            file.rewind()?;
-            BufReader::new(file).lines().try_for_each(|line| self.print(serde_json::from_str(&line?)?, out))?;
+        let (mut parts, mut deadlines) = (self.deadlines.take()?, VecDeque::new());
+        for record in self.waiting.take()? {
+            let mut record = record?;
+            for field in record.members.iter_mut().flatten() {
+                if deadlines.is_empty() {
+                    deadlines.extend(parts.next().transpose()?.into_iter().flatten());
+                }
+                if let Some((_, at_ms)) =
+                    deadlines.pop_front_if(|(name, _)| field.pair().is_some_and(|pair| pair.0 == name))
+                {
+                    field.set_deadline(Some(at_ms));
+                }
+            }
+            self.print(record, out)?;
         }
         self.continues = false;
         self.printer.end_key(out)
@@ -87,6 +103,29 @@ impl Extractor {
 
     fn print(&mut self, record: Record, out: &mut Output) -> io::Result<()> {
         self.printer.print(Record { continues: mem::replace(&mut self.continues, true), ..record }, out)
+    }
+}
+
+/// Items that wait as JSON lines.
+#[derive(Default)]
+struct Spool<T>(Option<SpooledTempFile>, PhantomData<T>);
+
+impl<T: Serialize + DeserializeOwned> Spool<T> {
+    fn push(&mut self, item: &T, owner: &Record) -> io::Result<()> {
+        let file = self.0.get_or_insert_with(|| SpooledTempFile::new(MEMORY_BYTES_MAX));
+        writeln!(file, "{}", serde_json::to_string(item)?).map_err(|error| {
+            io::Error::other(format!("the {} needs a temporary file in TMPDIR: {error}", owner.name()))
+        })
+    }
+
+    fn take(&mut self) -> io::Result<impl Iterator<Item = io::Result<T>> + use<T>> {
+        self.0.iter_mut().try_for_each(Seek::rewind)?;
+        Ok(self
+            .0
+            .take()
+            .into_iter()
+            .flat_map(|file| BufReader::new(file).lines())
+            .map(|line| Ok(serde_json::from_str(&line?)?)))
     }
 }
 

@@ -10,6 +10,7 @@
 //! a server, and `entry` turns them into writes. No module imports one that imports it, not even its parent.
 
 mod command;
+mod deadlines;
 mod entry;
 mod export;
 mod extract;

@@ -17,7 +17,7 @@ use service::{
     watch::{Watch, WatchEvent},
 };
 use state::{
-    changes::{Effect, Removal},
+    changes::{Effect, FIELDS_EXPIRED, Removal},
     collection::Summary,
 };
 use tokio::time::{Instant, sleep};
@@ -159,6 +159,7 @@ impl<'a> Frame<'a> {
             WatchEvent::Change { event: Event { ref change, id, more }, ttl_ms } => {
                 let (name, value, reason) = match &change.effect {
                     Effect::Set { value, .. } => ("set", Some(value.as_bytes()), None),
+                    Effect::Edit { .. } if change.events == FIELDS_EXPIRED => ("set", None, Some("expired")),
                     Effect::Patch { .. } | Effect::Edit { .. } => ("set", None, None),
                     Effect::Touch { .. } => ("touch", None, None),
                     Effect::Delete(Removal::Requested) => ("delete", None, None),

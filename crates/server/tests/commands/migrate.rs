@@ -4,6 +4,7 @@
 
 mod cuts;
 mod ending;
+mod fields;
 mod files;
 mod follow;
 mod limits;

@@ -54,8 +54,11 @@ pub enum Content<'a> {
         members: &'a [Member<'a>],
         /// Whether an earlier part has come before.
         continues: bool,
+        /// Whether [`Content::Deadlines`] will follow.
+        has_deadlines: bool,
     },
-    /// Fields of a hash that expire. They come after all its members. The [score](Member::score) of each wraps its deadline, in the store's time.
+    /// Fields of a hash that expire. They come after all its members, in the same order.
+    /// The [score](Member::score) of each wraps its deadline, in the store's time.
     Deadlines(&'a [Member<'a>]),
 }
 
@@ -108,7 +111,11 @@ impl Collections {
         let mut members: Vec<_> =
             head.inline().map(|(name, value)| Member { name: name.into(), value: value.into() }).collect();
         members.sort_by(|a, b| a.name.cmp(&b.name));
-        visit(Entry::new(key, Content::Members { kind, members: &members, continues: false }, expires_at_ms))
+        visit(Entry::new(
+            key,
+            Content::Members { kind, members: &members, continues: false, has_deadlines: false },
+            expires_at_ms,
+        ))
     }
 
     /// Adds the member of a row to the current part, and visits the part once it is full or the last.
@@ -137,7 +144,7 @@ impl Collections {
         let content = if expiring.is_some() {
             Content::Deadlines(&part)
         } else {
-            Content::Members { kind: large.kind, members: &part, continues }
+            Content::Members { kind: large.kind, members: &part, continues, has_deadlines: large.deadlines > 0 }
         };
         visit(Entry::new(&large.key, content, large.expires_at_ms))
     }

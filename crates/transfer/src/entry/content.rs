@@ -6,6 +6,8 @@ use insidb_client::Value;
 #[derive(Default)]
 pub(super) struct Content {
     pub(super) words: Vec<Value>,
+    /// For each field of a hash, when it expires.
+    pub(super) deadlines: Vec<Option<u64>>,
     /// What they count against the quota.
     pub(super) usage_bytes: usize,
     /// The [`packed_bytes`] of each member.

@@ -10,11 +10,14 @@ use terminal::failure::{Exit, Failure};
 use terminal::output::Output;
 
 use super::versions::Versions;
-use crate::listing::Listing;
 use crate::members::{Pages, SMALL_MEMBERS, read_together};
 use crate::records::{NAMED_MAX, Printer, Record, Type, unix_ms};
 use crate::reply::{complaint, is_retyped};
 use crate::retries::read;
+use crate::{
+    deadlines::{self, Expiring},
+    listing::Listing,
+};
 
 /// The most collections whose first lines are read with one request.
 const GROUP_KEYS: usize = 16;
@@ -51,6 +54,7 @@ struct Listed {
     record: Record,
     revision: u64,
     pages: Pages,
+    expiring: Expiring,
 }
 
 pub(super) async fn send<S: Keyspace>(
@@ -92,8 +96,16 @@ impl<S: Keyspace, K: Sink> Reader<'_, S, K> {
                 (Type::named(&kind).ok_or_else(unknown)?, size.unwrap_or(0), length.unwrap_or(1));
             let pages = Pages::new(record.key().map_err(failed)?, kind, size / length.max(1));
             let is_small_stream = kind == Type::Stream && length <= SMALL_MEMBERS && size <= SMALL_STREAM_BYTES;
-            if is_small_stream { &mut streams } else { &mut collections }.push(Listed { record, revision, pages });
+            if is_small_stream { &mut streams } else { &mut collections }.push(Listed {
+                record,
+                revision,
+                pages,
+                expiring: Expiring::None,
+            });
         }
+        let hashes = Vec::from_iter(collections.iter_mut().filter(|listed| listed.pages.kind == Type::Hash));
+        let have = deadlines::have_deadlines(&mut self.store, hashes.iter().map(|hash| &hash.record)).await?;
+        hashes.into_iter().zip(have).filter(|(_, has)| *has).for_each(|(hash, _)| hash.expiring = Expiring::Any);
         let mut unverified = Vec::new();
         while let group @ [_, ..] = &streams.drain(..GROUP_STREAMS.min(streams.len())).collect::<Vec<_>>()[..] {
             let mut pages = Vec::from_iter(group.iter().map(|stream| stream.pages.clone()));
@@ -142,7 +154,7 @@ impl<S: Keyspace, K: Sink> Reader<'_, S, K> {
     /// deleted since it was listed is left out, or taken back.
     async fn collection(
         &mut self,
-        Listed { record, revision, pages }: &mut Listed,
+        Listed { record, revision, pages, expiring }: &mut Listed,
         mut reply: Reply,
     ) -> Result<bool, Failure> {
         let mut continues = false;
@@ -151,7 +163,9 @@ impl<S: Keyspace, K: Sink> Reader<'_, S, K> {
             let members = pages.advance(&reply).ok_or_else(ends)?;
             if !members.is_empty() {
                 let (kind, members) = (Some(pages.kind), Some(members));
-                self.sink.put(Record { kind, members, continues, ..record.clone() }, self.out).await?;
+                let mut page = Record { kind, members, continues, ..record.clone() };
+                deadlines::read(&mut self.store, [&mut page], *expiring).await?;
+                self.sink.put(page, self.out).await?;
                 continues = true;
             }
             match pages.command() {

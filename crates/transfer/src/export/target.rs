@@ -5,17 +5,21 @@
 use std::mem;
 
 use insidb_client::{Reply, Value};
+use resp::cause::Cause;
 use serde::Serialize;
 use terminal::failure::{Exit, Failure};
 use terminal::output::Output;
 use terminal::progress::Progress;
 
 use super::reader::{Sink, failed};
-use crate::command::{STAGED_TTL_MS, bytes, command, expiry, request_bytes, staging, with_key};
-use crate::entry::{Entry, additions, stream::Rebuild};
+use crate::entry::{Entry, stream::Rebuild};
 use crate::records::{Member, NAMED_MAX, Part, Record, Type, key_name};
 use crate::remote::{Address, Connection, Info, Side, Tls};
 use crate::reply::number;
+use crate::{
+    command::{STAGED_TTL_MS, bytes, command, expiry, mark, request_bytes, staging, unmark, with_key},
+    reply::cause,
+};
 
 /// A pipeline is sent at one of these bounds. A collection is staged beyond them.
 const COMMANDS_MAX: usize = 2_000;
@@ -36,6 +40,8 @@ pub(super) struct Target {
     /// The free memory of a server that would evict keys beyond it.
     pub(super) free_bytes: Option<u64>,
     held: Option<Held>,
+    /// Whether the server has deadlines of fields. Set by the first of those.
+    has_deadlines: Option<bool>,
 }
 
 #[derive(Default, Serialize)]
@@ -45,6 +51,9 @@ pub(super) struct Tally {
     /// The streams that a server before Redis 7 cannot rebuild.
     left_out: u64,
     evicted: u64,
+    /// The fields that lost their expiry, in a server before Redis 7.4 or Valkey 9.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    lasting_fields: Option<u64>,
     /// With `--replace`: the keys that were removed, or that a dry run would remove.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) removed: Option<u64>,
@@ -74,7 +83,17 @@ impl Target {
         let (info, progress) = (Info::of(&redis.ask(&[b"INFO"]).await?), Progress::new(out.json));
         let tally = Tally { is_dry_run, ..Tally::default() };
         let free_bytes = info.as_ref().and_then(Info::bytes_until_eviction);
-        Ok(Self { redis, info, progress, tally, sent: Vec::new(), sent_bytes: 0, free_bytes, held: None })
+        Ok(Self {
+            redis,
+            info,
+            progress,
+            tally,
+            sent: Vec::new(),
+            sent_bytes: 0,
+            free_bytes,
+            held: None,
+            has_deadlines: None,
+        })
     }
 
     fn field(&self, name: &str) -> Option<&str> {
@@ -130,13 +149,18 @@ impl Target {
             (tally.removed.unwrap_or(0), &removed[..]),
             (tally.expired, "have expired and were left out"),
             (tally.left_out, "streams were left out"),
+            (tally.lasting_fields.unwrap_or(0), "hash fields now never expire: that needs Redis 7.4 or Valkey 9"),
             (tally.evicted, "keys were evicted by the target, whose maxmemory is too low"),
         ];
         let mut line =
             format!("{} keys {}", tally.keys, if tally.is_dry_run { "would be exported" } else { "exported" });
         line.extend(counts.iter().filter(|(count, _)| *count > 0).map(|(count, what)| format!("; {count} {what}")));
         out.json_or_line(&tally, &line)?;
-        Ok(if tally.left_out + tally.evicted == 0 { Exit::Done } else { Exit::Negative })
+        Ok(if tally.left_out + tally.evicted == 0 && tally.lasting_fields.is_none() {
+            Exit::Done
+        } else {
+            Exit::Negative
+        })
     }
 
     fn queue(&mut self, key: &Value, command: &[Value]) {
@@ -188,6 +212,20 @@ impl Target {
         Ok(())
     }
 
+    /// Takes the deadlines from a record's fields, if the server has none.
+    async fn fit_deadlines(&mut self, record: &mut Record) -> Result<(), Failure> {
+        let count = record.members.iter().flatten().filter_map(Member::deadline).count() as u64;
+        if count > 0 && self.has_deadlines.is_none() {
+            self.flush().await?;
+            self.has_deadlines = Some(cause(&self.redis.ask(&[b"HPEXPIRE"]).await?) == Some(Cause::Arity));
+        }
+        if count > 0 && self.has_deadlines == Some(false) {
+            *self.tally.lasting_fields.get_or_insert(0) += count;
+            record.drop_deadlines();
+        }
+        Ok(())
+    }
+
     fn give_up(&mut self) {
         if let Some(held) = self.held.take().filter(|held| held.is_staged) {
             self.queue(&staging(&held.entry.key), &["DEL".into()]);
@@ -199,13 +237,17 @@ impl Target {
         if !mem::replace(&mut held.is_staged, true) {
             self.queue(&staging, &["DEL".into()]);
         }
-        held.commands.drain(..).for_each(|command| self.queue(&staging, &command));
+        (held.entry.expiring > 0)
+            .then(mark)
+            .into_iter()
+            .chain(held.commands.drain(..))
+            .for_each(|command| self.queue(&staging, &command));
         self.queue(&staging, &expiry(STAGED_TTL_MS));
     }
 }
 
 impl Sink for Target {
-    async fn put(&mut self, record: Record, out: &mut Output) -> Result<(), Failure> {
+    async fn put(&mut self, mut record: Record, out: &mut Output) -> Result<(), Failure> {
         let is_old =
             self.field("redis_version").is_some_and(|version| matches!(version.as_bytes(), [..=b'6', b'.', ..]));
         if record.kind == Some(Type::Stream) && is_old {
@@ -215,21 +257,23 @@ impl Sink for Target {
             }
             return Ok(());
         }
+        self.fit_deadlines(&mut record).await?;
         let (mut held, mut stream) = (self.held.take(), Rebuild::default());
         let entry = Entry::new(None, &record, "", held.as_mut().map_or(&mut stream, |held| &mut held.stream));
         let mut entry = entry.map_err(|cause| failed(format!("the {}: {cause}", record.name())))?;
-        let (words, ttl_ms) = (mem::take(&mut entry.words), entry.ttl_ms());
-        let Some(kind) = entry.kind else {
-            let Some(ttl_ms) = ttl_ms else {
+        if entry.kind.is_none() {
+            let Some(ttl_ms) = entry.ttl_ms() else {
                 self.tally.expired += 1;
                 return Ok(());
             };
             let expiry = ttl_ms.into_iter().flat_map(|ttl_ms| ["PX".into(), ttl_ms.to_string().into()]);
-            self.queue(&entry.key, &Vec::from_iter(["SET".into()].into_iter().chain(words).chain(expiry)));
+            self.queue(&entry.key, &Vec::from_iter(["SET".into()].into_iter().chain(entry.words).chain(expiry)));
             return self.complete().await;
-        };
+        }
+        let (page, expiring) = (entry.take_page(entry.words.len()), mem::take(&mut entry.expiring));
         let mut held = held.unwrap_or(Held { entry, stream, commands: Vec::new(), last: Vec::new(), is_staged: false });
-        held.commands.extend(additions(Some(kind), &words));
+        held.commands.extend(page);
+        held.entry.expiring += expiring;
         for member in record.members.iter().flatten() {
             // Newer servers cap this count at the entries that the stream has had, which are none when the group is created.
             if let Member::Stream(Part::Group { name, last_id, entries_read: Some(read) }) = member {
@@ -249,7 +293,7 @@ impl Sink for Target {
     async fn end_key(&mut self, _: &mut Output) -> Result<(), Failure> {
         let Some(mut held) = self.held.take() else { return Ok(()) };
         let key = held.entry.key.clone();
-        let Some(ttl_ms) = held.entry.ttl_ms() else {
+        let Some(ttl_ms) = held.entry.ttl_ms().filter(|_| held.is_staged || !held.commands.is_empty()) else {
             self.tally.expired += 1;
             self.held = Some(held);
             self.give_up();
@@ -270,6 +314,9 @@ impl Sink for Target {
             Some(ttl_ms) => self.queue(&key, &expiry(ttl_ms)),
             None if held.is_staged => self.queue(&key, &["PERSIST".into()]),
             None => {}
+        }
+        if held.is_staged && held.entry.expiring > 0 {
+            self.queue(&key, &unmark());
         }
         self.send(&key, &[b"EXEC"]);
         self.complete().await

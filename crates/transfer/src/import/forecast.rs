@@ -114,7 +114,7 @@ impl DryRun {
             if entry.is_staged {
                 request_start_bytes = self.usage_bytes;
             }
-            if entry.packed_bytes > INLINE_BYTES_MAX {
+            if entry.packed_bytes > INLINE_BYTES_MAX || entry.expiring > 0 {
                 self.added_members += entry.members.cast_signed();
                 self.peak_members = self.peak_members.max(Some(self.added_members));
             }

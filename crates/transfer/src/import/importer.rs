@@ -8,6 +8,7 @@ use std::{collections::BTreeSet, mem, ops::Range, slice};
 
 use api::write::TTL_MS_MAX;
 use insidb_client::{Error, Keyspace, Store, Value, Values};
+use state::feature::Feature;
 use terminal::failure::{Exit, Failure};
 use terminal::output::Output;
 use terminal::progress::Progress;
@@ -20,19 +21,22 @@ use super::{
     tally::{Alteration, Reason, Tally},
     writes::{Unwritten, Writer},
 };
-use crate::command::{PAGE_MEMBERS, STAGED_SUFFIX, bytes, request_bytes};
 use crate::entry::{
     Entry, Place,
     stream::{self, Rebuild},
 };
 use crate::records::{NAMED_MAX, Record, TOLERANCE_MS, Type, key_name};
+use crate::{
+    command::{PAGE_MEMBERS, STAGED_SUFFIX, bytes, request_bytes},
+    entry::SECONDS_END,
+};
 
 /// A group is sent when it reaches one of these bounds. `max_value_size` may lower the bytes.
 const GROUP_KEYS: usize = 500;
 const GROUP_WORDS: usize = 4_000;
 const GROUP_BYTES: usize = 1 << 20;
 /// Dates such as 20301231, and Unix times in seconds up to the year 2286. As milliseconds they are all in 1970.
-const UNIX_SECONDS: Range<u64> = 10_000_000..10_000_000_000;
+const UNIX_SECONDS: Range<u64> = 10_000_000..SECONDS_END;
 
 pub(super) struct Importer<'a, S> {
     pub(super) writer: Writer<'a, S>,
@@ -61,6 +65,10 @@ pub(super) struct Importer<'a, S> {
     stream: Rebuild,
     /// Set by the first stream.
     lacks_streams: Option<bool>,
+    /// Set by the first expiring field.
+    lacks_deadlines: Option<bool>,
+    /// The last key that has lost its deadlines for that.
+    made_lasting: Option<Vec<u8>>,
     /// Whether the tenant was asked if it may run scripts.
     has_probed: bool,
 }
@@ -68,6 +76,8 @@ pub(super) struct Importer<'a, S> {
 #[derive(Default)]
 struct Group {
     entries: Vec<Entry>,
+    /// The keys and the deadlines of fields.
+    items: usize,
     words: usize,
     bytes: usize,
 }
@@ -76,7 +86,7 @@ struct Group {
 struct Held {
     entry: Entry,
     kind: Type,
-    /// The usage of its staging key, in bytes.
+    /// The progress of its staging key, or 0.
     staged: u64,
     /// Whether it is counted as not imported, so that its further records are passed over.
     is_dropped: bool,
@@ -113,6 +123,8 @@ impl<'a, S: Keyspace> Importer<'a, S> {
             unfinished: None,
             stream: Rebuild::default(),
             lacks_streams: None,
+            lacks_deadlines: None,
+            made_lasting: None,
             has_probed: false,
         }
     }
@@ -128,7 +140,23 @@ impl<'a, S: Keyspace> Importer<'a, S> {
         *self.value_bytes_max.get_or_insert(usize::MAX)
     }
 
-    pub(super) async fn add(&mut self, place: Place, record: Record) -> Result<(), Failure> {
+    /// Takes the deadlines from a record's fields, if the cluster has none yet.
+    pub(super) async fn fit_deadlines(&mut self, record: &mut Record) -> Result<(), Failure> {
+        if self.lacks_deadlines == Some(false) || record.kind != Some(Type::Hash) || !record.has_deadlines() {
+            return Ok(());
+        }
+        let lacks = self.lacks_deadlines.is_some() || self.writer.lacks(Feature::FieldExpiry).await;
+        if *self.lacks_deadlines.insert(lacks) {
+            record.drop_deadlines();
+            let key = record.key_bytes();
+            if self.made_lasting.replace(key.clone()).as_ref() != Some(&key) {
+                self.altered(&key, Alteration::FieldExpiries)?;
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) async fn add(&mut self, place: Place, mut record: Record) -> Result<(), Failure> {
         let wrong = |cause: &str| Failure::usage(located(place, cause), "correct the line, and run the import again");
         if record.vanished {
             let is_announced = self.unfinished.take().is_some_and(|(_, name)| name == record.name());
@@ -143,6 +171,7 @@ impl<'a, S: Keyspace> Importer<'a, S> {
             self.check_finished()?;
             self.stream = Rebuild::default();
         }
+        self.fit_deadlines(&mut record).await?;
         self.unfinished = record.more.then(|| (place, record.name()));
         let entry =
             Entry::new(place, &record, &self.options.prefix, &mut self.stream).map_err(|cause| wrong(&cause))?;
@@ -171,7 +200,7 @@ impl<'a, S: Keyspace> Importer<'a, S> {
         }
         let is_stream = entry.kind == Some(Type::Stream);
         if is_stream && self.lacks_streams.is_none() {
-            self.lacks_streams = Some(self.writer.lacks_streams().await);
+            self.lacks_streams = Some(self.writer.lacks(Feature::Receipts).await);
         }
         let reasons = [
             (is_stream && self.lacks_streams == Some(true), Reason::OtherType),
@@ -331,13 +360,15 @@ impl<'a, S: Keyspace> Importer<'a, S> {
     }
 
     async fn push(&mut self, entry: Entry) -> Result<(), Failure> {
-        let (Group { entries, words, bytes }, added_bytes) = (&self.group, entry.request_bytes());
-        let is_full =
-            entries.len() >= self.items_max() || *words >= GROUP_WORDS || bytes + added_bytes > self.bytes_max();
+        let (Group { items, words, bytes, .. }, added_bytes) = (&self.group, entry.request_bytes());
+        let is_full = items + entry.expiring >= self.items_max()
+            || *words >= GROUP_WORDS
+            || bytes + added_bytes > self.bytes_max();
         if is_full {
             self.send().await?;
         }
         (self.group.words, self.group.bytes) = (self.group.words + entry.words.len(), self.group.bytes + added_bytes);
+        self.group.items += 1 + entry.expiring;
         self.group.entries.push(entry);
         Ok(())
     }
@@ -411,15 +442,16 @@ impl<'a, S: Keyspace> Importer<'a, S> {
         let (bytes_max, key_bytes_max) = (self.bytes_max(), self.value_bytes_max.unwrap_or(usize::MAX));
         let commands_max = self.items_max();
         while let Some(held) = self.held.as_mut().filter(|held| !held.is_dropped && !held.entry.words.is_empty()) {
-            let words = &mut held.entry.words;
+            let (words, bytes_max) = (&held.entry.words, bytes_max / held.entry.weight());
+            let members_max = if held.entry.expiring > 0 { commands_max } else { PAGE_MEMBERS as usize };
             let count = match held.kind {
                 Type::Stream => page_words(stream::commands(words).take(commands_max), bytes_max),
-                kind => page_words(words.chunks(kind.words()).take(PAGE_MEMBERS as usize), bytes_max),
+                kind => page_words(words.chunks(kind.words()).take(members_max), bytes_max),
             };
             if count == words.len() && !all {
                 break;
             }
-            let page = words.drain(..count).collect();
+            let page = held.entry.take_page(count);
             if bytes(&held.entry.key).len() + STAGED_SUFFIX.len() > key_bytes_max {
                 return self.drop_held(Some(Reason::TooLarge)).await;
             }
@@ -437,7 +469,7 @@ impl<'a, S: Keyspace> Importer<'a, S> {
                     break;
                 }
             }
-            let staged = self.writer.stage(&held.entry.key, held.kind, held.staged, page).await;
+            let staged = self.writer.stage(&held.entry, held.staged, page).await;
             held.staged = staged.map_err(|error| unwritten(held.entry.name(), error))?;
             self.show_progress();
         }
@@ -446,6 +478,10 @@ impl<'a, S: Keyspace> Importer<'a, S> {
 
     /// Writes the held collection, which is complete.
     pub(super) async fn release(&mut self) -> Result<(), Failure> {
+        // All fields of a hash may have expired.
+        if self.held.as_ref().is_some_and(|held| held.kind == Type::Hash && held.entry.members == 0) {
+            self.drop_held(None).await?;
+        }
         if let Some(small) = self.held.take_if(|held| held.staged == 0 && !held.is_dropped) {
             return self.push(small.entry).await;
         }

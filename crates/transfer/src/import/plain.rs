@@ -7,9 +7,8 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use insidb_client::{Code, Error, Keyspace, Reply, Store, Value};
 use resp::cause::Cause;
 
-use crate::command::{Command, STAGED_TTL_MS, bytes, command, expiry, with_key};
-use crate::entry::{Entry, additions};
-use crate::records::Type;
+use crate::command::{Command, STAGED_TTL_MS, bytes, command, expiry, unmark, with_key};
+use crate::entry::Entry;
 use crate::retries;
 
 /// The most keys in a group, and the most commands in a page of a stream. A transaction must fit into the rate limit of one second.
@@ -41,7 +40,8 @@ impl Plain {
     pub(super) fn set(&self, entry: &Entry, is_staged: bool, only_missing: bool) -> Vec<Command> {
         let renames = is_staged || only_missing;
         let place = if renames { self.staging(&entry.key) } else { entry.key.clone() };
-        let mut writes = if is_staged { vec![vec!["PERSIST".into()]] } else { additions(entry.kind, &entry.words) };
+        let mut writes = if is_staged { vec![vec!["PERSIST".into()]] } else { entry.additions() };
+        writes.extend((is_staged && entry.expiring > 0).then(unmark));
         writes.extend(entry.written_ttl_ms().map(expiry));
         if only_missing {
             writes.extend([vec!["RENAMENX".into(), entry.key.clone()], vec!["DEL".into()]]);
@@ -53,8 +53,8 @@ impl Plain {
     }
 
     /// Adds members to a staging key. The first and the last reply are its usage before and after.
-    pub(super) fn stage(&self, key: &Value, kind: Type, words: &[Value]) -> Vec<Command> {
-        let (place, mut writes) = (self.staging(key), additions(Some(kind), words));
+    pub(super) fn stage(&self, key: &Value, mut writes: Vec<Command>) -> Vec<Command> {
+        let place = self.staging(key);
         writes.push(expiry(STAGED_TTL_MS));
         let usage = command("MEMORY USAGE", bytes(&place), &[]);
         [usage.clone()].into_iter().chain(on(&place, writes)).chain([usage]).collect()

@@ -63,7 +63,7 @@ impl Alteration {
     pub(super) fn text(self) -> &'static str {
         match self {
             Self::ChangedWhileRead => "changed while being read, and may lack or repeat members",
-            Self::FieldExpiries => "had fields with an expiry, which now never expire",
+            Self::FieldExpiries => "had fields with an expiry, which now never expire: that needs feature level 9",
         }
     }
 }

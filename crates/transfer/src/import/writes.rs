@@ -16,8 +16,8 @@ use tokio::time::sleep;
 
 use super::guard::{CHECK_FINGERPRINTS, FINGERPRINT, Guard, READ_FINGERPRINTS};
 use super::plain::Plain;
-use crate::command::{Command, STAGED_TTL_MS, bytes, staging};
-use crate::entry::{Entry, add_command};
+use crate::command::{Command, STAGED_TTL_MS, bytes, mark, staging};
+use crate::entry::Entry;
 use crate::records::Type;
 use crate::remote::Info;
 use crate::reply;
@@ -35,9 +35,9 @@ const LEVEL_PAUSE: Duration = Duration::from_millis(200);
 /// Begins the scripts that add members.
 const ADD: &str = "local function add(command, key, at, last) redis.call(command, key, unpack(ARGV, at, last)) end";
 
-/// Replaces [`ADD`] if there are streams, whose arguments are [counted commands](crate::entry::stream::commands). A release
-/// without streams must fail before the script has deleted the key.
-const ADD_STREAMS: &str = "
+/// Replaces [`ADD`] if a key takes [several commands](add_words). A release without streams must fail before the script has
+/// deleted the key.
+const ADD_SEVERAL: &str = "
 if not pcall(redis.acl_check_cmd, 'XLEN', KEYS[1]) then
   return redis.error_reply('ERR streams need feature level 7: upgrade all nodes, and import again')
 end
@@ -67,20 +67,26 @@ for number, key in ipairs(KEYS) do
 end
 return set";
 
-/// Takes the command that adds, the key's usage so far, a time to live, and the members. Returns the new usage.
+/// Precedes the next two scripts. A staging key's progress is its [mark], or else its usage.
+const PROGRESS: &str = r"
+local mark = '\255insic-import'
+local function progress() return tonumber(redis.pcall('HGET', KEYS[1], mark)) or redis.call('MEMORY', 'USAGE', KEYS[1]) or 0 end";
+
+/// Takes the command that adds, the progress so far, a time to live, and the members. Returns the new progress.
 const STAGE: &str = "
 if ARGV[2] == '0' then redis.call('DEL', KEYS[1]) end
-if (redis.call('MEMORY', 'USAGE', KEYS[1]) or 0) ~= tonumber(ARGV[2]) then return -1 end
+if progress() ~= tonumber(ARGV[2]) then return -1 end
 add(ARGV[1], KEYS[1], 4, #ARGV)
 redis.call('PEXPIRE', KEYS[1], ARGV[3])
-return redis.call('MEMORY', 'USAGE', KEYS[1])";
+return progress()";
 
-/// Takes the staging key's usage, a time to live, and whether to keep an existing key. Returns a number of [`SET_ALL`].
+/// Takes the progress, a time to live, and whether to keep an existing key. Returns a number of [`SET_ALL`].
 const PUBLISH: &str = "
-if redis.call('MEMORY', 'USAGE', KEYS[1]) ~= tonumber(ARGV[1]) then return -1 end
+if progress() ~= tonumber(ARGV[1]) then return -1 end
 local exists = redis.call('EXISTS', KEYS[2])
 if ARGV[3] == '1' and exists == 1 then redis.call('DEL', KEYS[1]) return 0 end
-redis.call('RENAME', KEYS[1], KEYS[2])
+redis.pcall('HDEL', KEYS[1], mark)
+if progress() == 0 then redis.call('DEL', KEYS[2]) else redis.call('RENAME', KEYS[1], KEYS[2]) end
 if ARGV[2] == '' then redis.call('PERSIST', KEYS[2]) else redis.call('PEXPIRE', KEYS[2], ARGV[2]) end
 return 1 + exists";
 
@@ -163,13 +169,13 @@ impl<S: Keyspace> Writer<'_, S> {
         str::from_utf8(reply::bytes(reply::array(&setting)?.get(1)?)?).ok()?.parse().ok()
     }
 
-    /// Whether the cluster is below the feature level of streams. One that has just started needs a moment to reach it.
-    pub(super) async fn lacks_streams(&self) -> bool {
+    /// Whether the cluster is below the level of a feature. One that has just started needs a moment to reach it.
+    pub(super) async fn lacks(&self, feature: Feature) -> bool {
         for _ in 0..LEVEL_TRIES {
             let info = self.ask(vec!["INFO".into(), "server".into()]).await;
             match info.as_ref().and_then(Info::of).map(|info| info.number("insidb_feature_level")) {
                 Some(None) => break,
-                Some(Some(level)) if level < Feature::Receipts.level().into() => sleep(LEVEL_PAUSE).await,
+                Some(Some(level)) if level < feature.level().into() => sleep(LEVEL_PAUSE).await,
                 // Without an answer, the write reports what is wrong.
                 Some(Some(_)) | None => return false,
             }
@@ -197,13 +203,13 @@ impl<S: Keyspace> Writer<'_, S> {
         let arguments = || {
             let mut arguments = vec![flag(only_missing)];
             for entry in entries {
-                let name = entry.kind.map_or("SET", add_command);
-                arguments.extend([name.into(), ttl_word(entry), entry.words.len().to_string().into()]);
-                arguments.extend(entry.words.iter().cloned());
+                let (name, words) = add_words(entry, entry.additions());
+                arguments.extend([name, ttl_word(entry), words.len().to_string().into()]);
+                arguments.extend(words);
             }
             arguments
         };
-        let source = adding(SET_ALL, entries.iter().any(|entry| entry.kind == Some(Type::Stream)));
+        let source = adding(SET_ALL, entries.iter().any(takes_several));
         let keys = entries.iter().map(|entry| entry.key.clone()).collect();
         let reply = self.change(ChangeKind::Set, &source, keys, arguments).await?;
         Ok(numbers(reply, entries.len())?.into_iter().map(|result| self.was_set(result)).collect())
@@ -220,33 +226,31 @@ impl<S: Keyspace> Writer<'_, S> {
         Ok(keys.iter().map(was_set).collect())
     }
 
-    /// Adds members to a collection's staging key, which must have this usage. Returns its new usage.
-    pub(super) async fn stage(
-        &self,
-        key: &Value,
-        kind: Type,
-        usage_bytes: u64,
-        words: Vec<Value>,
-    ) -> Result<u64, Unwritten> {
+    /// Adds a page to a collection's staging key, which must have this [progress](PROGRESS). Returns its new progress.
+    pub(super) async fn stage(&self, entry: &Entry, progress: u64, mut page: Vec<Command>) -> Result<u64, Unwritten> {
+        page.extend((entry.expiring > 0).then(mark));
         if let Some(plain) = &self.plain {
-            let replies = self.execute(&plain.stage(key, kind, &words), 1).await?;
+            let replies = self.execute(&plain.stage(&entry.key, page), 1).await?;
             let [before, after] = [replies.first(), replies.last()].map(|it| it.and_then(reply::number).unwrap_or(0));
-            return if before == usage_bytes { Ok(after) } else { Err(Unwritten::refused(SPOILED)) };
+            let is_intact = before == progress || (entry.expiring > 0 && before > 0);
+            return if is_intact { Ok(after) } else { Err(Unwritten::refused(SPOILED)) };
         }
-        let numbers = [usage_bytes, STAGED_TTL_MS].map(|number| number.to_string().into());
-        let arguments = [add_command(kind).into()].into_iter().chain(numbers).chain(words).collect();
-        let write = script(&adding(STAGE, kind == Type::Stream), vec![staging(key)], arguments);
+        let ((name, words), numbers) =
+            (add_words(entry, page), [progress, STAGED_TTL_MS].map(|number| number.to_string().into()));
+        let arguments = [name].into_iter().chain(numbers).chain(words).collect();
+        let write =
+            script(&adding(&[PROGRESS, STAGE].concat(), takes_several(entry)), vec![staging(&entry.key)], arguments);
         staged(self.execute(&[write], 1).await?.remove(0))
     }
 
     /// Puts a staged collection in the place of its key. Returns whether it was set.
-    pub(super) async fn publish(&mut self, entry: &Entry, usage_bytes: u64) -> Result<bool, Unwritten> {
+    pub(super) async fn publish(&mut self, entry: &Entry, progress: u64) -> Result<bool, Unwritten> {
         if let Some(plain) = &self.plain {
             return Ok(self.set_plainly(vec![plain.set(entry, true, self.only_missing)]).await?[0]);
         }
         let (only_missing, keys) = (self.only_missing, vec![staging(&entry.key), entry.key.clone()]);
-        let arguments = || vec![usage_bytes.to_string().into(), ttl_word(entry), flag(only_missing)];
-        let result = staged(self.change(ChangeKind::Set, PUBLISH, keys, arguments).await?)?;
+        let arguments = || vec![progress.to_string().into(), ttl_word(entry), flag(only_missing)];
+        let result = staged(self.change(ChangeKind::Set, &[PROGRESS, PUBLISH].concat(), keys, arguments).await?)?;
         Ok(self.was_set(result))
     }
 
@@ -358,9 +362,21 @@ fn flag(is_set: bool) -> Value {
     u8::from(is_set).to_string().into()
 }
 
+fn takes_several(entry: &Entry) -> bool {
+    entry.kind == Some(Type::Stream) || entry.expiring > 0
+}
+
+/// The command and the arguments for a script's `add`. Several commands have no name, and each follows its number of words.
+fn add_words(entry: &Entry, mut commands: Vec<Command>) -> (Value, Vec<Value>) {
+    if let Some(mut only) = commands.pop_if(|_| !takes_several(entry)) {
+        return (only.remove(0), only);
+    }
+    ("".into(), commands.into_iter().flat_map(|it| [it.len().to_string().into()].into_iter().chain(it)).collect())
+}
+
 /// The whole source of a script that calls `add`.
-fn adding(body: &str, has_streams: bool) -> String {
-    [if has_streams { ADD_STREAMS } else { ADD }, body].concat()
+fn adding(body: &str, takes_several: bool) -> String {
+    [if takes_several { ADD_SEVERAL } else { ADD }, body].concat()
 }
 
 /// The size of the longest script that writes a type. It counts against the bytes of its command.

@@ -10,16 +10,40 @@ use state::collection::stream::Id;
 pub(crate) enum Member {
     /// A field and its value, or a member and its score.
     Pair(Text, Text),
+    /// A field, its value, and when it expires, in milliseconds since the Unix epoch.
+    Expiring(Text, Text, u64),
     /// A member of a set, or an element of a list.
     One(Text),
     Stream(Part),
 }
 
+impl Member {
+    pub(crate) fn pair(&self) -> Option<(&Text, &Text)> {
+        if let Self::Pair(name, value) | Self::Expiring(name, value, _) = self { Some((name, value)) } else { None }
+    }
+
+    pub(crate) fn deadline(&self) -> Option<u64> {
+        if let Self::Expiring(.., at_ms) = self { Some(*at_ms) } else { None }
+    }
+
+    pub(crate) fn set_deadline(&mut self, deadline: Option<u64>) {
+        let Some((name, value)) = self.pair() else { return };
+        *self = match deadline {
+            Some(at_ms) => Self::Expiring(name.clone(), value.clone(), at_ms),
+            None => Self::Pair(name.clone(), value.clone()),
+        };
+    }
+}
+
 /// An untagged enum hides the errors of its variants, so a stream's member is parsed in a second step.
 #[derive(Deserialize)]
-#[serde(untagged, expecting = "a member must be a string, or an array of two strings, or in a stream an object")]
+#[serde(
+    untagged,
+    expecting = "a member must be a string, or an array of two strings, or in a stream an object; a field that expires has a whole number after its value"
+)]
 enum AnyMember {
     Pair(Text, Text),
+    Expiring(Text, Text, u64),
     One(Text),
     Object(serde_json::Map<String, serde_json::Value>),
 }
@@ -30,6 +54,7 @@ impl TryFrom<AnyMember> for Member {
     fn try_from(member: AnyMember) -> Result<Self, String> {
         match member {
             AnyMember::Pair(name, value) => Ok(Self::Pair(name, value)),
+            AnyMember::Expiring(name, value, at_ms) => Ok(Self::Expiring(name, value, at_ms)),
             AnyMember::One(name) => Ok(Self::One(name)),
             AnyMember::Object(object) if object.len() != 1 => {
                 Err(r#"a member that is an object must have one field, such as {"entry":{…}} in a stream"#.to_owned())
@@ -42,7 +67,7 @@ impl TryFrom<AnyMember> for Member {
 }
 
 /// Bytes, as a string where they are UTF-8.
-#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(untagged, expecting = "expected a string, or an object with `base64`")]
 pub(crate) enum Text {
     Text(String),

@@ -130,10 +130,31 @@ impl Record {
         }
     }
 
+    /// The key of a record that is known to be valid.
+    pub(crate) fn key_bytes(&self) -> Vec<u8> {
+        self.key_base64
+            .as_ref()
+            .and_then(|base64| STANDARD.decode(base64).ok())
+            .unwrap_or_else(|| self.key.clone().into())
+    }
+
     /// Names the key in a message.
     pub(crate) fn name(&self) -> String {
-        let decoded = self.key_base64.as_ref().and_then(|base64| STANDARD.decode(base64).ok());
-        key_name(decoded.as_deref().unwrap_or(self.key.as_bytes()))
+        key_name(&self.key_bytes())
+    }
+
+    pub(crate) fn has_deadlines(&self) -> bool {
+        self.members.iter().flatten().any(|member| member.deadline().is_some())
+    }
+
+    /// Makes the fields last that have not expired yet, for a server without deadlines.
+    pub(crate) fn drop_deadlines(&mut self) {
+        let now = Some(unix_ms());
+        self.members
+            .iter_mut()
+            .flatten()
+            .filter(|field| field.deadline() > now)
+            .for_each(|field| field.set_deadline(None));
     }
 
     /// Whether the record has any field of a collection.

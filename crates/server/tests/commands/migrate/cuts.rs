@@ -48,7 +48,7 @@ impl Tenant {
         assert_eq!(look(), before);
     }
 
-    fn back_up(&self) -> String {
+    pub(super) fn back_up(&self) -> String {
         let file = self.dir.path().join("backup").to_str().unwrap().to_owned();
         assert!(backup::insic(self.server.private, &self.server.root_key, &[&file]).status.success());
         file

@@ -25,9 +25,10 @@ fn expiring_fields_and_further_databases_are_found_with_few_rights() {
     let follow = || Following::start(&tenant, port, &["--all-databases", "--replace", "--until-quiet", "100ms"]).end();
     redis.pipeline(&[READER]);
     follow().is(0, "both sides are equal");
-    for change in ["HEXPIRE tokens 5000 FIELDS 1 7", "ACL SETUSER reader -info"] {
-        redis.pipeline(&[change]);
-        follow().is(1, "key `tokens` had fields with an expiry");
+    for (change, field) in [("PING", "7"), ("ACL SETUSER reader -info", "8")] {
+        redis.pipeline(&[change, &format!("HEXPIRE tokens 5000 FIELDS 1 {field}")]);
+        follow().is(0, "both sides are equal");
+        assert!(tenant.ask(serde_json::json!(["HTTL", "tokens", "FIELDS", 1, field]))[0].as_i64() > Some(4_000));
     }
     redis.pipeline(&["SELECT 5", "SET a 1"]);
     follow().is(3, "the source has keys in database 5");

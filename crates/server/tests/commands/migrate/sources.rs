@@ -115,29 +115,6 @@ fn a_key_that_is_renamed_behind_the_scan_or_has_a_modules_type_is_reported() {
 }
 
 #[test]
-fn hash_fields_that_lose_their_expiry_are_named() {
-    let tenant = Tenant::start();
-    let Some((_source, port)) = Source::redis(tenant.dir.path(), &[]) else { return };
-    let mut redis = login(port);
-    redis.pipeline(&["HSET otp user ada code 1", "HSET plain user ada"]);
-    redis
-        .eval("for n = 1, 600 do redis.call('HSET', 'large', n, n) end redis.call('HSET', 'large', 'code', 1)", &["0"]);
-    // The relay replies as Redis 7.4 and Valkey 9 do, because older servers have no such expiries.
-    for figure in ["subexpiry", "keys_with_volatile_items"] {
-        let info = format!("# Keyspace\r\ndb0:keys=3,expires=0,avg_ttl=0,{figure}=2\r\n");
-        let ttl = |field: &&str| if *field == "code" { ":600000\r\n" } else { ":-1\r\n" };
-        let ran = import_relayed(&tenant, port, |command| match command {
-            ["INFO"] => Some(format!("${}\r\n{info}\r\n", info.len())),
-            ["HPTTL", _, "FIELDS", count, fields @ ..] => {
-                Some(format!("*{count}\r\n") + &String::from_iter(fields.iter().map(ttl)))
-            }
-            _ => None,
-        });
-        ran.is(0, "key `otp` had fields with an expiry").is(0, "key `large` had").is(0, "; 2 had fields");
-    }
-}
-
-#[test]
 fn other_databases_and_stale_replicas_are_reported() {
     let tenant = Tenant::start();
     let Some((_source, port)) = Source::redis(tenant.dir.path(), &[]) else { return };

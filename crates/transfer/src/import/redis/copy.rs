@@ -4,7 +4,7 @@
 
 use std::time::{Duration, Instant};
 
-use insidb_client::{Keyspace, Reply};
+use insidb_client::Keyspace;
 use terminal::failure::{Exit, Failure};
 
 use super::{
@@ -13,13 +13,12 @@ use super::{
     source::{Mode, Source},
     walk::Walk,
 };
-use crate::command::Command;
-use crate::import::tally::{Alteration, Reason};
 use crate::members::SMALL_MEMBERS;
-use crate::records::{Member, Record, TOLERANCE_MS, Type, key_name, unix_ms};
-use crate::remote::Side;
-use crate::reply::is_retyped;
-use crate::server::Server;
+use crate::records::{TOLERANCE_MS, Type, key_name, unix_ms};
+use crate::{
+    deadlines::Expiring,
+    import::tally::{Alteration, Reason},
+};
 
 /// A collection that changes is named if one copy of it takes longer.
 const SLOW_COPY: Duration = Duration::from_secs(1);
@@ -35,6 +34,18 @@ struct Pair<'k> {
 }
 
 impl Pair<'_> {
+    /// Whether the sides may be equal. Fields that are about to expire may have done so on one side.
+    fn is_alike(&self, expiring: Expiring) -> bool {
+        match (self.source, self.target) {
+            (Shape::Sized(Some(Type::Hash), one), Shape::Sized(Some(Type::Hash), other))
+                if expiring != Expiring::None =>
+            {
+                one.abs_diff(other) <= SMALL_MEMBERS.max(one / 2)
+            }
+            (source, target) => source == target,
+        }
+    }
+
     fn kind(&self) -> Option<Type> {
         if let Shape::Sized(kind, _) = self.source { kind } else { None }
     }
@@ -182,17 +193,19 @@ impl<S: Keyspace> Source<'_, '_, S> {
 
     async fn copy_small(&mut self, pairs: &[Pair<'_>], mode: Mode, stale: &mut Vec<Vec<u8>>) -> Result<(), Failure> {
         let keys = Vec::from_iter(pairs.iter().map(|pair| (pair.key, pair.kind())));
-        let read = contents(&mut self.redis, &keys).await?;
+        let expiring = self.survey.expiring(self.route.database);
+        let mut read = contents(&mut self.redis, &keys, expiring).await?;
+        for record in read.iter_mut().filter_map(Content::record_mut) {
+            self.importer.fit_deadlines(record).await?;
+        }
         self.check_streams(&keys, &read).await?;
-        let alike = Vec::from_iter(pairs.iter().filter(|pair| pair.source == pair.target));
+        let alike = Vec::from_iter(pairs.iter().filter(|pair| pair.is_alike(expiring)));
         let places = Vec::from_iter(alike.iter().map(|pair| self.importer.place_of(pair.key)));
         let alike = Vec::from_iter(places.iter().zip(alike).map(|(place, pair)| (&place[..], pair.kind())));
-        let (mut copies, mut fields) = (contents(&mut &self.route.store, &alike).await?.into_iter(), Vec::new());
+        let mut copies = contents(&mut &self.route.store, &alike, Expiring::ByEncoding).await?.into_iter();
         for (&pair, content) in pairs.iter().zip(read) {
-            let is_equal = pair.source == pair.target && copies.next().is_some_and(|copy| copy.equals(&content));
-            if let Content::Whole(record) = &content {
-                fields.extend(self.field_ttls(pair.key, record).map(|command| (pair.key, command)));
-            }
+            let is_equal = pair.is_alike(expiring) && copies.next().is_some_and(|copy| copy.equals(&content));
+
             match content {
                 _ if is_equal => {}
                 Content::Absent => self.count_absent(),
@@ -207,7 +220,7 @@ impl<S: Keyspace> Source<'_, '_, S> {
             }
             self.settle(pair, stale)?;
         }
-        self.check_fields(fields).await.map(drop)
+        Ok(())
     }
 
     /// A stream takes several commands, so it is read again to find a change. `--follow` finds it anyway.
@@ -215,7 +228,9 @@ impl<S: Keyspace> Source<'_, '_, S> {
         let is_due =
             |(key, content): &(&(_, _), &Content)| key.1 == Some(Type::Stream) && matches!(content, Content::Whole(_));
         let (keys, firsts): (Vec<_>, Vec<_>) = keys.iter().zip(read).filter(is_due).filter(|_| !self.follows()).unzip();
-        for (((key, _), first), again) in keys.iter().zip(firsts).zip(contents(&mut self.redis, &keys).await?) {
+        for (((key, _), first), again) in
+            keys.iter().zip(firsts).zip(contents(&mut self.redis, &keys, Expiring::None).await?)
+        {
             let has_expired =
                 matches!((first, &again), (Content::Whole(record), Content::Absent) if record.expires_at_ms.is_some());
             if !first.equals(&again) && !has_expired {
@@ -225,27 +240,48 @@ impl<S: Keyspace> Source<'_, '_, S> {
         Ok(())
     }
 
+    /// Compares a large collection with its copy. Deadlines are never exactly equal, so no digest can cover them.
+    async fn are_equal(&mut self, mut own: Walk<'_>, mut copy: Walk<'_>, expiring: Expiring) -> Result<bool, Failure> {
+        let mut store = &self.route.store;
+        if expiring == Expiring::None {
+            let (own, copy) = tokio::try_join!(own.finish(&mut self.redis), copy.finish(&mut store))?;
+            return Ok(own.digest == copy.digest
+                && !copy.has_deadlines
+                && are_near(own.expires_at_ms, copy.expires_at_ms));
+        }
+        let mut has_deadlines = false;
+        while let Some(mut page) = own.next(&mut self.redis).await? {
+            self.importer.fit_deadlines(&mut page).await?;
+            has_deadlines |= page.has_deadlines();
+            if !copy.has_fields(&mut store, &page).await? {
+                return Ok(false);
+            }
+        }
+        own.expiring = if has_deadlines { expiring } else { Expiring::None };
+        while let Some(page) = copy.next(&mut store).await? {
+            if !own.has_fields(&mut self.redis, &page).await? {
+                return Ok(false);
+            }
+        }
+        Ok(are_near(own.expires_at_ms, copy.expires_at_ms))
+    }
+
     async fn copy_large(&mut self, pair: Pair<'_>, kind: Type, mode: Mode) -> Result<(), Failure> {
         let (key, began) = (pair.key, Instant::now());
         let length = if let Shape::Sized(_, length) = pair.source { length } else { 0 };
         let (size, budget) = (measure(&mut self.redis, &[(key, length)]).await?[0], self.survey.budget());
         self.admit_read(key, size.bytes / length.max(1))?;
-        let mut has_field_ttl = false;
-        if mode == Mode::Compare && pair.source == pair.target {
-            let (place, mut store) = (self.importer.place_of(key), &self.route.store);
-            let mut ours = Walk::new(key, kind, size, budget);
-            let read = async {
-                while self.next_page(key, &mut ours, &mut has_field_ttl).await?.is_some() {}
-                Ok(())
-            };
-            let ((), theirs) =
-                tokio::try_join!(read, Walk::new(&place, kind, size, Budget::UNBOUNDED).finish(&mut store))?;
-            if ours.digest == theirs.digest && are_near(ours.expires_at_ms, theirs.expires_at_ms) {
+        let expiring = if kind == Type::Hash { self.survey.expiring(self.route.database) } else { Expiring::None };
+        let mut walk = Walk::new(key, kind, size, budget, expiring);
+        // The source also announces that a field has expired.
+        if (mode == Mode::Compare || expiring != Expiring::None) && pair.is_alike(expiring) {
+            let place = self.importer.place_of(key);
+            let copy = Walk::new(&place, kind, size, Budget::UNBOUNDED, Expiring::ByEncoding);
+            if Box::pin(self.are_equal(walk.clone(), copy, expiring)).await? {
                 return Ok(());
             }
         }
-        let mut walk = Walk::new(key, kind, size, budget);
-        while let Some(record) = self.next_page(key, &mut walk, &mut has_field_ttl).await? {
+        while let Some(record) = walk.next(&mut self.redis).await? {
             self.importer.add(None, record).await?;
         }
         let has_changed = match (walk.digest.members, walk.has_vanished) {
@@ -266,48 +302,5 @@ impl<S: Keyspace> Source<'_, '_, S> {
             self.importer.warn(&format!("{} {text}", key_name(key)))?;
         }
         Ok(())
-    }
-
-    /// Reads a page at the source, and reports the collection's first field that expires.
-    async fn next_page(
-        &mut self,
-        key: &[u8],
-        walk: &mut Walk<'_>,
-        has_field_ttl: &mut bool,
-    ) -> Result<Option<Record>, Failure> {
-        let Some(record) = walk.next(&mut self.redis).await? else { return Ok(None) };
-        let fields = self.field_ttls(key, &record).filter(|_| !*has_field_ttl).map(|command| (key, command));
-        *has_field_ttl |= self.check_fields(Vec::from_iter(fields)).await?;
-        Ok(Some(record))
-    }
-
-    /// The `HPTTL` for the fields of a record, if any may expire.
-    fn field_ttls(&self, key: &[u8], record: &Record) -> Option<Command> {
-        if record.kind != Some(Type::Hash) || !self.survey.has_field_expiries(self.route.database) {
-            return None;
-        }
-        let field = |member: &Member| if let Member::Pair(field, _) = member { field.value().ok() } else { None };
-        let fields = Vec::from_iter(record.members.iter().flatten().filter_map(field));
-        let start = ["HPTTL".into(), key.into(), "FIELDS".into(), fields.len().to_string().into()];
-        Some(start.into_iter().chain(fields).collect())
-    }
-
-    /// Returns whether it has reported a key. In the replies, -1 is a field without an expiry, and -2 one that has just expired.
-    async fn check_fields(&mut self, asked: Vec<(&[u8], Command)>) -> Result<bool, Failure> {
-        let ((keys, commands), mut has_reported): ((Vec<_>, Vec<_>), _) = (asked.into_iter().unzip(), false);
-        for (key, reply) in keys.into_iter().zip(self.redis.ask_all(commands).await?) {
-            match &reply {
-                Reply::Array(ttls) if ttls.iter().all(|ttl| *ttl == Reply::Integer(-1)) => {}
-                // `--follow` expects that a field is deleted meanwhile.
-                Reply::Array(ttls) if self.follows() && ttls.iter().all(|ttl| matches!(ttl, Reply::Integer(..0))) => {}
-                Reply::Array(_) => {
-                    has_reported = true;
-                    self.importer.altered(key, Alteration::FieldExpiries)?;
-                }
-                _ if self.follows() && is_retyped(&reply) => {}
-                _ => return Err(Side::Source.refused("HPTTL", &reply)),
-            }
-        }
-        Ok(has_reported)
     }
 }

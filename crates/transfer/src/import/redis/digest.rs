@@ -33,6 +33,7 @@ impl Digest {
                 (Some(Type::Zset), Member::Pair(name, Text::Text(score))) => {
                     hasher.hash_one((name, score.parse::<f64>().ok().map(|score| (score + 0.0).to_bits())))
                 }
+                (Some(Type::Hash), field) => hasher.hash_one(field.pair()),
                 (_, member) => hasher.hash_one(((*kind == Some(Type::List)).then_some(self.members), member)),
             };
             (self.members, self.sum) = (self.members + 1, self.sum.wrapping_add(hash));

@@ -1,15 +1,21 @@
 //! Reads many keys of a server with a few pipelines: their types, their sizes, and the contents of the small ones.
 
+use std::collections::BTreeMap;
+
 use api::write::TTL_MS_MAX;
 use insidb_client::Reply;
 use terminal::failure::Failure;
 
 use super::digest::Digest;
-use crate::command::command;
 use crate::members::{Pages, parse_members, read_commands, read_together};
 use crate::records::{Record, TOLERANCE_MS, Type, unix_ms};
 use crate::reply::is_retyped;
 use crate::server::Server;
+use crate::{
+    command::command,
+    deadlines::{self, Expiring},
+    records::Text,
+};
 
 /// The assumed size of a member until some are read.
 pub(super) const MEMBER_BYTES: u64 = 1_024;
@@ -36,12 +42,29 @@ pub(super) enum Content {
 }
 
 impl Content {
+    pub(super) fn record_mut(&mut self) -> Option<&mut Record> {
+        if let Self::Whole(record) = self { Some(record) } else { None }
+    }
+
     /// Whether both are whole, and equal but for their names.
     pub(super) fn equals(&self, other: &Self) -> bool {
         let (Self::Whole(one), Self::Whole(other)) = (self, other) else { return false };
-        (&one.value, &one.value_base64, Digest::of(one)) == (&other.value, &other.value_base64, Digest::of(other))
-            && are_near(one.expires_at_ms, other.expires_at_ms)
+        let has_same_content = if one.has_deadlines() || other.has_deadlines() {
+            is_within(one, other) && is_within(other, one)
+        } else {
+            (&one.value, &one.value_base64, Digest::of(one)) == (&other.value, &other.value_base64, Digest::of(other))
+        };
+        has_same_content && are_near(one.expires_at_ms, other.expires_at_ms)
     }
+}
+
+/// Whether the fields of one hash are in the other too, with their values and deadlines. One that is about to expire may be absent.
+pub(super) fn is_within(one: &Record, other: &Record) -> bool {
+    fn fields(hash: &Record) -> impl Iterator<Item = ((&Text, &Text), Option<u64>)> {
+        hash.members.iter().flatten().filter_map(|field| Some((field.pair()?, field.deadline())))
+    }
+    let (others, now) = (BTreeMap::from_iter(fields(other)), Some(unix_ms()));
+    fields(one).all(|(pair, deadline)| are_near(deadline, others.get(&pair).copied().unwrap_or(now)))
 }
 
 /// Whether two deadlines count as equal. An import shortens those that are very far away.
@@ -79,6 +102,7 @@ pub(super) async fn shapes<T: Server>(server: &mut T, keys: &[Vec<u8>]) -> Resul
 pub(super) async fn contents<T: Server>(
     server: &mut T,
     keys: &[(&[u8], Option<Type>)],
+    expiring: Expiring,
 ) -> Result<Vec<Content>, Failure> {
     let streams = keys.iter().filter(|(_, kind)| *kind == Some(Type::Stream));
     let mut streams = Vec::from_iter(streams.map(|(key, _)| Pages::new((*key).into(), Type::Stream, MEMBER_BYTES)));
@@ -104,7 +128,9 @@ pub(super) async fn contents<T: Server>(
         let whole = |members| Content::Whole(Record { kind, members: Some(members), ..record }.into());
         Ok(members.filter(|members| !members.is_empty()).map_or(Content::Absent, whole))
     };
-    keys.iter().map(&mut read).collect()
+    let mut contents: Vec<_> = keys.iter().map(&mut read).collect::<Result<_, _>>()?;
+    deadlines::read(server, contents.iter_mut().filter_map(Content::record_mut), expiring).await?;
+    Ok(contents)
 }
 
 /// A record with the expiry that `PTTL` has given. `None` if the key no longer exists.

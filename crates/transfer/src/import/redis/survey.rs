@@ -8,8 +8,11 @@ use resp::cause::Cause;
 use terminal::failure::Failure;
 
 use super::budget::Budget;
-use crate::remote::{Connection, Info, Side};
 use crate::reply::cause;
+use crate::{
+    deadlines::Expiring,
+    remote::{Connection, Info, Side},
+};
 
 /// A primary pings its replicas every 10 s by default.
 const SILENCE_SECONDS_MAX: u64 = 12;
@@ -158,10 +161,18 @@ impl Survey {
         self.info.as_ref().is_none_or(|info| info.figure(database, "keys") > 0)
     }
 
-    /// Whether any hash of a database may have a field that expires. Redis and Valkey have different names for the count.
-    pub(super) fn has_field_expiries(&self, database: u32) -> bool {
-        let has = |name| self.info.as_ref().map_or(self.probed.has_hpttl, |info| info.figure(database, name) > 0);
-        has("subexpiry") || has("keys_with_volatile_items")
+    /// The hashes of a database that may have expiring fields. Redis and Valkey have different names for their count.
+    pub(super) fn expiring(&self, database: u32) -> Expiring {
+        match &self.info {
+            Some(info) if info.is_insidb() => Expiring::ByEncoding,
+            Some(info)
+                if info.figure(database, "subexpiry") + info.figure(database, "keys_with_volatile_items") > 0 =>
+            {
+                Expiring::Any
+            }
+            None if self.probed.has_hpttl => Expiring::Any,
+            _ => Expiring::None,
+        }
     }
 
     /// Names the other databases that have keys, unless the URL has chosen a database that has some too.
