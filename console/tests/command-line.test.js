@@ -18,7 +18,7 @@ async function openCommandLine(t) {
 test("the hints cover exactly the server's commands", async () => {
   const { result } = await world.cluster.root.call("redis/0", ["COMMAND", "LIST"]);
   const hinted = new Set([...HINTS.map(({ name }) => name.split(" ")[0]), ...UNAVAILABLE]);
-  assert.deepEqual(hinted, new Set(result.map((name) => name.toUpperCase())));
+  assert.deepEqual(hinted, new Set(result.map((name) => name.split("|")[0].toUpperCase())));
 });
 
 test("commands are quoted and answered as in redis-cli", async (t) => {

@@ -43,6 +43,18 @@ test("a hash's fields are text, and an edit does not overwrite somebody else's c
   assert.deepEqual(await redis("HGETALL", "user"), ["name", "Grace"]);
 });
 
+test("a field shows its expiry, keeps it through an edit, and leaves the page with it", async (t) => {
+  const { redis, page } = await open(t, ["HSETEX", "user", "EX", 7200, "FIELDS", 1, "token", "old"]);
+  await redis("HSET", "user", "name", "Ada");
+  await button(row(page, "Expires in"), "Edit").click();
+  await field(page, "Value").fill("new");
+  await confirm(page, "Save");
+  await see(row(page, "new"), "Expires in");
+  await redis("HPEXPIRE", "user", 300, "FIELDS", 1, "token");
+  await see(page, "hash of 1");
+  await row(page, "token").waitFor({ state: "detached" });
+});
+
 test("a list is shown page by page, and loses only the chosen one of equal elements", async (t) => {
   const elements = [...Array(25).fill("same"), "before", "same", "after"];
   const { redis, page } = await open(t, ["RPUSH", "jobs", ...elements]);

@@ -6,6 +6,11 @@ const LIMIT = "[LIMIT offset count]";
 const KEYS = "numkeys key [key …]";
 const WEIGHTS = "[WEIGHTS weight …] [AGGREGATE SUM|MIN|MAX]";
 const SORT = `key [BY pattern] ${LIMIT} [GET pattern …] [ASC|DESC] [ALPHA]`;
+const FIELDS = "FIELDS count field [field …]";
+const UNIT = "M|KM|FT|MI";
+const NEAREST = "[ASC|DESC] [COUNT count [ANY]]";
+const DETAILS = "[WITHCOORD] [WITHDIST] [WITHHASH]";
+const AREA = `FROMMEMBER member|FROMLONLAT longitude latitude BYRADIUS radius|BYBOX width height ${UNIT} ${NEAREST}`;
 const TRIM = "MAXLEN|MINID [=|~] threshold [LIMIT count]";
 
 /** Each line has the commands that share their arguments. */
@@ -19,11 +24,13 @@ PSETEX: key milliseconds value
 GETEX: key [${EXPIRY}|PERSIST]
 DELEX: key [IFEQ value|IFNE value]
 MSET, MSETNX: key value [key value …]
+MSETEX: numkeys key value [key value …] [NX|XX] [${EXPIRY}|KEEPTTL]
+LCS: key key [LEN] [IDX] [MINMATCHLEN length] [WITHMATCHLEN]
 GETRANGE, SUBSTR: key start end
 SETRANGE, SETBIT: key offset value
 INCRBY, INCRBYFLOAT, DECRBY: key amount
 GETBIT: key offset
-BITCOUNT: key [start end [BYTE|BIT]]
+BITCOUNT: key [start [end [BYTE|BIT]]]
 BITPOS: key bit [start [end [BYTE|BIT]]]
 BITOP: AND|OR|XOR|NOT destination key [key …]
 BITFIELD: key [GET type offset|SET type offset value|INCRBY type offset amount|OVERFLOW WRAP|SAT|FAIL …]
@@ -31,6 +38,7 @@ BITFIELD_RO: key [GET type offset …]
 PFADD: key [element …]
 PFMERGE, SUNIONSTORE, SINTERSTORE, SDIFFSTORE: destination key [key …]
 RENAME, RENAMENX: key newkey
+MOVE: key database
 COPY: source destination [REPLACE]
 EXPIRE: key seconds [NX|XX|GT|LT]
 PEXPIRE: key milliseconds [NX|XX|GT|LT]
@@ -48,6 +56,20 @@ HSETNX: key field value
 HGET, HEXISTS, HSTRLEN: key field
 HMGET, HDEL: key field [field …]
 HINCRBY, HINCRBYFLOAT: key field amount
+HEXPIRE: key seconds [NX|XX|GT|LT] ${FIELDS}
+HPEXPIRE: key milliseconds [NX|XX|GT|LT] ${FIELDS}
+HEXPIREAT: key unix-seconds [NX|XX|GT|LT] ${FIELDS}
+HPEXPIREAT: key unix-milliseconds [NX|XX|GT|LT] ${FIELDS}
+HTTL, HPTTL, HEXPIRETIME, HPEXPIRETIME, HPERSIST, HGETDEL: key ${FIELDS}
+HGETEX: key [${EXPIRY}|PERSIST] ${FIELDS}
+HSETEX: key [NX|XX] [FNX|FXX] [${EXPIRY}|KEEPTTL] FIELDS count field value [field value …]
+GEOADD: key [NX|XX] [CH] longitude latitude member [longitude latitude member …]
+GEOPOS, GEOHASH: key [member …]
+GEODIST: key member member [${UNIT}]
+GEOSEARCH: key ${AREA} ${DETAILS}
+GEOSEARCHSTORE: destination source ${AREA} [STOREDIST]
+GEORADIUS, GEORADIUS_RO: key longitude latitude radius ${UNIT} ${NEAREST} ${DETAILS}
+GEORADIUSBYMEMBER, GEORADIUSBYMEMBER_RO: key member radius ${UNIT} ${NEAREST} ${DETAILS}
 HRANDFIELD: key [count [WITHVALUES]]
 SADD, SREM, SMISMEMBER, ZREM, ZMSCORE: key member [member …]
 SISMEMBER, ZSCORE, ZRANK, ZREVRANK: key member

@@ -3,6 +3,7 @@
 /** @import { Member } from "./members.js" */
 import { mayWrite } from "../../session/session.js";
 import { div, h, render } from "../../ui/dom.js";
+import { duration } from "../../ui/format.js";
 import { icon } from "../../ui/icons.js";
 import { paging } from "../../ui/paging.js";
 import { decode, inlineView } from "../../ui/value.js";
@@ -10,6 +11,9 @@ import { searchBox } from "../../ui/widgets.js";
 import { editMember, removeMember } from "./member-dialogs.js";
 import { readMembers, TYPES } from "./members.js";
 import { idView } from "./stream-tables.js";
+
+/** How often a page with expiring fields is read again. */
+const COUNTDOWN_MS = 2000;
 
 /** @typedef {{type: CollectionType, length: number}} Collection */
 
@@ -74,13 +78,15 @@ export function showMembers(folder, key, refresh, signal) {
           ),
       footer(next),
     );
+    return members.some(({ ttlMs }) => ttlMs !== undefined) ? COUNTDOWN_MS : undefined;
   }
 
   /** @type {(type: CollectionType, member: Member) => HTMLElement} */
   function row(type, member) {
-    const { name, index, value, fields } = member;
+    const { name, index, value, fields, ttlMs } = member;
     // A text area would change the line endings.
     const isEditable = value !== undefined && decode(value)?.includes("\r") === false;
+    const expiry = ttlMs !== undefined && div("muted", `Expires in ${duration(ttlMs)}`);
     const actions = [
       isEditable && rowButton("Edit", "edit", () => editMember(folder, key, type, member)),
       rowButton("Remove", "trash", () => removeMember(folder, key, type, member)),
@@ -91,7 +97,7 @@ export function showMembers(folder, key, refresh, signal) {
       { "data-id": `${name ?? index} ${value}` },
       index !== undefined && h("td", { class: "mono muted" }, String(index)),
       name !== undefined && (fields ? h("td", {}, idView(name)) : h("td", { class: "mono" }, inlineView(name))),
-      value !== undefined && h("td", { class: "mono" }, inlineView(value)),
+      value !== undefined && h("td", { class: "mono" }, inlineView(value), expiry),
       fields && h("td", { class: "mono" }, fields.map(shownField)),
       isWritable && h("td", {}, div("actions", actions)),
     );

@@ -16,6 +16,7 @@ const SEARCH_REQUESTS_MAX = 20;
  * @property {string} [name] A field or a member, in base64. A list's element has an index instead.
  * @property {number} [index] Or the rank in a sorted set.
  * @property {string} [value] A value, a score or an element, in base64.
+ * @property {number} [ttlMs] The time left for a hash's field that expires.
  * @property {Member[]} [fields] Those of a stream's entry, whose name is its id.
  */
 
@@ -48,6 +49,7 @@ if kind == "list" then
   redis.call("LSET", key, name, new or mark)
   if not new then redis.call("LREM", key, 1, mark) end
 elseif not new then redis.call(kind == "hash" and "HDEL" or "ZREM", key, name)
+elseif redis.call("OBJECT", "ENCODING", key) == "listpackex" then redis.call("HSETEX", key, "KEEPTTL", "FIELDS", 1, name, new)
 elseif kind == "hash" then redis.call("HSET", key, name, new)
 else redis.call("ZADD", key, new, name) end
 return 1`;
@@ -103,7 +105,17 @@ export async function readMembers(store, key, { type, from, search }, signal) {
     const { members, next } = await read(page.next);
     page = { members: [...page.members, ...members], next };
   }
-  return page;
+  return type === "hash" ? { ...page, members: await withExpiries(store, key, page.members, signal) } : page;
+}
+
+/** @type {(store: Store, key: string, fields: Member[], signal: AbortSignal) => Promise<Member[]>} */
+async function withExpiries(store, key, fields, signal) {
+  const encoding = fields.length > 0 && (await store.command(["OBJECT", "ENCODING", key], { signal }));
+  if (encoding !== btoa("listpackex")) return fields;
+  const names = fields.map(({ name }) => ({ base64: name }));
+  /** @type {number[]} */
+  const ttls = await store.command(["HPTTL", key, "FIELDS", names.length, ...names], { signal });
+  return fields.map((field, at) => (ttls[at] === -1 ? field : { ...field, ttlMs: Math.max(0, Number(ttls[at])) }));
 }
 
 /** @type {(key: string, draft: Draft) => string[]} */
