@@ -60,6 +60,18 @@ WORDS = {
     "byte": [str(4096 * page + near) for page in (0, 1, 4, 5, 9) for near in (0, 1, 3800, 4095)],
     "bit": [str(8 * 4096 * page - near) for page in (1, 4, 5, 10) for near in (0, 1, 9, 60)],
     "text": ["", "a", "\xff\0", "b" * 400, "c" * 4096, "d" * 17_000],
+    # No deadline passes during a test, and no two are close.
+    "ttl": ["100000", "300000", "500000", "0", "-1"],
+    "ttlms": ["200000000", "400000000", "0"],
+    "at": ["4000000000", "4000100000", "1"],
+    "atms": ["4000200000000", "4000300000000", "1"],
+    # Valkey misses places on the very bounds, and in areas that reach a pole. No two places are equally far, so their order is defined.
+    "lon": [f"{base + step * 0.00037:.5f}" for base in (13, 13, 15, -1, 178.1, -179.99) for step in range(5_000)] + ["181"] * 300,
+    "lat": [f"{base + step * 0.0037:.4f}" for base in (37, 37, 37, -1, -70) for step in range(500)] + ["86"] * 25,
+    "reach": ["0", "20", "90", "200", "200.5", "700", "700"],
+    "unit": ["m", "km", "km", "KM", "ft", "mi"],
+    "spot": [*"abcdefgh"],
+    "genes": ["", "ohmytext", "mynewtext", "abcabba", "cbabac", "aaaa", "\xff\0a" * 9],
     "pattern": ["#", "w*", "h*->a", "h*->", "nosort", "*"],
 }
 WORDS["k"] = [key for kind in "hszlt" for key in WORDS[kind]]
@@ -96,7 +108,7 @@ LPUSH l m [m] [m] [m]; RPUSH l m [m] [m] [m]; RPUSH l m m m m; LPUSHX l m [m]; R
 RPOP l [count]; LLEN l; LRANGE l n n; LINDEX l n; LSET l n m; LINSERT l BEFORE|AFTER m m; LREM l n m; LTRIM l n n
 LPOS l m [RANK n] [COUNT count] [MAXLEN count]; RPOPLPUSH l l; LMOVE l l LEFT|RIGHT LEFT|RIGHT
 BLPOP l [l] wait; BRPOP l [l] wait; BRPOPLPUSH l l wait; BLMOVE l l LEFT|RIGHT LEFT|RIGHT wait
-SETBIT t offset 0|1|1; GETBIT t offset; BITCOUNT t [n n] [BIT|BYTE]; BITFIELD_RO t [GET width offset] [SET u1 0 1]
+SETBIT t offset 0|1|1; GETBIT t offset; BITCOUNT t [n n]; BITCOUNT t n n BIT|BYTE; BITFIELD_RO t [GET width offset] [SET u1 0 1]
 BITFIELD t [OVERFLOW WRAP|SAT|FAIL] SET|INCRBY width offset big [GET width offset] [INCRBY width offset big]
 TYPE k; EXISTS k [k]; DEL k; RENAME k k; RENAMENX k k; COPY k k [REPLACE]; EXPIRE k 100000|100000|0; PERSIST k
 GET k; MGET k k; SET t|t|k v [NX|XX] [GET]; SETNX k v; GETDEL k; GETEX k; APPEND t|k m; STRLEN k; INCR k; GETRANGE k 0 1
@@ -139,6 +151,26 @@ BITPOS t 0|1 [n]; BITPOS t 0|1 n n [BIT|BYTE]; SORT nums [BY pattern] [LIMIT n n
 SORT l|s|z STORE l ALPHA [DESC] [LIMIT n n]; SORT_RO nums|nums|l|z [BY nosort] [DESC] [LIMIT n n]; SORT_RO nums ALPHA [DESC]
 PFADD p [m] [m]; PFADD p {next}300; PFCOUNT p [p] [p]; PFMERGE p [p] [p]; DEL p|k
 """),
+    forms("""
+{HSET h m v m v m v;}3 HEXPIRE h ttl [NX|XX] FIELDS 3 m m m; HPEXPIRE h ttlms [NX|XX] FIELDS 2 m m
+HEXPIREAT h at [NX|XX] [GT|LT] FIELDS 3 m m m; HPEXPIREAT h atms [GT|LT] FIELDS 2 m m; HPERSIST h FIELDS 2 m m
+HTTL h FIELDS 3 m m m; HPTTL h FIELDS 3 m m m; HEXPIRETIME h FIELDS 3 m m m; HPEXPIRETIME h FIELDS 3 m m m; HGETDEL h FIELDS 2 m m
+HGETEX h [EX ttl] [PERSIST] FIELDS 2 m m; HGETEX h [PX ttlms] [PXAT atms] FIELDS 1 m; HGETEX h EXAT at FIELDS 2 m m
+HSETEX h [NX|XX] [FNX|FXX] [EX ttl] [KEEPTTL] FIELDS 2 m v m v; HSETEX h [PX ttlms] [EXAT at] FIELDS 3 m v m v m v
+HGETALL h; HLEN h; HDEL h m; HSETNX h m v; HINCRBY h m n; HRANDFIELD h n; COPY h h [REPLACE]; RENAME h h; SET t v
+"""),
+    forms("""
+{GEOADD z lon lat spot lon lat spot;}2 GEOADD z [NX|XX] [CH] lon lat spot; GEOPOS z [spot] [spot]; GEOHASH z spot [spot]
+GEODIST z spot spot [unit]; GEOSEARCH z FROMLONLAT lon lat BYRADIUS reach unit [ASC|DESC] [WITHCOORD] [WITHDIST] [WITHHASH]
+GEOSEARCH z FROMMEMBER spot BYBOX reach reach unit [COUNT 2] [DESC] [WITHDIST]
+GEOSEARCH z FROMLONLAT lon lat BYBOX reach reach unit; GEOSEARCHSTORE z3 z FROMMEMBER spot BYRADIUS reach unit
+GEOSEARCHSTORE board z FROMLONLAT lon lat BYRADIUS reach unit [STOREDIST]; ZRANGE board|z 0 -1 WITHSCORES
+GEOSEARCH z BYPOLYGON 4 12 36 17 37.5 14.5 38 13 40 [WITHCOORD]
+GEORADIUS z lon lat reach unit [WITHDIST] [STORE|STOREDIST board]; GEORADIUS_RO z lon lat reach unit [COUNT count] [ANY] [WITHHASH]
+GEORADIUSBYMEMBER z spot reach unit [ASC] [STORE board]; GEORADIUSBYMEMBER_RO z spot reach unit [WITHCOORD] [COUNT 2 ANY]
+MSETEX 2 t genes t genes [NX|XX] [EX ttl] [KEEPTTL]; MSETEX 1 t genes [PXAT 4000200000000]; DEL t; BITCOUNT t n
+LCS t t [LEN] [IDX] [MINMATCHLEN n] [WITHMATCHLEN]
+"""),
 ]
 
 
@@ -162,6 +194,9 @@ def generate(random: Random, choices: list[str], ids: Ids) -> list[str]:
     words = [ids.fill(random.choice(WORDS.get(kind, [kind]))) for kind in kinds]
     if random.random() > WRONG_SHARE or kinds[1] == "lex" and words[0] == "ZADD":
         return words
+    # Valkey looks a centre up before it checks the other arguments. Unlike Redis 7.0, it checks the range of an absent string.
+    if ("MEMBER" in form and "spot" in kinds) or (words[0] == "BITCOUNT" and choices in FAMILIES):
+        return words
     at = random.randrange(1, len(words))
     # Valkey differs from Redis 7.0 in leading spaces and negative offsets. It quotes and collates text up to a zero byte.
     mistakes = MISTAKES if choices is FORMS else [it for it in MISTAKES[:-1] if (it, words[0]) != ("-1", "ZRANGE")]
@@ -182,4 +217,7 @@ def generate(random: Random, choices: list[str], ids: Ids) -> list[str]:
         del words[at:]
     else:
         words.append(random.choice(mistakes[1:]))
+    # Redis 7.0 needs the end of a range. Valkey takes any word for FIELDS.
+    if (words[0], len(words), choices in FAMILIES) == ("BITCOUNT", 3, False) or ("FIELDS" in kinds and "FIELDS" not in words):
+        return words[:1]
     return words

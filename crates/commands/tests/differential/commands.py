@@ -3,7 +3,8 @@
 
 They work on hashes, sets, sorted sets, lists and bits, alone, in transactions and in scripts, in both databases and both
 versions of the protocol. The replies and the contents must be equal. Exits with 1 at the first difference.
-With `--valkey` the commands are those on streams, ranks, HyperLogLogs and several keys, and the peer is Valkey 9.
+With `--valkey` the commands are those on streams, ranks, HyperLogLogs, several keys, expiring fields and places, and the peer
+is Valkey 9.
 """
 
 import re
@@ -28,6 +29,8 @@ CONTENTS = {
     b"+stream": ["XRANGE", "-", "+"],
 }
 VARYING = {"idle", "inactive", "seen-time", "active-time", "radix-tree-keys", "radix-tree-nodes"}
+# The deadlines of fields are compared in these units.
+TIME_UNITS = {"HTTL": 10**4, "HPTTL": 10**7, "HEXPIRETIME": 10**4, "HPEXPIRETIME": 10**7}
 SCRIPT = "return redis.pcall(unpack(ARGV))"
 FRACTION = re.compile(rb"-?\d+(\.\d+(e[-+]?\d+)?|e[-+]?\d+)")
 
@@ -62,6 +65,12 @@ def without_times(reply: Reply) -> Reply:
 def comparable(words: list[str], reply: Reply) -> object:
     if words[0] in ("XINFO", "XPENDING"):
         reply = without_times(reply)
+    if words[0].startswith(("GEOSEARCH", "GEORADIUS")) and reply[2] and not {"ASC", "DESC"} & set(words):
+        return reply[0] if "ANY" in words else unordered(reply, 1)
+    if (unit := TIME_UNITS.get(words[0])) and reply[2]:
+        # The servers' clocks may differ. So a time counts only in the form in which it was given.
+        times = [number if (number := int(it[0][1:])) < 0 else round(number / unit) for it in reply[2]]
+        return [it if it < 100 or it >= 400_000 else "converted" for it in times]
     # Valkey has taken the name Redis out of its errors.
     reply = (reply[0].replace(b"calling Redis command", b"calling command").replace(b"Unknown Redis", b"Unknown"), *reply[1:])
     return unordered(reply, 2 if words[0] == "HGETALL" else 1) if words[0] in UNORDERED else normal(reply)
@@ -172,6 +181,8 @@ class Comparison:
                 self.exchange_sketches(key)
             else:
                 self.alone([name, key, *options])
+            if name == "HGETALL" and forms in FAMILIES:
+                self.alone(["HTTL", key, "FIELDS", str(len(WORDS["m"])), *WORDS["m"]])
             if name == "XRANGE":
                 self.alone(["XINFO", "STREAM", key, "FULL", "COUNT", "0"])
             self.expect_equal(("TTL", key), *(min(int(reply[0][1:]), 0) for reply in self.ask("TTL", key)))

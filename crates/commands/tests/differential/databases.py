@@ -51,6 +51,7 @@ def command(random: Random) -> list[str]:
         (2, ["DEL", key]),
         (2, ["RENAME", string, random.choice(STRINGS)]),
         (6, ["COPY", key, random.choice(STRINGS if key in STRINGS else LISTS), "DB", database, *random.choice([[], ["REPLACE"]])]),
+        (4, ["MOVE", key, database]),
         (2, ["EXISTS", *STRINGS, *LISTS]),
         (3, ["DBSIZE"]),
         (2, ["EVAL", "redis.call('SELECT', ARGV[1]) return redis.call('INCR', KEYS[1])", "1", "a", database]),

@@ -67,6 +67,33 @@ fn info_counts_the_data_and_the_traffic_of_one_tenant() {
 }
 
 #[test]
+fn without_a_database_in_the_cache_the_memory_is_the_value_stores() {
+    let dir = tempdir().unwrap();
+    let server = Server::start(dir.path());
+    let key = server.create_key("tenant");
+    let limits = json!({"databases": 16, "cache_databases": [], "bytes_on_disk": 1 << 20});
+    assert_eq!(crate::applications::set_limits(&server, &key, &limits).status, 200);
+    let mut redis = Redis::login(&server, &key);
+    wait_for("the feature level", || (info(&mut redis)["redis_version"] == "7.4.0").then_some(()));
+    redis.pipeline(&["SET a 1", "SELECT 9", "SET b 22", "SET gone 1 PX 1"]);
+    let found = wait_for("the expiry", || Some(info(&mut redis)).filter(|it| it["expired_keys"] == "1"));
+    let names = [
+        "used_memory",
+        "used_memory_human",
+        "maxmemory",
+        "maxmemory_human",
+        "maxmemory_policy",
+        "uptime_in_days",
+        "rejected_connections",
+    ];
+    assert_eq!(names.map(|name| &found[name]), ["5", "5B", "1048576", "1.00M", "noeviction", "0", "0"]);
+    assert_eq!(
+        redis.pipeline(&["CONFIG GET maxmemory", "COMMAND LIST FILTERBY PATTERN geod*"]),
+        ["[maxmemory 1048576]", "[geodist]"]
+    );
+}
+
+#[test]
 fn the_run_id_changes_only_with_a_restart() {
     let dir = tempdir().unwrap();
     let [before, after] = [(); 2].map(|()| {

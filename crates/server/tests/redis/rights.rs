@@ -73,7 +73,10 @@ pub(crate) const REDIS_READS: &str = "get @, strlen @, getrange @ 0 1, mget conf
     lrange @ 0 1, lindex @ 0, lpos @ a, substr @ 0 1, bitpos @ 1, pfcount config/a @, sort_ro @, \
     sintercard 2 config/a @, zunion 2 config/a @, zinter 2 config/a @, zdiff 2 config/a @, zintercard 2 config/a @, \
     xlen @, xrange @ - +, xrevrange @ + -, xread streams config/a @ 0 0, xpending @ g, xinfo stream @, \
-    xinfo groups @, xinfo consumers @ g, xinfo grouprange @ g 1, xinfo consumerrange @ g c 1";
+    xinfo groups @, xinfo consumers @ g, xinfo grouprange @ g 1, xinfo consumerrange @ g c 1, \
+    httl @ fields 1 a, hpttl @ fields 1 a, hexpiretime @ fields 1 a, hpexpiretime @ fields 1 a, lcs config/a @, \
+    geopos @ a, geohash @ a, geodist @ a b, geosearch @ frommember a byradius 1 m, georadius_ro @ 0 0 1 m, \
+    georadiusbymember_ro @ a 1 m";
 pub(crate) const REDIS_WRITES: &str = "set @ 2, set @ 2 get, setnx @ 2, setex @ 99 2, psetex @ 99999 2, getset @ 2, getdel @, \
     getex @ ex 99, append @ 2, setrange @ 0 2, delex @, delifeq @ 1, incr @, decr @, incrby @ 2, decrby @ 2, \
     incrbyfloat @ 2, mset jobs/b 2 @ 2, msetnx jobs/c 2 @ 2, del @, del jobs/a @, unlink @, rename @ jobs/b, \
@@ -90,7 +93,11 @@ pub(crate) const REDIS_WRITES: &str = "set @ 2, set @ 2 get, setnx @ 2, setex @ 
     zmpop 2 jobs/a @ min, bzmpop 0.01 2 jobs/a @ min, lmpop 2 jobs/a @ left, blmpop 0.01 2 jobs/a @ left, \
     xadd @ * f v, xtrim @ maxlen 0, xsetid @ 1, xdel @ 1, xreadgroup group g c streams jobs/a @ > >, xack @ g 1, \
     xclaim @ g c 0 1, xautoclaim @ g c 0 0, xgroup create @ g 0, xgroup setid @ g 0, xgroup destroy @ g, \
-    xgroup createconsumer @ g c, xgroup delconsumer @ g c";
+    xgroup createconsumer @ g c, xgroup delconsumer @ g c, \
+    hexpire @ 99 fields 1 a, hpexpire @ 99 fields 1 a, hexpireat @ 1 fields 1 a, hpexpireat @ 1 fields 1 a, \
+    hpersist @ fields 1 a, hgetex @ fields 1 a, hgetdel @ fields 1 a, hsetex @ fields 1 a 1, msetex 2 jobs/b 2 @ 2, \
+    move @ 1, geoadd @ 0 0 a, geosearchstore @ config/a frommember a byradius 1 m, georadius config/a 0 0 1 m store @, \
+    georadiusbymember config/a a 1 m storedist @";
 /// These cannot run in a script, and `pubsub.rs` tests their rights.
 const REDIS_CHANNELS: &str = "subscribe, psubscribe, unsubscribe, punsubscribe, ssubscribe, sunsubscribe, pubsub";
 /// These touch no key by themselves.
@@ -232,4 +239,18 @@ fn a_keys_rights_bind_its_aliases_and_its_open_connections() {
     }
     let operator = server.admin("POST", "/admin/operators/create", r#"{"name":"ada","role":"admin"}"#).json();
     assert!(connections[0].ask(&["auth", operator["key"].as_str().unwrap()]).starts_with("-WRONGPASS"));
+}
+
+#[test]
+fn a_key_that_only_reads_loads_scripts_for_good_at_a_full_quota() {
+    let dir = tempdir().unwrap();
+    let server = Server::start(dir.path());
+    crate::tracking::await_level(&server);
+    let owner = server.create_key("owner");
+    Redis::login(&server, &owner).ask(&["set", "full", "1"]);
+    assert_eq!(crate::applications::set_limits(&server, &owner, &json!({"bytes_on_disk": 1})).status, 200);
+    let alias = grant(&server, &owner, &json!({"read": ["config/"]}));
+    let digest = Redis::login(&server, &alias).ask(&["script", "load", "return 7"]);
+    server.kill();
+    assert_eq!(Redis::login(&Server::start(dir.path()), &owner).ask(&["evalsha", &digest, "0"]), "7");
 }

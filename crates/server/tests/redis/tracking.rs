@@ -6,7 +6,7 @@ use tempfile::tempdir;
 use crate::{
     batches::start,
     client::{Redis, meanwhile},
-    harness::{Server, wait_for},
+    harness::{Server, cluster::Cluster, wait_for},
     rights::grant,
 };
 
@@ -17,7 +17,7 @@ fn tracking(mut redis: Redis, mode: &str) -> Redis {
 }
 
 /// Below this level, a script tracks the keys that it names, and `NOLOOP` hides nothing.
-fn await_level(server: &Server) {
+pub(crate) fn await_level(server: &Server) {
     let level = || server.client(&server.root_key).get("/ping").json()["feature_level"].clone();
     wait_for("the feature level", || (level() == state::feature::FEATURE_LEVEL).then_some(()));
 }
@@ -103,14 +103,16 @@ fn noloop_hides_no_write_that_commits_beside_its_own() {
 }
 
 #[test]
-fn a_redirect_stays_within_its_tenant_and_node_and_ends_with_a_flush() {
+fn a_redirect_stays_within_its_tenant_and_ends_with_a_flush() {
     let cluster = start();
-    let [key, other] = ["tenant", "other"].map(|name| cluster.create_key(0, name).0);
-    let [mut listener, mut client, mut writer] = [0, 0, 1].map(|node| cluster.redis(node, &key, 0));
+    (0..2).for_each(|node| redirect_from(&cluster, node));
+}
+
+fn redirect_from(cluster: &Cluster, node: usize) {
+    let [key, other] = ["tenant", "other"].map(|name| cluster.create_key(0, &format!("{name}{node}")).0);
+    let [mut listener, mut client, mut writer] = [0, node, 2].map(|node| cluster.redis(node, &key, 0));
     let track = [format!("CLIENT TRACKING ON REDIRECT {}", listener.ask(&["CLIENT", "ID"]))];
-    for refused in [writer.pipeline(&track), cluster.redis(0, &other, 0).pipeline(&track)] {
-        assert!(refused[0].contains("must reach the same node"), "{refused:?}");
-    }
+    assert!(cluster.redis(node, &other, 0).pipeline(&track)[0].contains("does not exist"));
     assert_eq!(client.pipeline(&track), ["OK"]);
     listener.ask(&["SUBSCRIBE", "__redis__:invalidate"]);
     client.ask(&["MGET", "a", "b"]);
@@ -119,12 +121,54 @@ fn a_redirect_stays_within_its_tenant_and_node_and_ends_with_a_flush() {
     drop(client);
     assert_eq!(listener.read().unwrap(), "[message __redis__:invalidate nil]");
 
-    let mut client = tracking(cluster.redis(0, &key, 0), &track[0]["CLIENT TRACKING ON".len()..]);
+    let mut client = tracking(cluster.redis(node, &key, 0), &track[0]["CLIENT TRACKING ON".len()..]);
     listener.ask(&["UNSUBSCRIBE"]);
     client.ask(&["GET", "a"]);
     writer.ask(&["SET", "a", "2"]);
     assert!(client.read().unwrap().starts_with("[tracking-redir-broken "));
     assert!(client.ask(&["CLIENT", "TRACKINGINFO"]).contains("broken_redirect"));
+}
+
+#[test]
+fn blocking_reads_expiring_fields_and_each_flush_reach_an_alias_over_resp2() {
+    let dir = tempdir().unwrap();
+    let server = Server::start(dir.path());
+    await_level(&server);
+    let key = server.create_key("tenant");
+    assert_eq!(crate::applications::set_limits(&server, &key, &json!({"databases": 3})).status, 200);
+    let alias = grant(&server, &key, &json!({"read": ["web/"]}));
+    let [mut listener, mut client, mut writer] = [&alias, &alias, &key].map(|key| Redis::login(&server, key));
+    let id = listener.pipeline(&["CLIENT ID", "SUBSCRIBE __redis__:invalidate"]).remove(0);
+    assert_eq!(client.pipeline(&[format!("CLIENT TRACKING ON REDIRECT {id}")]), ["OK"]);
+    // Returns whether the listener has got a message before the invalidation of a key that is changed now.
+    let mut has_heard = |client: &mut Redis, writer: &mut Redis, keys: &str| {
+        client.ask(&["GET", "web/last"]);
+        writer.ask(&["INCR", "web/last"]);
+        let heard = Vec::from_iter(std::iter::from_fn(|| listener.read().filter(|it| !it.contains("web/last"))));
+        heard.contains(&format!("[message __redis__:invalidate {keys}]"))
+    };
+
+    client.send(b"XREAD BLOCK 0 STREAMS web/x 0\r\n");
+    wait_for("the wait", || writer.ask(&["INFO", "clients"]).contains("blocked_clients:1").then_some(()));
+    writer.pipeline(&["XADD web/x 1 f v"]);
+    assert!(client.read().unwrap().contains("1-0"));
+    has_heard(&mut client, &mut writer, "");
+    writer.pipeline(&["XADD web/x 2 f v"]);
+    assert!(has_heard(&mut client, &mut writer, "[web/x]"));
+
+    wait_for("a read before the deadline", || {
+        writer.pipeline(&["HSET web/h stays 1", "HSETEX web/h PX 500 FIELDS 1 f 1"]);
+        has_heard(&mut client, &mut writer, "");
+        (client.ask(&["HLEN", "web/h"]) == "2").then_some(())
+    });
+    wait_for("the expiry", || has_heard(&mut client, &mut writer, "[web/h]").then_some(()));
+
+    for flush in [&["FLUSHDB"][..], &["FLUSHALL"], &["MULTI", "FLUSHDB", "EXEC"], &["EVAL redis.call('FLUSHDB') 0"]] {
+        writer.pipeline(flush);
+        while listener.read().unwrap() != "[message __redis__:invalidate nil]" {}
+        listener.send(b"PING\r\n");
+        while !listener.read().unwrap().contains("pong") {}
+    }
 }
 
 #[test]

@@ -113,10 +113,13 @@ impl Side {
                     Kind::Hash | Kind::Set | Kind::SortedSet => Order::Cursor(0),
                 };
                 let all = members.scan(source, order).map(Result::unwrap);
+                let left_ms = |name: &[u8]| {
+                    members.deadline(source, name).unwrap().map(|at_ms| at_ms.saturating_sub(self.now_ms))
+                };
                 (
                     members.summary(),
                     members.first(),
-                    Vec::from_iter(all.map(|it| (it.name.to_vec(), it.value.to_vec()))),
+                    Vec::from_iter(all.map(|it| (it.name.to_vec(), it.value.to_vec(), left_ms(&it.name)))),
                 )
             });
             Some((format!("{name} {:?} {members:?}", stored.value()), stored.revision(), stored.ttl_ms(self.now_ms)))
@@ -129,6 +132,8 @@ pub(crate) struct Pair {
     pub(crate) source: Side,
     target: Side,
     id: MoveId,
+    /// Whether most fields of hashes expire.
+    pub(crate) has_deadlines: bool,
     /// The accepted writes, with their idempotency keys and outcomes.
     pub(crate) written: Vec<(Write, u64, WritesOutcome)>,
 }
@@ -156,7 +161,7 @@ impl Pair {
         source.apply(Command::Admin(Admin::CreateKey(Tenant::new(KEY, hash, "a".into(), limits).into(), scope)));
         let id = expect(&source, &mut target);
         assert_eq!(source.step(Move::Leave(KEY, id)), ACCEPTED);
-        Self { source, target, id, written: Vec::new() }
+        Self { source, target, id, has_deadlines: false, written: Vec::new() }
     }
 
     pub(crate) fn step(&mut self, step: &Step) {
@@ -193,6 +198,9 @@ impl Pair {
                         Kind::Stream => stream::Id((*number).into()).name(&stream::pending_of(b"g")),
                         Kind::Hash | Kind::Set | Kind::SortedSet => vec![*number; 150],
                     };
+                    let ttl_ms = value
+                        .filter(|it| *kind == Kind::Hash && *it > 0 && self.has_deadlines)
+                        .map(|it| 4_u64.pow(it.into()));
                     let value = value.map(|value| match kind {
                         Kind::Stream if *number >= 6 => stream::encode(&stream::Pending {
                             consumer: vec![value; 150],
@@ -204,6 +212,7 @@ impl Pair {
                         Kind::SortedSet => Score::new(value.into()).value().into(),
                     });
                     edit.push(&name, value.as_deref());
+                    ttl_ms.into_iter().for_each(|ttl_ms| edit.push_deadline(&name, Some(self.source.now_ms + ttl_ms)));
                 }
                 Write::Edit { key: key(name), edit: edit.into(), condition, expiry: Some(Expiry::Kept) }
             }
@@ -313,8 +322,9 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 200, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn the_copy_equals_the_source(steps in steps(), bytes_max in 1..3_000_usize) {
-        let mut pair = Pair::new();
+    fn the_copy_equals_the_source(steps in steps(), bytes_max in 1..3_000_usize, has_deadlines in any::<bool>()) {
+        let mut pair = Pair { has_deadlines, ..Pair::new() };
+        [Step::UpgradeSource, Step::UpgradeTarget].iter().filter(|_| has_deadlines).for_each(|step| pair.step(step));
         steps.iter().for_each(|step| pair.step(step));
         let last = pair.last_chunk(bytes_max);
         prop_assert_eq!(pair.target.step(Move::Receive(last)), ACCEPTED);

@@ -38,6 +38,7 @@ impl Case {
         let mut pair = Pair::new();
         pair.stay();
         pair.source.upgrade();
+        pair.has_deadlines = true;
         Self { backup: (pair.source.index, export(&pair.source)), pair, attempt: 1 }
     }
 

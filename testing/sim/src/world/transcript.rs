@@ -99,6 +99,7 @@ enum Command {
     /// Ends all faults, and waits until the cluster is as `cluster` left it.
     Restore,
     /// `CLIENT: > COMMAND; COMMAND` sends a pipeline. `$key` is the client's API key, `1..3` is `1 2 3`, and `x*3` is `xxx`.
+    /// `$last` is the last integer that any client has got, such as an id.
     #[command(other)]
     Send(goldenscript::Command),
 }
@@ -116,6 +117,7 @@ struct Runner<'a> {
     clients: Vec<Client>,
     sent_ns: u64,
     counted_index: u64,
+    last_integer: String,
 }
 
 /// Runs the transcript in a file on three nodes, and compares its output. With `UPDATE_GOLDENFILES=1`, it rewrites the file.
@@ -124,7 +126,10 @@ struct Runner<'a> {
 /// The first difference, invalid command or violated invariant.
 pub fn run_transcript(options: Options, path: PathBuf) -> Result<Report, Violation> {
     simulate(Options { nodes: Some(NODES.len()), ..options }, move |world, _| {
-        let done = goldenscript::run(&mut Runner { world, clients: Vec::new(), sent_ns: 0, counted_index: 0 }, path);
+        let done = goldenscript::run(
+            &mut Runner { world, clients: Vec::new(), sent_ns: 0, counted_index: 0, last_integer: String::new() },
+            path,
+        );
         done.map_err(|error| Violation { invariant: Invariant::Answers, detail: error.to_string() })
     })
 }
@@ -201,7 +206,8 @@ impl goldenscript::Runner for Runner<'_> {
             Command::Restore => self.restore()?,
             Command::Send(line) => {
                 let name = context.prefix.as_ref().filter(|_| line.args.is_empty()).ok_or("unknown command")?;
-                self.named(name)?.for_each(|client| client.send(&line.name));
+                let pipeline = line.name.replace("$last", &self.last_integer);
+                self.named(name)?.for_each(|client| client.send(&pipeline));
                 self.sent_ns = self.world.now_ns;
             }
         }
@@ -289,6 +295,13 @@ impl Runner<'_> {
             };
             client.received.extend(segments.iter().flatten().flatten());
             let mut replies = client.take_replies()?;
+            for reply in &mut replies {
+                match reply.strip_prefix(':') {
+                    Some(integer) => integer.clone_into(&mut self.last_integer),
+                    None if reply.contains("redir-broken") => *reply = reply.replace(&self.last_integer, "$last"),
+                    None => {}
+                }
+            }
             if segments.contains(&None) {
                 client.socket = None;
                 replies.push("closed".to_owned());
