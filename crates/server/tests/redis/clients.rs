@@ -334,7 +334,8 @@ fn clients_keep_their_address_while_their_tenant_moves_and_nodes_die() {
     history.check().unwrap();
 }
 
-/// Runs the program `sentinel`. A busy machine can give a client an error, so that gets a second try. A lost write does not.
+/// Runs the program `sentinel`. A busy machine can give a client an error, so that gets a second try. A lost write
+/// or a stale cache does not.
 fn outlast(arguments: &str) {
     let Some(python) = programs("outlast").into_iter().next() else { return };
     let needed = ["php", "sidekiq", "go", "/usr/sbin/haproxy", "/usr/sbin/iptables"];
@@ -363,5 +364,6 @@ fn libraries_with_timeouts_leave_a_master_that_is_paused_or_cut_off() {
 
 #[test]
 fn libraries_outlast_all_faults_behind_haproxy() {
-    outlast("--haproxy kill silence cut restart --library=ioredis --library=sidekiq --library=celery");
+    let libraries = "--library=ioredis --library=sidekiq --library=celery --library=redis-py-cache --library=replay";
+    outlast(&format!("--haproxy kill silence cut restart {libraries}"));
 }

@@ -52,6 +52,8 @@ repeat(function (Predis\Client $redis): void {
     $number = (int) (microtime(true) * 1000);
     $redis->set("predis:$number", 1);
     echo "wrote $number\n";
+    // Until its first write, a client prefers replicas.
+    connect()->get("predis:$number");
     $redis->publish('predis', $number);
     $redis->rpush('predis', $number);
 }, 'error');

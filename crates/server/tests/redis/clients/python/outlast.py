@@ -6,15 +6,21 @@ import subprocess
 import sys
 import time
 from collections.abc import Callable
+from contextlib import suppress
 from threading import Thread
 from typing import Any
 
 import redis
+from redis.backoff import NoBackoff
+from redis.cache import CacheConfig
+from redis.retry import Retry
 
 LIBRARY = sys.argv[1] if __name__ == "__main__" else "celery"
 URL, PASSWORD = os.environ["REDIS_URL"], os.environ["REDIS_PASSWORD"]
 SENTINELS = [address.split(":") for address in os.environ["REDIS_SENTINELS"].split(",") if address]
 TIMEOUTS = {"socket_timeout": 2, "socket_connect_timeout": 2} if os.environ["REDIS_TIMEOUTS"] else {}
+# An invalidation that has not come by then is lost, and gives the exit code of a lost write.
+STALE_SECONDS_MAX, LOST = 20, 3
 
 
 def say(event: str, text: object) -> None:
@@ -44,13 +50,15 @@ def write(client: Callable[[], Any], send: Callable[[int], object]) -> None:
     repeat(step, "error")
 
 
-def redis_py() -> None:
-    client: Any
+def connect(**options: Any) -> Any:
     if URL:
-        client = redis.Redis.from_url(URL)
-    else:
-        sentinel: Any = redis.Sentinel([(host, int(port)) for host, port in SENTINELS], **TIMEOUTS)  # type: ignore
-        client = sentinel.master_for("mymaster", password=PASSWORD)
+        return redis.Redis.from_url(URL, **options)
+    sentinel: Any = redis.Sentinel([(host, int(port)) for host, port in SENTINELS], **TIMEOUTS)  # type: ignore
+    return sentinel.master_for("mymaster", password=PASSWORD, **options)
+
+
+def redis_py() -> None:
+    client = connect()
 
     def listen() -> None:
         with client.pubsub() as subscriber:
@@ -69,8 +77,47 @@ def redis_py() -> None:
     write(lambda: client, lambda number: (client.publish(LIBRARY, number), client.rpush(LIBRARY, number)))
 
 
+def is_cached(reader: Any, count: int) -> bool:
+    """Waits until the reader sees the count, and returns whether its next read is a hit."""
+    deadline = time.monotonic() + STALE_SECONDS_MAX
+    while int(reader.get(LIBRARY) or 0) < count:
+        if time.monotonic() > deadline:
+            say("stale", f"a cache has missed increment {count}")
+            sys.exit(LOST)
+        # A hit sends nothing, so only this finds a silent node.
+        reader.ping()
+        time.sleep(0.01)
+    entries = reader.get_cache().collection.values()
+    before = next(iter(entries), None)
+    reader.get(LIBRARY)
+    # A miss replaces the entry.
+    return any(entry is before for entry in entries)
+
+
+def redis_py_cache() -> None:
+    """The counter changes only after the caches have seen it, so no later invalidation makes up for a lost one."""
+    options: dict[str, Any] = {"protocol": 3, "cache_config": CacheConfig(), "socket_timeout": 2}
+    writer, reader = connect(), connect(**options)
+    # A cache is flushed when its connection ends. Two of these keep theirs through each failover.
+    options |= {"password": PASSWORD, "retry": Retry(NoBackoff(), 0)}
+    pinned = [redis.Redis("127.0.0.1", int(port), **options) for port in os.environ["REDIS_PORTS"].split(",")]
+
+    def send(number: int) -> None:
+        count, hits = writer.incr(LIBRARY), 0
+        for each in pinned:
+            with suppress(redis.RedisError):
+                hits += is_cached(each, count)
+        # With a cache, the pool of `master_for` discards its connection after each command, so it has no hits.
+        if (is_cached(reader, count) or not URL) and hits >= len(pinned) - 1:
+            say("heard", number)
+
+    write(lambda: writer, send)
+
+
 if LIBRARY == "redis-py":
     redis_py()
+elif LIBRARY == "redis-py-cache":
+    redis_py_cache()
 else:
     from celery import Celery
 

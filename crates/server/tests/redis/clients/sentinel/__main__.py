@@ -10,11 +10,9 @@ import sentinel
 from sentinel import haproxy, links
 from sentinel.clusters import Cluster, InsiDB, Valkey, call
 from sentinel.faults import FAULTS, await_work
-from sentinel.libraries import KINDS, Library
+from sentinel.libraries import DISTURBED, INSTALLED, KINDS, LOST, PASSED, Library
 
 LOG_LINES = 8
-# The exit codes. A busy machine can cause the second.
-PASSED, DISTURBED, LOST = 0, 1, 3
 
 
 def parse() -> argparse.Namespace:
@@ -60,12 +58,13 @@ def run(stack: ExitStack, arguments: argparse.Namespace, directory: Path) -> int
     # The worst case: clients first ask the Sentinel that fails with the master.
     nodes = sorted(cluster.nodes, key=lambda node: node is not master)
     settings = {"REDIS_PASSWORD": cluster.password, "REDIS_TIMEOUTS": "1" if arguments.timeouts else ""}
+    settings["REDIS_PORTS"] = ",".join(str(node.resp) for node in nodes)
     if arguments.haproxy:
         port = haproxy.start(stack, cluster, directory)
         settings |= {"REDIS_SENTINELS": "", "REDIS_URL": f"redis://:{cluster.password}@127.0.0.1:{port}/0"}
     else:
         settings |= {"REDIS_SENTINELS": ",".join(f"127.0.0.1:{node.sentinel}" for node in nodes), "REDIS_URL": ""}
-    libraries = [Library(stack, name, settings, arguments.node, directory) for name in arguments.library or KINDS]
+    libraries = [Library(stack, name, settings, arguments.node, directory) for name in arguments.library or INSTALLED]
     await_work(libraries)
     times = [time.time()]
     for fault in arguments.faults:

@@ -11,6 +11,8 @@ from threading import Thread
 from typing import NamedTuple
 
 CLIENTS = Path(__file__).parents[1]
+# The exit codes. A busy machine can cause the second.
+PASSED, DISTURBED, LOST = 0, 1, 3
 
 
 class Kind(NamedTuple):
@@ -21,8 +23,9 @@ class Kind(NamedTuple):
 
 
 CLIENT, QUEUE = ("wrote", "heard", "took"), ("wrote", "took")
-KINDS = {
+INSTALLED = {
     "redis-py": Kind("python", CLIENT, retries=False),
+    "redis-py-cache": Kind("python", ("wrote", "heard"), retries=False),
     "ioredis": Kind("node", CLIENT, retries=True),
     "node-redis": Kind("node", CLIENT, retries=False),
     "redis-rb": Kind("ruby", CLIENT, retries=True),
@@ -31,6 +34,15 @@ KINDS = {
     "sidekiq": Kind("ruby", QUEUE, retries=True),
     "celery": Kind("python", QUEUE, retries=False),
     "bullmq": Kind("node", QUEUE, retries=True),
+    "replay": Kind("transcripts", QUEUE, retries=False),
+}
+# These are run by hand. In the tests, `replay` stands in for them.
+KINDS = INSTALLED | {
+    "jedis": Kind("java", CLIENT, retries=False),
+    "lettuce": Kind("java", CLIENT, retries=False),
+    "redisson": Kind("java", CLIENT, retries=True),
+    "stackexchange": Kind("dotnet", CLIENT, retries=False),
+    "hangfire": Kind("dotnet", QUEUE, retries=False),
 }
 
 
@@ -47,10 +59,13 @@ def program(language: str, node_folder: Path, directory: Path) -> list[str | Pat
         subprocess.run(build, env=os.environ | settings, check=True)
     programs: dict[str, list[str | Path]] = {
         "python": [sys.executable, CLIENTS / "python/outlast.py"],
+        "transcripts": [sys.executable, CLIENTS / "python/replay.py"],
         "node": ["node", node_folder / "outlast.mjs"],
         "ruby": ["ruby", CLIENTS / "ruby/outlast.rb"],
         "php": ["php", CLIENTS / "php/outlast.php"],
         "go": [directory / "outlast"],
+        "java": ["java", CLIENTS / "java/Outlast.java"],
+        "dotnet": ["dotnet", os.environ.get("OUTLAST_DLL", "Outlast.dll")],
     }
     return programs[language]
 
@@ -89,7 +104,8 @@ class Library:
     def first(self, event: str, since: float) -> Line | None:
         """The first such line about a round that began after `since`."""
         if self.process.poll() is not None:
-            sys.exit(f"{self.name} has ended")
+            print(f"{self.name} has ended", file=sys.stderr)
+            sys.exit(LOST if self.process.returncode == LOST else DISTURBED)
         return next((line for line in self.lines[event] if int(line.text) > since * 1000), None)
 
     def pause(self, event: str, start: float, end: float) -> float:
