@@ -117,6 +117,9 @@ impl<'a> Sort<'a> {
             Kind::List => (source.elements(start as u64..end as u64), false),
             Kind::SortedSet => (source.span(&Span::Ranks(start as i64, end as i64 - 1), self.is_descending)?, false),
             // A set has no order that `DESC` could reverse.
+            Kind::Set if let Some(all) = source.compact()? => {
+                (Box::new(all.into_iter().take(end).skip(start).map(Ok)), false)
+            }
             Kind::Set => (Box::new(skip(source.all(), start as u64)?.take(end - start)), false),
         };
         let mut page = self.weighed(source, members, tx)?;

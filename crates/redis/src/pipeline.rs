@@ -92,7 +92,7 @@ impl<'a> Pipeline<'a> {
             if !matches!(&error, Error::Command(error) if error.fails_alone()) {
                 self.settle().await;
             }
-            self.refuse(&error);
+            self.refuse_or_hang_up(parsed.as_ref().ok(), &error);
         }
         let now = fair::checkpoint();
         match self.gathered.is_empty() {

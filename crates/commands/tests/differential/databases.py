@@ -16,6 +16,9 @@ import servers
 from servers import Reply, Server
 
 DATABASES = ["0", "1", "2", "15"]
+# MOVE works within one store, and database 2 may be in the Cache.
+DURABLE = ["0", "1", "15"]
+MOVE = "redis.call('SELECT', ARGV[1]) return redis.pcall('MOVE', KEYS[1], ARGV[2])"
 STRINGS, LISTS = ["a", "b", "\xff\xfd"], ["l", "m"]
 # Both servers give these events the same names, and no other command causes them.
 EVENTS = {b"rpush", b"lpop"}
@@ -51,7 +54,7 @@ def command(random: Random) -> list[str]:
         (2, ["DEL", key]),
         (2, ["RENAME", string, random.choice(STRINGS)]),
         (6, ["COPY", key, random.choice(STRINGS if key in STRINGS else LISTS), "DB", database, *random.choice([[], ["REPLACE"]])]),
-        (4, ["MOVE", key, database]),
+        (4, ["EVAL", MOVE, "1", key, *random.choices(DURABLE, k=2)]),
         (2, ["EXISTS", *STRINGS, *LISTS]),
         (3, ["DBSIZE"]),
         (2, ["EVAL", "redis.call('SELECT', ARGV[1]) return redis.call('INCR', KEYS[1])", "1", "a", database]),

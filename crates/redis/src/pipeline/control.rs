@@ -42,7 +42,8 @@ impl Pipeline<'_> {
                 "RESET"
             }
             Quit => {
-                self.replies.are_last = true;
+                // The socket lingers, and must not count as the target of a `REDIRECT` meanwhile.
+                (self.session.subscriptions, self.replies.are_last) = (None, true);
                 "OK"
             }
         };

@@ -1,6 +1,6 @@
 //! Submits a connection's commands to the executor, and chooses their [`Patience`].
 //!
-//! A tenant's limit covers all its commands. Without one, only blocking pops, the scripts of ioredis and the transactions of redis-py
+//! A tenant's limit covers all its commands. Without one, only blocking pops, subscriptions, tracking, the scripts of ioredis and the transactions of redis-py
 //! outlast a failover. These libraries wait long for a reply, and repeat no command after an error reply. BullMQ takes an error in the
 //! script that completes a job for a failure of the job, and a Celery worker exits at an error in the transaction that acknowledges
 //! one. Other libraries may give up after a second and send again.
@@ -9,7 +9,7 @@
 
 use std::{future::pending, sync::Arc, time::Duration};
 
-use commands::{Load, Part, Step};
+use commands::{Command, Load, Op, Part, Step, connection::Control};
 use executor::{Class, Client, Error, Obstacle, Operation, Patience, Policy};
 use service::admission::callers::KnownCaller;
 use state::ids::Store;
@@ -96,6 +96,27 @@ impl Pipeline<'_> {
             }
         };
         if outlasts { self.at_least(Patience::Outage) } else { self.session.patience() }
+    }
+
+    /// The policy of a command that begins to listen. Sending it again does no harm.
+    pub(super) fn listening_policy(&self) -> Policy {
+        Policy { patience: self.at_least(Patience::Outage), ..self.policy() }
+    }
+
+    /// After a passing error, Lettuce and Redisson do not subscribe again, and redis-py caches without tracking. On a new connection they do both right.
+    #[cold]
+    pub(super) fn refuse_or_hang_up(&mut self, command: Option<&Command<'_>>, error: &Error) {
+        let control = command
+            .filter(|_| !self.session.is_http)
+            .and_then(|it| if let Op::Control(control) = &it.op { Some(control) } else { None });
+        match control {
+            Some(Control::Subscribe(..) | Control::Track(Some(_))) if error.class().ends_pipeline() => self.hang_up(),
+            Some(Control::Track(Some(_))) if error.class() != Class::Refused => {
+                self.refuse(error);
+                self.hang_up();
+            }
+            _ => self.refuse(error),
+        }
     }
 
     /// The patience of a blocking pop with this timeout.

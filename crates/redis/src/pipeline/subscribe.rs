@@ -33,7 +33,7 @@ impl Pipeline<'_> {
             }
         }
         self.admit().await?;
-        let counts = self.submit(&mut Subscribe(kind, names), self.policy()).await?;
+        let counts = self.submit(&mut Subscribe(kind, names), self.listening_policy()).await?;
         let verb = &format!("{}subscribe", kind.letter());
         fair::paced(names).zip(counts).for_each(|(name, count)| self.confirm(verb, Some(name), count));
         Ok(())

@@ -53,7 +53,7 @@ impl Pipeline<'_> {
             tracked.configure(&tracking, route.clone())?;
         } else {
             self.admit().await?;
-            self.submit(&mut StartTracking(tracking.clone(), route.clone()), self.policy()).await?;
+            self.submit(&mut StartTracking(tracking.clone(), route.clone()), self.listening_policy()).await?;
         }
         (self.session.tracking, self.session.route) = (Some(tracking), route);
         Ok(())

@@ -122,7 +122,7 @@ fn redirect_from(cluster: &Cluster, node: usize) {
     assert_eq!(listener.read().unwrap(), "[message __redis__:invalidate nil]");
 
     let mut client = tracking(cluster.redis(node, &key, 0), &track[0]["CLIENT TRACKING ON".len()..]);
-    listener.ask(&["UNSUBSCRIBE"]);
+    listener.ask(&[["UNSUBSCRIBE", "QUIT"][node]]);
     client.ask(&["GET", "a"]);
     writer.ask(&["SET", "a", "2"]);
     assert!(client.read().unwrap().starts_with("[tracking-redir-broken "));

@@ -135,7 +135,10 @@ fn check_command(index: usize, command: &Command, outcome: &Outcome, recorded: &
         let Write::Publish { channel, payload, after } = command.writes.first()?.clone() else { return None };
         Some((command.scope, Message { channel, payload, position: position(index).index, after }))
     });
-    assert_eq!(recorded.messages, Vec::from_iter(expected));
+    let (flushes, published): (Vec<_>, Vec<_>) =
+        recorded.messages.iter().cloned().partition(|(_, it)| it.channel == Message::flush_channel());
+    assert_eq!(published, Vec::from_iter(expected));
+    assert!(flushes.is_empty() || matches!(command, Command::Flush(_) | Command::FlushLazily(_)));
 }
 
 fn follow(store: Store, commands: &[Command]) {

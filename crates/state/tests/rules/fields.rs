@@ -87,6 +87,8 @@ impl<E: Engine> Model<E> {
                 }
             }
             Step::OnKeys(ref step) => {
+                // The expired fields of a renamed hash are due in the next millisecond.
+                self.store.now_ms += u64::from(matches!(step, deadlines::Step::Sweep(_)));
                 self.store.step(step);
                 if let deadlines::Step::Touch(name, ttl_ms) = *step {
                     self.keys.entry(name).or_default().1 = ttl_ms.map(|ttl_ms| now_ms + ttl_ms);
