@@ -184,7 +184,7 @@ interface ClusterStatus {
   feature_level?: number;
   backup_every_ms: number | null;
   last_backup: { age_ms: number; bytes: number } | null;
-  attention: { level: "error" | "warning"; message: string; node?: string }[];
+  attention: { level: "error" | "warning"; name: string; message: string; consequence: string; remedy: string }[];
   health: Health[];
   endpoints: Endpoint[];
   history?: { window_ms: number; windows: HistoryWindow[]; lag_ms: number } | null;

@@ -5,6 +5,7 @@
 # 2. Restore it below TMPDIR (/var/tmp), and start a node on loopback under a secret of its own.
 # 3. Take a backup of that node, and compare its counts and hash with those of the file.
 #
+# If the directory has the backups of several clusters, the variable CLUSTER chooses one by its id.
 # Needs insid, insic and jq on the PATH. Leaves nothing behind.
 set -euo pipefail
 [ $# = 1 ] || [ $# = 2 ] || { echo "usage: $0 BACKUP_FILE_OR_DIR [IDENTITY_FILE]" >&2; exit 2; }
@@ -20,7 +21,7 @@ fail() {
 
 # A scheduled backup has its time in its name, which survives copying. Other files count from their last change.
 newest_in() {
-    TZ=UTC find -L "$1" -maxdepth 1 -type f \( -name '*.zst' -o -name '*.zst.age' \) -printf '%TY%Tm%TdT%TH%TM%TS %p\n' |
+    TZ=UTC find -L "$1" -maxdepth 1 -type f -name "${CLUSTER:+insidb-$CLUSTER}*" \( -name '*.zst' -o -name '*.zst.age' \) -printf '%TY%Tm%TdT%TH%TM%TS %p\n' |
         sed -E 's/^\S+ (.*-([0-9]{8}T[0-9]{6})Z\.zst(\.age)?)$/\2 \1/' | LC_ALL=C sort | tail -n 1 | cut -d ' ' -f 2-
 }
 
@@ -36,6 +37,11 @@ backup=$1
 expected=$(insic backup --check "$backup" "${identity[@]}" --json) || fail "$backup cannot be used. $expected"
 echo "$backup, made at $(jq -r .created <<<"$expected")"
 cluster=$(jq -r .cluster_id <<<"$expected")
+# A founded cluster has a UUID of version 4. Unlike a restored one, it is not the successor of the others.
+if [ -d "$1" ] && [ -z "${CLUSTER:-}" ] && [ "${cluster:14:1}" = 4 ]; then
+    other=$(find -L "$1" -maxdepth 1 -name 'insidb-*-*-*-*-*-*Z.zst*' ! -name "insidb-$cluster-*" -print -quit)
+    [ -z "$other" ] || fail "cluster $cluster began empty, and $other is another's. Choose one with CLUSTER=ID"
+fi
 if [ -d "$1/insidb-$cluster-log" ]; then
     insic backup --check "$1" --cluster "$cluster" "${identity[@]}" || fail "the archive cannot be used"
 fi

@@ -23,6 +23,13 @@ touch "$older"
 echo "It takes the newest by name, and ignores a real node's settings."
 INSIDB_DATA_DIR=$WORK/node prints "$newer*drill passed*" deploy/restore-drill.sh "$backups"
 
+echo "It does not pass on a second cluster that began empty."
+first=$backups/insidb-00000000-0000-4000-8000-000000000000-20000101T000000Z.zst
+cp "$older" "$first"
+fails_with 'began empty' deploy/restore-drill.sh "$backups"
+CLUSTER=00000000 prints "$first*drill passed*" deploy/restore-drill.sh "$backups"
+rm "$first"
+
 echo "Keys may have expired."
 insic set session open --ttl 2s
 insic backup "$WORK/expiring.zst"

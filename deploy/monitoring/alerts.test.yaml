@@ -210,6 +210,18 @@ tests:
         exp_samples:
           - {labels: '{alertname="InsiDBCertificateExpires"}', value: 1}
 
+  - name: a serious finding lasts
+    interval: 1m
+    input_series:
+      - {series: 'insidb_findings{job="insidb", instance="a", name="disk_low", severity="warning"}', values: 1x240}
+      - {series: 'insidb_findings{job="insidb", instance="a", name="no_tls", severity="serious"}', values: 0x60 1x180}
+    promql_expr_test:
+      - *quiet
+      - expr: *firing
+        eval_time: 4h
+        exp_samples:
+          - {labels: '{alertname="InsiDBNotFitForProduction"}', value: 1}
+
   - name: a reload fails
     interval: 1m
     input_series:

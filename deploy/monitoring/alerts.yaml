@@ -127,6 +127,14 @@ groups:
         annotations:
           summary: "The {{ $labels.listener }} certificate of {{ $labels.instance }} ends within 14 days. Renew it."
 
+      # To accept a finding, add a matcher such as name!="no_tls".
+      - alert: InsiDBNotFitForProduction
+        expr: max by (job, name) (insidb_findings{severity="serious"}) > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }} has the finding {{ $labels.name }}. Run `insic doctor`."
+
       - alert: InsiDBReloadFailed
         expr: insidb_last_reload_successful == 0
         for: 5m

@@ -42,14 +42,9 @@ const titleOf = (node) => node && (node.address || location.host);
 
 /** @param {ClusterStatus} status */
 function attention(status) {
-  const items = status.attention.map(({ level, message }) => notice(level, message));
-  if (!status.last_backup) {
-    const advice =
-      status.backup_every_ms === null
-        ? "To schedule backups, add a [backup] table to each node's settings."
-        : "The first scheduled backup has not finished. If this lasts, see the leader's log.";
-    items.push(notice("warning", `No backup is on record. ${advice}`));
-  }
+  const items = status.attention.map(({ level, name, message, consequence, remedy }) =>
+    notice(level, message, div("", `${consequence} ${remedy} `, span("mono", `(${name})`))),
+  );
   return h(
     "section",
     { class: "attention", "aria-label": "Needs attention" },

@@ -5,6 +5,7 @@ pub mod access;
 pub mod account;
 pub mod activity;
 pub mod code;
+pub mod findings;
 pub mod header;
 pub mod history;
 pub mod labels;

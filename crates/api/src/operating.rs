@@ -101,11 +101,20 @@ answer! {
     Attention {
         /// How urgent it is.
         level: Level,
-        /// The problem, and the next step.
+        /// The problem.
         message: String,
         /// The id of the node, if it concerns one.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         node: Option<String>,
+    } added {
+        /// The stable name of its kind, such as `node_down`. Empty from earlier releases, like the next three fields.
+        name: String,
+        /// `serious` if the cluster is not fit for production with it, or else `warning`.
+        severity: String,
+        /// What it leads to.
+        consequence: String,
+        /// The command or setting that mends it.
+        remedy: String,
     }
 }
 

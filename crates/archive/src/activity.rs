@@ -24,7 +24,10 @@ pub(crate) fn is_change(command: &Command) -> bool {
     match command {
         // Retention always keeps the newest piece. After a scrub, that must not be the one with a deleted tenant's last writes.
         Command::History(step) => matches!(**step, Step::Seal | Step::Scrubbed(..)),
-        Command::Registry(_) | Command::NoteBackup(_) | Command::Expire(Expire { keys_max: 0, .. }) => false,
+        Command::Registry(_)
+        | Command::Declare(_)
+        | Command::NoteBackup(_)
+        | Command::Expire(Expire { keys_max: 0, .. }) => false,
         _ => true,
     }
 }

@@ -199,7 +199,8 @@ impl Archiver<'_> {
             clock: history.clock.clone(),
             origin: None,
         };
-        let recipients = settings.recipients.clone();
+        let recipients = self.keeper.recipients()?;
+        let is_encrypted = !recipients.is_empty();
         let encode = move || {
             head.origin = Origin::of(&state)?;
             let activity = activity::of(&entries, &head.clock, &state)?;
@@ -207,7 +208,7 @@ impl Archiver<'_> {
             anyhow::Ok((piece::encode(&head, &entries, &recipients)?, activity))
         };
         let (file, activity) = env::blocking(self.keeper.env(), encode).await?;
-        let is_encrypted = !settings.recipients.is_empty();
+
         let piece = Piece { first, last, last_ms, bytes: file.len() as u64, opens_span, is_encrypted };
         settings.destination.put(&names.piece(line, (first, last), is_encrypted), file.into()).await?;
         let note = match line {

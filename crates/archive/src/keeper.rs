@@ -13,13 +13,14 @@ use std::{
 use anyhow::{Context, anyhow};
 use backup::{Identities, Recipients, names::Names};
 use consensus::{Group, env::Env, log::disk::DiskLog};
-use node::{Node, scratch::Scratch};
+use node::{Node, peer_service::PeerService, scratch::Scratch};
 use parking_lot::Mutex;
 use service::backups::Backups;
 use state::{
     command::Command,
     history::Step,
     outcome::{Done, Outcome, Rejection},
+    settings::Retention,
 };
 use storage::disk::DiskEngine;
 use tokio::{
@@ -36,7 +37,7 @@ const GROUP_WAIT_MAX: Duration = Duration::from_secs(10);
 /// How long a node that stops waits for its last piece.
 const LAST_PIECE_WAIT_MAX: Duration = Duration::from_secs(2);
 
-/// The settings of the table `[backup]`.
+/// The settings of the table `[backup]` by which this node works alone. It [declares](state::settings) the others.
 pub struct Settings {
     /// Where the files go.
     pub destination: Arc<dyn Destination>,
@@ -44,16 +45,11 @@ pub struct Settings {
     pub every: Duration,
     /// The time after midnight, in UTC, from which `every` is counted.
     pub from: Duration,
-    /// The least number of backups to keep.
-    pub keep: usize,
-    /// For how long each second stays restorable. `None` without history.
-    pub window: Option<Duration>,
-    /// The size of the window's files at which the window is shortened.
-    pub bytes_max: Option<u64>,
+    /// Whether this node archives the log.
+    pub has_history: bool,
     /// The most bytes of log that a node keeps for the archive.
     pub unarchived_bytes_max: u64,
-    /// Who can open the files.
-    pub recipients: Recipients,
+
     /// The file with which this node opens them. It is read for each restore.
     pub identity_file: Option<PathBuf>,
 }
@@ -63,6 +59,7 @@ pub struct Keeper {
     pub(crate) settings: Settings,
     pub(crate) backups: Arc<Backups>,
     pub(crate) values: Group<DiskEngine>,
+    peers: Arc<PeerService>,
     pub(crate) log: DiskLog,
     pub(crate) scratch: Scratch,
     pub(crate) names: Names,
@@ -83,12 +80,13 @@ pub struct Keeper {
 impl Keeper {
     /// The keeper of a running node.
     pub fn new(settings: Settings, node: &Node, backups: Arc<Backups>) -> Arc<Self> {
-        backups.health.lock().is_on = settings.window.is_some();
+        backups.health.lock().is_on = settings.has_history;
         Arc::new(Self {
             names: Names::of(&backups.cluster_id),
             settings,
             backups,
             values: node.values().clone(),
+            peers: node.peer_service(),
             log: node.log().clone(),
             scratch: node.scratch().clone(),
             awaited: AtomicU64::new(0),
@@ -106,11 +104,26 @@ impl Keeper {
         self.awaited.fetch_max(index, Ordering::Relaxed);
         let is_due = || self.is_leader() && self.values.local().history().is_ok_and(|history| history.is_some());
         let archived = async {
-            while self.settings.window.is_some() && is_due() && self.settled.load(Ordering::Relaxed) < index {
+            while self.settings.has_history && is_due() && self.settled.load(Ordering::Relaxed) < index {
                 sleep(POLL_INTERVAL / 10).await;
             }
         };
         drop(timeout(LAST_PIECE_WAIT_MAX, archived).await);
+    }
+
+    /// What any member would keep.
+    pub(crate) fn retention(&self) -> anyhow::Result<Retention> {
+        self.peers.declarations()?.retention().context("no node makes backups")
+    }
+
+    /// Whether it is known what each member would keep.
+    pub(crate) fn may_delete(&self) -> anyhow::Result<bool> {
+        Ok(!self.peers.is_any_undeclared()?)
+    }
+
+    /// Those whom all members let open the files.
+    pub(crate) fn recipients(&self) -> anyhow::Result<Recipients> {
+        Recipients::parse(&self.peers.declarations()?.recipients()).map_err(|error| anyhow!("{error}"))
     }
 
     pub(crate) fn env(&self) -> &dyn Env {

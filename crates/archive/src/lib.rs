@@ -55,7 +55,7 @@ pub async fn run(keeper: Arc<Keeper>) {
     tasks.spawn(line::begin(keeper.clone()));
     tasks.spawn(schedule::run(keeper.clone()));
     tasks.spawn(erasure::run(keeper.clone()));
-    if keeper.settings.window.is_some() {
+    if keeper.settings.has_history {
         tasks.spawn(marks::run(keeper.clone()));
         tasks.spawn(inventory::run(keeper.clone()));
         tasks.spawn(backlog::report(keeper.clone()));

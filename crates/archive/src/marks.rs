@@ -28,11 +28,12 @@ async fn mark_steps(keeper: &Keeper) {
 }
 
 async fn mark(keeper: &Keeper, seen_ms: &mut i64) -> anyhow::Result<()> {
-    let (values, window_ms) = (&keeper.values, keeper.settings.window.unwrap_or_default().as_millis() as u64);
+    let values = &keeper.values;
     if !keeper.is_leader() || !values.local().applied()?.has(Feature::History) {
         return Ok(());
     }
     let (history, offset_ms) = (values.read(keeper.deadline()).await?.history()?, values.unix_offset_ms());
+    let window_ms = keeper.retention()?.window_ms.unwrap_or(0);
     // The two clocks are read one after the other, so a single reading may be off.
     let is_steady = std::mem::replace(seen_ms, offset_ms).abs_diff(offset_ms) < STEP_MS_MIN;
     let is_marked = history.is_some_and(|history| {

@@ -19,7 +19,7 @@ pub(crate) fn own(keeper: &Keeper) -> Mount {
 /// Fails while nothing should be stored.
 pub(crate) async fn check(keeper: &Keeper) -> anyhow::Result<()> {
     let Keeper { settings, names, values, empty_since, .. } = keeper;
-    let Some(path) = settings.destination.directory().filter(|_| settings.window.is_some()) else { return Ok(()) };
+    let Some(path) = settings.destination.directory().filter(|_| settings.has_history) else { return Ok(()) };
     let is_expected =
         values.local().newest_base()?.is_some() && values.local().mount()?.is_none_or(|last| last == own(keeper));
     // The listing includes the folder of the log.

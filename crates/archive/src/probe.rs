@@ -64,7 +64,7 @@ impl Probe {
 }
 
 fn identity_problem(keeper: &Keeper, piece: Piece) -> Option<String> {
-    let recipients = &keeper.settings.recipients;
+    let recipients = &keeper.recipients().ok()?;
     match keeper.identities() {
         Err(error) => Some(cause::describe(&error)),
         Ok(_) if piece.is_encrypted && keeper.settings.identity_file.is_none() => Some(NO_IDENTITY.to_owned()),

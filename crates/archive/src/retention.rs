@@ -24,19 +24,21 @@ const DELETES_MAX: usize = 8;
 /// The index before which the history is no longer needed, if that has moved.
 pub(crate) fn due(keeper: &Keeper) -> anyhow::Result<Option<u64>> {
     let (state, now_ms) = (keeper.values.local(), keeper.values.now_ms());
-    let Some(history) = state.history()? else { return Ok(None) };
+    let Some(mut history) = state.history()? else { return Ok(None) };
     // A restore may be reading the oldest backup.
-    if state.jobs()?.iter().any(|job| job.is_open()) {
+    if state.jobs()?.iter().any(|job| job.is_open()) || !keeper.may_delete()? {
         return Ok(None);
     }
-    if keeper.settings.window.is_none() && history.span.last.time_ms.saturating_add(history.window_ms) < now_ms {
+    let retention = keeper.retention()?;
+    history.window_ms = history.window_ms.max(retention.window_ms.unwrap_or(0));
+    if retention.window_ms.is_none() && history.span.last.time_ms.saturating_add(history.window_ms) < now_ms {
         return Ok(Some(u64::MAX));
     }
     let mut bases = state.bases()?;
     let oldest = bases.first().map(|base| base.point.index);
     // A lost backup replaces no earlier one.
     keeper.backups.inventory.lock().correct(&mut history.clone(), &mut bases);
-    let unneeded = unneeded(&history, &bases, now_ms, keeper.settings.bytes_max);
+    let unneeded = unneeded(&history, &bases, now_ms, retention.bytes_max);
     let first = bases.get(unneeded).filter(|first| unneeded > 0 || first.point.time_ms + history.window_ms <= now_ms);
     Ok(first.map(|first| first.point.index).filter(|index| Some(*index) > oldest))
 }
@@ -62,6 +64,9 @@ fn bytes(history: &History, bases: &[Base]) -> u64 {
 /// # Errors
 /// When the files cannot be listed, or some cannot be deleted. One failed delete does not stop the others.
 pub(crate) async fn prune(keeper: &Keeper, newest: Option<&str>) -> anyhow::Result<()> {
+    if !keeper.may_delete()? {
+        return Ok(());
+    }
     let pruning = async {
         if due(keeper)?.is_some() {
             // The window moves even if the destination cannot be listed, as with credentials that only write.
@@ -94,7 +99,7 @@ async fn old_files(
     };
     backups.retain(|name| names.backup_time(name).is_some());
     backups.sort_unstable_by(|one, other| (Some(&**one) == newest, one).cmp(&(Some(&**other) == newest, other)));
-    backups.truncate(backups.len().saturating_sub(settings.keep));
+    backups.truncate(backups.len().saturating_sub(keeper.retention()?.keep as usize));
     backups.retain(|name| bases.iter().all(|base| base.name != *name));
 
     let Some(before) = bases.first().map(|base| base.point.index).or(trimmed) else { return Ok((backups, Vec::new())) };

@@ -97,12 +97,13 @@ impl Schedule<'_> {
         };
         // Until the current line has a file, the rebuild of a site would follow the fork. Files without a line may hide one.
         let (lineage, is_forked) = (state.lineage()?, self.keeper.backups.inventory.lock().is_forked);
+        let recipients = self.keeper.recipients()?;
         let based_in = newest.as_ref().and_then(|base| lineage.at(base.point.index));
         Ok(history.lacks_base(newest.as_ref())
             || (based_in != Some(lineage.current()) && (is_forked || based_in == Some(LineId::NONE)))
             || (self.replaced.0.elapsed() >= self.replaced.1 && self.has_lost_base(state)?)
-            || newest.as_ref().is_some_and(|base| base.recipients != self.keeper.settings.recipients.texts())
-            || newest.as_ref().zip(self.keeper.settings.bytes_max).is_some_and(outgrows))
+            || newest.as_ref().is_some_and(|base| base.recipients != recipients.texts())
+            || newest.as_ref().zip(self.keeper.retention()?.bytes_max).is_some_and(outgrows))
     }
 
     /// Whether the newest backup is lost, or a piece after it.
@@ -132,16 +133,16 @@ impl Schedule<'_> {
         {
             return Ok(());
         }
-        let replaces = self.has_lost_base(&state)?;
-        let name = names.backup(created_unix_ms, !settings.recipients.is_empty());
-        let pieces = backups.begin(turn, state, values.unix_offset_ms(), Some(settings.recipients.clone()));
+        let (replaces, recipients) = (self.has_lost_base(&state)?, self.keeper.recipients()?);
+        let name = names.backup(created_unix_ms, !recipients.is_empty());
+        let pieces = backups.begin(turn, state, values.unix_offset_ms(), Some(recipients.clone()));
         let bytes = settings.destination.store(names.stem(), &name, pieces, applied.totals).await?;
         tracing::info!(name, bytes, "a scheduled backup is stored");
         if replaces {
             self.replaced = (Instant::now(), (2 * self.replaced.1).clamp(RETRY_MIN, RETRY_MAX));
         }
         self.unrecorded = Some(LastBackup { created_unix_ms, bytes, node: values.member().node });
-        let recipients = settings.recipients.texts().to_vec();
+        let recipients = recipients.texts().to_vec();
         let base = |log_bytes| Base { point: applied.point(), name: name.clone(), bytes, log_bytes, recipients };
         self.base = history.filter(|_| self.makes_bases()).map(|history| base(history.log_bytes));
         self.record().await;

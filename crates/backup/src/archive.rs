@@ -21,7 +21,7 @@ use storage::Engine;
 pub use self::{
     check::Checked,
     error::Error,
-    files::{Files, Folder, Source, choose, clusters},
+    files::{Clusters, Files, Folder, Source, choose, clusters},
     tips::Tip,
 };
 use self::{
@@ -139,7 +139,7 @@ impl<'a> Archive<'a> {
     /// When the destination fails.
     pub fn revision_max(&self) -> Result<u64, Error> {
         let Files { source, identities, cluster_id, .. } = &self.files;
-        clusters(*source)?.iter().filter(|id| *id != cluster_id).try_fold(self.revision_max, |max, id| {
+        clusters(*source)?.keys().filter(|id| *id != cluster_id).try_fold(self.revision_max, |max, id| {
             let other = unless_lasting(Self::open(Files::new(*source, identities, id), Choice::Line(None)))?;
             Ok(other.map_or(max, |other| other.revision_max.max(max)))
         })

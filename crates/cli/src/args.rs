@@ -2,11 +2,14 @@
 
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 
-use crate::failure::{Failure, Listener};
 use crate::settings::Global;
 use crate::{
     activity, alias, apply, backup, bench, cluster, completions, keys, limits, lock, login, mistakes, operators,
     output, redis, store, top,
+};
+use crate::{
+    doctor,
+    failure::{Failure, Listener},
 };
 
 const NOTES: &str = "\
@@ -131,6 +134,9 @@ pub(crate) enum Command {
     #[command(subcommand)]
     Operators(operators::Command),
 
+    /// Check whether the cluster is fit for production. The exit code is 1 if a finding is serious
+    Doctor(doctor::Command),
+
     /// Reload the settings and certificates of one node: the first in --admin-url that answers
     Reload,
 
@@ -178,6 +184,7 @@ impl Command {
             | Self::Cluster(_)
             | Self::Backup(_)
             | Self::Operators(_)
+            | Self::Doctor(_)
             | Self::Reload => Listener::Private,
         }
     }

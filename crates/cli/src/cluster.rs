@@ -135,8 +135,7 @@ fn print(status: &ClusterStatus, out: &mut Output) -> std::io::Result<()> {
         let version = node.version.as_deref().unwrap_or("unknown");
         out.remark(&format!("node {} still runs the old program, version {version}", node.node))?;
     }
-    let mut of_nodes = status.attention.iter().filter(|problem| problem.node.is_some());
-    of_nodes.try_for_each(|problem| out.remark(&problem.message))
+    status.attention.iter().try_for_each(|problem| out.remark(&problem.message))
 }
 
 /// One message for each group that lacks a majority.

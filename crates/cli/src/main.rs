@@ -16,6 +16,7 @@ mod child;
 mod cluster;
 mod completions;
 mod confirm;
+mod doctor;
 mod entries;
 mod input;
 mod keys;
@@ -98,6 +99,7 @@ async fn dispatch(command: Command, session: &mut Session) -> Result<Exit, Failu
         Command::Cluster(command) => cluster::run(command, session).await,
         Command::Backup(command) => backup::run(command, session).await,
         Command::Operators(command) => operators::run(command, session).await,
+        Command::Doctor(command) => doctor::run(command, session).await,
         Command::Reload => reload::run(session).await,
         Command::Bench(command) => bench::run(*command, session).await,
         Command::Lock(command) => lock::run(command, session).await,

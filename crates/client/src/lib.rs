@@ -54,8 +54,8 @@ mod writes;
 pub use admin::{Admin, ApiKey};
 pub use answer::Answer;
 pub use api::{
-    access, account, activity, code::Code, history, labels, limits, many, moves, operating, request, response, stats,
-    write::BatchWrite,
+    access, account, activity, code::Code, findings, history, labels, limits, many, moves, operating, request,
+    response, stats, write::BatchWrite,
 };
 pub use backup::Backup;
 pub use batch::{Batch, Outcome, Unmet};

@@ -67,6 +67,8 @@ pub struct Caches {
     pub(crate) cursors: Cursors,
     pub(crate) scripts: FairCache<Digest, Source>,
     pub(crate) interpreters: Interpreters,
+    /// The most memory of a script's run. It leaves a part of the tenant's share to the script's commands.
+    pub(crate) run_bytes_max: usize,
     /// Starts at a random number, and counts the draws.
     draws: AtomicU64,
 }
@@ -74,10 +76,18 @@ pub struct Caches {
 impl Caches {
     /// Empty caches, whose size follows from the node's memory for computing. All random numbers follow from `seed`.
     pub fn new(work_bytes_max: usize, seed: u64) -> Self {
+        const COMMANDS_BYTES: usize = 8 << 20;
         const TENANT_SCRIPTS_BYTES_MAX: usize = 32 << 20;
-        let scripts = FairCache::new((work_bytes_max / 16).max(TENANT_SCRIPTS_BYTES_MAX), TENANT_SCRIPTS_BYTES_MAX);
+        let tenant_bytes_max = TENANT_SCRIPTS_BYTES_MAX.min(work_bytes_max / 8);
+        let scripts = FairCache::new((work_bytes_max / 16).max(tenant_bytes_max), tenant_bytes_max);
         let (cursors, interpreters) = (Cursors::default(), Interpreters::new(work_bytes_max / 8));
-        Self { cursors, scripts, interpreters, draws: seed.into() }
+        Self {
+            cursors,
+            scripts,
+            interpreters,
+            run_bytes_max: (work_bytes_max / 2).saturating_sub(COMMANDS_BYTES),
+            draws: seed.into(),
+        }
     }
 
     /// A tenant's script.

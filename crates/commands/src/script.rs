@@ -113,7 +113,7 @@ impl Source {
             })
         };
         match compile(Heap::Small)? {
-            Err(lua::Error::TooLarge) => compile(Heap::Full { value_bytes_max: host.value_bytes_max() })?,
+            Err(lua::Error::TooLarge) => compile(Heap::full(host.value_bytes_max(), host.caches().run_bytes_max))?,
             compiled => compiled,
         }
         .map_err(refusal)?;

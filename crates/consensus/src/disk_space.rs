@@ -45,6 +45,7 @@ pub(crate) fn is_vital(command: &Command) -> bool {
         | Command::FlushLazily(_)
         | Command::Move(_)
         | Command::Restore(_)
+        | Command::Declare(_)
         | Command::NoteBackup(_) => false,
     }
 }

@@ -60,6 +60,7 @@ pub struct Feed {
     is_any_watched: AtomicBool,
     /// The bytes of all histories.
     bytes: AtomicUsize,
+    bytes_max: AtomicUsize,
     inboxes: Mutex<BTreeMap<ScopeId, Vec<Weak<Inbox>>>>,
     /// Grows by one when a transaction begins and when it ends, so it is odd while one is being applied.
     transactions: AtomicU64,
@@ -74,7 +75,17 @@ pub struct Applying<'a>(&'a Arc<Feed>);
 impl Feed {
     /// The feed of a state at `position`, whose scopes begin at `first_revision`.
     pub fn new(first_revision: u64, position: u64) -> Arc<Self> {
-        Arc::new(Self { position: position.into(), first_revision, ..Self::default() })
+        Arc::new(Self {
+            position: position.into(),
+            first_revision,
+            bytes_max: FEED_BYTES_MAX.into(),
+            ..Self::default()
+        })
+    }
+
+    /// Bounds all histories together, in place of [`FEED_BYTES_MAX`].
+    pub fn set_bytes_max(&self, bytes: usize) {
+        self.bytes_max.store(bytes, SeqCst);
     }
 
     /// Announces a transaction. Call it before asking which scopes to record.
@@ -180,7 +191,7 @@ impl Feed {
 
     /// Shortens the longest histories until all fit, so that a busy tenant does not cost a quiet one its history.
     fn trim(&self, histories: &BTreeMap<ScopeId, Arc<History>>) {
-        while self.history_bytes() > FEED_BYTES_MAX
+        while self.history_bytes() > self.bytes_max.load(SeqCst)
             && let Some(longest) = histories.values().max_by_key(|history| history.bytes())
             && longest.bytes() > 0
         {

@@ -1,6 +1,7 @@
 //! TLS: reads the PEM files that the settings name, and prepares them for listeners, peers and relays.
 
 pub mod acceptor;
+pub mod chain;
 pub mod connector;
 pub mod fields;
 pub mod identity;

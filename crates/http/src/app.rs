@@ -10,6 +10,7 @@ use state::limits::Limits;
 
 use crate::{
     cors::Origins,
+    doctor::recent::Doctor,
     error::Error,
     listener::Listener,
     request::{body::BodyBounds, id::RequestIds},
@@ -38,8 +39,8 @@ pub struct App {
     pub backups: Arc<Backups>,
     /// The time between scheduled backups, in milliseconds.
     pub backup_every_ms: Option<u64>,
-    /// The number of scheduled backups that are kept.
-    pub backup_keep: u64,
+    /// Keeps recent findings.
+    pub doctor: Doctor,
     /// Reloads settings and certificates.
     pub settings: Arc<dyn Settings>,
     /// Where clients reach this node.

@@ -20,6 +20,7 @@ mod console;
 pub mod cors;
 mod declaration;
 pub mod dispatch;
+mod doctor;
 pub(crate) mod error;
 pub(crate) mod handlers;
 pub mod layers;

@@ -1,11 +1,15 @@
 //! Collects statistics and health reports from all nodes, and answers the same questions from other nodes.
 
 use std::{
+    collections::BTreeMap,
     sync::{Arc, atomic::Ordering},
     time::Duration,
 };
 
-use api::operating::Endpoints;
+use api::{
+    findings::Finding,
+    operating::{Attention, Endpoints},
+};
 use consensus::env;
 use futures_util::{FutureExt, future::BoxFuture};
 use node::peer_service::Reporter;
@@ -21,10 +25,16 @@ use service::{
 };
 use state::ids::{NodeId, Store};
 
-use crate::{App, settings::Listeners};
+use crate::{
+    App,
+    settings::{Examined, Listeners},
+};
 
 /// How long to wait for the other nodes.
 const WAIT_MAX: Duration = Duration::from_secs(1);
+
+/// Ten times what a rented disk takes.
+const SYNC_TIME_MAX: Duration = Duration::from_millis(20);
 
 /// A node's operational state. The order of fields is a format.
 #[derive(Serialize, Deserialize)]
@@ -36,6 +46,36 @@ pub(crate) struct Health {
     pub(crate) disk: Option<(u64, u64)>,
     /// When each listener's certificate expires, in seconds since the Unix epoch.
     pub(crate) certificates: Vec<(String, i64)>,
+}
+
+/// A node's settings, and what it finds wrong with itself. It travels as JSON, so later releases may add to it.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Checkup {
+    pub(crate) node: String,
+    pub(crate) agreed: BTreeMap<String, String>,
+    pub(crate) would_found: bool,
+    /// Each message is the end of a sentence about the node.
+    pub(crate) findings: Vec<Attention>,
+}
+
+/// The checkups of the nodes that answer.
+pub(crate) async fn checkups(app: &App) -> Vec<Checkup> {
+    let (mut nodes, own) =
+        tokio::join!(ask_with(app, &Question::Checkup, |bytes| serde_json::from_slice(bytes).ok()), own_checkup(app));
+    nodes.push(own);
+    nodes
+}
+
+async fn own_checkup(app: &App) -> Checkup {
+    let (settings, sync_time) = (app.settings.clone(), app.service.metrics.sync_time());
+    let Examined { agreed, would_found, mut findings } =
+        env::blocking(&*app.service.env, move || settings.examine()).await;
+    findings.extend(
+        (sync_time > SYNC_TIME_MAX)
+            .then(|| (Finding::SlowSyncs, format!("needs {} ms to sync its log.", sync_time.as_millis()))),
+    );
+    let findings = findings.into_iter().map(|(finding, text)| finding.saying(text)).collect();
+    Checkup { node: app.service.values().member().node.to_string(), agreed, would_found, findings }
 }
 
 /// The sum of the nodes' statistics, and the number of nodes that it includes.
@@ -159,6 +199,8 @@ impl Reporter for App {
                 Question::Endpoints => serde_json::to_vec(&own_endpoints(&self)).ok()?,
                 Question::TurnedAway => encode(&own_turned_away(&self)),
                 Question::Archive => encode(&own_archive(&self)),
+                Question::Checkup => serde_json::to_vec(&own_checkup(&self).await).ok()?,
+                Question::Clock => encode(&self.service.env.unix_ms()),
                 Question::OpenPorts => self.service.answer_open_ports()?,
             })
         }

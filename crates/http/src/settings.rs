@@ -1,7 +1,8 @@
 //! The server's settings, as far as the routes for reload, metrics and the cluster's status need them.
 
-use std::net::SocketAddr;
+use std::{collections::BTreeMap, net::SocketAddr};
 
+use api::findings::Finding;
 use serde::{Deserialize, Serialize};
 
 /// The settings that differ after a reload.
@@ -27,6 +28,17 @@ pub struct Listeners {
     pub has_sentinel: bool,
 }
 
+/// What a node knows of its own settings.
+pub struct Examined {
+    /// Those in which all nodes must agree, as TOML.
+    pub agreed: BTreeMap<String, String>,
+    /// Whether it would found a new cluster on an empty disk.
+    pub would_found: bool,
+
+    /// Each text is the end of a sentence about the node.
+    pub findings: Vec<(Finding, String)>,
+}
+
 /// The settings and certificates of the running server.
 pub trait Settings: Send + Sync {
     /// Reads the files again and applies them. Blocks while it reads.
@@ -49,4 +61,7 @@ pub trait Settings: Send + Sync {
 
     /// What is probably wrong with the settings, although the node runs with them.
     fn warnings(&self) -> Vec<String>;
+
+    /// Examines the settings in force, and the files that they name. It may block.
+    fn examine(&self) -> Examined;
 }

@@ -107,11 +107,8 @@ pub enum Heap {
     /// Enough for most scripts. One that needs more is stopped even if it catches the error, so that it can run again with a
     /// full heap.
     Small,
-    /// The documented limit, which grows with the size of the largest value.
-    Full {
-        /// That size.
-        value_bytes_max: usize,
-    },
+    /// The documented limit, in bytes.
+    Full(usize),
 }
 
 /// Why a script produced no reply.

@@ -55,6 +55,11 @@ pub(super) struct Limits {
 }
 
 impl Heap {
+    /// The full heap. It grows with the size of the largest value, as far as its run stays within `memory_bytes`.
+    pub fn full(value_bytes_max: usize, memory_bytes: usize) -> Self {
+        Self::Full((MEMORY_BYTES_MIN + MEMORY_VALUES * value_bytes_max).min(memory_bytes / 3).max(SMALL_HEAP_BYTES))
+    }
+
     /// The most memory of a run: its heap, which may briefly take twice its limit, and one buffer outside it.
     pub fn memory_bytes(self) -> usize {
         3 * self.bytes() + STACK_RESERVE_BYTES
@@ -64,7 +69,7 @@ impl Heap {
     pub fn bytes(self) -> usize {
         match self {
             Self::Small => SMALL_HEAP_BYTES,
-            Self::Full { value_bytes_max } => MEMORY_BYTES_MIN + MEMORY_VALUES * value_bytes_max,
+            Self::Full(bytes) => bytes,
         }
     }
 }

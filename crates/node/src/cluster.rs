@@ -13,7 +13,7 @@ use peer::{
     fence::Fence,
     message::{Ask, Follower, GroupStatus, Leader, Status, Told},
 };
-use state::{hash::StateHash, ids::NodeId};
+use state::{hash::StateHash, ids::NodeId, settings::Declaration};
 use storage::disk::DiskEngine;
 use tokio::time::{Instant, timeout};
 use uuid::Uuid;
@@ -51,6 +51,10 @@ pub(crate) struct Cluster {
     pub(crate) peers: Peers,
     pub(crate) fence: Arc<Fence>,
     pub(crate) env: Arc<dyn Env>,
+    /// This node's settings.
+    pub(crate) declaration: Declaration,
+    /// The highest feature level that they allow.
+    pub(crate) level_max: u32,
 }
 
 impl Cluster {

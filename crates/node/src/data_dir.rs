@@ -141,6 +141,11 @@ impl DataDir {
         Format { dir: self.path.clone(), identity: self.identity.into() }
     }
 
+    /// Whether no node has started on it yet.
+    pub(crate) fn is_new(&self) -> bool {
+        !self.path.join(starts::STARTS).exists()
+    }
+
     /// Durably adds this start to the directory's start history. Must be called before the process contacts any peer.
     pub(crate) fn begin_start(&self, tag: u64) -> anyhow::Result<Starts> {
         starts::begin(&self.path, tag)

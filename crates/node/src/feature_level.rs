@@ -4,7 +4,7 @@
 //! until the level is raised, with an error that names the node to upgrade.
 //!
 //! Until then a node can also be downgraded. So before the leader raises the level, every member *pins* it: the member
-//! marks its data directory with a format version that the older release refuses to open.
+//! marks its data directory with a format version that the older release refuses to open. The setting `feature_level_max` of any member prevents both.
 
 use std::{sync::Arc, time::Duration};
 
@@ -14,6 +14,7 @@ use peer::message::{Ask, Told};
 use state::{
     command::{Command, RaiseLevel},
     feature::{FEATURE_LEVEL, FIRST_LEVEL, Feature},
+    ids::NodeId,
 };
 use tokio::time::{Instant, sleep};
 
@@ -113,6 +114,9 @@ async fn pin_everywhere(cluster: &Cluster, format: &Format, level: u32) -> Resul
 /// # Errors
 /// A sentence that names the first member that does not support the level or does not reply.
 pub(crate) async fn find_laggard(cluster: &Cluster, level: u32) -> Result<(), String> {
+    if level > cluster.level_max {
+        return Err(held_by(cluster.node));
+    }
     let members = cluster.values.members().members;
     let others = members.iter().filter(|member| member.id.node != cluster.node);
     join_all(others.map(|member| check_level(cluster, member, level))).await.into_iter().collect()
@@ -121,10 +125,19 @@ pub(crate) async fn find_laggard(cluster: &Cluster, level: u32) -> Result<(), St
 async fn check_level(cluster: &Cluster, member: &Member, level: u32) -> Result<(), String> {
     let (node, address) = (member.id.node, cluster.address_of(member));
     match knows_level(cluster, &address, level).await {
-        Some(true) => Ok(()),
+        Some(true) if !Feature::Declarations.is_in(level) => Ok(()),
+        Some(true) => match cluster.peers.ask(&address, &Ask::AllowedLevel, RENEWAL_WAIT_MAX).await {
+            Ok(Told::FeatureLevel(allowed)) if allowed >= level => Ok(()),
+            Ok(Told::FeatureLevel(_)) => Err(held_by(node)),
+            Ok(_) | Err(_) => Err(format!("Node {node} at {address} does not answer, and may hold the feature level")),
+        },
         Some(false) => Err(format!("Node {node} at {address} runs an earlier release, which does not know this")),
         None => Err(format!("Node {node} at {address} does not answer, and may run an earlier release")),
     }
+}
+
+pub(super) fn held_by(node: NodeId) -> String {
+    format!("Node {node} holds the features of the earlier release, until `feature_level_max` is removed")
 }
 
 /// Whether the node at `address` supports the feature level. Returns `None` if it does not reply.

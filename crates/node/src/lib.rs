@@ -13,7 +13,7 @@
 //! | --- | --- |
 //! | building blocks | `timing`, `stepper`, `data_dir`, `scratch`, `rate_limit`, `cache_group` |
 //! | the shared view | `cluster` |
-//! | protocols among the nodes | `lease`, `feature_level`, `health`, then `renewal`, `members`, `rate_shares` |
+//! | protocols among the nodes | `lease`, `feature_level`, `settings`, `health`, then `renewal`, `members`, `rate_shares` |
 //! | the dispatcher | `peer_service` |
 //! | wiring | `start`, `tasks` |
 
@@ -41,6 +41,7 @@ pub mod runtimes;
 mod scope_cleanup;
 pub mod scratch;
 mod scrub;
+mod settings;
 pub mod shutdown_reason;
 mod start;
 mod stepper;
@@ -103,9 +104,13 @@ impl Node {
         let data_dir = DataDir::open(&options.data_dir)?;
         let scratch = Scratch::new(options.disk.clone(), &options.data_dir);
         scratch.clear().context("cannot remove the scratch files of an interrupted restore")?;
+        let (format, is_new) = (data_dir.format(), data_dir.is_new());
         let (cluster, log, starts) = start::open(&options, &data_dir).await?;
+        if is_new {
+            format.begin_at(options.level_max.max(feature_level::current(&cluster)))?;
+        }
         let has_founded = start::found_or_join(&cluster, &log, &data_dir, &options.peer.join).await?;
-        let shared = Shared::new(&options, cluster.clone(), data_dir.format());
+        let shared = Shared::new(&options, cluster.clone(), format);
         let (shutdown, end) = watch::channel(None);
         let mut tasks = Tasks::new(shutdown);
         if has_founded {

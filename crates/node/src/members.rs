@@ -21,6 +21,7 @@ pub(crate) mod founding;
 pub(crate) mod handshake;
 pub mod join;
 pub(crate) mod majority;
+pub(crate) mod preferred;
 pub(crate) mod reconcile;
 pub(crate) mod removal;
 pub(crate) mod transfer;

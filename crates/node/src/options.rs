@@ -4,6 +4,7 @@ use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use consensus::{CheckpointPolicy, env::Env, log::disk::Observer};
 use peer::{Network, PeerTls, head::Token};
+use state::settings::Declaration;
 use storage::fs::Disk;
 
 use super::runtimes::Runtimes;
@@ -50,8 +51,12 @@ pub struct Options {
     pub public_url: String,
     /// How long the cache group may lack a majority before it is reset to an empty generation.
     pub cache_reset_after: Duration,
-    /// The most bytes of keys and values that the cache may hold while this node leads the cache group.
-    pub cache_bytes_max: u64,
-    /// How much more than that the Cache's rows may really take.
-    pub cache_overhead_bytes_max: Option<u64>,
+    /// The settings that bind the other nodes too.
+    pub declaration: Declaration,
+    /// The size of the log's cache, and of each store's histories for watchers.
+    pub buffer_bytes: usize,
+    /// The highest feature level to which the cluster may be raised.
+    pub level_max: u32,
+    /// Whether this node should lead both groups.
+    pub is_preferred: bool,
 }

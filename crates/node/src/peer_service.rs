@@ -32,6 +32,7 @@ use state::{
     Fault,
     feature::{FEATURE_LEVEL, Feature},
     ids::{NodeId, ScopeId, Store},
+    settings::Declarations,
 };
 use storage::Engine;
 use tokio::sync::{mpsc, oneshot};
@@ -42,11 +43,11 @@ use crate::{
     data_dir::format::Format,
     feature_level,
     lease::{barrier, leadership::Leadership},
-    members::{admin::Admin, admission, handshake::accept::Handshakes, removal, transfer},
+    members::{admin::Admin, admission, handshake::accept::Handshakes, preferred::Preference, removal, transfer},
     program,
     rate_shares::leader::ShareAllocator,
     renewal::leader::Renewals,
-    watched,
+    settings, watched,
 };
 
 /// The encoded requests that another node has forwarded, and the way back for their replies. `None` says that nothing was executed.
@@ -68,6 +69,7 @@ pub struct PeerService {
     pub(crate) renewals: Renewals,
     pub(crate) admin: Admin,
     pub(crate) handshakes: Handshakes,
+    pub(crate) preference: Preference,
     pub(crate) shares: ShareAllocator,
     pub(crate) relay: Relay,
     pub(crate) format: Arc<Format>,
@@ -152,6 +154,22 @@ impl PeerService {
         level
     }
 
+    /// The settings of all members that have declared theirs. This node is always among them.
+    ///
+    /// # Errors
+    /// When the state cannot be read.
+    pub fn declarations(&self) -> Result<Declarations, Fault> {
+        settings::of_members(&self.cluster)
+    }
+
+    /// Whether a member has yet to declare its settings.
+    ///
+    /// # Errors
+    /// When the state cannot be read.
+    pub fn is_any_undeclared(&self) -> Result<bool, Fault> {
+        settings::is_any_undeclared(&self.cluster)
+    }
+
     /// Whether the feature may be used.
     #[inline]
     pub fn has(&self, feature: Feature) -> bool {
@@ -182,7 +200,7 @@ impl PeerService {
             }),
             Ask::Status => Told::Status(Box::new(cluster.status())),
             Ask::AwaitApplied { index, wait_ms } => cluster.await_applied(index, Duration::from_millis(wait_ms)).await,
-            Ask::Join(_) | Ask::Change(_) | Ask::Renew(_) | Ask::Barrier { .. } | Ask::Shares(_)
+            Ask::Join(_) | Ask::Change(_) | Ask::Prefer(_) | Ask::Renew(_) | Ask::Barrier { .. } | Ask::Shares(_)
                 if !cluster.values.status().is_leader =>
             {
                 cluster.not_leader()
@@ -191,6 +209,7 @@ impl PeerService {
             Ask::Change(Change::Add { address }) => admission::add(admin, &address).await,
             Ask::Change(Change::Remove { node }) => removal::remove(admin, node).await,
             Ask::Change(Change::Transfer { node }) => transfer::transfer(admin, node).await,
+            Ask::Prefer(node) => self.preference.grant(admin, node).await,
             Ask::Renew(renewal) => renewals.renew(renewal).await,
             Ask::Barrier { wait_ms } => barrier::pass(leadership, Duration::from_millis(wait_ms)).await,
             Ask::HashAt { generation, index } => Told::Hash(cluster.hash_at(generation, index)),
@@ -199,6 +218,8 @@ impl PeerService {
             Ask::Process => Told::Process { node: cluster.node, process: cluster.process },
             Ask::Time => Told::Time { now_ms: cluster.values.measured_time_ms() },
             Ask::FeatureLevel => Told::FeatureLevel(FEATURE_LEVEL),
+            Ask::AllowedLevel => Told::FeatureLevel(cluster.level_max),
+            Ask::PinLevel(level) if level > cluster.level_max => Told::Refused(feature_level::held_by(cluster.node)),
             Ask::PinLevel(level) => feature_level::pin(format, level).map_or_else(Told::Refused, |()| Told::Done),
             Ask::Program => Told::Program(program::own()),
             Ask::Execute(Opaque(requests)) => {

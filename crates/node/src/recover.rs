@@ -30,10 +30,10 @@ use super::data_dir::{
     handover::{ELSEWHERE, Handover},
     identity::Identity,
 };
-use crate::data_dir::identity::recovered_cluster_id;
+use crate::data_dir::identity::{has_safeguards, recovered_cluster_id, with_safeguards};
 
 /// Bytes of the store file that are cached in memory.
-pub(super) const PAGE_CACHE_BYTES: usize = 256 << 20;
+pub(super) const PAGE_CACHE_BYTES: usize = 64 << 20;
 
 /// A locked data directory that is being recovered.
 pub struct Recovery {
@@ -100,7 +100,11 @@ impl Recovery {
     pub async fn finish(mut self) -> anyhow::Result<Identity> {
         let successor = match self.handover.successor {
             Some(successor) => successor,
-            None => self.handover.begin(recovered_cluster_id(&*self.env), NodeId(self.env.random_u64()))?,
+            None => {
+                let has_them = has_safeguards(&self.handover.data_dir.identity().cluster_id);
+                self.handover
+                    .begin(with_safeguards(recovered_cluster_id(&*self.env), has_them), NodeId(self.env.random_u64()))?
+            }
         };
         self.hand_over(successor)
             .await

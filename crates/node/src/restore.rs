@@ -37,6 +37,7 @@ use super::{
     },
     recover::{PAGE_CACHE_BYTES, member, open_log},
 };
+use crate::data_dir::identity::{has_safeguards, with_safeguards};
 
 /// Where the state comes from.
 pub enum Origin<'a> {
@@ -79,7 +80,7 @@ pub async fn restore(source: Origin<'_>, path: &Path, read_data_dir: ReadDataDir
 async fn fill(source: Origin<'_>, path: &Path, is_of_first_node: bool) -> anyhow::Result<Restored> {
     let env: Arc<dyn Env> = Arc::new(System::new());
     let cluster_id = if is_of_first_node { refounded_cluster_id(&*env) } else { recovered_cluster_id(&*env) };
-    let identity = Identity { format: FORMAT, cluster_id, node_id: NodeId(env.random_u64()) };
+
     let options = storage::disk::Options { cache_bytes: PAGE_CACHE_BYTES };
     let engine = DiskEngine::open(Arc::new(OsDisk), &path.join("store"), options)?;
     let mut machine = StateMachine::open(Arc::new(engine), Store::Values)?;
@@ -92,6 +93,8 @@ async fn fill(source: Origin<'_>, path: &Path, is_of_first_node: bool) -> anyhow
             (Head { unix_offset_ms: offset_ms(machine.applied().point()), ..head }, passed)
         }
     };
+    let cluster_id = with_safeguards(cluster_id, head.cluster_id.parse().is_ok_and(|id| has_safeguards(&id)));
+    let identity = Identity { format: FORMAT, cluster_id, node_id: NodeId(env.random_u64()) };
     let (point, level) = (machine.applied().point(), machine.applied().feature_level);
     anyhow::ensure!(level <= FEATURE_LEVEL, "restore this backup with InsiDB {} or later", head.version);
     let position = machine.applied().position.context("the backup is that of a node without data")?;

@@ -14,7 +14,7 @@ use std::{
 use anyhow::{Context, bail};
 use consensus::{
     Group, TimeFile,
-    log::disk::{CACHE_BYTES_DEFAULT, DiskLog, Setup},
+    log::disk::{DiskLog, Setup},
     transport::wire::GroupId,
     types::{MemberId, Peer},
 };
@@ -46,6 +46,7 @@ pub(crate) async fn open(options: &Options, data_dir: &DataDir) -> anyhow::Resul
     });
     let peers = Peers::new(way, fence.clone());
     let (values, log) = start_values(options, data_dir, peers.clone()).await?;
+    values.feed().set_bytes_max(options.buffer_bytes);
     let cluster = Cluster {
         id: identity.cluster_id,
         node: identity.node_id,
@@ -56,6 +57,8 @@ pub(crate) async fn open(options: &Options, data_dir: &DataDir) -> anyhow::Resul
         peers,
         fence,
         env: options.env.clone(),
+        declaration: options.declaration.clone(),
+        level_max: options.level_max,
     };
     Ok((Arc::new(cluster), log, starts))
 }
@@ -118,7 +121,7 @@ async fn start_values(
         dir: data_dir.log(),
         identity: identity.of_log(),
         segment_bytes: options.log_segment_bytes,
-        cache_bytes_max: CACHE_BYTES_DEFAULT,
+        cache_bytes_max: options.buffer_bytes,
         tail_bytes: options.log_tail_bytes,
     })
     .map_err(damage::of_log)?;

@@ -25,7 +25,9 @@ use crate::{
         admin::Admin,
         founding,
         handshake::{accept::Handshakes, introduce::Introducer},
-        join, reconcile,
+        join,
+        preferred::{self, Preference},
+        reconcile,
     },
     options::Options,
     peer_probe,
@@ -37,6 +39,7 @@ use crate::{
     renewal::{holder::Renewer, leader::Renewals},
     restores::Restores,
     scope_cleanup::ScopeCleanup,
+    settings,
     shutdown_reason::{End, ShutdownSender},
     stepper::{self, Job},
     watched,
@@ -58,6 +61,7 @@ impl Shared {
             renewals: Renewals::new(leadership.clone(), lease.clone(), health.clone(), options.public_url.clone()),
             admin: Admin::new(leadership.clone(), health.clone()),
             handshakes: Handshakes::new(cluster.clone(), leadership.clone(), options.data_dir.clone()),
+            preference: Preference::new(options.is_preferred),
             shares: ShareAllocator::default(),
             relay: Relay::new(cluster.values.clone(), cluster.peers.clone(), &cluster.cache),
             format: Arc::new(format),
@@ -147,8 +151,8 @@ impl Tasks {
             runtime: options.runtimes.cache.clone(),
             suspicion_exchange: suspicion_exchange.clone(),
             reset_after: options.cache_reset_after,
-            bytes_max: options.cache_bytes_max,
-            overhead_bytes_max: options.cache_overhead_bytes_max,
+            capacity: options.declaration.capacity,
+            buffer_bytes: options.buffer_bytes,
             shutdown: self.shutdown.clone(),
             incarnation: None,
             own_suspicion: OwnSuspicion::default(),
@@ -172,6 +176,10 @@ impl Tasks {
         self.step_values(cluster, Restores { cache: cluster.cache.clone(), is_archived, opened: Default::default() });
         self.spawn(feature_level::raise(cluster.clone(), peer_service.format.clone()));
         self.spawn(watched::run(cluster.clone()));
+        self.spawn(settings::declare(cluster.clone()));
+        if options.is_preferred {
+            self.spawn(preferred::claim(cluster.clone(), peer_service.clone(), lease.clone()));
+        }
         self.step_both(cluster, Ranker::default());
         self.step_both(cluster, Reaper);
         self.step_both(cluster, Expiry::default());

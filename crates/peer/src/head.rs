@@ -23,6 +23,9 @@ const PROCESS: &str = "insidb-process";
 /// The metadata key that marks an error status as a refusal, which guarantees that the request had no effect.
 pub(crate) const REFUSED: &str = "insidb-refused";
 
+/// Part of the refusal by a node that has the same secret and another cluster. The id of that one follows.
+pub const OTHER_CLUSTER: &str = "; this node is of cluster ";
+
 /// The shared secret with which the nodes of a cluster authenticate each other. Its `Debug` output hides it.
 #[derive(Clone)]
 pub struct Token {
@@ -116,7 +119,7 @@ pub fn read(metadata: &MetadataMap, token: &Token, cluster_id: Option<Uuid>) -> 
     head.process = metadata.get(PROCESS).and_then(|value| value.to_str().ok()?.parse().ok());
     match (head.cluster_id, cluster_id) {
         (Some(theirs), Some(ours)) if theirs != ours => {
-            Err(format!("the sender, node {}, is of cluster {theirs}; this node is of cluster {ours}", head.node))
+            Err(format!("the sender, node {}, is of cluster {theirs}{OTHER_CLUSTER}{ours}", head.node))
         }
         _ => Ok(head),
     }

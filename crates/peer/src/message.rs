@@ -83,6 +83,10 @@ pub enum Ask {
     Presence,
     /// As [`Ask::Watched`], for watchers who need the values under these prefixes. Needs feature level 9.
     WatchedPrefixes(Store, Vec<(ScopeId, Vec<u8>)>),
+    /// Asks for the highest feature level that the node's settings allow. Only nodes that support level 9 know this.
+    AllowedLevel,
+    /// Asks the leader to hand both groups to the sender, whose settings prefer it.
+    Prefer(NodeId),
 }
 
 /// A node's reply to an [`Ask`].
@@ -132,7 +136,7 @@ pub enum Told {
         /// The time, in milliseconds; none while the node does not know it.
         now_ms: Option<u64>,
     },
-    /// To [`Ask::FeatureLevel`].
+    /// To [`Ask::FeatureLevel`] and [`Ask::AllowedLevel`].
     FeatureLevel(u32),
     /// To [`Ask::Program`].
     Program(Program),

@@ -10,6 +10,8 @@
 mod linux;
 #[cfg(any(test, not(target_os = "linux")))]
 mod macos;
+#[cfg(target_os = "linux")]
+mod memory;
 #[cfg(test)]
 mod tests;
 

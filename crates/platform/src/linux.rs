@@ -1,6 +1,7 @@
 //! The calls to Linux.
 
 use std::{
+    env,
     fs::{self, File},
     io::{self, IoSliceMut},
     os::{
@@ -9,8 +10,10 @@ use std::{
         unix::{
             fs::{FileExt, MetadataExt},
             net::SocketAddr,
+            process::CommandExt,
         },
     },
+    process::Command,
     task::Poll,
     time::{Duration, Instant},
 };
@@ -111,6 +114,31 @@ pub fn usage() -> Usage {
         virtual_bytes: field(23),
         resident_bytes: field(24).map(|pages| pages * page_size() as u64),
         open_files: crate::count_entries("/proc/self/fd"),
+    }
+}
+
+/// The memory that this process may use: its cgroup's limit, or else the machine's.
+pub fn memory_bytes() -> Option<u64> {
+    crate::memory::limit_below("/".as_ref())
+}
+
+/// Executes this program again, with an allocator that has so many arenas and returns large blocks to the system. glibc reads those
+/// settings only at a start. Returns if they are made already, or cannot be made.
+pub fn restart_with_lean_allocator(arenas: u64) {
+    const THRESHOLD: &str = "MALLOC_MMAP_THRESHOLD_";
+    const ARENAS: &str = "MALLOC_ARENA_MAX";
+    let mut arguments = env::args_os();
+    if let (true, None, Ok(program)) = (cfg!(target_env = "gnu"), env::var_os(THRESHOLD), env::current_exe()) {
+        let arenas = env::var_os(ARENAS).unwrap_or_else(|| arenas.to_string().into());
+        let settings = [(THRESHOLD, "262144"), ("MALLOC_TRIM_THRESHOLD_", "2097152")];
+        drop(
+            Command::new(program)
+                .arg0(arguments.next().unwrap_or_default())
+                .args(arguments)
+                .env(ARENAS, arenas)
+                .envs(settings)
+                .exec(),
+        );
     }
 }
 

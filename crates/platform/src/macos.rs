@@ -77,6 +77,16 @@ pub fn usage() -> Usage {
     Usage { processor_seconds, open_files: crate::count_entries("/dev/fd"), ..Usage::default() }
 }
 
+/// The machine's memory.
+#[cfg(not(target_os = "linux"))]
+pub fn memory_bytes() -> Option<u64> {
+    sysctl("hw.memsize")?.parse().ok()
+}
+
+/// The system's allocator has no such settings.
+#[cfg(not(target_os = "linux"))]
+pub fn restart_with_lean_allocator(_arenas: u64) {}
+
 /// The system does not tell how long threads wait for a processor.
 #[cfg(not(target_os = "linux"))]
 pub fn thread_times() -> Vec<(u64, [Duration; 2])> {

@@ -28,16 +28,14 @@ pub(crate) fn settings_with(config: &Config, destination: Arc<dyn Destination>) 
     if let Some(path) = &config.backup_identity_file {
         archive::read_identities(path).context("`backup_identity_file`")?;
     }
+    Recipients::parse(&config.backup_recipients).map_err(|error| anyhow!("`backup_recipients`: {error}"))?;
     Ok(Settings {
         destination,
         every: config.backup_every.context("`backup_every` is not set")?,
         from: Duration::from_secs(config.backup_at.0 * 60),
-        keep: config.backup_keep,
-        window: config.backup_history,
-        bytes_max: Some(config.backup_history_bytes_max.0).filter(|bytes| *bytes > 0),
+        has_history: config.backup_history.is_some(),
         unarchived_bytes_max: config.backup_backlog_bytes_max.0,
-        recipients: Recipients::parse(&config.backup_recipients)
-            .map_err(|error| anyhow!("`backup_recipients`: {error}"))?,
+
         identity_file: config.backup_identity_file.clone(),
     })
 }

@@ -2,6 +2,9 @@
 //!
 //! A certificate that clients or peers would refuse fails `insid check-config`, and never replaces one that is in force. It
 //! does not prevent a start, because the node's other listeners still work. The log then has a warning.
+//!
+//! Some clients accept what others [object](host::tls::chain::Chain::objections) to. Such a certificate is a finding, and does not replace one
+//! that has fewer objections.
 
 use std::path::PathBuf;
 
@@ -28,6 +31,8 @@ pub(crate) struct Certificates {
     pub(crate) private: Option<Acceptor>,
     /// The certificates for mutual TLS between the nodes.
     pub(crate) peers: Option<PeerTls>,
+    /// The authority of the public certificate when the node started.
+    first_authority: Option<Vec<u8>>,
 }
 
 impl Certificates {
@@ -37,7 +42,8 @@ impl Certificates {
     /// The first setting whose files cannot be used, and why.
     pub(crate) fn read(config: &Config) -> Result<Self, ConfigError> {
         let [public, private, peers] = identities(config)?.map(|identity| identity.map(Acceptor::new));
-        Ok(Self { public, private, peers: peers.map(PeerTls) })
+        let first_authority = public.as_ref().and_then(|it| it.identity().chain.authority());
+        Ok(Self { first_authority, public, private, peers: peers.map(PeerTls) })
     }
 
     /// Checks the files that the settings name.
@@ -61,10 +67,29 @@ impl Certificates {
         for reason in unchanged.iter().filter_map(|(listener, _, same)| accepted(listener, same).err()) {
             tracing::warn!(%reason, "a certificate in force is not valid");
         }
-        changed.iter().try_for_each(|(listener, _, new)| accepted(listener, new))?;
+        for (listener, acceptor, new) in &changed {
+            accepted(listener, new)?;
+            let [old, new] = [&*acceptor.identity(), new].map(|it| objections(config, listener, it));
+            if new.len() > old.len() {
+                return Err(ConfigError { origin: String::new(), message: new.join("; ") });
+            }
+        }
         let listeners = changed.iter().map(|(listener, ..)| *listener).collect();
         changed.into_iter().for_each(|(_, acceptor, new)| acceptor.replace(new));
         Ok(listeners)
+    }
+
+    /// Why clients or peers would refuse the certificates in force.
+    pub(crate) fn objections(&self, config: &Config) -> Vec<String> {
+        self.acceptors()
+            .filter_map(|(listener, acceptor)| Some(objections(config, listener, &acceptor?.identity())))
+            .flatten()
+            .collect()
+    }
+
+    /// Whether clients must trust another authority than when the node started.
+    pub(crate) fn has_new_authority(&self) -> bool {
+        self.public.as_ref().is_some_and(|it| it.identity().chain.authority() != self.first_authority)
     }
 
     /// Whether any listener has TLS.
@@ -74,7 +99,8 @@ impl Certificates {
 
     /// When each listener's certificate expires, in seconds since the Unix epoch.
     pub(crate) fn expiries(&self) -> impl Iterator<Item = (&'static str, i64)> {
-        self.acceptors().filter_map(|(listener, acceptor)| Some((listener, acceptor?.identity().expires_unix_s?)))
+        self.acceptors()
+            .filter_map(|(listener, acceptor)| Some((listener, acceptor?.identity().chain.expires_unix_s()?)))
     }
 
     /// The hosts for which the public certificate is valid, and its PEM if it is self-signed. The PEM is written anew, because the
@@ -83,8 +109,8 @@ impl Certificates {
         /// So many bytes make a line of 64 characters (RFC 7468).
         const LINE_BYTES: usize = 48;
         let identity = self.public.as_ref()?.identity();
-        let fields = Fields::of(&identity.certificate)?;
-        let lines: String = identity.certificate.chunks(LINE_BYTES).map(|line| STANDARD.encode(line) + "\n").collect();
+        let fields = Fields::of(identity.chain.own())?;
+        let lines: String = identity.chain.own().chunks(LINE_BYTES).map(|line| STANDARD.encode(line) + "\n").collect();
         let pem = format!("-----BEGIN CERTIFICATE-----\n{lines}-----END CERTIFICATE-----\n");
         Some((fields.hosts(), fields.is_self_signed().then_some(pem)))
     }
@@ -108,6 +134,15 @@ fn identities(config: &Config) -> Result<[Option<Identity>; 3], ConfigError> {
             .map_err(|error| ConfigError::of_file(&error))
     };
     Ok([read(0)?, read(1)?, read(2)?])
+}
+
+fn objections(config: &Config, listener: &str, identity: &Identity) -> Vec<String> {
+    let texts = match listener {
+        "peer" => Vec::from_iter(identity.refusal.clone()),
+        "public" => identity.chain.objections(&config.told_hosts()),
+        _ => identity.chain.objections(&[]),
+    };
+    texts.into_iter().map(|text| format!("`{listener}_tls_certificate` {text}")).collect()
 }
 
 fn accepted(listener: &str, identity: &Identity) -> Result<(), ConfigError> {

@@ -132,9 +132,15 @@ pub(crate) struct InitArgs {
     /// most 10 GiB
     #[arg(long, value_name = "TIME", value_parser = text::duration::parse, conflicts_with = "from")]
     pub(crate) history: Option<Duration>,
-    /// With --history: the directory of the archive, which all nodes must share. For a bucket, edit the configuration instead
+    /// With --history: the directory of the archive, which all nodes must share. For a bucket, use --settings instead
     #[arg(long, value_name = "DIR", requires = "history")]
     pub(crate) backup_directory: Option<PathBuf>,
+    /// A TOML file with further settings for all nodes, such as the table [backup]. Each node gets a copy of the files that it names
+    #[arg(long, value_name = "FILE", conflicts_with = "from")]
+    pub(crate) settings: Option<PathBuf>,
+    /// Each node's memory, such as 512MiB, or auto for the limit of its container or machine. It sizes all pools and caches
+    #[arg(long, value_name = "SIZE")]
+    pub(crate) memory: Option<String>,
     /// With --node: the port for connections between the nodes [default: 8082]
     #[arg(long, value_name = "PORT", requires = "node", conflicts_with = "nodes")]
     pub(crate) peer_port: Option<u16>,

@@ -6,32 +6,67 @@
 //! 3. [`mod@check`] checks ranges and dependencies between settings. Every error names the setting and where it was
 //!    set.
 
-use std::{net::SocketAddr, path::PathBuf, time::Duration};
+use std::{collections::BTreeSet, net::SocketAddr, path::PathBuf, time::Duration};
 
 use ipnet::IpNet;
+use node::data_dir::{DataDir, identity::has_safeguards};
 use state::bounds::{self, defaults};
 use uuid::Uuid;
 
 mod advertised;
 mod check;
+mod declaration;
 mod environment;
 pub(crate) mod file;
 pub(crate) mod log_filter;
+pub(crate) mod memory;
 mod setting;
 
 pub(crate) use environment::{ENVIRONMENT_PREFIX, Environment};
 use setting::Setting;
-pub(crate) use setting::{ADDRESS, BucketAddressing, Bytes, LogFormat, OnFollowerWrite, Raw, TimeOfDay, address};
+pub(crate) use setting::{
+    ADDRESS, BucketAddressing, Bytes, LogFormat, Memory, OnFollowerWrite, Raw, TimeOfDay, address,
+};
+
+/// The settings in which [`Config::recommended`] differs from the defaults.
+const SAFEGUARDS: [&str; 2] = ["resp_strict_select", "cache_overhead_bytes_max"];
+
+/// Whether the nodes of a cluster may differ in a setting.
+#[derive(PartialEq)]
+enum Reach {
+    Own,
+    /// The status names each difference.
+    Agreed,
+}
+
+/// The settings that a file, a variable or a flag has named. They make no difference between two configurations.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Named(BTreeSet<String>);
+
+impl PartialEq for Named {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
+}
+
+/// One setting, with its value as TOML.
+struct Line {
+    name: &'static str,
+    reach: Reach,
+    comment: &'static str,
+    value: String,
+}
 
 macro_rules! settings {
-    ($($(#[doc = $doc:expr])* $name:ident: $type:ty = $default:expr;)*) => {
+    ($($(#[doc = $doc:expr])* $reach:ident $name:ident: $type:ty = $default:expr;)*) => {
         /// All settings of a node.
         #[derive(Clone, Debug, PartialEq)]
-        pub(crate) struct Config { $($(#[doc = $doc])* pub(crate) $name: $type,)* }
+        pub(crate) struct Config { $($(#[doc = $doc])* pub(crate) $name: $type,)*
+            pub(crate) named: Named, }
 
         impl Default for Config {
             fn default() -> Self {
-                Self { $($name: $default,)* }
+                Self { $($name: $default,)* named: Named::default() }
             }
         }
 
@@ -57,15 +92,13 @@ macro_rules! settings {
                 [$((self.$name != other.$name).then_some(stringify!($name)),)*].into_iter().flatten().collect()
             }
 
-            /// Formats the settings as a TOML file, with each description as a comment.
-            pub(crate) fn to_toml(&self) -> String {
-                let mut toml = String::new();
-                $(
-                    $(toml += &format!("#{}\n", $doc);)*
-                    toml += &format!("{} = {}\n\n", stringify!($name), self.$name.to_toml());
-                )*
-                toml.truncate(toml.trim_end().len());
-                toml + "\n"
+            fn lines(&self) -> Vec<Line> {
+                vec![$(Line {
+                    name: stringify!($name),
+                    reach: Reach::$reach,
+                    comment: concat!($("#", $doc, "\n",)*),
+                    value: self.$name.to_toml(),
+                },)*]
             }
         }
     };
@@ -73,206 +106,216 @@ macro_rules! settings {
 
 settings! {
     /// The node's data directory. Only one process can use it at a time.
-    data_dir: PathBuf = "insidb-data".into();
+    Own data_dir: PathBuf = "insidb-data".into();
     /// The HTTP address for tenants. Port 0 picks a free port.
-    public_address: SocketAddr = SocketAddr::from(([127, 0, 0, 1], 8080));
+    Own public_address: SocketAddr = SocketAddr::from(([127, 0, 0, 1], 8080));
     /// The HTTP address for operators and metrics.
-    private_address: SocketAddr = SocketAddr::from(([127, 0, 0, 1], 8081));
+    Own private_address: SocketAddr = SocketAddr::from(([127, 0, 0, 1], 8081));
     /// The address for Redis clients. It uses TLS if public_tls_certificate is set. Empty: no Redis port.
-    resp_address: Option<SocketAddr> = None;
+    Own resp_address: Option<SocketAddr> = None;
     /// Whether a Redis connection whose SELECT was refused may use no database until a SELECT succeeds. Otherwise it
     /// goes on in the database that it had, and only FLUSHDB is refused. `insid init` and `insid dev` turn it on.
-    resp_strict_select: bool = false;
+    Agreed resp_strict_select: bool = false;
     /// The host:port at which clients reach resp_address, which Sentinels tell them. Set it behind NAT, in a container,
     /// or if resp_address is a wildcard. Empty: the same as resp_address.
-    resp_advertise: String = String::new();
+    Own resp_advertise: String = String::new();
     /// The address at which the node answers as a Redis Sentinel. It needs no password, and has the TLS and the permitted
     /// addresses of the Redis port. Empty: no Sentinel.
-    sentinel_address: Option<SocketAddr> = None;
+    Own sentinel_address: Option<SocketAddr> = None;
     /// The host:port at which clients reach sentinel_address. Empty: the same as sentinel_address.
-    sentinel_advertise: String = String::new();
-    /// The service names under which Sentinel lists the master. Use the same value on every node.
-    sentinel_names: Vec<String> = vec!["mymaster".to_owned()];
+    Own sentinel_advertise: String = String::new();
+    /// The service names under which Sentinel lists the master.
+    Agreed sentinel_names: Vec<String> = vec!["mymaster".to_owned()];
     /// PEM files of the public listener's certificate chain and key. Both empty: plain HTTP.
-    public_tls_certificate: Option<PathBuf> = None;
+    Own public_tls_certificate: Option<PathBuf> = None;
     /// See public_tls_certificate.
-    public_tls_key: Option<PathBuf> = None;
+    Own public_tls_key: Option<PathBuf> = None;
     /// PEM files of the private listener's certificate chain and key. Both empty: plain HTTP.
-    private_tls_certificate: Option<PathBuf> = None;
+    Own private_tls_certificate: Option<PathBuf> = None;
     /// See private_tls_certificate.
-    private_tls_key: Option<PathBuf> = None;
+    Own private_tls_key: Option<PathBuf> = None;
     /// The file with the instance secret, from which the root key is derived. The environment variable
     /// INSIDB_INSTANCE_SECRET overrides it.
-    instance_secret_file: Option<PathBuf> = None;
+    Own instance_secret_file: Option<PathBuf> = None;
     /// The file with the previous instance secret, while you rotate the secret. Its root key stays valid too.
-    instance_secret_previous_file: Option<PathBuf> = None;
+    Own instance_secret_previous_file: Option<PathBuf> = None;
 
     /// The address on which this node listens for the other nodes. Empty: a single node.
-    peer_address: Option<SocketAddr> = None;
+    Own peer_address: Option<SocketAddr> = None;
     /// The host:port at which the other nodes connect to this one. Empty: the same as peer_address.
-    peer_advertise: String = String::new();
+    Own peer_advertise: String = String::new();
     /// The peer addresses of this node's cluster, as in ["node1:8082", "node2:8082"]. If the list is empty, a node
     /// without a data directory founds a new cluster. Otherwise it joins, unless `insid init` or `founder` has made it
     /// the founder.
-    join: Vec<String> = Vec::new();
+    Own join: Vec<String> = Vec::new();
     /// For nodes that share one configuration: the address in `join` of the node that founds the cluster. That node
     /// founds it only if all others report that they have no data directory either, so the setting is safe to keep.
-    founder: String = String::new();
+    Own founder: String = String::new();
     /// The id of the cluster to join. Set it for a cluster made by `insid recover` or `insid restore`, which print this
     /// line. Empty: whichever cluster responds at `join`.
-    cluster_id: Option<Uuid> = None;
+    Own cluster_id: Option<Uuid> = None;
+    /// The host, or the peer address, of the node that should lead both stores while it is healthy. Choose the one next to your
+    /// applications. Empty: any node.
+    Agreed preferred_leader: String = String::new();
+    /// Holds the feature level and all formats, so that an upgrade can be taken back: 8 for the release before. 0: no hold.
+    Agreed feature_level_max: u32 = 0;
+    /// Whether a cluster that this node founds has the values of `insid init` as its defaults for resp_strict_select and
+    /// cache_overhead_bytes_max, on all its nodes. It has no effect on an existing cluster.
+    Own safeguards: bool = false;
     /// PEM files for mutual TLS between the nodes: this node's certificate, its key, and the authority that signed all
     /// nodes' certificates. All empty: no encryption, which is safe only on a private network.
-    peer_tls_certificate: Option<PathBuf> = None;
+    Own peer_tls_certificate: Option<PathBuf> = None;
     /// See peer_tls_certificate.
-    peer_tls_key: Option<PathBuf> = None;
+    Own peer_tls_key: Option<PathBuf> = None;
     /// See peer_tls_certificate.
-    peer_tls_ca: Option<PathBuf> = None;
+    Own peer_tls_ca: Option<PathBuf> = None;
     /// How a follower handles a write: "forward" passes it to the leader, and "redirect" responds 307 with the leader's
-    /// URL. Many clients, including curl and Python's requests, drop the API key on a redirect. Use the same value on
-    /// every node.
-    on_follower_write: OnFollowerWrite = OnFollowerWrite::Forward;
+    /// URL. Many clients, including curl and Python's requests, drop the API key on a redirect.
+    Agreed on_follower_write: OnFollowerWrite = OnFollowerWrite::Forward;
     /// The URL at which clients reach this node, as in "https://db1.example:8080". Followers redirect to it. Empty:
     /// derived from public_address.
-    public_url: String = String::new();
+    Own public_url: String = String::new();
     /// How long the Cache may lack a leader with a majority before it is discarded and restarts empty.
-    cache_reset_after_ms: u64 = 3_000;
+    Agreed cache_reset_after_ms: u64 = 3_000;
 
-    /// The maximum size of a key, and of a value: up to 16777216. Use the same value on every node. To give only some API keys
+    /// The node's memory, as in "512MiB", or "auto" for the limit of its container or else the machine's. It sizes all pools and
+    /// caches that are not set by name. In a file that lists them all, those at their defaults count as not set. Empty: no budget.
+    Own memory: Memory = Memory::Unset;
+    /// The maximum size of a key, and of a value: up to 16777216. To give only some API keys
     /// larger values, leave it, and run `insic limits set NAME --max-value-size 16MiB`.
-    max_value_size: Bytes<usize> = Bytes(bounds::VALUE_BYTES_MAX_DEFAULT);
+    Agreed max_value_size: Bytes<usize> = Bytes(bounds::VALUE_BYTES_MAX_DEFAULT);
     /// The maximum bytes of keys and values in the Cache. At the limit, keys are evicted from tenants that allow
     /// eviction. If that frees too little, the Cache refuses new data (503 memory_full).
-    cache_bytes_max: Bytes<u64> = Bytes(1 << 30);
+    Agreed cache_bytes_max: Bytes<u64> = Bytes(1 << 30);
     /// How much memory the Cache may take beyond cache_bytes_max, for the overhead of its rows and indexes. Near that
     /// bound, the largest tenants lose keys or are refused first. 0: no bound. `insid init` and `insid dev` set 1 GiB.
-    cache_overhead_bytes_max: Bytes<u64> = Bytes(0);
+    Agreed cache_overhead_bytes_max: Bytes<u64> = Bytes(0);
     /// The maximum bytes of Value Store writes that wait in memory for a checkpoint. Above it, writes slow down.
-    values_dirty_bytes_max: Bytes<u64> = Bytes(256 << 20);
+    Own values_dirty_bytes_max: Bytes<u64> = Bytes(256 << 20);
     /// The size of the read cache for the Value Store's files.
-    values_page_cache_bytes: Bytes<usize> = Bytes(256 << 20);
+    Own values_page_cache_bytes: Bytes<usize> = Bytes(256 << 20);
     /// The maximum time between two checkpoints of the Value Store.
-    checkpoint_interval_ms: u64 = 60_000;
+    Own checkpoint_interval_ms: u64 = 60_000;
     /// A checkpoint starts when this many bytes wait to be written. After a crash, a node may have to replay about 1.5
     /// times as much from the log.
-    checkpoint_bytes: Bytes<u64> = Bytes(48 << 20);
+    Own checkpoint_bytes: Bytes<u64> = Bytes(48 << 20);
     /// The minimum size of a Raft log segment. It is raised to fit the largest batch of writes: 4.3 MiB, or 12 times
     /// max_value_size, and grows for an API key with larger values. One more segment is always preallocated.
-    log_segment_bytes: Bytes<u64> = Bytes(16 << 20);
+    Own log_segment_bytes: Bytes<u64> = Bytes(16 << 20);
     /// How much of the Raft log a cluster keeps from before the last checkpoint. A node that has missed less than this
     /// catches up from the log. Otherwise it receives a snapshot of the whole store.
-    log_tail_bytes: Bytes<u64> = Bytes(consensus::log::disk::TAIL_BYTES_DEFAULT);
+    Own log_tail_bytes: Bytes<u64> = Bytes(consensus::log::disk::TAIL_BYTES_DEFAULT);
 
     /// The maximum requests in flight, counted separately for tenants and operators. Further requests get 503. One API
     /// key may hold no more of this limit, or of the next two, than it leaves free for others.
-    requests_in_flight_max: usize = 4_096;
+    Own requests_in_flight_max: usize = 4_096;
     /// The maximum bytes of request bodies in flight. Further requests get 503.
-    body_bytes_in_flight_max: Bytes<usize> = Bytes(256 << 20);
+    Own body_bytes_in_flight_max: Bytes<usize> = Bytes(256 << 20);
     /// The maximum bytes of responses that clients have not read yet. Above it, requests with a large response get 503.
-    answer_bytes_in_flight_max: Bytes<usize> = Bytes(256 << 20);
+    Own answer_bytes_in_flight_max: Bytes<usize> = Bytes(256 << 20);
     /// The maximum bytes that running requests need to compute: members that they read, scripts, parsed JSON.
-    work_bytes_in_flight_max: Bytes<usize> = Bytes(2 << 30);
+    Own work_bytes_in_flight_max: Bytes<usize> = Bytes(2 << 30);
     /// The maximum connections on each listener. A reserve of an eighth more is kept for tenants that have few.
-    connections_max: usize = 8_192;
+    Own connections_max: usize = 8_192;
     /// The maximum pages of keys that are sent at once. A further iterate request waits for up to a second.
-    scans_max: usize = 64;
+    Own scans_max: usize = 64;
     /// The maximum open watches of one API key on this node. Each also counts against connections_max.
-    watches_max: usize = 1_000;
+    Own watches_max: usize = 1_000;
 
     /// The time limit for one backup, whether scheduled or made by `insic backup`.
-    backup_time_max_ms: u64 = 14_400_000;
-    /// The interval of scheduled backups, as in "6h" or "1d". Empty: no scheduled backups. Use the same value on every
-    /// node. Settings that begin with backup_ may also go, without that prefix, into a table [backup] at the end of the
+    Own backup_time_max_ms: u64 = 14_400_000;
+    /// The interval of scheduled backups, as in "6h" or "1d". Empty: no scheduled backups.
+    /// Settings that begin with backup_ may also go, without that prefix, into a table [backup] at the end of the
     /// file.
-    backup_every: Option<Duration> = None;
+    Agreed backup_every: Option<Duration> = None;
     /// The time of day, in UTC, from which backup_every is counted.
-    backup_at: TimeOfDay = TimeOfDay::default();
+    Agreed backup_at: TimeOfDay = TimeOfDay::default();
     /// The number of scheduled backups to keep. Older ones are deleted once a new one is complete.
-    backup_keep: usize = 7;
+    Agreed backup_keep: usize = 7;
     /// For how long every second stays restorable, as in "7d". The log is then archived beside the backups, and all nodes must
     /// share their destination. Empty: no history.
-    backup_history: Option<Duration> = None;
+    Agreed backup_history: Option<Duration> = None;
     /// The size of the history's backups and log at which its oldest part is deleted early. 0: no bound.
-    backup_history_bytes_max: Bytes<u64> = Bytes(0);
+    Agreed backup_history_bytes_max: Bytes<u64> = Bytes(0);
     /// How much log a node keeps while the destination is away: at most half of its free disk space. Beyond that, the history
     /// has a gap.
-    backup_backlog_bytes_max: Bytes<u64> = Bytes(4 << 30);
+    Own backup_backlog_bytes_max: Bytes<u64> = Bytes(4 << 30);
     /// The age public keys for which scheduled backups and the archive are encrypted, as in ["age1…"]. Empty: no encryption.
-    backup_recipients: Vec<String> = Vec::new();
+    Agreed backup_recipients: Vec<String> = Vec::new();
     /// The file with the age secret key of a recipient. Without it, the nodes cannot restore a tenant from an encrypted archive.
-    backup_identity_file: Option<PathBuf> = None;
+    Own backup_identity_file: Option<PathBuf> = None;
     /// The directory for scheduled backups, on whichever node is the leader. Set this or backup_bucket.
-    backup_directory: Option<PathBuf> = None;
+    Own backup_directory: Option<PathBuf> = None;
     /// The S3-compatible bucket for scheduled backups, as in "s3://name/folder".
-    backup_bucket: String = String::new();
+    Agreed backup_bucket: String = String::new();
     /// URL of the bucket's service, as in "https://s3.example:9000". Empty: Amazon S3.
-    backup_endpoint: String = String::new();
+    Agreed backup_endpoint: String = String::new();
     /// How requests address the bucket: "path" (s3.example/name) or "virtual-host" (name.s3.example).
-    backup_addressing: BucketAddressing = BucketAddressing::Path;
+    Own backup_addressing: BucketAddressing = BucketAddressing::Path;
     /// The bucket's region.
-    backup_region: String = "us-east-1".to_owned();
+    Own backup_region: String = "us-east-1".to_owned();
     /// File that sets aws_access_key_id and aws_secret_access_key, as for the AWS tools. It is read for each backup.
-    backup_credentials_file: Option<PathBuf> = None;
+    Own backup_credentials_file: Option<PathBuf> = None;
     /// PEM file of the certificate authorities to trust for backup_endpoint. Empty: those of the system.
-    backup_ca_file: Option<PathBuf> = None;
+    Own backup_ca_file: Option<PathBuf> = None;
 
     /// The request line and headers must arrive within this time from their first byte.
-    header_timeout_ms: u64 = 10_000;
+    Own header_timeout_ms: u64 = 10_000;
     /// An idle connection is closed after this time, unless it is an authenticated Redis connection.
-    idle_timeout_ms: u64 = 75_000;
+    Own idle_timeout_ms: u64 = 75_000;
     /// A request's body must not pause for longer than this.
-    body_stall_timeout_ms: u64 = 10_000;
+    Own body_stall_timeout_ms: u64 = 10_000;
     /// A request's body must arrive within this time.
-    body_timeout_ms: u64 = 60_000;
+    Own body_timeout_ms: u64 = 60_000;
     /// The time limit for executing a request, counted from its last byte.
-    request_timeout_ms: u64 = 10_000;
+    Own request_timeout_ms: u64 = 10_000;
     /// A client that reads nothing of its response for this long is disconnected.
-    write_timeout_ms: u64 = 30_000;
+    Own write_timeout_ms: u64 = 30_000;
     /// The time limit for a TLS handshake.
-    tls_handshake_timeout_ms: u64 = 10_000;
+    Own tls_handshake_timeout_ms: u64 = 10_000;
     /// At a shutdown, requests in flight have this long to finish.
-    shutdown_timeout_ms: u64 = timing::SHUTDOWN_TIMEOUT_DEFAULT.as_millis() as u64;
+    Own shutdown_timeout_ms: u64 = timing::SHUTDOWN_TIMEOUT_DEFAULT.as_millis() as u64;
     /// At a shutdown, /readyz fails for this long while the node still serves, so that load balancers switch to other
     /// nodes.
-    drain_ms: u64 = 0;
+    Own drain_ms: u64 = 0;
     /// The exit code for failures that a restart cannot fix: a removed node, a copied or damaged data directory, or a
     /// failed sync or checkpoint.
-    attention_exit_code: u32 = 1;
+    Own attention_exit_code: u32 = 1;
 
     /// The rate limit of a new API key, in data operations per second. The node that creates a key applies its own
-    /// new_key_ settings, so use the same values on every node. `insic limits set` changes the limits of one key.
-    new_key_rate_per_second: u64 = defaults::RATE_PER_SECOND;
+    /// new_key_ settings. `insic limits set` changes the limits of one key.
+    Agreed new_key_rate_per_second: u64 = defaults::RATE_PER_SECOND;
     /// The Value Store quota of a new API key, in bytes of keys and values.
-    new_key_bytes_on_disk: Bytes<u64> = Bytes(defaults::BYTES_ON_DISK);
+    Agreed new_key_bytes_on_disk: Bytes<u64> = Bytes(defaults::BYTES_ON_DISK);
     /// The Cache quota of a new API key, in bytes of keys and values.
-    new_key_bytes_in_memory: Bytes<u64> = Bytes(defaults::BYTES_IN_MEMORY);
+    Agreed new_key_bytes_in_memory: Bytes<u64> = Bytes(defaults::BYTES_IN_MEMORY);
 
     /// The rate limit for each client address, in Value Store requests per second. 0: no limit.
-    address_rate_values: u32 = 0;
+    Agreed address_rate_values: u32 = 0;
     /// The rate limit for each client address, in Cache requests per second. 0: no limit.
-    address_rate_cache: u32 = 0;
+    Agreed address_rate_cache: u32 = 0;
     /// The rate limit for each client address, in requests per second to all other routes. 0: no limit.
-    address_rate_system: u32 = 0;
+    Agreed address_rate_system: u32 = 0;
     /// The networks from which clients may connect, as in ["10.0.0.0/8", "127.0.0.1/32"]. Empty: all.
-    permitted_ips: Vec<IpNet> = Vec::new();
+    Agreed permitted_ips: Vec<IpNet> = Vec::new();
     /// The networks of proxies whose X-Forwarded-For header is trusted.
-    trusted_proxies: Vec<IpNet> = Vec::new();
+    Agreed trusted_proxies: Vec<IpNet> = Vec::new();
     /// The origins whose web pages may call the public listener, as in ["https://app.example"]. Empty: none.
-    cors_origins: Vec<String> = Vec::new();
+    Agreed cors_origins: Vec<String> = Vec::new();
     /// Whether the public listener serves the web console too, without the operators' screens. The private listener
     /// always serves it.
-    public_console: bool = false;
+    Agreed public_console: bool = false;
 
     /// The log level: error, warn, info, debug, trace or off. Modules can have their own, as in
     /// "info,server::http=debug". The environment variable RUST_LOG overrides it.
-    log_level: String = "info".to_owned();
+    Own log_level: String = "info".to_owned();
     /// The log format: "text", "json", or "auto" for text on a terminal and JSON elsewhere.
-    log_format: LogFormat = LogFormat::Auto;
+    Own log_format: LogFormat = LogFormat::Auto;
     /// The number of tenants that have Prometheus metrics of their own: those with the most requests and processor time at
     /// this node in the last hour. /metrics needs no key and shows their names. 0: none.
-    metrics_tenants_max: usize = 20;
+    Own metrics_tenants_max: usize = 20;
     /// A request that takes this long enters its tenant's slow log. 0: every request.
-    slow_request_ms: u64 = 10;
+    Own slow_request_ms: u64 = 10;
 }
 
 /// An invalid setting, and where it was set.
@@ -297,8 +340,50 @@ impl ConfigError {
 pub(crate) type Flags<'a> = [(&'a str, &'a str, Option<String>)];
 
 impl Config {
+    /// Formats the settings in effect as TOML, with each description as a comment.
+    pub(crate) fn to_toml(&self) -> String {
+        self.format(|_| false)
+    }
+
+    /// The same for a node's file, which must not name the settings that follow from others.
+    pub(crate) fn to_file(&self) -> String {
+        self.format(|name| {
+            self.is_sized(name) || (self.safeguards && SAFEGUARDS.contains(&name) && !self.is_named(name))
+        })
+    }
+
+    fn format(&self, is_derived: impl Fn(&str) -> bool) -> String {
+        let format = |Line { name, reach, comment, value }| {
+            let note = if reach == Reach::Agreed { "# All nodes must agree.\n" } else { "" };
+            format!("{comment}{note}{}{name} = {value}\n", if is_derived(name) { "# " } else { "" })
+        };
+        Vec::from_iter(self.lines().into_iter().map(format)).join("\n")
+    }
+
+    fn is_named(&self, name: &str) -> bool {
+        self.named.0.contains(name)
+    }
+
+    /// Takes the defaults of the data directory's cluster, if that has the safeguards.
+    pub(crate) fn follow_cluster(&mut self) {
+        // The node's start reports a damaged directory.
+        if DataDir::cluster_id(&self.data_dir).is_ok_and(|id| id.as_ref().is_some_and(has_safeguards)) {
+            self.add_safeguards();
+        }
+    }
+
+    /// Takes the recommended values, unless the settings are named or sized.
+    pub(crate) fn add_safeguards(&mut self) {
+        let [select, overhead] = SAFEGUARDS.map(|name| !self.is_named(name) && !self.is_sized(name));
+        self.resp_strict_select |= select;
+        if overhead {
+            self.cache_overhead_bytes_max = Self::recommended().cache_overhead_bytes_max;
+        }
+    }
+
     /// Sets one setting by its name.
     fn apply(&mut self, name: &str, raw: &Raw<'_>, origin: impl FnOnce() -> String) -> Result<(), ConfigError> {
+        self.named.0.insert(name.to_owned());
         match self.set(name, raw) {
             Some(Ok(())) => Ok(()),
             Some(Err(expected)) => {
@@ -334,13 +419,13 @@ impl Config {
         Ok(())
     }
 
-    /// Checks the final settings, after all overrides.
+    /// Sizes the pools by `memory` and checks the final settings, after all overrides.
     ///
     /// # Errors
     /// The first invalid setting, with the variable or flag that set it. The file's own settings were checked when it
     /// was read.
-    pub(crate) fn check_all(&self, environment: &Environment, flags: &Flags<'_>) -> Result<(), ConfigError> {
-        self.check().map_err(|(name, fault)| {
+    pub(crate) fn settle(&mut self, environment: &Environment, flags: &Flags<'_>) -> Result<(), ConfigError> {
+        self.size_pools().and_then(|()| self.check()).map_err(|(name, fault)| {
             let flag = flags.iter().find(|(_, setting, value)| *setting == name && value.is_some());
             let origin = match flag {
                 Some((flag, ..)) => (*flag).to_owned(),
@@ -373,6 +458,9 @@ mod tests {
     fn the_shipped_file_shows_every_default() {
         let head = SHIPPED.split_inclusive("\n\n").next().unwrap();
         let expected = format!("{head}{}", Config::default().to_toml());
+        if std::env::var_os("INSIDB_UPDATE_DOCS").is_some() {
+            return std::fs::write(concat!(env!("CARGO_MANIFEST_DIR"), "/../../config/insid.toml"), expected).unwrap();
+        }
         assert_eq!(SHIPPED, expected, "config/insid.toml is not what Config::default() says");
         assert_eq!(file::parse(SHIPPED, "insid.toml", "".as_ref()).unwrap(), Config::default());
         assert_eq!(Config::default().check(), Ok(()));

@@ -137,7 +137,8 @@ impl Embedded {
         destination: Option<Arc<dyn archive::Destination>>,
     ) -> anyhow::Result<Self> {
         let World { disk, env, network, address } = world;
-        let config = config::file::parse(settings, "the settings", Path::new("/"))?;
+        let mut config = config::file::parse(settings, "the settings", Path::new("/"))?;
+        config.settle(&Default::default(), &[])?;
         let secret = InstanceSecret::new(secret, "the secret")?;
         let metrics = Metrics::new(env.clone(), Counter::default());
         let token = secret.peer_token(DataDir::cluster_id(&config.data_dir)?);
@@ -150,7 +151,7 @@ impl Embedded {
         // Use the configured segment size without the usual minimum, so that even a short simulation has many segments.
         options.log_segment_bytes = config.log_segment_bytes.0;
         let node = Node::start(options).await?;
-        let reloader = Arc::new(Reloader::new(&config, None, Certificates::default(), None));
+        let reloader = Arc::new(Reloader::new(&config, &secret, None, Certificates::default(), None));
         let app = server::options::app(
             &config,
             &node,

@@ -11,6 +11,7 @@
 
 mod backups;
 mod certificates;
+mod checkup;
 mod cli;
 mod commands;
 mod config;

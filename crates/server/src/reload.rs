@@ -6,19 +6,14 @@
 //! 3. Certificates are also reloaded automatically, once their files have changed and then stayed the same for one
 //!    poll.
 
-use std::{
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
+use api::findings::Finding;
 use arc_swap::ArcSwap;
 use consensus::env::{self, Env};
 use http::{
     cors::Origins,
-    settings::{Changes, Listeners, Settings},
+    settings::{Changes, Examined, Listeners, Settings},
 };
 use parking_lot::Mutex;
 use service::admission::addresses::Networks;
@@ -26,7 +21,9 @@ use tokio::{signal::unix::Signal, time::sleep};
 
 use crate::{
     certificates::{self, Certificates},
+    checkup::Checkup,
     config::{Config, ConfigError, log_filter},
+    secret::InstanceSecret,
     telemetry::LogFilter,
 };
 
@@ -53,7 +50,9 @@ pub(crate) struct Reloader {
     log_filter: Option<LogFilter>,
     /// The contents of the current and the previous instance secret's file at startup.
     secrets: [Option<Vec<u8>>; 2],
-    has_failed: AtomicBool,
+    checkup: Checkup,
+    /// Why the last reload has failed.
+    failure: Mutex<Option<String>>,
 }
 
 impl Settings for Reloader {
@@ -62,7 +61,7 @@ impl Settings for Reloader {
     }
 
     fn has_reload_failed(&self) -> bool {
-        self.has_failed.load(Ordering::Relaxed)
+        self.failure.lock().is_some()
     }
 
     fn certificate_expiries(&self) -> Vec<(&'static str, i64)> {
@@ -80,11 +79,23 @@ impl Settings for Reloader {
     fn warnings(&self) -> Vec<String> {
         self.warnings.clone()
     }
+
+    fn examine(&self) -> Examined {
+        let config = self.in_force.lock().clone();
+        let mut findings = self.checkup.findings(&config, &self.certificates);
+        findings.extend(
+            self.failure.lock().iter().map(|reason| {
+                (Finding::ReloadFailed, format!("has refused its new settings or certificate: {reason}."))
+            }),
+        );
+        Examined { agreed: config.agreed(), would_found: config.declaration().would_found, findings }
+    }
 }
 
 impl Reloader {
     pub(crate) fn new(
         config: &Config,
+        secret: &InstanceSecret,
         source: Option<Source>,
         certificates: Certificates,
         log_filter: Option<LogFilter>,
@@ -107,8 +118,14 @@ impl Reloader {
             cors_origins,
             log_filter,
             secrets: secrets(config),
-            has_failed: AtomicBool::new(false),
+            checkup: Checkup::new(config, secret),
+            failure: Mutex::default(),
         }
+    }
+
+    /// Call it once the data directory exists.
+    pub(crate) fn follow_cluster(&self) {
+        self.in_force.lock().follow_cluster();
     }
 
     pub(crate) fn networks(&self) -> Arc<ArcSwap<Networks>> {
@@ -151,7 +168,7 @@ impl Reloader {
     }
 
     fn note<T>(&self, outcome: Result<T, ConfigError>) -> Result<T, ConfigError> {
-        self.has_failed.store(outcome.is_err(), Ordering::Relaxed);
+        *self.failure.lock() = outcome.as_ref().err().map(ToString::to_string);
         outcome.inspect_err(|reason| tracing::error!(%reason, "nothing was reloaded"))
     }
 

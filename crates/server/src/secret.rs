@@ -115,6 +115,11 @@ impl InstanceSecret {
         write_durably(dir, SECRET_FILE, self.text.as_bytes())
     }
 
+    /// Whether it could be guessed. 16 random bytes are long enough in any encoding.
+    pub(crate) fn is_short(&self) -> bool {
+        self.text.len() < 22
+    }
+
     /// The root key: base64 of the lower-case hex of SHA-256(secret), the convention of InsiDB deployments.
     pub(crate) fn root_key(&self) -> String {
         root_key(&self.text)

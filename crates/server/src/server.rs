@@ -100,7 +100,8 @@ pub(crate) fn run(start: Start) -> anyhow::Result<()> {
     let values = runtime("insid-values", GROUP_THREADS)?;
     let cache = runtime("insid-cache", GROUP_THREADS)?;
     let peers = runtime("insid-peers", PEER_THREADS)?;
-    let requests = (0..processors()).map(|_| runtime("insid-http", 1)).collect::<anyhow::Result<Vec<_>>>()?;
+    let requests =
+        (0..processors(&start.config)).map(|_| runtime("insid-http", 1)).collect::<anyhow::Result<Vec<_>>>()?;
     let operators = runtime("insid-operators", OPERATOR_THREADS)?;
     let metrics = Metrics::new(env.clone(), log.dropped_events());
     let handle = |runtime: &Runtime| runtime.handle().clone();
@@ -149,17 +150,17 @@ async fn serve(
     log_filter: LogFilter,
 ) -> anyhow::Result<()> {
     let Runtimes { node: of_node, requests, operators } = runtimes;
-    let Start { config, source, schedule, manager, secret, certificates, announce, stops_with_stdin, needs_resp } =
+    let Start { mut config, source, schedule, manager, secret, certificates, announce, stops_with_stdin, needs_resp } =
         start;
     let stdin = if stops_with_stdin { Some(end_of_stdin(&*env)?) } else { None };
     let mut signals = Signals::new(stdin)?;
-    let reloader = Arc::new(Reloader::new(&config, source, certificates.clone(), Some(log_filter)));
+    let reloader = Arc::new(Reloader::new(&config, &secret, source, certificates.clone(), Some(log_filter)));
     operators.spawn(reloader.clone().follow_signal(hangups()?, env.clone()));
     if certificates.is_any() {
         operators.spawn(reloader.clone().follow_files(env.clone()));
     }
-    let attention = |reason| needs_attention(&config, reason);
-    let token = secret.peer_token(DataDir::cluster_id(&config.data_dir).map_err(attention)?.or(config.cluster_id));
+    let cluster_id = DataDir::cluster_id(&config.data_dir).map_err(|reason| needs_attention(&config, reason))?;
+    let token = secret.peer_token(cluster_id.or(config.cluster_id));
     if !DataDir::exists(&config.data_dir) {
         manager.started("looking for its cluster");
         tokio::select! {
@@ -167,6 +168,9 @@ async fn serve(
             () = signals.next() => return stopped_while_starting(),
         }
     }
+    config.follow_cluster();
+    reloader.follow_cluster();
+    let attention = |reason| needs_attention(&config, reason);
     let public = bind("public_address", config.public_address)?;
     let private = {
         // A tokio listener is polled by the runtime in which it was created.
@@ -183,7 +187,7 @@ async fn serve(
     platform::note_executable();
     let connections_max = open_files::connections_max(
         open_files::raise_limit(),
-        (has_peers, processors()),
+        (has_peers, processors(&config)),
         listeners,
         config.connections_max,
     );
@@ -264,7 +268,7 @@ async fn serve(
         Threads::new([operators.clone()]),
     ));
     let mut housekeeping = JoinSet::new();
-    housekeeping.spawn(run_periodic_tasks(app.service.clone()));
+    housekeeping.spawn(run_periodic_tasks(app.service.clone(), processors(&config)));
     let dismissing = redis.clone();
     housekeeping.spawn(async move { dismissing.dismiss_connections().await });
     if let Some(sentinel) = &sentinel {

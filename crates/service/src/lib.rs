@@ -141,6 +141,8 @@ pub struct Service {
     accessed: AccessedKeys,
     invalid_keys: throttle::Throttle,
     reclaimer: reclaim::Reclaimer,
+    /// The largest command that fits every member's budget of memory, or 0 if none has one.
+    command_bytes_max: AtomicU64,
     signals: streams::Signals,
     kept_views: kept_view::KeptViews,
     lost_touch: touch::LostTouch,
@@ -172,6 +174,7 @@ impl Service {
             accessed: AccessedKeys::default(),
             invalid_keys: throttle::Throttle::default(),
             reclaimer: reclaim::Reclaimer::default(),
+            command_bytes_max: AtomicU64::new(0),
             signals: streams::Signals::default(),
             kept_views: kept_view::KeptViews::default(),
             lost_touch: touch::LostTouch::default(),

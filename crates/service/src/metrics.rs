@@ -52,13 +52,19 @@ struct ByStatus {
     status: u16,
 }
 
-/// A histogram of the Raft log's fsync latency. Clones share the histogram.
+/// So many syncs tell how fast the disk is now.
+const RECENT_SYNCS: usize = 9;
+
+/// A histogram of the Raft log's fsync latency, and the recent times. Clones share both.
 #[derive(Clone, Debug)]
-struct LogLatency(Histogram);
+struct LogLatency(Histogram, Arc<Mutex<[Duration; RECENT_SYNCS]>>);
 
 impl Observer for LogLatency {
     fn synced(&self, took: Duration, _bytes: usize, _records: usize) {
         self.0.observe(took.as_secs_f64());
+        let mut recent = self.1.lock();
+        recent.rotate_right(1);
+        recent[0] = took;
     }
 }
 
@@ -119,7 +125,7 @@ impl Metrics {
         let redis_connections = register(&mut registry, "redis_connections", "Connections of Redis clients");
         let limits: Family<Label, Counter> =
             register(&mut registry, "rate_limited", "Requests refused by a rate limit");
-        let log_latency = LogLatency(histogram(20e-6, 18));
+        let log_latency = LogLatency(histogram(20e-6, 18), Arc::default());
         registry.register("log_events_dropped", "Log events that nobody read in time", dropped_log_events);
         registry.register_with_unit("log_fsync", "Syncs of the log", Unit::Seconds, log_latency.0.clone());
         let gauges = Gauges::register(&mut registry);
@@ -159,6 +165,12 @@ impl Metrics {
     /// Returns the observer that records the Raft log's fsync latency.
     pub fn log_observer(&self) -> Arc<dyn Observer> {
         Arc::new(self.log_latency.clone())
+    }
+
+    /// The median time of the log's recent syncs.
+    pub fn sync_time(&self) -> Duration {
+        let mut recent = *self.log_latency.1.lock();
+        *recent.select_nth_unstable(RECENT_SYNCS / 2).1
     }
 
     /// Counts one answered request.

@@ -62,7 +62,7 @@ struct Victim {
 }
 
 impl Service {
-    /// Keeps telling the Cache the sum of the quotas, for which it holds memory back, and the log the size of the largest
+    /// Keeps telling the Cache the members' capacity and the sum of the quotas, for which it holds memory back, and the log the size of the largest
     /// value. Never returns.
     pub async fn report_quotas(&self) {
         let (mut summed_version, mut sum_bytes) = (None, 0);
@@ -74,6 +74,10 @@ impl Service {
                 if let Ok(bytes @ 1..) = self.values.local().highest_value_limit() {
                     self.values.expect_commands(bytes);
                 }
+            }
+            if let Some(capacity) = self.peer_service().declarations().ok().and_then(|all| all.capacity()) {
+                self.command_bytes_max.store(capacity.command_bytes.unwrap_or(0), Ordering::Relaxed);
+                self.cache().iter().for_each(|cache| cache.group.set_capacity(capacity));
             }
             self.cache().iter().for_each(|cache| cache.group.set_quotas(sum_bytes));
             sleep(QUOTAS_INTERVAL).await;

@@ -5,7 +5,11 @@
 //! 3. The command is submitted, and submitted again while keys must be removed for it to fit.
 //! 4. Its outcome becomes a [`Written`] or a [`WriteError`].
 
-use std::{iter, slice, sync::Arc, time::Duration};
+use std::{
+    iter, slice,
+    sync::{Arc, atomic::Ordering::Relaxed},
+    time::Duration,
+};
 
 use consensus::{OnFollower, WriteHold};
 use state::{
@@ -322,6 +326,13 @@ impl Admitted<'_> {
     }
 
     async fn submit(&self, command: Command) -> Result<Outcome, Error> {
+        if let bytes_max @ 1.. = self.service.command_bytes_max.load(Relaxed)
+            && command.weight_bytes() as u64 > bytes_max
+        {
+            return Err(Error::TooLarge(format!(
+                "the writes exceed the {bytes_max} bytes that the smallest node's `memory` allows; nothing was done"
+            )));
+        }
         let (values, deadline) = (&self.service.values, self.deadline);
         let outcome = match (&self.cache, self.hold) {
             (None, None) => values.submit_as(command, deadline, self.on_follower).await,

@@ -59,6 +59,7 @@ use crate::{
     outcome::{Done, Fault, Outcome, Rejection},
     query::Reader,
     rows::{Abort, Rows},
+    settings::Declarations,
     snapshot,
 };
 
@@ -371,7 +372,12 @@ impl<'a, E: Engine> Applying<'a, E> {
         let (store, rows) = (self.next.store, &mut self.rows);
         let decided = match command {
             Command::Writes(_) => Err(Rejection::WrongGroup.into()),
-            Command::NoteBackup(_) if store != Store::Values => Err(Rejection::WrongGroup.into()),
+            Command::Declare(_) | Command::NoteBackup(_) if store != Store::Values => Err(Rejection::WrongGroup.into()),
+            Command::Declare(declare) => {
+                let declared: Declarations = rows.load(&row::DECLARATIONS.key())?.unwrap_or_default();
+                rows.store(&row::DECLARATIONS.key(), &declared.with((**declare).clone()))?;
+                Ok(Done::Accepted)
+            }
             Command::NoteBackup(last) => {
                 rows.store(&row::LAST_BACKUP.key(), last).map(|()| Done::Accepted).map_err(Abort::from)
             }

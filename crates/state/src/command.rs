@@ -19,6 +19,7 @@ use crate::{
     kv::Key,
     moves::Move,
     restore,
+    settings::Declare,
     space::Space,
 };
 
@@ -69,6 +70,8 @@ pub enum Command {
     Reclaim(Reclaim),
     /// Records that a scheduled backup was stored (`values` group only).
     NoteBackup(LastBackup),
+    /// Records a node's settings (`values` group only). Needs feature level 9.
+    Declare(Box<Declare>),
     /// One step of a tenant's move between two clusters.
     Move(Box<Move>),
     /// One step of the archive or of a scrub (`values` group only). Needs feature level 8.
@@ -340,6 +343,9 @@ impl Command {
             Self::Move(step) => OVERHEAD_BYTES + step.weight_bytes(),
             Self::History(step) => OVERHEAD_BYTES + step.weight_bytes(),
             Self::Restore(step) => OVERHEAD_BYTES + step.weight_bytes(),
+            Self::Declare(declare) => {
+                declare.declaration.texts.values().map(|text| OVERHEAD_BYTES + 2 * text.len()).sum()
+            }
             Self::NoteBackup(_)
             | Self::Flush(_)
             | Self::FlushLazily(_)

@@ -42,6 +42,7 @@ use crate::{
     moves::Move,
     outcome::{Accepted, Done, Outcome, Refusal, Rejection, WriteOutcome, WritesOutcome},
     restore,
+    settings::Declare,
     space::Space,
 };
 
@@ -73,6 +74,7 @@ enum CommandForm<'a> {
     History(Cow<'a, Box<history::Step>>),
     Restore(Cow<'a, Box<restore::Step>>),
     FlushOnce { flush: Flush, space: Space, is_lazy: bool, once: Once },
+    Declare(Cow<'a, Box<Declare>>),
 }
 
 /// The fields that all forms of [`Writes`] begin with.
@@ -248,6 +250,7 @@ impl Serialize for Command {
             Self::Accessed(keys) => CommandForm::Accessed(Borrowed(keys)),
             Self::Evict(step) => CommandForm::Evict(Borrowed(step)),
             Self::Reclaim(step) => CommandForm::Reclaim(Borrowed(step)),
+            Self::Declare(declare) => CommandForm::Declare(Cow::Borrowed(declare)),
             Self::NoteBackup(last) => CommandForm::NoteBackup(*last),
             Self::Move(step) => CommandForm::Move(Borrowed(step)),
             Self::History(step) => CommandForm::History(Borrowed(step)),
@@ -318,6 +321,7 @@ impl<'de> Deserialize<'de> for Command {
             CommandForm::Accessed(keys) => Self::Accessed(keys.into_owned()),
             CommandForm::Evict(step) => Self::Evict(step.into_owned()),
             CommandForm::Reclaim(step) => Self::Reclaim(step.into_owned()),
+            CommandForm::Declare(declare) => Self::Declare(declare.into_owned()),
             CommandForm::NoteBackup(last) => Self::NoteBackup(last),
             CommandForm::Move(step) => Self::Move(step.into_owned()),
             CommandForm::History(step) => Self::History(step.into_owned()),

@@ -76,4 +76,5 @@ features! {
     9 FieldExpiry      "Fields of hashes have deadlines, and each scope counts what has expired."
     9 Scripts          "The Value Store keeps the tenants' scripts."
     9 Redirects        "Invalidations go to a connection on another node, and a transaction announces its flush."
+    9 Declarations     "The Value Store keeps each node's settings."
 }

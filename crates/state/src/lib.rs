@@ -45,6 +45,7 @@ pub mod registry;
 pub mod restore;
 pub mod rights;
 mod rows;
+pub mod settings;
 pub mod snapshot;
 pub mod space;
 pub mod tenant;

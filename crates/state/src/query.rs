@@ -25,6 +25,7 @@ use crate::{
     },
     outcome::Fault,
     registry::RegistryState,
+    settings::Declarations,
     space::Space,
     usage::{Account, Expired},
 };
@@ -384,6 +385,11 @@ impl<V: View> Reader<V> {
             Ok((ScopeId(layout::row_id(&key)?), layout::decode(&row)?))
         })
         .collect()
+    }
+
+    /// What the nodes have declared, also some that have left.
+    pub fn declarations(&self) -> Result<Declarations, Fault> {
+        Ok(self.load(&row::DECLARATIONS.key())?.unwrap_or_default())
     }
 
     /// The cluster's newest scheduled backup.

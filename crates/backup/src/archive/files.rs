@@ -1,12 +1,13 @@
 //! Lists and opens the files of a destination.
 
 use std::{
-    collections::{BTreeSet, VecDeque},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     fs::{self, File},
     io::{self, Read},
     path::PathBuf,
 };
 
+use jiff::Timestamp;
 use state::{
     history::{LineId, Point},
     snapshot,
@@ -142,19 +143,34 @@ pub(super) fn unless_lasting<T>(result: Result<T, Error>) -> Result<Option<T>, E
 ///
 /// # Errors
 /// When it cannot be listed, or has no backup.
-pub fn clusters(source: &dyn Source) -> Result<BTreeSet<String>, Error> {
-    let names = source.list(names::START, "").map_err(Error::List)?;
-    let clusters = BTreeSet::from_iter(names.iter().filter_map(|name| Names::cluster_of(name)).map(str::to_owned));
+pub fn clusters(source: &dyn Source) -> Result<Clusters, Error> {
+    let mut clusters = Clusters::new();
+    for name in source.list(names::START, "").map_err(Error::List)? {
+        if let Some(id) = Names::cluster_of(&name) {
+            clusters.entry(id.to_owned()).or_default().extend(Names::of(&id).backup_time(&name));
+        }
+    }
     if clusters.is_empty() { Err(Error::NoBackup) } else { Ok(clusters) }
 }
+
+/// The ids of clusters, each with the Unix times of its backups in milliseconds.
+pub type Clusters = BTreeMap<String, BTreeSet<u64>>;
 
 /// Chooses among the `clusters` of a destination, by the start of an id if one is `wanted`.
 ///
 /// # Errors
 /// The end of a sentence about the destination.
-pub fn choose<'a>(clusters: &'a BTreeSet<String>, wanted: Option<&str>) -> Result<&'a str, String> {
-    let all = Vec::from_iter(clusters.iter().map(String::as_str));
-    match Vec::from_iter(all.iter().filter(|id| id.starts_with(wanted.unwrap_or("")))).as_slice() {
+pub fn choose<'a>(clusters: &'a Clusters, wanted: Option<&str>) -> Result<&'a str, String> {
+    let show = |unix_ms: Option<&u64>| {
+        Timestamp::from_millisecond(unix_ms.map_or(0, |it| it.cast_signed())).unwrap_or_default()
+    };
+    let mut all = Vec::from_iter(clusters);
+    all.sort_by_key(|(_, times)| times.last());
+    let all = Vec::from_iter(
+        all.into_iter()
+            .map(|(id, times)| format!("{id} (backups from {} to {})", show(times.first()), show(times.last()))),
+    );
+    match Vec::from_iter(clusters.keys().filter(|id| id.starts_with(wanted.unwrap_or("")))).as_slice() {
         [only] => Ok(only),
         [] => Err(format!("holds no backup of that cluster, but of {}", all.join(", "))),
         _ => Err(format!("holds several clusters: give --cluster with one of {}", all.join(", "))),

@@ -31,7 +31,7 @@ pub(super) fn run(
     let (host, work, scope, database) = (tx.context.host, tx.context.work, tx.scope(), tx.database);
     let is_small = work.heap == HeapSize::Small && invocation.args.bytes() < Heap::Small.bytes() / 8;
     let value_bytes_max = if work.heap == HeapSize::Largest { VALUE_BYTES_MAX_LIMIT } else { tx.value_bytes_max() };
-    let heap = if is_small { Heap::Small } else { Heap::Full { value_bytes_max } };
+    let heap = if is_small { Heap::Small } else { Heap::full(value_bytes_max, host.caches().run_bytes_max) };
     let script = Script {
         digest: invocation.source.digest(),
         code,

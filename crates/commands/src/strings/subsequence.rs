@@ -115,7 +115,7 @@ fn table(one: &[u8], other: &[u8], work: &Work<'_>) -> Result<Vec<u64>, Abort> {
     let words = (one.len() + 1) * width;
     if words > WORDS_MAX {
         return Err(Error::too_large(
-            "the strings are too long for LCS: the product of their lengths may be about 130 million",
+            "the strings are too long for LCS: the product of their lengths must be below about 130 million",
         )
         .into());
     }

@@ -14,6 +14,7 @@ use state::{
     encoding::EncodedOutcome,
     ids::ScopeId,
     outcome::{Fault, Outcome},
+    settings::Capacity,
 };
 use storage::Engine;
 use timing::LEADER_WAIT_MAX;
@@ -123,6 +124,11 @@ impl<E: Engine> Group<E> {
     /// When the state cannot be read.
     pub fn memory_need(&self, command: &Writes) -> Result<MemoryNeed, Fault> {
         self.memory_limit().need(command, self.shared())
+    }
+
+    /// Changes the limit on memory.
+    pub fn set_capacity(&self, capacity: Capacity) {
+        self.memory_limit().set_capacity(capacity);
     }
 
     /// Tells the limit on memory the sum of the tenants' quotas.

@@ -21,6 +21,7 @@ use state::{
     kv::Key,
     outcome::Fault,
     query::{Reader, Stored},
+    settings::Capacity,
 };
 use storage::{Engine, View};
 
@@ -54,9 +55,9 @@ pub struct MemoryNeed {
 #[derive(Debug)]
 pub(crate) struct MemoryLimit {
     /// The limit on the total size of keys and values, in bytes.
-    bytes_max: u64,
-    /// How much more than that the rows may really take.
-    overhead_bytes_max: Option<u64>,
+    bytes_max: AtomicU64,
+    /// How much more than that the rows may really take, or 0 for no limit.
+    overhead_bytes_max: AtomicU64,
     /// An upper bound on the bytes that the writes in flight will add.
     reserved_bytes: AtomicU64,
     /// The sum of the quotas, or 0 if they do not fit.
@@ -65,11 +66,29 @@ pub(crate) struct MemoryLimit {
 
 impl MemoryLimit {
     pub(crate) fn new(bytes_max: u64, overhead_bytes_max: Option<u64>) -> Self {
-        Self { bytes_max, overhead_bytes_max, reserved_bytes: AtomicU64::new(0), promised_bytes: AtomicU64::new(0) }
+        Self {
+            bytes_max: bytes_max.into(),
+            overhead_bytes_max: overhead_bytes_max.unwrap_or(0).into(),
+            reserved_bytes: AtomicU64::new(0),
+            promised_bytes: AtomicU64::new(0),
+        }
+    }
+
+    fn bytes_max(&self) -> u64 {
+        self.bytes_max.load(Ordering::Relaxed)
+    }
+
+    fn overhead_bytes_max(&self) -> Option<u64> {
+        Some(self.overhead_bytes_max.load(Ordering::Relaxed)).filter(|bytes| *bytes > 0)
+    }
+
+    pub(crate) fn set_capacity(&self, capacity: Capacity) {
+        self.bytes_max.store(capacity.cache_bytes, Ordering::Relaxed);
+        self.overhead_bytes_max.store(capacity.overhead_bytes.unwrap_or(0), Ordering::Relaxed);
     }
 
     pub(crate) fn set_quotas(&self, sum_bytes: u64) {
-        self.promised_bytes.store(if sum_bytes <= self.bytes_max { sum_bytes } else { 0 }, Ordering::Relaxed);
+        self.promised_bytes.store(if sum_bytes <= self.bytes_max() { sum_bytes } else { 0 }, Ordering::Relaxed);
     }
 
     /// Estimates the memory that a command needs on top of `state`.
@@ -81,7 +100,7 @@ impl MemoryLimit {
             self.real_excess(command, state, real_bytes + growth_bytes + record_bytes)?;
         // Eviction counts the bytes of keys and values, and frees their overhead with them.
         let to_evict = (real_excess_bytes as f64 * held_bytes.max(1) as f64 / real_bytes.max(1) as f64).ceil() as u64;
-        let excess_bytes = (held_bytes + growth_bytes).saturating_sub(self.bytes_max).max(to_evict);
+        let excess_bytes = (held_bytes + growth_bytes).saturating_sub(self.bytes_max()).max(to_evict);
         let missing_bytes = if growth_bytes > 0 { excess_bytes } else { to_evict.min(record_bytes) };
         Ok(MemoryNeed { growth_bytes, missing_bytes, lacks_real_memory: real_excess_bytes > 0, is_promised })
     }
@@ -93,11 +112,11 @@ impl MemoryLimit {
         state: &Shared<E>,
         real_bytes: u64,
     ) -> Result<(u64, bool), Fault> {
-        let Some(overhead_bytes) = self.overhead_bytes_max else { return Ok((0, false)) };
-        let real_bytes_max = self.bytes_max.saturating_add(overhead_bytes);
+        let Some(overhead_bytes) = self.overhead_bytes_max() else { return Ok((0, false)) };
+        let real_bytes_max = self.bytes_max().saturating_add(overhead_bytes);
         let excess =
             |needed_free_bytes: u64| real_bytes.saturating_add(needed_free_bytes).saturating_sub(real_bytes_max);
-        let with_overhead = |bytes: u64| (bytes as f64 * real_bytes_max as f64 / self.bytes_max.max(1) as f64) as u64;
+        let with_overhead = |bytes: u64| (bytes as f64 * real_bytes_max as f64 / self.bytes_max().max(1) as f64) as u64;
         // The root key has no quota, and is bound by no promise.
         let promised_bytes = command.quota_bytes.map_or(0, |_| self.promised_bytes.load(Ordering::Relaxed));
         let (reserve_bytes, unused_bytes) =
@@ -118,7 +137,7 @@ impl MemoryLimit {
 
     /// The real memory that the command's idempotency records need, if its scope has many.
     fn record_bytes<E: Engine>(&self, command: &Writes, state: &Shared<E>) -> Result<u64, Fault> {
-        let (Mode::Atomic(atomic), Some(overhead_bytes)) = (&command.mode, self.overhead_bytes_max) else {
+        let (Mode::Atomic(atomic), Some(overhead_bytes)) = (&command.mode, self.overhead_bytes_max()) else {
             return Ok(0);
         };
         let records = atomic.once.iter().len() + atomic.receipts.len();
@@ -146,13 +165,13 @@ impl MemoryLimit {
             return Err(Error::MemoryFull);
         }
         let bytes: u64 = command.writes.iter().map(bytes_of).sum();
-        if bytes == 0 || self.bytes_max == u64::MAX {
+        if bytes == 0 || self.bytes_max() == u64::MAX {
             return Ok(nothing);
         }
         let reserved_bytes = self.reserved_bytes.fetch_add(bytes, Ordering::AcqRel) + bytes;
         let reservation = Reservation { limit: self, bytes };
         let (held_bytes, real_bytes) = (state.held_bytes(), state.real_bytes());
-        let excess_bytes = held_bytes.saturating_add(reserved_bytes).saturating_sub(self.bytes_max);
+        let excess_bytes = held_bytes.saturating_add(reserved_bytes).saturating_sub(self.bytes_max());
         let excess_bytes = excess_bytes.max(real_excess_bytes(real_bytes + reserved_bytes)?);
         if excess_bytes == 0 {
             return Ok(reservation);

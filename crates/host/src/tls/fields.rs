@@ -7,11 +7,15 @@ use yasna::Tag;
 /// The DER of the subjectAltName extension's id, 2.5.29.17.
 const ALT_NAMES_ID: [u8; 5] = [6, 3, 85, 29, 17];
 
+/// The same for extendedKeyUsage, 2.5.29.37, and for its purpose serverAuth, 1.3.6.1.5.5.7.3.1.
+const PURPOSES_ID: [u8; 5] = [6, 3, 85, 29, 37];
+const SERVER_ID: [u8; 10] = [6, 8, 43, 6, 1, 5, 5, 7, 3, 1];
+
 /// The signed part of a certificate. Each field is in DER.
 pub struct Fields {
-    issuer: Vec<u8>,
+    pub(super) issuer: Vec<u8>,
     pub(super) validity: Vec<u8>,
-    subject: Vec<u8>,
+    pub(super) subject: Vec<u8>,
     /// The optional fields after the public key.
     rest: Vec<Vec<u8>>,
 }
@@ -42,13 +46,18 @@ impl Fields {
             }
             None => String::from_utf8(tagged(name, 2)?).ok(),
         };
-        self.alt_names().iter().flatten().filter_map(host).collect()
+        self.extension(ALT_NAMES_ID).iter().flatten().filter_map(host).collect()
     }
 
-    fn alt_names(&self) -> Option<Vec<Vec<u8>>> {
+    /// Whether a server may use the certificate.
+    pub(super) fn is_for_servers(&self) -> bool {
+        self.extension(PURPOSES_ID).is_none_or(|purposes| purposes.iter().any(|id| *id == SERVER_ID))
+    }
+
+    fn extension(&self, wanted: [u8; 5]) -> Option<Vec<Vec<u8>>> {
         let extensions = elements(&self.rest.iter().find_map(|field| tagged(field, 3))?)?;
         let mut extensions = extensions.iter().filter_map(|extension| elements(extension));
-        let extension = extensions.find(|parts| parts.first().is_some_and(|id| *id == ALT_NAMES_ID))?;
+        let extension = extensions.find(|parts| parts.first().is_some_and(|id| *id == wanted))?;
         elements(&yasna::parse_der(extension.last()?, |it| it.read_bytes()).ok()?)
     }
 }

@@ -4,9 +4,10 @@ use std::{path::Path, sync::Arc};
 
 use anyhow::{Context, ensure};
 use rustls::{RootCertStore, ServerConfig, server::WebPkiClientVerifier};
-use rustls_pki_types::{CertificateDer, UnixTime};
+use rustls_pki_types::UnixTime;
 
 use super::{
+    chain::Chain,
     pem,
     validity::{PeerChecks, Period},
 };
@@ -45,11 +46,10 @@ impl Files<'_> {
 pub struct Identity {
     /// The contents of the files from which it was made.
     pub pems: Pems,
-    /// The listener's own certificate, which is the first of its chain.
-    pub certificate: CertificateDer<'static>,
+    /// The certificates that it sends.
+    pub chain: Chain,
     pub(super) config: Arc<ServerConfig>,
-    /// When the certificate expires, in seconds since the Unix epoch.
-    pub expires_unix_s: Option<i64>,
+
     /// Why clients, or nodes with the same authorities, would have refused this certificate when it was read.
     pub refusal: Option<String>,
 }
@@ -82,16 +82,15 @@ impl Identity {
         };
         let refusal = period.and_then(|period| period.refusal(now)).or(peers_refusal);
         let refusal = refusal.map(|reason| format!("{} {reason}", files.certificate.display()));
-        let expires_unix_s = period.map(|period| period.not_after);
-        let certificate = chain[0].clone();
+
         let mut config = ServerConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()?
             .with_client_cert_verifier(verifier)
-            .with_single_cert(chain, key)
+            .with_single_cert(chain.clone(), key)
             .with_context(|| {
                 format!("{} and {} do not fit together", files.certificate.display(), files.key.display())
             })?;
         config.alpn_protocols = vec![protocol.into()];
-        Ok(Self { pems, certificate, config: Arc::new(config), expires_unix_s, refusal })
+        Ok(Self { pems, chain: Chain::new(chain), config: Arc::new(config), refusal })
     }
 }

@@ -18,24 +18,24 @@ use timing::MEMBERSHIP_WAIT_MAX;
 use tokio::time::Instant;
 
 use crate::{
-    KnownCall,
+    App, KnownCall, doctor,
     error::Error,
     reports::{self, Health},
     response::json::json,
     timestamp,
 };
 
-mod archive;
-mod attention;
-mod listeners;
-mod turned_away;
-
 /// How long to wait for each node's status.
 const STATUS_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// `GET /admin/cluster/status`.
 pub(crate) async fn status(call: KnownCall<'_>) -> Result<Response, Error> {
-    let service = &call.call.app.service;
+    Ok(json(&Box::pin(collect(call.call.app)).await?))
+}
+
+/// The status, with its findings.
+pub(super) async fn collect(app: &App) -> Result<ClusterStatus, Error> {
+    let service = &app.service;
     let peer_service = service.peer_service();
     let own = peer_service.status();
     let members = service.values().members();
@@ -51,16 +51,12 @@ pub(crate) async fn status(call: KnownCall<'_>) -> Result<Response, Error> {
             Ok(_) | Err(_) => (node, None),
         }
     }));
-    let (health, listeners) = (reports::health(call.call.app), reports::listeners(call.call.app));
-    let (asked, outdated, health, listeners, warnings, endpoints, refused, archives) = tokio::join!(
+    let (asked, outdated, health, endpoints, judge) = tokio::join!(
         asked,
         peer_service.outdated_nodes(STATUS_WAIT_MAX),
-        health,
-        listeners,
-        reports::warnings(call.call.app),
-        reports::endpoints(call.call.app),
-        reports::turned_away(call.call.app),
-        reports::archives(call.call.app)
+        reports::health(app),
+        reports::endpoints(app),
+        doctor::examine(app)
     );
     let told: BTreeMap<NodeId, Option<Status>> = asked.into_iter().collect();
     let cache = service.cache();
@@ -93,26 +89,17 @@ pub(crate) async fn status(call: KnownCall<'_>) -> Result<Response, Error> {
         nodes: members.members.iter().map(node).collect(),
     };
     let last_backup = service.values().local().last_backup()?.map(|last| {
-        let age_ms = call.call.app.service.env.unix_ms().saturating_sub(last.created_unix_ms);
+        let age_ms = service.env.unix_ms().saturating_sub(last.created_unix_ms);
         LastBackup::new(timestamp::format(last.created_unix_ms), age_ms, last.bytes, last.node.to_string())
     });
     let outdated = outdated.iter().map(ToString::to_string).collect();
-    let mut status = ClusterStatus::new(cluster, outdated, call.call.app.backup_every_ms, last_backup);
-    status.attention = attention::find(&status, &health, (service.env.unix_ms() / 1_000).cast_signed());
-    let (history, timeline) = super::history::status(call.call.app)?.unzip();
-    status.attention.extend(archive::losses(service.values().member().node, timeline.as_ref()));
-    status.attention.extend(archive::stuck(service.values().member().node, &service.values().local().jobs()?));
-    let clock_ahead_ms =
-        timeline.map_or(0, |it| it.clock.unix_ms(it.now.time_ms).saturating_sub(service.env.unix_ms()));
-    status.attention.extend(archive::problems(history.as_ref(), clock_ahead_ms, &archives));
-    status.attention.sort_by_key(|attention| attention.level);
-    status.history = history;
-    status.attention.extend(listeners::differences(&status, &listeners));
-    status.attention.extend(listeners::own_warnings(warnings));
-    status.attention.extend(turned_away::warnings(&status.cluster, &service.cluster_id.to_string(), &refused));
+    let mut status = ClusterStatus::new(cluster, outdated, app.backup_every_ms, last_backup);
+    let timeline;
+    (status.history, timeline) = super::history::status(app)?.unzip();
     (status.endpoints, status.feature_level) = (endpoints, service.peer_service().level());
+    status.attention = judge(&status, &health, timeline.as_ref())?;
     status.health = health.into_iter().map(describe_health).collect();
-    Ok(json(&status))
+    Ok(status)
 }
 
 fn describe_health(Health { node, is_ready, has_reload_failed, disk, certificates }: Health) -> NodeHealth {

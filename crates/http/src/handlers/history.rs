@@ -191,8 +191,9 @@ fn describe_scrub(app: &App, state: &Reader<impl View>) -> Result<Response, Erro
     // The first backup without those tenants comes within one interval. All before it go when it has left the window, and when
     // `keep` backups are as new.
     let window_ms = state.history()?.map_or(0, |history| history.window_ms);
-    let kept_ms = |every_ms: u64| every_ms + window_ms.max(every_ms * (app.backup_keep - 1));
-    described.archived_until = app.backup_every_ms.map(|every_ms| show(scrub.began.time_ms + kept_ms(every_ms)));
+    let retention = app.service.peer_service().declarations()?.retention();
+    let kept_ms = retention.map(|it| it.every_ms + window_ms.max(it.every_ms * (it.keep - 1)));
+    described.archived_until = kept_ms.map(|kept_ms| show(scrub.began.time_ms + kept_ms));
     described.kept_longer_by = app.backup_every_ms.map(|_| match &app.backups.inventory.lock().outlasting {
         Some((index, places)) if *index == scrub.began.index => places.clone(),
         _ => vec![UNCHECKED.to_owned()],

@@ -18,6 +18,8 @@ use crate::{
 
 /// How long a readiness probe waits for a linearizable read.
 const READY_TIME_MAX: Duration = Duration::from_secs(1);
+/// How long the metrics repeat the findings, for which all nodes are asked.
+const FINDINGS_LIFETIME: Duration = Duration::from_secs(10);
 const OPENMETRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
 /// `GET /livez`.
@@ -53,7 +55,9 @@ fn history_gauges(app: &App) -> Result<Option<HistoryGauges>, Error> {
 
 /// `GET /metrics`.
 pub(crate) async fn metrics(app: &App) -> Result<Response, Error> {
+    let examine = async { super::cluster::collect(app).await.map(|status| status.attention) };
     let upkeep = Upkeep {
+        findings: Box::pin(app.doctor.findings.get(|_| FINDINGS_LIFETIME, examine)).await?,
         is_ready: app.check_readiness().is_ok(),
         data_dir: &app.backups.data_dir,
         certificate_expiries: app.settings.certificate_expiries(),

@@ -19,6 +19,7 @@ use state::{
     ids::NodeId,
     outcome::{Done, Outcome, Rejection},
     registry::{RegistryState, Standing},
+    settings::Capacity,
 };
 use storage::disk::DiskEngine;
 use tokio::{
@@ -60,9 +61,8 @@ pub(crate) struct Driver {
     pub(crate) suspicion_exchange: Arc<SuspicionExchange>,
     /// How long a generation may lack a leader with a quorum before this process suspects it.
     pub(crate) reset_after: Duration,
-    /// The most bytes of keys and values that the cache may hold while this node is its leader.
-    pub(crate) bytes_max: u64,
-    pub(crate) overhead_bytes_max: Option<u64>,
+    pub(crate) capacity: Capacity,
+    pub(crate) buffer_bytes: usize,
     /// Shuts the node down when its member fails.
     pub(crate) shutdown: ShutdownSender,
     /// The incarnation under which this process is registered.
@@ -116,8 +116,7 @@ impl Driver {
                 let incarnation = self.incarnation.take();
                 // Read this from the same view as the registry that named the generation.
                 let first_revision = reader.first_revision(start.generation)?;
-                let limits =
-                    Limits { bytes_max: self.bytes_max, overhead_bytes_max: self.overhead_bytes_max, first_revision };
+                let limits = Limits { capacity: self.capacity, buffer_bytes: self.buffer_bytes, first_revision };
                 let starting = member::start(start, self.peers(), limits, self.wire.clone(), self.env.clone());
                 let cache = run_on(&self.runtime, starting).await?;
                 self.incarnation = incarnation;

@@ -9,7 +9,7 @@ use consensus::{
     transport::wire::{GroupId, Wire},
     types::{MemberId, Peer},
 };
-use state::{apply::StateMachine, ids::Store};
+use state::{apply::StateMachine, ids::Store, settings::Capacity};
 use storage::memory::MemoryEngine;
 
 use super::Cache;
@@ -41,10 +41,10 @@ pub(super) struct Start {
 /// The settings of a member's state machine.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Limits {
-    /// The most bytes of keys and values, while the member leads.
-    pub(super) bytes_max: u64,
-    /// How much more than that the rows may really take.
-    pub(super) overhead_bytes_max: Option<u64>,
+    /// What it admits until it is told the cluster's capacity.
+    pub(super) capacity: Capacity,
+    /// Bounds the log's tail, and the histories for watchers.
+    pub(super) buffer_bytes: usize,
     /// The revision at which each scope starts in this generation.
     pub(super) first_revision: u64,
 }
@@ -72,14 +72,21 @@ pub(super) async fn start<W: Wire>(
         log_disk_full: Arc::new(|| false),
         quiet: if start.former_may_serve { timing::RAFT_LEASE_AND_MARGIN } else { Duration::ZERO },
         spool: None,
-        state_bytes_max: limits.bytes_max,
-        overhead_bytes_max: limits.overhead_bytes_max,
+        state_bytes_max: limits.capacity.cache_bytes,
+        overhead_bytes_max: limits.capacity.overhead_bytes,
         time_file: None,
         unarchived_bytes_max: 0,
     };
-    let group = Group::start_in_memory(options, MemoryLog::new(LOG_TAIL_BYTES), wire, machine, env)
-        .await
-        .map_err(anyhow::Error::msg)?;
+    let group = Group::start_in_memory(
+        options,
+        MemoryLog::new(LOG_TAIL_BYTES.min(limits.buffer_bytes as u64)),
+        wire,
+        machine,
+        env,
+    )
+    .await
+    .map_err(anyhow::Error::msg)?;
+    group.feed().set_bytes_max(limits.buffer_bytes);
     if !start.founders.is_empty() {
         let at = |member: &MemberId| (*member, peers.get(&member.node).cloned().unwrap_or_default());
         if let Err(error) = group.found(start.founders.iter().map(at).collect()).await {

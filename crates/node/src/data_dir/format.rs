@@ -15,18 +15,31 @@ pub(crate) struct Format {
     pub(super) identity: Mutex<Identity>,
 }
 
+fn format_of(level: u32) -> u32 {
+    match level {
+        ..=5 => FORMAT_WITH_RIGHTS,
+        6 => FORMAT_WITH_COLLECTIONS,
+        7 => FORMAT_WITH_RECEIPTS,
+        8 => FORMAT_WITH_HISTORY,
+        _ => FORMAT,
+    }
+}
+
 impl Format {
+    /// Lowers the format of a new directory to that of a held level, so that it can go back to the earlier release with the others.
+    pub(crate) fn begin_at(&self, level: u32) -> anyhow::Result<()> {
+        let mut identity = self.identity.lock();
+        if identity.format > format_of(level) {
+            identity.format = format_of(level);
+            identity.write(&self.dir)?;
+        }
+        Ok(())
+    }
+
     /// Raises the format so that releases without this feature level refuse the directory. Blocks for two syncs if the
     /// format changes.
     pub(crate) fn raise(&self, level: u32) -> anyhow::Result<()> {
-        let format = match level {
-            ..=5 => FORMAT_WITH_RIGHTS,
-            6 => FORMAT_WITH_COLLECTIONS,
-            7 => FORMAT_WITH_RECEIPTS,
-            8 => FORMAT_WITH_HISTORY,
-            _ => FORMAT,
-        };
-        let mut identity = self.identity.lock();
+        let (format, mut identity) = (format_of(level), self.identity.lock());
         if identity.format < format {
             Identity { format, ..*identity }.write(&self.dir)?;
             identity.format = format;

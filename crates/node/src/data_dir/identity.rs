@@ -127,3 +127,16 @@ pub(crate) fn refounded_cluster_id(env: &dyn Env) -> Uuid {
 pub fn is_recovered(cluster_id: &Uuid) -> bool {
     cluster_id.get_version() == Some(uuid::Version::Custom)
 }
+
+/// Ends the id of a cluster with the safeguards of new clusters. A node learns the id before anything else, and each backup has it.
+const SAFEGUARDED: u32 = 0x5afe_5afe;
+
+/// Whether the cluster was founded with the setting `safeguards`, or comes from one that was.
+pub fn has_safeguards(cluster_id: &Uuid) -> bool {
+    cluster_id.as_u128() as u32 == SAFEGUARDED
+}
+
+/// Marks a new id, if its cluster is to have the safeguards.
+pub fn with_safeguards(cluster_id: Uuid, has_them: bool) -> Uuid {
+    if has_them { Uuid::from_u128((cluster_id.as_u128() >> 32 << 32) | u128::from(SAFEGUARDED)) } else { cluster_id }
+}

@@ -14,6 +14,8 @@ use sha2::{Digest, Sha256};
 pub(crate) const CERTIFICATE_FILE: &str = "tls.crt";
 /// The private key of that certificate.
 pub(crate) const KEY_FILE: &str = "tls.key";
+/// The same two for the private listener, if it has its own.
+pub(crate) const PRIVATE_FILES: [&str; 2] = ["private-tls.crt", "private-tls.key"];
 /// A node's certificate for mutual TLS with its peers.
 pub(crate) const PEER_CERTIFICATE_FILE: &str = "peer.crt";
 /// The private key of that certificate.

@@ -25,7 +25,7 @@ pub(crate) fn check_config(arguments: &CheckConfigArgs, environment: &Environmen
         let missing = missing_secret(&arguments.file);
         drop(writeln!(std::io::stderr(), "insid: warning: `insid run` will not start, because {missing}"));
     }
-    for warning in config.warnings() {
+    for warning in [config.warnings(), Certificates::read(&config)?.objections(&config)].concat() {
         drop(writeln!(std::io::stderr(), "insid: warning: {warning}"));
     }
     let mut shown = config.to_toml();

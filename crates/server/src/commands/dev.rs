@@ -39,10 +39,11 @@ pub(crate) fn dev(arguments: &DevArgs, environment: &Environment) -> Result<(), 
     config.resp_address = resp.or(is_free.then_some(RESP));
     config.sentinel_address = arguments.sentinel.or(config.sentinel_address);
     history::turn_on(&mut config, arguments.history, arguments.data_dir.join(history::OWN_DIRECTORY));
-    config.check_all(environment, &flags)?;
+    config.settle(environment, &flags)?;
     if arguments.nodes > 1 {
         return dev_cluster::run(arguments, &config, environment);
     }
+    config.threads_max().into_iter().for_each(platform::restart_with_lean_allocator);
     let dir = &config.data_dir;
     dev_cluster::refuse_cluster(dir)?;
     let certificates = Certificates::read(&config)?;
@@ -52,7 +53,7 @@ pub(crate) fn dev(arguments: &DevArgs, environment: &Environment) -> Result<(), 
 
     let env = System::new();
     if !DataDir::exists(dir) {
-        server::create_data_dir(dir, &env)?;
+        server::create_data_dir(dir, false, &env)?;
     }
     let secret = match given {
         Some(secret) => secret,

@@ -8,7 +8,9 @@
 //!
 //! With `--from`, `further_node` configures one more node for an existing cluster.
 
+mod files;
 mod further_node;
+mod template;
 
 use std::{
     collections::BTreeSet,
@@ -22,6 +24,7 @@ use consensus::env::System;
 use host::files::{create_private_dir, write_durably};
 use node::data_dir::{DataDir, restore_target::CONFIG_FILE};
 
+use self::files::Output;
 use super::{
     Failure,
     addresses::one_after_another,
@@ -55,19 +58,22 @@ pub(crate) const PRIVATE: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCA
 /// Creates the directory and its files. Fails without changes if it already holds a configuration.
 pub(crate) fn init(arguments: &InitArgs, environment: &Environment) -> Result<(), Failure> {
     let dir = std::path::absolute(&arguments.data_dir).context("cannot find the data directory")?;
+    let template = template::read(arguments)?;
     let said = match (&arguments.from, members(arguments)?) {
         (Some(from), _) => further_node::init(&dir, from, arguments, environment)?,
-        (None, Some(members)) => init_cluster(&dir, arguments, &members)?,
+        (None, Some(members)) => init_cluster(&dir, arguments, &members, &template)?,
         (None, None) if arguments.peer_tls => {
             return Err(Failure::Usage("--peer-tls is for several nodes: give --nodes or --node too".to_owned()));
         }
-        (None, None) => for_owner(&dir, &NODE_FILES, || init_node(&dir, arguments))?,
+        (None, None) => {
+            for_owner(&dir, &[&NODE_FILES, &template.1.names()[..]].concat(), || init_node(&dir, arguments, &template))?
+        }
     };
     std::io::stdout().write_all(said.as_bytes()).context("cannot write to standard output")?;
     Ok(())
 }
 
-fn init_node(dir: &Path, arguments: &InitArgs) -> Result<String, Failure> {
+fn init_node(dir: &Path, arguments: &InitArgs, (template, files): &(Config, Output)) -> Result<String, Failure> {
     let mut config = Config {
         data_dir: ".".into(),
         public_address: arguments.public.unwrap_or(PUBLIC),
@@ -75,34 +81,55 @@ fn init_node(dir: &Path, arguments: &InitArgs) -> Result<String, Failure> {
         resp_address: arguments.resp,
         sentinel_address: arguments.sentinel,
         instance_secret_file: Some(secret::SECRET_FILE.into()),
-        ..Config::recommended()
+        ..template.clone()
     };
     keep_history(&mut config, arguments, history::OWN_DIRECTORY.into())?;
     let names = &arguments.certificate_for;
     let listeners = listener_certificate(&mut config, names)?;
-    config.check_all(&Environment::default(), &[])?;
+    settle(&mut config, arguments)?;
     let path = dir.join(CONFIG_FILE);
     refuse_existing(&path)?;
     prepare_data_dir(dir)?;
     let env = System::new();
     if !DataDir::is_freshly_restored(dir) {
-        server::create_data_dir(dir, &env)?;
+        server::create_data_dir(dir, false, &env)?;
     }
+    files.write(dir)?;
     InstanceSecret::read_or_make(dir, &env)?;
     if let Some(pair) = listeners {
         pair.write(dir, CERTIFICATE_FILE, KEY_FILE)?;
     }
-    write_durably(dir, CONFIG_FILE, config.to_toml().as_bytes())?;
+    write_durably(dir, CONFIG_FILE, config.to_file().as_bytes())?;
     let shown = path.display();
-    let (path, clients) = (quoted(&path.to_string_lossy()), for_redis_clients(&[&config]));
+    let (path, clients) = (quoted(&path.to_string_lossy()), notes(&[&config]));
     Ok(format!("Wrote {shown}. Start the node with:\n\n  insid run --config {path}\n{clients}"))
+}
+
+/// Applies `--memory`, and checks the settings.
+fn settle(config: &mut Config, arguments: &InitArgs) -> Result<(), Failure> {
+    let flags = [("--memory", "memory", arguments.memory.clone())];
+    config.apply_flags(&flags)?;
+    Ok(config.settle(&Environment::default(), &flags)?)
+}
+
+/// Names the limits that `memory` lowers.
+fn lowered_limits(config: &Config) -> String {
+    let (lines, mib) = (config.lowered_limits().join("\n  "), config.budget().unwrap_or(0) >> 20);
+    if lines.is_empty() {
+        lines
+    } else {
+        format!("\nWith {mib} MiB of memory, these limits are lower than usual:\n\n  {lines}\n")
+    }
 }
 
 /// Applies `--history`. `own` is the directory of its archive on one machine.
 fn keep_history(config: &mut Config, arguments: &InitArgs, own: PathBuf) -> Result<(), Failure> {
-    if arguments.history.is_some() && arguments.node.len() > 1 && arguments.backup_directory.is_none() {
-        let advice =
-            "give --backup-directory, or set a bucket and `history` in the table [backup] of each configuration";
+    if arguments.history.is_some()
+        && arguments.node.len() > 1
+        && arguments.backup_directory.is_none()
+        && config.backup_every.is_none()
+    {
+        let advice = "give --backup-directory, or --settings with a bucket in its table [backup]";
         return Err(Failure::Usage(format!(
             "the history of several machines needs a destination that all share: {advice}"
         )));
@@ -113,7 +140,7 @@ fn keep_history(config: &mut Config, arguments: &InitArgs, own: PathBuf) -> Resu
         ));
     }
     let directory = arguments.backup_directory.as_deref().map(std::path::absolute).transpose();
-    config.backup_directory = directory.context("cannot find the backup directory")?;
+    config.backup_directory = directory.context("cannot find the backup directory")?.or(config.backup_directory.take());
     history::turn_on(config, arguments.history, own);
     Ok(())
 }
@@ -194,7 +221,12 @@ fn remote(arguments: &InitArgs, hosts: &[String]) -> Result<Vec<Member>, Failure
     hosts.iter().map(member).collect()
 }
 
-fn init_cluster(dir: &Path, arguments: &InitArgs, members: &[Member]) -> Result<String, Failure> {
+fn init_cluster(
+    dir: &Path,
+    arguments: &InitArgs,
+    members: &[Member],
+    (template, files): &(Config, Output),
+) -> Result<String, Failure> {
     let join: Vec<String> = members.iter().map(|member| member.advertised.clone()).collect();
     let first_data_dir = dir.join("node1").join(DATA_DIR);
     if DataDir::is_freshly_restored(dir) {
@@ -216,12 +248,12 @@ fn init_cluster(dir: &Path, arguments: &InitArgs, members: &[Member]) -> Result<
         } else {
             refuse_existing(&path)?;
         }
-        let mut config = Config { cluster_id: restored_cluster, ..config(member, &join, arguments.peer_tls) };
+        let mut config = Config { cluster_id: restored_cluster, ..config(member, &join, arguments.peer_tls, template) };
         keep_history(&mut config, arguments, Path::new("..").join(history::OWN_DIRECTORY))?;
         // All nodes share the first certificate, since it lists all names.
         let made = listener_certificate(&mut config, &arguments.certificate_for)?;
         listeners = listeners.or(made);
-        config.check_all(&Environment::default(), &[])?;
+        settle(&mut config, arguments)?;
         nodes.push((path, config));
     }
     let authority = if arguments.peer_tls { Some(Authority::make()?) } else { None };
@@ -234,6 +266,8 @@ fn init_cluster(dir: &Path, arguments: &InitArgs, members: &[Member]) -> Result<
     for ((path, config), member) in nodes.iter().zip(members) {
         create_private_dir(path)?;
         secret.write(path)?;
+        // That includes the operator's own secret, if any.
+        files.write(path)?;
         if let Some(pair) = &listeners {
             pair.write(path, CERTIFICATE_FILE, KEY_FILE)?;
         }
@@ -241,7 +275,7 @@ fn init_cluster(dir: &Path, arguments: &InitArgs, members: &[Member]) -> Result<
             authority.write_certificate(path)?;
             authority.sign(&names(member))?.write(path, PEER_CERTIFICATE_FILE, PEER_KEY_FILE)?;
         }
-        write_durably(path, CONFIG_FILE, config.to_toml().as_bytes())?;
+        write_durably(path, CONFIG_FILE, config.to_file().as_bytes())?;
     }
     if restored_cluster.is_none() {
         for (path, _) in &nodes[1..] {
@@ -252,14 +286,15 @@ fn init_cluster(dir: &Path, arguments: &InitArgs, members: &[Member]) -> Result<
                 b"this node joins node1; its first start removes this file\n",
             )?;
         }
-        server::create_data_dir(&first_data_dir, &env)?;
+        server::create_data_dir(&first_data_dir, false, &env)?;
     }
     Ok(instructions(dir, members, &nodes, authority.is_some()))
 }
 
-fn config(member: &Member, join: &[String], peer_tls: bool) -> Config {
+fn config(member: &Member, join: &[String], peer_tls: bool, template: &Config) -> Config {
     let file = |name: &str| peer_tls.then(|| PathBuf::from(name));
-    let url = |host: &String| format!("http://{}", host_and_port(host, member.public.port()));
+    let scheme = if template.public_tls_certificate.is_some() { "https" } else { "http" };
+    let url = |host: &String| format!("{scheme}://{}", host_and_port(host, member.public.port()));
     // A wildcard is no address for clients.
     let advertise = |address: Option<SocketAddr>| match (&member.host, address) {
         (Some(host), Some(address)) if address.ip().is_unspecified() => host_and_port(host, address.port()),
@@ -281,7 +316,7 @@ fn config(member: &Member, join: &[String], peer_tls: bool) -> Config {
         peer_tls_key: file(PEER_KEY_FILE),
         peer_tls_ca: file(PEER_CA_FILE),
         instance_secret_file: Some(secret::SECRET_FILE.into()),
-        ..Config::recommended()
+        ..template.clone()
     }
 }
 
@@ -364,12 +399,12 @@ fn instructions(dir: &Path, members: &[Member], nodes: &[(PathBuf, Config)], has
         said +=
             &format!("{shown}/{PEER_CA_KEY_FILE} signs certificates for further nodes: keep it away from the nodes.\n");
     }
-    said + &for_redis_clients(&Vec::from_iter(nodes.iter().map(|(_, config)| config)))
+    said + &notes(&Vec::from_iter(nodes.iter().map(|(_, config)| config)))
 }
 
-/// The settings for a client of these nodes' Sentinels, and the first node's warnings.
-fn for_redis_clients(nodes: &[&Config]) -> String {
+/// The settings for a client of these nodes' Sentinels, and the first node's limits and warnings.
+fn notes(nodes: &[&Config]) -> String {
     let sentinels = nodes.iter().filter_map(|node| node.advertised(None, node.sentinel_address).sentinel);
     let warnings = nodes[0].warnings().into_iter().map(|warning| format!("\nWarning: {warning}.\n"));
-    sentinel_settings(sentinels, nodes[0]) + &String::from_iter(warnings)
+    sentinel_settings(sentinels, nodes[0]) + &lowered_limits(nodes[0]) + &String::from_iter(warnings)
 }

@@ -24,6 +24,12 @@ pub(crate) fn run(arguments: &RunArgs, environment: &Environment) -> Result<(), 
         ("--log-level", "log_level", arguments.log_level.clone()),
     ];
     let config = effective(&arguments.config, environment, &flags)?;
+    // A pipe can be read only once.
+    config
+        .threads_max()
+        .filter(|_| arguments.config.is_file())
+        .into_iter()
+        .for_each(platform::restart_with_lean_allocator);
     let secret = instance_secret(&config, &arguments.config, environment)?;
     let secret = secret.with_previous(config.instance_secret_previous_file.as_deref())?;
     let schedule = backups::settings(&config)?;
@@ -36,7 +42,8 @@ pub(crate) fn run(arguments: &RunArgs, environment: &Environment) -> Result<(), 
     }
     // A node with a `join` list does not found a cluster here. It later asks those peers for their cluster's id.
     if !DataDir::exists(&config.data_dir) && config.join.is_empty() {
-        server::create_data_dir(&config.data_dir, &System::new()).map_err(|reason| needs_attention(&config, reason))?;
+        server::create_data_dir(&config.data_dir, config.safeguards, &System::new())
+            .map_err(|reason| needs_attention(&config, reason))?;
     }
     let manager = ServiceManager(environment.notify_socket());
     let (path, environment) = (arguments.config.clone(), environment.clone());
@@ -92,7 +99,8 @@ pub(crate) fn effective(path: &Path, environment: &Environment, flags: &Flags<'_
     let mut config = file::read(path)?;
     config.apply_environment(environment)?;
     config.apply_flags(flags)?;
-    config.check_all(environment, flags)?;
+    config.settle(environment, flags)?;
+    config.follow_cluster();
     Ok(config)
 }
 

@@ -1,6 +1,9 @@
 //! The addresses that a node advertises to Redis clients, and whether other machines can use them.
 
-use std::net::{IpAddr, SocketAddr};
+use std::{
+    collections::BTreeSet,
+    net::{IpAddr, SocketAddr},
+};
 
 use peer::message::Advertised;
 
@@ -15,12 +18,34 @@ impl Config {
         Advertised { resp: of(resp, &self.resp_advertise), sentinel: of(sentinel, &self.sentinel_advertise) }
     }
 
+    /// The hosts to which Sentinel and redirects send clients, and which those check the certificate against.
+    pub(crate) fn told_hosts(&self) -> Vec<String> {
+        let Advertised { resp, sentinel } =
+            self.advertised(self.sentinel_address.and(self.resp_address), self.sentinel_address);
+        // Another port belongs to a proxy, which has its own certificate.
+        let url = self.public_url.strip_prefix("https://").map(|rest| rest.trim_end_matches('/'));
+        let url = url.filter(|rest| rest.ends_with(&format!(":{}", self.public_address.port())));
+        let told = [resp.as_deref(), sentinel.as_deref(), url]
+            .into_iter()
+            .flatten()
+            .filter(|it| ip(it).is_none_or(|ip| !ip.is_unspecified()));
+        Vec::from_iter(BTreeSet::from_iter(told.filter_map(|it| Some(host::address::split(it)?.0.to_owned()))))
+    }
+
+    /// The address at which the other nodes reach this one, as far as the settings tell.
+    pub(crate) fn peer(&self) -> Option<String> {
+        if self.peer_advertise.is_empty() {
+            self.peer_address.map(|it| it.to_string())
+        } else {
+            Some(self.peer_advertise.clone())
+        }
+    }
+
     /// Names each address that Sentinel would tell clients, and that they probably cannot use.
     pub(crate) fn warnings(&self) -> Vec<String> {
         let Some(sentinel) = self.sentinel_address else { return Vec::new() };
-        let peer = if self.peer_advertise.is_empty() { self.peer_address.map(|it| it.to_string()) } else { None };
-        let peer = peer.as_ref().unwrap_or(&self.peer_advertise);
-        let is_local = sentinel.ip().is_loopback() && (peer.is_empty() || is_loopback(peer));
+
+        let is_local = sentinel.ip().is_loopback() && self.peer().is_none_or(|peer| is_loopback(&peer));
         let Advertised { resp, sentinel } = self.advertised(self.resp_address, Some(sentinel));
         let warning = |(listener, address): (&str, Option<String>)| {
             let address = address?;

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use axum::http::{Uri, uri::Scheme};
 use http::request::body::BodyBounds;
-use state::bounds;
+use state::{bounds, feature::FEATURE_LEVEL};
 
 use super::{Config, OnFollowerWrite};
 
@@ -30,6 +30,12 @@ impl Config {
             .iter()
             .try_for_each(|origin| http::cors::check(origin))
             .map_err(|error| ("cors_origins", error))?;
+        if (1..FEATURE_LEVEL - 1).contains(&self.feature_level_max) {
+            return Err((
+                "feature_level_max",
+                format!("it must be {} to hold the level of the release before, or 0", FEATURE_LEVEL - 1),
+            ));
+        }
         if !matches!(self.attention_exit_code, 1 | 3..=125) {
             return fault(
                 "attention_exit_code",
@@ -39,11 +45,16 @@ impl Config {
         super::log_filter::parse(&self.log_level).map(drop).map_err(|error| ("log_level", error))
     }
 
+    pub(super) fn check_value_size(&self) -> Result<(), Fault> {
+        check_range("max_value_size", self.max_value_size.0 as u64, 1, bounds::VALUE_BYTES_MAX_LIMIT as u64)
+    }
+
     fn check_sizes(&self) -> Result<(), Fault> {
+        self.check_value_size()?;
         let value_bytes_max = self.max_value_size.0;
         let body_bytes_max = BodyBounds::bytes_max(value_bytes_max) as u64;
         let answer_bytes_max = BodyBounds::answer_bytes_max(value_bytes_max) as u64;
-        check_range("max_value_size", value_bytes_max as u64, 1, bounds::VALUE_BYTES_MAX_LIMIT as u64)?;
+
         let pools = [
             ("body_bytes_in_flight_max", self.body_bytes_in_flight_max.0 as u64, body_bytes_max),
             ("answer_bytes_in_flight_max", self.answer_bytes_in_flight_max.0 as u64, answer_bytes_max),
@@ -66,7 +77,12 @@ impl Config {
             ("requests_in_flight_max", self.requests_in_flight_max as u64, 1, 1_000_000),
             ("body_bytes_in_flight_max", self.body_bytes_in_flight_max.0 as u64, body_bytes_max, u64::MAX),
             ("answer_bytes_in_flight_max", self.answer_bytes_in_flight_max.0 as u64, answer_bytes_max, u64::MAX),
-            ("work_bytes_in_flight_max", self.work_bytes_in_flight_max.0 as u64, 256 * MIB, u64::MAX),
+            (
+                "work_bytes_in_flight_max",
+                self.work_bytes_in_flight_max.0 as u64,
+                super::memory::WORK_BYTES_MIN,
+                u64::MAX,
+            ),
             ("connections_max", self.connections_max as u64, 1, 1_000_000),
             ("scans_max", self.scans_max as u64, 1, 256),
             ("metrics_tenants_max", self.metrics_tenants_max as u64, 0, 10_000),

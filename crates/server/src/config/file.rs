@@ -55,6 +55,7 @@ pub(crate) fn parse(text: &str, origin: &str, directory: &Path) -> Result<Config
     for (name, span, value) in &settings {
         config.apply(name, &Raw::Toml(value.get_ref(), directory), || at(Some(span.clone())))?;
     }
+    config.forget_listed_defaults();
     config.check().map_err(|(name, fault)| {
         let span = settings.iter().rfind(|(found, ..)| found == name).map(|(_, span, _)| span.clone());
         ConfigError { origin: at(span), message: format!("`{name}`: {fault}") }

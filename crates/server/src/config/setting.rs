@@ -100,6 +100,39 @@ impl<T: Setting + TryFrom<u64>> Setting for Bytes<T> {
     }
 }
 
+/// The value of the setting `memory`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Memory {
+    Unset,
+    Auto,
+    Bytes(u64),
+}
+
+impl Setting for Memory {
+    const EXPECTED: &'static str = "a size with its unit, as in \"512MiB\" or \"2GB\", or \"auto\", or empty";
+
+    fn from_text(text: &str) -> Option<Self> {
+        match text {
+            "" => Some(Self::Unset),
+            "auto" => Some(Self::Auto),
+            _ => text::size::parse(text).map(Self::Bytes),
+        }
+    }
+
+    fn from_toml(value: &DeValue<'_>) -> Option<Self> {
+        value.as_str().map_or_else(|| u64::from_toml(value).map(Self::Bytes), |text| Self::from_text(text.trim()))
+    }
+
+    fn to_toml(&self) -> String {
+        match self {
+            Self::Unset => quoted(""),
+            Self::Auto => quoted("auto"),
+            Self::Bytes(bytes) if bytes % (1 << 20) == 0 => format!("\"{}MiB\"", bytes >> 20),
+            Self::Bytes(bytes) => bytes.to_string(),
+        }
+    }
+}
+
 impl Setting for bool {
     const EXPECTED: &'static str = "true or false";
 

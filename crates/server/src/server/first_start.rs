@@ -15,7 +15,7 @@ use consensus::{
 };
 use futures_util::{FutureExt, future::BoxFuture, stream::BoxStream};
 use node::{
-    data_dir::{DataDir, Role},
+    data_dir::{DataDir, Role, identity::with_safeguards},
     members::join::find_cluster,
 };
 use peer::{
@@ -36,9 +36,9 @@ pub(crate) fn joiner_marker(data_dir: &Path) -> PathBuf {
 }
 
 /// Makes the data directory of the first node of a new cluster.
-pub(crate) fn create_data_dir(path: &Path, env: &dyn Env) -> anyhow::Result<()> {
+pub(crate) fn create_data_dir(path: &Path, has_safeguards: bool, env: &dyn Env) -> anyhow::Result<()> {
     let cluster_id = uuid::Builder::from_random_bytes(random_bytes(env)).into_uuid();
-    DataDir::create(path, cluster_id, NodeId(env.random_u64()), Role::Founder)
+    DataDir::create(path, with_safeguards(cluster_id, has_safeguards), NodeId(env.random_u64()), Role::Founder)
 }
 
 /// Creates the data directory of a node that joins a cluster. It asks the peers for the cluster's id until one reports
@@ -63,8 +63,7 @@ pub(crate) async fn create_joining_data_dir(
     let found = match config.peer_address.filter(|_| !config.founder.is_empty() && config.cluster_id.is_none()) {
         None => find_cluster(&peers, &config.join, false).await,
         Some(bound) => {
-            let address =
-                if config.peer_advertise.is_empty() { bound.to_string() } else { config.peer_advertise.clone() };
+            let address = config.peer().unwrap_or_default();
             let others: Vec<_> = config.join.iter().filter(|other| **other != address).cloned().collect();
             let finding = find_cluster(&peers, &others, address == config.founder);
             Unjoined(Identity { cluster_id: None, node, address }).answer_during(finding, bound, serve).await?
@@ -72,7 +71,7 @@ pub(crate) async fn create_joining_data_dir(
     };
     let made = match found {
         Some(cluster_id) => DataDir::create(&config.data_dir, cluster_id, node, Role::Joiner),
-        None => create_data_dir(&config.data_dir, env),
+        None => create_data_dir(&config.data_dir, config.safeguards, env),
     };
     made.map_err(|reason| needs_attention(config, reason))?;
     // The marker may be missing or read-only. Only a restore reads it.

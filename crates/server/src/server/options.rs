@@ -21,7 +21,7 @@ use service::{
     ledger::{InFlight, Pool, Resource},
     metrics::Metrics,
 };
-use state::limits::Quotas;
+use state::{feature::FEATURE_LEVEL, limits::Quotas};
 use storage::fs::OsDisk;
 use tokio::sync::Semaphore;
 
@@ -31,12 +31,11 @@ use crate::{
     secret::InstanceSecret,
 };
 
-/// The most memory of all subscriptions on a node.
-const SUBSCRIPTION_BYTES_MAX: usize = 128 << 20;
-
-/// How many processors this process may use.
-pub(crate) fn processors() -> usize {
-    std::thread::available_parallelism().map_or(1, NonZero::get)
+/// How many processors serve requests.
+pub(crate) fn processors(config: &Config) -> usize {
+    std::thread::available_parallelism()
+        .map_or(1, NonZero::get)
+        .min(config.threads_max().map_or(usize::MAX, |it| it as usize))
 }
 
 /// Builds the connection limit, timeouts and TLS of a listener.
@@ -115,7 +114,7 @@ pub(crate) fn app(
             BodyBounds::answer_bytes_max(config.max_value_size.0),
         ),
         work_bytes: Pool::new(Resource::WorkBytes, config.work_bytes_in_flight_max.0, 0),
-        subscription_bytes: Pool::new(Resource::SubscriptionBytes, SUBSCRIPTION_BYTES_MAX, 0),
+        subscription_bytes: Pool::new(Resource::SubscriptionBytes, 2 * config.buffer_bytes(), 0),
         scans: Pool::new(Resource::Scans, config.scans_max, 1),
         connections: Pool::new(Resource::Connections, usize::MAX, 0),
         reserve_connections: Pool::new(Resource::Connections, reserve_connections, 1),
@@ -131,7 +130,7 @@ pub(crate) fn app(
             request_time_max: Duration::from_millis(config.request_timeout_ms),
         },
         metrics,
-        processors: processors(),
+        processors: processors(config),
         slow_time: Duration::from_millis(config.slow_request_ms),
         on_follower: match config.on_follower_write {
             OnFollowerWrite::Forward => OnFollower::Forward,
@@ -158,7 +157,7 @@ pub(crate) fn app(
         metrics_tenants_max: config.metrics_tenants_max,
         backups,
         backup_every_ms: config.backup_every.map(|every| every.as_millis() as u64),
-        backup_keep: config.backup_keep as u64,
+        doctor: Default::default(),
         settings: reloader,
         endpoints,
         is_draining: false.into(),
@@ -190,12 +189,14 @@ pub(crate) fn node_options(
         disk: Arc::new(OsDisk),
         env,
         log_observer: metrics.log_observer(),
+        is_preferred: host::address::is_named(&peer.address, &config.preferred_leader),
         runtimes,
         peer,
         public_url,
         cache_reset_after: Duration::from_millis(config.cache_reset_after_ms),
-        cache_bytes_max: config.cache_bytes_max.0,
-        cache_overhead_bytes_max: Some(config.cache_overhead_bytes_max.0).filter(|bytes| *bytes > 0),
+        declaration: config.declaration(),
+        buffer_bytes: config.buffer_bytes(),
+        level_max: if config.feature_level_max == 0 { FEATURE_LEVEL } else { config.feature_level_max },
     }
 }
 

@@ -11,15 +11,15 @@ const OBSERVE_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Proposes the Cache's access counts, tells streams when to end, samples the metrics, and drops the state of idle
 /// callers and client addresses. Runs until the task is aborted.
-pub(crate) async fn run_periodic_tasks(service: Arc<Service>) {
+pub(crate) async fn run_periodic_tasks(service: Arc<Service>, processors: usize) {
     let (accesses, quotas, streams) = (service.report_accesses(), service.report_quotas(), service.signal_streams());
-    tokio::join!(accesses, quotas, streams, observe_processors(&service), sample_and_sweep(&service));
+    tokio::join!(accesses, quotas, streams, observe_processors(&service, processors), sample_and_sweep(&service));
 }
 
 /// Tells the tenants' shares how much processor time the node gets. They never count on fewer than two processors.
-async fn observe_processors(service: &Service) {
+async fn observe_processors(service: &Service, processors: usize) {
     let (mut last, mut last_at) = (HashMap::<u64, [Duration; 2]>::new(), Instant::now());
-    if super::options::processors() <= 2 {
+    if processors <= 2 {
         return;
     }
     loop {

@@ -237,6 +237,37 @@ fn a_history_goes_on_through_the_upgrade_or_begins_after_the_last_node() {
     upgrade.end_and_check();
 }
 
+#[test]
+#[ignore = "needs the insid of the release before, in EARLIER_INSID: run `just upgrade`"]
+fn a_held_upgrade_is_taken_back_under_traffic_with_its_archive_and_a_rebuilt_node() {
+    let (Upgrade { mut cluster, traffic, key, level, .. }, archive) = (Upgrade::start(), tempfile::tempdir().unwrap());
+    let roll = |cluster: &mut Cluster, release: Release, settings: &str| {
+        cluster.program = release.program();
+        cluster.replace_settings(&format!("{settings}\n{}", in_directory(archive.path())));
+        for node in 0..3 {
+            assert_eq!(cluster.stop(node), Some(0));
+            if node == 2 && matches!(release, This) {
+                cluster.wipe(node);
+            }
+            cluster.restart(node);
+            cluster.await_whole();
+            traffic.await_writes(100);
+        }
+    };
+    roll(&mut cluster, This, &format!("feature_level_max = {level}\nmemory = '1GiB'"));
+    let (shop, _) = cluster.create_key(0, "shop");
+    cluster.set_until_done(0, &shop, "/vs", "k", "during the trial");
+    let at = cluster.position("shop");
+    cluster.set_until_done(0, &shop, "/vs", "k", "later");
+    cluster.await_archive("shop");
+    assert_eq!(feature_level(&cluster), level);
+    roll(&mut cluster, Earlier, "");
+    cluster.restore(&json!({"key_uuid": "shop", "at": at}));
+    assert_eq!(cluster.client(2, &shop).get("/vs?key=k").json()["data"], "during the trial");
+    traffic.end_and_check(&mut cluster);
+    check_books(&cluster, &key);
+}
+
 /// Three nodes under traffic, which begin with the earlier release. Node 0 must be upgraded first.
 struct Upgrade {
     cluster: Cluster,

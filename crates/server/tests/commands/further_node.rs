@@ -1,87 +1,13 @@
 //! Tests `insid init --from` by the steps of "Add a node" in `docs/clusters.md`, and the certificates of `insid init`.
 
-use std::{
-    fs::{self, File},
-    net::TcpListener,
-    os::unix::fs::PermissionsExt,
-    path::{Path, PathBuf},
-    process::{Child, Command, Stdio},
-};
+use std::{fs, net::TcpListener, os::unix::fs::PermissionsExt, path::Path, process::Command};
 
 use serde_json::Value;
 
 use crate::{
     harness::{skip, wait_for},
-    tour::programs,
+    site::Site,
 };
-
-/// A working directory, and the nodes that run in it. They are killed on drop.
-struct Site {
-    home: tempfile::TempDir,
-    nodes: Vec<Child>,
-}
-
-impl Site {
-    fn new() -> Self {
-        Self { home: tempfile::tempdir().unwrap(), nodes: Vec::new() }
-    }
-
-    fn path(&self, name: &str) -> PathBuf {
-        self.home.path().join(name)
-    }
-
-    fn text(&self, name: &str) -> String {
-        fs::read_to_string(self.path(name)).unwrap()
-    }
-
-    fn shell(&self, script: &str) -> Command {
-        let mut shell = Command::new("sh");
-        shell.args(["-ec", script]).current_dir(self.home.path()).stdin(Stdio::null()).env_clear();
-        shell.env("PATH", format!("{}:{}", programs().display(), std::env::var("PATH").unwrap()));
-        shell.env("HOME", self.home.path());
-        shell
-    }
-
-    /// Runs a script, and returns its exit code and all that it printed.
-    fn try_run(&self, script: &str) -> (Option<i32>, String) {
-        let output = self.shell(script).output().unwrap();
-        (output.status.code(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
-    }
-
-    fn run(&self, script: &str) -> String {
-        let (code, said) = self.try_run(script);
-        assert_eq!(code, Some(0), "{script}: {said}");
-        said
-    }
-
-    /// Starts the node in `dir` with its public listener on `host`, and returns its addresses once it serves.
-    fn serve(&mut self, dir: &str, host: &str) -> Value {
-        let (log, addresses) = (format!("{dir}.log"), self.path(dir).join("data/addresses.json"));
-        drop(fs::remove_file(&addresses));
-        let mut run = self.shell(&format!("exec insid run --config {dir}/insid.toml --public {host}:0"));
-        self.nodes.push(run.stderr(File::create(self.path(&log)).unwrap()).spawn().unwrap());
-        wait_for("the node to serve", || {
-            assert_eq!(self.nodes.last_mut().unwrap().try_wait().unwrap(), None, "{}", self.text(&log));
-            serde_json::from_slice(&fs::read(&addresses).ok()?).ok()
-        })
-    }
-
-    fn assert_settings(&self, dir: &str, lines: &[&str]) {
-        let config = self.text(&format!("{dir}/insid.toml"));
-        for line in lines {
-            assert!(config.lines().any(|found| found == *line), "{line} in {config}");
-        }
-    }
-}
-
-impl Drop for Site {
-    fn drop(&mut self) {
-        for node in &mut self.nodes {
-            drop(node.kill());
-            drop(node.wait());
-        }
-    }
-}
 
 /// The `sh` blocks of the section "Add a node".
 fn documented_steps() -> Vec<String> {

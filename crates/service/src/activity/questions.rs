@@ -29,13 +29,23 @@ pub enum Question {
     OpenPorts,
     /// Answered with the node's id and its [`Health`](crate::history::Health).
     Archive,
+    /// Answered with the node's settings, and what it finds wrong with itself.
+    Checkup,
+    /// Answered at once with the node's wall clock.
+    Clock,
+}
+
+impl Question {
+    /// The request that carries it.
+    pub fn to_ask(&self) -> Ask {
+        Ask::Report(Opaque(postcard::to_stdvec(self).expect("text and numbers always serialize")))
+    }
 }
 
 impl Service {
     /// The answers of the other nodes. A node of an earlier release gives none to a question that it does not know.
     pub async fn ask_others(&self, question: &Question, wait_max: Duration) -> Vec<Vec<u8>> {
-        let ask = Ask::Report(Opaque(postcard::to_stdvec(question).expect("text and numbers always serialize")));
-        let answers = self.peer_service().ask_others(&ask, wait_max).await.into_iter();
+        let answers = self.peer_service().ask_others(&question.to_ask(), wait_max).await.into_iter();
         answers.filter_map(|told| if let Told::Report(Opaque(bytes)) = told { Some(bytes) } else { None }).collect()
     }
 }

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use api::operating::Attention;
 use prometheus_client::{
     metrics::{
         counter::Counter,
@@ -73,6 +74,8 @@ pub struct Upkeep<'a> {
     pub last_backup_unix_ms: Option<u64>,
     /// The archive, on a node that keeps history.
     pub history: Option<HistoryGauges>,
+    /// The cluster's findings.
+    pub findings: Vec<Attention>,
 }
 
 /// The state of the archive.
@@ -120,6 +123,11 @@ impl Upkeep<'_> {
         for (listener, unix_s) in self.certificate_expiries {
             expiries.get_or_create(&[("listener", listener)]).set(unix_s);
         }
+        let findings = Family::<[(&str, String); 2], Gauge>::default();
+        for Attention { name, severity, .. } in self.findings {
+            findings.get_or_create(&[("name", name), ("severity", severity)]).inc();
+        }
+        registry.register("findings", "What `insic doctor` finds in the cluster", findings);
         registry.register("build_info", "The program", build);
         registry.register("certificate_expiry_timestamp_seconds", "When the certificate in use ends", expiries);
         registry

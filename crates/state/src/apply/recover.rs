@@ -28,6 +28,7 @@ impl<E: Engine> StateMachine<E> {
         let registry: RegistryState = transaction.rows.load(&row::REGISTRY.key())?.unwrap_or_default();
         transaction.rows.store(&row::REGISTRY.key(), &registry.successor(node))?;
         transaction.rows.discard(&row::LAST_BACKUP.key())?;
+        transaction.rows.discard(&row::DECLARATIONS.key())?;
         let rows = &mut transaction.rows;
         // The new cluster begins a history of its own. A tenant whose restore has not switched keeps its present.
         for (_, job) in layout::all::<Job>(rows.read(), row::JOB.all())? {

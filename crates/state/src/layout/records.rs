@@ -15,6 +15,7 @@ use crate::{
     registry::RegistryState,
     restore::Job,
     rights::Rights,
+    settings::Declarations,
     usage::Account,
 };
 
@@ -235,6 +236,7 @@ records! {
     Rights => "an API key's rights",
     Operator => "an operator",
     LastBackup => "the note of the last backup",
+    Declarations => "the nodes' settings",
     Residence => "the record of a tenant's move",
     Deletion => "a deletion",
     FenceRow => "a fence",

@@ -86,6 +86,7 @@ kinds! {
     0x44 CARRIED_LABEL   Id     Tenant  "[`Carried`](crate::labels::Carried), from a move until its label is set"
     0x45 SCRIPT          Scope  Data    "nothing, a number or a digest: the tenant's [scripts](super::scripts)"
     0x46 EXPIRED         Scope  Data    "[`Expired`](crate::usage::Expired)"
+    0x47 DECLARATIONS    Single Cluster "[`Declarations`](crate::settings::Declarations)"
 }
 
 /// [`CacheStart`](super::CacheStart), under the bare tag of another kind.

@@ -356,7 +356,7 @@ impl Operator<'_> {
     fn check_archive(&mut self) -> Result<(), Violation> {
         let (shelf, identities) = (self.shelf.clone(), Identities::default());
         self.world.clients.counts.insert("replies of the destination lost", shelf.state().lost_replies);
-        let cluster = clusters(&*shelf).ok().and_then(|mut all| all.pop_first()).unwrap_or_default();
+        let (cluster, _) = clusters(&*shelf).ok().and_then(|mut all| all.pop_first()).unwrap_or_default();
         let mut machine = StateMachine::open(Arc::<MemoryEngine>::default(), Store::Values).expect("it is empty");
         let archive = Archive::open(Files::new(&*shelf, &identities, &cluster), Choice::Line(None));
         match archive.and_then(|archive| archive.check(&mut machine, &|_| Ok(()))) {

@@ -19,12 +19,15 @@ use resp::answer::Parser;
 use serde_json::json;
 use server::embed::Embedded;
 
+use self::operator::Operator;
 use super::{MS_NS, Options, RECOVERY_MS, Report, World, faults::End, simulate};
 use crate::{
     host::USUAL,
     invariants::{Invariant, Violation},
-    network::{Kind, Place, Socket},
+    network::{Kind, Place, Socket, Weather},
 };
+
+mod operator;
 
 /// The machine of the clients.
 const PLACE: Place = 1_002;
@@ -82,6 +85,20 @@ enum Command {
     Lose,
     /// Kills a node's process, and loses all held messages.
     Kill(String),
+    /// Starts a node, or `all` one by one, with these settings. A node that runs is killed first.
+    Start(String, #[arg(optional)] Vec<String>),
+    /// Sets the round trip between all machines, in milliseconds.
+    Distance(u64),
+    /// Sets the time of each sync, in milliseconds.
+    Syncs(u64),
+    /// Sets a node's wall clock ahead by so many milliseconds.
+    Clock(String, i64),
+    /// Prints the names of the findings that a node reports.
+    Doctor(String),
+    /// Prints the nodes that lead the Value Store and the Cache.
+    Leaders,
+    /// Prints whether the destination has got plain or encrypted files since the last time, and whether it has lost any.
+    Files,
     /// Pauses a node's process. Its connections stay open.
     Pause(String),
     /// Cuts a node off from the other nodes. Clients still reach it.
@@ -94,7 +111,7 @@ enum Command {
     Traffic,
     /// Ends the pauses and the cuts.
     Heal,
-    /// Lets a node win elections.
+    /// Lets a node, or `all`, win elections.
     Elect(String),
     /// Ends all faults, and waits until the cluster is as `cluster` left it.
     Restore,
@@ -118,6 +135,7 @@ struct Runner<'a> {
     sent_ns: u64,
     counted_index: u64,
     last_integer: String,
+    operator: Operator,
 }
 
 /// Runs the transcript in a file on three nodes, and compares its output. With `UPDATE_GOLDENFILES=1`, it rewrites the file.
@@ -127,7 +145,14 @@ struct Runner<'a> {
 pub fn run_transcript(options: Options, path: PathBuf) -> Result<Report, Violation> {
     simulate(Options { nodes: Some(NODES.len()), ..options }, move |world, _| {
         let done = goldenscript::run(
-            &mut Runner { world, clients: Vec::new(), sent_ns: 0, counted_index: 0, last_integer: String::new() },
+            &mut Runner {
+                operator: Operator::new(world),
+                world,
+                clients: Vec::new(),
+                sent_ns: 0,
+                counted_index: 0,
+                last_integer: String::new(),
+            },
             path,
         );
         done.map_err(|error| Violation { invariant: Invariant::Answers, detail: error.to_string() })
@@ -136,6 +161,10 @@ pub fn run_transcript(options: Options, path: PathBuf) -> Result<Report, Violati
 
 fn place(node: &str) -> Outcome<Place> {
     Ok(NODES.iter().position(|name| *name == node).ok_or_else(|| format!("{node} is none of {NODES:?}"))?)
+}
+
+fn places(nodes: &str) -> Outcome<Vec<Place>> {
+    Ok(if nodes == ALL { (0..NODES.len()).collect() } else { vec![place(nodes)?] })
 }
 
 impl goldenscript::Runner for Runner<'_> {
@@ -202,7 +231,22 @@ impl goldenscript::Runner for Runner<'_> {
             }
             Command::Traffic => return Ok(format!("{:.1} MB", net.take_sent_bytes() as f64 / 1e6)),
             Command::Heal => (0..NODES.len()).map(End::Wake).chain([End::Heal]).for_each(|end| self.world.end(end)),
-            Command::Elect(node) => net.admit_candidates(vec![place(node)?]),
+            Command::Elect(node) => net.admit_candidates(places(node)?),
+            Command::Start(node, settings) => {
+                places(node)?.into_iter().try_for_each(|it| self.operator.start(self.world, it, settings))?
+            }
+            Command::Distance(ms) => net.set_weather(Weather {
+                delay_us: (500 * ms, 500 * ms + 100),
+                loss_per_mille: 0,
+                doubled_per_mille: 0,
+            }),
+            Command::Syncs(ms) => self.world.set_sync_times((*ms, *ms)),
+            Command::Clock(node, ms) => self.world.hosts[place(node)?].set_wall_clock(*ms),
+            Command::Doctor(node) => return Ok(operator::findings(self.world, place(node)?)?),
+            Command::Leaders => {
+                return Ok(operator::leaders(self.world).map(|it| it.map_or("none", |it| NODES[it])).join(", "));
+            }
+            Command::Files => return Ok(self.operator.changed_files()),
             Command::Restore => self.restore()?,
             Command::Send(line) => {
                 let name = context.prefix.as_ref().filter(|_| line.args.is_empty()).ok_or("unknown command")?;

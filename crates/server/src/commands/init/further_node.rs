@@ -12,11 +12,11 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use anyhow::{Context, anyhow};
-use host::{files::write_durably, tls::pem};
+use anyhow::anyhow;
+use host::tls::pem;
 use node::data_dir::{DataDir, identity::is_recovered, restore_target::CONFIG_FILE};
 
-use super::{DATA_DIR, check_certificate_names, host_and_port, listen_ip};
+use super::{DATA_DIR, check_certificate_names, files::Output, host_and_port, listen_ip};
 use crate::{
     certificates::{Certificates, peer_host},
     cli::InitArgs,
@@ -24,7 +24,7 @@ use crate::{
         Failure,
         certificates::{
             Authority, CERTIFICATE_FILE, KEY_FILE, PEER_CA_FILE, PEER_CA_KEY_FILE, PEER_CERTIFICATE_FILE,
-            PEER_KEY_FILE, Pair,
+            PEER_KEY_FILE, PRIVATE_FILES, Pair,
         },
         create_dir, for_owner,
         run::missing_secret,
@@ -36,32 +36,6 @@ use crate::{
 
 /// The names by which a machine reaches itself. A new certificate keeps those that the model's certificate has.
 const LOOPBACK_NAMES: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
-
-/// The files of the new node, and the notes for the operator about them.
-#[derive(Default)]
-struct Output {
-    files: Vec<(&'static str, Vec<u8>)>,
-    notes: Vec<String>,
-}
-
-impl Output {
-    /// Adds a file, and returns the value of the setting that names it.
-    fn add(&mut self, name: &'static str, content: impl Into<Vec<u8>>) -> Option<PathBuf> {
-        self.files.push((name, content.into()));
-        Some(name.into())
-    }
-
-    /// As [`Output::add`], with the content of the file at `source`, if there is one.
-    fn copy(&mut self, name: &'static str, source: Option<&Path>) -> Result<Option<PathBuf>, Failure> {
-        Ok(source.map(read).transpose()?.and_then(|content| self.add(name, content)))
-    }
-
-    fn write(&self, dir: &Path) -> Result<(), Failure> {
-        create_dir(dir)?;
-        self.files.iter().try_for_each(|(name, content)| write_durably(dir, name, content)).map_err(unusable)?;
-        Ok(Certificates::check(&file::read(&dir.join(CONFIG_FILE))?)?)
-    }
-}
 
 /// Writes the node's files into `dir`, and returns the instructions for the operator. `from` is the model's
 /// configuration file.
@@ -83,36 +57,35 @@ pub(super) fn init(
         (None, Some(path)) => output.copy(SECRET_FILE, Some(path))?,
         (None, None) => return Err(Failure::Usage(missing_secret(from))),
     };
-    for (name, setting) in [
-        ("instance_secret_previous", &mut config.instance_secret_previous_file),
-        ("backup_credentials", &mut config.backup_credentials_file),
-        ("backup_identity", &mut config.backup_identity_file),
-        ("backup-ca.crt", &mut config.backup_ca_file),
-    ] {
-        *setting = output.copy(name, setting.as_deref())?;
-    }
+    output.copy_shared(&mut config)?;
     // A directory beside the model's configuration becomes one beside the new configuration.
     if let Some(relative) = model.backup_directory.as_ref().and_then(|it| it.strip_prefix(file::directory(from)).ok()) {
         config.backup_directory = Some(Path::new(".").join(relative));
     }
     listener_tls(&mut config, host, &arguments.certificate_for, &mut output)?;
     peer_tls(&mut config, from, host, arguments, &mut output)?;
-    config.check_all(&Environment::default(), &[])?;
-    output.add(CONFIG_FILE, config.to_toml());
+    super::settle(&mut config, arguments)?;
+    output.add(CONFIG_FILE, config.to_file());
 
     let existed = dir.exists();
     if fs::read_dir(dir).is_ok_and(|mut entries| entries.next().is_some()) {
         return Err(anyhow!("{} is not empty; nothing was changed", dir.display()).into());
     }
-    let names: Vec<&str> = output.files.iter().map(|(name, _)| *name).collect();
-    for_owner(dir, &names, || output.write(dir)).inspect_err(|_| {
+    let names = output.names();
+    let write = || {
+        create_dir(dir)?;
+        output.write(dir).map_err(unusable)?;
+        Ok(Certificates::check(&file::read(&dir.join(CONFIG_FILE))?)?)
+    };
+    for_owner(dir, &names, write).inspect_err(|_| {
         names.iter().for_each(|name| drop(fs::remove_file(dir.join(name))));
         if !existed {
             drop(fs::remove_dir(dir));
         }
     })?;
     let (shown, name) = (dir.display(), dir.file_name().unwrap_or_default().display());
-    let notes: String = output.notes.iter().flat_map(|note| ["\n", note, "\n"]).collect();
+    let notes =
+        String::from_iter(output.notes.iter().flat_map(|note| ["\n", note, "\n"])) + &super::lowered_limits(&config);
     Ok(format!(
         "Wrote {shown}. Move the directory to its machine, and start the node there:\n\n  \
          {host}:  insid run --config {name}/{CONFIG_FILE}\n{notes}"
@@ -172,6 +145,13 @@ fn with_addresses(
             config.join.push(address);
         }
     }
+    if model.declaration().would_found {
+        output.notes.push(format!(
+            "Set `join = {:?}` in {} too. Otherwise that node founds a new cluster if it loses its data.",
+            config.join,
+            from.display()
+        ));
+    }
     if host == model_host || host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback()) {
         refuse_shared_ports(model, &config)?;
     }
@@ -212,7 +192,7 @@ fn listener_tls(config: &mut Config, host: &str, wanted: &[String], output: &mut
     check_certificate_names(wanted)?;
     let listeners = [
         (&mut config.public_tls_certificate, &mut config.public_tls_key, [CERTIFICATE_FILE, KEY_FILE]),
-        (&mut config.private_tls_certificate, &mut config.private_tls_key, ["private-tls.crt", "private-tls.key"]),
+        (&mut config.private_tls_certificate, &mut config.private_tls_key, PRIVATE_FILES),
     ];
     // The previous listener's certificate on the model, and the files that replace it.
     let mut previous: Option<(PathBuf, [&str; 2])> = None;
@@ -284,10 +264,6 @@ fn peer_tls(
     config.peer_tls_certificate = output.add(PEER_CERTIFICATE_FILE, pair.certificate);
     config.peer_tls_key = output.add(PEER_KEY_FILE, pair.key);
     Ok(())
-}
-
-fn read(path: &Path) -> Result<Vec<u8>, Failure> {
-    fs::read(path).with_context(|| format!("cannot read {}", path.display())).map_err(usage)
 }
 
 #[allow(clippy::needless_pass_by_value, reason = "it is passed to `map_err`")]

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use api::{
-    operating::{Attention, Level},
-    response::Cluster,
+use api::{findings::Finding, operating::Attention, response::Cluster};
+use peer::{
+    head::OTHER_CLUSTER,
+    turned_away::{Caller, Stage},
 };
-use peer::turned_away::{Caller, Stage};
 
 use crate::reports::TurnedAway;
 
@@ -19,7 +19,10 @@ pub(super) fn warnings(cluster: &Cluster, cluster_id: &str, reports: &[TurnedAwa
     for (by, callers) in reports {
         for (caller @ Caller { address, node, stage }, reason) in callers {
             let is_member = node.is_some_and(|id| cluster.nodes.iter().any(|member| member.node == id.to_string()));
+            // The caller takes this node for a member of its own cluster.
+            let is_second = cluster.nodes.len() == 1 && reason.contains(OTHER_CLUSTER);
             let advice = match (stage, is_member) {
+                _ if is_second => "If the caller has your data, this node has founded a second cluster".to_owned(),
                 (Stage::Tls, _) => "Give it peer TLS with this cluster's CA, as `insid init --from` does".to_owned(),
                 (Stage::Head, true) => "Give it the instance secret of the other nodes".to_owned(),
                 (Stage::Head, false) => format!(
@@ -33,13 +36,14 @@ pub(super) fn warnings(cluster: &Cluster, cluster_id: &str, reports: &[TurnedAwa
             let who = node.map_or_else(|| "A node".to_owned(), |id| format!("Node {id}"));
             let message =
                 format!("{who} at {address} is turned away: {reason}. {advice}. If it does not belong here, stop it.");
-            messages.entry(caller).or_insert_with(|| Attention::new(Level::Warning, message, Some(by.to_string())));
+            let finding = if is_second { Finding::SecondCluster } else { Finding::NodeTurnedAway };
+            messages.entry(caller).or_insert_with(|| finding.saying(message).at(by));
         }
     }
     let mut found: Vec<_> = messages.into_values().collect();
     if let [first, rest @ ..] = &found.split_off(NAMED_MAX.min(found.len()))[..] {
         let message = format!("Further nodes are turned away, at least {}. Read the nodes' logs.", 1 + rest.len());
-        found.push(Attention::new(Level::Warning, message, first.node.clone()));
+        found.push(Finding::NodeTurnedAway.saying(message).at(first.node.as_ref().unwrap_or(&cluster.node)));
     }
     found
 }

@@ -4,7 +4,10 @@
 //! Ports are not compared, because nodes on one machine need different ones. Peer TLS is not compared either: a node
 //! that differs in it cannot join.
 
-use api::operating::{Attention, ClusterStatus, Level};
+use api::{
+    findings::Finding,
+    operating::{Attention, ClusterStatus},
+};
 use state::ids::NodeId;
 
 use crate::settings::Listeners;
@@ -51,7 +54,7 @@ pub(super) fn differences(status: &ClusterStatus, reports: &[(NodeId, Listeners)
                 "Node {} at {} {predicate}, unlike {others} of the other nodes. Check `{setting}` on each node.",
                 node.node, node.address
             );
-            Attention::new(Level::Warning, message, Some(node.node.clone()))
+            Finding::SettingsDiffer.saying(message).at(&node.node)
         }));
     }
     found
@@ -60,8 +63,7 @@ pub(super) fn differences(status: &ClusterStatus, reports: &[(NodeId, Listeners)
 /// The warnings that the nodes have about their own settings and ports.
 pub(super) fn own_warnings(reports: Vec<(NodeId, Vec<String>)>) -> impl Iterator<Item = Attention> {
     reports.into_iter().flat_map(|(node, warnings)| {
-        let of_node =
-            move |text| Attention::new(Level::Warning, format!("Node {node}: {text}."), Some(node.to_string()));
+        let of_node = move |text| Finding::AddressUnusable.saying(format!("Node {node}: {text}.")).at(&node);
         warnings.into_iter().map(of_node)
     })
 }

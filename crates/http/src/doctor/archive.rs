@@ -1,12 +1,6 @@
 //! Says in sentences what is wrong with the archive.
 
-use api::{
-    history::HistoryStatus,
-    operating::{
-        Attention,
-        Level::{Error, Warning},
-    },
-};
+use api::{findings::Finding, history::HistoryStatus, operating::Attention};
 use service::history::{Health, Timeline};
 use state::{ids::NodeId, restore::Job};
 
@@ -20,11 +14,11 @@ pub(super) fn problems(
     nodes: &[(NodeId, Health)],
 ) -> Vec<Attention> {
     let mut problems = Vec::new();
-    let mut add = |level, message| problems.push(Attention::new(level, message, None));
+    let mut add = |finding: Finding, message| problems.push(finding.saying(message));
     if let Some(history) = history {
         if history.lag_ms > LAG_MS_MAX {
             add(
-                Error,
+                Finding::ArchiveFailing,
                 format!(
                     "The writes of the last {} s are not archived. A lost site would lose them.",
                     history.lag_ms / 1_000
@@ -32,12 +26,15 @@ pub(super) fn problems(
             );
         }
         for pair in history.windows.windows(2) {
-            add(Warning, format!("The history has a gap from {} to {}.", pair[0].to.time, pair[1].from.time));
+            add(
+                Finding::ArchiveIncomplete,
+                format!("The history has a gap from {} to {}.", pair[0].to.time, pair[1].from.time),
+            );
         }
         if clock_ahead_ms > LAG_MS_MAX {
             let seconds = clock_ahead_ms / 1_000;
             add(
-                Warning,
+                Finding::ClockWrong,
                 format!(
                     "A clock was set back, and the history's time stands still for {seconds} s. Restore by position or with \"ago\"."
                 ),
@@ -46,33 +43,37 @@ pub(super) fn problems(
     }
     let is_any_on = nodes.iter().any(|(_, health)| health.is_on);
     for (node, health) in nodes {
-        let (level, predicate) = match health {
+        let (finding, predicate) = match health {
             Health { is_on: false, .. } if is_any_on => {
-                (Warning, "keeps no history. Give it the table [backup] of the others.".to_owned())
+                (Finding::SettingsDiffer, "keeps no history. Give it the table [backup] of the others.".to_owned())
             }
-            Health { write_problem: Some(problem), .. } => (Error, format!("cannot archive the log: {problem}")),
+            Health { write_problem: Some(problem), .. } => {
+                (Finding::ArchiveFailing, format!("cannot archive the log: {problem}"))
+            }
             Health { is_stranger: true, .. } => (
-                Error,
+                Finding::ArchiveFailing,
                 "does not find the archive at its destination. All nodes must share one directory or bucket."
                     .to_owned(),
             ),
-            Health { read_problem: Some(problem), .. } => (Warning, format!("cannot restore a tenant: {problem}")),
+            Health { read_problem: Some(problem), .. } => {
+                (Finding::RestoreImpossible, format!("cannot restore a tenant: {problem}"))
+            }
             Health { .. } => continue,
         };
-        problems.push(Attention::new(level, format!("Node {node} {predicate}"), Some(node.to_string())));
+        problems.push(finding.saying(format!("Node {node} {predicate}")).at(node));
     }
     problems
 }
 
 /// Reports the files that the answering node has found to be lost.
 pub(super) fn losses(node: NodeId, timeline: Option<&Timeline>) -> Option<Attention> {
-    let (level, consequence) = match timeline.filter(|timeline| timeline.has_losses)?.windows.last() {
-        Some(newest) if newest.to.is_none() => (Warning, "The history shows what can still be restored"),
-        _ => (Error, "The present cannot be restored until a new backup is stored"),
+    let (is_error, consequence) = match timeline.filter(|timeline| timeline.has_losses)?.windows.last() {
+        Some(newest) if newest.to.is_none() => (false, "The history shows what can still be restored"),
+        _ => (true, "The present cannot be restored until a new backup is stored"),
     };
     let message =
         format!("Node {node} finds files of the archive missing or damaged; its log names them. {consequence}.");
-    Some(Attention::new(level, message, Some(node.to_string())))
+    Some(Finding::ArchiveIncomplete.saying(message).at(&node).error_if(is_error))
 }
 
 /// Reports the restores that wait to be cancelled.
@@ -83,6 +84,6 @@ pub(super) fn stuck(node: NodeId, jobs: &[Job]) -> impl Iterator<Item = Attentio
              Upgrade the leader last, because a new leader of that release would discard the tenant's writes since.",
             job.order.key
         );
-        Attention::new(Error, message, Some(node.to_string()))
+        Finding::RestoreStuck.saying(message).at(&node)
     })
 }

@@ -1,12 +1,11 @@
-//! Says in sentences what needs an operator. The thresholds follow the alerts in `deploy/monitoring`.
+//! The findings about the groups, the backups and the health of each node. The thresholds follow the alerts in `deploy/monitoring`.
 
 use api::{
-    operating::{
-        Attention, ClusterStatus,
-        Level::{self, Error, Warning},
-    },
+    findings::{Finding, SERIOUS},
+    operating::{Attention, ClusterStatus},
     response::{Cluster, ClusterMember, ClusterNode, Role},
 };
+use state::feature::FEATURE_LEVEL;
 
 use crate::reports::Health;
 
@@ -18,96 +17,140 @@ const LAG_ENTRIES_MAX: u64 = 10_000;
 /// A running member that has not answered its leader for this long is cut off from that leader.
 const SILENCE_MAX_MS: u64 = 3_000;
 
-type Problem = (Level, String);
-
 /// The problems of a cluster, errors first.
 pub(super) fn find(status: &ClusterStatus, health: &[Health], now_unix_s: i64) -> Vec<Attention> {
-    let problems = groups(&status.cluster).chain(backup(status));
-    let mut found: Vec<_> = problems.map(|(level, message)| Attention::new(level, message, None)).collect();
+    let mut found = Vec::from_iter(groups(&status.cluster).chain(backup(status)));
     for node in &status.cluster.nodes {
         let mut problems = replication(node);
         if status.outdated_nodes.contains(&node.node) {
-            problems.push((Warning, "runs an outdated program. Upgrade it, or restart it.".to_owned()));
+            problems.push(Finding::UpgradeUnfinished.saying("runs an outdated program. Upgrade it, or restart it."));
         }
         let health = health.iter().filter(|health| health.node.to_string() == node.node);
         problems.extend(health.flat_map(|health| upkeep(health, now_unix_s)));
-        let at = if node.address.is_empty() { String::new() } else { format!(" at {}", node.address) };
-        found.extend(problems.into_iter().map(|(level, predicate)| {
-            Attention::new(level, format!("Node {}{at} {predicate}", node.node), Some(node.node.clone()))
-        }));
+        found.extend(problems.into_iter().map(|problem| about(node, problem)));
     }
     found.sort_by_key(|attention| attention.level);
     found
+}
+
+/// Completes a finding whose message is the end of a sentence about a node.
+pub(super) fn about(node: &ClusterNode, mut finding: Attention) -> Attention {
+    let at = if node.address.is_empty() { String::new() } else { format!(" at {}", node.address) };
+    finding.message = format!("Node {}{at} {}", node.node, finding.message);
+    finding.at(&node.node)
+}
+
+/// What a healthy cluster may still lack.
+pub(super) fn setup(status: &ClusterStatus) -> impl Iterator<Item = Attention> {
+    let voters = match status.cluster.nodes.iter().filter(|node| node.values.role != Role::Learner).count() {
+        1 => Some(Finding::SingleVoter.saying("The cluster has one voter.")),
+        2 => {
+            let mut two = Finding::EvenVoters.saying("The cluster has 2 voters, and stops if either fails.");
+            SERIOUS.clone_into(&mut two.severity);
+            Some(two)
+        }
+        count => (count > 0 && count % 2 == 0)
+            .then(|| Finding::EvenVoters.saying(format!("The cluster has {count} voters."))),
+    };
+    let backups = match (status.backup_every_ms, &status.last_backup) {
+        (None, _) => Some("No backups are scheduled."),
+        (Some(_), None) => Some("No backup has been stored yet."),
+        (Some(_), Some(_)) => None,
+    };
+    let level = (status.feature_level < FEATURE_LEVEL)
+        .then(|| format!("The cluster has feature level {} of {FEATURE_LEVEL}.", status.feature_level));
+    voters
+        .into_iter()
+        .chain(backups.map(|it| Finding::BackupsMissing.saying(it)))
+        .chain(level.map(|it| Finding::UpgradeUnfinished.saying(it)))
 }
 
 fn members(node: &ClusterNode) -> [(&'static str, Option<&ClusterMember>); 2] {
     [("Value Store", Some(&node.values)), ("Cache", node.cache.as_ref())]
 }
 
-fn groups(cluster: &Cluster) -> impl Iterator<Item = Problem> {
+fn groups(cluster: &Cluster) -> impl Iterator<Item = Attention> {
     ["Value Store", "Cache"].into_iter().enumerate().filter_map(|(group, name)| {
         let roles = cluster.nodes.iter().filter_map(|node| Some((members(node)[group].1?.role, node.reachable)));
         let voters: Vec<_> = roles.filter(|(role, _)| *role != Role::Learner).collect();
         let answering = voters.iter().filter(|(_, is_reachable)| *is_reachable).count();
-        let message = if !voters.is_empty() && 2 * answering <= voters.len() {
+        if !voters.is_empty() && 2 * answering <= voters.len() {
             let voters = voters.len();
-            format!("The {name} has no majority: {answering} of {voters} voters answer. Bring the other nodes back.")
+            Some(Finding::NoMajority.saying(format!(
+                "The {name} has no majority: {answering} of {voters} voters answer. Bring the other nodes back."
+            )))
         } else if voters.iter().all(|(role, _)| *role != Role::Leader) {
-            format!("The {name} has no leader. If this lasts for more than a few seconds, read the nodes' logs.")
+            Some(Finding::NoLeader.saying(format!(
+                "The {name} has no leader. If this lasts for more than a few seconds, read the nodes' logs."
+            )))
         } else {
-            return None;
-        };
-        Some((Error, message))
+            None
+        }
     })
 }
 
-fn backup(status: &ClusterStatus) -> Option<Problem> {
+fn backup(status: &ClusterStatus) -> Option<Attention> {
     let is_overdue = status.last_backup.as_ref()?.age_ms > status.backup_every_ms?.saturating_mul(2);
-    is_overdue.then(|| (Error, "The last backup is more than two intervals old. The leader's log says why.".to_owned()))
+    is_overdue.then(|| {
+        Finding::BackupOld.saying("The last backup is more than two intervals old. The leader's log says why.")
+    })
 }
 
 /// The problems of a node in the Raft groups, as the ends of sentences about it.
-fn replication(node: &ClusterNode) -> Vec<Problem> {
+fn replication(node: &ClusterNode) -> Vec<Attention> {
     if !node.reachable {
         let advice =
             "Check that it runs, and that its peer port is open to the other nodes. Replace it only if it is lost.";
-        return vec![(Error, format!("does not answer. {advice}"))];
+        return vec![Finding::NodeDown.saying(format!("does not answer. {advice}"))];
     }
     let unheard = members(node).into_iter().filter_map(|(name, member)| {
         let silent_s = member?.last_contact_ms.filter(|silent_ms| *silent_ms > SILENCE_MAX_MS)? / 1_000;
         let problem = format!("has not answered the {name}'s leader for {silent_s} s");
-        Some((Error, format!("{problem}. Check the network between the peer ports of these two nodes.")))
+        Some(
+            Finding::NodeCutOff
+                .saying(format!("{problem}. Check the network between the peer ports of these two nodes.")),
+        )
     });
     let lagging = members(node).into_iter().filter_map(|(name, member)| {
         let lag = member?.lag.filter(|lag| *lag > LAG_ENTRIES_MAX)?;
-        Some((Warning, format!("is {lag} log entries behind in the {name}. Check its disk and network.")))
+        Some(
+            Finding::NodeLagging
+                .saying(format!("is {lag} log entries behind in the {name}. Check its disk and network.")),
+        )
     });
     unheard.chain(lagging).collect()
 }
 
 /// The problems that a node reports itself, as the ends of sentences about it.
-fn upkeep(health: &Health, now_unix_s: i64) -> Vec<Problem> {
+fn upkeep(health: &Health, now_unix_s: i64) -> Vec<Attention> {
     let mut problems = Vec::new();
     if !health.is_ready {
-        problems.push((Error, "runs but does not serve. If it is not starting or stopping, read its log.".to_owned()));
+        problems.push(
+            Finding::NodeNotReady.saying("runs but does not serve. If it is not starting or stopping, read its log."),
+        );
     }
-    if health.has_reload_failed {
-        problems.push((Warning, "has refused its new settings or certificate. Run `insid check-config`.".to_owned()));
-    }
+
     if let Some((free, _)) =
         health.disk.filter(|(free, size)| *free < DISK_FULL_BYTES.max(size / 100 * DISK_LOW_PERCENT))
     {
-        let level = if free < DISK_FULL_BYTES { Error } else { Warning };
-        problems.push((level, format!("has only {} MiB of free disk space. Enlarge the disk.", free >> 20)));
+        problems.push(
+            Finding::DiskLow
+                .saying(format!("has only {} MiB of free disk space. Enlarge the disk.", free >> 20))
+                .error_if(free < DISK_FULL_BYTES),
+        );
     }
     for (listener, expires_unix_s) in &health.certificates {
-        let (level, when) = match (expires_unix_s - now_unix_s).div_euclid(86_400) {
-            ..0 => (Error, "has expired".to_owned()),
-            0 | 1 => (Error, "expires within two days".to_owned()),
-            days @ 2..CERTIFICATE_DAYS_MIN => (Warning, format!("expires in {days} days")),
+        let (is_error, when) = match (expires_unix_s - now_unix_s).div_euclid(86_400) {
+            ..0 => (true, "has expired".to_owned()),
+            0 | 1 => (true, "expires within two days".to_owned()),
+            days @ 2..CERTIFICATE_DAYS_MIN => (false, format!("expires in {days} days")),
             CERTIFICATE_DAYS_MIN.. => continue,
         };
-        problems.push((level, format!("has a {listener} certificate that {when}. Renew it.")));
+        problems.push(
+            Finding::CertificateExpiring
+                .saying(format!("has a {listener} certificate that {when}. Renew it."))
+                .error_if(is_error),
+        );
     }
     problems
 }

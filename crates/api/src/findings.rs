@@ -1,0 +1,189 @@
+//! The kinds of problems that the cluster's status and `insic doctor` report. Their names never change.
+
+use crate::operating::{Attention, Level};
+
+/// The [severity](Attention::severity) of a problem that makes a cluster unfit for production.
+pub const SERIOUS: &str = "serious";
+/// That of any other problem.
+pub const WARNING: &str = "warning";
+
+#[derive(PartialEq)]
+enum Weight {
+    Error,
+    /// Nothing fails yet, and still it is serious.
+    Unfit,
+    Warning,
+}
+
+macro_rules! findings {
+    ($($kind:ident $name:literal $weight:ident $consequence:literal $remedy:literal)*) => {
+        /// A kind of problem.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        #[non_exhaustive]
+        pub enum Finding {
+            $(#[doc = concat!("`", $name, "`. ", $consequence)] $kind,)*
+        }
+
+        impl Finding {
+            /// The names of all kinds.
+            pub const NAMES: &[&str] = &[$($name,)*];
+
+            fn row(self) -> (Weight, [&'static str; 3]) {
+                match self {
+                    $(Self::$kind => (Weight::$weight, [$name, $consequence, $remedy]),)*
+                }
+            }
+        }
+    };
+}
+
+findings! {
+    NoMajority "no_majority" Error
+        "The store serves no request."
+        "Start the nodes that are down. If they are lost for good, run `insid recover` on a survivor."
+    NoLeader "no_leader" Error
+        "The store takes no write."
+        "Read the nodes' logs, and check the network between their peer ports."
+    NodeDown "node_down" Error
+        "The cluster survives one failure less."
+        "Start the node. If it is lost, run `insic cluster remove`, and add a new one."
+    NodeCutOff "node_cut_off" Error
+        "The node serves no client, and holds no copy of new writes."
+        "Open the peer ports between the nodes in both directions."
+    NodeNotReady "node_not_ready" Error
+        "Its clients get errors."
+        "Read the node's log, which says what it waits for."
+    NodeLagging "node_lagging" Warning
+        "Its clients wait, and a failover takes longer."
+        "Give the node a faster disk or link."
+    NodeTurnedAway "node_turned_away" Warning
+        "It cannot join."
+        "Configure it with `insid init --from`, or stop it."
+    NodeUnexamined "node_unexamined" Warning
+        "Its settings are not checked."
+        "Upgrade the node. If it is only busy, run `insic doctor` again."
+    SingleVoter "single_voter" Unfit
+        "Any failure stops the service, and a lost disk loses all since the last backup."
+        "Add two nodes with `insid init --from`."
+    EvenVoters "even_voters" Warning
+        "They survive no more failures than one node less would."
+        "Add a node with `insid init --from`, or run `insic cluster remove`."
+    WouldFoundCluster "would_found_cluster" Unfit
+        "After a lost disk, its clients would get a second, empty cluster."
+        "Set `join` to the peer addresses of all nodes, and restart it."
+    SecondCluster "second_cluster" Error
+        "Clients see different data at different nodes."
+        "Stop the node that has begun empty. Move its data directory away, set `join`, and start it."
+    SettingsDiffer "settings_differ" Unfit
+        "The cluster's behaviour depends on which node leads or answers."
+        "Give every node the same value, and restart the nodes that you have changed."
+    ReloadFailed "reload_failed" Warning
+        "The node may fail at its next start."
+        "Correct the file, and run `insic reload`."
+    AddressUnusable "address_unusable" Warning
+        "Redis clients cannot reach the node."
+        "Set `resp_advertise` and `sentinel_advertise`, and open those ports."
+    PreferredLeaderUnknown "preferred_leader_unknown" Warning
+        "Any node may lead."
+        "Set `preferred_leader` to an address that `insic cluster status` shows."
+    UpgradeUnfinished "upgrade_unfinished" Warning
+        "The features and mends of this release wait."
+        "Restart every node with this release, and without `feature_level_max`."
+    BackupsMissing "backups_missing" Unfit
+        "A mistake or a lost site cannot be undone."
+        "Set `backup_every`, and `backup_bucket` or `backup_directory`, on every node. If they are set, read the leader's log."
+    BackupOld "backup_old" Error
+        "A restore loses more than you have planned for."
+        "Mend the destination. The leader's log says what fails."
+    BackupsOnDataDisk "backups_on_data_disk" Unfit
+        "One failed disk takes both."
+        "Set `backup_bucket`, or put `backup_directory` on another machine's disk."
+    ArchiveFailing "archive_failing" Error
+        "The newest writes cannot be restored."
+        "Mend the destination, which all nodes must share."
+    ArchiveIncomplete "archive_incomplete" Warning
+        "Some moments cannot be restored."
+        "Bring lost files back. Against gaps, raise `backup_backlog_bytes_max`."
+    RestoreImpossible "restore_impossible" Warning
+        "`insic keys restore` fails while this node leads."
+        "Set `backup_identity_file`, and let the node read the destination."
+    RestoreStuck "restore_stuck" Error
+        "The tenant is not restored."
+        "Finish the upgrade, and run `insic keys restore` again."
+    NoTls "no_tls" Unfit
+        "Whoever sees the network can read API keys and data."
+        "Set `public_tls_certificate`, `private_tls_certificate` and `peer_tls_certificate`, each with its key."
+    CertificateExpiring "certificate_expiring" Warning
+        "Clients or peers refuse it from then on."
+        "Replace the certificate's files. The node loads them by itself."
+    CertificateRefused "certificate_refused" Unfit
+        "Clients or peers that check it cannot connect."
+        "Replace the certificate's files. The node loads them by itself."
+    CertificateAuthorityChanged "certificate_authority_changed" Warning
+        "Clients that trust only the former authority cannot connect."
+        "Append any intermediate certificate to the file. If your clients trust the new authority, restart the node."
+    SecretShort "secret_short" Unfit
+        "Whoever guesses it has the root key."
+        "Rotate to the output of `openssl rand -base64 32`, by way of `instance_secret_previous_file`."
+    SecretReadable "secret_readable" Unfit
+        "Every user of the machine has the root key."
+        "Run `chmod o-r` on the file."
+    SecretLeftOver "secret_left_over" Warning
+        "The former root key still works."
+        "Remove `instance_secret_previous_file` from every node, and restart them."
+    DiskLow "disk_low" Warning
+        "A full disk takes no write."
+        "Enlarge the disk, or remove other files from it."
+    QuotasBeyondDisk "quotas_beyond_disk" Warning
+        "Tenants within their quotas can fill the disk, which stops everybody's writes."
+        "Enlarge the disk, or run `insic limits set NAME --bytes-on-disk SIZE`."
+    QuotasBeyondCache "quotas_beyond_cache" Warning
+        "Tenants within their quotas can be refused."
+        "Raise `memory` or `cache_bytes_max`, or run `insic limits set NAME --bytes-in-memory SIZE`."
+    LimitsBeyondMemory "limits_beyond_memory" Unfit
+        "Tenants within their limits can make the system kill the node."
+        "Set `memory = \"auto\"`, and restart the node."
+    TenantNearQuota "tenant_near_quota" Warning
+        "Its writes will be refused."
+        "Raise the quota with `insic limits set`, or have the tenant delete keys."
+    TenantRefused "tenant_refused" Warning
+        "Its application gets errors."
+        "Raise the limit with `insic limits set`. `insic activity` shows the requests."
+    QueueInCache "queue_in_cache" Unfit
+        "Its jobs are lost when the Cache is, as after a restart."
+        "Let the queue run empty, and move it to a durable database, such as 0."
+    SlowSyncs "slow_syncs" Warning
+        "Each write takes at least that long."
+        "Move `data_dir` to a faster disk."
+    LongRoundTrips "long_round_trips" Warning
+        "Each write takes one round trip, and a client away from the leader waits for a second."
+        "Set `preferred_leader` to the node next to your applications. Above 100 ms, move the nodes closer."
+    ClockWrong "clock_wrong" Unfit
+        "Absolute expiries, certificates and the times of backups are off by as much."
+        "Synchronize the clocks, as with `timedatectl set-ntp true`."
+}
+
+impl Finding {
+    /// One problem of this kind.
+    pub fn saying(self, message: impl Into<String>) -> Attention {
+        let (weight, texts) = self.row();
+        let [name, consequence, remedy] = texts.map(str::to_owned);
+        let severity = if weight == Weight::Warning { WARNING } else { SERIOUS }.to_owned();
+        Attention { level: Level::Warning, message: message.into(), node: None, name, severity, consequence, remedy }
+            .error_if(weight == Weight::Error)
+    }
+}
+
+impl Attention {
+    /// The same problem, which concerns this node.
+    #[must_use]
+    pub fn at(self, node: &impl ToString) -> Self {
+        Self { node: Some(node.to_string()), ..self }
+    }
+
+    /// The same problem, as a serious error if it has gone that far.
+    #[must_use]
+    pub fn error_if(self, is_error: bool) -> Self {
+        if is_error { Self { level: Level::Error, severity: SERIOUS.to_owned(), ..self } } else { self }
+    }
+}

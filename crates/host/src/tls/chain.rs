@@ -1,0 +1,85 @@
+//! Checks a listener's certificates as a client would, as far as that is possible without the authorities that the client trusts.
+
+use rustls::{
+    CertificateError, Error, RootCertStore, client::verify_server_cert_signed_by_trust_anchor,
+    server::ParsedCertificate,
+};
+use rustls_pki_types::{CertificateDer, UnixTime};
+
+use super::{
+    fields::Fields,
+    validity::{Period, is_valid_for},
+};
+
+/// A listener's own certificate, and those that it sends with it.
+pub struct Chain {
+    /// The own certificate, its issuer, and so on.
+    path: Vec<CertificateDer<'static>>,
+    /// Whether the file has further certificates.
+    has_others: bool,
+}
+
+impl Chain {
+    /// `all` begins with the own certificate.
+    pub(super) fn new(mut all: Vec<CertificateDer<'static>>) -> Self {
+        let mut path = vec![all.remove(0)];
+        while let Some(last) = path.last().and_then(|it| Fields::of(it)).filter(|it| !it.is_self_signed())
+            && let Some(at) = all.iter().position(|it| Fields::of(it).is_some_and(|it| it.subject == last.issuer))
+        {
+            path.push(all.remove(at));
+        }
+        Self { path, has_others: !all.is_empty() }
+    }
+
+    /// The listener's own certificate.
+    pub fn own(&self) -> &CertificateDer<'static> {
+        &self.path[0]
+    }
+
+    /// The name of the authority that a client must trust, in DER.
+    pub fn authority(&self) -> Option<Vec<u8>> {
+        Some(Fields::of(self.path.last()?)?.issuer)
+    }
+
+    /// When the first of them expires, in seconds since the Unix epoch.
+    pub fn expires_unix_s(&self) -> Option<i64> {
+        self.path.iter().filter_map(|it| Some(Period::of(it)?.not_after)).min()
+    }
+
+    /// Why a client that connects to one of these hosts would refuse it now. Each text follows the certificate's name.
+    pub fn objections(&self, hosts: &[String]) -> Vec<String> {
+        let (now, Some(own)) = (UnixTime::now(), Fields::of(self.own())) else { return Vec::new() };
+        let outdated = self.path.iter().enumerate().filter_map(|(at, it)| {
+            Some(format!("{}{}", if at > 0 { "has an issuer that " } else { "" }, Period::of(it)?.refusal(now)?))
+        });
+        let unnamed = hosts.iter().filter(|host| !is_valid_for(self.own(), host));
+        let unnamed =
+            unnamed.map(|host| format!("is not valid for {host}, where clients are sent: add that to subjectAltName"));
+        let lacks_issuer =
+            (self.has_others && self.path.len() == 1 && !own.is_self_signed()) || self.has_bad_signature(now);
+        let others = [
+            (own.hosts().is_empty(), "names no host: issue it with a subjectAltName"),
+            (!own.is_for_servers(), "is not for servers: issue it with extendedKeyUsage=serverAuth"),
+            (lacks_issuer, "is not signed by the certificates after it: append those of its own issuer"),
+        ];
+        outdated
+            .chain(unnamed)
+            .chain(others.into_iter().filter(|(applies, _)| *applies).map(|(_, text)| text.to_owned()))
+            .collect()
+    }
+
+    fn has_bad_signature(&self, now: UnixTime) -> bool {
+        let ([_, between @ .., top], Ok(own)) = (&self.path[..], ParsedCertificate::try_from(self.own())) else {
+            return false;
+        };
+        let (mut trusted, provider) = (RootCertStore::empty(), rustls::crypto::ring::default_provider());
+        trusted.add_parsable_certificates([top.clone()]);
+        verify_server_cert_signed_by_trust_anchor(
+            &own,
+            &trusted,
+            between,
+            now,
+            provider.signature_verification_algorithms.all,
+        ) == Err(Error::InvalidCertificate(CertificateError::BadSignature))
+    }
+}

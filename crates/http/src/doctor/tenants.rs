@@ -1,0 +1,144 @@
+//! The findings about tenants. They name no key, because an observer may read them.
+
+use std::time::Duration;
+
+use api::{findings::Finding, operating::Attention};
+use consensus::env;
+use service::{
+    Service,
+    stats::{Counts, Refusal, Report, Selection},
+};
+use state::{
+    Fault,
+    api_keys::Entity,
+    ids::Store,
+    kv::{Page, PageStart},
+    query::Reader,
+    settings::Capacity,
+};
+use storage::View;
+
+use super::recent::Survey;
+use crate::{
+    App,
+    reports::{self, Health},
+};
+
+const NEAR_PERCENT: u64 = 90;
+/// The most tenants that one kind of finding names.
+const NAMED_MAX: usize = 10;
+/// The refusals that an operator can end.
+const REFUSALS: [Refusal; 5] =
+    [Refusal::RateLimited, Refusal::QuotaExceeded, Refusal::TooLarge, Refusal::Overloaded, Refusal::NodeFull];
+/// How the collections of job libraries begin. `queue` is that of Sidekiq and Laravel.
+const QUEUES: [&str; 12] = [
+    "bull:",
+    "queue",
+    "laravel_database_queues:",
+    "rq:",
+    "celery",
+    "_kombu.",
+    "resque:",
+    "{hangfire}:",
+    "hangfire:",
+    "asynq:",
+    "dramatiq:",
+    "taskiq",
+];
+/// So many keys are examined under each of those.
+const KEYS_MAX: u32 = 32;
+
+pub(super) async fn survey(app: &App) -> Result<Survey, service::Error> {
+    let (recent, _) = reports::stats(app, Selection { minutes: 2, scopes: None }).await?;
+    let service = app.service.clone();
+    let pass = async { env::blocking(&*app.service.env, move || pass(&service, &recent)).await };
+    // A long pass takes at most a twentieth of the time.
+    Ok(app.doctor.tenants.get(|took| 20 * took.saturating_sub(Duration::from_millis(50)), pass).await?)
+}
+
+fn pass(service: &Service, recent: &Report) -> Result<Survey, Fault> {
+    let (values, cache, mut survey) =
+        (service.values().local(), service.cache().map(|it| it.group.local()), Survey::default());
+    let [mut near, mut refused, mut queues] = [const { Vec::new() }; 3];
+    for tenant @ Entity { name, scope, limits, .. } in &values.entities(0, u32::MAX)? {
+        let (quotas, on_disk) = (limits.quotas(), values.usage(*scope)?.bytes);
+        let cached = cache.as_ref().map(|cache| cache.usage(*scope)).transpose()?.map_or(0, |usage| usage.bytes);
+        let kept = if limits.evicts() { 0 } else { cached };
+        survey.unused_bytes = survey.unused_bytes.saturating_add(quotas.bytes_on_disk.saturating_sub(on_disk));
+        survey.cache_bytes = survey.cache_bytes.saturating_add(if kept > 0 { quotas.bytes_in_memory } else { 0 });
+        for (store, used, quota) in
+            [("Value Store", on_disk, quotas.bytes_on_disk), ("Cache", kept, quotas.bytes_in_memory)]
+        {
+            near.extend(
+                (100 * used / quota.max(1) >= NEAR_PERCENT)
+                    .then(|| format!("Tenant `{name}` uses {used} of its {quota} bytes in the {store}.")),
+            );
+        }
+        refused.extend(
+            recent
+                .scopes
+                .get(scope)
+                .and_then(|it| refusals(it))
+                .map(|it| format!("Tenant `{name}` was refused in the last two minutes: {it}.")),
+        );
+        if let Some(cache) = cache.as_ref().filter(|_| cached > 0) {
+            queues.extend(queue(cache, tenant)?.map(|number| {
+                format!("Tenant `{name}` seems to have a job queue in database {number}, which is in the Cache.")
+            }));
+        }
+    }
+    for (finding, mut messages) in
+        [(Finding::TenantNearQuota, near), (Finding::TenantRefused, refused), (Finding::QueueInCache, queues)]
+    {
+        if let further @ 1.. = messages.drain(NAMED_MAX.min(messages.len())..).count() {
+            messages.push(format!("There are {further} more such tenants."));
+        }
+        survey.findings.extend(messages.into_iter().map(|message| finding.saying(message)));
+    }
+    Ok(survey)
+}
+
+fn refusals(minutes: &[Counts]) -> Option<String> {
+    let all = Counts::sum(minutes).describe().refusals;
+    let texts =
+        Vec::from_iter(REFUSALS.iter().filter_map(|it| Some(format!("{} times {}", all.get(it.name())?, it.name()))));
+    (!texts.is_empty()).then(|| texts.join(", "))
+}
+
+/// The number of a volatile database that has a job library's collection.
+fn queue(cache: &Reader<impl View>, tenant: &Entity) -> Result<Option<u8>, Fault> {
+    let mut found = None;
+    for database in tenant.databases.layout().iter().filter(|it| it.store() == Store::Cache) {
+        for prefix in QUEUES {
+            let page = Page::unbounded(prefix, PageStart::Offset(0), KEYS_MAX).within(database.space());
+            cache.visit_entries(tenant.scope, &page, |_, stored| {
+                found = found.or(stored.summary().map(|_| database.number()));
+                Ok::<_, Fault>(found.is_none())
+            })?;
+        }
+    }
+    Ok(found)
+}
+
+impl Survey {
+    pub(super) fn judge(self, health: &[Health], capacity: Option<Capacity>) -> impl Iterator<Item = Attention> {
+        let Self { unused_bytes, cache_bytes, findings } = self;
+        let fullest =
+            health.iter().filter_map(|it| Some((it.disk?.0, it.node))).min().filter(|(free, _)| *free < unused_bytes);
+        let disk = fullest.map(|(free, node)| {
+            Finding::QuotasBeyondDisk.saying(format!(
+                "The quotas allow {} MiB more, and node {node} has {} MiB free.",
+                unused_bytes >> 20,
+                free >> 20
+            ))
+        });
+        let cache = capacity.map(|it| it.cache_bytes).filter(|bytes| *bytes < cache_bytes).map(|bytes| {
+            Finding::QuotasBeyondCache.saying(format!(
+                "The Cache holds {} MiB, and its tenants without eviction may use {} MiB.",
+                bytes >> 20,
+                cache_bytes >> 20
+            ))
+        });
+        disk.into_iter().chain(cache).chain(findings)
+    }
+}

@@ -1,0 +1,48 @@
+//! The memory that a process may use on Linux: that of the machine, or less under a cgroup of version 1 or 2.
+
+use std::{fs, path::Path};
+
+/// The limit in bytes, as the files below `root` tell it.
+pub(crate) fn limit_below(root: &Path) -> Option<u64> {
+    let read = |path: &Path| fs::read_to_string(root.join(path)).unwrap_or_default();
+    let (machine, groups) = (read("proc/meminfo".as_ref()), read("proc/self/cgroup".as_ref()));
+    let kib =
+        machine.lines().find_map(|line| line.strip_prefix("MemTotal:")?.split_whitespace().next()?.parse::<u64>().ok());
+    let of_group = |line: &str| {
+        let (controllers, group) = line.split_once(':')?.1.split_once(":/")?;
+        let (mount, file) = match controllers {
+            "" => ("", "memory.max"),
+            _ => (controllers.split(',').find(|name| *name == "memory")?, "memory.limit_in_bytes"),
+        };
+        // Each ancestor's limit holds too. In a container, the mount's root is the group itself.
+        let files =
+            Path::new(group).ancestors().map(|group| Path::new("sys/fs/cgroup").join(mount).join(group).join(file));
+        files.filter_map(|path| read(&path).trim().parse::<u64>().ok()).min()
+    };
+    groups.lines().filter_map(of_group).chain(kib.map(|kib| kib << 10)).min()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn limit(groups: &str, limits: &[(&str, &str)]) -> Option<u64> {
+        let root = tempfile::tempdir().unwrap();
+        let of_process = [("proc/meminfo".to_owned(), "MemTotal:   4 kB\n"), ("proc/self/cgroup".to_owned(), groups)];
+        for (path, text) in limits.iter().map(|(path, text)| (format!("sys/fs/cgroup/{path}"), *text)).chain(of_process)
+        {
+            fs::create_dir_all(root.path().join(&path).parent().unwrap()).unwrap();
+            fs::write(root.path().join(path), text).unwrap();
+        }
+        limit_below(root.path())
+    }
+
+    #[test]
+    fn the_lowest_limit_of_the_groups_and_the_machine_counts() {
+        assert_eq!(limit("0::/\n", &[("memory.max", "max\n")]), Some(4_096));
+        assert_eq!(limit("0::/pod/app\n", &[("pod/app/memory.max", "max\n"), ("pod/memory.max", "512\n")]), Some(512));
+        let groups = "5:cpu,cpuacct:/docker/a\n4:memory:/docker/a\n0::/\n";
+        assert_eq!(limit(groups, &[("memory/memory.limit_in_bytes", "256\n")]), Some(256));
+        assert_eq!(limit(groups, &[("memory/docker/a/memory.limit_in_bytes", "9223372036854771712\n")]), Some(4_096));
+    }
+}

@@ -1,0 +1,259 @@
+//! `insic doctor` on real nodes. Each finding is planted, and mended by its remedy. The simulator's transcripts have those that take time or distance.
+
+use std::{fs, net::TcpListener};
+
+use serde_json::{Value, json};
+
+use crate::{
+    harness::{cluster::Cluster, wait_for},
+    site::Site,
+};
+
+/// These depend on the machine that runs the test.
+const OF_THE_MACHINE: &str = "disk_low,slow_syncs,long_round_trips";
+const OPENSSL: &str = r#"issue() {
+  name=$1 days=$2; shift 2
+  openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=$name -keyout $name.key -out $name.crt -days $days "$@"
+}
+leaf() { issue tls $2 -CA $1.crt -CAkey $1.key -addext basicConstraints=CA:FALSE -addext subjectAltName=$3 -addext extendedKeyUsage=${4:-serverAuth}; }
+"#;
+
+/// One node, which is restarted for each change of its settings.
+struct Node {
+    site: Site,
+    environment: String,
+}
+
+impl Node {
+    fn start(settings: &str) -> Self {
+        let mut node = Self { site: Site::new(), environment: String::new() };
+        node.run("umask 077; head -c 32 /dev/urandom | base64 > secret");
+        node.restart(settings);
+        node
+    }
+
+    fn restart(&mut self, settings: &str) {
+        self.site.kill_all();
+        let base = "data_dir = 'data'\ninstance_secret_file = 'secret'\nprivate_address = '127.0.0.1:0'";
+        fs::write(self.site.path("insid.toml"), format!("{base}\n{}\n", settings.replace("; ", "\n"))).unwrap();
+        let at = self.site.serve(".", "127.0.0.1");
+        self.environment = format!(
+            "export INSIDB_URL=http://{} INSIDB_ADMIN_URL=http://{} INSIDB_API_KEY=$(insid root-key --config insid.toml)",
+            at["public"], at["private"]
+        );
+    }
+
+    fn try_run(&self, script: &str) -> (Option<i32>, String) {
+        self.site.try_run(&format!("{OPENSSL}{}\n{script}", self.environment))
+    }
+
+    fn run(&self, script: &str) -> String {
+        self.site.run(&format!("{OPENSSL}{}\n{script}", self.environment))
+    }
+
+    /// Waits until the report has each of these texts, or none.
+    fn expect(&self, is_found: bool, texts: &[&str]) {
+        wait_for(&format!("{texts:?} to be {is_found}"), || {
+            let (_, said) = self.try_run("insic doctor");
+            (said.contains("for production") && texts.iter().all(|text| said.contains(text) == is_found)).then_some(())
+        });
+    }
+}
+
+#[test]
+fn secrets_backups_memory_and_a_held_upgrade_are_found_until_they_are_mended() {
+    let (mut node, other_disk) = (Node::start("feature_level_max = 8"), tempfile::tempdir_in("/dev/shm").unwrap());
+    node.expect(true, &["backups_missing (serious)", "single_voter (serious)", "feature level 8 of 9"]);
+    assert!(node.try_run("insic redis HSETEX h EX 9 FIELDS 1 f v").1.contains("feature_level_max"));
+    assert!(node.site.text("data/node.json").contains("\"format\": 12"));
+
+    node.run("mv secret long; echo guessable > secret; chmod o+r secret");
+    node.restart("feature_level_max = 8; instance_secret_previous_file = 'long'; cache_bytes_max = '9000GiB'; preferred_leader = 'db9'; backup_every = '1d'; backup_directory = 'backups'");
+    let planted = [
+        "upgrade_unfinished",
+        "secret_short",
+        "secret_readable",
+        "secret_left_over",
+        "limits_beyond_memory",
+        "preferred_leader_unknown",
+        "backups_on_data_disk",
+    ];
+    node.expect(true, &planted);
+    node.run("chmod o-r secret; openssl rand -base64 32 > secret");
+    node.restart(&format!("memory = 'auto'; backup_every = '1d'; backup_directory = {:?}", other_disk.path()));
+    node.expect(false, &[&planted[..], &["backups_missing"]].concat());
+
+    let observer = node.run("insic operators create ada --role observer 2>/dev/null");
+    let doctor = |options: &str| {
+        node.try_run(&format!("insic --key {} doctor --ignore {OF_THE_MACHINE} {options}", observer.trim()))
+    };
+    let (Some(1), report) = doctor("--json") else { panic!("{:?}", doctor("")) };
+    let report: Value = serde_json::from_str(&report).unwrap();
+    assert_eq!(
+        json!([report["is_fit"], report["findings"][0]["name"], report["findings"][1]]),
+        json!([false, "single_voter", null])
+    );
+    assert_eq!(["--ignore single_voter", "--ignore single_vote"].map(|options| doctor(options).0), [Some(0), Some(2)]);
+    assert!(
+        node.run("curl -s $INSIDB_ADMIN_URL/metrics")
+            .contains(r#"insidb_findings{name="single_voter",severity="serious"} 1"#)
+    );
+}
+
+#[test]
+fn quotas_and_volatile_queues_are_found_until_they_are_mended() {
+    let node = Node::start("memory = '512MiB'");
+    node.run("insic keys create large --bytes-on-disk 9000000GiB; insic keys create shop --bytes-on-disk 10 --bytes-in-memory 1GiB > key");
+    node.run("export INSIDB_API_KEY=$(cat key); insic set k 12345678; insic cache set queue-length 1");
+    let planted =
+        ["quotas_beyond_disk", "quotas_beyond_cache", "`shop` uses 9 of its 10 bytes", "job queue in database 1"];
+    node.expect(true, &planted[..3]);
+    node.expect(false, &planted[3..]);
+    node.run("insic --key $(cat key) --database 1 redis LPUSH bull:mail:wait 1");
+    node.expect(true, &planted);
+    node.run("insic --key $(cat key) --database 1 redis RPOP bull:mail:wait");
+    node.run("for name in large shop; do insic limits set $name --bytes-on-disk 1MiB --bytes-in-memory 1MiB; done");
+    node.expect(false, &planted);
+}
+
+#[test]
+fn a_certificate_that_clients_would_refuse_replaces_no_good_one_and_is_named() {
+    let mut node = Node::start("");
+    let good = "leaf middle 300 DNS:db.test; cat middle.crt >> tls.crt";
+    node.run(&format!("issue root 900; issue middle 600 -CA root.crt -CAkey root.key; issue brief 5 -CA root.crt -CAkey root.key; {good}"));
+    let settings = "public_tls_certificate = 'tls.crt'; public_tls_key = 'tls.key'; resp_address = '127.0.0.1:0'; sentinel_address = '127.0.0.1:0'; resp_advertise = 'db.test:1'; sentinel_advertise = 'db.test:2'";
+    node.restart(settings);
+    let misnamed = "leaf root 300 DNS:other.test";
+    for (renewal, is_taken, text) in [
+        (misnamed, false, "is not valid for db.test"),
+        ("leaf root 300 DNS:db.test clientAuth", false, "is not for servers"),
+        ("leaf middle 300 DNS:db.test; cat brief.crt >> tls.crt", false, "is not signed by"),
+        ("leaf middle 300 DNS:db.test", true, "certificate_authority_changed"),
+        ("leaf brief 300 DNS:db.test; cat brief.crt >> tls.crt", true, "certificate_expiring"),
+    ] {
+        node.run(renewal);
+        assert_eq!(node.try_run("insic reload").0 == Some(0), is_taken, "{renewal}");
+        node.expect(true, &[text]);
+        node.run(&format!("{good}; insic reload"));
+        node.expect(false, &["certificate", "reload_failed"]);
+    }
+    node.run(misnamed);
+    node.restart(settings);
+    node.expect(true, &["certificate_refused (serious)"]);
+    node.run(good);
+    node.expect(false, &["certificate_refused"]);
+}
+
+fn await_finding(cluster: &Cluster, node: usize, name: &str, is_found: bool) {
+    wait_for(&format!("{name} to be {is_found}"), || {
+        (cluster.status(node)["attention"].as_array()?.iter().any(|it| it["name"] == name) == is_found).then_some(())
+    });
+}
+
+#[test]
+fn a_node_without_join_is_named_before_and_after_it_founds_a_second_cluster() {
+    let mut cluster = Cluster::start(2);
+    await_finding(&cluster, 1, "even_voters", true);
+    let third = cluster.reserve();
+    cluster.restart(third);
+    cluster.await_whole();
+    await_finding(&cluster, 1, "even_voters", false);
+    await_finding(&cluster, 1, "would_found_cluster", true);
+    cluster.stop(0);
+    ["node_down", "would_found_cluster"].iter().for_each(|name| await_finding(&cluster, 1, name, true));
+    cluster.wipe(0);
+    cluster.spawn(0);
+    cluster.await_ready(0);
+    (0..2).for_each(|node| await_finding(&cluster, node, "second_cluster", true));
+    cluster.kill(0);
+    cluster.wipe(0);
+    cluster.restart(0);
+    ["node_down", "would_found_cluster", "second_cluster"]
+        .iter()
+        .for_each(|name| await_finding(&cluster, 1, name, false));
+}
+
+#[test]
+fn only_a_cluster_that_was_founded_with_the_safeguards_has_them_on_its_later_nodes() {
+    for is_new in [false, true] {
+        let mut cluster = Cluster::start_with(1, &format!("safeguards = {is_new}"));
+        cluster.replace_settings("safeguards = true");
+        cluster.stop(0);
+        cluster.restart(0);
+        let later = cluster.reserve();
+        cluster.restart(later);
+        for node in [0, later] {
+            assert_eq!(
+                cluster.redis(node, &cluster.root_key, 0).pipeline(&["SELECT 2", "GET k"])[1]
+                    .contains("SELECT was refused"),
+                is_new
+            );
+        }
+        await_finding(&cluster, later, "settings_differ", false);
+    }
+}
+
+#[test]
+fn one_node_holds_the_level_and_the_formats_of_all() {
+    let mut cluster = Cluster::start_with(3, "feature_level_max = 8");
+    cluster.replace_settings("");
+    for node in 0..3 {
+        wait_for("the held level", || (cluster.status(0)["feature_level"] == 8).then_some(()));
+        let refusal =
+            cluster.root(0).post("/redis/0", json!(["HSETEX", "h", "EX", 9, "FIELDS", 1, "f", "v"])).text().to_owned();
+        assert!(refusal.contains("feature_level_max"), "{refusal}");
+        assert!(
+            cluster
+                .nodes
+                .iter()
+                .all(|it| fs::read_to_string(it.dir.join("node.json")).unwrap().contains("\"format\": 12"))
+        );
+        cluster.stop(node);
+        cluster.restart(node);
+        cluster.await_whole();
+        await_finding(&cluster, 0, "settings_differ", node < 2);
+    }
+    await_finding(&cluster, 0, "upgrade_unfinished", false);
+}
+
+/// The steps of "Rebuild a lost site" in `docs/history.md`.
+#[test]
+fn a_new_site_and_a_rebuilt_one_have_no_finding() {
+    let (mut site, archive) = (Site::new(), tempfile::tempdir_in("/dev/shm").unwrap());
+    let settings =
+        format!("memory = '512MiB'\n[backup]\nevery = '1d'\nhistory = '7d'\ndirectory = {:?}\n", archive.path());
+    fs::write(site.path("site.toml"), settings).unwrap();
+    let (hosts, restore) =
+        ("127.0.0.1,127.0.0.2,127.0.0.3", format!("insid restore {:?} --config site.toml --data-dir", archive.path()));
+    for name in ["lost", "new"] {
+        let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+        let said = site.run(&format!("insid init --data-dir {name} --settings site.toml --node {hosts} --peer-tls --certificate-for {hosts} --private 127.0.0.1:0 --peer-port {port}"));
+        assert!(said.contains("cache_bytes_max: ") && said.contains("instead of 1024 MiB"), "{said}");
+        if name == "new" {
+            site.run(&format!("{restore} new/node1/data"));
+        }
+        let at = Vec::from_iter(
+            (1..).zip(hosts.split(',')).map(|(number, host)| site.serve(&format!("{name}/node{number}"), host)),
+        )
+        .remove(0);
+        let insic = format!(
+            "INSIDB_API_KEY=$(insid root-key --config {name}/node1/insid.toml) insic --ca {name}/node1/tls.crt --url https://{} --admin-url https://{}",
+            at["public"], at["private"]
+        );
+        if name == "lost" {
+            site.run(&format!(
+                "{insic} keys create shop --bytes-on-disk 1MB > key; {insic} --key $(cat key) set order paid"
+            ));
+        }
+        wait_for("a content doctor", || {
+            let (_, said) = site.try_run(&format!("{insic} doctor --ignore {OF_THE_MACHINE}"));
+            said.contains("0 serious, 0 other").then_some(())
+        });
+        assert_eq!(site.run(&format!("{insic} --key $(cat key) get order")), "paid");
+        let expected = if name == "lost" { "Restored 1 keys" } else { " (backups from 20" };
+        wait_for(expected, || {
+            site.try_run(&format!("rm -rf trial; {restore} trial")).1.contains(expected).then_some(())
+        });
+        site.kill_all();
+    }
+}
