@@ -358,6 +358,14 @@ impl Cluster {
         answer.json()
     }
 
+    /// Waits until a node's status has a finding of this name, or has none.
+    pub fn await_finding(&self, number: usize, name: &str, is_found: bool) {
+        wait_for(&format!("{name} to be {is_found}"), || {
+            let answer = self.admin(number, "GET", "/admin/cluster/status", "");
+            (answer.status == 200 && answer.text().contains(&format!(r#""name":"{name}""#)) == is_found).then_some(())
+        });
+    }
+
     /// The id that the node reports.
     pub fn id(&self, number: usize) -> String {
         self.root(number).get("/ping").json()["node"].as_str().unwrap().to_owned()

@@ -192,6 +192,18 @@ mod tests {
     }
 
     #[test]
+    fn a_member_is_named_while_it_lags_or_is_silent() {
+        let names = |lag: u64, silent_ms: u64| {
+            let member =
+                json!({"role": "voter", "incarnation": 0, "generation": 0, "lag": lag, "last_contact_ms": silent_ms});
+            let node = json!({"node": "", "address": "", "reachable": true, "values": member});
+            Vec::from_iter(replication(&serde_json::from_value(node).unwrap()).into_iter().map(|it| it.name))
+        };
+        assert_eq!(names(10_001, 3_001), ["node_cut_off", "node_lagging"]);
+        assert_eq!(names(10_000, 3_000), [""; 0]);
+    }
+
+    #[test]
     fn disks_and_certificates_are_reported_before_they_fail() {
         let days = [("public", 13), ("private", 14), ("peer", -1)];
         let health = Health {

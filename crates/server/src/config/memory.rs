@@ -1,7 +1,7 @@
 //! The setting `memory`, which sizes the pools and caches that are not set by name.
 //!
 //! The process, its fixed buffers, the named pools and the least size of each other pool come first. The rest is divided by the shares in
-//! [`POOLS`]. `just bench small-machines` measures the result.
+//! [`POOLS`]. `just bench --suite small` measures the result.
 
 use http::request::body::BodyBounds;
 

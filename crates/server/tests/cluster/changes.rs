@@ -41,6 +41,9 @@ fn a_stranger_is_refused_and_both_sides_say_why() {
     is_named(&cluster, "the sender, node");
     assert!(!cluster.is_ready(stranger));
     assert_eq!(cluster.status(0)["nodes"].as_array().unwrap().len(), 1, "none of them was taken in");
+    cluster.await_finding(0, "node_turned_away", true);
+    cluster.kill(stranger);
+    cluster.await_finding(0, "node_turned_away", false);
 }
 
 #[test]

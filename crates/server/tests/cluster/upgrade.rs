@@ -305,6 +305,7 @@ impl Upgrade {
         let is_older = self.level < LEVEL || Earlier.version() != This.version();
         let reported = cluster.status(0)["outdated_nodes"].as_array().unwrap().len();
         assert_eq!(reported, if is_older { outdated.len() } else { 0 });
+        cluster.await_finding(0, "node_unexamined", self.level < 9 && !outdated.is_empty());
         let expiring = cluster.root(0).post("/vs", json!({"key": "session", "value": "v", "ttl_ms": 600_000}));
         let grant = cluster.client(0, key).post("/alias/grant", json!({"read": [""]}));
         let patient = json!({"api_key": key, "limits": {"patience_ms": 5_000}}).to_string();

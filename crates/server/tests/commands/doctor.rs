@@ -101,6 +101,16 @@ fn secrets_backups_memory_and_a_held_upgrade_are_found_until_they_are_mended() {
 }
 
 #[test]
+fn an_old_backup_is_found_until_the_destination_works() {
+    let node = Node::start("backup_every = '1s'; backup_directory = 'share/backups'");
+    node.expect(false, &["backups_missing"]);
+    node.run("until [ -f share ]; do rm -rf share && touch share; done");
+    node.expect(true, &["backup_old"]);
+    node.run("rm share");
+    node.expect(false, &["backup_old"]);
+}
+
+#[test]
 fn quotas_and_volatile_queues_are_found_until_they_are_mended() {
     let node = Node::start("memory = '512MiB'");
     node.run("insic keys create large --bytes-on-disk 9000000GiB; insic keys create shop --bytes-on-disk 10 --bytes-in-memory 1GiB > key");
@@ -144,33 +154,27 @@ fn a_certificate_that_clients_would_refuse_replaces_no_good_one_and_is_named() {
     node.expect(false, &["certificate_refused"]);
 }
 
-fn await_finding(cluster: &Cluster, node: usize, name: &str, is_found: bool) {
-    wait_for(&format!("{name} to be {is_found}"), || {
-        (cluster.status(node)["attention"].as_array()?.iter().any(|it| it["name"] == name) == is_found).then_some(())
-    });
-}
-
 #[test]
 fn a_node_without_join_is_named_before_and_after_it_founds_a_second_cluster() {
     let mut cluster = Cluster::start(2);
-    await_finding(&cluster, 1, "even_voters", true);
+    cluster.await_finding(1, "even_voters", true);
     let third = cluster.reserve();
     cluster.restart(third);
     cluster.await_whole();
-    await_finding(&cluster, 1, "even_voters", false);
-    await_finding(&cluster, 1, "would_found_cluster", true);
+    cluster.await_finding(1, "even_voters", false);
+    cluster.await_finding(1, "would_found_cluster", true);
     cluster.stop(0);
-    ["node_down", "would_found_cluster"].iter().for_each(|name| await_finding(&cluster, 1, name, true));
+    ["node_down", "would_found_cluster"].iter().for_each(|name| cluster.await_finding(1, name, true));
     cluster.wipe(0);
     cluster.spawn(0);
     cluster.await_ready(0);
-    (0..2).for_each(|node| await_finding(&cluster, node, "second_cluster", true));
+    (0..2).for_each(|node| cluster.await_finding(node, "second_cluster", true));
     cluster.kill(0);
     cluster.wipe(0);
     cluster.restart(0);
     ["node_down", "would_found_cluster", "second_cluster"]
         .iter()
-        .for_each(|name| await_finding(&cluster, 1, name, false));
+        .for_each(|name| cluster.await_finding(1, name, false));
 }
 
 #[test]
@@ -189,7 +193,7 @@ fn only_a_cluster_that_was_founded_with_the_safeguards_has_them_on_its_later_nod
                 is_new
             );
         }
-        await_finding(&cluster, later, "settings_differ", false);
+        cluster.await_finding(later, "settings_differ", false);
     }
 }
 
@@ -211,9 +215,9 @@ fn one_node_holds_the_level_and_the_formats_of_all() {
         cluster.stop(node);
         cluster.restart(node);
         cluster.await_whole();
-        await_finding(&cluster, 0, "settings_differ", node < 2);
+        cluster.await_finding(0, "settings_differ", node < 2);
     }
-    await_finding(&cluster, 0, "upgrade_unfinished", false);
+    cluster.await_finding(0, "upgrade_unfinished", false);
 }
 
 /// The steps of "Rebuild a lost site" in `docs/history.md`.

@@ -27,6 +27,7 @@ const PAGES: [(&str, usize, &str); 6] = [
 ];
 /// A node with an encrypted history, whose tenant `shop` has been flushed.
 const FLUSHED_SHOP: &str = r#"age-keygen -o backup.key 2>/dev/null
+printf '[backup]\nevery = "1d"\nhistory = "1d"\ndirectory = "%s"\n' "$PWD/insidb-data/archive" >site.toml
 INSIDB_BACKUP_RECIPIENTS=$(age-keygen -y backup.key) INSIDB_BACKUP_IDENTITY_FILE=$PWD/backup.key \
     insid dev --history 1d --resp 127.0.0.1:6380 >insid.out 2>insid.log &
 until curl -sfo ready http://127.0.0.1:8081/readyz; do sleep 0.1; done

@@ -87,6 +87,18 @@ fn a_full_disk_refuses_writes_and_serves_reads_until_there_is_room() {
     drop(disk);
 }
 
+#[test]
+fn a_low_disk_is_a_finding_until_other_files_are_removed() {
+    let dir = tempfile::tempdir().unwrap();
+    let Some(disk) = SmallDisk::mount(dir.path(), "400m") else { return };
+    let server = Server::start(&dir.path().join("data"));
+    let is_found = || server.admin("GET", "/admin/cluster/status", "").text().contains("disk_low");
+    let ballast = disk.fill();
+    wait_for("the finding", || is_found().then_some(()));
+    std::fs::remove_file(ballast).unwrap();
+    wait_for("its end", || (!is_found()).then_some(()));
+}
+
 /// Moves a stopped node's data to another place.
 fn move_data(cluster: &mut Cluster, number: usize, to: &Path) {
     let from = cluster.nodes[number].dir.clone();

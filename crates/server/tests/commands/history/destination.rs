@@ -61,8 +61,10 @@ fn an_outage_of_the_bucket_is_caught_up_from_the_log_through_a_change_of_leader(
     cluster.await_problem("cannot archive the log");
     let lag = || metric(cluster.nodes[0].private, "insidb_history_lag_seconds");
     assert!(lag() >= 5.0);
+    cluster.await_finding(0, "archive_failing", true);
     is_away.store(false, Relaxed);
     wait_for("the archive to catch up", || (lag() == 0.0).then_some(()));
+    cluster.await_finding(0, "archive_failing", false);
     for number in [0, 3, 4, moments.len() - 1] {
         assert_eq!(get(&cluster, &cluster.copy_of("shop", &moments[number])), number.to_string());
     }

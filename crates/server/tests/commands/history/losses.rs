@@ -104,6 +104,7 @@ fn an_empty_mount_point_is_an_outage_and_a_new_directory_is_not() {
     set(&cluster, &key, "meanwhile");
     cluster.await_problem("to be mounted");
     cluster.await_problem("The present cannot be restored");
+    cluster.await_finding(0, "archive_incomplete", true);
     // This fails unless the mount point is still empty.
     fs::rename(&share, &mount).unwrap();
     let await_calm = |cluster: &Cluster, problem: &str| {

@@ -67,10 +67,12 @@ fn the_age_program_opens_an_encrypted_archive_and_nothing_else_does() {
             .restore_refusal(&json!({"key_uuid": "shop", "at": "now"}))
             .contains("`backup_identity_file` is not set")
     );
+    cluster.await_finding(0, "restore_impossible", true);
     cluster.stop(0);
     cluster.add_settings(&format!("backup_identity_file = {identity:?}"));
     cluster.restart(0);
     assert_eq!(get(&cluster, &cluster.copy_of("shop", "now")), MARKER);
+    cluster.await_finding(0, "restore_impossible", false);
 
     // New recipients get a backup at once, so that their identity alone restores the present.
     let other = tempdir().unwrap();

@@ -57,6 +57,9 @@ fn a_master_is_passed_over_when_its_port_closes_but_not_for_an_address_that_only
         let is_agreed = masters.iter().all(|master| *master == masters[0] && master.starts_with('['));
         (is_agreed && masters[0] != second && cluster.leader() == 1).then_some(())
     });
+    cluster.await_finding(2, "address_unusable", true);
+    let _opened = wait_for("the port", || TcpListener::bind(("127.0.0.1", ports[1])).ok());
+    wait_for("the warning to end", || (!attention().contains(&warning)).then_some(()));
 }
 
 #[test]
