@@ -5,13 +5,12 @@ from contextlib import ExitStack
 from pathlib import Path
 from statistics import median
 from typing import Any
-from unittest.mock import patch
 
 import admin
 import peers
 from hits import Redis
 from local import Cluster
-from processes import ENVIRONMENT, ROOT, output, program
+from processes import ENVIRONMENT, ROOT, output, preloading, program
 from report import Table
 
 needs = ("cc", "node", "redis-server")
@@ -48,10 +47,8 @@ def client(command: list[str | Path], address: str, password: str) -> str:
 
 def start(scratch: Path, stack: ExitStack) -> dict[str, tuple[str, str]]:
     """The address and the password of each server."""
-    (scratch / "slow.c").write_text(SLOW_DISK)
-    output(["cc", "-shared", "-fPIC", scratch / "slow.c", "-o", scratch / "slow.so"], 60)
     servers = {}
-    with patch.dict(ENVIRONMENT, LD_PRELOAD=str(scratch / "slow.so")):
+    with preloading(scratch, SLOW_DISK):
         for name, nodes in {"one": 1, "three": 3}.items():
             (scratch / name).mkdir()
             cluster = stack.enter_context(Cluster(scratch / name, nodes))

@@ -26,7 +26,7 @@ Row = dict[str, Any]
 
 
 def memory_cap_bytes(settings: Row) -> int:
-    """The formula for a node's memory in docs/operations.md, without its terms for rows and for the Cache, which no load uses."""
+    """The memory of a node whose pools are full, without the Cache, which no load uses."""
     return (settings["values_dirty_bytes_max"] + settings["values_page_cache_bytes"] + 48 * 1024 * settings["connections_max"]
             + 4 * settings["body_bytes_in_flight_max"] + settings.get("work_bytes_in_flight_max", 0)
             + 3 * settings["answer_bytes_in_flight_max"] + 384 * MIB)
@@ -35,11 +35,11 @@ def memory_cap_bytes(settings: Row) -> int:
 class InitCluster(Cluster):
     """A cluster with the configuration files that `insid init` writes."""
 
-    def __init__(self, home: Path) -> None:
+    def __init__(self, home: Path, *options: str | Path) -> None:
         super().__init__(home, NODES)
         self.environment = ENVIRONMENT
         addresses = [f"--{name}=127.0.0.1:0" for name in ("public", "private", "resp")]
-        output([program("insid"), "init", "--data-dir", home, "--nodes", NODES, *addresses], 60)
+        output([program("insid"), "init", "--data-dir", home, "--nodes", NODES, *addresses, *options], 60)
         for node in self.nodes:
             node.config = home / node.name / "insid.toml"
             self.settings = {name: json.loads(value) for name, value in re.findall(r'(?m)^(\w+) = (\d+|".*")$', node.config.read_text())}

@@ -12,7 +12,7 @@ class Node:
     def __init__(self, scratch, number):
         self.name, self.data, self.config = f"node{number}", scratch / f"node{number}", scratch / f"node{number}.toml"
         self.public, self.private, self.peer, self.resp = (f"127.0.0.1:{free_port()}" for _ in range(4))
-        self.process = None
+        self.process, self.behind_proxy = None, None
 
 
 class Cluster:
@@ -55,7 +55,7 @@ class Cluster:
         join = ", ".join(f'"{other.peer}"' for other in self.nodes) if self.has_founded or node is not self.nodes[0] else ""
         node.config.write_text(
             f'data_dir = "{node.data}"\npublic_address = "{node.public}"\nprivate_address = "{node.private}"\n'
-            f'peer_address = "{node.peer}"\nresp_address = "{node.resp}"\njoin = [{join}]\n')
+            f'peer_address = "{node.behind_proxy or node.peer}"\npeer_advertise = "{node.peer}"\nresp_address = "{node.resp}"\njoin = [{join}]\n')
         node.process = Process(node.name, [program("insid"), "run", "--config", node.config],
                                node.config.with_suffix(".log"), self.environment)
 

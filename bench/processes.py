@@ -3,7 +3,7 @@
 Nobody else's process is touched: there is no look-up by name here.
 """
 
-import ctypes, os, pathlib, shutil, signal, socket, subprocess, time
+import contextlib, ctypes, os, pathlib, shutil, signal, socket, subprocess, time, unittest.mock
 
 ROOT = pathlib.Path(__file__).resolve().parent.parent
 
@@ -124,6 +124,13 @@ def output(command, seconds, environment=ENVIRONMENT):
     if done.returncode:
         raise SystemExit(f"{pathlib.Path(command[0]).name} ended with {done.returncode}:\n{(done.stderr or done.stdout)[-2000:]}")
     return done.stdout
+
+
+def preloading(scratch: pathlib.Path, source: str) -> contextlib.AbstractContextManager:
+    """Gives these functions in C to the programs that are started meanwhile, in place of the system's."""
+    (scratch / "preload.c").write_text(source)
+    output(["cc", "-shared", "-fPIC", scratch / "preload.c", "-o", scratch / "preload.so"], 60)
+    return unittest.mock.patch.dict(ENVIRONMENT, LD_PRELOAD=str(scratch / "preload.so"))
 
 
 def free_port():
