@@ -7,11 +7,12 @@ from typing import Any
 
 import admin
 from hits import Redis
-from local import Cluster
+from local import Cluster, await_within
 from report import Table
 
 needs = ()
 
+FILL_S = 90
 MEMBERS = "for i = 1, 500 do local a = {} for j = 1, 1000 do %s end redis.call('%s', 'key', unpack(a)) end"
 SCRIPTS = {
     "100,000 commands on one key": "for i = 1, 100000 do redis.call('INCR', 'key') end",
@@ -19,11 +20,12 @@ SCRIPTS = {
     "500,000 elements of a list": MEMBERS % ("a[j] = j", "RPUSH"),
     "500,000 members of a set": MEMBERS % ("a[j] = i * 1000 + j", "SADD"),
     "500,000 members of a sorted set": MEMBERS % ("a[2 * j - 1], a[2 * j] = i, i * 1000 + j", "ZADD"),
+    "a million fields of a hash expire": None,
 }
 
 
 def estimate(_arguments: Any) -> float:
-    return 20 + 10 * len(SCRIPTS)
+    return 20 + FILL_S + 10 * len(SCRIPTS)
 
 
 def connect(address: str, key: str) -> Redis:
@@ -45,6 +47,18 @@ def longest_ms(has_ended: Event, redis: Redis, *words: str) -> float:
     return longest
 
 
+def expire_fields(redis: Redis) -> float:
+    """Writes a million fields with one deadline. Returns how long after it their bytes are free."""
+    due = time.time() + FILL_S
+    for batch in range(1_000):
+        pairs = (word for field in range(1_000) for word in (f"{batch}:{field}", "v"))
+        redis.ask("HSETEX", "key", "PXAT", str(int(1000 * due)), "FIELDS", "1000", *pairs)
+    if redis.ask("HLEN", "key") != b"1000000":
+        raise SystemExit(f"the fields were not written within {FILL_S} s")
+    await_within(600, "the fields to be freed", lambda: b"used_memory:0\r" in (redis.ask("INFO", "memory") or b""))
+    return 1000 * (time.time() - due)
+
+
 def run(context: Any) -> list[Table]:
     context.note("The neighbours have no patience. An error of any tenant, or a new leader, fails the suite.")
     rows = []
@@ -57,7 +71,8 @@ def run(context: Any) -> list[Table]:
             writes = pool.submit(longest_ms, has_ended, connect(leader.resp, cluster.key), "SET", "key", "value")
             reads = pool.submit(longest_ms, has_ended, connect(leader.resp, reader), "GET", "key")
             try:
-                own_ms = time_ms(connect(leader.resp, key), "EVAL", script, "0")
+                redis = connect(leader.resp, key)
+                own_ms = time_ms(redis, "EVAL", script, "0") if script else expire_fields(redis)
                 time.sleep(3)
             finally:
                 has_ended.set()

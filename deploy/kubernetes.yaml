@@ -87,7 +87,7 @@ spec:
             httpGet: {path: /readyz, port: public}
             periodSeconds: 2
             timeoutSeconds: 2
-          # Before you set a limit, see "Memory" in docs/operations.md.
+          # With a limit, also set INSIDB_MEMORY to auto. See "Memory" in docs/operations.md.
           resources:
             requests: {cpu: 500m, memory: 2Gi}
           securityContext:
