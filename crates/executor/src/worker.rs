@@ -346,7 +346,12 @@ impl Worker {
         }
         let Job { request, caller, .. } = &mut batch.jobs[writers[0]];
         if request.progress.is_some_and(|progress| progress.records_reads)
-            && matches!(error, Error::Service(service::Error::Refused { .. } | service::Error::MemoryFull))
+            && matches!(
+                error,
+                Error::Service(
+                    service::Error::Refused { .. } | service::Error::MemoryFull | service::Error::UpgradeUnfinished(_)
+                )
+            )
             && !matches!(request.steps[0], Step::Single(Part::Answered(_)))
         {
             // The refusal becomes the step's reply, which the next attempt records.

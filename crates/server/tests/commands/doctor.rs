@@ -113,7 +113,7 @@ fn an_old_backup_is_found_until_the_destination_works() {
 #[test]
 fn quotas_and_volatile_queues_are_found_until_they_are_mended() {
     let node = Node::start("memory = '512MiB'");
-    node.run("insic keys create large --bytes-on-disk 9000000GiB; insic keys create shop --bytes-on-disk 10 --bytes-in-memory 1GiB > key");
+    node.run("insic keys create large --bytes-on-disk 9000000GiB; insic keys create shop --bytes-on-disk 10 --bytes-in-memory 1GiB | grep -o 'insi_.*' > key");
     node.run("export INSIDB_API_KEY=$(cat key); insic set k 12345678; insic cache set queue-length 1");
     let planted =
         ["quotas_beyond_disk", "quotas_beyond_cache", "`shop` uses 9 of its 10 bytes", "job queue in database 1"];
@@ -246,7 +246,7 @@ fn a_new_site_and_a_rebuilt_one_have_no_finding() {
         );
         if name == "lost" {
             site.run(&format!(
-                "{insic} keys create shop --bytes-on-disk 1MB > key; {insic} --key $(cat key) set order paid"
+                "{insic} keys create shop --bytes-on-disk 1MB | grep -o 'insi_.*' > key; {insic} --key $(cat key) set order paid"
             ));
         }
         wait_for("a content doctor", || {

@@ -77,11 +77,24 @@ impl Drop for Reference {
     }
 }
 
+/// The settings of a reference with replicas that never answer, and their sockets.
+fn monitor<const N: usize>(master: SocketAddr) -> (String, [TcpListener; N]) {
+    let replicas = [(); N].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
+    let known = replicas
+        .each_ref()
+        .map(|it| format!("sentinel known-replica mymaster 127.0.0.1 {}\n", it.local_addr().unwrap().port()));
+    (format!("sentinel monitor mymaster 127.0.0.1 {} 2\n{}", master.port(), known.concat()), replicas)
+}
+
 /// Asks the reference and InsiDB until neither misses a node. The reference may miss one at any time, and InsiDB only after a
 /// pause of the machine. A client that exceeds the rate limit waits.
 fn settled<T>(mut ask_both: impl FnMut() -> [T; 2], text: impl Fn(&T) -> String) -> [T; 2] {
     const SIGNS: [&str; 5] = ["down,", "disconnected", "IDONTKNOW", "NOQUORUM", "=odown"];
-    let misses_a_node = |reply: &str| SIGNS.iter().any(|sign| reply.contains(sign));
+    let misses_a_node = |reply: &str| {
+        reply.split(' ').any(|word| {
+            !word.contains("slave,") && !word.contains(",slave") && SIGNS.iter().any(|sign| word.contains(sign))
+        })
+    };
     wait_for("replies of settled Sentinels", || {
         undisturbed(|| {
             let replies = ask_both();
@@ -98,7 +111,7 @@ fn replies_have_the_fields_and_errors_of_redis_sentinel() {
     let Some(master) = reference.start("redis-server", dir.path(), "", &[]) else {
         return skip("redis-server is not installed");
     };
-    let monitor = format!("sentinel monitor mymaster 127.0.0.1 {} 2", master.port());
+    let (monitor, _replicas) = monitor::<2>(master);
     let [first, ..] = [(); 3].map(|()| reference.start("redis-server", dir.path(), &monitor, &["--sentinel"]).unwrap());
     let cluster = Cluster::start_with(3, "sentinel_address = \"127.0.0.1:0\"");
     for version in ["HELLO 2", "HELLO 3 SETNAME app"] {
@@ -106,8 +119,8 @@ fn replies_have_the_fields_and_errors_of_redis_sentinel() {
         for redis in &mut both {
             wait_for("the others", || ask(redis, "SENTINEL CKQUORUM mymaster").starts_with("OK 3").then_some(()));
         }
-        let commands = "SENTINEL MASTERS; sentinel master mymaster; SENTINEL SENTINELS mymaster; SENTINEL REPLICAS mymaster; \
-            SENTINEL SLAVES mymaster; SENTINEL MYID; SENTINEL CKQUORUM mymaster; SENTINEL GET-MASTER-ADDR-BY-NAME mymaster; \
+        let commands = "SENTINEL MASTERS; sentinel master mymaster; SENTINEL SENTINELS mymaster; \
+            SENTINEL MYID; SENTINEL CKQUORUM mymaster; SENTINEL GET-MASTER-ADDR-BY-NAME mymaster; \
             SENTINEL GET-MASTER-ADDR-BY-NAME other; SENTINEL MASTER other; SENTINEL SENTINELS other; SENTINEL REPLICAS other; \
             SENTINEL CKQUORUM other; SENTINEL MASTER; SENTINEL MASTERS more; SENTINEL; SENTINEL foo; ROLE; PING; PING a; \
             CLIENT GETNAME; CLIENT SETNAME worker; CLIENT GETNAME; CLIENT ID; HELLO 4; UNSUBSCRIBE; SUBSCRIBE +switch-master; \

@@ -154,7 +154,7 @@ fn compare(command: &str, theirs: &[Reply], ours: &[Reply]) -> bool {
         (["command", "list", "filterby", ..], '*') => our.text == "ERR syntax error",
         (_, '-') => our.to_string() == their.to_string(),
         _ if our.kind != their.kind => false,
-        // The server is Redis 7.0, without modules.
+        // The server is Redis 7, without modules.
         (["hello", ..], _) => {
             let same = |at: &usize| their.items[*at].to_string() == our.items[*at].to_string();
             their.items.len() == our.items.len() && [0, 2, 4, 5, 6, 8, 9, 10].iter().all(same)
@@ -181,6 +181,20 @@ fn compare(command: &str, theirs: &[Reply], ours: &[Reply]) -> bool {
             found.retain(|(name, _)| *name != "quit");
             found == expected && (command.split(' ').count() <= 2 || our.items.len() == their.items.len())
         }
+        // Ours are always down.
+        (["sentinel", "replicas" | "slaves", _], _) => {
+            let names = |reply: &Reply| {
+                Vec::from_iter(
+                    reply
+                        .items
+                        .iter()
+                        .flat_map(|it| it.items.iter().step_by(2))
+                        .map(|it| it.text.clone())
+                        .filter(|it| it != "s-down-time"),
+                )
+            };
+            names(our) == names(their)
+        }
         ([_, "help"], _) => our.items.len() > 1 && our.items.iter().all(|line| line.kind == '+'),
         (["client", "id"] | ["command", "count" | "list"], _) => true,
         _ => our.to_string() == their.to_string(),
@@ -192,7 +206,7 @@ fn every_command_is_answered_as_by_valkeys_sentinel_or_is_left_out_for_a_reason(
     let Ok(valkey) = std::env::var("INSIDB_VALKEY") else { return skip("INSIDB_VALKEY names no Valkey") };
     let (dir, mut reference) = (tempdir().unwrap(), Reference(Vec::new()));
     let master = reference.start(&valkey, dir.path(), "", &[]).unwrap();
-    let monitor = format!("sentinel monitor mymaster 127.0.0.1 {} 2", master.port());
+    let (monitor, _replicas) = super::monitor::<1>(master);
     let [theirs, _] = [(); 2].map(|()| reference.start(&valkey, dir.path(), &monitor, &["--sentinel"]).unwrap());
     let cluster = Cluster::start_with(2, "sentinel_address = \"127.0.0.1:0\"");
     let both = [theirs, address(&cluster.nodes[1].dir)];
