@@ -5,12 +5,13 @@ import contextlib
 from statistics import median
 from typing import Any
 
+import admin
 from heavy import connect, time_ms
 from local import Cluster, await_within
 from processes import free_port
 from report import Table
 
-ROUND_TRIPS_MS, SAMPLES = (2, 30, 80, 160), 25
+ROUND_TRIPS_MS, SAMPLES = (2, 30, 80), 25
 COMMANDS = (("SET", "key", "value"), ("GET", "key"))
 needs = ()
 
@@ -52,6 +53,7 @@ def measure(context: Any, cluster: Cluster, network: Network) -> list[dict[str, 
     cluster.environment["INSIDB_PREFERRED_LEADER"] = preferred.peer
     rows = []
     with cluster:
+        admin.set_limits(other.private, cluster.root, cluster.key, admin.FOR_REDIS)
         await_within(120, "the preferred leader", lambda: cluster.leader() is cluster.leader("cache") is preferred)
         clients = {"at the leader": connect(preferred.resp, cluster.key), "elsewhere": connect(other.resp, cluster.key)}
         for network.round_trip_ms in ROUND_TRIPS_MS:

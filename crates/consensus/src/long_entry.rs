@@ -81,4 +81,14 @@ mod tests {
         assert!(!passes(1, 101, 5, other), "the entry may expire the reader's keys");
         assert!(!passes(1, 100, 6, other) && !passes(2, 100, 5, other));
     }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+    async fn other_tasks_run_while_a_long_message_is_encoded() {
+        let encoding = tokio::spawn(async {
+            let (beat, heard) = std::sync::mpsc::channel();
+            tokio::spawn(async move { beat.send(()) });
+            beside_heartbeats(LONG_COST_BYTES, || heard.recv_timeout(std::time::Duration::from_secs(60)))
+        });
+        encoding.await.unwrap().unwrap();
+    }
 }

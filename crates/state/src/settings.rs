@@ -46,6 +46,8 @@ pub struct Capacity {
     pub overhead_bytes: Option<u64>,
     /// The size of one command. Exactly the nodes with a budget of memory have this.
     pub command_bytes: Option<u64>,
+    /// The largest value that such a node can read.
+    pub value_bytes: Option<u64>,
 }
 
 /// Records one node's settings.
@@ -109,11 +111,13 @@ impl Declarations {
             cache_bytes: one.cache_bytes.max(other.cache_bytes),
             overhead_bytes: wider(one.overhead_bytes, other.overhead_bytes),
             command_bytes: None,
+            value_bytes: None,
         });
         budgets.into_iter().chain(largest).reduce(|one, other| Capacity {
             cache_bytes: one.cache_bytes.min(other.cache_bytes),
             overhead_bytes: narrower(one.overhead_bytes, other.overhead_bytes),
             command_bytes: narrower(one.command_bytes, other.command_bytes),
+            value_bytes: narrower(one.value_bytes, other.value_bytes),
         })
     }
 }
@@ -161,7 +165,12 @@ mod tests {
 
     #[test]
     fn only_a_budget_lowers_the_others_cache() {
-        let of = |cache_bytes, budget| Capacity { cache_bytes, overhead_bytes: budget, command_bytes: budget };
+        let of = |cache_bytes, budget| Capacity {
+            cache_bytes,
+            overhead_bytes: budget,
+            command_bytes: budget,
+            value_bytes: budget,
+        };
         let beside = |other| {
             declared([(1, of(9, None)), (2, other)], |capacity| Declaration { capacity, ..Declaration::default() })
                 .capacity()

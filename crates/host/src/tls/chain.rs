@@ -55,11 +55,15 @@ impl Chain {
         let unnamed = hosts.iter().filter(|host| !is_valid_for(self.own(), host));
         let unnamed =
             unnamed.map(|host| format!("is not valid for {host}, where clients are sent: add that to subjectAltName"));
-        let lacks_issuer =
-            (self.has_others && self.path.len() == 1 && !own.is_self_signed()) || self.has_bad_signature(now);
+        let fault = self.fault(now);
+        let is_authority =
+            matches!(&fault, Some(CertificateError::Other(it)) if it.to_string().contains("CaUsedAsEndEntity"));
+        let lacks_issuer = (self.has_others && self.path.len() == 1 && !own.is_self_signed())
+            || (self.path.len() > 1 && fault == Some(CertificateError::BadSignature));
         let others = [
             (own.hosts().is_empty(), "names no host: issue it with a subjectAltName"),
             (!own.is_for_servers(), "is not for servers: issue it with extendedKeyUsage=serverAuth"),
+            (is_authority, "is that of an authority, which insic refuses: issue it with basicConstraints=CA:FALSE"),
             (lacks_issuer, "is not signed by the certificates after it: append those of its own issuer"),
         ];
         outdated
@@ -68,18 +72,16 @@ impl Chain {
             .collect()
     }
 
-    fn has_bad_signature(&self, now: UnixTime) -> bool {
-        let ([_, between @ .., top], Ok(own)) = (&self.path[..], ParsedCertificate::try_from(self.own())) else {
-            return false;
-        };
+    /// What a client finds that trusts the last of them.
+    fn fault(&self, now: UnixTime) -> Option<CertificateError> {
+        let (top, own) = (self.path.last()?, ParsedCertificate::try_from(self.own()).ok()?);
+        let between = self.path.get(1..self.path.len() - 1).unwrap_or_default();
         let (mut trusted, provider) = (RootCertStore::empty(), rustls::crypto::ring::default_provider());
         trusted.add_parsable_certificates([top.clone()]);
-        verify_server_cert_signed_by_trust_anchor(
-            &own,
-            &trusted,
-            between,
-            now,
-            provider.signature_verification_algorithms.all,
-        ) == Err(Error::InvalidCertificate(CertificateError::BadSignature))
+        let algorithms = provider.signature_verification_algorithms.all;
+        match verify_server_cert_signed_by_trust_anchor(&own, &trusted, between, now, algorithms) {
+            Err(Error::InvalidCertificate(fault)) => Some(fault),
+            _ => None,
+        }
     }
 }

@@ -36,6 +36,7 @@ impl Config {
                 cache_bytes: self.cache_bytes_max.0,
                 overhead_bytes: bound(self.cache_overhead_bytes_max.0),
                 command_bytes: self.budget().map(|_| self.body_bytes_in_flight_max.0 as u64),
+                value_bytes: self.readable_bytes(),
             },
         }
     }

@@ -19,6 +19,10 @@ const BUFFER_BYTES_MAX: u64 = 64 * MIB;
 const THREAD_BYTES: u64 = 256 * MIB;
 pub(super) const WORK_BYTES_MIN: u64 = 32 * MIB;
 
+/// A tenant gets half of a pool. Reading a value reserves up to eight times its size for the work, and twice for the reply.
+const WORK_PER_VALUE: u64 = 16;
+const ANSWER_PER_VALUE: u64 = 4;
+
 struct Pool {
     name: &'static str,
     get: fn(&Config) -> u64,
@@ -52,7 +56,7 @@ const POOLS: [Pool; 8] = pools! {
     values_dirty_bytes_max.0:          3.0, 14, false, Config::dirty_bytes_min;
     body_bytes_in_flight_max.0:        3.0,  4, false, |it| BodyBounds::bytes_max(it.max_value_size.0) as u64;
     answer_bytes_in_flight_max.0:      2.0,  8, false, |it| BodyBounds::answer_bytes_max(it.max_value_size.0) as u64;
-    work_bytes_in_flight_max.0:        1.2, 20, false, |_| WORK_BYTES_MIN;
+    work_bytes_in_flight_max.0:        1.2, 20, false, |it| WORK_BYTES_MIN.max(WORK_PER_VALUE * it.max_value_size.0 as u64);
     connections_max:              32_768.0,  8, false, |_| 256;
 };
 
@@ -90,6 +94,13 @@ impl Config {
         self.budget().unwrap_or_else(|| {
             needed_bytes(|pool| Some((pool.get)(self)).filter(|size| *size > 0).unwrap_or(self.cache_bytes_max.0))
         })
+    }
+
+    /// The largest value that a tenant can read within the budget.
+    pub(super) fn readable_bytes(&self) -> Option<u64> {
+        let bytes = (self.work_bytes_in_flight_max.0 as u64 / WORK_PER_VALUE)
+            .min(self.answer_bytes_in_flight_max.0 as u64 / ANSWER_PER_VALUE);
+        self.budget().map(|_| (bytes / MIB * MIB).max(self.max_value_size.0 as u64))
     }
 
     /// The size of each buffer that has no setting.
@@ -139,7 +150,11 @@ impl Config {
                 if names.is_empty() { String::new() } else { format!(", or lower or remove `{}`", names.join("`, `")) };
             return Err((
                 "memory",
-                format!("{} MiB are too little: give the node {} MiB{advice}", budget / MIB, needed.div_ceil(MIB)),
+                format!(
+                    "{} are too little: give the node {} MiB{advice}",
+                    if budget < MIB { format!("{budget} bytes") } else { format!("{} MiB", budget / MIB) },
+                    needed.div_ceil(MIB)
+                ),
             ));
         }
         let spare = (budget - needed).saturating_sub(BUFFERS * (buffer_bytes(budget) - buffer_bytes(needed)));
@@ -170,6 +185,7 @@ impl Config {
         let sizes =
             lines.filter_map(|(line, usual)| Some((line.name, line.value.parse().ok()?, usual.value.parse().ok()?)));
         sizes
+            .chain(self.readable_bytes().map(|bytes| ("the largest value of any tenant", bytes, 16 * MIB)))
             .filter(|(_, size, usual)| size < usual)
             .map(|(name, size, usual)| format!("{name}: {} instead of {}", show(size), show(usual)))
             .collect()

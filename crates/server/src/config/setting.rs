@@ -109,7 +109,7 @@ pub(crate) enum Memory {
 }
 
 impl Setting for Memory {
-    const EXPECTED: &'static str = "a size with its unit, as in \"512MiB\" or \"2GB\", or \"auto\", or empty";
+    const EXPECTED: &'static str = "a whole number with its unit, as in \"512MiB\" or \"2GB\", or \"auto\", or empty";
 
     fn from_text(text: &str) -> Option<Self> {
         match text {
