@@ -45,8 +45,8 @@ findings! {
         "The store takes no write."
         "Read the nodes' logs, and check the network between their peer ports."
     NodeDown "node_down" Error
-        "The cluster survives one failure less."
-        "Start the node. If it is lost, run `insic cluster remove`, and add a new one."
+        "Its vote and its copy of the data are missing."
+        "Start the node. If it is lost and the others have a majority, start an empty node at its address."
     NodeCutOff "node_cut_off" Error
         "The node serves no client, and holds no copy of new writes."
         "Open the peer ports between the nodes in both directions."
@@ -67,7 +67,7 @@ findings! {
         "Add two nodes with `insid init --from`."
     EvenVoters "even_voters" Warning
         "They survive no more failures than one node less would."
-        "Add a node with `insid init --from`, or run `insic cluster remove`."
+        "Add a node with `insid init --from`, or run `insic cluster remove NODE`."
     WouldFoundCluster "would_found_cluster" Unfit
         "After a lost disk, its clients would get a second, empty cluster."
         "Set `join` to the peer addresses of all nodes, and restart it."
@@ -87,7 +87,7 @@ findings! {
         "Any node may lead."
         "Set `preferred_leader` to an address that `insic cluster status` shows."
     UpgradeUnfinished "upgrade_unfinished" Warning
-        "The features and mends of this release wait."
+        "Some features and fixes of this release are off."
         "Restart every node with this release, and without `feature_level_max`."
     BackupsMissing "backups_missing" Unfit
         "A mistake or a lost site cannot be undone."
@@ -131,6 +131,9 @@ findings! {
     SecretLeftOver "secret_left_over" Warning
         "The former root key still works."
         "Remove `instance_secret_previous_file` from every node, and restart them."
+    PasswordWeak "password_weak" Unfit
+        "Whoever guesses it has the tenant's data."
+        "Set `INSIDB_PASSWORD` to the output of `openssl rand -hex 16`, and restart the node."
     DiskLow "disk_low" Warning
         "A full disk takes no write."
         "Enlarge the disk, or remove other files from it."

@@ -3,7 +3,12 @@
 
 use std::{net::IpAddr, sync::Arc};
 
-use axum::{body::Body, extract::Request, http::header::AUTHORIZATION, response::Response};
+use axum::{
+    body::Body,
+    extract::Request,
+    http::{HeaderMap, HeaderValue, header::AUTHORIZATION},
+    response::Response,
+};
 use rustc_hash::FxHashMap;
 
 use crate::{
@@ -46,10 +51,23 @@ impl Router {
         self.answer(Ok(&Origin::new(&self.app.service, (peer, 0).into(), None).0), request).await
     }
 
-    pub(crate) async fn answer(&self, admission: Admission<'_>, request: Request<Body>) -> Response {
+    pub(crate) async fn answer(&self, admission: Admission<'_>, mut request: Request<Body>) -> Response {
+        if let (Some(_), Ok(origin)) = (self.app.service.callers.password.get(), &admission) {
+            self.exchange_password(origin, request.headers_mut());
+        }
+
         // Boxed, so that an idle connection does not hold the memory of a request's future.
         let found = self.path(&request).map(|path| (path, None)).or_else(|| self.numbered(&request));
         Box::pin(layers::answer(&self.app, self.listener, found, admission, request)).await
+    }
+
+    /// Puts the API key in the place of the password, so that no secret is ever derived from that.
+    fn exchange_password(&self, origin: &Origin, headers: &mut HeaderMap) -> Option<HeaderValue> {
+        let (service, networks) = (&self.app.service, self.app.service.addresses.networks());
+        let client = layers::client_of(&networks, origin, headers);
+        networks.admit(client).ok()?;
+        let key = service.callers.exchange(presented(headers).ok()?, client)?;
+        headers.insert(AUTHORIZATION, format!("Bearer {key}").try_into().ok()?)
     }
 
     /// Whether a request may go on although its connection is beyond the limit: it is a health check or a metrics scrape, or

@@ -27,7 +27,7 @@ use axum::{
     body::Body,
     extract::Request,
     http::{
-        HeaderName, HeaderValue, Method,
+        HeaderMap, HeaderName, HeaderValue, Method,
         header::{CACHE_CONTROL, CONNECTION, CONTENT_LENGTH, LOCATION},
         request::Parts,
     },
@@ -39,7 +39,10 @@ use futures_util::{FutureExt, future::Either};
 use hyper::body::Body as _;
 use service::{
     Class,
-    admission::callers::Kind,
+    admission::{
+        addresses::{Client, Networks},
+        callers::Kind,
+    },
     ledger::{Reservation, Resource},
 };
 use state::databases::Database;
@@ -149,8 +152,7 @@ async fn admit_and_operate<'a>(
     }
     let client = {
         let networks = app.service.addresses.networks();
-        let client =
-            networks.client(origin.peer, || parts.headers.get_all("x-forwarded-for").iter().map(HeaderValue::as_bytes));
+        let client = client_of(&networks, origin, &parts.headers);
         networks.admit(client)?;
         client
     };
@@ -176,11 +178,7 @@ async fn admit_and_operate<'a>(
     } else {
         app.service.callers.authenticate_without_lease(key)
     };
-    let known = known.inspect_err(|error| {
-        if matches!(error, service::Error::Unauthorized) && listener == Listener::Public {
-            app.service.log_invalid_key(client, "http");
-        }
-    })?;
+    let known = known.map_err(|error| refuse_key(app, listener, client, error))?;
     event.note_caller(&known, route, (origin, client));
     authorize(route.permission, known.kind)?;
     payload.admit(&known)?;
@@ -210,6 +208,18 @@ async fn admit_and_operate<'a>(
         audit: event.audit.as_deref_mut(),
     };
     operate_within_rate(route, KnownCall { call, known }).await
+}
+
+pub(crate) fn client_of(networks: &Networks, origin: &Origin, headers: &HeaderMap) -> Client {
+    networks.client(origin.peer, || headers.get_all("x-forwarded-for").iter().map(HeaderValue::as_bytes))
+}
+
+fn refuse_key(app: &App, listener: Listener, client: Client, error: service::Error) -> Error {
+    if !matches!(error, service::Error::Unauthorized) || listener != Listener::Public {
+        return error.into();
+    }
+    app.service.log_invalid_key(client, "http");
+    app.service.callers.lockout(client).map_or(error.into(), Error::Unauthorized)
 }
 
 /// Takes a rate limit token and runs the handler. This is not an `async fn`, since a second `await` would enlarge the

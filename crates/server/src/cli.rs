@@ -33,6 +33,18 @@ pub(crate) enum Command {
     RootKey(RootKeyArgs),
     /// Check whether the local node is ready, and exit with 0 or 1: a health check for containers
     Health(HealthArgs),
+    /// Replace the outdated pods of a StatefulSet one at a time, from inside Kubernetes. The Helm chart runs this
+    Rollout(RolloutArgs),
+}
+
+/// The arguments of `insid rollout`.
+#[derive(Debug, Args)]
+pub(crate) struct RolloutArgs {
+    /// The name of the StatefulSet, which its pods have as the label app.kubernetes.io/name
+    pub(crate) name: String,
+    /// Fail if a pod is not back after this time
+    #[arg(long, value_name = "TIME", default_value = "10m", value_parser = text::duration::parse)]
+    pub(crate) wait: Duration,
 }
 
 /// The arguments of `insid dev`.
@@ -180,6 +192,9 @@ pub(crate) struct RootKeyArgs {
     /// The configuration file (TOML) that names the instance secret's file. INSIDB_INSTANCE_SECRET overrides that file
     #[arg(long, value_name = "FILE")]
     pub(crate) config: PathBuf,
+    /// Run this command with the key in INSIDB_API_KEY instead, as in `-- insic doctor`
+    #[arg(last = true)]
+    pub(crate) command: Vec<std::ffi::OsString>,
 }
 
 /// The arguments of `insid health`.

@@ -18,6 +18,7 @@ mod history;
 mod init;
 mod recover;
 mod restore;
+mod rollout;
 mod root_key;
 mod run;
 mod shell;
@@ -28,6 +29,7 @@ pub(crate) use health::health;
 pub(crate) use init::init;
 pub(crate) use recover::recover;
 pub(crate) use restore::restore;
+pub(crate) use rollout::rollout;
 pub(crate) use root_key::root_key;
 pub(crate) use run::run;
 

@@ -360,7 +360,7 @@ impl Config {
         Vec::from_iter(self.lines().into_iter().map(format)).join("\n")
     }
 
-    fn is_named(&self, name: &str) -> bool {
+    pub(crate) fn is_named(&self, name: &str) -> bool {
         self.named.0.contains(name)
     }
 

@@ -18,6 +18,7 @@ mod config;
 #[cfg(not(test))]
 pub mod embed;
 mod owner;
+mod password;
 #[cfg(not(test))]
 mod program;
 mod reload;

@@ -31,6 +31,7 @@ fn run(command: Command) -> Result<(), Failure> {
         Command::Init(arguments) => commands::init(&arguments, &environment),
         Command::Recover(arguments) => commands::recover(&arguments),
         Command::Restore(arguments) => commands::restore(&arguments, &environment),
+        Command::Rollout(arguments) => commands::rollout(&arguments),
         Command::Health(arguments) => commands::health(&arguments, &environment),
         Command::RootKey(arguments) => commands::root_key(&arguments, &environment),
         Command::CheckConfig(arguments) => commands::check_config(&arguments, &environment),

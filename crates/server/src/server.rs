@@ -79,6 +79,8 @@ pub(crate) struct Start {
     pub(crate) manager: ServiceManager,
     /// The secret from which the root key and the peer token are derived.
     pub(crate) secret: InstanceSecret,
+    /// The text of `INSIDB_PASSWORD`.
+    pub(crate) password: Option<String>,
     /// The certificates that the settings name.
     pub(crate) certificates: Certificates,
     /// Builds the banner that is printed when the node is ready.
@@ -150,8 +152,18 @@ async fn serve(
     log_filter: LogFilter,
 ) -> anyhow::Result<()> {
     let Runtimes { node: of_node, requests, operators } = runtimes;
-    let Start { mut config, source, schedule, manager, secret, certificates, announce, stops_with_stdin, needs_resp } =
-        start;
+    let Start {
+        mut config,
+        source,
+        schedule,
+        manager,
+        secret,
+        password,
+        certificates,
+        announce,
+        stops_with_stdin,
+        needs_resp,
+    } = start;
     let stdin = if stops_with_stdin { Some(end_of_stdin(&*env)?) } else { None };
     let mut signals = Signals::new(stdin)?;
     let reloader = Arc::new(Reloader::new(&config, &secret, source, certificates.clone(), Some(log_filter)));
@@ -235,6 +247,16 @@ async fn serve(
     );
     config.warnings().iter().for_each(|warning| tracing::warn!("{warning}"));
 
+    if let Some(password) = password {
+        let admitted = async {
+            node.await_serving().await?;
+            crate::password::admit(&app, &password).await
+        };
+        tokio::select! {
+            admitted = admitted => admitted.context("cannot set the password")?,
+            () = signals.next() => return stopped_while_starting(),
+        }
+    }
     let (stop, stopping) = watch::channel(false);
     let public = tokio::spawn(listen::serve(
         public,

@@ -28,6 +28,8 @@ pub use self::{
     excerpt::{Excerpt, shorten, shorten_all},
 };
 
+use crate::admission::password;
+
 mod busy_keys;
 mod connection;
 mod excerpt;
@@ -197,6 +199,7 @@ impl Journal {
     pub fn add_slow(&self, at_unix_ms: u64, command: &str, (lap, batch_size): (Lap, usize), excerpt: Excerpt) {
         let mut slow = SlowRequest::default();
         (slow.sender, slow.arguments) = excerpt.into_parts();
+        self.hide_password(slow.arguments.iter_mut().flatten().chain([&mut slow.sender.name]));
         (slow.at_unix_ms, slow.command, slow.batch_size) = (at_unix_ms, command.to_owned(), batch_size as u64);
         [slow.waiting_us, slow.running_us, slow.commit_us] =
             [lap.waiting_ns, lap.running_ns, lap.idle_ns].map(|ns| ns / 1_000);
@@ -215,6 +218,9 @@ impl Journal {
         (refused.sender, refused.arguments) = excerpt.into_parts();
         (refused.at_unix_ms, refused.command) = (at_unix_ms, command.to_owned());
         (refused.reason, refused.message) = (reason.to_owned(), Some(excerpt::message(message)));
+        self.hide_password(
+            refused.arguments.iter_mut().flatten().chain(&mut refused.message).chain([&mut refused.sender.name]),
+        );
         let mut entries = self.entries();
         let earlier = entries.refusals.iter().position(|it| it.command == command && it.message == refused.message);
         refused.count = 1 + earlier.and_then(|at| entries.refusals.remove(at)).map_or(0, |earlier| earlier.count);
@@ -234,6 +240,18 @@ impl Journal {
 
     pub(crate) fn connections(&self) -> Vec<Arc<Connection>> {
         self.connections.lock().values().cloned().collect()
+    }
+
+    pub(crate) fn describe(&self, connection: &Connection) -> api::activity::Connection {
+        let mut described = connection.describe();
+        self.hide_password([&mut described.sender.name, &mut described.library, &mut described.library_version]);
+        described
+    }
+
+    fn hide_password<'a>(&self, texts: impl IntoIterator<Item = &'a mut String>) {
+        if self.owner.key_name == password::TENANT {
+            password::redact_all(texts);
+        }
     }
 
     fn entries_max(&self) -> usize {

@@ -77,6 +77,7 @@ impl Service {
             }
             if let Some(capacity) = self.peer_service().declarations().ok().and_then(|all| all.capacity()) {
                 self.command_bytes_max.store(capacity.command_bytes.unwrap_or(0), Ordering::Relaxed);
+                self.callers.bound_values(capacity.value_bytes.unwrap_or(u64::MAX));
                 self.cache().iter().for_each(|cache| cache.group.set_capacity(capacity));
             }
             self.cache().iter().for_each(|cache| cache.group.set_quotas(sum_bytes));

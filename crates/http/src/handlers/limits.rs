@@ -98,3 +98,13 @@ pub(crate) fn max_limits(limits: &Limits) -> MaxLimits {
     limits.iter().for_each(|(limit, number)| shown.set(limit, Some(number)));
     shown
 }
+
+impl crate::App {
+    /// The limits of a new tenant that is made `--for redis`.
+    pub fn limits_for_redis(&self) -> Limits {
+        let given = LimitsPatch::for_redis();
+        self.new_api_key_limits
+            .changed_by(parse(&given).expect("the preset is valid"))
+            .with_layout(layout(&given, Layout::default()).ok())
+    }
+}

@@ -48,13 +48,15 @@ impl Pipeline<'_> {
 
     pub(super) async fn log_in(&mut self, key: &[u8]) -> Result<Login, Error> {
         self.redis.service.addresses.take(self.session.client, Class::System)?;
-        let key = &String::from_utf8_lossy(key);
+        let (key, callers) = (&*String::from_utf8_lossy(key), &self.redis.service.callers);
+        let key = callers.exchange(key, self.session.client).unwrap_or(key);
         let found = match self.authenticate(key).await {
             Ok(caller) => Ok((caller, None)),
             Err(error) => self.moved(key).map(|moved| (moved.caller.clone(), Some(Box::new(moved)))).ok_or(error),
         };
         if matches!(found, Err(Error::WrongPass)) {
             self.redis.service.log_invalid_key(self.session.client, "redis");
+            callers.lockout(self.session.client).map_or(Ok(()), |text| Err(commands::Error::text(text)))?;
         }
         let (caller, moved) = found?;
         if self.session.subscriptions.as_ref().is_some_and(|subscriptions| subscriptions.scope() != caller.scope()) {

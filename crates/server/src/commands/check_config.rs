@@ -13,6 +13,7 @@ use crate::{
         run::{effective, missing_secret},
     },
     config::{Config, ConfigError, Environment},
+    password,
     secret::{self, InstanceSecret},
 };
 
@@ -20,7 +21,8 @@ use crate::{
 pub(crate) fn check_config(arguments: &CheckConfigArgs, environment: &Environment) -> Result<(), Failure> {
     let config = effective(&arguments.file, environment, &[])?;
     check_files(&config, environment)?;
-    if config.instance_secret_file.is_none() && environment.get(secret::VARIABLE).is_none() {
+    let password = password::read(environment, config.peer_address.is_some())?;
+    if password.is_none() && config.instance_secret_file.is_none() && environment.get(secret::VARIABLE).is_none() {
         // Only a warning: the service may get the variable from an environment that this shell lacks.
         let missing = missing_secret(&arguments.file);
         drop(writeln!(std::io::stderr(), "insid: warning: `insid run` will not start, because {missing}"));

@@ -18,6 +18,7 @@ use crate::{
     certificates::Certificates,
     cli::DevArgs,
     config::{Config, Environment},
+    password,
     secret::{self, InstanceSecret},
     server::{self, Start, addresses::ListenAddresses, notify::ServiceManager},
 };
@@ -34,6 +35,10 @@ pub(crate) fn dev(arguments: &DevArgs, environment: &Environment) -> Result<(), 
     config.data_dir.clone_from(&arguments.data_dir);
     config.public_address = arguments.public.unwrap_or(PUBLIC);
     config.private_address = arguments.private.unwrap_or(PRIVATE);
+    let password = password::read(environment, arguments.nodes > 1)?;
+    if password.is_some() {
+        password::add_defaults(&mut config);
+    }
     let resp = arguments.resp.or(config.resp_address);
     let is_free = ![config.public_address, config.private_address].contains(&RESP);
     config.resp_address = resp.or(is_free.then_some(RESP));
@@ -77,6 +82,7 @@ pub(crate) fn dev(arguments: &DevArgs, environment: &Environment) -> Result<(), 
         schedule,
         manager: ServiceManager(environment.notify_socket()),
         secret,
+        password,
         certificates,
         announce: Some(Box::new(announce)),
         stops_with_stdin: false,

@@ -11,6 +11,7 @@ use crate::{
     cli::RunArgs,
     commands::{Failure, prepare_data_dir},
     config::{Config, ConfigError, Environment, Flags, file},
+    password,
     secret::{self, InstanceSecret},
     server::{self, Start, attention::needs_attention, notify::ServiceManager},
 };
@@ -30,6 +31,11 @@ pub(crate) fn run(arguments: &RunArgs, environment: &Environment) -> Result<(), 
         .filter(|_| arguments.config.is_file())
         .into_iter()
         .for_each(platform::restart_with_lean_allocator);
+    let password = password::read(environment, config.peer_address.is_some())?;
+    if password.is_some() && config.instance_secret_file.is_none() && environment.get(secret::VARIABLE).is_none() {
+        prepare_data_dir(&config.data_dir)?;
+        InstanceSecret::read_or_make(&config.data_dir, &System::new())?;
+    }
     let secret = instance_secret(&config, &arguments.config, environment)?;
     let secret = secret.with_previous(config.instance_secret_previous_file.as_deref())?;
     let schedule = backups::settings(&config)?;
@@ -53,6 +59,7 @@ pub(crate) fn run(arguments: &RunArgs, environment: &Environment) -> Result<(), 
         schedule,
         manager,
         secret,
+        password,
         certificates,
         announce: None,
         stops_with_stdin: arguments.stop_with_stdin,
@@ -99,6 +106,9 @@ pub(crate) fn effective(path: &Path, environment: &Environment, flags: &Flags<'_
     let mut config = file::read(path)?;
     config.apply_environment(environment)?;
     config.apply_flags(flags)?;
+    if password::is_given(environment) {
+        password::add_defaults(&mut config);
+    }
     config.settle(environment, flags)?;
     config.follow_cluster();
     Ok(config)
@@ -113,6 +123,9 @@ pub(crate) fn instance_secret(
     match (InstanceSecret::of_environment(environment)?, &config.instance_secret_file) {
         (Some(secret), _) => Ok(secret),
         (None, Some(path)) => Ok(InstanceSecret::read(path)?),
+        (None, None) if password::is_given(environment) => {
+            Ok(InstanceSecret::read(&config.data_dir.join(secret::SECRET_FILE))?)
+        }
         (None, None) => Err(Failure::Usage(missing_secret(path))),
     }
 }

@@ -101,6 +101,16 @@ fn secrets_backups_memory_and_a_held_upgrade_are_found_until_they_are_mended() {
 }
 
 #[test]
+fn a_budget_admits_no_value_that_it_could_not_read() {
+    let node = Node::start("memory = '512MiB'");
+    node.run("insic keys create shop --for redis | grep -o 'insi_.*' > key");
+    let redis = |command: String| node.try_run(&format!("insic --key $(cat key) redis {command}"));
+    wait_for("a refusal", || (redis(format!("SETRANGE larger {} x", 4 << 20)).0 != Some(0)).then_some(()));
+    node.run("head -c 4194304 /dev/zero | tr '\\0' v > value; export INSIDB_API_KEY=$(cat key); insic set k - < value; insic get k | cmp value");
+    assert_eq!(redis("GET k".to_owned()).0, Some(0));
+}
+
+#[test]
 fn an_old_backup_is_found_until_the_destination_works() {
     let node = Node::start("backup_every = '1s'; backup_directory = 'share/backups'");
     node.expect(false, &["backups_missing"]);
@@ -136,6 +146,7 @@ fn a_certificate_that_clients_would_refuse_replaces_no_good_one_and_is_named() {
     let misnamed = "leaf root 300 DNS:other.test";
     for (renewal, is_taken, text) in [
         (misnamed, false, "is not valid for db.test"),
+        ("issue tls 300 -addext subjectAltName=DNS:db.test", false, "CA:FALSE"),
         ("leaf root 300 DNS:db.test clientAuth", false, "is not for servers"),
         ("leaf middle 300 DNS:db.test; cat brief.crt >> tls.crt", false, "is not signed by"),
         ("leaf middle 300 DNS:db.test", true, "certificate_authority_changed"),

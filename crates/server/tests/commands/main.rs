@@ -22,6 +22,7 @@ mod migrate;
 mod minio;
 mod mock_bucket;
 mod moto;
+mod password;
 mod recipes;
 mod reference;
 mod reload;

@@ -14,11 +14,12 @@ use crate::{harness::wait_for, tour::programs};
 pub(crate) struct Site {
     home: tempfile::TempDir,
     pub(crate) nodes: Vec<Child>,
+    pub(crate) variables: Vec<(&'static str, &'static str)>,
 }
 
 impl Site {
     pub(crate) fn new() -> Self {
-        Self { home: tempfile::tempdir().unwrap(), nodes: Vec::new() }
+        Self { home: tempfile::tempdir().unwrap(), nodes: Vec::new(), variables: Vec::new() }
     }
 
     pub(crate) fn path(&self, name: &str) -> PathBuf {
@@ -33,7 +34,7 @@ impl Site {
         let mut shell = Command::new("sh");
         shell.args(["-ec", script]).current_dir(self.home.path()).stdin(Stdio::null()).env_clear();
         shell.env("PATH", format!("{}:{}", programs().display(), std::env::var("PATH").unwrap()));
-        shell.env("HOME", self.home.path());
+        shell.env("HOME", self.home.path()).envs(self.variables.clone());
         shell
     }
 

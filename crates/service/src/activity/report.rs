@@ -30,10 +30,10 @@ pub(super) fn perform(task: &Task, viewer: &Viewer, (scope, journal): (ScopeId, 
         Task::Report(Topic::Slow, _) => report.slow = journal.entries().slow.clone().into(),
         Task::Report(Topic::Commands, _) => add_commands(&mut report, &journal.entries()),
         Task::Report(Topic::RedisConnections, _) => {
-            report.connections = open().map(|it| it.describe()).filter(|it| it.protocol != "http").collect();
+            report.connections = open().map(|it| journal.describe(&it)).filter(|it| it.protocol != "http").collect();
         }
         Task::Report(Topic::All, _) => {
-            report.connections = open().map(|connection| connection.describe()).collect();
+            report.connections = open().map(|it| journal.describe(&it)).collect();
             report.connection_groups = report.connections.iter().map(|it| group(it, &journal.owner)).collect();
             let entries = journal.entries();
             add_commands(&mut report, &entries);

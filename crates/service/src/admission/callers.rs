@@ -12,7 +12,13 @@
 //! aliases, and keeps the bucket when its limits change. The same holds for the scope's in-flight usage
 //! ([`ScopeInFlight`]) and its statistics ([`Meter`]).
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+    time::Duration,
+};
 
 use consensus::{
     Group,
@@ -37,6 +43,7 @@ use storage::disk::DiskEngine;
 use subtle::{Choice, ConstantTimeEq};
 use tokio::time::sleep;
 
+use super::{addresses::Client, password::Password};
 use crate::{
     Error,
     journal::{Excerpt, Journal},
@@ -177,6 +184,8 @@ fn refusal(refused: Refused) -> Error {
 
 /// Authenticates API keys, and caches the callers that this node has seen.
 pub struct Callers {
+    /// It is set before the listeners serve, or never.
+    pub password: OnceLock<Password>,
     env: Arc<dyn Env>,
     values: Group<DiskEngine>,
     lease: Arc<HeldLease>,
@@ -187,6 +196,8 @@ pub struct Callers {
     known: HashMap<ApiKeyHash, Arc<KnownCaller>, FxBuildHasher>,
     /// The token bucket of each scope. Accessed for a request only when its entry in `known` is created.
     rates: Arc<Buckets>,
+    /// No tenant may store a value that the smallest node's memory cannot read.
+    value_bytes_max: AtomicU64,
     stats: Arc<Stats>,
 }
 
@@ -199,11 +210,13 @@ impl Callers {
         Self {
             env,
             root_hashes,
+            password: OnceLock::new(),
             root: Arc::new(root),
             known: HashMap::default(),
             values: node.values().clone(),
             lease: node.lease(),
             rates: node.rates(),
+            value_bytes_max: u64::MAX.into(),
             stats,
         }
     }
@@ -240,6 +253,21 @@ impl Callers {
         let known = self.find(hash)?;
         self.refuse_unserved(&known, KeyExpiry::Unchecked)?;
         Ok(known)
+    }
+
+    /// The API key that `presented` stands for, if it is the password.
+    pub fn exchange(&self, presented: &str, client: Client) -> Option<&str> {
+        self.password
+            .get()?
+            .exchange(presented, client, || self.is_root(presented) || self.identify(presented).is_some())
+    }
+
+    /// The reason to give for an unknown key, if the client has guessed too often.
+    pub fn lockout(&self, client: Client) -> Option<&'static str> {
+        self.password
+            .get()?
+            .is_closed_to(client)
+            .then_some("Too many wrong passwords from this address: wait for a minute")
     }
 
     /// Waits for this node's lease, for as long as the patience of the API key's tenant.
@@ -342,7 +370,7 @@ impl Callers {
 
     fn look_up(&self, hash: ApiKeyHash, control_version: u64) -> Result<Arc<KnownCaller>, Error> {
         let state = self.values.local();
-        let (kind, bucket, meter, caller) = if let Some(caller) = state.caller(&hash)? {
+        let (kind, bucket, meter, mut caller) = if let Some(caller) = state.caller(&hash)? {
             (Kind::Tenant, Some(self.rates.bucket(caller.entity.scope)), self.stats.meter(caller.entity.scope), caller)
         } else if let Some(operator) = state.operator(&hash)? {
             (Kind::Operator(operator.role), None, Arc::default(), operator_caller(operator))
@@ -350,10 +378,21 @@ impl Callers {
             self.known.pin().remove(&hash);
             return Err(Error::Unauthorized);
         };
+        let (limits, value_bytes_max) = (&mut caller.entity.limits, self.value_bytes_max.load(Relaxed));
+        if limits[Limit::MaxValueSize] > value_bytes_max {
+            *limits = limits.with(Limit::MaxValueSize, value_bytes_max);
+        }
         let journal = meter.journals.of(&caller, &self.stats.census);
         let known = Arc::new(KnownCaller { caller, kind, hash, meter, journal, bucket, control_version });
         self.known.pin().insert(hash, known.clone());
         Ok(known)
+    }
+
+    /// Bounds the tenants' limits on values from their next login on.
+    pub(crate) fn bound_values(&self, bytes_max: u64) {
+        if self.value_bytes_max.swap(bytes_max, Relaxed) != bytes_max {
+            self.known.pin().clear();
+        }
     }
 
     /// Checks that this node holds a valid share of the cluster-wide rate limits. Without one, it refuses tenants' data
@@ -369,6 +408,7 @@ impl Callers {
     /// Drops state that the next request can rebuild: cache entries of an older control version, and full token buckets
     /// that no entry refers to. Called periodically, so that deleted API keys leak no memory.
     pub fn sweep(&self) {
+        self.password.get().into_iter().for_each(Password::sweep);
         let control_version = self.values.control_version();
         self.known.pin().retain(|_, known| known.control_version == control_version);
         self.rates.sweep(boottime_ns(&*self.env));
