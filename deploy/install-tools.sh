@@ -11,13 +11,13 @@ trap 'rm -rf --one-file-system "$work"' EXIT
 # One source that is down need not matter. If it does, the next command fails.
 apt-get update -qq || true
 DEBIAN_FRONTEND=noninteractive apt-get install -qq --no-install-recommends --no-upgrade \
-    aardvark-dns binutils buildah ca-certificates crun curl debootstrap dpkg-dev haproxy iproute2 iptables jq minisign netavark \
+    aardvark-dns age binutils buildah ca-certificates crun curl debootstrap dpkg-dev haproxy iproute2 iptables jq minisign netavark \
     podman redis-tools shellcheck systemd-container >/dev/null
 
 python3 -m venv "$tools/python"
 "$tools/python/bin/pip" install --quiet --disable-pip-version-check -r deploy/checks/requirements.txt
 [ -x clients/typescript/node_modules/.bin/tsc ] || npm ci --prefix clients/typescript --include=dev --silent --no-audit --no-fund
-[ -x "$tools/conda/bin/actionlint" ] || micromamba create -qy -p "$tools/conda" -c conda-forge actionlint=1.7 docker-compose=5.5
+[ -x "$tools/conda/bin/helm" ] || micromamba create -qy -p "$tools/conda" -c conda-forge actionlint=1.7 docker-compose=5.5 kubernetes-helm=4
 
 # Installing this package would start a server.
 if [ ! -x "$tools/bin/promtool" ]; then

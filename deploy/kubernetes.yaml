@@ -1,4 +1,4 @@
-# Three nodes. Set the image, and create the secret first: see docs/install.md.
+# Three nodes, rendered by deploy/manifest.sh. Set the image, and create the secret first: see docs/kubernetes.md.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -8,7 +8,7 @@ spec:
   serviceName: insidb-peers
   # No node is ready without a majority, so none may wait for another one's readiness.
   podManagementPolicy: Parallel
-  # With Parallel, a rolling update deletes a pod even while another one is down. Use kubernetes-rollout.sh instead.
+  # With Parallel, a rolling update deletes a pod even while another one is down. A rollout evicts them instead.
   # The null clears what Kubernetes has filled in if the StatefulSet had rolling updates before.
   updateStrategy: {type: OnDelete, rollingUpdate: null}
   minReadySeconds: 10
@@ -21,6 +21,13 @@ spec:
       automountServiceAccountToken: false
       # The services' variables would begin with INSIDB_, as settings do.
       enableServiceLinks: false
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 10001
+        runAsGroup: 10001
+        fsGroup: 10001
+        fsGroupChangePolicy: OnRootMismatch
+        seccompProfile: {type: RuntimeDefault}
       # More than drain_ms and shutdown_timeout_ms together.
       terminationGracePeriodSeconds: 30
       affinity:
@@ -29,16 +36,14 @@ spec:
             - topologyKey: kubernetes.io/hostname
               labelSelector:
                 matchLabels: {app.kubernetes.io/name: insidb}
-      securityContext:
-        runAsNonRoot: true
-        runAsUser: 10001
-        runAsGroup: 10001
-        fsGroup: 10001
-        fsGroupChangePolicy: OnRootMismatch
-        seccompProfile: {type: RuntimeDefault}
       containers:
         - name: insid
           image: registry.example/insidb:0.6.0
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
+          terminationMessagePolicy: FallbackToLogsOnError
           env:
             - name: POD_NAME
               valueFrom:
@@ -87,14 +92,10 @@ spec:
             httpGet: {path: /readyz, port: public}
             periodSeconds: 2
             timeoutSeconds: 2
-          # With a limit, also set INSIDB_MEMORY to auto. See "Memory" in docs/operations.md.
           resources:
-            requests: {cpu: 500m, memory: 2Gi}
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities: {drop: [ALL]}
-          terminationMessagePolicy: FallbackToLogsOnError
+            requests:
+              cpu: 500m
+              memory: 2Gi
           volumeMounts:
             - {name: data, mountPath: /var/lib/insidb}
   volumeClaimTemplates:
@@ -104,6 +105,21 @@ spec:
         accessModes: [ReadWriteOnce]
         resources:
           requests: {storage: 10Gi}
+---
+# Only the nodes reach the peers' port.
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: insidb
+spec:
+  podSelector:
+    matchLabels: {app.kubernetes.io/name: insidb}
+  ingress:
+    - ports: [{port: 8080}, {port: 8081}, {port: 6380}, {port: 26380}]
+    - ports: [{port: 8082}]
+      from:
+        - podSelector:
+            matchLabels: {app.kubernetes.io/name: insidb}
 ---
 # For tenants: the nodes that are ready.
 apiVersion: v1
@@ -140,18 +156,3 @@ spec:
   maxUnavailable: 1
   selector:
     matchLabels: {app.kubernetes.io/name: insidb}
----
-# Only the nodes reach the peers' port.
-apiVersion: networking.k8s.io/v1
-kind: NetworkPolicy
-metadata:
-  name: insidb
-spec:
-  podSelector:
-    matchLabels: {app.kubernetes.io/name: insidb}
-  ingress:
-    - ports: [{port: 8080}, {port: 8081}, {port: 6380}, {port: 26380}]
-    - ports: [{port: 8082}]
-      from:
-        - podSelector:
-            matchLabels: {app.kubernetes.io/name: insidb}

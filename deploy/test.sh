@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# The last stage of CI: runs the named checks of deploy/checks, or all but `rollout`. Needs root,
+# The last stage of CI: runs the named checks of deploy/checks, or all but `rollout` and `chart`. Needs root,
 # and install-tools.sh before it.
 #
 #   PROGRAMS       the directory with insid and insic (target/debug)
@@ -12,8 +12,8 @@ PROGRAMS=$(realpath -e "${PROGRAMS:-$target/debug}")
 OLD_PROGRAMS=$(realpath -e "${OLD_PROGRAMS:-$PROGRAMS}")
 export TOOLS PROGRAMS OLD_PROGRAMS PATH=$PROGRAMS:$TOOLS/bin:$TOOLS/conda/bin:$TOOLS/python/bin:$PATH
 if [ $# = 0 ]; then
-    set -- lint crates release package container kubernetes monitoring drill
-    testing/skip.sh deploy::rollout "it runs only when it is named; see deploy/README.md"
+    set -- lint crates release package production container kubernetes monitoring drill
+    for named in rollout chart; do testing/skip.sh deploy::$named "it runs only when it is named; see deploy/README.md"; done
 fi
 export DPKG_DEB_COMPRESSOR_LEVEL=1
 unset "${!INSIDB_@}"

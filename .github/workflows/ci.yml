@@ -70,6 +70,7 @@ jobs:
     runs-on: ubuntu-24.04
     permissions:
       contents: write
+      packages: write
     steps:
       - uses: actions/checkout@v5
         with: {persist-credentials: false}
@@ -78,7 +79,8 @@ jobs:
         with: {name: ARM64, path: target/dist}
       - uses: actions/download-artifact@v7
         with: {name: X64, path: target/dist}
-      - run: sudo apt-get update -qq && sudo apt-get install -qq minisign
+      - run: sudo apt-get update -qq && sudo apt-get install -qq buildah minisign
+      - uses: azure/setup-helm@v4
       - run: .github/publish.sh "$GITHUB_REF_NAME" target/dist
         env:
           GH_TOKEN: ${{ github.token }}

@@ -29,3 +29,8 @@ eventually() {
     done
     "$@"
 }
+
+# block PAGE LANGUAGE NUMBER: prints a block of code from the docs.
+block() {
+    awk -v fence="\`\`\`$2" -v number="$3" '/^```/ { is_inside = $0 == fence && ++seen == number; next } is_inside' "$1" | grep ''
+}

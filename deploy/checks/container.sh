@@ -36,6 +36,16 @@ eventually prints hello redis insidb-node1-1 insidb 6380 get greeting
 eventually sentinel_leads_to_master insidb-node1-1 node2
 prints hello env REDISCLI_AUTH="$INSIDB_API_KEY" redis-cli -p 6382 get greeting
 
+echo "The manual's services for Compose and GitHub Actions work as soon as they are healthy."
+for snippet in 1 2; do
+    block docs/install.md yaml $snippet | sed 's/^    env:/    environment:/; s|image: .*|image: insidb|' >"$WORK/compose.yaml"
+    echo 'networks: {default: {name: insidb_default, external: true}}' >>"$WORK/compose.yaml"
+    REDIS_PASSWORD=for-tests docker-compose --file "$WORK/compose.yaml" --project-name app$snippet up --detach
+    eventually podman healthcheck run app$snippet-redis-1
+    INSIDB_API_KEY=for-tests prints OK redis insidb-node2-1 app$snippet-redis-1 6379 set found yes
+    INSIDB_API_KEY=for-tests prints yes client app$snippet-redis-1 get found
+done
+
 echo "The founder loses its volume, and joins again."
 docker-compose rm --stop --force node1
 podman volume rm insidb_node1

@@ -9,6 +9,14 @@ prints "$(grep -c ^kind: deploy/kubernetes.yaml)" grep -c 'passed for resource' 
 sed s/startupProbe/startProbe/ deploy/kubernetes.yaml >"$WORK/misspelled.yaml"
 fails_with startProbe kubernetes-validate --strict "$WORK/misspelled.yaml"
 
+echo "The manifest is the chart's, which renders the same bytes each time, and refuses unknown values."
+deploy/manifest.sh | diff deploy/kubernetes.yaml -
+render() { block docs/kubernetes.md yaml 1 | helm template insidb deploy/chart --values - "$@"; }
+render --set monitoring.enabled=true >"$WORK/chart.yaml"
+render --set monitoring.enabled=true | cmp "$WORK/chart.yaml"
+kubernetes-validate --strict "$WORK/chart.yaml"
+fails_with bytes_on_disc render --set tenants.shop.bytes_on_disc=1GiB
+
 spec=$(python3 -c 'import json, sys, yaml; print(json.dumps(next(yaml.safe_load_all(sys.stdin))["spec"]))' <deploy/kubernetes.yaml)
 # A rolling update could delete a second pod while one is down. The check `rollout` shows the safe way.
 prints OnDelete jq -r .updateStrategy.type <<<"$spec"

@@ -1,9 +1,10 @@
 # The life of the Debian package, in a clean Debian that runs systemd.
 . deploy/checks/assert.sh
+. deploy/checks/hosts.sh
 
 root=$WORK/debian
 config=/etc/insidb/insid.toml
-inside() { nsenter --target "$(pgrep -xo systemd)" --all env -i PATH=/usr/sbin:/usr/bin "$@"; }
+inside() { on debian "$@"; }
 unit() { inside systemctl show --value --property "$1" insid; }
 root_key() { inside insid root-key --config $config; }
 client() { inside insic --url http://127.0.0.1:8080 --admin-url http://127.0.0.1:8081 --key "$(root_key)" "$@"; }
@@ -16,38 +17,18 @@ ends_for_good() {
     prints failed unit SubState
 }
 
-mkdir "$root"
-tar -C "$root" --numeric-owner -xf "$TOOLS/debian.tar"
+boot debian
 deploy/debian/build.sh "$OLD_PROGRAMS" 0.0.1 "$root/old.deb"
 deploy/debian/build.sh "$PROGRAMS" 0.0.2 "$root/new.deb"
-
-# systemd gets a control group of its own, whichever version of them this machine uses.
-mount -t tmpfs tmpfs /run
-mkdir /run/cgroup
-mount -t cgroup2 cgroup2 /run/cgroup
-cgroup=$(mktemp -d "/run/cgroup$(sed -n 's/^0:://p' /proc/self/cgroup)/insidb.XXXXXX")
-(
-    echo 0 >"$cgroup/cgroup.procs"
-    exec unshare --cgroup --pid --kill-child --mount-proc \
-        sh -c 'mount -t tmpfs tmpfs /sys/fs/cgroup && mount -t cgroup2 cgroup2 /sys/fs/cgroup && exec "$@"' - \
-        systemd-nspawn --quiet --boot --directory "$root" --private-network --register=no --keep-unit --link-journal=no \
-        --console=passive
-) &
-machine=$!
-shut_down() {
-    inside journalctl --no-pager --lines 20 --unit insid || true
-    kill -KILL $machine || true
-    eventually find "$cgroup" -type d -delete
-}
-trap shut_down EXIT
-eventually inside systemctl is-active multi-user.target
 
 echo "Installing founds a node."
 # Programs from before the first package do not report their start.
 if ! grep -q NOTIFY_SOCKET "$OLD_PROGRAMS/insid"; then
     printf '[Service]\nType=exec\n' | install -D -m 644 /dev/stdin "$root/etc/systemd/system/insid.service.d/old.conf"
 fi
-inside dpkg --install /old.deb
+inside dpkg --unpack /old.deb
+grep -q safeguards "$OLD_PROGRAMS/insid" || sed -i /^safeguards/d "$root/usr/share/insidb/insid.toml"
+inside dpkg --configure insidb
 rm -rf "$root/etc/systemd/system/insid.service.d"
 prints enabled unit UnitFileState
 prints '640 root insidb' inside stat -c '%a %U %G' /etc/insidb/instance_secret

@@ -27,6 +27,7 @@ fn the_programs_and_the_packages_have_the_version() {
 fn the_files_that_repeat_the_version_are_current() {
     for (file, prefix) in [
         ("deploy/kubernetes.yaml", "/insidb:"),
+        ("deploy/chart/Chart.yaml", "ersion: "),
         ("docs/install.md", "insidb-"),
         ("docs/install.md", "insidb_"),
         ("docs/install.md", "tag insidb:"),

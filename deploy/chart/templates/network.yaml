@@ -1,0 +1,41 @@
+# For tenants: the nodes that are ready.
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ .Release.Name }}
+spec:
+  selector: {{ include "insidb.labels" . }}
+  ports:
+    - {name: public, port: 8080, targetPort: public}
+    - {name: redis, port: 6380, targetPort: redis}
+---
+# For the nodes, which must find one another to become ready, for monitors, and for Sentinel clients.
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ .Release.Name }}-peers
+  labels: {{ include "insidb.labels" . }}
+spec:
+  clusterIP: None
+  publishNotReadyAddresses: true
+  selector: {{ include "insidb.labels" . }}
+  ports:
+    - {name: private, port: 8081, targetPort: private}
+    - {name: peer, port: 8082, targetPort: peer}
+    - {name: redis, port: 6380, targetPort: redis}
+    - {name: sentinel, port: 26380, targetPort: sentinel}
+---
+# Only the nodes reach the peers' port.
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: {{ .Release.Name }}
+spec:
+  podSelector:
+    matchLabels: {{ include "insidb.labels" . }}
+  ingress:
+    - ports: [{port: 8080}, {port: 8081}, {port: 6380}, {port: 26380}]
+    - ports: [{port: 8082}]
+      from:
+        - podSelector:
+            matchLabels: {{ include "insidb.labels" . }}

@@ -1,0 +1,114 @@
+{{- $tls := .Values.tls.secretName }}
+{{- $domain := print .Release.Name "-peers.$(POD_NAMESPACE).svc" }}
+{{- /* One wildcard in a certificate covers the long names, but not the short ones. */}}
+{{- $peers := empty $tls | ternary (print .Release.Name "-peers") $domain }}
+{{- $secrets := dict }}
+{{- if $tls }}{{ $_ := set $secrets "tls" $tls }}{{ end }}
+{{- if .Values.history.bucket }}
+{{- $_ := set $secrets "history" (required "history.secretName must name the Secret with the bucket's credentials" .Values.history.secretName) }}
+{{- end }}
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: {{ .Release.Name }}
+spec:
+  replicas: {{ .Values.replicas }}
+  serviceName: {{ .Release.Name }}-peers
+  # No node is ready without a majority, so none may wait for another one's readiness.
+  podManagementPolicy: Parallel
+  # With Parallel, a rolling update deletes a pod even while another one is down. A rollout evicts them instead.
+  # The null clears what Kubernetes has filled in if the StatefulSet had rolling updates before.
+  updateStrategy: {type: OnDelete, rollingUpdate: null}
+  minReadySeconds: 10
+  selector:
+    matchLabels: {{ include "insidb.labels" . }}
+  template:
+    metadata:
+      labels: {{ include "insidb.labels" . }}
+    spec:
+      automountServiceAccountToken: false
+      {{- include "insidb.pod" . | nindent 6 }}
+      # More than drain_ms and shutdown_timeout_ms together.
+      terminationGracePeriodSeconds: 30
+      {{- if .Values.antiAffinity }}
+      affinity:
+        podAntiAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - topologyKey: kubernetes.io/hostname
+              labelSelector:
+                matchLabels: {{ include "insidb.labels" . }}
+      {{- end }}
+      containers:
+        - name: insid
+          {{- include "insidb.container" . | nindent 10 }}
+          env:
+            - name: POD_NAME
+              valueFrom:
+                fieldRef: {fieldPath: metadata.name}
+            - name: POD_NAMESPACE
+              valueFrom:
+                fieldRef: {fieldPath: metadata.namespace}
+            {{- include "insidb.secret" . | nindent 12 }}
+            - name: INSIDB_PEER_ADDRESS
+              value: 0.0.0.0:8082
+            - name: INSIDB_PEER_ADVERTISE
+              value: $(POD_NAME).{{ $peers }}:8082
+            - name: INSIDB_JOIN
+              value: {{ range until (int .Values.replicas) }}{{ if . }},{{ end }}{{ $.Release.Name }}-{{ . }}.{{ $peers }}:8082{{ end }}
+            - name: INSIDB_FOUNDER
+              value: {{ .Release.Name }}-0.{{ $peers }}:8082
+            - name: INSIDB_RESP_ADDRESS
+              value: 0.0.0.0:6380
+            - name: INSIDB_SENTINEL_ADDRESS
+              value: 0.0.0.0:26380
+            # Sentinels tell clients these names, which resolve in every namespace.
+            - name: INSIDB_RESP_ADVERTISE
+              value: $(POD_NAME).{{ $domain }}:6380
+            - name: INSIDB_SENTINEL_ADVERTISE
+              value: $(POD_NAME).{{ $domain }}:26380
+            {{- range $name, $value := mergeOverwrite (include "insidb.settings" . | fromYaml) .Values.settings }}
+            - name: INSIDB_{{ upper $name }}
+              value: {{ kindIs "float64" $value | ternary (toJson $value) (join "," $value) | quote }}
+            {{- end }}
+          ports:
+            - {name: public, containerPort: 8080}
+            - {name: private, containerPort: 8081}
+            - {name: peer, containerPort: 8082}
+            - {name: redis, containerPort: 6380}
+            - {name: sentinel, containerPort: 26380}
+          # A node has an hour to re-apply its log or to join. The public probes ignore permitted_ips.
+          startupProbe:
+            httpGet: {path: /livez, port: public{{ if $tls }}, scheme: HTTPS{{ end }}}
+            periodSeconds: 2
+            failureThreshold: 1800
+          livenessProbe:
+            httpGet: {path: /livez, port: public{{ if $tls }}, scheme: HTTPS{{ end }}}
+            timeoutSeconds: 5
+            failureThreshold: 6
+          readinessProbe:
+            httpGet: {path: /readyz, port: public{{ if $tls }}, scheme: HTTPS{{ end }}}
+            periodSeconds: 2
+            timeoutSeconds: 2
+          resources: {{- toYaml .Values.resources | nindent 12 }}
+          volumeMounts:
+            - {name: data, mountPath: /var/lib/insidb}
+            {{- range $name, $_ := $secrets }}
+            - {name: {{ $name }}, mountPath: /etc/insidb/{{ $name }}}
+            {{- end }}
+      {{- with $secrets }}
+      volumes:
+        {{- range $name, $secret := . }}
+        - name: {{ $name }}
+          secret: {secretName: {{ quote $secret }}, defaultMode: 0440}
+        {{- end }}
+      {{- end }}
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+      spec:
+        accessModes: [ReadWriteOnce]
+        resources:
+          requests: {storage: {{ .Values.storage.size }}}
+        {{- with .Values.storage.className }}
+        storageClassName: {{ quote . }}
+        {{- end }}

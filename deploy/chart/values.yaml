@@ -1,0 +1,63 @@
+# All objects are named after the release. docs/kubernetes.md has the steps.
+
+image:
+  repository: registry.example/insidb
+  # Empty: the chart's version.
+  tag: ""
+  pullSecrets: []
+
+# 3, 5 or 7. Before you lower it, remove the last nodes with `insic cluster remove`.
+replicas: 3
+# Whether each pod needs a machine of its own.
+antiAffinity: true
+nodeSelector: {}
+tolerations: []
+
+# The Secret with the entry `instance-secret`. Empty: the release's name.
+secretName: ""
+
+# The nodes size their pools and caches by the limit on memory.
+resources:
+  requests: {cpu: 500m, memory: 2Gi}
+  limits: {memory: 2Gi}
+
+# Kubernetes does not let these change after the installation.
+storage:
+  size: 10Gi
+  className: ""
+
+tls:
+  # A Secret with tls.crt, tls.key and ca.crt, for clients and peers. Choose at the installation whether there is one.
+  secretName: ""
+
+history:
+  # As in s3://my-backups/insidb. Empty: no backups.
+  bucket: ""
+  # Empty for Amazon S3.
+  endpoint: ""
+  region: us-east-1
+  window: 7d
+  backupEvery: 1d
+  # A Secret with the entry `credentials`, and with `identity` if there are recipients.
+  secretName: ""
+  # The public keys of age for which the files are encrypted.
+  recipients: []
+
+monitoring:
+  # A PodMonitor and a PrometheusRule for the Prometheus Operator, and a ConfigMap with Grafana's dashboard.
+  enabled: false
+  # The labels by which your Prometheus selects them.
+  labels: {}
+
+# Each tenant has `secretName`, a Secret with the entry `key`, and the fields of docs/tenants.md except aliases:
+#   shop: {secretName: shop, for: redis, bytes_on_disk: 2GiB}
+tenants: {}
+
+# Further settings of config/insid.toml, as in {log_level: warn}.
+settings: {}
+
+rollout:
+  # The Job that replaces the pods after a change, and then applies the tenants.
+  enabled: true
+  # It fails if a pod is not back after this time.
+  wait: 10m

@@ -1,0 +1,38 @@
+# docs/production.md on three clean Debian hosts, each in a network namespace. Only `ssh` and the bucket's address are replaced.
+. deploy/checks/assert.sh
+. deploy/checks/hosts.sh
+. deploy/checks/bucket.sh
+
+page=$PWD/docs/production.md
+ssh() { on "${1#root@}" sh -c "$2"; }
+
+ip link add hosts address 02:00:00:00:00:01 up type bridge
+ip address add 10.90.0.254/24 dev hosts
+printf '127.0.0.1 localhost\n10.90.0.1 db1\n10.90.0.2 db2\n10.90.0.3 db3\n' >"$WORK/hosts"
+mount --bind "$WORK/hosts" /etc/hosts
+for n in 1 2 3; do
+    boot db$n
+    cp /etc/hosts "$WORK/db$n/etc"
+    ip link add db$n master hosts up type veth peer eth0 netns "$(init_of db$n)"
+    nsenter --net --target "$(init_of db$n)" sh -c "ip address add 10.90.0.$n/24 dev eth0 && ip link set eth0 up"
+done
+deploy/debian/build.sh "$PROGRAMS" 0.0.1 "$WORK/insidb.deb"
+cp deploy/monitoring/alerts.yaml "$WORK"
+cd "$WORK" || exit
+
+for step in 1 2 3; do
+    eval "$(block "$page" bash $step | sed 's|https://s3.example|http://10.90.0.254:9000|')"
+done
+eventually eval "$(block "$page" bash 4)"
+
+echo "The application finds its master, and Prometheus all nodes."
+cp site/node1/tls.crt .
+redis() { REDISCLI_AUTH=$(grep -o 'insi_.*' shop.txt) redis-cli --tls --cacert tls.crt -h "$1" -p "${@:2}"; }
+write_at_master() {
+    mapfile -t master < <(redis db2 26379 sentinel get-master-addr-by-name mymaster)
+    ((${#master[@]} == 2)) && prints OK redis "${master[@]}" set order paid
+}
+eventually write_at_master
+{ block "$page" yaml 1 && echo 'global: {scrape_interval: 3s}'; } >prometheus.yaml
+prometheus --config.file prometheus.yaml --storage.tsdb.path metrics --web.listen-address 127.0.0.1:9090 &>prometheus.log &
+eventually prints '{} => 3 *' promtool query instant http://127.0.0.1:9090 'sum(insidb_ready)'

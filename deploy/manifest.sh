@@ -1,0 +1,6 @@
+#!/usr/bin/env bash
+# Prints kubernetes.yaml: the chart without its Job, and without a limit on memory.
+set -euo pipefail
+echo "# Three nodes, rendered by deploy/manifest.sh. Set the image, and create the secret first: see docs/kubernetes.md."
+helm template insidb "$(dirname "$0")/chart" --set rollout.enabled=false,resources.limits=null \
+    --show-only=templates/{statefulset,network,budget}.yaml | sed '1d; /^# Source: /d; /^$/d'
