@@ -37,16 +37,17 @@ fn a_script_deletes_thousands_of_keys_between_other_commands() {
 }
 
 #[test]
-fn evalsha_needs_the_script_only_on_the_node_of_its_connection() {
+fn a_script_is_loaded_and_flushed_on_all_nodes() {
     let cluster = start_led();
     undisturbed(|| {
         let key = tenant(&cluster);
         let [mut leader, mut follower] = [LEADER, FOLLOWER].map(|node| cluster.redis(node, &key, 0));
         let digest = ask(&mut follower, &[r#"SCRIPT LOAD "return redis.call('INCR', 'n')""#])?.remove(0);
         let call = format!("EVALSHA {digest} 0");
-        check(&mut leader, &[(&call, "-NOSCRIPT")])?;
+
         check(&mut follower, &[(&call, "1"), ("MULTI", "OK"), (&call, "QUEUED"), ("EXEC", "[2]")])?;
-        check(&mut follower, &[(&call, "3"), ("SCRIPT FLUSH", "OK"), (&call, "-NOSCRIPT")])
+        check(&mut leader, &[(&call, "3"), ("SCRIPT FLUSH", "OK"), (&call, "-NOSCRIPT")])?;
+        check(&mut follower, &[(&call, "-NOSCRIPT")])
     });
 }
 
