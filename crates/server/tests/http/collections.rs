@@ -89,7 +89,7 @@ fn every_error_of_commands_is_json_with_its_cause() {
         (&key, "/redis/0", r#"["SET","a",null]"#, 400, "strings, numbers and booleans"),
         (&key, "/redis/0", "[]", 400, "must have a name"),
         (&key, "/redis/1", r#"["BLPOP","a",0]"#, 400, "needs a connection"),
-        (&key, "/redis/1", r#"["GEOADD","a"]"#, 400, "docs/redis.md"),
+        (&key, "/redis/1", r#"["DUMP","a"]"#, 400, "docs/redis.md"),
         (&key, "/redis/1", r#"["EVAL","return {err='ERR outcome unknown'}",0]"#, 400, "ERR outcome unknown"),
         (&key, "/redis/1/pipeline", "[]", 400, "1 to 10000"),
     ] {
