@@ -53,7 +53,7 @@ pub struct Request {
     /// The database of each step, unless all have `database`. They are of one store. This needs feature level 9, and travels after those.
     #[serde(skip)]
     pub databases: Vec<Database>,
-    /// The [scripts](crate::scripts) that are stored with the first commit. This needs feature level 9, and travels last.
+    /// The scripts that are stored with the first commit. This needs feature level 9, and travels last.
     #[serde(skip)]
     pub scripts: Vec<Source>,
     /// The memory for computing that the client's request holds on this node.

@@ -29,7 +29,7 @@ pub enum Found {
     Stored(Source),
     /// Only this node has it.
     Cached(Source),
-    /// Nothing. A new source must note this [count of flushes](commands::script::Text::flushes).
+    /// Nothing. A new source must note this count of flushes.
     Nothing(u64),
 }
 

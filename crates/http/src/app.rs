@@ -10,9 +10,9 @@ use state::limits::Limits;
 
 use crate::{
     cors::Origins,
-    doctor::recent::Doctor,
     error::Error,
     listener::Listener,
+    recent::Doctor,
     request::{body::BodyBounds, id::RequestIds},
     settings::Settings,
 };

@@ -24,7 +24,6 @@ mod archive;
 mod links;
 mod listeners;
 mod nodes;
-pub(crate) mod recent;
 mod settings;
 mod tenants;
 mod turned_away;

@@ -30,6 +30,7 @@ mod long_texts;
 mod openapi;
 pub(crate) mod origin;
 mod path;
+mod recent;
 mod reports;
 pub mod request;
 pub(crate) mod response;

@@ -20,6 +20,7 @@ use self::{relay::Relay, tracked::Trackers};
 use crate::{Closed, Kind, Name, STEPS_PER_YIELD, mailbox::Mailbox, matches};
 
 mod relay;
+pub(crate) mod route;
 pub(crate) mod tracked;
 
 /// The memory of a subscription beside its name.

@@ -21,19 +21,18 @@ use state::ids::Store;
 
 pub use self::{
     census::{Counts, Question},
+    hub::route::{Route, Target},
     hub::{
         Hubs,
         tracked::{Footprint, Tracked},
     },
     mailbox::{Closed, Delivery, Encoded, Mailbox},
-    route::{Route, Target},
     subscriptions::Subscriptions,
 };
 
 mod census;
 mod hub;
 mod mailbox;
-mod route;
 mod subscriptions;
 
 /// The most steps that one pattern may take to match one channel.

@@ -6,9 +6,12 @@ use anyhow::{Context, anyhow};
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use consensus::env::random_bytes;
 use http::App;
-use service::admission::{
-    callers::{KEY_BYTES_MAX, hash_api_key},
-    password::{Password, TENANT},
+use service::{
+    admission::{
+        callers::{KEY_BYTES_MAX, hash_api_key},
+        password::Password,
+    },
+    redaction::TENANT,
 };
 use sha2::{Digest, Sha256};
 use state::{

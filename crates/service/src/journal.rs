@@ -28,7 +28,7 @@ pub use self::{
     excerpt::{Excerpt, shorten, shorten_all},
 };
 
-use crate::admission::password;
+use crate::redaction;
 
 mod busy_keys;
 mod connection;
@@ -249,8 +249,8 @@ impl Journal {
     }
 
     fn hide_password<'a>(&self, texts: impl IntoIterator<Item = &'a mut String>) {
-        if self.owner.key_name == password::TENANT {
-            password::redact_all(texts);
+        if self.owner.key_name == redaction::TENANT {
+            redaction::redact_all(texts);
         }
     }
 

@@ -52,6 +52,7 @@ pub mod metrics;
 mod moves;
 mod read;
 mod reclaim;
+pub mod redaction;
 mod relays;
 mod resource;
 pub mod stats;

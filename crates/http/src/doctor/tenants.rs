@@ -18,9 +18,9 @@ use state::{
 };
 use storage::View;
 
-use super::recent::Survey;
 use crate::{
     App,
+    recent::Survey,
     reports::{self, Health},
 };
 

@@ -21,9 +21,9 @@ use state::{ids::Store, kv::Key};
 
 use crate::{
     Name,
+    hub::route::Route,
     hub::{Hub, Index},
     mailbox::{Cause, Delivery, Encoded, Mailbox},
-    route::Route,
 };
 
 /// A connection that has held more bytes of changes gets a flush.

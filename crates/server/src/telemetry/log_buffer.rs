@@ -18,7 +18,7 @@ use std::{
 use consensus::env::{Env, Signal};
 use parking_lot::Mutex;
 use prometheus_client::metrics::counter::Counter;
-use service::admission::password;
+use service::redaction;
 use text::secrets::redact_bytes;
 use tracing_subscriber::fmt::MakeWriter;
 
@@ -108,7 +108,7 @@ impl Shared {
             self.filled.wait(None);
             ending = self.ending.wait(Some(GATHER_TIME));
             mem::swap(&mut taken, &mut *self.waiting.lock());
-            let written = sink.write_all(&password::redact(&redact_bytes(&taken.lines))).and_then(|()| sink.flush());
+            let written = sink.write_all(&redaction::redact(&redact_bytes(&taken.lines))).and_then(|()| sink.flush());
             if written.is_err() {
                 // Some of these events may have been written. Count all as lost, since the error does not say which.
                 self.dropped_events.inc_by(taken.events);

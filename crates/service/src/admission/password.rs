@@ -5,27 +5,20 @@
 //! 3. An address may make a few wrong guesses between two sweeps. After that the right one fails too, or it would stand out. A repeated
 //!    guess counts once, so a client with the former password locks nobody out.
 
-use std::{borrow::Cow, collections::HashMap, sync::OnceLock};
+use std::collections::HashMap;
 
 use parking_lot::Mutex;
 use state::ids::ApiKeyHash;
-use text::secrets::REDACTED;
 
 use super::{
     addresses::Client,
     callers::{hash_api_key, is_equal},
 };
+use crate::redaction::HIDDEN;
 
-/// The name of the password's tenant, as of Redis's first user.
-pub const TENANT: &str = "default";
 const GUESSES_MAX: usize = 20;
 /// Beyond this many guessing addresses, all are refused.
 const ADDRESSES_MAX: usize = 10_000;
-/// A shorter password may be part of any word, where hiding it would give it away. It is hidden where it is a whole text.
-const DISTINCTIVE_BYTES: usize = 8;
-
-/// The password of this process, for the log.
-static HIDDEN: OnceLock<String> = OnceLock::new();
 
 /// A password, its API key, and the wrong guesses.
 pub struct Password {
@@ -37,7 +30,7 @@ pub struct Password {
 }
 
 impl Password {
-    /// From now on, [`redact`] hides this password.
+    /// From now on, this password is hidden in logs.
     pub fn new(text: &str, key: String) -> Self {
         HIDDEN.get_or_init(|| text.to_owned());
         let is_weak = text.len() < 16 || (0..=u8::MAX).filter(|byte| text.as_bytes().contains(byte)).count() < 8;
@@ -70,26 +63,6 @@ impl Password {
     }
 }
 
-/// Hides the password, also within quotes. No other tenant may see the result, or it could test guesses.
-pub fn redact(text: &[u8]) -> Cow<'_, [u8]> {
-    HIDDEN.get().map_or(text.into(), |password| without(password, &String::from_utf8_lossy(text)).into_bytes().into())
-}
-
-/// As [`redact`], in place.
-pub(crate) fn redact_all<'a>(texts: impl IntoIterator<Item = &'a mut String>) {
-    let Some(password) = HIDDEN.get() else { return };
-    texts.into_iter().for_each(|text| *text = without(password, text));
-}
-
-fn without(password: &str, text: &str) -> String {
-    let quoted = format!("{password:?}");
-    match password.len() {
-        DISTINCTIVE_BYTES.. => text.replace(&quoted[1..quoted.len() - 1], REDACTED).replace(password, REDACTED),
-        _ if text == password => REDACTED.to_owned(),
-        _ => text.replace(&quoted, &format!("{REDACTED:?}")).replace(&format!("'{password}'"), REDACTED),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -108,11 +81,5 @@ mod tests {
         );
         password.sweep();
         assert_eq!(present("the-right-one"), Some("key"));
-    }
-
-    #[test]
-    fn a_password_is_hidden_in_json_and_a_short_one_not_within_words() {
-        assert_eq!(without(r#"pass"word"#, r#""a pass\"word" pass"word"#), r#""a (redacted)" (redacted)"#);
-        assert_eq!(without("test", r#"latest "test""#), r#"latest "(redacted)""#);
     }
 }

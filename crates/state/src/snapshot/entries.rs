@@ -58,7 +58,7 @@ pub enum Content<'a> {
         has_deadlines: bool,
     },
     /// Fields of a hash that expire. They come after all its members, in the same order.
-    /// The [score](Member::score) of each wraps its deadline, in the store's time.
+    /// The score of each wraps its deadline, in the store's time.
     Deadlines(&'a [Member<'a>]),
 }
 

@@ -108,7 +108,13 @@ fn an_empty_mount_point_is_an_outage_and_a_new_directory_is_not() {
     // This fails unless the mount point is still empty.
     fs::rename(&share, &mount).unwrap();
     let await_calm = |cluster: &Cluster, problem: &str| {
-        wait_for("the archive", || (!cluster.status(0)["attention"].to_string().contains(problem)).then_some(()));
+        wait_for("the archive", || {
+            cluster.status(0)["attention"]
+                .as_array()?
+                .iter()
+                .all(|it| !it["message"].to_string().contains(problem))
+                .then_some(())
+        });
     };
     await_calm(&cluster, "archive");
     assert_eq!(get(&cluster, &cluster.copy_of("shop", "now")), "meanwhile");

@@ -10,17 +10,17 @@ use tokio::{sync::Mutex, time::Instant};
 pub struct Doctor {
     /// All findings, for the metrics.
     pub(crate) findings: Recent<Vec<Attention>>,
-    pub(super) tenants: Recent<Survey>,
+    pub(crate) tenants: Recent<Survey>,
 }
 
 /// The result of a pass over all tenants.
 #[derive(Clone, Default)]
-pub(super) struct Survey {
+pub(crate) struct Survey {
     /// What they may still add to the Value Store.
-    pub(super) unused_bytes: u64,
+    pub(crate) unused_bytes: u64,
     /// The quotas of those that use the Cache, and do not let it evict.
-    pub(super) cache_bytes: u64,
-    pub(super) findings: Vec<Attention>,
+    pub(crate) cache_bytes: u64,
+    pub(crate) findings: Vec<Attention>,
 }
 
 #[derive(Default)]
