@@ -20,7 +20,7 @@ const KEYS: [(&str, &str, &str); 6] = [
     ("list", "RPUSH #", "LLEN"),
     ("stream", "XADD", "XLEN"),
 ];
-/// Arguments. `K` is a key, `N` a number of members, and `V` the largest value. What follows `|` is repeated, with `#` counting.
+/// Arguments. `K` is a key, `N` a number of members, and `V` the largest value. What follows `|` is repeated `M` times, with `#` counting.
 const FORMS: &str = "\
     K 0 -1 WITHSCORES; K 0 -1; K -inf +inf; K +inf -inf; K - +; K + -; K -N; K N; K N V; K 1 V; K V; K N 1; \
     K BEFORE N V; K | #; K | # #; | k#; | k# #; to K K; to 2 K K; to K 0 -1; K to; K to 1; K; K 0 COUNT N; \
@@ -28,7 +28,9 @@ const FORMS: &str = "\
     SETNAME to; EXISTS | #; NUMSUB | #; ; 1; 1 1; 1 1 1; GET *; USAGE K; ENCODING K; KILL ID | 1#; GET N; \
     2 K K WITHSCORES; 2 K K; 2 K to; 1 K LEFT COUNT N; 1 K MIN COUNT N; 1 1 K LEFT COUNT N; 1 1 K MIN COUNT N; XOR to K K; K 1; \
     K BY * GET * GET #; K DESC STORE to; to | #; GETKEYS MGET | k#; K * f V; K * | # #; K MAXLEN 1; K 9999999999999; STREAMS K 0; \
-    GROUP g c STREAMS K 0; K g | #; K g - + N; K g d 0 | #; K g d 0 - COUNT N; DESTROY K g; STREAM K FULL COUNT 0";
+    GROUP g c STREAMS K 0; K g | #; K g - + N; K g d 0 | #; K g d 0 - COUNT N; DESTROY K g; STREAM K FULL COUNT 0; \
+    K 9999999999 FIELDS M | #; K FIELDS M | #; K FIELDS M | # #; M | k# #; K 2; K | 1 1 #; K 0 0 99999 km; K N 99999 km; \
+    K FROMLONLAT 0 0 BYRADIUS 99999 km; to K FROMLONLAT 0 0 BYRADIUS 99999 km";
 
 struct Sizes {
     members: usize,
@@ -42,6 +44,7 @@ fn arguments(name: &str, form: &str, key: &str, sizes: &Sizes) -> Vec<String> {
     let once = once.split_whitespace().map(|arg| match arg {
         "K" => key.to_owned(),
         "V" => "v".repeat(sizes.value_bytes - sizes.members.min(sizes.value_bytes / 2)),
+        "M" => sizes.members.to_string(),
         "N" | "-N" => arg.replace('N', &(sizes.members / 2).to_string()),
         arg => arg.to_owned(),
     });

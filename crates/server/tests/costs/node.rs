@@ -58,7 +58,10 @@ impl Node {
         let (_, made) = self.with_key(&embed::root_key(SECRET), |node| node.http("setup", "POST", &path, body));
         let key = serde_json::from_str::<Value>(&made).unwrap()["key"].as_str().unwrap().to_owned();
         // Only a tenant that has chosen its databases has FLUSHALL.
-        let (path, body) = (format!("{BASE}/admin/limits/set"), json!({"api_key": key, "limits": {"databases": 2}}));
+        let (path, body) = (
+            format!("{BASE}/admin/limits/set"),
+            json!({"api_key": key, "limits": {"databases": 3, "cache_databases": [1, 2]}}),
+        );
         let (status, _) =
             self.with_key(&embed::root_key(SECRET), |node| node.http("setup", "POST", &path, body.to_string()));
         assert_eq!(status, 200);
