@@ -15,7 +15,10 @@
 use std::{
     sync::{
         Arc, OnceLock,
-        atomic::{AtomicU64, Ordering::Relaxed},
+        atomic::{
+            AtomicU64,
+            Ordering::{Acquire, Relaxed, Release},
+        },
     },
     time::Duration,
 };
@@ -198,6 +201,8 @@ pub struct Callers {
     rates: Arc<Buckets>,
     /// No tenant may store a value that the smallest node's memory cannot read.
     value_bytes_max: AtomicU64,
+    /// How often that bound has changed.
+    bound_changes: AtomicU64,
     stats: Arc<Stats>,
 }
 
@@ -217,6 +222,7 @@ impl Callers {
             lease: node.lease(),
             rates: node.rates(),
             value_bytes_max: u64::MAX.into(),
+            bound_changes: 0.into(),
             stats,
         }
     }
@@ -311,15 +317,19 @@ impl Callers {
         if known.is_root() {
             return Ok(());
         }
-        if known.control_version != self.values.control_version() {
+        if known.control_version != self.control_version() {
             *known = self.find(known.hash)?;
         }
         self.refuse_unserved(known, expiry)
     }
 
+    fn control_version(&self) -> u64 {
+        self.values.control_version() + self.bound_changes.load(Acquire)
+    }
+
     fn find(&self, hash: ApiKeyHash) -> Result<Arc<KnownCaller>, Error> {
         // Read the version before the state, so that a cache entry never claims a newer version than its data has.
-        let control_version = self.values.control_version();
+        let control_version = self.control_version();
         let remembered = self.known.pin().get(&hash).filter(|known| known.control_version == control_version).cloned();
         match remembered {
             Some(known) => Ok(known),
@@ -388,10 +398,10 @@ impl Callers {
         Ok(known)
     }
 
-    /// Bounds the tenants' limits on values from their next login on.
+    /// Bounds the tenants' limits on values, on open connections too.
     pub(crate) fn bound_values(&self, bytes_max: u64) {
         if self.value_bytes_max.swap(bytes_max, Relaxed) != bytes_max {
-            self.known.pin().clear();
+            self.bound_changes.fetch_add(1, Release);
         }
     }
 
@@ -409,7 +419,7 @@ impl Callers {
     /// that no entry refers to. Called periodically, so that deleted API keys leak no memory.
     pub fn sweep(&self) {
         self.password.get().into_iter().for_each(Password::sweep);
-        let control_version = self.values.control_version();
+        let control_version = self.control_version();
         self.known.pin().retain(|_, known| known.control_version == control_version);
         self.rates.sweep(boottime_ns(&*self.env));
     }
