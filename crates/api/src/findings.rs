@@ -67,7 +67,7 @@ findings! {
         "Add two nodes with `insid init --from`."
     EvenVoters "even_voters" Warning
         "They survive no more failures than one node less would."
-        "Add a node with `insid init --from`, or run `insic cluster remove NODE`."
+        "Unless a node is joining, add one with `insid init --from`, or run `insic cluster remove NODE`."
     WouldFoundCluster "would_found_cluster" Unfit
         "After a lost disk, its clients would get a second, empty cluster."
         "Set `join` to the peer addresses of all nodes, and restart it."
@@ -89,9 +89,15 @@ findings! {
     UpgradeUnfinished "upgrade_unfinished" Warning
         "Some features and fixes of this release are off."
         "Restart every node with this release, and without `feature_level_max`."
+    UpgradeNotHeld "upgrade_not_held" Warning
+        "Going back to the earlier release takes a backup from before the upgrade."
+        "Remove `feature_level_max`, and restart the nodes one at a time."
     BackupsMissing "backups_missing" Unfit
         "A mistake or a lost site cannot be undone."
-        "Set `backup_every`, and `backup_bucket` or `backup_directory`, on every node. If they are set, read the leader's log."
+        "Set `backup_every`, and `backup_bucket` or `backup_directory`, on every node. If they are set, wait for the first backup."
+    BackupFailed "backup_failed" Warning
+        "The newest backup gets older."
+        "Mend the destination or its credentials. The node tries again by itself."
     BackupOld "backup_old" Error
         "A restore loses more than you have planned for."
         "Mend the destination. The leader's log says what fails."
@@ -122,6 +128,9 @@ findings! {
     CertificateAuthorityChanged "certificate_authority_changed" Warning
         "Clients that trust only the former authority cannot connect."
         "Append any intermediate certificate to the file. If your clients trust the new authority, restart the node."
+    CertificateHostDropped "certificate_host_dropped" Warning
+        "Clients that use this name cannot connect."
+        "Issue the certificate with that name again. If no client uses it, restart the node."
     SecretShort "secret_short" Unfit
         "Whoever guesses it has the root key."
         "Rotate to the output of `openssl rand -base64 32`, by way of `instance_secret_previous_file`."

@@ -53,11 +53,13 @@ pub(crate) async fn run(keeper: Arc<Keeper>) {
                 schedule.prune(None).await;
             }
         }
-        match schedule.make_if_due().await {
+        let made = schedule.make_if_due().await.map_err(|error| cause::describe(&error));
+        *backups.failure.lock() = made.clone().err();
+        match made {
             Ok(()) => retry = RETRY_MIN,
-            Err(error) => {
+            Err(reason) => {
                 backups.counted.observe_scheduled_failure(backups.env.unix_ms());
-                tracing::error!(reason = cause::describe(&error), "a scheduled backup has failed");
+                tracing::error!(reason, "a scheduled backup has failed");
                 let is_urgent = schedule.is_needed(&keeper.values.local()).unwrap_or(false);
                 sleep(retry.min(settings.every).min(if is_urgent { URGENT_RETRY_MAX } else { RETRY_MAX })).await;
                 retry = RETRY_MAX.min(2 * retry);

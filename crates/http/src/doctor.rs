@@ -59,6 +59,7 @@ pub(crate) async fn examine(
         found.extend(turned_away::warnings(&status.cluster, &service.cluster_id.to_string(), &refused));
         found.extend(links::judge(&links, settings::preferred_leader(&checkups).is_some()));
         found.extend(settings::find(&status.cluster, &checkups, &declared));
+        found.extend(settings::late_hold(&checkups, status.feature_level));
         found.extend(tenants?.judge(health, declared.capacity()));
         found.sort_by_key(|it| (it.level, it.severity != SERIOUS));
         Ok(found)

@@ -74,6 +74,8 @@ async fn own_checkup(app: &App) -> Checkup {
         (sync_time > SYNC_TIME_MAX)
             .then(|| (Finding::SlowSyncs, format!("needs {} ms to sync its log.", sync_time.as_millis()))),
     );
+    let failure = app.backups.failure.lock().clone().filter(|_| app.service.values().status().is_leader);
+    findings.extend(failure.map(|reason| (Finding::BackupFailed, format!("cannot store a backup: {reason}"))));
     let findings = findings.into_iter().map(|(finding, text)| finding.saying(text)).collect();
     Checkup { node: app.service.values().member().node.to_string(), agreed, would_found, findings }
 }

@@ -6,9 +6,10 @@
 //! Some clients accept what others [object](host::tls::chain::Chain::objections) to. Such a certificate is a finding, and does not replace one
 //! that has fewer objections.
 
-use std::path::PathBuf;
+use std::{path::PathBuf, sync::Arc};
 
 use anyhow::Context;
+use api::findings::Finding;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use peer::PeerTls;
 
@@ -31,8 +32,8 @@ pub(crate) struct Certificates {
     pub(crate) private: Option<Acceptor>,
     /// The certificates for mutual TLS between the nodes.
     pub(crate) peers: Option<PeerTls>,
-    /// The authority of the public certificate when the node started.
-    first_authority: Option<Vec<u8>>,
+    /// The public certificate when the node started.
+    first: Option<Arc<Identity>>,
 }
 
 impl Certificates {
@@ -42,8 +43,7 @@ impl Certificates {
     /// The first setting whose files cannot be used, and why.
     pub(crate) fn read(config: &Config) -> Result<Self, ConfigError> {
         let [public, private, peers] = identities(config)?.map(|identity| identity.map(Acceptor::new));
-        let first_authority = public.as_ref().and_then(|it| it.identity().chain.authority());
-        Ok(Self { first_authority, public, private, peers: peers.map(PeerTls) })
+        Ok(Self { first: public.as_ref().map(Acceptor::identity), public, private, peers: peers.map(PeerTls) })
     }
 
     /// Checks the files that the settings name.
@@ -87,9 +87,19 @@ impl Certificates {
             .collect()
     }
 
-    /// Whether clients must trust another authority than when the node started.
-    pub(crate) fn has_new_authority(&self) -> bool {
-        self.public.as_ref().is_some_and(|it| it.identity().chain.authority() != self.first_authority)
+    /// What may lock out clients who could connect when the node started. Each text is the end of a sentence about the node.
+    pub(crate) fn changes(&self) -> Vec<(Finding, String)> {
+        let (Some(first), Some(now)) = (&self.first, self.public.as_ref().map(Acceptor::identity)) else {
+            return Vec::new();
+        };
+        let authority = (now.chain.authority() != first.chain.authority())
+            .then(|| (Finding::CertificateAuthorityChanged, "that leads to another authority".to_owned()));
+        let hosts = now
+            .chain
+            .dropped_hosts(&first.chain)
+            .into_iter()
+            .map(|host| (Finding::CertificateHostDropped, format!("without {host}")));
+        hosts.chain(authority).map(|(finding, text)| (finding, format!("has a renewed certificate {text}."))).collect()
     }
 
     /// Whether any listener has TLS.

@@ -33,11 +33,6 @@ impl Checkup {
                 "still accepts the previous instance secret.",
             ),
             (self.shares_disk.load(Relaxed), Finding::BackupsOnDataDisk, "keeps its backups on the disk of its data."),
-            (
-                certificates.has_new_authority(),
-                Finding::CertificateAuthorityChanged,
-                "has a renewed certificate that leads to another authority.",
-            ),
         ];
         let facts =
             facts.into_iter().filter(|(applies, ..)| *applies).map(|(_, finding, text)| (finding, text.to_owned()));
@@ -47,6 +42,7 @@ impl Checkup {
             .map(|text| (Finding::CertificateRefused, format!("has a bad certificate. {text}.")));
         facts
             .chain(refused)
+            .chain(certificates.changes())
             .chain(readable_secrets(config))
             .chain(plain_listeners(config))
             .chain(memory(config))

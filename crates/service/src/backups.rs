@@ -60,6 +60,8 @@ pub struct Backups {
     pub cluster_id: Uuid,
     /// The metrics of backups.
     pub counted: BackupMetrics,
+    /// Why this node's last scheduled backup has failed.
+    pub failure: Mutex<Option<String>>,
     /// How this node fares with the archive.
     pub health: Mutex<Health>,
     /// What this node has last found at its destination.

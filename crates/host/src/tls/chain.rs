@@ -41,6 +41,14 @@ impl Chain {
         Some(Fields::of(self.path.last()?)?.issuer)
     }
 
+    /// The hosts of an earlier certificate for which this one is not valid.
+    pub fn dropped_hosts(&self, earlier: &Self) -> Vec<String> {
+        let [mut dropped, own] =
+            [earlier, self].map(|it| Fields::of(it.own()).map(|it| it.hosts()).unwrap_or_default());
+        dropped.retain(|host| !own.contains(host) && !is_valid_for(self.own(), host));
+        dropped
+    }
+
     /// When the first of them expires, in seconds since the Unix epoch.
     pub fn expires_unix_s(&self) -> Option<i64> {
         self.path.iter().filter_map(|it| Some(Period::of(it)?.not_after)).min()

@@ -45,6 +45,16 @@ pub(super) fn find(cluster: &Cluster, checkups: &[Checkup], declared: &Declarati
     found
 }
 
+/// Reports a `feature_level_max` that was set after the cluster had reached a higher level.
+pub(super) fn late_hold(checkups: &[Checkup], level: u32) -> Option<Attention> {
+    let mut holds = checkups.iter().filter_map(|it| it.agreed.get("feature_level_max")?.parse::<u32>().ok());
+    let held = holds.find(|held| (1..level).contains(held))?;
+    Some(
+        Finding::UpgradeNotHeld
+            .saying(format!("`feature_level_max` is {held}, but the cluster has level {level} already.")),
+    )
+}
+
 pub(super) fn preferred_leader(checkups: &[Checkup]) -> Option<&str> {
     checkups
         .iter()

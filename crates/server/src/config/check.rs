@@ -30,7 +30,7 @@ impl Config {
             .iter()
             .try_for_each(|origin| http::cors::check(origin))
             .map_err(|error| ("cors_origins", error))?;
-        if (1..FEATURE_LEVEL - 1).contains(&self.feature_level_max) {
+        if ![0, FEATURE_LEVEL - 1, FEATURE_LEVEL].contains(&self.feature_level_max) {
             return Err((
                 "feature_level_max",
                 format!("it must be {} to hold the level of the release before, or 0", FEATURE_LEVEL - 1),

@@ -95,6 +95,7 @@ pub(crate) fn app(
         time_max: Duration::from_millis(config.body_timeout_ms),
     };
     let backups = Arc::new(Backups {
+        failure: Default::default(),
         env: env.clone(),
         turn: Arc::new(Semaphore::new(1)),
         time_max: Duration::from_millis(config.backup_time_max_ms),

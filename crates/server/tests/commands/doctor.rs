@@ -80,8 +80,12 @@ fn secrets_backups_memory_and_a_held_upgrade_are_found_until_they_are_mended() {
     ];
     node.expect(true, &planted);
     node.run("chmod o-r secret; openssl rand -base64 32 > secret");
-    node.restart(&format!("memory = 'auto'; backup_every = '1d'; backup_directory = {:?}", other_disk.path()));
+    let mended = format!("memory = 'auto'; backup_every = '1d'; backup_directory = {:?}", other_disk.path());
+    node.restart(&mended);
     node.expect(false, &[&planted[..], &["backups_missing"]].concat());
+    node.restart(&format!("{mended}; feature_level_max = 8"));
+    node.expect(true, &["upgrade_not_held"]);
+    node.restart(&mended);
 
     let observer = node.run("insic operators create ada --role observer 2>/dev/null");
     let doctor = |options: &str| {
@@ -111,13 +115,32 @@ fn a_budget_admits_no_value_that_it_could_not_read() {
 }
 
 #[test]
+fn the_budget_of_a_new_node_bounds_the_values_of_open_connections() {
+    let mut cluster = Cluster::start(1);
+    let (key, _) = cluster.create_key(0, "shop");
+    cluster.admin(
+        0,
+        "POST",
+        "/admin/limits/set",
+        &json!({"api_key": key, "limits": {"max_value_size": 16 << 20}}).to_string(),
+    );
+    let mut redis = cluster.redis(0, &key, 0);
+    let mut fits = || redis.pipeline(&["SETRANGE large 9000000 x", "DEL large"])[0].contains("9000001");
+    assert!(fits());
+    cluster.replace_settings("memory = '512MiB'");
+    let small = cluster.reserve();
+    cluster.restart(small);
+    wait_for("a refusal", || (!fits()).then_some(()));
+}
+
+#[test]
 fn an_old_backup_is_found_until_the_destination_works() {
     let node = Node::start("backup_every = '1s'; backup_directory = 'share/backups'");
     node.expect(false, &["backups_missing"]);
     node.run("until [ -f share ]; do rm -rf share && touch share; done");
-    node.expect(true, &["backup_old"]);
+    node.expect(true, &["backup_old", "backup_failed", "Not a directory"]);
     node.run("rm share");
-    node.expect(false, &["backup_old"]);
+    node.expect(false, &["backup_old", "backup_failed"]);
 }
 
 #[test]
@@ -139,7 +162,7 @@ fn quotas_and_volatile_queues_are_found_until_they_are_mended() {
 #[test]
 fn a_certificate_that_clients_would_refuse_replaces_no_good_one_and_is_named() {
     let mut node = Node::start("");
-    let good = "leaf middle 300 DNS:db.test; cat middle.crt >> tls.crt";
+    let good = "leaf middle 300 DNS:db.test,DNS:proxy.test; cat middle.crt >> tls.crt";
     node.run(&format!("issue root 900; issue middle 600 -CA root.crt -CAkey root.key; issue brief 5 -CA root.crt -CAkey root.key; {good}"));
     let settings = "public_tls_certificate = 'tls.crt'; public_tls_key = 'tls.key'; resp_address = '127.0.0.1:0'; sentinel_address = '127.0.0.1:0'; resp_advertise = 'db.test:1'; sentinel_advertise = 'db.test:2'";
     node.restart(settings);
@@ -150,6 +173,7 @@ fn a_certificate_that_clients_would_refuse_replaces_no_good_one_and_is_named() {
         ("leaf root 300 DNS:db.test clientAuth", false, "is not for servers"),
         ("leaf middle 300 DNS:db.test; cat brief.crt >> tls.crt", false, "is not signed by"),
         ("leaf middle 300 DNS:db.test", true, "certificate_authority_changed"),
+        ("leaf root 300 DNS:db.test", true, "certificate without proxy.test"),
         ("leaf brief 300 DNS:db.test; cat brief.crt >> tls.crt", true, "certificate_expiring"),
     ] {
         node.run(renewal);

@@ -101,8 +101,8 @@ enum Command {
     Files,
     /// Pauses a node's process. Its connections stay open.
     Pause(String),
-    /// Cuts a node off from the other nodes. Clients still reach it.
-    Cut(String),
+    /// Cuts a node off `from` another, or from all. Clients still reach it.
+    Cut(String, #[arg(key = "from")] Option<String>),
     /// Limits each node's link to so many Mbit/s.
     Links(u64),
     /// Lets each long entry take so many milliseconds to apply.
@@ -116,7 +116,7 @@ enum Command {
     /// Ends all faults, and waits until the cluster is as `cluster` left it.
     Restore,
     /// `CLIENT: > COMMAND; COMMAND` sends a pipeline. `$key` is the client's API key, `1..3` is `1 2 3`, and `x*3` is `xxx`.
-    /// `$last` is the last integer that any client has got, such as an id.
+    /// `$last` is the last integer that any client has got, such as an id. A pipeline that begins with `3 times` is repeated.
     #[command(other)]
     Send(goldenscript::Command),
 }
@@ -218,9 +218,9 @@ impl goldenscript::Runner for Runner<'_> {
                 net.lose_held();
             }
             Command::Pause(node) => self.world.hosts[place(node)?].is_paused = true,
-            Command::Cut(node) => {
+            Command::Cut(node, from) => {
                 let node = place(node)?;
-                for other in (0..NODES.len()).filter(|other| *other != node) {
+                for other in places(from.as_deref().unwrap_or(ALL))?.into_iter().filter(|other| *other != node) {
                     net.cut(node, other);
                     net.cut(other, node);
                 }
@@ -368,11 +368,12 @@ impl Client {
             _ if let Some(Ok(count)) = word.strip_prefix("x*").map(str::parse) => vec!["x".repeat(count)],
             _ => vec![word.replace("$key", &self.key)],
         };
-        let mut bytes = Vec::new();
+        let repeated = pipeline.split_once(" times ").and_then(|(count, rest)| Some((count.parse().ok()?, rest)));
+        let ((count, pipeline), mut bytes) = (repeated.unwrap_or((1, pipeline)), Vec::new());
         for command in pipeline.split("; ") {
             resp::request::write(&mut bytes, &Vec::from_iter(command.split(' ').flat_map(expand)));
         }
-        self.socket.as_ref().expect("the client is connected").send(bytes);
+        self.socket.as_ref().expect("the client is connected").send(bytes.repeat(count));
     }
 
     fn take_replies(&mut self) -> Outcome<Vec<String>> {
