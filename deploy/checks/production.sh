@@ -20,14 +20,16 @@ deploy/debian/build.sh "$PROGRAMS" 0.0.1 "$WORK/insidb.deb"
 cp deploy/monitoring/alerts.yaml "$WORK"
 cd "$WORK" || exit
 
-for step in 1 2 3; do
-    eval "$(block "$page" bash $step | sed 's|https://s3.example|http://10.90.0.254:9000|')"
-done
-eventually eval "$(block "$page" bash 4)"
+step() { eval "$(block "$page" bash "$1" | sed 's|https://s3.example|http://10.90.0.254:9000|')"; }
+step 1
+step 2
+eventually step 3
+eventually step 4
+step 5
 
 echo "The application finds its master, and Prometheus all nodes."
 cp site/node1/tls.crt .
-redis() { REDISCLI_AUTH=$(grep -o 'insi_.*' shop.txt) redis-cli --tls --cacert tls.crt -h "$1" -p "${@:2}"; }
+redis() { REDISCLI_AUTH=$(cat secrets/site/shop.key) redis-cli --tls --cacert tls.crt -h "$1" -p "${@:2}"; }
 write_at_master() {
     mapfile -t master < <(redis db2 26379 sentinel get-master-addr-by-name mymaster)
     ((${#master[@]} == 2)) && prints OK redis "${master[@]}" set order paid
@@ -36,3 +38,10 @@ eventually write_at_master
 { block "$page" yaml 1 && echo 'global: {scrape_interval: 3s}'; } >prometheus.yaml
 prometheus --config.file prometheus.yaml --storage.tsdb.path metrics --web.listen-address 127.0.0.1:9090 &>prometheus.log &
 eventually prints '{} => 3 *' promtool query instant http://127.0.0.1:9090 'sum(insidb_ready)'
+
+echo "The same steps replace the first host's disk, and change nothing else."
+ssh db1 'systemctl stop insid && rm -r /var/lib/insidb'
+prints '' sed -n '/has failed$/p' <(step 2)
+eventually step 3
+eventually prints paid redis db1 6379 get order
+eventually step 4

@@ -249,6 +249,9 @@ fn init_cluster(
             refuse_existing(&path)?;
         }
         let mut config = Config { cluster_id: restored_cluster, ..config(member, &join, arguments.peer_tls, template) };
+        if arguments.reusable {
+            config.founder.clone_from(&join[0]);
+        }
         keep_history(&mut config, arguments, Path::new("..").join(history::OWN_DIRECTORY))?;
         // All nodes share the first certificate, since it lists all names.
         let made = listener_certificate(&mut config, &arguments.certificate_for)?;
@@ -277,7 +280,7 @@ fn init_cluster(
         }
         write_durably(path, CONFIG_FILE, config.to_file().as_bytes())?;
     }
-    if restored_cluster.is_none() {
+    if restored_cluster.is_none() && !arguments.reusable {
         for (path, _) in &nodes[1..] {
             let marker = server::joiner_marker(Path::new(DATA_DIR));
             write_durably(
@@ -391,6 +394,8 @@ fn instructions(dir: &Path, members: &[Member], nodes: &[(PathBuf, Config)], has
     }
     said += if nodes.iter().any(|(_, config)| config.cluster_id.is_some()) {
         "\nnode1 holds the restored data, and the other nodes copy it from there. Move its directory, do not copy it.\n"
+    } else if !nodes[0].1.founder.is_empty() {
+        "\nThe cluster forms once all nodes run. Keep a copy of each directory, which sets its node up again after a lost disk.\n"
     } else {
         "\nnode1 founds the cluster at its first start, once. Move its directory, do not copy it: each copy would\n\
          found a cluster.\n"
