@@ -46,6 +46,11 @@ for snippet in 1 2; do
     INSIDB_API_KEY=for-tests prints yes client app$snippet-redis-1 get found
 done
 
+echo "What is left over from Redis is refused."
+for_redis=(env -u DOCKER_CONFIG podman run --rm --network none -e INSIDB_PASSWORD=for-tests)
+fails_with 'a new volume at /var/lib/insidb' "${for_redis[@]}" -v redis:/data insidb
+fails_with "remove the container's command" "${for_redis[@]}" insidb redis-server --appendonly yes
+
 echo "The founder loses its volume, and joins again."
 docker-compose rm --stop --force node1
 podman volume rm insidb_node1

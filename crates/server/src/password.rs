@@ -53,6 +53,13 @@ pub(crate) fn read(environment: &Environment, has_peers: bool) -> Result<Option<
         (Some(text), None) => (VARIABLE, text.to_owned()),
         (None, Some(path)) => match text::file::read(Path::new(path)) {
             Ok(text) => (FILE_VARIABLE, text.trim().to_owned()),
+            Err(error) if Path::new(path).exists() => {
+                return refuse(
+                    FILE_VARIABLE,
+                    &format!("{path} {error}. In the image, user 10001 must be able to read it"),
+                );
+            }
+            // The variable may hold the password itself.
             Err(error) => return refuse(FILE_VARIABLE, &format!("the file {error}")),
         },
     };
@@ -83,6 +90,8 @@ pub(crate) async fn admit(app: &App, password: &str) -> anyhow::Result<()> {
     let tenant = state.labelled(LABEL)?.map(KeyRef::Id);
     if let Some(tenant) = &tenant {
         state.entity(tenant)?.context("its tenant has moved away: remove the variable")?;
+    } else if !state.entities(0, 1)?.is_empty() {
+        tracing::warn!("the password gets a new, empty tenant: the existing data needs its API keys");
     }
     // A revoked key cannot return, but a password may. So a password has a series of keys.
     let (key, hash, is_current) = loop {

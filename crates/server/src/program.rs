@@ -8,12 +8,12 @@ use crate::{
     cli::{Cli, Command},
     commands::{self, Failure},
     config::Environment,
+    password,
 };
 
 /// Runs `insid` with the process's arguments, and returns its exit code.
 pub fn main() -> ExitCode {
-    // On a usage error, clap prints a message and exits with code 2.
-    match run(Cli::parse().command) {
+    match parse().and_then(run) {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => {
             // If standard error is closed, the exit code still reports the failure.
@@ -21,6 +21,20 @@ pub fn main() -> ExitCode {
             ExitCode::from(failure.exit_code())
         }
     }
+}
+
+fn parse() -> Result<Command, Failure> {
+    const OF_REDIS: [&str; 6] =
+        ["redis-server", "valkey-server", "--appendonly", "--maxmemory", "--requirepass", "--save"];
+    if let Some(word) = std::env::args_os().nth(1).filter(|word| OF_REDIS.iter().any(|it| word == it)) {
+        return Err(Failure::Usage(format!(
+            "`{}` is for Redis: remove the container's command and health check, and set {}",
+            word.display(),
+            password::VARIABLE
+        )));
+    }
+    // On a usage error, clap prints a message and exits with code 2.
+    Ok(Cli::parse().command)
 }
 
 fn run(command: Command) -> Result<(), Failure> {

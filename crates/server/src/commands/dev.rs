@@ -26,6 +26,10 @@ use crate::{
 /// The default address for Redis clients.
 const RESP: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 6380);
 
+const WITHOUT_PASSWORD: &str = "Database 1 of the root key is the volatile Cache. For an application that was written for Redis, make an API key with\n\
+    sixteen durable databases: `insic keys create NAME --for redis`.\n\n";
+const WITH_PASSWORD: &str = "Your password logs in to the tenant `default`, which has sixteen durable databases. The root key has data of its own.\n\n";
+
 /// Runs the node or cluster until a signal stops it.
 pub(crate) fn dev(arguments: &DevArgs, environment: &Environment) -> Result<(), Failure> {
     let mut config = Config::recommended();
@@ -70,10 +74,10 @@ pub(crate) fn dev(arguments: &DevArgs, environment: &Environment) -> Result<(), 
     let key_path = dir.join(secret::ROOT_KEY_FILE);
     let key_path = std::path::absolute(&key_path).with_context(|| format!("cannot find {}", key_path.display()))?;
     let schemes = [&certificates.public, &certificates.private].map(|tls| if tls.is_some() { "https" } else { "http" });
-    let settings = config.clone();
+    let (settings, for_redis) = (config.clone(), if password.is_some() { WITH_PASSWORD } else { WITHOUT_PASSWORD });
     let announce = move |addresses: &ListenAddresses| {
         let for_clients = sentinel_settings(settings.advertised(None, addresses.sentinel).sentinel, &settings);
-        announcement(addresses, schemes, (&key_path.to_string_lossy(), &root_key), &for_clients)
+        announcement(addresses, schemes, (&key_path.to_string_lossy(), &root_key), &for_clients) + for_redis
     };
     let needs_resp = resp.is_some() || config.sentinel_address.is_some();
     server::run(Start {
@@ -135,9 +139,6 @@ To use insic, paste this line into another terminal:
   {exports}
 
 Then try `insic get greeting` and `insic --help`.
-
-Database 1 of the root key is the volatile Cache. For an application that was written for Redis, make an API key with
-sixteen durable databases: `insic keys create NAME --for redis`.
 
 "
     )

@@ -1,6 +1,6 @@
 //! `insid run`: a node from a configuration file.
 
-use std::path::Path;
+use std::{io::Write, path::Path};
 
 use consensus::env::System;
 use node::data_dir::DataDir;
@@ -32,9 +32,8 @@ pub(crate) fn run(arguments: &RunArgs, environment: &Environment) -> Result<(), 
         .into_iter()
         .for_each(platform::restart_with_lean_allocator);
     let password = password::read(environment, config.peer_address.is_some())?;
-    if password.is_some() && config.instance_secret_file.is_none() && environment.get(secret::VARIABLE).is_none() {
-        prepare_data_dir(&config.data_dir)?;
-        InstanceSecret::read_or_make(&config.data_dir, &System::new())?;
+    if password.is_some() {
+        prepare_for_password(&config, environment)?;
     }
     let secret = instance_secret(&config, &arguments.config, environment)?;
     let secret = secret.with_previous(config.instance_secret_previous_file.as_deref())?;
@@ -65,6 +64,33 @@ pub(crate) fn run(arguments: &RunArgs, environment: &Environment) -> Result<(), 
         stops_with_stdin: arguments.stop_with_stdin,
         needs_resp: true,
     })?;
+    Ok(())
+}
+
+/// Refuses a container that still has Redis's volume, and makes the instance secret unless one is given.
+fn prepare_for_password(config: &Config, environment: &Environment) -> Result<(), Failure> {
+    const IMAGE_VOLUME: &str = "/var/lib/insidb";
+    let (dir, is_new) = (&config.data_dir, !DataDir::exists(&config.data_dir));
+    // The image has neither directory, so one that exists is mounted.
+    if is_new
+        && dir.parent() == Some(IMAGE_VOLUME.as_ref())
+        && let Some(unused) = ["/data", "/bitnami"].into_iter().find(|it| Path::new(it).is_dir())
+    {
+        return Err(Failure::Usage(format!(
+            "the volume at {unused} would not keep the data: replace it with a new volume at {IMAGE_VOLUME}"
+        )));
+    }
+    if config.instance_secret_file.is_none() && environment.get(secret::VARIABLE).is_none() {
+        if !is_new && !dir.join(secret::SECRET_FILE).exists() {
+            drop(writeln!(
+                std::io::stderr(),
+                "insid: warning: the root key changes, unless you set the former {}",
+                secret::VARIABLE
+            ));
+        }
+        prepare_data_dir(dir)?;
+        InstanceSecret::read_or_make(dir, &System::new())?;
+    }
     Ok(())
 }
 
@@ -132,5 +158,10 @@ pub(crate) fn instance_secret(
 
 /// The message for a configuration file that names no instance secret.
 pub(super) fn missing_secret(path: &Path) -> String {
-    format!("there is no instance secret: set `instance_secret_file` in {}, or {}", path.display(), secret::VARIABLE)
+    format!(
+        "there is no instance secret: set `instance_secret_file` in {}, or {}. In place of a Redis, set {} instead",
+        path.display(),
+        secret::VARIABLE,
+        password::VARIABLE
+    )
 }

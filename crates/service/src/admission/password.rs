@@ -48,6 +48,9 @@ impl Password {
             let mut guesses = self.guesses.lock();
             let own = guesses.entry(client.subscriber()).or_default();
             own.extend(Some(hash).filter(|hash| !own.contains(hash)));
+            if own.len() == GUESSES_MAX {
+                tracing::warn!(from = %client, "too many wrong passwords: the address must wait");
+            }
         }
         None
     }
