@@ -19,7 +19,7 @@ buildah manifest push --all --format v2s2 insidb-release "docker://$registry/ins
 
 work=$(mktemp -d)
 cp -rL "$(dirname "$0")/../deploy/chart" "$work"
-sed -i "s|registry.example|$registry|" "$work/chart/values.yaml"
+sed -i "s|repository: .*|repository: $registry/insidb|" "$work/chart/values.yaml"
 helm package "$work/chart" --destination "$work"
 helm registry login --username "$GITHUB_ACTOR" --password-stdin ghcr.io <<<"$GH_TOKEN"
 helm push "$work"/*.tgz "oci://$registry/charts"

@@ -115,7 +115,8 @@ spec:
   podSelector:
     matchLabels: {app.kubernetes.io/name: insidb}
   ingress:
-    - ports: [{port: 8080}, {port: 8081}, {port: 6380}, {port: 26380}]
+    - ports: [{port: 8080}, {port: 6380}, {port: 26380}]
+    - ports: [{port: 8081}]
     - ports: [{port: 8082}]
       from:
         - podSelector:

@@ -1,9 +1,11 @@
 # All objects are named after the release. docs/kubernetes.md has the steps.
 
 image:
-  repository: registry.example/insidb
+  # Without a tag, as in registry.example/insidb.
+  repository: ""
   # Empty: the chart's version.
   tag: ""
+  pullPolicy: ""
   pullSecrets: []
 
 # 3, 5 or 7. Before you lower it, remove the last nodes with `insic cluster remove`.
@@ -12,13 +14,19 @@ replicas: 3
 antiAffinity: true
 nodeSelector: {}
 tolerations: []
+topologySpreadConstraints: []
+priorityClassName: ""
+podAnnotations: {}
+
+# Who may reach the private port, as the `from` of a NetworkPolicy. Include your Prometheus. Empty: everybody.
+privateFrom: []
 
 # The Secret with the entry `instance-secret`. Empty: the release's name.
 secretName: ""
 
-# The nodes size their pools and caches by the limit on memory.
+# The nodes size their pools and caches by the limit on memory. Kubernetes reserves as much.
 resources:
-  requests: {cpu: 500m, memory: 2Gi}
+  requests: {cpu: 500m}
   limits: {memory: 2Gi}
 
 # Kubernetes does not let these change after the installation.

@@ -12,10 +12,16 @@ fails_with startProbe kubernetes-validate --strict "$WORK/misspelled.yaml"
 echo "The manifest is the chart's, which renders the same bytes each time, and refuses unknown values."
 deploy/manifest.sh | diff deploy/kubernetes.yaml -
 render() { block docs/kubernetes.md yaml 1 | helm template insidb deploy/chart --values - "$@"; }
-render --set monitoring.enabled=true >"$WORK/chart.yaml"
-render --set monitoring.enabled=true | cmp "$WORK/chart.yaml"
+all=monitoring.enabled=true,image.pullPolicy=Always,podAnnotations.a=b,priorityClassName=high,privateFrom[0].ipBlock.cidr=10.0.0.0/8
+render --set "$all" >"$WORK/chart.yaml"
+render --set "$all" | cmp "$WORK/chart.yaml"
 kubernetes-validate --strict "$WORK/chart.yaml"
-fails_with bytes_on_disc render --set tenants.shop.bytes_on_disc=1GiB
+for mistake in tenants.shop.{bytes_on_disc=1GiB,bytes_on_disk=lots} storage.size=10GiB image.repository={,insidb:1} \
+    settings.{log_levle=warn,resp_address=0.0.0.0:6379}; do
+    name=${mistake%=*}
+    fails_with "${name##*.}" render --set "$mistake"
+done
+fails_with 'a Secret of its own' render --set tenants.blog.secretName=shop
 
 spec=$(python3 -c 'import json, sys, yaml; print(json.dumps(next(yaml.safe_load_all(sys.stdin))["spec"]))' <deploy/kubernetes.yaml)
 # A rolling update could delete a second pod while one is down. The check `rollout` shows the safe way.

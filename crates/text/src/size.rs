@@ -4,7 +4,7 @@
 pub const EXPECTED: &str = "a whole number of bytes, as in 1048576, 10MB or 1GiB";
 
 /// Parses `1048576`, `10MB` or `1GiB`: an integer with an optional case-insensitive unit, which may follow a space.
-/// `MB` is 1,000,000 bytes and `MiB` is 1,048,576. Returns `None` for other text, and above [`u64::MAX`] bytes.
+/// `MB` is 1,000,000 bytes and `MiB`, or Kubernetes' `Mi`, is 1,048,576. Returns `None` for other text, and above [`u64::MAX`] bytes.
 pub fn parse(text: &str) -> Option<u64> {
     let unit_at = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
     let (count, unit) = text.split_at(unit_at);
@@ -14,10 +14,10 @@ pub fn parse(text: &str) -> Option<u64> {
         "mb" => 1_000_000,
         "gb" => 1_000_000_000,
         "tb" => 1_000_000_000_000,
-        "kib" => 1 << 10,
-        "mib" => 1 << 20,
-        "gib" => 1 << 30,
-        "tib" => 1 << 40,
+        "kib" | "ki" => 1 << 10,
+        "mib" | "mi" => 1 << 20,
+        "gib" | "gi" => 1 << 30,
+        "tib" | "ti" => 1 << 40,
         _ => return None,
     };
     count.parse::<u64>().ok()?.checked_mul(unit)
@@ -38,6 +38,7 @@ mod tests {
             ("3KiB", Some(3_072)),
             ("2Gb", Some(2_000_000_000)),
             ("2GIB", Some(2 << 30)),
+            ("2Gi", Some(2 << 30)),
             ("1TB", Some(1_000_000_000_000)),
             ("16777215TiB", Some(16_777_215 << 40)),
             ("16777216TiB", None),

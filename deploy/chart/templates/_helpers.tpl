@@ -22,7 +22,7 @@ imagePullSecrets:
   - name: {{ quote . }}
   {{- end }}
 {{- end }}
-{{- range $name, $value := pick .Values "nodeSelector" "tolerations" }}
+{{- range $name, $value := pick .Values "nodeSelector" "tolerations" "topologySpreadConstraints" "priorityClassName" }}
 {{- if $value }}
 {{ $name }}: {{ toJson $value }}
 {{- end }}
@@ -30,7 +30,10 @@ imagePullSecrets:
 {{- end }}
 
 {{- define "insidb.container" -}}
-image: {{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}
+image: {{ required "set image.repository" .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}
+{{- with .Values.image.pullPolicy }}
+imagePullPolicy: {{ . }}
+{{- end }}
 securityContext:
   allowPrivilegeEscalation: false
   readOnlyRootFilesystem: true
@@ -45,6 +48,10 @@ terminationMessagePolicy: FallbackToLogsOnError
 {{- end }}
 
 {{- define "insidb.settings" -}}
+{{- range keys .Values.settings }}
+{{- if not (contains (printf "\n%s = " .) ($.Files.Get "insid.toml")) }}{{ fail (printf "settings.%s is unknown: config/insid.toml lists the settings" .) }}{{ end }}
+{{- if regexMatch "_(address|advertise)$|^(join|founder|data_dir)$" . }}{{ fail (printf "remove settings.%s, which the chart chooses" .) }}{{ end }}
+{{- end }}
 drain_ms: 5000
 {{- if (.Values.resources.limits).memory }}
 memory: auto

@@ -34,7 +34,13 @@ spec:
   podSelector:
     matchLabels: {{ include "insidb.labels" . }}
   ingress:
-    - ports: [{port: 8080}, {port: 8081}, {port: 6380}, {port: 26380}]
+    - ports: [{port: 8080}, {port: 6380}, {port: 26380}]
+    - ports: [{port: 8081}]
+      {{- with .Values.privateFrom }}
+      from: {{- toYaml . | nindent 8 }}
+        - podSelector:
+            matchLabels: {job-name: {{ $.Release.Name }}-rollout}
+      {{- end }}
     - ports: [{port: 8082}]
       from:
         - podSelector:

@@ -19,11 +19,13 @@ spec:
       {{ empty .Values.tenants | ternary "containers" "initContainers" }}:
         - name: rollout
           {{- include "insidb.container" . | nindent 10 }}
+          resources: {requests: {cpu: 10m}, limits: {memory: 128Mi}}
           args: [rollout, {{ .Release.Name }}, --wait, {{ .Values.rollout.wait }}]
       {{- if .Values.tenants }}
       containers:
         - name: tenants
           {{- include "insidb.container" . | nindent 10 }}
+          resources: {requests: {cpu: 10m}, limits: {memory: 128Mi}}
           # Without --prune, it deletes nothing.
           args: [root-key, --config, /etc/insidb/insid.toml, --, insic, apply, /tenants/tenants.toml, --secrets, /tenants
             {{- if .Values.tls.secretName }}, --ca, /tenants/ca.crt{{ end }}]

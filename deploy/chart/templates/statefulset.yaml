@@ -25,6 +25,9 @@ spec:
   template:
     metadata:
       labels: {{ include "insidb.labels" . }}
+      {{- with .Values.podAnnotations }}
+      annotations: {{ toJson . }}
+      {{- end }}
     spec:
       automountServiceAccountToken: false
       {{- include "insidb.pod" . | nindent 6 }}
