@@ -79,8 +79,8 @@ def run(context: Any) -> list[Table]:
         for what, command in LOADS.items():
             rounds = [{name: rate([*command, context.arguments.seconds], *server) for name, server in servers.items()}
                       for _ in range(context.arguments.rounds)]
-            ratios = {f"{name}_ratio": median(rates[name] / rates["always"] for rates in rounds) for name in ("one", "three")}
-            rows.append({"what": what, **ratios, **{name: median(rates[name] for rates in rounds) for name in servers}})
+            rates = {name: median(each[name] for each in rounds) for name in servers}
+            rows.append({"what": what, **rates, **{f"{name}_ratio": rates[name] / rates["always"] for name in ("one", "three")}})
     columns = [("what", "what", None), ("one node /s", "one", 0), ("three /s", "three", 0), ("always /s", "always", 0),
                ("everysec /s", "everysec", 0), ("one to always", "one_ratio", 2), ("three to always", "three_ratio", 2)]
     return [Table("Applications on a slow disk", columns, rows)]

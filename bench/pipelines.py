@@ -143,7 +143,7 @@ def columns(rival: Rival) -> list[tuple[str, str, int | None]]:
 
 
 def compare(what: str, ours: Series, theirs: Series | None) -> dict[str, Any]:
-    """The medians of both series, and the median of their ratios within a round."""
+    """The medians of both series, their ratio, and the range of the ratios within a round."""
     row: dict[str, Any] = {"what": what}
     for side, series in (("ours", ours), ("theirs", theirs)):
         if series and series.has_failed:
@@ -152,8 +152,8 @@ def compare(what: str, ours: Series, theirs: Series | None) -> dict[str, Any]:
             row[side] = statistics.median(run.rate for run in series.runs)
             row[f"{side}_cpu_us"] = statistics.median(run.cpu_us for run in series.runs)
             row[f"{side}_generator"] = statistics.median(run.generator for run in series.runs)
-    if theirs and (ratios := [mine.rate / other.rate for mine, other in zip(ours.runs, theirs.runs)]):
-        row |= {"ratio": statistics.median(ratios), "spread": f"{min(ratios):.2f} to {max(ratios):.2f}"}
+    if theirs and {"ours", "theirs"} <= row.keys() and (ratios := [mine.rate / other.rate for mine, other in zip(ours.runs, theirs.runs)]):
+        row |= {"ratio": row["ours"] / row["theirs"], "spread": f"{min(ratios):.2f} to {max(ratios):.2f}"}
     return row
 
 

@@ -272,7 +272,7 @@ def unrelated_writes(context: Any, _: Rival) -> Table:
             check_each(stack, endpoint, watchers)
             ratios = [ours["rate"] / base["rate"] for ours, base in zip(runs["watched"], runs["plain"])]
             row |= {f"{side}_{field}": statistics.median(run[field] for run in runs[side]) for side in runs for field in ("rate", "cpu_us")}
-            row |= {"watchers": count, "idle_kib": (idle - before) / count / KIB, "ratio": statistics.median(ratios),
+            row |= {"watchers": count, "idle_kib": (idle - before) / count / KIB, "ratio": row["watched_rate"] / row["plain_rate"],
                     "spread": f"{min(ratios):.2f} to {max(ratios):.2f}"}
     columns = [("what", "what", None), ("watchers", "watchers", 0), ("KiB each, idle", "idle_kib", 1), ("sets /s without", "plain_rate", 0),
                ("sets /s with", "watched_rate", 0), ("ratio", "ratio", 2), ("ratio by round", "spread", None),
@@ -308,7 +308,7 @@ def fan_out(context: Any, rival: Rival) -> Table:
                 runs[side].append(deliveries(*servers[side], count, context.arguments.seconds))
             ratios = [ours["rate"] / theirs["rate"] for ours, theirs in zip(runs["ours"], runs["theirs"])]
             row |= {f"{side}_{field}": statistics.median(run[field] for run in runs[side]) for side in runs for field in runs[side][0]}
-            row |= {"ratio": statistics.median(ratios), "spread": f"{min(ratios):.2f} to {max(ratios):.2f}"}
+            row |= {"ratio": row["ours_rate"] / row["theirs_rate"], "spread": f"{min(ratios):.2f} to {max(ratios):.2f}"}
     columns = [("what", "what", None), ("InsiDB /s", "ours_rate", 0), (f"{rival.name} /s", "theirs_rate", 0), ("ratio", "ratio", 2),
                ("ratio by round", "spread", None), ("InsiDB CPU us", "ours_cpu_us", 2), (f"{rival.name} CPU us", "theirs_cpu_us", 2),
                ("generator % at InsiDB", "ours_generator", 0), (f"generator % at {rival.name}", "theirs_generator", 0)]
