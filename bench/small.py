@@ -3,7 +3,6 @@
 import contextlib
 import itertools
 import os
-import shutil
 import time
 from collections import Counter
 from collections.abc import Iterator
@@ -110,7 +109,8 @@ class Trial:
             self.insic("keys", "restore", careless[0].load.name, "--at", "now", "--yes")
         with self.phase("a node is rebuilt"):
             cluster.kill(rebuilt)
-            shutil.rmtree(rebuilt.data / "data")
+            # Deleting gigabytes would stall the disk that all three nodes share here.
+            (rebuilt.data / "data").rename(rebuilt.data / "lost")
             cluster.spawn(rebuilt)
             cluster.await_whole(3_600, equal=False)
         command = [program("insid"), "restore", backup, "--data-dir", backup.with_name("restored")]

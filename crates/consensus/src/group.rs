@@ -345,8 +345,8 @@ impl<E: Engine> Group<E> {
     }
 
     /// Returns the group's threads, clocks and randomness.
-    pub(crate) fn env(&self) -> &dyn Env {
-        &*self.inner.source.env
+    pub(crate) fn env(&self) -> &Arc<dyn Env> {
+        &self.inner.source.env
     }
 
     pub(crate) fn log(&self) -> &dyn LocalLog {

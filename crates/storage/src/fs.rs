@@ -32,6 +32,21 @@ pub fn sync_found(file: &dyn File) -> io::Result<()> {
     Ok(())
 }
 
+/// Truncates a removed `file` by one step, and returns whether it did. A file that still has a hard link is left intact, because
+/// it belongs to a copy of the directory.
+pub fn shorten(file: &dyn File) -> io::Result<bool> {
+    /// Freeing this much takes about as long as a few syncs of the log.
+    const STEP_BYTES: u64 = 1 << 20;
+    let bytes = file.len()?;
+    if bytes == 0 || file.has_name()? {
+        return Ok(false);
+    }
+    file.set_len(bytes.saturating_sub(STEP_BYTES))?;
+    // Without a sync, the file system's journal would batch the truncations and free all blocks at once.
+    file.sync_data()?;
+    Ok(true)
+}
+
 /// A file system directory tree.
 pub trait Disk: Send + Sync + std::fmt::Debug + 'static {
     /// Opens an existing file for reading and writing.

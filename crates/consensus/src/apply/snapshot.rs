@@ -31,11 +31,11 @@ impl<E: Engine> SnapshotData<E> {
     }
 
     /// The snapshot's bytes, in pieces. Blocks while the disk reads.
-    pub(crate) fn pieces(self) -> io::Result<Box<dyn Iterator<Item = io::Result<Vec<u8>>> + Send>> {
-        Ok(match self.0 {
+    pub(crate) fn pieces(self) -> Box<dyn Iterator<Item = io::Result<Vec<u8>>> + Send> {
+        match self.0 {
             Content::Pinned(reader, _) => Box::new(reader.export().map(|piece| piece.map_err(io::Error::other))),
-            Content::Received(spool) => Box::new(spool.pieces()?),
-        })
+            Content::Received(spool) => Box::new(spool.pieces()),
+        }
     }
 }
 

@@ -329,7 +329,7 @@ impl<E: Engine> RaftStateMachine<TypeConfig> for Machine<E> {
         // error as a failed disk and stops the member, so a full disk is retried instead.
         let attempt = || {
             let (shared, snapshot) = (self.inner.shared(), snapshot.clone());
-            env::blocking(&*self.env, move || shared.install(snapshot.pieces()?))
+            env::blocking(&*self.env, move || shared.install(snapshot.pieces()))
         };
         let installed = self
             .backpressure

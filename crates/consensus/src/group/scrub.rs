@@ -25,7 +25,7 @@ impl Group<DiskEngine> {
             })
         };
         self.stop_on_fault(self.inner.source.checkpoint_at_once().await)?;
-        self.stop_on_fault(env::background(self.env(), rewrite).await)
+        self.stop_on_fault(env::background(&**self.env(), rewrite).await)
     }
 
     /// Drops the entries up to `index`, which must be applied, and waits until no file of the `log` is older than `segment`. That is

@@ -120,8 +120,9 @@ impl<E: Engine> Group<E> {
             };
             match message::decode(&frame).map_err(|refusal| Unfinished::Failed(refusal.0))? {
                 SnapshotFrame::Piece(piece) => {
-                    spool =
-                        push(self.env(), spool, piece.into()).await.map_err(|error| cannot_spool(self.log(), &error))?
+                    spool = push(&**self.env(), spool, piece.into())
+                        .await
+                        .map_err(|error| cannot_spool(self.log(), &error))?
                 }
                 SnapshotFrame::End => return Ok(spool),
             }
@@ -134,15 +135,17 @@ impl<E: Engine> Group<E> {
         let store = self.local().store();
         let check = move || {
             let spool = Arc::new(spool);
-            let pieces = spool.pieces().map_err(|error| error.to_string())?;
-            state::snapshot::check(store, pieces).map_err(|error| error.to_string())?;
+
+            state::snapshot::check(store, spool.pieces()).map_err(|error| error.to_string())?;
             Ok(spool)
         };
-        let checked: Result<_, String> = env::blocking(self.env(), check).await;
+        let checked: Result<_, String> = env::blocking(&**self.env(), check).await;
         match checked {
             Ok(spool) => {
                 tracing::info!(bytes = spool.bytes(), last = ?opening.meta.last_log_id, "installing a snapshot");
-                self.install(opening, spool).await
+                let (answer, env) = (self.install(opening, spool.clone()).await, self.env().clone());
+                tokio::spawn(async move { spool.free(&*env).await });
+                answer
             }
             Err(reason) => {
                 tracing::error!(reason, "a snapshot has arrived damaged: it is thrown away, and comes again");

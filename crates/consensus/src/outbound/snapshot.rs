@@ -172,11 +172,7 @@ fn silent() -> WireError {
 /// Exports the snapshot's bytes from `offset` on into `frames`. Stops early if the stream is closed.
 fn export<E: Engine>(env: &dyn Env, data: SnapshotData<E>, offset: u64, frames: &mpsc::Sender<Bytes>) {
     let mut skip = offset;
-    let pieces = match data.pieces() {
-        Ok(pieces) => pieces,
-        Err(error) => return tracing::error!(%error, "a snapshot cannot be read"),
-    };
-    for piece in pieces {
+    for piece in data.pieces() {
         let piece = match piece {
             Ok(piece) => piece,
             // Without the end frame the receiver installs nothing. An operator must check the disk.

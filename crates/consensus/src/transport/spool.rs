@@ -7,15 +7,18 @@
 //! differ nevertheless, verification detects it before anything is installed. A spool does not survive a restart.
 
 use std::{
-    fs::File,
-    io::{self, Read, Write},
+    io,
     path::{Path, PathBuf},
     sync::Arc,
 };
 
 use bytes::Bytes;
+use storage::fs::{Disk, File, OsDisk, shorten};
 
-use crate::types::LogId;
+use crate::{
+    env::{self, Env},
+    types::LogId,
+};
 
 /// The prefix and suffix of a spool file's name. A unique number goes between them, so that a new spool never reuses a
 /// file that is still being read or removed.
@@ -23,6 +26,8 @@ const FILE_PREFIX: &str = "snapshot";
 const FILE_SUFFIX: &str = ".part";
 /// How much is read from the spool at a time, in bytes.
 const PIECE_BYTES: usize = 262_144;
+/// The file need not be durable. But every log on its disk would wait for seconds while the kernel writes gigabytes back.
+const UNSYNCED_BYTES_MAX: u64 = 1 << 20;
 
 /// The bytes of one snapshot received so far.
 pub(crate) struct Spool {
@@ -33,7 +38,7 @@ pub(crate) struct Spool {
 
 enum Content {
     Memory(Vec<Bytes>),
-    File { file: File, path: PathBuf },
+    File { file: Arc<dyn File>, path: PathBuf },
 }
 
 impl Spool {
@@ -44,8 +49,7 @@ impl Spool {
             None => Content::Memory(Vec::new()),
             Some(dir) => {
                 let path = dir.join(format!("{FILE_PREFIX}-{number}{FILE_SUFFIX}"));
-                let file = File::options().create_new(true).write(true).open(&path)?;
-                Content::File { file, path }
+                Content::File { file: OsDisk.create(&path)?, path }
             }
         };
         Ok(Self { log_id, bytes: 0, content })
@@ -80,19 +84,33 @@ impl Spool {
         let bytes = piece.len() as u64;
         match &mut self.content {
             Content::Memory(pieces) => pieces.push(piece),
-            Content::File { file, .. } => file.write_all(&piece)?,
+            Content::File { file, .. } => {
+                file.write_all_at(&piece, self.bytes)?;
+                if self.bytes % UNSYNCED_BYTES_MAX + bytes >= UNSYNCED_BYTES_MAX {
+                    file.sync_data()?;
+                }
+            }
         }
         self.bytes += bytes;
         Ok(())
     }
 
     /// Returns the spool's bytes from the beginning, in pieces. The iterator blocks on disk reads.
-    pub(crate) fn pieces(self: &Arc<Self>) -> io::Result<Pieces> {
-        let file = match &self.content {
-            Content::Memory(_) => None,
-            Content::File { path, .. } => Some(File::open(path)?),
-        };
-        Ok(Pieces { spool: self.clone(), file, next: 0 })
+    pub(crate) fn pieces(self: &Arc<Self>) -> Pieces {
+        Pieces { spool: self.clone(), next: 0 }
+    }
+
+    /// Gives the file's space back in steps, unless the spool is still in use.
+    pub(crate) async fn free(self: Arc<Self>, env: &dyn Env) {
+        let Content::File { file, .. } = &self.content else { return };
+        let file = file.clone();
+        drop(self);
+        loop {
+            let file = file.clone();
+            if !env::blocking(env, move || shorten(&*file).unwrap_or(false)).await {
+                return;
+            }
+        }
     }
 }
 
@@ -108,7 +126,7 @@ impl Drop for Spool {
 /// A spool's content, from its beginning.
 pub(crate) struct Pieces {
     spool: Arc<Spool>,
-    file: Option<File>,
+
     next: usize,
 }
 
@@ -116,24 +134,15 @@ impl Iterator for Pieces {
     type Item = io::Result<Vec<u8>>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        match (&self.spool.content, &mut self.file) {
-            (Content::Memory(pieces), _) => {
-                let piece = pieces.get(self.next)?.to_vec();
-                self.next += 1;
-                Some(Ok(piece))
+        let number = self.next;
+        self.next += 1;
+        match &self.spool.content {
+            Content::Memory(pieces) => Some(Ok(pieces.get(number)?.to_vec())),
+            Content::File { file, .. } => {
+                let offset = (number * PIECE_BYTES) as u64;
+                let mut piece = vec![0; PIECE_BYTES.min(self.spool.bytes.saturating_sub(offset) as usize)];
+                (!piece.is_empty()).then(|| file.read_exact_at(&mut piece, offset).map(|()| piece))
             }
-            (Content::File { .. }, Some(file)) => {
-                let mut piece = vec![0; PIECE_BYTES];
-                match file.read(&mut piece) {
-                    Ok(0) => None,
-                    Ok(bytes) => {
-                        piece.truncate(bytes);
-                        Some(Ok(piece))
-                    }
-                    Err(error) => Some(Err(error)),
-                }
-            }
-            (Content::File { .. }, None) => None,
         }
     }
 }
@@ -143,7 +152,7 @@ mod tests {
     use super::*;
 
     fn content(spool: Spool) -> Vec<u8> {
-        Arc::new(spool).pieces().unwrap().collect::<io::Result<Vec<_>>>().unwrap().concat()
+        Arc::new(spool).pieces().collect::<io::Result<Vec<_>>>().unwrap().concat()
     }
 
     #[test]
@@ -156,6 +165,30 @@ mod tests {
         assert_eq!(content(first), b"one");
         assert_eq!(content(second), b"the other");
         assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 0);
+    }
+
+    #[test]
+    fn little_of_a_file_is_unsynced() {
+        let disk = storage::fs::faulty::FaultyDisk::new();
+        disk.create_dir("/spool".as_ref()).unwrap();
+        let file = disk.create("/spool/file".as_ref()).unwrap();
+        let mut spool = Spool { log_id: None, bytes: 0, content: Content::File { file, path: PathBuf::new() } };
+        let bytes = Vec::from_iter((0..=250).cycle().take(5_000_000));
+        bytes.chunks(70_000).for_each(|piece| spool.push(piece.to_vec().into()).unwrap());
+        assert!(disk.unsynced_bytes_most() < UNSYNCED_BYTES_MAX + 70_000);
+        assert!(content(spool) == bytes);
+    }
+
+    #[tokio::test]
+    async fn only_the_last_user_frees_the_file() {
+        let (dir, env) = (tempfile::tempdir().unwrap(), env::System::new());
+        let mut spool = Spool::new(None, Some(dir.path()), 1).unwrap();
+        spool.push(vec![1; 3_000_000].into()).unwrap();
+        let (spool, file) = (Arc::new(spool), OsDisk.open(&dir.path().join("snapshot-1.part")).unwrap());
+        for (user, bytes_left) in [(spool.clone(), 3_000_000), (spool, 0)] {
+            user.free(&env).await;
+            assert_eq!(file.len().unwrap(), bytes_left);
+        }
     }
 
     #[test]

@@ -54,7 +54,7 @@ impl Source {
         }
         leader.checkpoint().await.unwrap();
         let snapshot = leader.raft().get_snapshot().await.unwrap().unwrap();
-        let bytes = snapshot.snapshot.pieces().unwrap().collect::<Result<Vec<_>, _>>().unwrap().concat();
+        let bytes = snapshot.snapshot.pieces().collect::<Result<Vec<_>, _>>().unwrap().concat();
         Self { leader, meta: snapshot.meta, bytes }
     }
 

@@ -4,16 +4,13 @@
 //! to the device (`discard`), the log's syncs wait for that. So compaction keeps a handle of its own, and truncates the
 //! file gradually once all readers have closed it.
 
-use std::{io, sync::Arc};
+use std::sync::Arc;
 
 use crate::{
     disk::{lsm::Levels, pace::Pace},
     engine::Result,
-    fs::File,
+    fs::{File, shorten},
 };
-
-/// The size of one truncation. Freeing this much takes about as long as a few syncs of the log.
-const STEP_BYTES: u64 = 1 << 20;
 
 /// Open files that the durable manifest no longer lists.
 #[derive(Debug, Default)]
@@ -42,17 +39,4 @@ impl ReplacedFiles {
         }
         Ok(())
     }
-}
-
-/// Truncates `file` by one step, and returns whether it did. A file that still has a hard link is left intact, because
-/// it belongs to a copy of the directory.
-fn shorten(file: &dyn File) -> io::Result<bool> {
-    let bytes = file.len()?;
-    if bytes == 0 || file.has_name()? {
-        return Ok(false);
-    }
-    file.set_len(bytes.saturating_sub(STEP_BYTES))?;
-    // Without a sync, the file system's journal would batch the truncations and free all blocks at once.
-    file.sync_data()?;
-    Ok(true)
 }
