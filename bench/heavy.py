@@ -48,14 +48,16 @@ def longest_ms(has_ended: Event, redis: Redis, *words: str) -> float:
 
 
 def expire_fields(redis: Redis) -> float:
-    """Writes a million fields with one deadline. Returns how long after it their bytes are free."""
+    """Writes a million fields with one deadline. Returns how long after it their bytes are free. One more field keeps the key."""
+    redis.ask("HSET", "key", "kept", "v")
+    empty = redis.ask("INFO", "memory")
     due = time.time() + FILL_S
     for batch in range(1_000):
         pairs = (word for field in range(1_000) for word in (f"{batch}:{field}", "v"))
         redis.ask("HSETEX", "key", "PXAT", str(int(1000 * due)), "FIELDS", "1000", *pairs)
-    if redis.ask("HLEN", "key") != b"1000000":
+    if redis.ask("HLEN", "key") != b"1000001":
         raise SystemExit(f"the fields were not written within {FILL_S} s")
-    await_within(600, "the fields to be freed", lambda: b"used_memory:0\r" in (redis.ask("INFO", "memory") or b""))
+    await_within(600, "the fields to be freed", lambda: redis.ask("INFO", "memory") == empty)
     return 1000 * (time.time() - due)
 
 
