@@ -11,7 +11,8 @@ use state::{
 /// The result of running a command.
 pub type Done = Result<(), Abort>;
 
-const LARGER_VALUES: &str = ". For larger values: insic limits set NAME --max-value-size 16MiB";
+const LARGER_VALUES: &str =
+    ". For larger values: insic limits set NAME --max-value-size 16MiB, if `memory` is large enough";
 pub(crate) const MORE_DATABASES: &str = ". For more databases: insic limits set NAME --databases 16";
 
 /// The error reply of a command. Its `Display` is the whole reply, with the code.

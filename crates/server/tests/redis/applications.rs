@@ -132,7 +132,10 @@ fn a_tenants_limit_covers_values_members_and_messages_on_all_nodes() {
     assert!(redis.ask(&["APPEND", "s", "x"]).starts_with('-'));
     assert!(redis.ask(&["SET", &large[..=MIB], "v"]).contains("the limit is 1048576 bytes"));
     let refused = cluster.redis(follower, &other, 0).ask(&["SET", "s", &large[..=MIB]]);
-    assert!(refused.ends_with("insic limits set NAME --max-value-size 16MiB"), "{refused}");
+    assert!(
+        refused.ends_with("insic limits set NAME --max-value-size 16MiB, if `memory` is large enough"),
+        "{refused}"
+    );
     assert_eq!(set_cluster_limits(&cluster, &key, &json!({"max_value_size": 16 * MIB + 1})).status, 400);
 }
 

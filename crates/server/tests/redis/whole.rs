@@ -11,7 +11,7 @@ use crate::{
 
 const VALUE_BYTES_MAX: usize = 65_536;
 const TOO_LARGE: &str = "-ERR Value is too large: the limit is 65536 bytes (max_value_size); nothing was done. For larger \
-    values: insic limits set NAME --max-value-size 16MiB";
+    values: insic limits set NAME --max-value-size 16MiB, if `memory` is large enough";
 
 fn start() -> (TempDir, Server, Redis) {
     let dir = tempdir().unwrap();
