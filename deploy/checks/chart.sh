@@ -48,4 +48,5 @@ echo "The data outlasts an uninstallation."
 helm uninstall insidb
 eventually prints '' levels
 upgrade
-prints paid shop get order
+# Podman's name server may not answer just after the Job's container has left.
+eventually prints paid shop get order
