@@ -32,6 +32,11 @@ pub(crate) fn start(limits: &Value) -> (TempDir, Server, String, Redis) {
 fn the_routes_of_the_stores_keep_their_meaning_and_only_the_cache_is_volatile() {
     let (dir, server, key, mut redis) = start(&json!({"databases": 4, "cache_databases": [0, 3]}));
     let mut http = server.client(&key);
+    // A new Cache reaches its feature level after the Value Store, and counts more for such a key until then.
+    wait_for("the Cache's feature level", || {
+        redis.pipeline(&["DEL k", "SET k 0"]);
+        (http.get("/limits").json()["usage"]["bytes_in_memory"] == 2).then_some(())
+    });
     for number in 0..4 {
         assert_eq!(redis.pipeline(&[format!("SELECT {number}"), format!("SET k {number}")]), ["OK", "OK"]);
         assert_eq!(http.get(&format!("/databases/{number}?key=k")).json()["data"], number.to_string());
