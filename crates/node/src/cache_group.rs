@@ -19,8 +19,16 @@ mod model;
 pub(super) mod relay;
 pub(super) mod suspicion;
 
-use consensus::Group;
+use std::sync::atomic::{AtomicU32, Ordering};
+
+use consensus::{Error, Group};
+use state::{
+    command::{Command, RaiseLevel},
+    feature::Feature,
+    outcome::Outcome,
+};
 use storage::memory::MemoryEngine;
+use tokio::time::Instant;
 
 /// This node's member of the running generation.
 pub struct Cache {
@@ -28,4 +36,32 @@ pub struct Cache {
     pub generation: u64,
     /// The generation's Raft group.
     pub group: Group<MemoryEngine>,
+    /// The highest feature level that the generation is known to have committed.
+    level: AtomicU32,
+}
+
+impl Cache {
+    /// Whether the generation may lack the cluster's feature level. It would then apply a write by the rules of an earlier release.
+    #[inline]
+    pub fn may_lack(&self, level: u32) -> bool {
+        self.level.load(Ordering::Acquire) < level && Feature::CacheLevel.is_in(level)
+    }
+
+    /// Raises the generation to the cluster's feature level.
+    ///
+    /// # Errors
+    /// As [`Group::submit`].
+    pub async fn raise_to(&self, level: u32, deadline: Instant) -> Result<(), Error> {
+        while self.may_lack(level) && !self.group.local().applied().is_ok_and(|it| it.feature_level >= level) {
+            let applied = self.group.read(deadline).await?.applied().or(Err(Error::Stopped))?;
+            let membership = applied.membership.ok_or(Error::NoLeader)?.position;
+            // The command is refused if the membership has changed since the read.
+            let raise = Command::RaiseLevel(RaiseLevel { level, membership });
+            if let Outcome::Done(_) = self.group.submit(raise, deadline).await? {
+                break;
+            }
+        }
+        self.level.fetch_max(level, Ordering::Release);
+        Ok(())
+    }
 }

@@ -46,15 +46,10 @@ pub(crate) async fn raise(cluster: Arc<Cluster>, format: Arc<Format>) {
     }
 }
 
-/// Raises the level of the Cache's state, if this node leads the Cache. The next call repeats a failed attempt.
+/// Raises the level of the Cache's state, if this node leads the Cache. A write that comes first does that itself.
 async fn raise_cache(cluster: &Cluster) {
-    let Some(cache) = cluster.cache.load_full().filter(|cache| cache.group.status().is_leader) else { return };
-    let level = current(cluster);
-    let applied =
-        cache.group.local().applied().ok().filter(|it| it.feature_level < level && Feature::CacheLevel.is_in(level));
-    if let Some(membership) = applied.and_then(|applied| applied.membership) {
-        let raise = Command::RaiseLevel(RaiseLevel { level, membership: membership.position });
-        drop(cache.group.submit_as(raise, Instant::now() + STEP_WAIT_MAX, OnFollower::Refuse).await);
+    if let Some(cache) = cluster.cache.load_full().filter(|cache| cache.group.status().is_leader) {
+        cache.raise_to(current(cluster), Instant::now() + STEP_WAIT_MAX).await.ok();
     }
 }
 

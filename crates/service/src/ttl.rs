@@ -82,12 +82,15 @@ impl Service {
             Store::Values => self.values().submit(command, deadline).await,
             Store::Cache => self.cache().ok_or(Error::NoLeader)?.group.submit(command, deadline).await,
         };
-        match done {
-            Ok(_) => Ok(()),
-            // No write of the client has been submitted, so a retry is safe: do not report an unknown outcome.
-            Err(consensus::Error::OutcomeUnknown) if self.has_quorum(store) => Err(Error::Overloaded),
-            Err(consensus::Error::OutcomeUnknown) => Err(Error::NoQuorum),
-            Err(error) => Err(error.into()),
+        done.map(drop).map_err(|error| self.error_of_own_command(store, error))
+    }
+
+    /// No write of the client has been submitted, so a retry is safe: this never reports an unknown outcome.
+    pub(super) fn error_of_own_command(&self, store: Store, error: consensus::Error) -> Error {
+        match error {
+            consensus::Error::OutcomeUnknown if self.has_quorum(store) => Error::Overloaded,
+            consensus::Error::OutcomeUnknown => Error::NoQuorum,
+            error => error.into(),
         }
     }
 

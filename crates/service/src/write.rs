@@ -334,6 +334,13 @@ impl Admitted<'_> {
             )));
         }
         let (values, deadline) = (&self.service.values, self.deadline);
+        if let Some(cache) = &self.cache
+            && let level = self.service.peer_service().level()
+            && cache.may_lack(level)
+        {
+            let raised = Box::pin(cache.raise_to(level, deadline)).await;
+            raised.map_err(|error| self.service.error_of_own_command(Store::Cache, error))?;
+        }
         let outcome = match (&self.cache, self.hold) {
             (None, None) => values.submit_as(command, deadline, self.on_follower).await,
             (None, Some(hold)) => values.submit_held(command, deadline, hold).await,

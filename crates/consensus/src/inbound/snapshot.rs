@@ -135,7 +135,6 @@ impl<E: Engine> Group<E> {
         let store = self.local().store();
         let check = move || {
             let spool = Arc::new(spool);
-
             state::snapshot::check(store, spool.pieces()).map_err(|error| error.to_string())?;
             Ok(spool)
         };

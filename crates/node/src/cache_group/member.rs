@@ -9,7 +9,7 @@ use consensus::{
     transport::wire::{GroupId, Wire},
     types::{MemberId, Peer},
 };
-use state::{apply::StateMachine, ids::Store, settings::Capacity};
+use state::{apply::StateMachine, feature::FIRST_LEVEL, ids::Store, settings::Capacity};
 use storage::memory::MemoryEngine;
 
 use super::Cache;
@@ -94,5 +94,5 @@ pub(super) async fn start<W: Wire>(
             return Err(error.into());
         }
     }
-    Ok(Cache { generation: start.generation, group })
+    Ok(Cache { generation: start.generation, group, level: FIRST_LEVEL.into() })
 }

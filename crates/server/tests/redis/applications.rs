@@ -32,11 +32,6 @@ pub(crate) fn start(limits: &Value) -> (TempDir, Server, String, Redis) {
 fn the_routes_of_the_stores_keep_their_meaning_and_only_the_cache_is_volatile() {
     let (dir, server, key, mut redis) = start(&json!({"databases": 4, "cache_databases": [0, 3]}));
     let mut http = server.client(&key);
-    // A new Cache reaches its feature level after the Value Store, and counts more for such a key until then.
-    wait_for("the Cache's feature level", || {
-        redis.pipeline(&["DEL k", "SET k 0"]);
-        (http.get("/limits").json()["usage"]["bytes_in_memory"] == 2).then_some(())
-    });
     for number in 0..4 {
         assert_eq!(redis.pipeline(&[format!("SELECT {number}"), format!("SET k {number}")]), ["OK", "OK"]);
         assert_eq!(http.get(&format!("/databases/{number}?key=k")).json()["data"], number.to_string());
@@ -52,6 +47,7 @@ fn the_routes_of_the_stores_keep_their_meaning_and_only_the_cache_is_volatile() 
     server.kill();
     let server = Server::start(dir.path());
     let mut redis = Redis::login(&server, &key);
+    assert_eq!(redis.pipeline(&["SET first write", "DBSIZE"]), ["OK", "1"]);
     let values = [0, 1, 2, 3].map(|number| redis.pipeline(&[format!("SELECT {number}"), "GET k".into()]).remove(1));
     assert_eq!(values, ["nil", "1", "2", "nil"]);
     assert_eq!(redis.pipeline(&["FLUSHALL", "SELECT 1", "DBSIZE"]), ["OK", "OK", "0"]);

@@ -16,7 +16,7 @@ use clap::ValueEnum;
 use goldenscript::Context;
 use insidb_testkit::streams::Listener;
 use resp::answer::Parser;
-use serde_json::json;
+use serde_json::{Value, json};
 use server::embed::Embedded;
 
 use self::operator::Operator;
@@ -67,8 +67,8 @@ enum Command {
         #[arg(key)]
         count: Option<usize>,
     },
-    /// Sets a limit of a client's tenant.
-    Limit(String, String, u64),
+    /// Sets a limit of a client's tenant to a value in JSON.
+    Limit(String, String, Value),
     /// Deletes a client's API key, and waits until that is acknowledged.
     Revoke(String),
     /// Prints how many entries the Value Store's log has gained since the last time.
