@@ -64,7 +64,7 @@ findings! {
         "Upgrade the node. If it is only busy, run `insic doctor` again."
     SingleVoter "single_voter" Unfit
         "Any failure stops the service, and a lost disk loses all since the last backup."
-        "Add two nodes with `insid init --from`."
+        "Unless nodes are joining, add two with `insid init --from`."
     EvenVoters "even_voters" Warning
         "They survive no more failures than one node less would."
         "Unless a node is joining, add one with `insid init --from`, or run `insic cluster remove NODE`."
@@ -112,7 +112,7 @@ findings! {
         "Bring lost files back. Against gaps, raise `backup_backlog_bytes_max`."
     RestoreImpossible "restore_impossible" Warning
         "`insic keys restore` fails while this node leads."
-        "Set `backup_identity_file`, and let the node read the destination."
+        "Let the node read the destination: check its credentials, and `backup_identity_file`."
     RestoreStuck "restore_stuck" Error
         "The tenant is not restored."
         "Finish the upgrade, and run `insic keys restore` again."
