@@ -45,3 +45,17 @@ prints '' sed -n '/has failed$/p' <(step 2)
 eventually step 3
 eventually prints paid redis db1 6379 get order
 eventually step 4
+
+echo "A changed file reaches its host."
+echo '# changed' >>site/node1/insid.toml
+step 6
+prints '# changed' ssh db1 'tail -n 1 /etc/insidb/insid.toml'
+eventually step 4
+
+echo "The bucket and the working directory replace all disks."
+eventually prints '*Restored 1 key*' eval 'step 5 2>&1'
+for n in 1 2 3; do ssh db$n 'systemctl stop insid && rm -r /var/lib/insidb'; done
+step 7
+prints '' sed -n '/has failed$/p' <(step 2)
+eventually prints paid redis db3 6379 get order
+eventually step 4
