@@ -254,7 +254,22 @@ fn a_held_upgrade_is_taken_back_under_traffic_with_its_archive_and_a_rebuilt_nod
             traffic.await_writes(100);
         }
     };
-    roll(&mut cluster, This, &format!("feature_level_max = {level}\nmemory = '1GiB'"));
+    let hold = format!("feature_level_max = {level}\nmemory = '1GiB'");
+    if level < LEVEL - 1 {
+        // An older release's level cannot be held. The refusal leaves the node's directory to that release.
+        cluster.stop(0);
+        cluster.program = This.program();
+        cluster.replace_settings(&hold);
+        cluster.spawn(0);
+        assert_eq!(cluster.await_end(0), Some(2));
+        assert!(cluster.log_text(0).contains("to hold the level of the release before"));
+        cluster.program = Earlier.program();
+        cluster.replace_settings("");
+        cluster.restart(0);
+        traffic.end_and_check(&mut cluster);
+        return;
+    }
+    roll(&mut cluster, This, &hold);
     let (shop, _) = cluster.create_key(0, "shop");
     cluster.set_until_done(0, &shop, "/vs", "k", "during the trial");
     let at = cluster.position("shop");
