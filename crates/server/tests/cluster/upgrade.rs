@@ -260,6 +260,7 @@ fn a_held_upgrade_is_taken_back_under_traffic_with_its_archive_and_a_rebuilt_nod
         cluster.stop(0);
         cluster.program = This.program();
         cluster.replace_settings(&hold);
+        cluster.configure(0);
         cluster.spawn(0);
         assert_eq!(cluster.await_end(0), Some(2));
         assert!(cluster.log_text(0).contains("to hold the level of the release before"));
