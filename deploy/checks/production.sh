@@ -46,16 +46,22 @@ eventually step 3
 eventually prints paid redis db1 6379 get order
 eventually step 4
 
-echo "A changed file reaches its host."
-echo '# changed' >>site/node1/insid.toml
+echo "A changed file reaches its host, unless it has a mistake."
+echo 'changed = 1' >>site/node1/insid.toml
+fails_with 'there is no setting' step 6
+sed -i '$c # changed' site/node1/insid.toml
 step 6
 prints '# changed' ssh db1 'tail -n 1 /etc/insidb/insid.toml'
 eventually step 4
 
-echo "The bucket and the working directory replace all disks."
+echo "The bucket and the working directory replace all disks, also if the restore is repeated."
 eventually prints '*Restored 1 key*' eval 'step 5 2>&1'
 for n in 1 2 3; do ssh db$n 'systemctl stop insid && rm -r /var/lib/insidb'; done
-step 7
+ssh db1 'mkdir /var/lib/insidb'
+fails_with 'File exists' step 7
+ssh db1 'apt-get purge -y insidb; rm -r /var/lib/insidb'
+prints '*Restored 1 key*' step 7
+fails_with 'File exists' step 7
 prints '' sed -n '/has failed$/p' <(step 2)
 eventually prints paid redis db3 6379 get order
 eventually step 4
