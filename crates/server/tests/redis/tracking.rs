@@ -140,6 +140,16 @@ fn blocking_reads_expiring_fields_and_each_flush_reach_an_alias_over_resp2() {
     let [mut listener, mut client, mut writer] = [&alias, &alias, &key].map(|key| Redis::login(&server, key));
     let id = listener.pipeline(&["CLIENT ID", "SUBSCRIBE __redis__:invalidate"]).remove(0);
     assert_eq!(client.pipeline(&[format!("CLIENT TRACKING ON REDIRECT {id}")]), ["OK"]);
+
+    // A key that is invalidated during the wait is tracked again. Another key ends the wait, because that change may reach
+    // the relay after the read, and then ends the tracking of its key.
+    client.send(b"XREAD BLOCK 0 STREAMS web/x web/wakes 1 0\r\n");
+    wait_for("the wait", || writer.ask(&["INFO", "clients"]).contains("blocked_clients:1").then_some(()));
+    writer.pipeline(&["XADD web/x 1 f v"]);
+    assert_eq!(listener.read().unwrap(), "[message __redis__:invalidate [web/x]]");
+    writer.pipeline(&["XADD web/wakes 1 f v"]);
+    assert!(client.read().unwrap().contains("1-0"));
+
     // Returns whether the listener has got a message before the invalidation of a key that is changed now.
     let mut has_heard = |client: &mut Redis, writer: &mut Redis, keys: &str| {
         client.ask(&["GET", "web/last"]);
@@ -148,11 +158,7 @@ fn blocking_reads_expiring_fields_and_each_flush_reach_an_alias_over_resp2() {
         heard.contains(&format!("[message __redis__:invalidate {keys}]"))
     };
 
-    client.send(b"XREAD BLOCK 0 STREAMS web/x 0\r\n");
-    wait_for("the wait", || writer.ask(&["INFO", "clients"]).contains("blocked_clients:1").then_some(()));
-    writer.pipeline(&["XADD web/x 1 f v"]);
-    assert!(client.read().unwrap().contains("1-0"));
-    has_heard(&mut client, &mut writer, "");
+    assert!(has_heard(&mut client, &mut writer, "[web/wakes]"));
     writer.pipeline(&["XADD web/x 2 f v"]);
     assert!(has_heard(&mut client, &mut writer, "[web/x]"));
 
