@@ -1,8 +1,10 @@
 //! Transfers leadership to another voter.
 //!
-//! 1. The leader gives up its lease, and tells the target to campaign.
-//! 2. The target campaigns once, in the next term, and flags its vote requests as a transfer.
-//! 3. A voter that follows the transferring leader grants such a request despite its lease promise. Any other voter
+//! 1. The leader waits for the target to sync the log, and serves meanwhile. After the next step, openraft allows the target
+//!    only one election timeout for that, and then starts an ordinary election.
+//! 2. The leader gives up its lease, and tells the target to campaign.
+//! 3. The target campaigns once, in the next term, and flags its vote requests as a transfer.
+//! 4. A voter that follows the transferring leader grants such a request despite its lease promise. Any other voter
 //!    treats it as an ordinary request.
 //!
 //! The request does not name the transferring leader. A term has only one leader, so it must be the leader of the term
@@ -11,8 +13,9 @@
 
 use std::{cmp::Reverse, time::Duration};
 
-use openraft::RaftMetrics;
+use openraft::{LogIdOptionExt as _, RaftMetrics, async_runtime::watch::WatchReceiver as _};
 use storage::Engine;
+use tokio::time::Instant;
 
 use crate::{
     Error,
@@ -31,10 +34,23 @@ impl<E: Engine> Group<E> {
         if !status.is_leader {
             return Err(Error::NotLeader(status.leader));
         }
+        let began = Instant::now();
+        self.await_log_at(to, wait_max / 2).await;
         self.raft().trigger().transfer_leader(to).await.map_err(|_| Error::Stopped)?;
         let taken = |metrics: &RaftMetrics<TypeConfig>| metrics.current_leader.is_some_and(|leader| leader == to);
-        let wait = self.raft().wait(Some(wait_max)).metrics(taken, "the leadership to be taken over").await;
-        wait.map(drop).map_err(|_| Error::NoQuorum)
+        let wait = self.raft().wait(Some(wait_max.saturating_sub(began.elapsed())));
+        wait.metrics(taken, "the leadership to be taken over").await.map(drop).map_err(|_| Error::NoQuorum)
+    }
+
+    /// Waits until `member` has synced the entries that the log has now, or this member replicates to it no more.
+    async fn await_log_at(&self, member: MemberId, wait_max: Duration) {
+        let last = self.raft().metrics().borrow_watched().last_log_index;
+        let has_log = |metrics: &RaftMetrics<TypeConfig>| {
+            let matched = metrics.replication.as_ref().and_then(|all| all.get(&member));
+            matched.is_none_or(|matched| matched.index() >= last)
+        };
+        // A timeout is no failure: the member may have the entries, with only its acknowledgement missing.
+        drop(self.raft().wait(Some(wait_max)).metrics(has_log, "the successor to catch up").await);
     }
 
     /// Prepares a graceful shutdown. A leader transfers leadership to the voter with the longest log, if there is one.

@@ -97,6 +97,8 @@ enum Command {
     Doctor(String),
     /// Prints the nodes that lead the Value Store and the Cache.
     Leaders,
+    /// Asks once for a node to lead both stores, and does not wait for the response.
+    Transfer(String),
     /// Prints whether the destination has got plain or encrypted files since the last time, and whether it has lost any.
     Files,
     /// Pauses a node's process. Its connections stay open.
@@ -246,6 +248,7 @@ impl goldenscript::Runner for Runner<'_> {
             Command::Leaders => {
                 return Ok(operator::leaders(self.world).map(|it| it.map_or("none", |it| NODES[it])).join(", "));
             }
+            Command::Transfer(node) => operator::transfer(self.world, place(node)?),
             Command::Files => return Ok(self.operator.changed_files()),
             Command::Restore => self.restore()?,
             Command::Send(line) => {
@@ -277,14 +280,9 @@ impl Runner<'_> {
         world.await_all_serving("the cluster to serve again")?;
         let leads =
             |app: &Embedded| matches!(app.group_states(), (values, Some(cache)) if values.is_leader && cache.is_leader);
-        let transfer = json!({"node": format!("{:016x}", world.hosts[0].node())});
         for _ in 0..RECOVERY_MS / 500 {
             if world.hosts[0].look(leads) != Some(true) {
-                world.clients.administer(
-                    world.now_ns,
-                    0,
-                    (Method::POST, path::CLUSTER_TRANSFER, Some(transfer.clone())),
-                );
+                operator::transfer(world, 0);
             } else if world.all_vote() {
                 world.net.admit_candidates(vec![0]);
                 return Ok(());

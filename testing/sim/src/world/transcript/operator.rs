@@ -4,6 +4,7 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use api::path;
 use axum::http::Method;
+use serde_json::json;
 
 use crate::{destination::Shelf, host::USUAL, invariants::Violation, network::Place, world::World};
 
@@ -46,6 +47,11 @@ pub(super) fn findings(world: &mut World, place: Place) -> Result<String, Violat
     let status = world.insist(place, None, (Method::GET, path::CLUSTER_STATUS, None))?;
     let names = status["attention"].as_array().into_iter().flatten().filter_map(|it| it["name"].as_str());
     Ok(format!("findings: {:?}", BTreeSet::from_iter(names.filter(|name| !UNSIMULATED.contains(name)))))
+}
+
+pub(super) fn transfer(world: &mut World, to: Place) {
+    let target = json!({"node": format!("{:016x}", world.hosts[to].node())});
+    world.clients.administer(world.now_ns, to, (Method::POST, path::CLUSTER_TRANSFER, Some(target)));
 }
 
 /// The leaders of the Value Store and of the Cache.
