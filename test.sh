@@ -64,6 +64,10 @@ long_runs='package(insidb-sim) & test(/^seeds::/)
     | package(insidb-server) & binary(cluster) & test(/^(watch|watch_clients|moves)::/)'
 # It repeats seeds_from_1000 with other seeds, so it is left to the release check.
 repeats='package(insidb-sim) & test(=seeds::seeds_from_2000)'
+# These only compute. Tests that compare exact output are left out: a simulated thread that is starved for half a second changes the run.
+seeds='package(insidb-sim) & test(/^(seeds|half_cut)::/) & not test(=seeds::a_seed_is_a_run)'
+# The test programs that run longest. `rest` builds them first, and the others while these run.
+first_programs=(cluster commands costs faults http redis simulator soak)
 # The tests that an earlier stage has run.
 tested='none()'
 
@@ -71,12 +75,13 @@ has_nextest() {
     cargo nextest --version >/dev/null 2>&1
 }
 
-# Runs the tests of a filter, each with a process and a time limit of its own. It does not call on cargo to build, which would
-# wait for the linters. .config/nextest.toml gives each core two slots.
+# run_tests FILTER [PROFILE SLOTS]: gives each test a process and a time limit of its own. It does not call on cargo to build,
+# which would wait for the linters. .config/nextest.toml gives each core two slots.
 run_tests() {
-    cargo nextest run --binaries-metadata "$target/test-programs.json" --test-threads $((2 * $(nproc))) \
+    local profile=${2:-default} slots=${3:-$((2 * $(nproc)))}
+    cargo nextest run --binaries-metadata "$target/test-programs.json" --profile "$profile" --test-threads "$slots" \
         --no-tests fail --filterset "($1) - ($repeats) - ($tested)"
-    if command -v python3 >/dev/null; then .ci/slowest.py target/nextest/default/junit.xml; fi
+    if command -v python3 >/dev/null; then .ci/slowest.py "target/nextest/$profile/junit.xml"; fi
 }
 
 clients=crates/server/tests/redis/clients
@@ -201,22 +206,38 @@ build_programs() {
     cargo build --workspace --bins --examples --locked
 }
 
+# build_tests TARGETS...: takes cargo's options that select targets.
 build_tests() {
-    cargo test --workspace --tests --locked --no-run --timings
+    cargo test --workspace "$@" --locked --no-run --timings
     build_programs
     if has_nextest; then
-        cargo nextest list --workspace --tests --locked --list-type binaries-only --message-format json >"$target/test-programs.json"
+        cargo nextest list --workspace "$@" --locked --list-type binaries-only --message-format json >"$target/test-programs.new"
+        # A step in the foreground may be reading the list.
+        mv "$target"/test-programs.{new,json}
     fi
+}
+
+build_others_and_lint() {
+    yield_processor
+    step build-others build_tests --tests
+    lint
+}
+
+# Runs one test at a time. The priority is low but not idle, so that the simulated threads do not starve.
+simulate() {
+    local job=$BASHPID
+    renice -n 10 -p $job >/dev/null || true
+    step seeds run_tests "$seeds" background 1
 }
 
 installs() {
     step installs install_tools
 }
 
-# The installs mostly wait for downloads, so they run beside the build.
+# prepare TARGETS...: the installs mostly wait for downloads, so they run beside the build.
 prepare() {
     beside installs
-    step build build_tests
+    step build build_tests "$@"
     await installs
     if [ -z "${INSIDB_VALKEY:-}" ] && [ -x "$target/valkey/bin/valkey-server" ]; then
         INSIDB_VALKEY=$(realpath "$target/valkey/bin/valkey-server")
@@ -233,14 +254,19 @@ count_instructions() {
     fi
 }
 
-# Leaves `lint` running.
-gate() {
-    cargo fmt --all --check
-    beside lint
-    if has_nextest; then step tests run_tests "not ($long_runs)"; else step tests cargo test --workspace --tests --locked; fi
+check_programs() {
     # What the workflow runs on macOS.
     step smoke testing/smoke.sh "$target/debug"
     step instructions count_instructions
+}
+
+gate() {
+    prepare --tests
+    cargo fmt --all --check
+    beside lint
+    if has_nextest; then step tests run_tests "not ($long_runs)"; else step tests cargo test --workspace --tests --locked; fi
+    check_programs
+    await lint
 }
 
 # The console, the clients for TypeScript and Python, and the OpenAPI description, against the programs that the gate has built.
@@ -262,14 +288,28 @@ web_and_deploy() {
 }
 
 rest() {
-    prepare
+    if ! has_nextest; then
+        gate
+        web_and_deploy
+        return
+    fi
+    local names="${first_programs[*]}"
+    local first="kind(test) & binary(/^(${names// /|})$/)"
+    prepare "${first_programs[@]/#/--test=}"
     tested=$(core_filterset)
-    gate
+    cargo fmt --all --check
+    beside build_others_and_lint
+    beside simulate
+    step first-tests run_tests "($first) - ($long_runs) - ($seeds)"
+    check_programs
+    # The next steps would leave the seeds too little processor time.
+    await simulate
     # These spend much of their time waiting, and so do the long runs.
     beside web_and_deploy
-    if has_nextest; then step long run_tests "$long_runs"; fi
+    step long run_tests "($first) & ($long_runs) - ($seeds)"
     await web_and_deploy
-    await lint
+    await build_others_and_lint
+    step other-tests run_tests "not ($first)"
 }
 
 case $stage in
@@ -278,16 +318,13 @@ core)
     farewell=' Run ./test.sh rest for the linters and all other tests.'
     ;;
 rest | rest-and-deploy) rest ;;
-build) prepare ;;
+build) prepare --tests ;;
+build-first) prepare "${first_programs[@]/#/--test=}" ;;
 quick) quick "${@:2}" ;;
-gate)
-    prepare
-    gate
-    await lint
-    ;;
+gate) gate ;;
 long)
     has_nextest || { echo "test.sh: the long runs alone need cargo-nextest; without it the gate includes them" >&2; exit 2; }
-    prepare
+    prepare --tests
     step long run_tests "$long_runs"
     ;;
 web)
@@ -298,7 +335,7 @@ all)
     core
     rest
     ;;
-*) echo "usage: ./test.sh [core | rest | all | quick [CRATE...] | gate | long | web | build | rest-and-deploy]" >&2; exit 2 ;;
+*) echo "usage: ./test.sh [core | rest | all | quick [CRATE...] | gate | long | web | build | build-first | rest-and-deploy]" >&2; exit 2 ;;
 esac
 trap - EXIT
 clean_up
