@@ -3,6 +3,7 @@
 
 mod commands;
 mod data;
+mod password;
 mod peers;
 mod replay;
 mod requests;

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Runs every kind of write through a cluster of a release, and stores what later versions are tested against.
 
-Needs root, age, and a release with feature level 8 or later. Run write.py first: it makes the folder. README.md describes
+Needs root, age, and a release with feature level 9 or later. Run write.py first: it makes the folder. README.md describes
 the files.
 """
 
@@ -15,9 +15,11 @@ import uuid
 from pathlib import Path
 from typing import Any
 
+import record_applications
 import record_collections
 import record_history
 import record_moves
+import record_password
 import record_peers
 import record_streams
 import record_tenants
@@ -334,9 +336,10 @@ def record(cluster: Cluster, other: Cluster, folder: Path) -> None:
     secrets = record_tenants.declare(cluster, folder)
     requests, later = run(cluster, other)
     declared, later_declared = record_tenants.run(cluster, secrets)
+    patient, later_patient = record_applications.run(cluster)
     restored, later_restored, moments = record_history.run(cluster)
-    later += later_declared + later_restored
-    exchanges = [exchange(cluster, request) for request in requests + declared + restored]
+    later += later_declared + later_patient + later_restored
+    exchanges = [exchange(cluster, request) for request in requests + declared + patient + restored]
     brief = cluster.tenant("brief")
     cluster.expect(200, Request(brief, "/vs", {"key": "brief", "value": "v", "ttl_ms": BRIEF_TTL_MS}))
     # The backup follows at once, so it usually finds the rows of these collections and keys before they are reaped.
@@ -379,6 +382,9 @@ def main() -> None:
         stack.callback(cluster.kill)
         stack.callback(other.kill)
         record(cluster, other, folder)
+        stored = record_password.run(cluster.insid, Path(home, "password"))
+        pack(Path(home, "password"), folder / "password.tar.gz")
+        (folder / "password.json").write_text(json.dumps(stored, indent=1) + "\n")
 
 
 if __name__ == "__main__":

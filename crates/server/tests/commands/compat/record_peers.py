@@ -9,7 +9,7 @@ from record_cluster import ROOT, Cluster, Redis, Request, wait_for
 # The variants of `Ask` and `Told`, in the order of their encoding.
 VARIANTS = {
     "Ask": "Identify Join Change Status Renew Barrier AwaitApplied HashAt TransferCache Shares Handshake Process Time "
-    "FeatureLevel PinLevel Program Execute Watched Report Presence",
+    "FeatureLevel PinLevel Program Execute Watched Report Presence WatchedPrefixes AllowedLevel Prefer",
     "Told": "Identity Done NotLeader Refused Status Renewed Unknown Applied InForce Hash Shares Condemned Handshake "
     "Process Time FeatureLevel Program Executed Report Presence",
 }
@@ -18,9 +18,10 @@ FORWARDED = {"Question": 4, "Answer": 3}
 # The variants of the opaque contents of these questions. Since feature level 7, times follow `Requests` and `Stats`.
 # Since level 8, further parts may follow the times of `Requests`.
 CONTENTS = {
-    "Ask::Execute": ["ExtendedRequests", "Census"],
+    "Ask::Execute": ["ExtendedRequests", "Census", "Invalidate"],
     "Ask::Report": [
         "TimedStats", "Health", "Listeners", "Warnings", "Activity", "Endpoints", "TurnedAway", "OpenPorts", "Archive",
+        "Checkup", "Clock",
     ],
 }  # fmt: skip
 # The labels of those contents, and of the contents of the answers.

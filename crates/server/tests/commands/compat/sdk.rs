@@ -1,5 +1,5 @@
 //! The Rust SDK's public interface. These modules use all that commit b9c4c64 offered. `a0312c3`, `r944e4c7`,
-//! `r656d023` and `d26d81f` use what those commits added. They change only when the SDK may break its callers.
+//! `r656d023`, `d26d81f` and `r8da595f` use what those commits added. They change only when the SDK may break its callers.
 
 mod a0312c3;
 mod bodies;
@@ -8,6 +8,7 @@ mod codes;
 mod d26d81f;
 mod errors;
 mod r656d023;
+mod r8da595f;
 mod r944e4c7;
 mod shapes;
 
@@ -23,6 +24,7 @@ fn what_callers_construct_and_match_stays() {
     r944e4c7::bodies::check();
     r656d023::bodies::check();
     d26d81f::bodies::check();
+    r8da595f::check_bodies();
 }
 
 #[test]
@@ -36,4 +38,5 @@ fn every_call_of_the_sdk_is_served() {
     runtime.block_on(r944e4c7::calls::check(&public, &private, &server.root_key)).unwrap();
     runtime.block_on(r656d023::calls::check(&public, &private, &server.root_key)).unwrap();
     runtime.block_on(d26d81f::calls::check(&public, &private, &server.root_key)).unwrap();
+    runtime.block_on(r8da595f::check_calls(&public, &private, &server.root_key)).unwrap();
 }
