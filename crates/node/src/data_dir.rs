@@ -245,9 +245,9 @@ mod tests {
     fn a_later_format_is_refused_with_both_numbers() {
         let dir = tempfile::tempdir().unwrap();
         fresh(dir.path()).unwrap();
-        std::fs::write(dir.path().join(IDENTITY), br#"{"format":14,"something":"new"}"#).unwrap();
+        std::fs::write(dir.path().join(IDENTITY), br#"{"format":15,"something":"new"}"#).unwrap();
         let refusal = DataDir::open(dir.path()).unwrap_err().to_string();
-        assert!(refusal.contains("has format 14; this program reads formats 2 to 13"), "{refusal}");
+        assert!(refusal.contains("has format 15; this program reads formats 2 to 14"), "{refusal}");
     }
 
     #[test]
@@ -261,7 +261,8 @@ mod tests {
         let json = std::fs::read(dir.path().join(IDENTITY)).unwrap();
         assert_eq!(serde_json::from_slice::<FormatOnly>(&json).unwrap().format, FORMAT_DURING_UPGRADE);
         assert_eq!(DataDir::open(dir.path()).unwrap().identity(), identity);
-        for (level, format) in [(5, 9), (6, 10), (7, 11), (8, 12), (state::feature::FEATURE_LEVEL, FORMAT), (5, FORMAT)]
+        for (level, format) in
+            [(5, 9), (6, 10), (7, 11), (8, 12), (9, 13), (state::feature::FEATURE_LEVEL, FORMAT), (5, FORMAT)]
         {
             DataDir::open(dir.path()).unwrap().format().raise(level).unwrap();
             assert_eq!(DataDir::open(dir.path()).unwrap().identity(), Identity { format, ..former });

@@ -6,7 +6,7 @@
 /// The level of a new state: the commands of the first release.
 pub const FIRST_LEVEL: u32 = 1;
 /// The highest level that this release supports.
-pub const FEATURE_LEVEL: u32 = 9;
+pub const FEATURE_LEVEL: u32 = 10;
 
 macro_rules! features {
     ($($level:literal $name:ident $meaning:literal)*) => {
@@ -77,4 +77,5 @@ features! {
     9 Scripts          "The Value Store keeps the tenants' scripts."
     9 Redirects        "Invalidations go to a connection on another node, and a transaction announces its flush."
     9 Declarations     "The Value Store keeps each node's settings."
+    10 PooledMemory    "The Cache and single values may be larger than a node of level 9 could hold in the same budget."
 }

@@ -12,6 +12,8 @@ use super::{Config, OnFollowerWrite};
 pub(crate) type Fault = (&'static str, String);
 
 const MIB: u64 = 1 << 20;
+/// The lowest feature level that `feature_level_max` can hold.
+const HELD_LEVEL_MIN: u32 = 8;
 
 impl Config {
     /// Checks all ranges and dependencies.
@@ -30,10 +32,10 @@ impl Config {
             .iter()
             .try_for_each(|origin| http::cors::check(origin))
             .map_err(|error| ("cors_origins", error))?;
-        if ![0, FEATURE_LEVEL - 1, FEATURE_LEVEL].contains(&self.feature_level_max) {
+        if !matches!(self.feature_level_max, 0 | HELD_LEVEL_MIN..=FEATURE_LEVEL) {
             return Err((
                 "feature_level_max",
-                format!("it must be {} to hold the level of the release before, or 0", FEATURE_LEVEL - 1),
+                format!("it must be {HELD_LEVEL_MIN} to {FEATURE_LEVEL} to hold the level of a release, or 0"),
             ));
         }
         if !matches!(self.attention_exit_code, 1 | 3..=125) {

@@ -2,6 +2,7 @@
 //!
 //! That release may have a lower feature level than this one, or the same. Only a raised level keeps it from coming back.
 
+mod budget;
 mod evicting_load;
 mod hash_watch;
 mod leaderboard;
@@ -31,6 +32,8 @@ const LEVEL: u64 = state::feature::FEATURE_LEVEL as u64;
 const STREAMS_LEVEL: u64 = 7;
 /// The feature level of the archive and of restores.
 const HISTORY_LEVEL: u64 = 8;
+/// The lowest feature level that `feature_level_max` can hold.
+const HELD_LEVEL_MIN: u64 = 8;
 
 #[derive(Clone, Copy)]
 enum Release {
@@ -255,7 +258,7 @@ fn a_held_upgrade_is_taken_back_under_traffic_with_its_archive_and_a_rebuilt_nod
         }
     };
     let hold = format!("feature_level_max = {level}\nmemory = '1GiB'");
-    if level < LEVEL - 1 {
+    if level < HELD_LEVEL_MIN {
         // An older release's level cannot be held. The refusal leaves the node's directory to that release.
         cluster.stop(0);
         cluster.program = This.program();
@@ -263,7 +266,7 @@ fn a_held_upgrade_is_taken_back_under_traffic_with_its_archive_and_a_rebuilt_nod
         cluster.configure(0);
         cluster.spawn(0);
         assert_eq!(cluster.await_end(0), Some(2));
-        assert!(cluster.log_text(0).contains("to hold the level of the release before"));
+        assert!(cluster.log_text(0).contains("to hold the level of a release"));
         cluster.program = Earlier.program();
         cluster.replace_settings("");
         cluster.restart(0);
@@ -330,7 +333,8 @@ impl Upgrade {
         let for_redis = cluster.admin(0, "POST", "/admin/limits/set", &for_redis);
         let aliases = cluster.client(0, key).get("/rights").json()["aliases"].take();
         let renamed = aliases[0].get("alias_uuid").map(|alias| {
-            let body = json!({"key_uuid": "tenant", "alias_uuid": alias, "name": "renamed", "rights": {"read": [""]}});
+            let name = format!("renamed-{}", aliases.as_array().unwrap().len());
+            let body = json!({"key_uuid": "tenant", "alias_uuid": alias, "name": name, "rights": {"read": [""]}});
             (cluster.admin(0, "POST", "/admin/alias/declare", &body.to_string()), 9)
         });
         for (answer, needed_level) in

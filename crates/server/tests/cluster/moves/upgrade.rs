@@ -102,7 +102,17 @@ fn a_move_with_the_release_before_names_what_it_cannot_carry_of_a_record() {
     };
     let mut pair = start();
     let level = pair.clusters[TARGET].root(0).get("/ping").json()["feature_level"].as_u64().unwrap() as u32;
-    pair.create_odd(SOURCE, u32::MAX);
+    let back = ["keys", "move", "shop", "--to", "source"];
+    let record = pair.create_odd(SOURCE, u32::MAX);
+    // From level 9 on, a move carries the whole record.
+    if level >= 9 {
+        assert!(!pair.succeed("shop", &[]).contains("warning"));
+        assert_eq!(pair.record(TARGET, "shop"), record);
+        pair.insic_at(SOURCE, &["keys", "delete", "shop", "--if-moved"], 0);
+        pair.insic_at(TARGET, &back, 0);
+        assert_eq!(pair.record(SOURCE, "shop"), record);
+        return;
+    }
     pair.is_refused(&secret(1));
     // The releases before level 8 have no labels, and cannot take this tenant's databases.
     if level < 8 {
@@ -120,7 +130,6 @@ fn a_move_with_the_release_before_names_what_it_cannot_carry_of_a_record() {
     assert!(pair.insic_at(TARGET, &["limits", "set", "shop", "--scripts", "false"], 2).contains("nothing was done"));
     assert!(pair.apply(TARGET, &(entry("new", 5) + "scripts = false"), 2).contains("nothing was changed"));
 
-    let back = ["keys", "move", "shop", "--to", "source"];
     let mut pair = start();
     let record = pair.create_odd(TARGET, level);
     assert!(pair.insic_at(TARGET, &back, 0).contains("cannot carry the tenant's label"));
