@@ -104,6 +104,22 @@ function membership(member, isReachable) {
   return [span("hint", isReachable && member.lag === 0 ? "no lag" : "lag unknown"), " ", role];
 }
 
+/** @type {(health?: Health) => [string, Child][]} */
+function memory(health) {
+  if (!health?.memory) return [];
+  const { used, limits } = health.memory;
+  /** @type {(size?: number, limit?: number) => string} */
+  const share = (size = 0, limit = 0) => (limit ? `${bytes(size)} of ${bytes(limit)}` : bytes(size));
+  const total = Object.values(used).reduce((sum, size) => sum + size, 0);
+  return [
+    ["Memory", share(total, limits.budget)],
+    ["Cached data", share(used.cache, limits.cache)],
+    ["Disk buffers", share((used.blocks ?? 0) + (used.dirty_rows ?? 0))],
+    ["Requests", share(used.requests)],
+    ["Largest value", limits.value ? bytes(limits.value) : "–"],
+  ];
+}
+
 /** @param {Health} [health] */
 function disk(health) {
   const [free, size] = [health?.disk_free_bytes, health?.disk_size_bytes];
@@ -148,6 +164,7 @@ function nodeCard(status, node) {
       ["Value Store", membership(node.values, node.reachable)],
       ["Cache", membership(node.cache, node.reachable)],
       ["Free disk", disk(health)],
+      ...memory(health),
       [
         "Version",
         [status.outdated_nodes.includes(node.node) && badge("Outdated", "warning"), " ", node.version ?? "–"],

@@ -152,6 +152,9 @@ findings! {
     QuotasBeyondCache "quotas_beyond_cache" Warning
         "Tenants within their quotas can be refused."
         "Raise `memory` or `cache_bytes_max`, or run `insic limits set NAME --bytes-in-memory SIZE`."
+    ValuesBeyondMemory "values_beyond_memory" Warning
+        "Commands on these values can be refused."
+        "Raise `memory` on the smallest node, or delete the values."
     LimitsBeyondMemory "limits_beyond_memory" Unfit
         "Tenants within their limits can make the system kill the node."
         "Set `memory = \"auto\"`, and restart the node."

@@ -1,5 +1,7 @@
 //! The responses about reloads, backups, upgrades and health.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -57,6 +59,19 @@ answer! {
         disk_size_bytes: Option<u64>,
         /// Its TLS certificates.
         certificates: Vec<Certificate>,
+    } added {
+        /// Its memory; `null` for a node of release 0.6 or earlier.
+        memory: Option<NodeMemory>,
+    }
+}
+
+response! {
+    /// The memory of one node, and the limits that follow from the smallest `memory` in its cluster. All sizes are in bytes.
+    NodeMemory {
+        /// What its memory is used for: `cache`, `blocks`, `dirty_rows`, `requests` and `other`.
+        used: BTreeMap<String, u64>,
+        /// Those of these limits that it has: `budget`, `cache` (with overhead), `cache_data` (keys and values), `value` and `command`.
+        limits: BTreeMap<String, u64>,
     }
 }
 

@@ -221,7 +221,7 @@ impl Archiver<'_> {
     async fn entries(&self, first: u64, last: u64) -> anyhow::Result<Vec<Entry>> {
         let (Keeper { values, log, .. }, mut entries, mut bytes) = (self.keeper, Vec::<Entry>::new(), 0);
         let mut next = first;
-        while next <= last && bytes < BYTES_MAX {
+        while next <= last && bytes < BYTES_MAX.min(self.keeper.scratch.buffer_bytes) {
             let read = values.applied_entries(log, next).await.context("cannot read the log")?;
             let Some(read) = read.filter(|read| !read.is_empty()) else { break };
             for entry in read.into_iter().take_while(|entry| entry.position.index <= last) {

@@ -26,7 +26,7 @@ const KEPT_FREE_BYTES: u64 = 128 << 20;
 /// The bytes that a key takes beside its name and value.
 const KEY_OVERHEAD_BYTES: u64 = 64;
 /// The scratch store is written to its disk when so much of it waits in memory.
-const DIRTY_BYTES_MAX: u64 = 32 << 20;
+const DIRTY_BYTES_MAX: u64 = 8 << 20;
 
 /// Why an attempt has ended early.
 pub(crate) enum Stop {

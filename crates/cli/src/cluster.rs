@@ -131,6 +131,14 @@ fn print(status: &ClusterStatus, out: &mut Output) -> std::io::Result<()> {
             history.lag_ms / 1_000
         ))?;
     }
+    for health in &status.health {
+        if let Some(memory) = health.memory.as_ref().filter(|it| it.limits.contains_key("budget")) {
+            let [used, limits] = [&memory.used, &memory.limits].map(|sizes| {
+                Vec::from_iter(sizes.iter().map(|(name, bytes)| format!("{name} {}", bytes >> 20))).join(", ")
+            });
+            out.remark(&format!("memory of {} in MiB: {used}; limits: {limits}", health.node))?;
+        }
+    }
     for node in cluster.nodes.iter().filter(|node| status.outdated_nodes.contains(&node.node)) {
         let version = node.version.as_deref().unwrap_or("unknown");
         out.remark(&format!("node {} still runs the old program, version {version}", node.node))?;

@@ -55,8 +55,13 @@ pub enum ErrorKind {
     Stopped,
     /// As [`ErrorKind::Stopped`], for too many members of a collection. A trim can then go in portions.
     TooManyMembers,
-    /// The node cannot reserve the transaction's memory now. It has no effect.
+    /// The transaction cannot run now, and has no effect.
     Overloaded,
+    /// As [`ErrorKind::Overloaded`], for want of memory. The node tries it again.
+    LacksMemory {
+        /// Whether it is the node's budget that is used up, and not the limit on memory for computing.
+        is_budget: bool,
+    },
     /// The caller's API key has ended while the transaction ran. It has no effect.
     NoAuth,
     /// The store is damaged, or the node has a bug. The text is meant for the node's log.
@@ -72,6 +77,7 @@ impl ErrorKind {
             | Self::Unsupported
             | Self::Probe
             | Self::Stopped
+            | Self::LacksMemory { .. }
             | Self::TooManyMembers
             | Self::Overloaded
             | Self::Fault => "ERR",
@@ -206,8 +212,8 @@ impl Error {
 
     /// Whether the command has failed without a change, so that its transaction is intact and a script can catch the error.
     pub fn fails_alone(&self) -> bool {
-        use ErrorKind::{Fault, NoAuth, Overloaded, Stopped, TooManyMembers};
-        !matches!(self.kind, Stopped | TooManyMembers | Overloaded | NoAuth | Fault)
+        use ErrorKind::{Fault, LacksMemory, NoAuth, Overloaded, Stopped, TooManyMembers};
+        !matches!(self.kind, Stopped | TooManyMembers | Overloaded | LacksMemory { .. } | NoAuth | Fault)
     }
 
     /// Whether Redis would have executed the command. No client expects such an error, so it undoes the whole `EXEC`, and a
@@ -261,8 +267,6 @@ pub enum Abort {
     OtherStore,
     /// It has turned out to be long, and its client does not wait long enough for that.
     NeedsTime,
-    /// Its script needs a larger heap.
-    NeedsMemory,
     /// Its script writes, and was [tried as a read](crate::Work::only_reads).
     Writes,
     /// It would pop an element that a blocked client has waited for.

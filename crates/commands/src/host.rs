@@ -41,6 +41,9 @@ pub trait Host: Sync {
     /// The most connections that a tenant may have to this node.
     fn connections_max(&self, tenant: &Entity) -> u64;
 
+    /// The most bytes of keys and values in the Cache, of all tenants together.
+    fn cache_bytes_max(&self) -> u64;
+
     /// How many nodes have each acknowledged write of a store at least.
     fn quorum(&self, store: Store) -> usize;
     /// A tenant's figures on this node, for `INFO`. Counting the keys that expire may be slow.
@@ -67,8 +70,6 @@ pub struct Caches {
     pub(crate) cursors: Cursors,
     pub(crate) scripts: FairCache<Digest, Source>,
     pub(crate) interpreters: Interpreters,
-    /// The most memory of a script's run. It leaves a part of the tenant's share to the script's commands.
-    pub(crate) run_bytes_max: usize,
     /// Starts at a random number, and counts the draws.
     draws: AtomicU64,
 }
@@ -76,18 +77,16 @@ pub struct Caches {
 impl Caches {
     /// Empty caches, whose size follows from the node's memory for computing. All random numbers follow from `seed`.
     pub fn new(work_bytes_max: usize, seed: u64) -> Self {
-        const COMMANDS_BYTES: usize = 8 << 20;
         const TENANT_SCRIPTS_BYTES_MAX: usize = 32 << 20;
         let tenant_bytes_max = TENANT_SCRIPTS_BYTES_MAX.min(work_bytes_max / 8);
         let scripts = FairCache::new((work_bytes_max / 16).max(tenant_bytes_max), tenant_bytes_max);
         let (cursors, interpreters) = (Cursors::default(), Interpreters::new(work_bytes_max / 8));
-        Self {
-            cursors,
-            scripts,
-            interpreters,
-            run_bytes_max: (work_bytes_max / 2).saturating_sub(COMMANDS_BYTES),
-            draws: seed.into(),
-        }
+        Self { cursors, scripts, interpreters, draws: seed.into() }
+    }
+
+    /// Frees the idle interpreters.
+    pub fn shed(&self) {
+        self.interpreters.clear();
     }
 
     /// A tenant's script.
@@ -173,6 +172,8 @@ pub struct Figures {
     pub evicted_keys: u64,
     /// The bytes that count against the quota of each store.
     pub used_bytes: [u64; 2],
+    /// The memory that its requests have reserved. The root key gets all uses of the node's memory, and its limits.
+    pub memory: Vec<(String, u64)>,
     /// The databases that have keys, in order.
     pub databases: Vec<DatabaseFigures>,
 }

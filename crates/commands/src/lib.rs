@@ -34,7 +34,7 @@ pub use self::{
     step::{Outcome, Part, Step, Watched, trimming},
     transaction::{Answer, Capacity, Context, Effects, Sizes, Transaction, WriteBatch},
     views::{StoreReader, Views},
-    work::{Allowance, BULK_KEYS_MIN, HeapSize, Work, delete_time},
+    work::{Allowance, BULK_KEYS_MIN, Work, delete_time},
 };
 
 mod algebra;

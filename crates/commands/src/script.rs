@@ -2,15 +2,14 @@
 //!
 //! 1. The node that receives a script compiles it, and keeps its source in a cache. An [`Invocation`] has the source and
 //!    the arguments, so the executor can run it on any node.
-//! 2. The crate [`lua`] runs the script in a sandbox, with limits on its instructions, memory and time. Its heap is reserved before it
-//!    starts. So the heap is small at first, and a script that needs more runs again.
+//! 2. The crate [`lua`] runs the script in a sandbox, with limits on its instructions, memory and time. Its heap is reserved as it grows.
 //! 3. The script's commands share one transaction, like those of an `EXEC` (`step/script.rs`). So a script is atomic, and
 //!    only its writes are replicated. If the data that it read has changed by the time of the commit, the script runs again.
 //! 4. If the script raises an error, its earlier writes are committed, as in Redis. If it is stopped at a limit, or fails at
 //!    a bound that only InsiDB has, nothing is written.
 
+use lua::Bounds;
 pub use lua::Digest;
-use lua::{Bounds, Heap};
 use serde::{Deserialize, Serialize};
 use state::{api_keys::Entity, ids::ScopeId, limits::Limit};
 
@@ -107,16 +106,9 @@ impl Source {
     /// If the script does not compile.
     pub fn compile(&self, host: &dyn Host, scope: ScopeId, work: &Work<'_>) -> Result<(), Error> {
         let (caches, (code, _)) = (host.caches(), first_line(self.as_ref())?);
-        let compile = |heap| {
-            work.in_script(heap, || {
-                caches.interpreters.compile(scope.0.as_u128(), bounds(host, work, heap), self.digest(), code)
-            })
-        };
-        match compile(Heap::Small)? {
-            Err(lua::Error::TooLarge) => compile(Heap::full(host.value_bytes_max(), host.caches().run_bytes_max))?,
-            compiled => compiled,
-        }
-        .map_err(refusal)?;
+        let bounds = bounds(host, work, host.value_bytes_max());
+        work.in_script(|| caches.interpreters.compile(scope.0.as_u128(), bounds, self.digest(), code))?
+            .map_err(refusal)?;
         caches.add_script(scope, self);
         Ok(())
     }
@@ -167,12 +159,12 @@ pub(crate) fn first_line(text: &[u8]) -> Result<(&[u8], bool), Error> {
     Ok((&text[end..], is_readonly))
 }
 
-pub(crate) fn bounds(host: &dyn Host, work: &Work<'_>, heap: Heap) -> Bounds {
+pub(crate) fn bounds(host: &dyn Host, work: &Work<'_>, value_bytes_max: usize) -> Bounds {
     Bounds {
         deadline: work.deadline,
         lua_time: work.lua_time(),
         clock: work.clock,
-        heap,
+        heap_bytes: lua::heap_bytes(value_bytes_max),
         redis_version: redis_version(host.feature_level()),
     }
 }
@@ -184,6 +176,8 @@ pub(crate) fn refusal(error: lua::Error) -> Error {
         lua::Error::TooLarge => Error::SCRIPT_TOO_LARGE,
         lua::Error::ReplyTooLarge => Error::SCRIPT_REPLY_TOO_LARGE,
         lua::Error::Refused(text) => Error::too_large(text),
-        lua::Error::Aborted => Error::new(ErrorKind::Fault, "a script was aborted without a reason"),
+        lua::Error::Aborted | lua::Error::LacksMemory => {
+            Error::new(ErrorKind::Fault, "a script was aborted without a reason")
+        }
     }
 }

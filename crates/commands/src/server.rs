@@ -10,7 +10,9 @@ use state::{
 use crate::{
     arguments::{Args, integer, is},
     error::Error,
-    glob, notifications,
+    glob,
+    host::Host,
+    notifications,
     options::Options,
     transaction::Transaction,
 };
@@ -98,7 +100,7 @@ impl Op<'_> {
 }
 
 fn write_settings(patterns: Args<'_>, tx: &Transaction<'_>, reply: &mut dyn Sink) {
-    let Quotas { memory_bytes, policy, .. } = Quotas::of(tx.context.caller);
+    let Quotas { memory_bytes, policy, .. } = Quotas::of(tx.context.caller, tx.context.host);
     let (memory_bytes, value_bytes_max) = (memory_bytes.to_string(), tx.value_bytes_max().to_string());
     let databases = tx.databases().layout().count().to_string();
     let connections_max = tx.context.host.connections_max(&tx.context.caller.entity).to_string();
@@ -133,14 +135,14 @@ struct Quotas {
 }
 
 impl Quotas {
-    fn of(Caller { entity, .. }: &Caller) -> Self {
+    fn of(Caller { entity, .. }: &Caller, host: &dyn Host) -> Self {
         let quota = |bytes| if entity.scope == ScopeId::ROOT { 0 } else { bytes };
         let uses_cache = entity.databases.layout().iter().any(|database| database.store() == Store::Cache);
         let (memory, limit) =
             if uses_cache { (Store::Cache, Limit::BytesInMemory) } else { (Store::Values, Limit::BytesOnDisk) };
         Self {
             memory,
-            memory_bytes: quota(entity.limits[limit]),
+            memory_bytes: quota(entity.limits[limit].min(if uses_cache { host.cache_bytes_max() } else { u64::MAX })),
             disk_bytes: quota(entity.limits[Limit::BytesOnDisk]),
             policy: if uses_cache && entity.limits.evicts() { "allkeys-lru" } else { "noeviction" },
         }

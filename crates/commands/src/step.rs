@@ -228,7 +228,11 @@ impl Part {
             Self::Command(args) | Self::Publish(args, _) | Self::Pop(args, _) | Self::Trim(args, _) => args.split(),
             Self::Script(invocation) => {
                 let (reply, is_error) = script::run(invocation, tx, version)?;
-                out.extend_from_slice(&reply);
+                if out.is_empty() {
+                    *out = reply
+                } else {
+                    out.extend_from_slice(&reply)
+                }
                 return Ok(if is_error { Outcome::Error } else { Outcome::Reply });
             }
             Self::Answered(reply) => {
@@ -285,9 +289,7 @@ fn exec(
             }
             done => _ = done?,
         }
-        if out.len() - start > tx.reply_bytes_max() {
-            return Err(Error::REPLY_TOO_LARGE.into());
-        }
+        tx.check_reply_bytes(out.len() - start)?;
     }
     Ok(Outcome::Reply)
 }

@@ -149,6 +149,10 @@ impl Host for Node {
         1
     }
 
+    fn cache_bytes_max(&self) -> u64 {
+        u64::MAX
+    }
+
     fn quorum(&self, _: Store) -> usize {
         1
     }

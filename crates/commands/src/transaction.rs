@@ -220,7 +220,7 @@ impl<'a> Transaction<'a> {
             }
             Content::Stored(stored) if stored.is_long() => {
                 work.item(stored.content_bytes() as usize)?;
-                *content = match Pages::of(stored) {
+                *content = match Pages::of(stored).filter(|pages| !pages.is_whole()) {
                     Some(pages) => self.join(&pages)?,
                     None => Content::Stored(views.load_value(store, scope, stored.clone())?),
                 };

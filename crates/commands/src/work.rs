@@ -2,14 +2,14 @@
 //! and no other module of this crate reads a clock.
 //!
 //! Work is counted in bytes. After each [`BYTES_PER_CHECK`] the transaction reads the clock, where its node can pause it or move
-//! it to another thread, and asks its [`Allowance`] for the memory that so much work may need.
+//! it to another thread, and asks its [`Allowance`] for the memory that it holds by then.
 
 use std::{
-    cell::Cell,
+    cell::{Cell, OnceCell},
     time::{Duration, Instant},
 };
 
-use lua::{Clock, Heap};
+use lua::Clock;
 use state::bounds::{DELETE_KEY_BYTES_MAX, DELETE_KEYS_MAX};
 use timing::LUA_TIME_MAX;
 
@@ -42,29 +42,13 @@ const ITEM_BYTES: usize = 64;
 const BYTES_PER_CHECK: usize = 8 * 1024;
 /// So many bytes of a pattern are matched in the time of one byte of other work.
 const MATCHED_PER_BYTE: usize = 8;
-/// The memory that a byte of work may need: it is copied, kept in a row or a reply, and that buffer doubles.
-const MEMORY_PER_BYTE: usize = 6;
-/// More work needs no more memory than this, because replies and rows have bounds.
-const MEMORY_BYTES_MAX: usize = 128 << 20;
-const PATIENT_MEMORY_BYTES_MAX: usize = 384 << 20;
 
-/// Grants a running transaction so many bytes of memory in all, or stops it.
+/// Grants a running transaction the memory that it holds now and so many further bytes, or stops it.
 pub type Allowance<'a> = &'a dyn Fn(usize) -> Result<(), Error>;
 
 /// The extra time that a command gets for deleting so many keys atomically.
 pub fn delete_time(keys: usize) -> Duration {
     DELETE_TIME_PER_KEY * keys.min(DELETE_KEYS_MAX) as u32
-}
-
-/// The heaps that a script is tried with, in this order.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum HeapSize {
-    /// Enough for most scripts.
-    Small,
-    /// The limit that follows from the tenant's largest value.
-    Full,
-    /// That of the largest value of any tenant. It takes [patience](Work::patience).
-    Largest,
 }
 
 /// The work of one transaction so far, and its bounds.
@@ -75,8 +59,6 @@ pub struct Work<'a> {
     pub(crate) deadline: Instant,
     /// How long after the deadline other commands are stopped, if the client waits longer than usual.
     overtime: Option<Duration>,
-    /// The heap of scripts. They end with [`Abort::NeedsMemory`] if they need the next size, and may have it.
-    pub heap: HeapSize,
     /// Set if the transaction has the larger bounds of a patient tenant: the time that it has left.
     pub patience: Option<Duration>,
     /// Whether scripts end with [`Abort::Writes`] at their first command that writes.
@@ -87,11 +69,8 @@ pub struct Work<'a> {
     ticks: Cell<usize>,
     /// When the first check was made.
     began: Cell<Option<Instant>>,
-    /// The memory of the interpreter, once a script has run.
-    script_bytes: Cell<usize>,
+    has_run_script: Cell<bool>,
     is_in_script: Cell<bool>,
-    /// Whether it has passed a bound that only a patient tenant may pass.
-    is_large: Cell<bool>,
     /// The number of its writes, once they are known, if they are more than usual.
     pub(crate) large_writes: Cell<usize>,
     /// The members that were read or changed, weighted by their size.
@@ -113,7 +92,6 @@ impl<'a> Work<'a> {
             clock,
             deadline,
             overtime,
-            heap: HeapSize::Full,
             patience: None,
             only_reads: false,
             validity: Validity::default(),
@@ -121,9 +99,8 @@ impl<'a> Work<'a> {
             next_check_bytes: BYTES_PER_CHECK.into(),
             began: None.into(),
             ticks: 0.into(),
-            script_bytes: 0.into(),
+            has_run_script: false.into(),
             is_in_script: false.into(),
-            is_large: false.into(),
             large_writes: 0.into(),
             steps: 0.into(),
             changes: 0.into(),
@@ -144,19 +121,25 @@ impl<'a> Work<'a> {
         delete_time(self.named_keys() + if self.overtime.is_some() { members } else { 0 })
     }
 
+    /// The work so far.
+    pub fn spent_bytes(&self) -> usize {
+        self.spent_bytes.get()
+    }
+
     /// Whether the deadline has come.
     pub(crate) fn is_late(&self) -> bool {
         (self.clock)() >= self.deadline
     }
 
-    /// Runs a script with this heap. The deadline then applies inside its commands too.
-    pub(crate) fn in_script<T>(&self, heap: Heap, run: impl FnOnce() -> T) -> Result<T, Error> {
-        self.script_bytes.set(heap.memory_bytes());
+    /// Runs a script. The deadline then applies inside its commands too.
+    pub(crate) fn in_script<T>(&self, run: impl FnOnce() -> T) -> Result<T, Error> {
+        self.has_run_script.set(true);
         self.is_in_script.set(true);
-        self.reserve()?;
-        let result = run();
+        let refusal = OnceCell::new();
+        let result =
+            lua::with_allowance(&|bytes| (self.allowance)(bytes).map_err(|error| refusal.set(error)).is_ok(), run);
         self.is_in_script.set(false);
-        self.reserve().map(|()| result)
+        refusal.into_inner().map_or_else(|| (self.allowance)(0).map(|()| result), Err)
     }
 
     pub(crate) fn is_in_script(&self) -> bool {
@@ -174,7 +157,14 @@ impl<'a> Work<'a> {
     pub(crate) fn tick(&self) {
         if add(&self.ticks, 1).is_multiple_of(BYTES_PER_CHECK / ITEM_BYTES) {
             (self.clock)();
+            // The loop cannot stop here, but the next check can.
+            drop((self.allowance)(0));
         }
+    }
+
+    /// Asks for memory that the transaction is about to allocate.
+    pub(crate) fn expect_memory(&self, bytes: usize) -> Result<(), Error> {
+        (self.allowance)(bytes)
     }
 
     /// Reports so many items, which have `bytes` together.
@@ -184,20 +174,20 @@ impl<'a> Work<'a> {
 
     #[inline]
     fn spend(&self, bytes: usize) -> Done {
-        if add(&self.spent_bytes, bytes) < self.next_check_bytes.get() { Ok(()) } else { self.check() }
+        if add(&self.spent_bytes, bytes) < self.next_check_bytes.get() { Ok(()) } else { self.check(bytes) }
     }
 
     #[cold]
-    fn check(&self) -> Done {
+    fn check(&self, next_bytes: usize) -> Done {
         self.next_check_bytes.set(self.spent_bytes.get() + BYTES_PER_CHECK);
         let now = (self.clock)();
         let began = self.began.get().unwrap_or(now);
         self.began.set(Some(began));
-        self.reserve()?;
+        (self.allowance)(next_bytes)?;
         match (self.is_in_script.get(), self.overtime) {
             (true, _) if now >= self.deadline + self.extra_time() => Err(Error::SCRIPT_TOO_LONG.into()),
             // A script has only the usual time, so a transaction with one would gain nothing by running again.
-            (false, None) if now >= began + LIGHT_TIME_MAX && self.script_bytes.get() == 0 => Err(Abort::NeedsTime),
+            (false, None) if now >= began + LIGHT_TIME_MAX && !self.has_run_script.get() => Err(Abort::NeedsTime),
             (false, overtime)
                 if now >= self.deadline + overtime.unwrap_or_default() && now >= began + LIGHT_TIME_MAX =>
             {
@@ -205,12 +195,6 @@ impl<'a> Work<'a> {
             }
             _ => Ok(()),
         }
-    }
-
-    fn reserve(&self) -> Result<(), Error> {
-        let bytes_max = if self.is_large.get() { PATIENT_MEMORY_BYTES_MAX } else { MEMORY_BYTES_MAX };
-        let bytes = self.next_check_bytes.get().saturating_mul(MEMORY_PER_BYTE).min(bytes_max);
-        (self.allowance)(bytes + if self.is_in_script.get() { self.script_bytes.get() } else { 0 })
     }
 
     /// Reports the first delete of a key.
@@ -276,8 +260,7 @@ impl<'a> Work<'a> {
         match self.patience {
             _ if amount <= usual => Ok(()),
             Some(_) if amount > patient => Err(Error::OVER_CAPACITY),
-            Some(_) if self.is_large.replace(true) => Ok(()),
-            Some(_) => self.reserve(),
+            Some(_) => Ok(()),
             None => Err(error),
         }
     }

@@ -8,6 +8,8 @@
 //! 3. Proposals resume gradually as the checkpoint progresses (`policy`).
 //! 4. On a full disk no checkpoint can finish, so waiting does not help. Waiting proposals then get
 //!    [`EngineCapacity::DiskFull`]: vital commands (`disk_space.rs`) proceed, and all others are refused.
+//! 5. A follower accepts no entries while its engine is at the limit, and so falls behind.
+//! 6. Proposals are rationed in the same way while a snapshot is sent from memory (`transfers`).
 
 use std::{
     future::Future,
@@ -17,13 +19,14 @@ use std::{
 use storage::Backlog;
 use tokio::sync::{Notify, watch};
 
-use self::policy::CheckpointPolicy;
+use self::{policy::CheckpointPolicy, transfers::Transfers};
 use crate::{
     disk_space::{DiskFull, DiskSpace, StoreError},
     log::LocalLog,
 };
 
 pub(crate) mod policy;
+pub(crate) mod transfers;
 
 /// The result of waiting for free memory in the engine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,6 +54,7 @@ pub(crate) struct Backpressure {
     due: Notify,
     memory: watch::Sender<Memory>,
     disk_space: DiskSpace,
+    pub(crate) transfers: Transfers,
 }
 
 impl Backpressure {
@@ -61,7 +65,13 @@ impl Backpressure {
             due: Notify::new(),
             memory: watch::Sender::new(Memory::Ample),
             disk_space: DiskSpace::new(log_disk_full),
+            transfers: Transfers::new(u64::MAX),
         }
+    }
+
+    /// The same, with a bound on the memory that is kept for a snapshot.
+    pub(crate) fn with_lag(self, bytes_max: u64) -> Self {
+        Self { transfers: Transfers::new(bytes_max), ..self }
     }
 
     /// The thresholds that trigger a checkpoint and that delay proposals.
@@ -91,6 +101,11 @@ impl Backpressure {
     pub(crate) async fn await_capacity(&self) -> EngineCapacity {
         let memory = self.until(|memory| memory != Memory::Exhausted || self.disk_space.is_store_full()).await;
         if memory == Memory::Exhausted { EngineCapacity::DiskFull } else { EngineCapacity::Free }
+    }
+
+    /// Whether a follower must wait for a checkpoint. It waits later than a leader, because that stops the writes of all tenants.
+    pub(crate) fn is_over_limit(&self, backlog: &Backlog) -> bool {
+        backlog.active_bytes > self.policy.dirty_bytes_max && self.is_due(backlog) && !self.disk_space.is_store_full()
     }
 
     /// Whether each scope gets only its ration. On a full disk, waiting for more would not help.
@@ -128,6 +143,12 @@ impl Backpressure {
         self.due.notify_one();
     }
 
+    /// Makes a checkpoint due.
+    pub(crate) fn request_checkpoint(&self) {
+        self.applied_bytes.fetch_max(self.policy.applied_bytes, Ordering::Relaxed);
+        self.wake_checkpointer();
+    }
+
     /// Waits until a checkpoint may be due.
     pub(crate) async fn due(&self) {
         self.due.notified().await;
@@ -161,7 +182,7 @@ impl Backpressure {
     pub(crate) fn update_capacity(&self, backlog: &Backlog) {
         let memory = match () {
             () if !self.policy.has_capacity(backlog) => Memory::Exhausted,
-            () if self.policy.is_scarce(backlog) => Memory::Scarce,
+            () if self.policy.is_scarce(backlog) || self.transfers.is_any_behind() => Memory::Scarce,
             () => Memory::Ample,
         };
         self.memory.send_if_modified(|current| std::mem::replace(current, memory) != memory);

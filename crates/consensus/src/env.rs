@@ -48,6 +48,10 @@ pub trait Env: Send + Sync + fmt::Debug + 'static {
     fn boot(&self) -> Option<Boot> {
         None
     }
+    /// The resident memory of the node, if it can be measured.
+    fn resident_bytes(&self) -> Option<usize> {
+        None
+    }
     /// The time that a simulator, whose computations take none, lets pass before a long entry is applied.
     fn long_apply_time(&self) -> Option<Duration> {
         None

@@ -21,7 +21,7 @@ use std::{
     pin::pin,
     sync::{
         Arc, OnceLock,
-        atomic::{AtomicU64, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::Duration,
 };
@@ -100,6 +100,7 @@ struct Inner<E: Engine> {
     source: CheckpointSource<E>,
     /// The size of the appends that have arrived since applying fell behind.
     bytes_while_behind: AtomicU64,
+    is_outgrown: AtomicBool,
     installs: Arc<AtomicU64>,
     charge: Arc<OnceLock<Charge>>,
     long_entry: LongEntry,
@@ -270,9 +271,33 @@ impl<E: Engine> Group<E> {
         self.inner.charge.get_or_init(|| Box::new(charge));
     }
 
-    /// As [`Shared::real_bytes`].
-    pub fn real_bytes(&self) -> u64 {
-        self.inner.shared.real_bytes()
+    /// The engine, for its memory.
+    pub fn engine(&self) -> &E {
+        self.inner.shared.engine()
+    }
+
+    /// Whether this member needs a snapshot that memory cannot hold beside its state. Only an empty member can take its place.
+    pub fn is_outgrown(&self) -> bool {
+        self.outgrown().load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn outgrown(&self) -> &AtomicBool {
+        &self.inner.is_outgrown
+    }
+
+    /// Whether so much of a snapshot fits beside the state. It may use the memory that a leader would keep for this member.
+    pub(crate) fn has_memory_for(&self, snapshot_bytes: u64) -> bool {
+        let beyond_bytes = self.engine().memory_bytes().saturating_sub(self.inner.source.lag_bytes_max);
+        beyond_bytes == 0 || beyond_bytes + snapshot_bytes <= self.memory_limit().memory_bytes_max()
+    }
+
+    /// Makes a checkpoint soon, to free the memory of the rows that wait for it.
+    pub fn request_checkpoint(&self) {
+        self.backpressure().request_checkpoint();
+    }
+
+    pub(crate) fn backpressure(&self) -> &Backpressure {
+        &self.inner.backpressure
     }
 
     fn shared(&self) -> &Shared<E> {

@@ -4,14 +4,17 @@
 //! 2. Raft's own messages go to openraft.
 //! 3. Entries wait here until the log has disk space for them. Inside openraft they would delay the responses to
 //!    heartbeats and votes, so a member with a full disk would appear dead. With two such members out of three, the
-//!    group would lose its leader and serve no reads. Entries also wait while applying is far behind.
+//!    group would lose its leader and serve no reads. Entries also wait while syncing, applying or checkpoints are far behind.
 //! 4. A heartbeat is acknowledged even while openraft holds its responses back, as during the installation of a snapshot.
 //!    It is not acknowledged once the log's disk has stalled for long.
 //! 5. Forwarded commands and read index requests from followers go to the group itself.
 //! 6. `snapshot` receives snapshots. `diverged_log` detects a leader whose log contradicts this member's committed
 //!    entries.
 
-use std::{sync::atomic::Ordering, time::Duration};
+use std::{
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 
 use bytes::Bytes;
 use futures_util::{
@@ -24,7 +27,10 @@ use openraft::{
 };
 use storage::Engine;
 use timing::SLOW_DISK_WAIT_MAX;
-use tokio::time::sleep;
+use tokio::{
+    sync::{Semaphore, mpsc},
+    time::sleep,
+};
 
 use crate::{
     disk_space,
@@ -45,10 +51,11 @@ mod snapshot;
 const DISK_SPACE_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// How long a heartbeat waits for openraft's own response.
 const HEARTBEAT_SYNC_WAIT_MAX: Duration = Duration::from_millis(10);
-/// With more committed entries unapplied, a member is behind.
-const UNAPPLIED_ENTRIES_MAX: u64 = 64;
-/// How much a member accepts while it is behind. openraft loads a thousand entries at once, whatever their size.
-const BYTES_WHILE_BEHIND_MAX: u64 = 16 << 20;
+/// How often to check whether a checkpoint has freed memory.
+const CHECKPOINT_POLL_INTERVAL: Duration = Duration::from_millis(2);
+/// How much a member accepts while it has committed entries to apply, and how much while it has entries to sync. openraft counts
+/// only entries, whatever their size.
+const BYTES_WHILE_BEHIND_MAX: u64 = 8 << 20;
 
 /// Whether the entry is needed to elect a leader or to start a node. Such entries are few and small, and may use
 /// reserved disk space.
@@ -168,16 +175,21 @@ impl<E: Engine> Group<E> {
     /// earlier ones are still being synced.
     fn append_stream(&self, frames: Frames) -> BoxStream<'static, Bytes> {
         let group = self.clone();
+        let (unsynced, (accepted, mut answered)) =
+            (Arc::new(Semaphore::new(BYTES_WHILE_BEHIND_MAX as usize)), mpsc::unbounded_channel());
         let requests = stream::unfold(frames, move |mut frames| {
-            let group = group.clone();
+            let (group, unsynced, accepted) = (group.clone(), unsynced.clone(), accepted.clone());
             async move {
-                let request = group.next_append(&mut frames).await?;
-                Some((request, frames))
+                let frame = frames.next().await?.ok()?;
+                let bytes = (frame.len() as u64).min(BYTES_WHILE_BEHIND_MAX) as u32;
+                accepted.send(unsynced.acquire_many_owned(bytes).await.ok()?).ok()?;
+                Some((group.accept_append(frame).await?, frames))
             }
         });
         let results = self.raft().stream_append(requests.boxed());
         results
-            .map(|result| {
+            .map(move |result| {
+                drop(answered.try_recv());
                 message::encode(&match result {
                     Ok(result) => Appended::from(result),
                     Err(_) => Appended::Stopped,
@@ -186,10 +198,9 @@ impl<E: Engine> Group<E> {
             .boxed()
     }
 
-    /// Returns the next append of a stream, or `None` if the stream ends, breaks or has an invalid frame. The sender
-    /// then opens a new stream.
-    async fn next_append(&self, frames: &mut Frames) -> Option<AppendEntriesRequest<TypeConfig>> {
-        let frame = frames.next().await?.ok()?;
+    /// Returns an append of a stream, or `None` if it is invalid. The sender then opens a new stream.
+    async fn accept_append(&self, frame: Bytes) -> Option<AppendEntriesRequest<TypeConfig>> {
+        self.snapshot_streams().forget_if(|left| self.has_applied(left.log_id));
         self.await_applying(frame.len() as u64).await?;
         match message::decode(&frame).and_then(checked) {
             Ok((request, quorum_age_ms)) => {
@@ -200,6 +211,7 @@ impl<E: Engine> Group<E> {
                 if self.knows_as_leader(&request.vote) {
                     self.contact().heard(quorum_age_ms);
                 }
+                self.await_checkpoint(&request.entries).await;
                 self.await_disk_space(&request.entries).await;
                 Some(request)
             }
@@ -212,9 +224,7 @@ impl<E: Engine> Group<E> {
 
     /// Waits until applying is far enough to accept `bytes` of entries. Returns `None` if the group stops first.
     async fn await_applying(&self, bytes: u64) -> Option<()> {
-        let lags = |it: &RaftMetrics<TypeConfig>| {
-            it.local_committed.next_index() > it.last_applied.next_index() + UNAPPLIED_ENTRIES_MAX
-        };
+        let lags = |it: &RaftMetrics<TypeConfig>| it.local_committed.next_index() > it.last_applied.next_index();
         let mut metrics = self.raft().metrics();
         let accepted = self.bytes_while_behind().fetch_add(bytes, Ordering::Relaxed) + bytes;
         while lags(&metrics.borrow_and_update()) {
@@ -225,6 +235,13 @@ impl<E: Engine> Group<E> {
         }
         self.bytes_while_behind().store(0, Ordering::Relaxed);
         Some(())
+    }
+
+    /// Waits until the engine has memory for the rows of `entries`.
+    async fn await_checkpoint(&self, entries: &[Entry]) {
+        while !entries.iter().all(is_vital) && self.backpressure().is_over_limit(&self.engine().backlog()) {
+            sleep(CHECKPOINT_POLL_INTERVAL).await;
+        }
     }
 
     /// Waits until the log has disk space for `entries`.

@@ -148,7 +148,7 @@ fn lend<S: Stream + Send + Unpin>(appends: S) -> (impl Stream<Item = S::Item> + 
 }
 
 impl<E: Engine> RaftNetworkV2<TypeConfig> for Link<E> {
-    type SnapshotData = SnapshotData<E>;
+    type SnapshotData = SnapshotData;
 
     async fn append_entries(
         &mut self,
@@ -226,7 +226,7 @@ impl<E: Engine> RaftNetworkV2<TypeConfig> for Link<E> {
     async fn full_snapshot(
         &mut self,
         vote: Vote,
-        snapshot: Snapshot<E>,
+        snapshot: Snapshot,
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         _: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {

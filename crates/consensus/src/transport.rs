@@ -13,6 +13,7 @@
 pub(crate) mod contact;
 #[cfg(any(test, feature = "testing"))]
 pub(crate) mod fuzz;
+pub(crate) mod incoming;
 pub mod message;
 pub(crate) mod peer_client;
 pub(crate) mod snapshot_streams;

@@ -6,8 +6,8 @@
 use std::{cell::RefCell, mem, sync::Arc, time::Duration};
 
 use commands::{
-    Abort, Allowance, Context, ErrorKind, HeapSize, Host, Outcome, QueueName, Step, Transaction, Views, WriteBatch,
-    delete_time, tracking::Reads,
+    Abort, Allowance, Context, ErrorKind, Host, Outcome, QueueName, Step, Transaction, Views, WriteBatch, delete_time,
+    tracking::Reads,
 };
 use pubsub::Footprint;
 use service::{
@@ -258,18 +258,12 @@ impl Batch {
             }
             let start = response.replies.len();
             let position = response.ended.len();
-            let mut done = Err(Abort::NeedsMemory);
-            for heap in [HeapSize::Small, HeapSize::Full, HeapSize::Largest] {
-                response.replies.truncate(start);
-                done = self.run_step(node, (job, step), (now, heap), ran, response);
-                if !matches!(done, Err(Abort::NeedsMemory)) || self.trial_until.is_some() {
-                    break;
-                }
-            }
+            let done = self.run_step(node, (job, step), now, ran, response);
             now = fair::checkpoint();
             response.timing.add_step(position, fair::lap(now).running_ns);
             if let Err(abort) = done {
                 response.replies.truncate(start);
+                response.replies.shrink_to(SMALL_REPLY_BYTES);
                 match abort {
                     abort if self.trial_until.is_some() => return Err(abort),
                     Abort::Error(error)
@@ -315,7 +309,7 @@ impl Batch {
         &self,
         (host, replies, allowance): Node<'_>,
         (job, step): (&Job, &Step),
-        (now, heap): (Instant, HeapSize),
+        now: Instant,
         ran: &mut Ran,
         response: &mut Response,
     ) -> Result<(), Abort> {
@@ -325,7 +319,7 @@ impl Batch {
         let until = if is_large { last } else { (now + REQUEST_TIME_MAX).clamp(job.deadline, last) };
         let until = self.trial_until.map_or(until, |until| until + COMMIT_RESERVE);
         let mut work = deadlines::work(until, request.has_extra_time.then(|| delete_time(DELETE_KEYS_MAX)), allowance);
-        (work.heap, work.patience, work.only_reads) = (heap, is_large.then(|| last - now), self.trial_until.is_some());
+        (work.patience, work.only_reads) = (is_large.then(|| last - now), self.trial_until.is_some());
         let context = Context {
             batch: Some(&ran.writes),
             clock_skew_ms: job.origin.clock_skew_ms(),
@@ -352,6 +346,7 @@ impl Batch {
         }
         if let Err(error) = self.reserve_reply(replies, job, response, start) {
             response.replies.truncate(start);
+            response.replies.shrink_to_fit();
             response.fail(request, &error);
             return Ok(());
         }

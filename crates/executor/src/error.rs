@@ -130,7 +130,7 @@ impl Error {
                 | ErrorKind::WrongType
                 | ErrorKind::NoProtocol
                 | ErrorKind::Discarded => Refusal::Invalid,
-                ErrorKind::Overloaded => Refusal::Overloaded,
+                ErrorKind::Overloaded | ErrorKind::LacksMemory { .. } => Refusal::Overloaded,
                 ErrorKind::Fault => Refusal::Unavailable,
                 ErrorKind::NoAuth => return None,
             },
@@ -238,7 +238,7 @@ pub(crate) fn describe_service(error: &service::Error) -> (&'static str, Cow<'st
         service::Error::OutcomeUnknown => ("ERR", "outcome unknown: the write may have been done"),
         service::Error::MemoryFull => (
             "OOM",
-            "the node's cache memory is full; nothing was done. Its limits are cache_bytes_max and cache_overhead_bytes_max",
+            "the node's cache memory is full; nothing was done. Its limits are cache_bytes_max and cache_overhead_bytes_max, which `memory` sizes",
         ),
         service::Error::DiskFull => ("MISCONF", "the disk of the node is full; nothing was done, and reads go on"),
         service::Error::AddressForbidden | service::Error::AddressUnnamed => {
@@ -302,6 +302,9 @@ impl From<commands::Error> for Error {
         match error.kind {
             ErrorKind::Fault => Self::Service(service::Error::Internal(error.text.into_owned())),
             ErrorKind::NoAuth => Self::NoAuth,
+            ErrorKind::LacksMemory { is_budget } => {
+                service::Error::Exhausted(if is_budget { Resource::Memory } else { Resource::WorkBytes }).into()
+            }
             _ => Self::Command(error),
         }
     }

@@ -57,6 +57,15 @@ impl Info {
             redis.traffic.each().map(|it| it.load(Relaxed));
         let (run_id, traffic) = (self.run_id, Traffic { commands, errors, hits, misses, input_bytes, output_bytes });
         let mut figures = Figures { run_id, uptime, connected, blocked, connections, traffic, ..Figures::default() };
+        if scope == ScopeId::ROOT {
+            let node = service.memory();
+            figures.memory.extend(node.used.into_iter().map(|(name, bytes)| (format!("used_{name}"), bytes)));
+            figures.memory.extend(node.limits.into_iter().map(|(name, bytes)| (format!("limit_{name}"), bytes)));
+        } else {
+            figures
+                .memory
+                .push(("used_requests".to_owned(), service.stats.meter(scope).in_flight.memory_bytes() as u64));
+        }
         figures.rejected_connections = redis.rejected_connections.load(Relaxed);
         for store in [Store::Values, Store::Cache] {
             let Some(reader) = service.local_reader(store) else { continue };

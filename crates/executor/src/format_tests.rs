@@ -1,10 +1,12 @@
 //! The contents of `Ask::Execute` and `Told::Executed` keep the bytes that the nodes of earlier releases exchanged.
 
+use std::sync::Arc;
+
 use insidb_testkit::recorded;
 
 use crate::{
     request::{Response, Timing},
-    wire::{Message, ResponseForm, Trailer, decode_message, encode, encode_requests},
+    wire::{Message, ResponseForm, Trailer, decode_message, encode, encode_requests, visit_repeats},
 };
 
 #[test]
@@ -24,7 +26,11 @@ fn recorded_requests_keep_their_optional_parts() {
         let Some((Message::Execute(caller, requests), Some(sent_unix_ms))) = decode_message(&bytes) else {
             panic!("{bytes:02x?}");
         };
-        assert!(encode_requests(caller, requests, sent_unix_ms).starts_with(&bytes), "{bytes:02x?}");
+        // From level 9 on, a message has each script's text once.
+        let mut shared = requests.clone();
+        visit_repeats(&mut shared, |source, _| source.text = Arc::default());
+        let forms = [requests, shared].map(|requests| encode_requests(caller, requests, sent_unix_ms));
+        assert!(forms.iter().any(|form| form.starts_with(&bytes)), "{bytes:02x?}");
     }
     let mut response = Response::default();
     for bytes in recorded::labelled("Executed::ExtendedRequests") {
@@ -45,4 +51,10 @@ fn recorded_counts_of_subscribers_keep_their_bytes() {
         assert!(matches!(recorded::round_trip("a census", &bytes), Message::Census(..)));
     }
     recorded::check::<pubsub::Counts>("Executed::Census");
+}
+
+#[test]
+fn recorded_invalidations_keep_their_bytes() {
+    recorded::check::<Message>("Execute::Invalidate");
+    recorded::check::<pubsub::Target>("Executed::Invalidate");
 }

@@ -44,8 +44,11 @@ impl Host for Executor {
     }
 
     fn connections_max(&self, tenant: &Entity) -> u64 {
-        (self.service.in_flight.connections.share_max() as u64)
-            .min(tenant.limits.get(Limit::Connections).unwrap_or(u64::MAX))
+        (self.service.bounds.connections_max as u64).min(tenant.limits.get(Limit::Connections).unwrap_or(u64::MAX))
+    }
+
+    fn cache_bytes_max(&self) -> u64 {
+        self.service.capacity().map_or(u64::MAX, |it| it.cache_bytes)
     }
 
     fn quorum(&self, store: Store) -> usize {

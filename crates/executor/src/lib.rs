@@ -28,10 +28,11 @@ use std::{cell::RefCell, sync::Arc};
 use commands::{Caches, ErrorKind};
 use host::listen::Threads;
 use parking_lot::Mutex;
+use platform::allocator::Meter;
 use service::{
     Service,
     admission::callers::{KeyExpiry, KnownCaller},
-    ledger::{Held, Pool, Reservation, ScopeInFlight},
+    ledger::{Held, Pool, Reservation, Resource, ScopeInFlight},
 };
 
 pub use self::{
@@ -100,7 +101,7 @@ pub struct Executor {
 impl Executor {
     /// Creates the executor of a node. Until it is dropped, it executes the commands that other nodes forward, on `threads`.
     pub fn new(service: Arc<Service>, threads: Threads) -> Arc<Self> {
-        let caches = Caches::new(service.in_flight.work_bytes.total(), service.env.random_u64());
+        let caches = Caches::new(2 * service.in_flight.work_bytes.share_max(), service.env.random_u64());
         let info = figures::Info::new(service.env.random_u64());
         let (inbox, (hubs, producers, queues, wait_queues)) = (service.peer_service().open_inbox(), Default::default());
         let executor = Arc::new(Self {
@@ -131,7 +132,7 @@ impl Executor {
         }
     }
 
-    /// The [allowance](commands::Allowance) of a caller's transactions. It keeps their memory reserved in `held`, and stops them
+    /// The [allowance](commands::Allowance) of a caller's transactions. It reserves in `held` what this thread allocates from now on, and stops them
     /// when the API key ends. Their request holds `request_bytes` of the same pool.
     pub fn allowance<'a>(
         &'a self,
@@ -139,7 +140,9 @@ impl Executor {
         held: &'a RefCell<Held>,
         request_bytes: usize,
     ) -> impl Fn(usize) -> Result<(), commands::Error> {
-        move |bytes| {
+        let (meter, held_bytes) = (Meter::start(), held.borrow().bytes());
+        move |next_bytes| {
+            let bytes = held_bytes.saturating_add_signed(meter.bytes()) + next_bytes;
             if let Err(service::Error::Unauthorized) =
                 self.service.callers.renew_with(&mut caller.clone(), KeyExpiry::Checked)
             {
@@ -148,7 +151,12 @@ impl Executor {
             let (pool, scope) = (&self.service.in_flight.work_bytes, caller.scope_in_flight());
             let Err(exhausted) = held.borrow_mut().resize(pool, scope, bytes) else { return Ok(()) };
             let (kind, error) = match pool.check_fit(scope, request_bytes + bytes) {
-                Ok(()) => (ErrorKind::Overloaded, exhausted),
+                Ok(()) => (
+                    ErrorKind::LacksMemory {
+                        is_budget: matches!(exhausted, service::Error::Exhausted(Resource::Memory)),
+                    },
+                    exhausted,
+                ),
                 Err(too_large) => (ErrorKind::Stopped, too_large),
             };
             Err(commands::Error { kind, text: error::describe_service(&error).1 })

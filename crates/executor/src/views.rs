@@ -32,12 +32,7 @@ impl Executor {
                 views.insert(store, reader, now_ms);
                 Ok(())
             }
-            Abort::NeedsOwnBatch
-            | Abort::OtherStore
-            | Abort::NeedsTime
-            | Abort::NeedsMemory
-            | Abort::Writes
-            | Abort::Overtakes => {
+            Abort::NeedsOwnBatch | Abort::OtherStore | Abort::NeedsTime | Abort::Writes | Abort::Overtakes => {
                 Err(service::Error::Internal(format!("no view helps a command that was aborted with {need:?}")).into())
             }
         }

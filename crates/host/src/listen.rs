@@ -13,7 +13,7 @@ use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
     net::{TcpListener, TcpStream},
     runtime::Handle,
-    sync::{Semaphore, watch},
+    sync::{OwnedSemaphorePermit, Semaphore, watch},
     task::JoinSet,
     time::{sleep, timeout},
 };
@@ -50,11 +50,23 @@ pub struct Connection {
     /// Set if the connection exceeds the connection limit.
     pub surplus: Option<Surplus>,
     /// The free places under that limit. A connection that opens a second socket takes another.
-    pub slots: Arc<Semaphore>,
+    pub slots: Slots,
     /// The timeouts that the protocol must enforce.
     pub times: Times,
     /// Becomes true when the server shuts down.
     pub shutdown: watch::Receiver<bool>,
+}
+
+/// The free places of one listener, and of all listeners with the same [`Options`].
+#[derive(Clone, Default)]
+pub struct Slots(Option<[Arc<Semaphore>; 2]>);
+
+impl Slots {
+    /// Takes a place, until the result is dropped.
+    pub fn take(&self) -> Option<[OwnedSemaphorePermit; 2]> {
+        let [own, shared] = self.0.clone()?;
+        Some([own.try_acquire_owned().ok()?, shared.try_acquire_owned().ok()?])
+    }
 }
 
 /// The timeouts of a connection.
@@ -72,6 +84,8 @@ pub struct Times {
 pub struct Options {
     /// The connection limit.
     pub connections_max: usize,
+    /// The file descriptors that the listeners with these options share.
+    pub descriptors: Arc<Semaphore>,
     /// How many surplus connections may wait for a decision, beyond the few that always may.
     pub surplus_max: usize,
     /// The timeouts of each connection.
@@ -119,7 +133,7 @@ pub async fn serve(
     threads: Threads,
 ) {
     let protocol = Arc::new(protocol);
-    let slots = Arc::new(Semaphore::new(options.connections_max));
+    let slots = Slots(Some([Arc::new(Semaphore::new(options.connections_max)), options.descriptors.clone()]));
     let mut surpluses = Surpluses::default();
     let mut connections = JoinSet::new();
     loop {
@@ -138,7 +152,7 @@ pub async fn serve(
         };
         // Detach the socket from this runtime, so that it can register with the runtime that serves it.
         let Ok(socket) = socket.into_std() else { continue };
-        let slot = slots.clone().try_acquire_owned().ok();
+        let slot = slots.take();
         let surplus = slot.is_none().then(Surplus::default);
         let (times, shutdown) = (options.times, shutdown.clone());
         let connection = Connection { peer, surplus: surplus.clone(), slots: slots.clone(), times, shutdown };

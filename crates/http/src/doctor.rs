@@ -17,7 +17,7 @@ use service::history::Timeline;
 use crate::{
     App,
     error::Error,
-    reports::{self, Health},
+    reports::{self, Checkup, Health},
 };
 
 mod archive;
@@ -31,17 +31,16 @@ mod turned_away;
 /// Asks all nodes. The returned function judges their answers together with the status, which can be collected meanwhile.
 pub(crate) async fn examine(
     app: &App,
-) -> impl FnOnce(&ClusterStatus, &[Health], Option<&Timeline>) -> Result<Vec<Attention>, Error> {
-    let (links, listeners, warnings, checkups, refused, archives, tenants) = tokio::join!(
+) -> impl FnOnce(&ClusterStatus, &[Health], &[Checkup], Option<&Timeline>) -> Result<Vec<Attention>, Error> {
+    let (links, listeners, warnings, refused, archives, tenants) = tokio::join!(
         links::measure(&app.service),
         reports::listeners(app),
         reports::warnings(app),
-        reports::checkups(app),
         reports::turned_away(app),
         reports::archives(app),
         tenants::survey(app),
     );
-    move |status, health, timeline| {
+    move |status, health, checkups, timeline| {
         let (service, node, now_ms) = (&app.service, app.service.values().member().node, app.service.env.unix_ms());
         let clock_ahead_ms = timeline.map_or(0, |it| it.clock.unix_ms(it.now.time_ms).saturating_sub(now_ms));
         let declared = service.peer_service().declarations()?;
@@ -57,9 +56,9 @@ pub(crate) async fn examine(
         found.extend(listeners::differences(status, &listeners));
         found.extend(listeners::own_warnings(warnings));
         found.extend(turned_away::warnings(&status.cluster, &service.cluster_id.to_string(), &refused));
-        found.extend(links::judge(&links, settings::preferred_leader(&checkups).is_some()));
-        found.extend(settings::find(&status.cluster, &checkups, &declared));
-        found.extend(settings::late_hold(&checkups, status.feature_level));
+        found.extend(links::judge(&links, settings::preferred_leader(checkups).is_some()));
+        found.extend(settings::find(&status.cluster, checkups, &declared));
+        found.extend(settings::late_hold(checkups, status.feature_level));
         found.extend(tenants?.judge(health, declared.capacity()));
         found.sort_by_key(|it| (it.level, it.severity != SERIOUS));
         Ok(found)

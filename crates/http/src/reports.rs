@@ -8,7 +8,7 @@ use std::{
 
 use api::{
     findings::Finding,
-    operating::{Attention, Endpoints},
+    operating::{Attention, Endpoints, NodeMemory},
 };
 use consensus::env;
 use futures_util::{FutureExt, future::BoxFuture};
@@ -56,6 +56,7 @@ pub(crate) struct Checkup {
     pub(crate) would_found: bool,
     /// Each message is the end of a sentence about the node.
     pub(crate) findings: Vec<Attention>,
+    pub(crate) memory: Option<NodeMemory>,
 }
 
 /// The checkups of the nodes that answer.
@@ -77,7 +78,13 @@ async fn own_checkup(app: &App) -> Checkup {
     let failure = app.backups.failure.lock().clone().filter(|_| app.service.values().status().is_leader);
     findings.extend(failure.map(|reason| (Finding::BackupFailed, format!("cannot store a backup: {reason}"))));
     let findings = findings.into_iter().map(|(finding, text)| finding.saying(text)).collect();
-    Checkup { node: app.service.values().member().node.to_string(), agreed, would_found, findings }
+    Checkup {
+        node: app.service.values().member().node.to_string(),
+        agreed,
+        would_found,
+        findings,
+        memory: Some(app.service.memory()),
+    }
 }
 
 /// The sum of the nodes' statistics, and the number of nodes that it includes.
@@ -241,6 +248,8 @@ mod tests {
                 "TurnedAway" => matches!(question, Question::TurnedAway),
                 "OpenPorts" => matches!(question, Question::OpenPorts),
                 "Archive" => matches!(question, Question::Archive),
+                "Checkup" => matches!(question, Question::Checkup),
+                "Clock" => matches!(question, Question::Clock),
                 _ => false,
             };
             assert!(is_same, "{label} {bytes:02x?}");
@@ -252,6 +261,10 @@ mod tests {
         recorded::check::<TurnedAway>("Reported::TurnedAway");
         recorded::check::<(NodeId, service::findings::OpenPorts)>("Reported::OpenPorts");
         recorded::check::<(NodeId, service::history::Health)>("Reported::Archive");
+        recorded::check::<u64>("Reported::Clock");
+        for bytes in recorded::labelled("Reported::Checkup") {
+            assert!(!serde_json::from_slice::<super::Checkup>(&bytes).unwrap().agreed.is_empty());
+        }
         for mut bytes in recorded::labelled("Reported::TimedStats") {
             // The tenants come in the order of a hash table.
             let mut encoded = Report::decode(&bytes).unwrap().encode();

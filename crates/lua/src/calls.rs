@@ -30,14 +30,15 @@ pub(super) fn with_commands(commands: &mut dyn Commands, run: impl FnOnce() -> R
 /// `redis.call`
 fn call(args: &Stack<'_>) -> Result {
     let execute = |command: &[&[u8]], reply: &mut Reply| {
-        reply.clear();
         let (done, extra_time) = COMMANDS.with(|commands| (commands.call(command, reply), commands.extra_time()));
         args.limits.end_command(extra_time, matches!(done, Err(CallError::Refusal(_))));
-        match done {
+        let pushed = match done {
             Ok(()) => reply.push_to(args),
             Err(CallError::Reply(text) | CallError::Refusal(text)) => Err(Failure::Redis(text.into())),
             Err(CallError::Abort) => Err(args.limits.halt(Error::Aborted)),
-        }
+        };
+        reply.clear();
+        pushed
     };
     args.limits.outside_lua(|| with_command(args, |command| REPLY.with(|reply| execute(command, reply))))
 }

@@ -58,6 +58,11 @@ impl Interpreters {
         Self { bytes_max, kept: Mutex::default() }
     }
 
+    /// Frees all idle interpreters.
+    pub fn clear(&self) {
+        let _freed_without_the_lock = std::mem::take(&mut *self.kept.lock());
+    }
+
     /// Checks that the code compiles. The tenant's interpreter keeps the compiled script.
     ///
     /// # Errors
@@ -168,7 +173,7 @@ mod tests {
             deadline: clock() + IDLE_MAX,
             lua_time: IDLE_MAX,
             clock,
-            heap: crate::Heap::Small,
+            heap_bytes: 2 << 20,
             redis_version: resp::REDIS_VERSION,
         }
     }

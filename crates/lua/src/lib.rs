@@ -12,7 +12,11 @@ use std::time::{Duration, Instant};
 
 use resp::reply::{Sink, Version};
 
-pub use self::{digest::Digest, interpreters::Interpreters};
+pub use self::{
+    digest::Digest,
+    interpreters::Interpreters,
+    limits::{heap_bytes, with_allowance},
+};
 
 mod api;
 mod arguments;
@@ -95,20 +99,10 @@ pub struct Bounds {
     pub lua_time: Duration,
     /// The clock of the deadline.
     pub clock: Clock,
-    /// The memory that the script may use.
-    pub heap: Heap,
+    /// The size limit of the script's heap, and of each buffer that Rust fills for it.
+    pub heap_bytes: usize,
     /// The version of Redis that the script sees.
     pub redis_version: &'static str,
-}
-
-/// The size limit of a script's heap, and of each buffer that Rust fills for it.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Heap {
-    /// Enough for most scripts. One that needs more is stopped even if it catches the error, so that it can run again with a
-    /// full heap.
-    Small,
-    /// The documented limit, in bytes.
-    Full(usize),
 }
 
 /// Why a script produced no reply.
@@ -120,6 +114,8 @@ pub enum Error {
     TooLong,
     /// The script has exceeded its memory limit.
     TooLarge,
+    /// The [allowance](with_allowance) has refused more memory.
+    LacksMemory,
     /// The reply would exceed [`Script::reply_bytes_max`].
     ReplyTooLarge,
     /// The script has failed at a bound of a library function that Redis does not have. Holds the function's error.

@@ -9,8 +9,10 @@ use std::{
     time::{Duration, Instant},
 };
 
+use scoped_tls_hkt::scoped_thread_local;
+
 use crate::{
-    Bounds, Error, Heap,
+    Bounds, Error,
     failure::{Failure, Result},
 };
 
@@ -23,12 +25,14 @@ const UNTIMED_BYTES_MAX: usize = 4 << 20;
 /// Until a run is this old, its commands are not timed one by one. The time around them counts as theirs.
 const TIMED_AFTER: Duration = Duration::from_millis(5);
 
-const SMALL_HEAP_BYTES: usize = 2 << 20;
-/// A full heap has `MEMORY_BYTES_MIN` plus `MEMORY_VALUES` times the maximum value size.
+/// A script asks its allowance again once it has allocated this much.
+const UNREPORTED_BYTES_MAX: usize = 128 << 10;
+/// A heap has `MEMORY_BYTES_MIN` plus `MEMORY_VALUES` times the maximum value size.
 const MEMORY_BYTES_MIN: usize = 16 << 20;
 const MEMORY_VALUES: usize = 4;
 /// Extra memory that the allocator allows for the arguments of a call: see [`Limits::resize_block`].
 const STACK_RESERVE_BYTES: usize = 1 << 20;
+const ERROR_BYTES: usize = 1_024;
 /// The limit of a heap in which no script runs.
 const UNLIMITED_BYTES: usize = usize::MAX / 4;
 
@@ -37,6 +41,9 @@ pub(super) struct Limits {
     bounds: Cell<Bounds>,
     heap_bytes: Cell<usize>,
     heap_bytes_max: Cell<usize>,
+    unreported_bytes: Cell<usize>,
+    /// The size of the last buffer outside the heap.
+    buffer_bytes: Cell<usize>,
     instructions_left: Cell<i64>,
     untimed_bytes: Cell<usize>,
     began: Cell<Instant>,
@@ -54,24 +61,17 @@ pub(super) struct Limits {
     refusal: Cell<Option<Error>>,
 }
 
-impl Heap {
-    /// The full heap. It grows with the size of the largest value, as far as its run stays within `memory_bytes`.
-    pub fn full(value_bytes_max: usize, memory_bytes: usize) -> Self {
-        Self::Full((MEMORY_BYTES_MIN + MEMORY_VALUES * value_bytes_max).min(memory_bytes / 3).max(SMALL_HEAP_BYTES))
-    }
+scoped_thread_local!(static ALLOWANCE: for<'a> &'a (dyn Fn(usize) -> bool + 'a));
 
-    /// The most memory of a run: its heap, which may briefly take twice its limit, and one buffer outside it.
-    pub fn memory_bytes(self) -> usize {
-        3 * self.bytes() + STACK_RESERVE_BYTES
-    }
+/// Runs scripts that call `allowance` as their memory grows, with the size of their next allocation. They are stopped if it returns
+/// false, even if they catch errors. It must not panic.
+pub fn with_allowance<T>(allowance: &dyn Fn(usize) -> bool, run: impl FnOnce() -> T) -> T {
+    ALLOWANCE.set(allowance, run)
+}
 
-    /// The size limit.
-    pub fn bytes(self) -> usize {
-        match self {
-            Self::Small => SMALL_HEAP_BYTES,
-            Self::Full(bytes) => bytes,
-        }
-    }
+/// The [limit on the heap](Bounds::heap_bytes) of a tenant whose values may have this size.
+pub fn heap_bytes(value_bytes_max: usize) -> usize {
+    MEMORY_BYTES_MIN + MEMORY_VALUES * value_bytes_max
 }
 
 impl Limits {
@@ -85,6 +85,8 @@ impl Limits {
             bounds: bounds.into(),
             heap_bytes: 0.into(),
             heap_bytes_max: UNLIMITED_BYTES.into(),
+            unreported_bytes: 0.into(),
+            buffer_bytes: 0.into(),
             instructions_left: 0.into(),
             untimed_bytes: 0.into(),
             began: bounds.deadline.into(),
@@ -117,7 +119,7 @@ impl Limits {
 
     /// Limits the heap to the script's memory plus `extra_bytes`.
     pub(super) fn limit_heap(&self, extra_bytes: usize) {
-        self.heap_bytes_max.set(self.bounds.get().heap.bytes() + extra_bytes);
+        self.heap_bytes_max.set(self.bounds.get().heap_bytes + extra_bytes);
     }
 
     pub(super) fn lift_heap_limit(&self) {
@@ -131,14 +133,38 @@ impl Limits {
     #[inline]
     pub(super) fn resize_block(&self, old_bytes: usize, new_bytes: usize, may_refuse: bool) -> bool {
         let bytes = self.heap_bytes.get() - old_bytes + new_bytes;
-        let is_refused =
-            may_refuse && new_bytes > old_bytes && bytes > 2 * self.heap_bytes_max.get() + STACK_RESERVE_BYTES;
-        if !is_refused {
-            self.heap_bytes.set(bytes);
-        } else if self.bounds.get().heap == Heap::Small {
-            self.halt(Error::TooLarge);
+        if new_bytes > old_bytes {
+            // Once the allowance has refused, only a stack can still double, and an error gets its text.
+            let is_granted = self.report(new_bytes - old_bytes)
+                || new_bytes <= 2 * old_bytes + ERROR_BYTES
+                || (old_bytes > 0 && new_bytes <= STACK_RESERVE_BYTES);
+            if may_refuse && (!is_granted || bytes > 2 * self.heap_bytes_max.get() + STACK_RESERVE_BYTES) {
+                return false;
+            }
         }
-        !is_refused
+        self.heap_bytes.set(bytes);
+        true
+    }
+
+    /// Counts an allocation for the allowance. If that refuses it, stops the script and returns false.
+    #[inline]
+    fn report(&self, bytes: usize) -> bool {
+        self.unreported_bytes.set(self.unreported_bytes.get().saturating_add(bytes));
+        self.unreported_bytes.get() < UNREPORTED_BYTES_MAX || self.ask_allowance(bytes)
+    }
+
+    #[cold]
+    fn ask_allowance(&self, bytes: usize) -> bool {
+        // No block beyond the heap's limit is kept, and that limit has an error of its own.
+        let is_beyond = bytes > 2 * self.heap_bytes_max.get() + STACK_RESERVE_BYTES;
+        let is_granted = !self.has_stopped.get()
+            && (is_beyond || !ALLOWANCE.is_set() || ALLOWANCE.with(|allowance| allowance(bytes)));
+        if is_granted {
+            self.unreported_bytes.set(0)
+        } else {
+            _ = self.halt(Error::LacksMemory)
+        }
+        is_granted
     }
 
     /// Stops the script if its heap is over the limit, or a new value of this size would be.
@@ -153,7 +179,11 @@ impl Limits {
 
     /// Stops the script if a buffer of `bytes` bytes outside the Lua heap would exceed its memory limit.
     pub(super) fn check_buffer(&self, bytes: usize) -> Result {
-        if bytes <= self.bounds.get().heap.bytes() { Ok(()) } else { Err(self.halt(Error::TooLarge)) }
+        if bytes > self.bounds.get().heap_bytes {
+            return Err(self.halt(Error::TooLarge));
+        }
+        let growth_bytes = bytes.saturating_sub(self.buffer_bytes.replace(bytes));
+        if self.report(growth_bytes.min(UNREPORTED_BYTES_MAX)) { Ok(()) } else { Err(Failure::Stopped) }
     }
 
     /// Notes the end of a command, after which the run may exceed its time limit and its deadline by `extra`.

@@ -15,6 +15,9 @@ const ELEMENTS_PER_CHECK: usize = 256;
 /// The bytes that an element counts for beside its text. That is its least size in the Redis protocol.
 const ELEMENT_BYTES: usize = 4;
 
+/// A larger buffer is freed after its reply.
+const KEPT_BYTES_MAX: usize = 256 << 10;
+
 /// One reply. Its buffers serve all commands of a run.
 #[derive(Default)]
 pub(super) struct Reply {
@@ -43,6 +46,9 @@ impl Reply {
     pub(super) fn clear(&mut self) {
         self.elements.clear();
         self.texts.clear();
+        if self.texts.capacity() > KEPT_BYTES_MAX {
+            *self = Self { version: self.version, ..Self::default() };
+        }
     }
 
     /// Pushes the reply as a script sees it.
@@ -92,6 +98,9 @@ impl Reply {
 
     fn push_text(&mut self, element: fn(Range<usize>) -> Element, text: &[u8]) {
         let start = self.texts.len();
+        if text.len() > KEPT_BYTES_MAX.max(start) {
+            self.texts.reserve_exact(text.len() + KEPT_BYTES_MAX);
+        }
         self.texts.extend_from_slice(text);
         self.elements.push(element(start..self.texts.len()));
     }

@@ -7,7 +7,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use lua::{Bounds, CallError, Commands, Digest, Error, Heap, Interpreters, Script};
+use lua::{Bounds, CallError, Commands, Digest, Error, Interpreters, Script};
 use resp::reply::{Sink, Version};
 
 thread_local! {
@@ -46,7 +46,7 @@ fn run(code: &str) -> Result<String, Error> {
         deadline: clock() + Duration::from_micros(50),
         lua_time: Duration::from_secs(1),
         clock,
-        heap: Heap::Small,
+        heap_bytes: 2 << 20,
         redis_version: resp::REDIS_VERSION,
     };
     let script = Script {

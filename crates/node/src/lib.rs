@@ -102,7 +102,7 @@ impl Node {
 
     async fn start_on_its_runtime(options: Options) -> anyhow::Result<Self> {
         let data_dir = DataDir::open(&options.data_dir)?;
-        let scratch = Scratch::new(options.disk.clone(), &options.data_dir);
+        let scratch = Scratch::new(options.disk.clone(), &options.data_dir, options.buffer_bytes / 2);
         scratch.clear().context("cannot remove the scratch files of an interrupted restore")?;
         let (format, is_new) = (data_dir.format(), data_dir.is_new());
         let (cluster, log, starts) = start::open(&options, &data_dir).await?;

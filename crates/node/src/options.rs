@@ -55,6 +55,8 @@ pub struct Options {
     pub declaration: Declaration,
     /// The size of the log's cache, and of each store's histories for watchers.
     pub buffer_bytes: usize,
+    /// As [`consensus::Options::backlog_bytes_max`].
+    pub backlog_bytes_max: u64,
     /// The highest feature level to which the cluster may be raised.
     pub level_max: u32,
     /// Whether this node should lead both groups.

@@ -16,11 +16,13 @@ pub struct Scratch {
     disk: Arc<dyn Disk>,
     data_dir: PathBuf,
     dir: PathBuf,
+    /// Bounds each buffer of the archive and of a restore.
+    pub buffer_bytes: usize,
 }
 
 impl Scratch {
-    pub(crate) fn new(disk: Arc<dyn Disk>, data_dir: &Path) -> Self {
-        Self { disk, data_dir: data_dir.to_owned(), dir: data_dir.join("scratch") }
+    pub(crate) fn new(disk: Arc<dyn Disk>, data_dir: &Path, buffer_bytes: usize) -> Self {
+        Self { disk, data_dir: data_dir.to_owned(), dir: data_dir.join("scratch"), buffer_bytes }
     }
 
     /// Opens an empty store. Only one may be open.
@@ -29,7 +31,11 @@ impl Scratch {
     /// When the disk fails or is full.
     pub fn open(&self) -> anyhow::Result<DiskEngine> {
         self.clear()?;
-        Ok(DiskEngine::open(self.disk.clone(), &self.dir, storage::disk::Options { cache_bytes: CACHE_BYTES })?)
+        Ok(DiskEngine::open(
+            self.disk.clone(),
+            &self.dir,
+            storage::disk::Options { cache_bytes: CACHE_BYTES.min(self.buffer_bytes) },
+        )?)
     }
 
     /// Removes the store's files.

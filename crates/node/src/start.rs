@@ -140,6 +140,7 @@ async fn start_values(
         quiet: Duration::ZERO,
         spool: Some(data_dir.spool()),
         state_bytes_max: u64::MAX,
+        backlog_bytes_max: options.backlog_bytes_max,
         overhead_bytes_max: None,
         time_file: Some(TimeFile::new(options.disk.clone(), data_dir.time())),
         unarchived_bytes_max: options.unarchived_bytes_max,

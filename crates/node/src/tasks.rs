@@ -153,6 +153,7 @@ impl Tasks {
             reset_after: options.cache_reset_after,
             capacity: options.declaration.capacity,
             buffer_bytes: options.buffer_bytes,
+            backlog_bytes_max: options.backlog_bytes_max,
             shutdown: self.shutdown.clone(),
             incarnation: None,
             own_suspicion: OwnSuspicion::default(),

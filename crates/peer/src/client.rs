@@ -16,8 +16,8 @@ use std::{
     error::Error as _,
     net::SocketAddr,
     pin::Pin,
-    sync::{Arc, Weak},
-    task::{Context, Poll},
+    sync::{Arc, OnceLock, Weak},
+    task::{Context, Poll, ready},
     time::Duration,
 };
 
@@ -38,6 +38,7 @@ use tonic::{
 
 use super::{
     bounds::{MESSAGE_BYTES_MAX, WINDOW_BYTES},
+    chunks::{self, JOINS_CHUNKS},
     generated::{Payload, peer_client::PeerClient},
     head::{self, Head, REFUSED},
     message::{Ask, Told},
@@ -284,6 +285,9 @@ fn wire_error(status: &Status) -> WireError {
 /// compiler cannot prove that the call is `Send` with an anonymous stream type.
 struct Outgoing {
     frames: BoxStream<'static, Bytes>,
+    /// What is left of the current frame.
+    rest: Bytes,
+    joins_chunks: Arc<OnceLock<bool>>,
     /// Resolves when the response stream is dropped.
     abandoned: oneshot::Receiver<()>,
 }
@@ -295,7 +299,13 @@ impl Stream for Outgoing {
         if self.abandoned.poll_unpin(cx).is_ready() {
             return Poll::Ready(None);
         }
-        self.frames.poll_next_unpin(cx).map(|frame| frame.map(|body| Payload { body }))
+        if self.rest.is_empty() {
+            match ready!(self.frames.poll_next_unpin(cx)) {
+                Some(frame) if self.joins_chunks.get() == Some(&true) => self.rest = frame,
+                whole => return Poll::Ready(whole.map(Payload::from)),
+            }
+        }
+        Poll::Ready(Some(chunks::split(&mut self.rest)))
     }
 }
 
@@ -312,7 +322,7 @@ impl Way for Channels {
             let connections = self.connections_until(until, address).await?;
             let connection = if message.len() <= SMALL_BYTES_MAX { &connections.small } else { &connections.large };
             let mut client = connection.clone();
-            let request = self.request(Payload { body: message }, Some(route));
+            let request = self.request(Payload::from(message), Some(route));
             let answer = self.answered(&connections, until, client.group(request)).await?;
             Ok(answer.into_inner().body)
         }
@@ -328,15 +338,21 @@ impl Way for Channels {
         async move {
             let connections = self.connections(address).await?;
             let (taken, abandoned) = oneshot::channel::<()>();
-            let request = self.request(Outgoing { frames, abandoned }, Some(route));
+            let joins_chunks = Arc::new(OnceLock::new());
+            let request = self.request(
+                Outgoing { frames, rest: Bytes::new(), joins_chunks: joins_chunks.clone(), abandoned },
+                Some(route),
+            );
             let mut client = connections.streams.clone();
             let opened = client.group_stream(request).await.map_err(|status| wire_error(&status));
-            let answers = self.note(&connections, opened)?.into_inner();
+            let answers = self.note(&connections, opened)?;
+            joins_chunks.get_or_init(|| answers.metadata().contains_key(JOINS_CHUNKS));
             Ok(answers
+                .into_inner()
                 .map(move |answer| {
                     // The closure owns the sender, so dropping the response stream also ends the request side.
                     let _ = &taken;
-                    answer.map(|Payload { body }| body).map_err(|status| wire_error(&status))
+                    answer.map(|payload| payload.body).map_err(|status| wire_error(&status))
                 })
                 .boxed())
         }
@@ -348,7 +364,7 @@ impl Way for Channels {
             let until = Instant::now() + wait_max;
             let connections = self.connections_until(until, address).await?;
             let body = postcard::to_stdvec(ask).expect("a question is plain data: encoding cannot fail");
-            let request = self.request(Payload { body: body.into() }, None);
+            let request = self.request(Payload::from(Bytes::from(body)), None);
             let connection = if matches!(ask, Ask::Execute(_)) { &connections.large } else { &connections.small };
             let mut client = connection.clone();
             let answer = self.answered(&connections, until, client.node(request)).await?;

@@ -3,6 +3,9 @@
 pub struct Payload {
     #[prost(bytes = "bytes", tag = "1")]
     pub body: ::prost::bytes::Bytes,
+    /// On a stream: the bytes of the same frame that follow in further payloads.
+    #[prost(uint32, tag = "2")]
+    pub rest_bytes: u32,
 }
 /// Generated client implementations.
 pub mod peer_client {

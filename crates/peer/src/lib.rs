@@ -7,6 +7,7 @@
 //! 3. [`message`] defines all other requests: joining, leases, and shares of rate limits.
 
 mod bounds;
+mod chunks;
 mod client;
 pub mod fence;
 mod grpc;

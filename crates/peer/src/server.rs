@@ -29,6 +29,7 @@ use uuid::Uuid;
 
 use super::{
     bounds::{MESSAGE_BYTES_MAX, WINDOW_BYTES},
+    chunks::{self, JOINS_CHUNKS},
     generated::{
         Payload,
         peer_server::{Peer, PeerServer},
@@ -204,7 +205,7 @@ impl Peer for GrpcService {
     async fn group(&self, request: Request<Payload>) -> Result<Response<Payload>, Status> {
         let (sender, route) = route_of(&request)?;
         let answer = self.inbound.group_call(sender, route, request.into_inner().body).await.map_err(status_of)?;
-        Ok(Response::new(Payload { body: answer }))
+        Ok(Response::new(answer.into()))
     }
 
     type GroupStreamStream = Pin<Box<dyn Stream<Item = Result<Payload, Status>> + Send>>;
@@ -214,15 +215,18 @@ impl Peer for GrpcService {
         request: Request<Streaming<Payload>>,
     ) -> Result<Response<Self::GroupStreamStream>, Status> {
         let (sender, route) = route_of(&request)?;
-        let frames = request.into_inner().map(|frame| match frame {
-            Ok(Payload { body }) => Ok(body),
-            Err(status) => Err(WireError::Broken(status.to_string())),
+        let mut frame = Vec::new();
+        let frames = request.into_inner().filter_map(move |chunk| {
+            let whole = chunk.map_err(|status| status.to_string()).and_then(|chunk| chunks::join(&mut frame, chunk));
+            std::future::ready(whole.map_err(WireError::Broken).transpose())
         });
         // End both directions at shutdown, so that neither side keeps waiting.
         let frames = frames.take_until(self.stopped.clone()).boxed();
         let answers = self.inbound.group_stream(sender, route, frames).await.map_err(status_of)?;
         let answers = answers.take_until(self.stopped.clone());
-        Ok(Response::new(Box::pin(answers.map(|body: Bytes| Ok(Payload { body })))))
+        let mut response = Response::new(answers.map(|body| Ok(body.into())).boxed());
+        response.metadata_mut().insert(JOINS_CHUNKS, 1.into());
+        Ok(response)
     }
 
     async fn node(&self, request: Request<Payload>) -> Result<Response<Payload>, Status> {
@@ -235,6 +239,6 @@ impl Peer for GrpcService {
         }
         let told = self.inbound.ask(Sender { node, process }, ask).await.map_err(status_of)?;
         let body = postcard::to_stdvec(&told).expect("an answer is plain data: encoding cannot fail");
-        Ok(Response::new(Payload { body: body.into() }))
+        Ok(Response::new(Bytes::from(body).into()))
     }
 }

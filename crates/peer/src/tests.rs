@@ -233,6 +233,7 @@ async fn a_stream_holds_its_sender_back_and_arrives_in_order() {
     for number in 0..FRAMES {
         let answer = answers.next().await.unwrap().unwrap();
         assert_eq!(answer[..8], number.to_le_bytes());
+        assert_eq!(answer.len(), 256 * 1024);
     }
     assert!(answers.next().await.is_none());
     assert_eq!(node.frames.load(Ordering::SeqCst), FRAMES);

@@ -6,6 +6,7 @@
 //!
 //! Syncs need nothing here. On macOS, `File::sync_data` and `File::sync_all` use `F_FULLFSYNC`, which flushes the drive's cache.
 
+pub mod allocator;
 #[cfg(target_os = "linux")]
 mod linux;
 #[cfg(any(test, not(target_os = "linux")))]

@@ -1,7 +1,6 @@
 //! The calls to Linux.
 
 use std::{
-    env,
     fs::{self, File},
     io::{self, IoSliceMut},
     os::{
@@ -10,10 +9,9 @@ use std::{
         unix::{
             fs::{FileExt, MetadataExt},
             net::SocketAddr,
-            process::CommandExt,
         },
     },
-    process::Command,
+    sync::LazyLock,
     task::Poll,
     time::{Duration, Instant},
 };
@@ -122,24 +120,12 @@ pub fn memory_bytes() -> Option<u64> {
     crate::memory::limit_below("/".as_ref())
 }
 
-/// Executes this program again, with an allocator that has so many arenas and returns large blocks to the system. glibc reads those
-/// settings only at a start. Returns if they are made already, or cannot be made.
-pub fn restart_with_lean_allocator(arenas: u64) {
-    const THRESHOLD: &str = "MALLOC_MMAP_THRESHOLD_";
-    const ARENAS: &str = "MALLOC_ARENA_MAX";
-    let mut arguments = env::args_os();
-    if let (true, None, Ok(program)) = (cfg!(target_env = "gnu"), env::var_os(THRESHOLD), env::current_exe()) {
-        let arenas = env::var_os(ARENAS).unwrap_or_else(|| arenas.to_string().into());
-        let settings = [(THRESHOLD, "262144"), ("MALLOC_TRIM_THRESHOLD_", "2097152")];
-        drop(
-            Command::new(program)
-                .arg0(arguments.next().unwrap_or_default())
-                .args(arguments)
-                .env(ARENAS, arenas)
-                .envs(settings)
-                .exec(),
-        );
-    }
+/// The resident memory of this process. It takes one system call.
+pub fn resident_bytes() -> Option<usize> {
+    static STATM: LazyLock<io::Result<File>> = LazyLock::new(|| File::open("/proc/self/statm"));
+    let mut line = [0; 64];
+    let length = STATM.as_ref().ok()?.read_at(&mut line, 0).ok()?;
+    Some(str::from_utf8(&line[..length]).ok()?.split(' ').nth(1)?.parse::<usize>().ok()? * page_size())
 }
 
 /// How long each thread of this process has run, and how long it has waited for a processor, by its id.

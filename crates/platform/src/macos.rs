@@ -83,9 +83,11 @@ pub fn memory_bytes() -> Option<u64> {
     sysctl("hw.memsize")?.parse().ok()
 }
 
-/// The system's allocator has no such settings.
+/// POSIX has no quick call for this.
 #[cfg(not(target_os = "linux"))]
-pub fn restart_with_lean_allocator(_arenas: u64) {}
+pub fn resident_bytes() -> Option<usize> {
+    None
+}
 
 /// The system does not tell how long threads wait for a processor.
 #[cfg(not(target_os = "linux"))]

@@ -10,14 +10,14 @@ pub(crate) fn limit_below(root: &Path) -> Option<u64> {
         machine.lines().find_map(|line| line.strip_prefix("MemTotal:")?.split_whitespace().next()?.parse::<u64>().ok());
     let of_group = |line: &str| {
         let (controllers, group) = line.split_once(':')?.1.split_once(":/")?;
-        let (mount, file) = match controllers {
-            "" => ("", "memory.max"),
-            _ => (controllers.split(',').find(|name| *name == "memory")?, "memory.limit_in_bytes"),
+        let (mount, files) = match controllers {
+            "" => ("", ["memory.max", "memory.high"]),
+            _ => (controllers.split(',').find(|name| *name == "memory")?, ["memory.limit_in_bytes", "memory.stat"]),
         };
-        // Each ancestor's limit holds too. In a container, the mount's root is the group itself.
-        let files =
-            Path::new(group).ancestors().map(|group| Path::new("sys/fs/cgroup").join(mount).join(group).join(file));
-        files.filter_map(|path| read(&path).trim().parse::<u64>().ok()).min()
+        // Each ancestor's limit holds too. In a container, the mount's root is the group itself, and version 1 names the limit above it.
+        let groups = Path::new(group).ancestors().map(|group| Path::new("sys/fs/cgroup").join(mount).join(group));
+        let limit = |line: &str| line.trim_start_matches("hierarchical_memory_limit ").parse::<u64>().ok();
+        groups.flat_map(|group| files.map(|file| read(&group.join(file)).lines().find_map(limit))).flatten().min()
     };
     groups.lines().filter_map(of_group).chain(kib.map(|kib| kib << 10)).min()
 }
@@ -43,6 +43,8 @@ mod tests {
         assert_eq!(limit("0::/pod/app\n", &[("pod/app/memory.max", "max\n"), ("pod/memory.max", "512\n")]), Some(512));
         let groups = "5:cpu,cpuacct:/docker/a\n4:memory:/docker/a\n0::/\n";
         assert_eq!(limit(groups, &[("memory/memory.limit_in_bytes", "256\n")]), Some(256));
+        assert_eq!(limit(groups, &[("memory/memory.stat", "cache 1\nhierarchical_memory_limit 128\n")]), Some(128));
+        assert_eq!(limit("0::/app\n", &[("app/memory.max", "512\n"), ("app/memory.high", "64\n")]), Some(64));
         assert_eq!(limit(groups, &[("memory/docker/a/memory.limit_in_bytes", "9223372036854771712\n")]), Some(4_096));
     }
 }

@@ -16,7 +16,7 @@ mod relaying;
 use std::{io, panic::AssertUnwindSafe, pin::Pin, sync::Arc, time::Duration};
 
 use commands::{ArgList, Command, Database, Op, connection::Local};
-use executor::Error;
+use executor::{Error, Patience};
 use futures_util::{
     FutureExt,
     future::{Abortable, OptionFuture},
@@ -262,6 +262,7 @@ impl Serving<'_> {
                     } else if self.pipeline.recorder.commands == 0 && args[0] == relay::COMMAND.as_bytes() {
                         Box::pin(self.pipeline.answer_relay(&args)).await;
                     } else if received_bytes - received.len() <= command_bytes_max || takes_many_keys(&parsed) {
+                        self.pipeline.is_last = received.is_empty() && self.reserved.bytes() > 0;
                         now = Some(self.pipeline.execute(&args, &parsed).await);
                         if self.pipeline.moved.is_some() {
                             // The target gets the handshake, and all that has followed it.
@@ -279,6 +280,7 @@ impl Serving<'_> {
                     let may_have_more = !received.is_empty() || input.len() == input.capacity();
                     if !(may_have_more
                         && reads_left > 0
+                        && !self.pipeline.is_last
                         && self.pipeline.is_gathering()
                         && received.len() + missing_bytes <= SMALL_HELD_BYTES)
                     {
@@ -306,11 +308,15 @@ impl Serving<'_> {
                 fair::lap(Instant::now());
             }
         };
-        self.pipeline.settle().await;
-        self.pipeline.release();
         let parsed = input.len() - received.len();
         self.input = input;
         self.input.drain(..parsed);
+        if std::mem::take(&mut self.pipeline.is_last) {
+            // The gathered command has its own copy, which the reservation covers from here on.
+            self.input.shrink_to(READ_BYTES_MAX);
+        }
+        self.pipeline.settle().await;
+        self.pipeline.release();
         Ok(missing_bytes)
     }
 
@@ -341,6 +347,9 @@ impl Serving<'_> {
     async fn receive(&mut self) -> io::Result<bool> {
         if self.pipeline.take_early(&mut self.input) {
             return Ok(true);
+        }
+        if self.input.is_empty() && self.redis.service.in_flight.body_bytes.is_budget_full() {
+            self.release_buffers(true);
         }
         self.input.reserve(self.read_bytes);
         let free_bytes = self.input.capacity() - self.input.len();
@@ -438,7 +447,11 @@ impl Serving<'_> {
             }
             return Ok(());
         }
-        let (pool, until) = (&self.redis.service.in_flight.body_bytes, Instant::now() + self.times.head_max);
+        let wait_max = match self.pipeline.session.patience() {
+            Patience::Tenant(patience) => patience.max(self.times.head_max),
+            _ => self.times.head_max,
+        };
+        let (pool, until) = (&self.redis.service.in_flight.body_bytes, Instant::now() + wait_max);
         let bytes = bytes.min(pool.share_max()).max(self.reserved.bytes());
         while let Err(error) = self.reserved.resize(pool, self.pipeline.session.scope_in_flight(), bytes) {
             if Instant::now() > until {
@@ -447,6 +460,10 @@ impl Serving<'_> {
                 return self.pipeline.send().await;
             }
             sleep(RETRY_PAUSE).await;
+        }
+        if missing_bytes > self.input.capacity() {
+            // A buffer that doubles as it fills would take up to twice what is reserved.
+            self.input.reserve_exact(missing_bytes + READ_BYTES_MAX);
         }
         self.read_bytes = missing_bytes.clamp(READ_BYTES_MIN, 16 * READ_BYTES_MAX);
         Ok(())

@@ -56,6 +56,11 @@ pub struct Options {
 }
 
 impl Redis {
+    /// As [`Service::manage_memory`], with this node's interpreters.
+    pub async fn manage_memory(&self) {
+        self.service.manage_memory(|| commands::Host::caches(&*self.executor).shed()).await;
+    }
+
     /// Creates the Redis front end for the node's stores. Until it is dropped, it also executes the commands that
     /// followers forward to this node, on `threads`.
     pub fn new(service: Arc<Service>, threads: Threads, options: Options) -> Arc<Self> {

@@ -29,6 +29,9 @@ pub(super) const COLLECTED_BYTES_MAX: usize = 64 << 20;
 const WRITE_BYTES_MAX: usize = 256 * 1024;
 /// How long a write waits for the client to read, before the node reads instead.
 const READ_AFTER: Duration = Duration::from_millis(50);
+/// How long a client may read nothing while the node is short of memory.
+const STALL_WHEN_FULL_MAX: Duration = Duration::from_secs(5);
+
 /// The error of each command that is not executed because the link is flooded.
 pub(super) const FLOODED: commands::Error = commands::Error::too_large(
     "the pipeline is over this API key's share of body_bytes_in_flight_max; nothing was done, send shorter ones",
@@ -128,9 +131,20 @@ async fn write_and_read(
 ) -> io::Result<Option<usize>> {
     let (mut reader, mut writer) = tokio::io::split(stream);
     tokio::select! {
-        biased;
-        written = write_some(&mut writer, bytes) => written.map(Some),
-        flooded = read_until_flooded(&mut reader, early, account, stall_max) => flooded.map(|()| None),
+            biased;
+            written = write_some(&mut writer, bytes) => written.map(Some),
+            flooded = read_until_flooded(&mut reader, early, account, stall_max) => flooded.map(|()| None),
+    () = until_budget_is_full(account) => Err(io::Error::new(io::ErrorKind::OutOfMemory, "the client does not read its replies, and the node's `memory` is full")),
+    }
+}
+
+/// The buffers of a connection have no reservation. So thousands of clients that do not read can only be closed.
+async fn until_budget_is_full(account: Option<Account<'_>>) {
+    loop {
+        sleep(STALL_WHEN_FULL_MAX).await;
+        if account.is_some_and(|(pool, _)| pool.is_budget_full()) {
+            return;
+        }
     }
 }
 

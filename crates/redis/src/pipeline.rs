@@ -70,6 +70,8 @@ pub(super) struct Pipeline<'a> {
     slot: Option<Reservation>,
     /// Whether this node's replica has caught up with the scripts since the last input arrived.
     pub(super) has_all_scripts: bool,
+    /// Whether the current command is the last of its input, which the connection frees before it settles.
+    pub(super) is_last: bool,
 }
 
 impl<'a> Pipeline<'a> {
@@ -77,7 +79,20 @@ impl<'a> Pipeline<'a> {
         let (link, recorder, budget) =
             (Link::new(transport), Recorder::new(&redis.service), TimeBudget::new(Instant::now()));
         let (replies, moved, gathered, views, slot) = Default::default();
-        Self { redis, link, session, replies, recorder, budget, moved, gathered, views, slot, has_all_scripts: false }
+        Self {
+            redis,
+            link,
+            session,
+            replies,
+            recorder,
+            budget,
+            moved,
+            gathered,
+            views,
+            slot,
+            has_all_scripts: false,
+            is_last: false,
+        }
     }
 
     /// Carries out one command. It has its reply after the next [`Pipeline::settle`]. It ends with a checkpoint, and returns that time.
@@ -143,7 +158,7 @@ impl<'a> Pipeline<'a> {
         }
         if self.session.queue.is_some() {
             self.note_busy(command);
-            return self.session.enqueue(&self.redis.service, command).map(|()| self.reply().simple("QUEUED"));
+            return self.enqueue(command).await;
         }
         if command.spec.is_rate_limited() {
             self.admit().await?;

@@ -76,6 +76,10 @@ impl<'a> Writer<'a> {
     /// Any bytes: what the protocol calls a bulk string.
     pub fn bytes(&mut self, bytes: &[u8]) {
         write_length(self.buffer, b'$', bytes.len());
+        if bytes.len() > self.buffer.capacity() {
+            // Without a margin, the end of the line would double the buffer.
+            self.buffer.reserve(bytes.len() + bytes.len() / 64 + 2);
+        }
         self.buffer.extend_from_slice(bytes);
         self.end();
     }

@@ -178,8 +178,8 @@ settings! {
     /// How long the Cache may lack a leader with a majority before it is discarded and restarts empty.
     Agreed cache_reset_after_ms: u64 = 3_000;
 
-    /// The node's memory, as in "512MiB", or "auto" for the limit of its container or else the machine's. It sizes all pools and
-    /// caches that are not set by name. In a file that lists them all, those at their defaults count as not set. Empty: no budget.
+    /// The node's memory, as in "512MiB", or "auto" for the limit of its container or else the machine's. It is one pool, and sizes
+/// the limits that are not set by name. In a file that lists them all, those at their defaults count as not set. Empty: no budget.
     Own memory: Memory = Memory::Unset;
     /// The maximum size of a key, and of a value: up to 16777216. To give only some API keys
     /// larger values, leave it, and run `insic limits set NAME --max-value-size 16MiB`.

@@ -159,14 +159,18 @@ impl Embedded {
             env,
             metrics,
             reloader,
-            (0, Default::default(), Threads::new([Handle::current()])),
+            (
+                server::open_files::ConnectionsMax { tenants: config.connections_max, ..Default::default() },
+                Default::default(),
+                Threads::new([Handle::current()]),
+            ),
         );
         let (public, private) =
             (Router::new(app.clone(), Listener::Public), Router::new(app.clone(), Listener::Private));
         let redis = app.redis.clone();
         let times = server::options::listen_options(&config, 0, None).times;
         let service = app.service.clone();
-        let dismissing = redis.clone();
+        let of_redis = redis.clone();
         let settings =
             destination.map(|destination| crate::backups::settings_with(&config, destination)).transpose()?;
         let keeper = settings.map(|settings| archive::Keeper::new(settings, &node, app.backups.clone()));
@@ -176,7 +180,8 @@ impl Embedded {
                 app.service.report_accesses(),
                 app.service.report_quotas(),
                 app.service.signal_streams(),
-                dismissing.dismiss_connections()
+                of_redis.dismiss_connections(),
+                of_redis.manage_memory()
             )
         };
         let telling = Task(tokio::spawn(periodic).abort_handle());
@@ -198,7 +203,7 @@ impl Embedded {
     pub async fn serve_redis(&self, stream: impl Stream) {
         // The connection borrows the node, so it ends before any shutdown.
         let (_stop, shutdown) = watch::channel(false);
-        let (peer, slots) = ((Ipv4Addr::LOCALHOST, 0).into(), Arc::new(tokio::sync::Semaphore::new(0)));
+        let (peer, slots) = ((Ipv4Addr::LOCALHOST, 0).into(), Default::default());
         self.redis
             .listener()
             .serve(stream, Connection { peer, surplus: None, slots, times: self.times, shutdown })

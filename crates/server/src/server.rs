@@ -12,7 +12,7 @@ pub(crate) mod addresses;
 pub(crate) mod attention;
 mod first_start;
 pub(crate) mod notify;
-mod open_files;
+pub(crate) mod open_files;
 pub(crate) mod options;
 mod periodic;
 pub(crate) mod signals;
@@ -36,7 +36,7 @@ use service::metrics::Metrics;
 use tokio::{
     net::TcpListener,
     runtime::{Builder, Handle, Runtime},
-    sync::watch,
+    sync::{Semaphore, watch},
     task::JoinSet,
 };
 
@@ -96,6 +96,7 @@ pub(crate) type Announce = Box<dyn FnOnce(&ListenAddresses) -> String>;
 
 /// Runs a server until a signal or a fault stops it.
 pub(crate) fn run(start: Start) -> anyhow::Result<()> {
+    start.config.arenas_max().into_iter().for_each(platform::allocator::make_lean);
     let filter = config::log_filter::parse(&start.config.log_level).map_err(anyhow::Error::msg)?;
     let env: Arc<dyn Env> = Arc::new(System::new());
     let (log, log_filter) = telemetry::start_logging(filter, start.config.log_format, &*env)?;
@@ -204,7 +205,9 @@ async fn serve(
         config.connections_max,
     );
     let public_options = listen_options(&config, connections_max.tenants, certificates.public);
-    let public_options = Arc::new(listen::Options { surplus_max: connections_max.waiting, ..public_options });
+    let descriptors = Semaphore::new(connections_max.all_tenants).into();
+    let public_options =
+        Arc::new(listen::Options { descriptors, surplus_max: connections_max.waiting, ..public_options });
     let private_options = Arc::new(listen_options(&config, connections_max.private, certificates.private));
     let peer = match config.peer_address {
         Some(address) => Some(bind("peer_address", address)?),
@@ -236,15 +239,8 @@ async fn serve(
     };
     let endpoints =
         options::endpoints(&config, addresses.public, config.advertised(addresses.resp, addresses.sentinel));
-    let app = app(
-        &config,
-        &node,
-        &secret,
-        env.clone(),
-        metrics,
-        reloader,
-        (connections_max.reserve, endpoints, requests.clone()),
-    );
+    let app =
+        app(&config, &node, &secret, env.clone(), metrics, reloader, (connections_max, endpoints, requests.clone()));
     config.warnings().iter().for_each(|warning| tracing::warn!("{warning}"));
 
     if let Some(password) = password {
@@ -291,8 +287,10 @@ async fn serve(
     ));
     let mut housekeeping = JoinSet::new();
     housekeeping.spawn(run_periodic_tasks(app.service.clone(), processors(&config)));
-    let dismissing = redis.clone();
-    housekeeping.spawn(async move { dismissing.dismiss_connections().await });
+    let of_redis = redis.clone();
+    housekeeping.spawn(async move {
+        tokio::join!(of_redis.dismiss_connections(), of_redis.manage_memory());
+    });
     if let Some(sentinel) = &sentinel {
         housekeeping.spawn_on(sentinel.clone().run(), &operators);
     }

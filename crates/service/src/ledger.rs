@@ -5,14 +5,22 @@
 //! needs if that is more. One busy scope gets half of the pool, two converge on a third each, and some capacity remains
 //! for the next scope. This is the dynamic threshold that Choudhury and Hahne (1998) designed for switch buffers. The
 //! root key, operators, and callers that are not yet authenticated are limited only by the size of the pool.
+//!
+//! With the setting `memory`, the pools of bytes are only ceilings, and all draw on one [`Budget`].
+
+mod budget;
 
 use std::sync::{
-    Arc,
+    Arc, Weak,
     atomic::{AtomicUsize, Ordering},
 };
 
 use bytes::Bytes;
+use parking_lot::Mutex;
+use tokio::task;
 
+use self::budget::Claim;
+pub use self::budget::{Budget, Sizes};
 use crate::Error;
 pub use crate::resource::Resource;
 
@@ -25,6 +33,8 @@ const LAST_PART_DIVISOR: usize = 8;
 
 /// The pools that all requests of a node share.
 pub struct InFlight {
+    /// The node's memory, if it has the setting.
+    pub budget: Option<Arc<Budget>>,
     /// Slots for tenants' requests.
     pub slots: Arc<Pool>,
     /// Slots for operators' requests. They are separate, so that an operator can act during an overload.
@@ -35,6 +45,8 @@ pub struct InFlight {
     pub answer_bytes: Arc<Pool>,
     /// The bytes that requests need while they compute.
     pub work_bytes: Arc<Pool>,
+    /// The bytes that writes need until they are applied.
+    pub commit_bytes: Arc<Pool>,
     /// The bytes of all subscriptions.
     pub subscription_bytes: Arc<Pool>,
     /// Slots for pages of keys that are being sent.
@@ -52,6 +64,14 @@ impl InFlight {
     pub fn requests(&self) -> usize {
         self.slots.taken() + self.operator_slots.taken()
     }
+
+    /// The bytes of all reservations.
+    pub fn reserved_bytes(&self) -> usize {
+        [&self.body_bytes, &self.work_bytes, &self.commit_bytes, &self.answer_bytes, &self.subscription_bytes]
+            .iter()
+            .map(|pool| pool.taken())
+            .sum()
+    }
 }
 
 /// A fixed amount of one [`Resource`], from which requests reserve.
@@ -63,23 +83,29 @@ pub struct Pool {
     /// The amount that a scope may hold regardless of the fairness threshold, if the pool has it free. It is the most
     /// that one request needs.
     least: usize,
+    budget: Option<Arc<Budget>>,
 }
 
 impl Pool {
     /// Creates a pool of size `total`. `least` is the most that one request needs, which a scope may hold even if that
     /// exceeds its fair share.
     pub fn new(resource: Resource, total: usize, least: usize) -> Arc<Self> {
-        Arc::new(Self { resource, total, left: AtomicUsize::new(total), least })
+        Self::within(None, resource, total, least)
     }
 
-    /// The size of the pool.
-    pub fn total(&self) -> usize {
-        self.total
+    /// As [`Pool::new`], for bytes that count against a budget too.
+    pub fn within(budget: Option<Arc<Budget>>, resource: Resource, total: usize, least: usize) -> Arc<Self> {
+        Arc::new(Self { resource, total, left: AtomicUsize::new(total), least, budget })
     }
 
-    /// The largest amount that one scope can hold.
+    /// As [`Budget::is_full`].
+    pub fn is_budget_full(&self) -> bool {
+        self.budget.as_ref().is_some_and(|budget| budget.is_full())
+    }
+
+    /// The largest amount that one scope can count on.
     pub fn share_max(&self) -> usize {
-        (self.total / 2).max(self.least)
+        (self.budget.as_ref().map_or(self.total, |it| it.sizes.request_bytes.min(self.total)) / 2).max(self.least)
     }
 
     /// Checks that one request could hold `amount` on an idle node.
@@ -87,14 +113,15 @@ impl Pool {
     /// # Errors
     /// [`Error::TooLarge`], which does not invite a retry.
     pub fn check_fit(&self, scope: Option<&Arc<ScopeInFlight>>, amount: usize) -> Result<(), Error> {
-        let most = scope.map_or(self.total, |_| self.share_max().min(self.total));
+        let ceiling = scope.map_or(self.total, |_| (self.total / 2).max(self.least).min(self.total));
+        let most = self.budget.as_ref().map_or(ceiling, |budget| budget.idle_bytes().min(ceiling));
         if amount <= most || !Resource::MEMORY.contains(&self.resource) {
             return Ok(());
         }
         Err(Error::TooLarge(format!(
             "the request needs more memory than the {most} bytes that {} leaves to one API key; nothing was done. Send or \
              ask for less at a time",
-            self.resource.limit()
+            if most < ceiling { Resource::Memory } else { self.resource }.limit()
         )))
     }
 
@@ -116,18 +143,37 @@ impl Pool {
 
 /// The amount of each [`Resource`] that one scope has reserved.
 #[derive(Debug, Default)]
-pub struct ScopeInFlight([AtomicUsize; Resource::COUNT]);
+pub struct ScopeInFlight {
+    amounts: [AtomicUsize; Resource::COUNT],
+    precedence: Mutex<Weak<Precedence>>,
+}
+
+/// Names the task of the connection that has [precedence](Budget). That lasts while one of its reservations has this.
+type Precedence = Option<task::Id>;
 
 impl ScopeInFlight {
     /// The amount that the scope has reserved.
     pub fn held(&self, resource: Resource) -> usize {
-        self.0[resource as usize].load(Ordering::Acquire)
+        self.amounts[resource as usize].load(Ordering::Acquire)
+    }
+
+    /// The bytes of all kinds that the scope has reserved.
+    pub fn memory_bytes(&self) -> usize {
+        Resource::MEMORY.into_iter().map(|resource| self.held(resource)).sum()
+    }
+
+    /// Gives this task the precedence, unless another has it.
+    fn take_precedence(&self) -> Option<Arc<Precedence>> {
+        let mut holder = self.precedence.lock();
+        let precedence = holder.upgrade().unwrap_or_else(|| Arc::new(task::try_id()));
+        *holder = Arc::downgrade(&precedence);
+        Some(precedence).filter(|precedence| **precedence == task::try_id())
     }
 
     /// Charges the scope for `amount`, which was already taken from `pool`. Fails if the scope would exceed its fair
     /// share.
     fn add(&self, pool: &Pool, amount: usize) -> Result<(), Error> {
-        let held = self.0[pool.resource as usize].fetch_add(amount, Ordering::AcqRel) + amount;
+        let held = self.amounts[pool.resource as usize].fetch_add(amount, Ordering::AcqRel) + amount;
         let left = pool.left.load(Ordering::Acquire);
         let last_part = || (pool.total / LAST_PART_DIVISOR).min(pool.total.saturating_sub(pool.least));
         if held <= left || (held <= pool.least && left >= last_part()) {
@@ -138,7 +184,7 @@ impl ScopeInFlight {
     }
 
     fn subtract(&self, pool: &Pool, amount: usize) {
-        self.0[pool.resource as usize].fetch_sub(amount, Ordering::AcqRel);
+        self.amounts[pool.resource as usize].fetch_sub(amount, Ordering::AcqRel);
     }
 }
 
@@ -148,12 +194,13 @@ pub struct Reservation {
     pool: Arc<Pool>,
     scope_in_flight: Option<Arc<ScopeInFlight>>,
     amount: usize,
+    precedence: Option<Arc<Precedence>>,
 }
 
 impl Reservation {
     /// Creates an empty reservation. Later additions are charged to `scope_in_flight`, if given.
     pub fn new(pool: &Arc<Pool>, scope_in_flight: Option<Arc<ScopeInFlight>>) -> Self {
-        Self { pool: pool.clone(), scope_in_flight, amount: 0 }
+        Self { pool: pool.clone(), scope_in_flight, amount: 0, precedence: None }
     }
 
     /// Reserves `amount` more.
@@ -176,7 +223,23 @@ impl Reservation {
             return Err(error);
         }
         self.amount += amount;
+        if !self.draw_on_budget(amount) {
+            self.release(amount);
+            return Err(Error::Exhausted(Resource::Memory));
+        }
         Ok(())
+    }
+
+    fn draw_on_budget(&mut self, bytes: usize) -> bool {
+        let (Some(budget), 1..) = (&self.pool.budget, bytes) else { return true };
+        let (resource, own_bytes, scope) = (self.pool.resource, self.amount, self.scope_in_flight.as_deref());
+        let (scope_bytes, all_scope_bytes) =
+            scope.map_or((own_bytes, own_bytes), |it| (it.held(resource), it.memory_bytes()));
+        let claim = Claim { resource, own_bytes, scope_bytes, all_scope_bytes, node_bytes: self.pool.taken() };
+        budget.take(bytes, &claim, || {
+            self.precedence = scope.and_then(ScopeInFlight::take_precedence);
+            self.precedence.is_some() || scope.is_none()
+        })
     }
 
     /// Grows the reservation to `bytes` in total. It never shrinks.
@@ -215,6 +278,9 @@ impl Reservation {
             scope_in_flight.subtract(&self.pool, amount);
         }
         self.pool.give_back(amount);
+        if let Some(budget) = &self.pool.budget {
+            budget.give_back(amount, self.pool.resource);
+        }
         self.amount -= amount;
     }
 
@@ -346,7 +412,10 @@ mod tests {
         root.add(2).unwrap();
         assert_eq!(pool.taken(), 10);
         drop((reservation, root));
-        assert_eq!((pool.taken(), scope_in_flight.0[Resource::BodyBytes as usize].load(Ordering::Acquire)), (0, 0));
+        assert_eq!(
+            (pool.taken(), scope_in_flight.amounts[Resource::BodyBytes as usize].load(Ordering::Acquire)),
+            (0, 0)
+        );
     }
 
     #[test]

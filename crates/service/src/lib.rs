@@ -47,6 +47,7 @@ pub mod journal;
 mod kept_view;
 mod leader;
 pub mod ledger;
+mod memory;
 mod messages;
 pub mod metrics;
 mod moves;
@@ -89,6 +90,8 @@ pub struct Bounds {
     pub value_bytes_max: usize,
     /// The timeout of the store operation of one request.
     pub request_time_max: Duration,
+    /// The most connections of one listener.
+    pub connections_max: usize,
 }
 
 /// The parts of a [`Service`] that depend on the settings.

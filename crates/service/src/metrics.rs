@@ -45,6 +45,7 @@ const OPS_WINDOW: Duration = Duration::from_secs(10);
 
 /// The name and the value of a metric's only label.
 type Label = [(&'static str, &'static str); 1];
+type OwnedLabel = [(&'static str, String); 1];
 
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
 struct ByStatus {
@@ -105,6 +106,7 @@ struct Gauges {
     evicted_keys: Counter,
     watches: Gauge<u64, AtomicU64>,
     history_bytes: Family<Label, Gauge<u64, AtomicU64>>,
+    memory: [Family<OwnedLabel, Gauge<u64, AtomicU64>>; 2],
 }
 
 #[derive(Clone, Copy)]
@@ -275,12 +277,20 @@ impl Gauges {
             evicted_keys: register(registry, "cache_evicted_keys", "Keys evicted in this generation"),
             watches: register(registry, "watches", "Open watches"),
             history_bytes: register_in(registry, "watch_history", "Changes kept for watches", Unit::Bytes),
+            memory: [
+                register_in(registry, "memory_used", "Resident memory by its use", Unit::Bytes),
+                register_in(registry, "memory_limit", "The limits on memory", Unit::Bytes),
+            ],
         }
     }
 
     fn update(&self, service: &Service) -> Result<(), crate::Error> {
         self.in_flight.set(i64::try_from(service.in_flight.requests()).unwrap_or(i64::MAX));
         self.watches.set(service.open_watches() as u64);
+        let memory = service.memory();
+        for (gauges, (label, sizes)) in self.memory.iter().zip([("use", memory.used), ("limit", memory.limits)]) {
+            sizes.into_iter().for_each(|(name, bytes)| _ = gauges.get_or_create(&[(label, name)]).set(bytes));
+        }
         let values = service.values();
         self.checkpoint_age.set(values.checkpoints().at.elapsed().as_secs_f64());
         self.update_store("vs", values)?;

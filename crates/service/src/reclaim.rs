@@ -1,7 +1,7 @@
 //! Frees memory for a write that the Cache has refused because the node is full (`cache_bytes_max`), or because its
 //! scope has too many members ([`reclaim_members`]). On a full node:
 //!
-//! 1. Only scopes that allow eviction lose keys, the largest first. If it is real memory that is missing, sizes include
+//! 1. Expired keys are removed first. Then only scopes that allow eviction lose keys, the largest first. If it is real memory that is missing, sizes include
 //!    the overhead of the rows.
 //! 2. Another scope loses keys only while it holds more than the writer's. So a new tenant gets memory on a full node, and no
 //!    tenant pushes out a smaller one.
@@ -15,12 +15,13 @@ use std::{
     time::Duration,
 };
 
+use futures_util::future::join_all;
 use state::{
     api_keys::Caller,
-    bounds::PURGE_ROWS_MAX,
-    command::{Cleanup, Command, Evict, Reclaim, Write, Writes},
+    bounds::{EXPIRE_KEYS_MAX, PURGE_ROWS_MAX},
+    command::{Cleanup, Command, Evict, Expire, Reclaim, Write, Writes},
     feature::Feature,
-    ids::ScopeId,
+    ids::{ScopeId, Slot},
     limits::Limit,
     outcome::{Done, Outcome, Rejection},
 };
@@ -37,6 +38,8 @@ const HEADROOM_DIVISOR: u64 = 256;
 /// The pause before a write that waits for reaping is tried again.
 const REAP_PAUSE: Duration = Duration::from_millis(10);
 
+/// The steps of expiry that one refused write submits together.
+const EXPIRY_STEPS: usize = 8;
 const QUOTAS_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Serializes eviction among the requests of this node.
@@ -75,7 +78,7 @@ impl Service {
                     self.values.expect_commands(bytes);
                 }
             }
-            if let Some(capacity) = self.peer_service().declarations().ok().and_then(|all| all.capacity()) {
+            if let Some(capacity) = self.capacity() {
                 self.command_bytes_max.store(capacity.command_bytes.unwrap_or(0), Ordering::Relaxed);
                 self.callers.bound_values(capacity.value_bytes.unwrap_or(u64::MAX));
                 self.cache().iter().for_each(|cache| cache.group.set_capacity(capacity));
@@ -108,6 +111,13 @@ impl Service {
         if quota_in_memory(caller).is_some_and(|quota_bytes| need.growth_bytes > quota_bytes) {
             return Ok(false);
         }
+        let expired_keys = expire(cache, deadline).await?;
+        let need = if expired_keys > 0 { cache.group.memory_need(command)? } else { need };
+        // A trickle of expiring keys must not keep a large write from evicting.
+        if expired_keys >= EXPIRE_KEYS_MAX || (expired_keys > 0 && need.missing_bytes == 0) {
+            steps.fetch_add(1, Ordering::Relaxed);
+            return Ok(true);
+        }
         let unreaped_bytes: u64 = cache.group.local().unreaped()?.iter().map(|(_, bytes)| bytes).sum();
         if unreaped_bytes >= need.missing_bytes.max(1) {
             drop(evicting);
@@ -123,7 +133,7 @@ impl Service {
         let mut victims = victims(cache, caller, others, has_level, need.lacks_real_memory)?;
         victims.retain(|victim| !need.is_promised || victim.scope == command.scope);
         if victims.iter().map(|victim| victim.bytes_max).sum::<u64>() < missing_bytes {
-            return Ok(false);
+            return Ok(expired_keys > 0);
         }
         // `missing_bytes` can be 0 despite the refusal: the leader also counts writes in flight, and may have a newer
         // state.
@@ -204,7 +214,7 @@ fn victims(
     by_real_size: bool,
 ) -> Result<Vec<Victim>, Error> {
     let (state, own) = (cache.group.local(), caller.entity.scope);
-    let size = |scope, bytes| if by_real_size { state.real_bytes(scope) } else { Ok(bytes) };
+    let size = |scope, bytes| if by_real_size { state.weight_bytes(scope) } else { Ok(bytes) };
     let own_bytes = state.usage(own)?.bytes;
     let own_size = size(own, own_bytes)?;
     let mut victims = Vec::new();
@@ -222,6 +232,17 @@ fn victims(
         victims.push(Victim { scope: own, size: own_size, bytes_max: own_bytes });
     }
     Ok(victims)
+}
+
+/// Removes expired keys of any scope. Returns their number.
+async fn expire(cache: &Cache, deadline: Instant) -> Result<u32, Error> {
+    let due = cache.group.local().expiries_due(Slot::FIRST, cache.group.now_ms())?.scopes;
+    let step = |(scope, slot)| {
+        cache.group.submit(Command::Expire(Expire { scope, slot, keys_max: EXPIRE_KEYS_MAX }), deadline)
+    };
+    let outcomes = join_all(due.into_iter().cycle().take(EXPIRY_STEPS).map(step)).await;
+    let keys = |outcome| if let Ok(Outcome::Done(Done::Expired { keys, .. })) = outcome { keys } else { 0 };
+    Ok(outcomes.into_iter().map(keys).sum())
 }
 
 /// Submits one step of eviction. Returns the bytes that it freed, or none if the scope's limits have changed meanwhile.

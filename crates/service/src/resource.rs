@@ -19,13 +19,18 @@ pub enum Resource {
     WorkBytes,
     /// Bytes of responses that their clients have not read yet.
     AnswerBytes,
+    /// Bytes that writes need while they are logged, replicated and applied.
+    CommitBytes,
+    /// The node's [budget](crate::ledger::Budget), on which all bytes draw.
+    Memory,
     /// Bytes of subscriptions.
     SubscriptionBytes,
 }
 
 impl Resource {
     pub(crate) const COUNT: usize = Self::SubscriptionBytes as usize + 1;
-    pub(crate) const MEMORY: [Self; 4] = [Self::BodyBytes, Self::WorkBytes, Self::AnswerBytes, Self::SubscriptionBytes];
+    pub(crate) const MEMORY: [Self; 5] =
+        [Self::CommitBytes, Self::BodyBytes, Self::WorkBytes, Self::AnswerBytes, Self::SubscriptionBytes];
 
     /// The name of its limit, for error messages.
     pub fn limit(self) -> &'static str {
@@ -37,6 +42,7 @@ impl Resource {
             Self::BodyBytes => "body_bytes_in_flight_max",
             Self::WorkBytes => "work_bytes_in_flight_max",
             Self::AnswerBytes => "answer_bytes_in_flight_max",
+            Self::CommitBytes | Self::Memory => "the node's `memory`",
             Self::SubscriptionBytes => "the memory for subscriptions",
         }
     }

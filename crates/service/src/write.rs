@@ -29,6 +29,7 @@ use tokio::time::Instant;
 use super::{
     Cache, Error, Service,
     admission::callers::{KeyExpiry, KnownCaller},
+    ledger::{Held, SMALL_HELD_BYTES, ScopeInFlight},
     permit,
     reclaim::{quota_in_memory, reclaim_members},
 };
@@ -208,6 +209,7 @@ impl Service {
             cache,
             control_index,
             caller: &caller.caller,
+            in_flight: caller.scope_in_flight(),
             deadline,
             on_follower,
             hold,
@@ -223,6 +225,7 @@ struct Admitted<'a> {
     cache: Option<Arc<Cache>>,
     control_index: u64,
     caller: &'a Caller,
+    in_flight: Option<&'a Arc<ScopeInFlight>>,
     deadline: Instant,
     on_follower: OnFollower,
     hold: Option<&'a WriteHold>,
@@ -325,14 +328,25 @@ impl Admitted<'_> {
         Ok(Written { results, ..Written::default() })
     }
 
-    async fn submit(&self, command: Command) -> Result<Outcome, Error> {
-        if let bytes_max @ 1.. = self.service.command_bytes_max.load(Relaxed)
-            && command.weight_bytes() as u64 > bytes_max
-        {
+    /// Reserves the memory of a command's copies: in the log, in the state, and in the messages to the other members.
+    fn reserve(&self, command: &Command) -> Result<Held, Error> {
+        let (mut held, bytes_max @ 1..) = (Held::default(), self.service.command_bytes_max.load(Relaxed)) else {
+            return Ok(Held::default());
+        };
+        let bytes = command.weight_bytes();
+        if bytes as u64 > bytes_max {
             return Err(Error::TooLarge(format!(
                 "the writes exceed the {bytes_max} bytes that the smallest node's `memory` allows; nothing was done"
             )));
+        } else if bytes > SMALL_HELD_BYTES {
+            let copies = usize::from(self.cache.is_none()) + if self.service.values.is_alone() { 1 } else { 3 };
+            held.resize(&self.service.in_flight.commit_bytes, self.in_flight, copies * bytes)?;
         }
+        Ok(held)
+    }
+
+    async fn submit(&self, command: Command) -> Result<Outcome, Error> {
+        let _held = self.reserve(&command)?;
         let (values, deadline) = (&self.service.values, self.deadline);
         if let Some(cache) = &self.cache
             && let level = self.service.peer_service().level()

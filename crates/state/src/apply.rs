@@ -108,7 +108,7 @@ impl<E: Engine> StateMachine<E> {
         let shared = Shared { engine, store, derived: Arc::default() };
         shared.derived.set_may_have_flushed(true);
         shared.derived.set_twins(Twins::of(&view)?);
-        shared.derived.measure(&view, &applied)?;
+        shared.derived.held_bytes.store(applied.totals.bytes, Ordering::Release);
         Ok(Self { shared, applied, first_revision: 0 })
     }
 
@@ -222,13 +222,28 @@ impl<E: Engine> Shared<E> {
         pieces: impl Iterator<Item = std::io::Result<Vec<u8>>>,
         wanted: impl Fn(&[u8]) -> bool,
     ) -> Result<Installed, snapshot::Error> {
+        self.replace_content(|engine| snapshot::install(engine, self.store, pieces, wanted))
+    }
+
+    /// As [`Shared::install`], for a snapshot that is in memory already.
+    pub fn install_staged(
+        &self,
+        snapshot::Staged(applied, rows): snapshot::Staged,
+    ) -> Result<Installed, snapshot::Error> {
+        self.replace_content(|engine| Ok(engine.adopt(rows).map(|()| *applied)?))
+    }
+
+    fn replace_content(
+        &self,
+        replace: impl FnOnce(&E) -> Result<Applied, snapshot::Error>,
+    ) -> Result<Installed, snapshot::Error> {
         let twins = self.derived.twins();
         self.derived.set_twins(Twins::ANY);
         self.derived.set_may_have_flushed(true);
         self.derived.replaced_bytes.fetch_add(self.footprint().memory_bytes, Ordering::Relaxed);
-        let applied = snapshot::install(self.engine.as_ref(), self.store, pieces, wanted)?;
+        let applied = replace(&self.engine)?;
         self.derived.set_twins(Twins(twins.0 | Twins::of(&self.engine.view())?.0));
-        self.derived.measure(&self.engine.view(), &applied)?;
+        self.derived.held_bytes.store(applied.totals.bytes, Ordering::Release);
         Ok(Installed(applied))
     }
 
@@ -237,14 +252,14 @@ impl<E: Engine> Shared<E> {
         self.derived.held_bytes.load(Ordering::Acquire)
     }
 
-    /// The memory of all rows of the Cache, with their indexes and overhead. It has no meaning in the Value Store.
-    pub fn real_bytes(&self) -> u64 {
-        self.derived.real_bytes.load(Ordering::Relaxed)
+    /// The engine, for its memory.
+    pub fn engine(&self) -> &E {
+        &self.engine
     }
 
     /// The present footprint.
     pub fn footprint(&self) -> Footprint {
-        let memory_bytes = if self.store == Store::Cache { self.real_bytes() } else { self.engine.dirty_bytes() };
+        let memory_bytes = self.engine.memory_bytes();
         Footprint { memory_bytes, replaced_bytes: self.derived.replaced_bytes.load(Ordering::Relaxed) }
     }
 
@@ -434,14 +449,12 @@ impl<'a, E: Engine> Applying<'a, E> {
     pub fn commit(mut self) -> Result<Recorded, Fault> {
         self.next.state_hash = self.rows.hash();
         self.next.totals = self.rows.totals();
-        let Rows { may_have_flushed, has_forgotten_scripts, real_growth, replaced_bytes, .. } = self.rows;
+        let Rows { may_have_flushed, has_forgotten_scripts, replaced_bytes, .. } = self.rows;
         let has_flushed = may_have_flushed && !Flushed::all(self.rows.read())?.is_empty();
         self.derived.set_may_have_flushed(may_have_flushed);
         self.derived.set_twins(self.rows.twins);
         let recorded = self.rows.commit(&layout::encode(&self.next))?;
         self.derived.set_may_have_flushed(has_flushed);
-        // The sum wraps, so a negative growth subtracts.
-        self.derived.real_bytes.fetch_add(real_growth.cast_unsigned(), Ordering::Relaxed);
         self.derived.replaced_bytes.fetch_add(replaced_bytes, Ordering::Relaxed);
         self.derived.held_bytes.store(self.next.totals.bytes, Ordering::Release);
         *self.applied = self.next;

@@ -76,6 +76,8 @@ pub trait RowSource: Sync {
 
     /// As [`View::visit`].
     fn visit_row(&self, key: &[u8], visit: &mut dyn FnMut(&[u8])) -> storage::Result<()>;
+    /// As [`View::read_part`].
+    fn read_part(&self, key: &[u8], offset: usize, out: &mut [u8]) -> storage::Result<bool>;
     /// As [`storage::Read::scan`].
     fn rows(&self, range: KeyRange) -> Box<dyn Iterator<Item = storage::Result<Row>> + '_>;
     /// As [`RowSource::rows`], with empty values.
@@ -93,6 +95,10 @@ impl<V: View> RowSource for Reader<V> {
 
     fn visit_row(&self, key: &[u8], visit: &mut dyn FnMut(&[u8])) -> storage::Result<()> {
         self.view().visit(key, visit)
+    }
+
+    fn read_part(&self, key: &[u8], offset: usize, out: &mut [u8]) -> storage::Result<bool> {
+        self.view().read_part(key, offset, out)
     }
 
     fn rows(&self, range: KeyRange) -> Box<dyn Iterator<Item = storage::Result<Row>> + '_> {

@@ -356,4 +356,11 @@ impl Command {
             | Self::Expire(_) => OVERHEAD_BYTES,
         }
     }
+
+    /// About the memory of the decoded command.
+    pub fn memory_bytes(&self) -> usize {
+        /// The allocator's overhead for a key and a value.
+        const ALLOCATION_BYTES: usize = 48;
+        self.weight_bytes() + self.writes().map_or(0, |it| it.writes.len() * (size_of::<Write>() + ALLOCATION_BYTES))
+    }
 }

@@ -36,10 +36,15 @@ pub struct Changes {
 }
 
 impl Pages {
-    /// The string that a key holds, if it is stored in pages.
+    /// The string that a key holds, if it is [long](Stored::is_long).
     pub fn of(stored: &Stored) -> Option<Self> {
-        let body = stored.reference().filter(|body| body.is_paged)?;
+        let body = stored.reference()?;
         Some(Self { stored: Some(body), length: body.bytes as usize, overlay: Overlay::default() })
+    }
+
+    /// Whether the string is stored in one row. It can then only be read.
+    pub fn is_whole(&self) -> bool {
+        self.stored.is_some_and(|body| !body.is_paged)
     }
 
     /// The length of the string.
@@ -49,6 +54,13 @@ impl Pages {
 
     /// Fills `out` from this offset on. The string must have that many bytes.
     pub fn read(&self, source: Source<'_>, offset: usize, out: &mut [u8]) -> Result<(), Fault> {
+        if let Some(body) = self.stored.filter(|body| !body.is_paged) {
+            return source
+                .rows
+                .read_part(&Body::key(source.scope, body.id), offset, out)?
+                .then_some(())
+                .ok_or_else(missing);
+        }
         for span in spans(offset..offset + out.len(), source) {
             let (number, out, mut is_read) =
                 (span.start / PAGE_BYTES, &mut out[span.start - offset..span.end - offset], false);
@@ -73,6 +85,7 @@ impl Pages {
         offset: usize,
         bytes: &[u8],
     ) -> Result<(), Fault> {
+        debug_assert!(!self.is_whole(), "the caller writes it again first");
         changes.is_new |= self.length == 0;
         for span in spans(offset.min(self.length)..offset + bytes.len(), source) {
             let (number, mut page) = (span.start / PAGE_BYTES, [0; PAGE_BYTES]);

@@ -355,8 +355,8 @@ impl<V: View> Reader<V> {
         Ok(layout::pending::has_counters(self, stream)? && !layout::pending::is_complete(self, stream)?)
     }
 
-    /// Estimates a scope's part of the Cache's [real memory](crate::apply::Shared::real_bytes).
-    pub fn real_bytes(&self, scope: ScopeId) -> Result<u64, Fault> {
+    /// Estimates a scope's part of the Cache's [memory](storage::Engine::memory_bytes), to compare it with other scopes.
+    pub fn weight_bytes(&self, scope: ScopeId) -> Result<u64, Fault> {
         /// The mean overhead of a key or a member, each of which has one to three rows.
         const OVERHEAD_BYTES: u64 = 96;
         let scope = self.live(scope)?;
@@ -365,7 +365,7 @@ impl<V: View> Reader<V> {
         Ok(bytes + unreaped_bytes + (keys + members) * OVERHEAD_BYTES + self.record_bytes(scope)?)
     }
 
-    /// The part of [`Reader::real_bytes`] that is idempotency records.
+    /// The part of [`Reader::weight_bytes`] that is idempotency records.
     pub fn record_bytes(&self, scope: ScopeId) -> Result<u64, Fault> {
         Ok(self.load::<RecordBytes>(&row::RECORD_BYTES.key(scope))?.unwrap_or_default().0)
     }

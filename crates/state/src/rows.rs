@@ -27,8 +27,9 @@ const BYTES_PER_PACE: u64 = 16 * 1024;
 /// An insert or a removal copies a leaf of the engine's tree, if an older view has it. An overwrite counts twice.
 const COPIED_BYTES: u64 = 2_048;
 
-/// The memory that a row of the Cache takes.
-pub(crate) fn real_bytes(key: &[u8], value: &[u8]) -> u64 {
+/// The size of a row, which is the same on every replica. The Cache stores its sum over each scope's idempotency records, so changing it
+/// requires a new feature level.
+fn row_bytes(key: &[u8], value: &[u8]) -> u64 {
     (ROW_OVERHEAD_BYTES + key.len() + value.len()) as u64
 }
 
@@ -85,8 +86,8 @@ pub(crate) struct Rows<T: Transaction> {
     /// The feature level at the command that is being applied.
     pub(crate) level: u32,
     pub(crate) store: Store,
-    /// The change of the [`real_bytes`] of all rows.
-    pub(crate) real_growth: i64,
+    /// The change of the [`row_bytes`] of all rows.
+    pub(crate) growth_bytes: i64,
     /// See [`Footprint::replaced_bytes`](crate::apply::Footprint::replaced_bytes).
     pub(crate) replaced_bytes: u64,
     /// See [`Applying::pace`](crate::apply::Applying::pace).
@@ -103,12 +104,12 @@ pub(crate) struct Savepoint<T: Transaction> {
     totals: Totals,
     deadlines: Queue,
     recorded: Mark,
-    real_growth: i64,
+    growth_bytes: i64,
 }
 
 impl<T: Transaction> Rows<T> {
     pub(crate) fn new(transaction: T, applied: &Applied) -> Self {
-        let (deadlines, recorder, real_growth, unpaced_bytes) = Default::default();
+        let (deadlines, recorder, growth_bytes, unpaced_bytes) = Default::default();
         Self {
             transaction,
             hash: applied.state_hash,
@@ -122,7 +123,7 @@ impl<T: Transaction> Rows<T> {
             level: applied.feature_level,
             store: applied.store,
             replaced_bytes: 0,
-            real_growth,
+            growth_bytes,
             pace: || (),
             unpaced_bytes,
             encoded: Vec::new(),
@@ -206,7 +207,7 @@ impl<T: Transaction> Rows<T> {
     pub(crate) fn insert_body(&mut self, scope: ScopeId, body: Body, value: &[u8]) {
         let key = Body::key(scope, body.id);
         self.hash.0 = self.hash.0.wrapping_add(body.hash.0);
-        self.count_growth(real_bytes(&key, value));
+        self.count_growth(row_bytes(&key, value));
         self.transaction.put(&key, value);
     }
 
@@ -215,11 +216,11 @@ impl<T: Transaction> Rows<T> {
         self.hash.0 = self.hash.0.wrapping_sub(body.hash.0);
         if body.is_paged {
             let keys = Vec::from_iter(body.page_keys(scope));
-            self.count_shrinkage(keys.iter().map(|key| real_bytes(key, &[])).sum::<u64>() + body.bytes);
+            self.count_shrinkage(keys.iter().map(|key| row_bytes(key, &[])).sum::<u64>() + body.bytes);
             return self.transaction.delete_sorted(&keys);
         }
         let key = Body::key(scope, body.id);
-        self.count_shrinkage(real_bytes(&key, &[]) + body.bytes);
+        self.count_shrinkage(row_bytes(&key, &[]) + body.bytes);
         self.transaction.delete(&key);
     }
 
@@ -240,24 +241,24 @@ impl<T: Transaction> Rows<T> {
     #[inline]
     fn count_inserted(&mut self, key: &[u8], value: &[u8]) {
         self.hash.insert(key, value);
-        self.count_growth(real_bytes(key, value));
+        self.count_growth(row_bytes(key, value));
     }
 
     #[inline]
     fn count_removed(&mut self, key: &[u8], value: &[u8]) {
         self.hash.remove(key, value);
-        self.count_shrinkage(real_bytes(key, value));
+        self.count_shrinkage(row_bytes(key, value));
     }
 
     #[inline]
     fn count_growth(&mut self, bytes: u64) {
-        self.real_growth += bytes.cast_signed();
+        self.growth_bytes += bytes.cast_signed();
         self.count_work(bytes);
     }
 
     #[inline]
     fn count_shrinkage(&mut self, bytes: u64) {
-        self.real_growth -= bytes.cast_signed();
+        self.growth_bytes -= bytes.cast_signed();
         self.replaced_bytes += bytes;
         self.count_work(bytes);
     }
@@ -359,15 +360,15 @@ impl<T: Transaction> Rows<T> {
 
     pub(crate) fn savepoint(&self) -> Savepoint<T> {
         let (transaction, deadlines) = (self.transaction.savepoint(), self.deadlines.savepoint());
-        let Self { hash, totals, real_growth, .. } = *self;
-        Savepoint { transaction, hash, totals, deadlines, recorded: self.recorder.mark(), real_growth }
+        let Self { hash, totals, growth_bytes, .. } = *self;
+        Savepoint { transaction, hash, totals, deadlines, recorded: self.recorder.mark(), growth_bytes }
     }
 
     pub(crate) fn rollback(&mut self, savepoint: Savepoint<T>) {
         self.transaction.rollback(savepoint.transaction);
         self.hash = savepoint.hash;
         self.totals = savepoint.totals;
-        self.real_growth = savepoint.real_growth;
+        self.growth_bytes = savepoint.growth_bytes;
         self.deadlines.rollback(savepoint.deadlines);
         self.recorder.rollback(savepoint.recorded);
     }

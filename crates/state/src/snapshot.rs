@@ -22,7 +22,7 @@ use self::import::Import;
 pub use self::{
     contents::{Contents, contents},
     entries::{Content, Entry, visit_entries},
-    export::Export,
+    export::{Export, applied},
 };
 use crate::{
     applied::Applied,
@@ -100,15 +100,36 @@ pub(crate) fn install<E: Engine>(
     pieces: impl Iterator<Item = std::io::Result<Vec<u8>>>,
     wanted: impl Fn(&[u8]) -> bool,
 ) -> Result<Applied, Error> {
+    let (applied, rows) = open(store, pieces, wanted)?;
+    engine.replace(rows).map(|()| applied)
+}
+
+/// A verified snapshot, whose rows are in memory. Clones share them.
+#[derive(Clone)]
+pub struct Staged(pub(crate) Box<Applied>, pub(crate) storage::Staged);
+
+/// Builds the rows of a snapshot of `store` while its bytes arrive, so that it is never in memory twice.
+///
+/// # Errors
+/// As [`check`].
+pub fn stage(store: Store, pieces: impl Iterator<Item = std::io::Result<Vec<u8>>>) -> Result<Staged, Error> {
+    let (applied, rows) = open(store, pieces, |_| true)?;
+    Ok(Staged(applied.into(), rows.collect::<Result<_, _>>()?))
+}
+
+/// Reads the header. The rows begin with the applied row.
+fn open(
+    store: Store,
+    pieces: impl Iterator<Item = std::io::Result<Vec<u8>>>,
+    wanted: impl Fn(&[u8]) -> bool,
+) -> Result<(Applied, impl Iterator<Item = Result<Row, Error>>), Error> {
     let (applied, import) = Import::open(pieces)?;
     if applied.store != store {
         return Err(invalid("it is the other store's"));
     }
     let first: Row = (row::APPLIED.key().as_slice().into(), layout::encode(&applied).into());
-    engine.replace(
-        std::iter::once(Ok(first)).chain(import.filter(|row| !row.as_ref().is_ok_and(|(key, _)| !wanted(key)))),
-    )?;
-    Ok(applied)
+    let others = import.filter(move |row| !row.as_ref().is_ok_and(|(key, _)| !wanted(key)));
+    Ok((applied, std::iter::once(Ok(first)).chain(others)))
 }
 
 /// Reads a snapshot's header, and returns its applied row.
@@ -124,10 +145,6 @@ pub fn header(pieces: impl Iterator<Item = std::io::Result<Vec<u8>>>) -> Result<
 /// # Errors
 /// [`Error::Source`] or [`Error::Invalid`], as for an installation.
 pub fn check(store: Store, pieces: impl Iterator<Item = std::io::Result<Vec<u8>>>) -> Result<Applied, Error> {
-    let (applied, mut import) = Import::open(pieces)?;
-    if applied.store != store {
-        return Err(invalid("it is the other store's"));
-    }
-    import.try_for_each(|row| row.map(drop))?;
-    Ok(applied)
+    let (applied, mut rows) = open(store, pieces, |_| false)?;
+    rows.try_for_each(|row| row.map(drop)).map(|()| applied)
 }

@@ -10,9 +10,11 @@
 
 use std::{sync::Arc, task::Poll};
 
-pub use self::prefetch::Prefetched;
+pub use self::{prefetch::Prefetched, snapshot::Snapshot};
+use crate::tree::Tree;
 
 mod prefetch;
+mod snapshot;
 
 /// A row's key or value: immutable and shared, so that a view costs no copies.
 pub type Bytes = Arc<[u8]>;
@@ -119,6 +121,13 @@ pub trait View: Read + Clone + Send + Sync + 'static {
         self.get(key).map(|value| value.iter().for_each(|value| visit(value)))
     }
 
+    /// Fills `out` with the value at `key`, from `offset` on. Returns false if there is no value of that length. The cost need not
+    /// depend on the rest of the value.
+    fn read_part(&self, key: &[u8], offset: usize, out: &mut [u8]) -> Result<bool> {
+        let mut is_read = false;
+        self.visit(key, &mut |value| is_read = copy_part(value, offset, out)).map(|()| is_read)
+    }
+
     /// A non-blocking [`Read::get`]. If the value is not in memory, this starts the disk read and returns `Pending`, so
     /// that the disk can work on many keys at once. A later [`Read::get`] returns the value. Reads of long values and
     /// of the legacy redb file still block.
@@ -130,6 +139,23 @@ pub trait View: Read + Clone + Send + Sync + 'static {
     /// than returning it, and an error met while skipping is still reported. Long values are not read, except from the
     /// legacy redb file.
     fn keys(&self, range: KeyRange, offset: u64) -> impl Iterator<Item = Result<Bytes>> + Send + '_;
+}
+
+/// As [`View::read_part`], for a value in memory.
+pub(crate) fn copy_part(value: &[u8], offset: usize, out: &mut [u8]) -> bool {
+    value.get(offset..offset + out.len()).map(|part| out.copy_from_slice(part)).is_some()
+}
+
+/// A whole map in memory, which an engine can [adopt](Engine::adopt). Clones share the rows.
+#[derive(Clone, Debug, Default)]
+pub struct Staged(pub(crate) Tree);
+
+impl FromIterator<Row> for Staged {
+    fn from_iter<I: IntoIterator<Item = Row>>(rows: I) -> Self {
+        let mut tree = Tree::default();
+        rows.into_iter().for_each(|(key, value)| _ = tree.insert(&key, Some(&value)));
+        Self(tree)
+    }
 }
 
 /// The writer's uncommitted changes, invisible to all views. Dropping the transaction discards them.
@@ -214,6 +240,11 @@ pub trait Engine: Send + Sync + 'static {
         rows: impl Iterator<Item = std::result::Result<Row, E>>,
     ) -> std::result::Result<(), E>;
 
+    /// As [`Engine::replace`]. An engine without a disk takes the rows over without a copy.
+    fn adopt(&self, rows: Staged) -> Result<()> {
+        self.replace(rows.0.iter().filter_map(|(key, value)| Some(Ok((key, value?)))))
+    }
+
     /// Makes everything committed so far durable, and returns a view of exactly that state.
     ///
     /// Blocks until the disk has finished, while the writer and the readers continue. Only one checkpoint runs at a
@@ -230,6 +261,16 @@ pub trait Engine: Send + Sync + 'static {
     /// Returns a view of the last checkpoint, which is the state that a restart would find. Does not block. An engine
     /// without a disk returns its newest view.
     fn checkpointed(&self) -> Self::View;
+
+    /// The rows of [`Engine::checkpointed`], for a reader that takes long. No transaction may be open on this thread.
+    fn snapshot(&self) -> Arc<dyn Snapshot> {
+        Arc::new(self.checkpointed())
+    }
+
+    /// The memory of the rows that only memory holds.
+    fn memory_bytes(&self) -> u64 {
+        self.dirty_bytes()
+    }
 
     /// Runs one compaction step if any is due, and returns whether it did. A cancelled step returns false. Readers, the
     /// writer and checkpoints continue meanwhile. The call may be retried after [`Error::DiskFull`].

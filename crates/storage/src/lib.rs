@@ -12,7 +12,8 @@ mod tree;
 
 pub use disk::DiskEngine;
 pub use engine::{
-    Backlog, Bytes, Engine, Error, KeyRange, Pause, Prefetched, Read, Result, Row, Transaction, Urgency, View,
+    Backlog, Bytes, Engine, Error, KeyRange, Pause, Prefetched, Read, Result, Row, Snapshot, Staged, Transaction,
+    Urgency, View,
 };
 pub use memory::MemoryEngine;
 pub use overlay::Overlay;

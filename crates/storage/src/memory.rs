@@ -4,12 +4,15 @@
 //! 2. A transaction changes its own clone, and publishes it at commit.
 //! 3. A view is a reference to the map that was published when the view was taken.
 
-use std::sync::Arc;
+mod former;
+
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use arc_swap::ArcSwap;
 
+use self::former::FormerRows;
 use crate::{
-    engine::{Backlog, Bytes, Engine, Error, KeyRange, Pause, Read, Result, Row, Transaction, View},
+    engine::{Backlog, Bytes, Engine, Error, KeyRange, Pause, Read, Result, Row, Snapshot, Staged, Transaction, View},
     movable_lock::{MovableGuard, MovableLock},
     tree::{Change, Mark, Tree},
 };
@@ -17,7 +20,8 @@ use crate::{
 /// An ordered map in memory.
 #[derive(Debug, Default)]
 pub struct MemoryEngine {
-    published: ArcSwap<Tree>,
+    published: Arc<ArcSwap<Tree>>,
+    snapshots: Mutex<Vec<Weak<FormerRows>>>,
     writer: MovableLock,
 }
 
@@ -25,6 +29,13 @@ impl MemoryEngine {
     /// An empty map.
     pub fn new() -> Self {
         Self::default()
+    }
+
+    /// The snapshots that are still in use.
+    fn snapshots(&self) -> Vec<Arc<FormerRows>> {
+        let (mut all, mut alive) = (self.snapshots.lock().unwrap_or_else(PoisonError::into_inner), Vec::new());
+        all.retain(|snapshot| snapshot.upgrade().map(|snapshot| alive.push(snapshot)).is_some());
+        alive
     }
 }
 
@@ -38,21 +49,36 @@ impl Engine for MemoryEngine {
 
     fn begin(&self) -> MemoryTransaction<'_> {
         let guard = self.writer.take();
-        MemoryTransaction { rows: Tree::clone(&self.published.load()), published: &self.published, _guard: guard }
+        MemoryTransaction {
+            rows: Tree::clone(&self.published.load()),
+            published: &self.published,
+            snapshots: self.snapshots(),
+            _guard: guard,
+        }
     }
 
     fn replace<E: From<Error>>(
         &self,
         rows: impl Iterator<Item = std::result::Result<Row, E>>,
     ) -> std::result::Result<(), E> {
-        let mut tree = Tree::default();
-        for row in rows {
-            let (key, value) = row?;
-            tree.insert(&key, Some(&value));
-        }
+        Ok(self.adopt(rows.collect::<std::result::Result<_, E>>()?)?)
+    }
+
+    fn adopt(&self, rows: Staged) -> Result<()> {
         let _guard = self.writer.take();
-        self.published.store(Arc::new(tree));
+        self.snapshots().iter().for_each(|snapshot| snapshot.abandon());
+        self.published.store(Arc::new(rows.0));
         Ok(())
+    }
+
+    fn snapshot(&self) -> Arc<dyn Snapshot> {
+        let (_guard, snapshot) = (self.writer.take(), Arc::new(FormerRows::new(self.published.clone())));
+        self.snapshots.lock().unwrap_or_else(PoisonError::into_inner).push(Arc::downgrade(&snapshot));
+        snapshot
+    }
+
+    fn memory_bytes(&self) -> u64 {
+        self.published.load().memory_bytes() as u64
     }
 
     fn checkpoint_when(&self, ready: impl FnOnce(&MemoryView) -> Result<()>, _: Pause<'_>) -> Result<MemoryView> {
@@ -104,7 +130,19 @@ impl View for MemoryView {
 pub struct MemoryTransaction<'a> {
     rows: Tree,
     published: &'a ArcSwap<Tree>,
+    snapshots: Vec<Arc<FormerRows>>,
     _guard: MovableGuard<'a>,
+}
+
+impl MemoryTransaction<'_> {
+    /// The rows, for a change of these keys.
+    #[inline]
+    fn rows_to_change<K: AsRef<[u8]>>(&mut self, keys: &[K]) -> &mut Tree {
+        for snapshot in &self.snapshots {
+            keys.iter().for_each(|key| snapshot.save(key.as_ref()));
+        }
+        &mut self.rows
+    }
 }
 
 /// A savepoint of a [`MemoryTransaction`].
@@ -125,19 +163,19 @@ impl Transaction for MemoryTransaction<'_> {
     type Savepoint = MemorySavepoint;
 
     fn put(&mut self, key: &[u8], value: &[u8]) {
-        self.rows.put(key, value);
+        self.rows_to_change(&[key]).put(key, value);
     }
 
     fn put_empty_sorted<K: AsRef<[u8]>>(&mut self, keys: &[K]) {
-        self.rows.mark_sorted(keys, Mark::Empty);
+        self.rows_to_change(keys).mark_sorted(keys, Mark::Empty);
     }
 
     fn delete(&mut self, key: &[u8]) {
-        self.rows.remove(key);
+        self.rows_to_change(&[key]).remove(key);
     }
 
     fn delete_sorted<K: AsRef<[u8]>>(&mut self, keys: &[K]) {
-        self.rows.remove_sorted(keys);
+        self.rows_to_change(keys).remove_sorted(keys);
     }
 
     fn savepoint(&self) -> MemorySavepoint {

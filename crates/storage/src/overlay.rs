@@ -17,6 +17,10 @@ impl Overlay {
         self.0.insert(key, value);
     }
 
+    pub(crate) fn memory_bytes(&self) -> usize {
+        self.0.memory_bytes()
+    }
+
     /// The value at `key`. `below` reads it from the view, if it was not changed.
     pub fn get(&self, key: &[u8], below: impl FnOnce() -> Result<Option<Bytes>>) -> Result<Option<Bytes>> {
         self.0.get(key).map_or_else(below, Ok)

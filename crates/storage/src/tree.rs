@@ -99,15 +99,22 @@ pub(crate) struct Tree {
     /// The last overwrite in place that this clone shows.
     version: u64,
     overwrites: Option<Arc<Overwrites>>,
+    /// The sum over its leaves.
+    memory_bytes: usize,
 }
 
 impl Tree {
     fn with_bounds(bounds: &'static Bounds) -> Self {
-        Self { root: Node::Leaf(Latched::default()), bounds, version: 0, overwrites: None }
+        Self { root: Node::Leaf(Latched::default()), bounds, version: 0, overwrites: None, memory_bytes: 0 }
     }
 
     pub(crate) fn is_empty(&self) -> bool {
         self.root.is_empty()
+    }
+
+    /// The memory of its rows and nodes, whether or not clones share them.
+    pub(crate) fn memory_bytes(&self) -> usize {
+        self.memory_bytes
     }
 
     /// Returns the value or tombstone at `key`, or `None` if the tree has no row for it.
@@ -140,7 +147,7 @@ impl Tree {
         self.catch_up();
         let edges = Edges { first: true, last: true };
         let log_base = self.overwrites.as_ref().map_or(0, |overwrites| overwrites.log.base);
-        let inserted = self.root.insert(key, change, edges, log_base, self.bounds);
+        let inserted = self.root.insert(key, change, edges, log_base, self.bounds, &mut self.memory_bytes);
         self.grow(inserted.siblings);
         inserted.former_bytes
     }
@@ -159,7 +166,7 @@ impl Tree {
             return; // avoids copying the nodes on the path
         }
         self.catch_up();
-        self.root.remove(key, self.bounds);
+        self.root.remove(key, self.bounds, &mut self.memory_bytes);
         self.lower();
     }
 

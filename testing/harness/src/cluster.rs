@@ -191,6 +191,13 @@ impl Cluster {
         }
         command.args(["run", "--config"]).arg(self.config(number));
         command.env_remove("RUST_LOG").env("INSIDB_INSTANCE_SECRET", secret);
+        let settings = std::fs::read_to_string(self.config(number)).unwrap_or_default();
+        let is_set = |variable: &str| {
+            settings.lines().any(|line| format!("INSIDB_{}", line.to_uppercase()).starts_with(variable))
+        };
+        if self.program == crate::insid() {
+            command.envs(crate::BUDGET.into_iter().take_while(|(variable, _)| !is_set(variable)));
+        }
         command.envs(self.environment.iter().cloned()).envs(self.nodes[number].environment.iter().cloned());
         if let Some(names) = &self.names {
             names.serve(&mut command);

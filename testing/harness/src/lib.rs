@@ -245,6 +245,9 @@ pub fn insid() -> PathBuf {
     program
 }
 
+/// The budget of a node whose test sets none, which an empty `memory` turns off. New tenants keep the quota that they have without it.
+const BUDGET: [(&str, &str); 2] = [("INSIDB_MEMORY", "512MiB"), ("INSIDB_NEW_KEY_BYTES_IN_MEMORY", "250MiB")];
+
 fn spawn_by(mut program: Command, dir: &Path, args: &[&str], env: &[(&str, &str)]) -> Child {
     program
         .arg("dev")
@@ -252,6 +255,7 @@ fn spawn_by(mut program: Command, dir: &Path, args: &[&str], env: &[(&str, &str)
         .arg(dir)
         .args(["--public", "127.0.0.1:0", "--private", "127.0.0.1:0", "--resp", "127.0.0.1:0"])
         .args(args)
+        .envs(BUDGET)
         .envs(env.iter().copied());
     piped(program)
 }

@@ -43,6 +43,8 @@ pub(crate) struct Clocks {
     pub(crate) boot_id: AtomicU64,
     /// How long a long entry takes to apply, or 0 for a random time.
     pub(crate) long_apply_ms: AtomicU64,
+    /// The resident memory that the machine's process sees.
+    pub(crate) resident_mib: AtomicU64,
 }
 
 /// The environment of one process: its threads, clocks and randomness.
@@ -294,6 +296,10 @@ impl Env for Threads {
 
     fn boot(&self) -> Option<Boot> {
         Some(Boot { id: self.0.clocks.boot_id.load(Ordering::Relaxed).into(), uptime: self.boottime() })
+    }
+
+    fn resident_bytes(&self) -> Option<usize> {
+        Some((self.0.clocks.resident_mib.load(Ordering::Relaxed) as usize) << 20)
     }
 
     fn long_apply_time(&self) -> Option<Duration> {

@@ -244,6 +244,13 @@ impl World {
 
     fn play(&mut self, options: &Options) -> Result<(), Violation> {
         let nodes = self.hosts.len();
+        if self.random.fork("memory").chance(500) {
+            for host in &mut self.hosts {
+                // Only the reserve of quiet tenants is free.
+                host.settings += "memory = '128MiB'\n";
+                host.clocks.resident_mib.store(120, std::sync::atomic::Ordering::Relaxed);
+            }
+        }
         self.form_cluster(self.random.fork("sentinel").chance(500))?;
         let drawn_ms = *self.random.fork("patience").pick(&[None, None, None, None, Some(2_000), Some(5_000)]);
         self.clients.patience_ms = options.patience_ms.or(drawn_ms).filter(|ms| *ms > 0);

@@ -7,7 +7,7 @@ use super::{Error, Files, Wanted};
 use crate::{names::Listed, piece::Piece};
 
 /// The state is written to its disk when so much of it waits in memory.
-const DIRTY_BYTES_MAX: u64 = 32 << 20;
+const DIRTY_BYTES_MAX: u64 = 8 << 20;
 /// A transaction takes no further entry once it has this many commands.
 const COMMANDS_MAX: usize = 4_096;
 

@@ -51,10 +51,11 @@ fn sections(
         expired_keys,
         evicted_keys,
         used_bytes,
+        memory: uses,
         databases,
     } = figures;
     let Traffic { commands, errors, hits, misses, input_bytes, output_bytes } = traffic;
-    let (Quotas { memory, memory_bytes, disk_bytes, policy }, level) = (Quotas::of(caller), host.feature_level());
+    let (Quotas { memory, memory_bytes, disk_bytes, policy }, level) = (Quotas::of(caller, host), host.feature_level());
     let of_scope = |figures: &[(&str, u64)]| -> String {
         figures.iter().filter(|_| may_count).map(|(name, value)| format!("{name}:{value}\r\n")).collect()
     };
@@ -73,6 +74,9 @@ fn sections(
     let disk = of_scope(&[("insidb_used_disk", used_bytes[Store::Values as usize])]);
     let used = may_count.then(|| size("used_memory", used_bytes[memory as usize]));
     let memory = used.unwrap_or_default() + &size("maxmemory", memory_bytes);
+    let uses =
+        String::from_iter(uses.iter().map(|(name, bytes)| of_scope(&[(&format!("insidb_memory_{name}"), *bytes)])));
+    let value_bytes_max = caller.entity.value_bytes_max_at(host.value_bytes_max());
     let stats = of_scope(&[
         ("total_connections_received", connections),
         ("total_commands_processed", commands),
@@ -100,7 +104,7 @@ fn sections(
                 ("blocked_clients", blocked),
             ]),
         ),
-        ("Memory", format!("{memory}maxmemory_policy:{policy}\r\n")),
+        ("Memory", format!("{memory}maxmemory_policy:{policy}\r\ninsidb_max_value_size:{value_bytes_max}\r\n{uses}")),
         ("Persistence", format!("loading:0\r\naof_enabled:1\r\n{disk}insidb_maxdisk:{disk_bytes}\r\n")),
         ("Stats", stats),
         ("Replication", "role:master\r\nconnected_slaves:0\r\n".to_owned()),

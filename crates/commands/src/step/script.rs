@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use lua::{CallError, Heap, Script};
+use lua::{CallError, Script};
 use resp::reply::{Sink, Version};
 use state::bounds::VALUE_BYTES_MAX_LIMIT;
 
@@ -12,7 +12,6 @@ use crate::{
     error::{Abort, Done, Error},
     script::{Invocation, bounds, first_line, permit, refusal},
     transaction::Transaction,
-    work::HeapSize,
 };
 
 /// Runs a script as part of a transaction. Returns its encoded reply, and whether that is an error.
@@ -29,9 +28,7 @@ pub(super) fn run(
     tx.context.work.items(args.len(), invocation.args.bytes())?;
     let (keys, args) = args.split_at_checked(invocation.keys).ok_or(Error::SYNTAX)?;
     let (host, work, scope, database) = (tx.context.host, tx.context.work, tx.scope(), tx.database);
-    let is_small = work.heap == HeapSize::Small && invocation.args.bytes() < Heap::Small.bytes() / 8;
-    let value_bytes_max = if work.heap == HeapSize::Largest { VALUE_BYTES_MAX_LIMIT } else { tx.value_bytes_max() };
-    let heap = if is_small { Heap::Small } else { Heap::full(value_bytes_max, host.caches().run_bytes_max) };
+    let value_bytes_max = if work.patience.is_some() { VALUE_BYTES_MAX_LIMIT } else { tx.value_bytes_max() };
     let script = Script {
         digest: invocation.source.digest(),
         code,
@@ -39,7 +36,7 @@ pub(super) fn run(
         args,
         random_seed: host.caches().random(),
         reply_version: version,
-        reply_bytes_max: if is_small { heap.bytes() } else { tx.reply_bytes_max() },
+        reply_bytes_max: tx.reply_bytes_max(),
     };
     let mut calls = Calls {
         tx,
@@ -48,8 +45,9 @@ pub(super) fn run(
         abort: None,
         refusal: None,
     };
-    let run = || host.caches().interpreters.run(scope.0.as_u128(), bounds(host, work, heap), &script, &mut calls);
-    let reply = work.in_script(heap, run)?;
+    let run =
+        || host.caches().interpreters.run(scope.0.as_u128(), bounds(host, work, value_bytes_max), &script, &mut calls);
+    let reply = work.in_script(run)?;
     // The script may have selected another database.
     calls.tx.database = database;
     if reply.is_ok() && !calls.has_written {
@@ -57,10 +55,6 @@ pub(super) fn run(
     }
     reply.map_err(|error| match (error, calls.abort.or(calls.refusal.map(Abort::Error))) {
         (lua::Error::Aborted, Some(abort)) => abort,
-        (lua::Error::TooLarge | lua::Error::ReplyTooLarge, _) if is_small => Abort::NeedsMemory,
-        (lua::Error::TooLarge, _) if work.patience.is_some() && value_bytes_max < VALUE_BYTES_MAX_LIMIT => {
-            Abort::NeedsMemory
-        }
         (error, _) => refusal(error).into(),
     })
 }

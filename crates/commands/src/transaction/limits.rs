@@ -118,7 +118,15 @@ impl Transaction<'_> {
 
     /// Fails once a reply exceeds its bound.
     pub(crate) fn check_reply(&self, reply: &dyn Sink) -> Result<(), Error> {
-        if reply.written_bytes() > self.reply_bytes_max() { Err(Error::REPLY_TOO_LARGE) } else { Ok(()) }
+        self.check_reply_bytes(reply.written_bytes())
+    }
+
+    /// As [`Transaction::check_reply`]. A long reply also asks for the memory to double its buffer.
+    pub(crate) fn check_reply_bytes(&self, bytes: usize) -> Result<(), Error> {
+        if bytes > ADDED_BYTES_MAX {
+            self.context.work.expect_memory(bytes)?;
+        }
+        if bytes > self.reply_bytes_max() { Err(Error::REPLY_TOO_LARGE) } else { Ok(()) }
     }
 
     /// Counts a key or value that is stored in a row.

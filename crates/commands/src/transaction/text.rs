@@ -65,7 +65,7 @@ impl Text<'_> {
         }
         self.work.item(length - self.len())?;
         match &mut self.form {
-            Form::Paged(pages, changes) => {
+            Form::Paged(pages, changes) if !pages.is_whole() => {
                 self.work.item(state::bounds::PAGE_BYTES / 4)?;
                 return Ok(pages.write(self.source, changes, offset, bytes)?);
             }
@@ -76,12 +76,14 @@ impl Text<'_> {
             }
             _ if length <= WHOLE_BYTES_MAX => {
                 let mut all = Vec::with_capacity(length);
-                all.extend_from_slice(self.whole());
+                all.extend_from_slice(&self.read(0..length)?);
                 self.form = Form::Short(all);
             }
             _ => {
                 let (mut pages, mut changes) = (Pages::default(), Changes::default());
-                pages.write(self.source, &mut changes, 0, self.whole())?;
+                for offset in (0..self.len()).step_by(WHOLE_BYTES_MAX) {
+                    pages.write(self.source, &mut changes, offset, &self.read(offset..offset + WHOLE_BYTES_MAX)?)?;
+                }
                 self.form = Form::Paged(pages, changes);
             }
         }
@@ -103,7 +105,7 @@ impl<'a> Transaction<'a> {
         let expires_at_ms = entry.as_ref().and_then(|entry| entry.expires_at_ms);
         let pages = match entry.as_mut().map(|entry| &mut entry.content) {
             Some(Content::Pages(pages)) => Some(Pages::clone(pages)),
-            Some(Content::Stored(stored)) if stored.is_paged() => Pages::of(stored),
+            Some(Content::Stored(stored)) if stored.is_long() => Pages::of(stored),
             Some(content) => self.load(key, content).map(|()| None)?,
             None => None,
         };

@@ -1,7 +1,6 @@
 //! The least that stands in for a connection and an executor: it sends each command on its route, and commits at once.
 
 use std::{
-    cell::Cell,
     mem,
     sync::LazyLock,
     time::{Duration, Instant},
@@ -29,8 +28,8 @@ pub(crate) struct Client<'n> {
     version: Version,
     /// The commands since `MULTI`. A command that could not be queued is `None`.
     queued: Option<Vec<Option<Part>>>,
-    /// The memory that the last transaction has asked for, which is a multiple of its counted work.
-    pub(crate) reserved_bytes: usize,
+    /// The counted work of the last transaction.
+    pub(crate) spent_bytes: usize,
 }
 
 /// No command runs out of time, however slow the machine is.
@@ -47,7 +46,7 @@ impl<'n> Client<'n> {
             database: Database::default(),
             version: Version::Resp2,
             queued: None,
-            reserved_bytes: 0,
+            spent_bytes: 0,
         }
     }
 
@@ -150,17 +149,11 @@ impl<'n> Client<'n> {
         let (mut views, mut store) = (Views::default(), self.database.store());
         loop {
             out.clear();
-            let (mut writes, reserved_bytes) = (WriteBatch::new(store, None, 1), Cell::new(0));
-            let allowance = |bytes| {
-                reserved_bytes.set(bytes);
-                Ok(())
-            };
-            let work = Work::new(
-                stopped_clock,
-                stopped_clock() + Duration::from_secs(3_600),
-                Some(Duration::ZERO),
-                &allowance,
-            );
+            let mut writes = WriteBatch::new(store, None, 1);
+            let work =
+                Work::new(stopped_clock, stopped_clock() + Duration::from_secs(3_600), Some(Duration::ZERO), &|_| {
+                    Ok(())
+                });
             let context = Context::for_reading(self.node, &views, &self.node.caller, &work);
             let mut transaction = Transaction::new(Context { batch: Some(&writes), ..context }, self.database);
             match step.run(&mut transaction, out, self.version) {
@@ -169,7 +162,7 @@ impl<'n> Client<'n> {
                 Err(need) => self.node.provide(&mut views, &need),
                 Ok((effects, Ok(outcome))) => {
                     assert_eq!(commands::Outcome::decode(step, out), outcome, "a reply encodes its outcome");
-                    (self.database, self.reserved_bytes) = (transaction.database, reserved_bytes.get());
+                    (self.database, self.spent_bytes) = (transaction.database, work.spent_bytes());
                     writes.add(effects);
                     // A key that expires just now fails its condition.
                     let outcome = writes.take_commit().map(|(writes, mode, _)| self.node.write(store, writes, mode));

@@ -7,7 +7,7 @@ use crate::client::Client;
 
 const MEMBERS: usize = 20_000;
 /// The work of about two thousand members. A search for the last id of a range reads half of that.
-const RESERVED_BYTES_MAX: usize = 1 << 20;
+const SPENT_BYTES_MAX: usize = 170 << 10;
 
 /// `few` has pending entries at both ends of those of `many`, and twenty other consumers have one near the end.
 const CHEAP: &str = "\
@@ -73,7 +73,7 @@ fn a_small_reply_takes_little_work() {
     ask(client, "SELECT 1");
     fill(client, MEMBERS);
     ask(client, "SORT l LIMIT 0 1");
-    assert!(client.reserved_bytes > 10 * RESERVED_BYTES_MAX, "a walk is not counted");
+    assert!(client.spent_bytes > 10 * SPENT_BYTES_MAX, "a walk is not counted");
     let mut costly = Vec::new();
     for command in CHEAP.split(';') {
         if command.contains("GROUPRANGE") {
@@ -84,7 +84,7 @@ fn a_small_reply_takes_little_work() {
             ask(client, "EXEC");
         }
         ask(client, command);
-        costly.extend((client.reserved_bytes > RESERVED_BYTES_MAX).then_some((command, client.reserved_bytes)));
+        costly.extend((client.spent_bytes > SPENT_BYTES_MAX).then_some((command, client.spent_bytes)));
     }
     assert_eq!(costly, []);
 }

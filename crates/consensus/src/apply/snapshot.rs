@@ -2,49 +2,48 @@
 
 use std::{io, sync::Arc};
 
-use state::query::Reader;
-use storage::Engine;
+use state::{
+    ids::Store,
+    snapshot::{Export, Staged},
+};
 
-use crate::{log::pins::LogPin, transport::spool::Spool, types::TypeConfig};
+use crate::{backpressure::transfers::Transfer, log::pins::LogPin, transport::spool::Spool, types::TypeConfig};
 
 /// A group's snapshot.
-pub(crate) type Snapshot<E> = openraft::alias::SnapshotOf<TypeConfig, SnapshotData<E>>;
+pub(crate) type Snapshot = openraft::alias::SnapshotOf<TypeConfig, SnapshotData>;
 
-/// The source of a snapshot's bytes.
-pub(crate) struct SnapshotData<E: Engine>(Content<E>);
-
-enum Content<E: Engine> {
-    /// A view of this member's state, exported on demand. While it is being sent to another member, the pin keeps the
-    /// log entries that follow it from being purged.
-    Pinned(Reader<E::View>, Option<Arc<LogPin>>),
-    /// A complete, verified snapshot received from another member.
-    Received(Arc<Spool>),
+/// The content of a snapshot.
+#[derive(Clone)]
+pub(crate) enum SnapshotData {
+    /// This member's state, exported on demand. The pin keeps the log entries that follow it from being purged.
+    Own { store: Store, transfer: Arc<Transfer>, _pin: Option<Arc<LogPin>> },
+    /// A verified snapshot of another member, in a file.
+    Spooled(Arc<Spool>),
+    /// The same in memory.
+    Staged(Staged),
+    /// Stands for a snapshot that this member has applied already, which openraft does not read.
+    Known,
 }
 
-impl<E: Engine> SnapshotData<E> {
-    pub(crate) fn pinned(reader: Reader<E::View>, pin: Option<LogPin>) -> Self {
-        Self(Content::Pinned(reader, pin.map(Arc::new)))
-    }
-
-    pub(crate) fn received(spool: Arc<Spool>) -> Self {
-        Self(Content::Received(spool))
-    }
-
-    /// The snapshot's bytes, in pieces. Blocks while the disk reads.
+impl SnapshotData {
+    /// The bytes of an own or a spooled snapshot, in pieces. Blocks while the disk reads.
     pub(crate) fn pieces(self) -> Box<dyn Iterator<Item = io::Result<Vec<u8>>> + Send> {
-        match self.0 {
-            Content::Pinned(reader, _) => Box::new(reader.export().map(|piece| piece.map_err(io::Error::other))),
-            Content::Received(spool) => Box::new(spool.pieces()),
+        match self {
+            Self::Own { store, transfer, .. } => {
+                let mut bytes = 0;
+                Box::new(Export::new(store, transfer.rows.clone()).map(move |piece| {
+                    bytes += piece.as_ref().map_or(0, Vec::len) as u64;
+                    transfer.note_sent(bytes);
+                    piece.map_err(io::Error::other)
+                }))
+            }
+            Self::Spooled(spool) => Box::new(spool.pieces()),
+            Self::Staged(_) | Self::Known => Box::new(std::iter::empty()),
         }
     }
-}
 
-// `derive(Clone)` would require `E: Clone`.
-impl<E: Engine> Clone for SnapshotData<E> {
-    fn clone(&self) -> Self {
-        Self(match &self.0 {
-            Content::Pinned(reader, pin) => Content::Pinned(reader.clone(), pin.clone()),
-            Content::Received(spool) => Content::Received(spool.clone()),
-        })
+    /// Whether it can no longer be sent.
+    pub(crate) fn is_abandoned(&self) -> bool {
+        matches!(self, Self::Own { transfer, .. } if transfer.is_abandoned())
     }
 }

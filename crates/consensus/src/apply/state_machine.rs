@@ -20,11 +20,10 @@ use state::{
     applied::Applied,
     apply::{Applying, Payload, Shared, StateMachine},
     command::{Batch, Command},
-    ids::ScopeId,
+    ids::{ScopeId, Store},
     outcome::Outcome,
-    query::Reader,
 };
-use storage::{Engine, Prefetched, View};
+use storage::{Engine, Prefetched};
 
 use super::{
     decode_applied, encode_membership,
@@ -32,10 +31,15 @@ use super::{
     snapshot::{Snapshot, SnapshotData},
 };
 use crate::{
-    backpressure::Backpressure,
+    backpressure::{Backpressure, transfers::Transfer},
     env::{self, Env},
     group_time::GroupTime,
-    log::{LocalLog, entry_size::entry_bytes, noted, pins::LogPins},
+    log::{
+        LocalLog,
+        entry_size::{entry_bytes, entry_memory_bytes},
+        noted,
+        pins::LogPins,
+    },
     long_entry::{LONG_COST_BYTES, LongEntry, scope_if_long},
     stall::Stall,
     types::{Entry, LogId, Reply, SnapshotMeta, StoredMembership, TypeConfig, position},
@@ -181,6 +185,9 @@ impl<E: Engine> Machine<E> {
         chunk: Vec<EntryResponder<TypeConfig>>,
         ahead: Option<Prefetched<E::View>>,
     ) -> Result<(), Fault> {
+        self.backpressure
+            .transfers
+            .note_logged(|| chunk.iter().map(|(entry, _)| entry_memory_bytes(entry) as u64).sum());
         let applying = self.feed.applying();
         let mut transaction = match ahead {
             Some(ahead) => self.inner.begin_with(ahead),
@@ -256,9 +263,15 @@ pub(super) fn batch(entry: &Entry) -> Option<&Batch> {
     Some(&proposal.0)
 }
 
-fn meta_of<V: View>(reader: &Reader<V>) -> io::Result<SnapshotMeta> {
-    let (last_log_id, last_membership) = decode_applied(&reader.applied().map_err(fault)?)?;
-    Ok(SnapshotMeta { last_log_id, last_membership })
+/// A snapshot of these rows. With `pins`, the log after it is kept.
+fn own_snapshot(transfer: Arc<Transfer>, store: Store, pins: Option<&LogPins>) -> io::Result<Snapshot> {
+    let (last_log_id, last_membership) =
+        decode_applied(&state::snapshot::applied(&*transfer.rows, store).map_err(fault)?)?;
+    let _pin = pins.zip(last_log_id).map(|(pins, last)| Arc::new(pins.pin(last.index)));
+    Ok(Snapshot {
+        meta: SnapshotMeta { last_log_id, last_membership },
+        snapshot: SnapshotData::Own { store, transfer, _pin },
+    })
 }
 
 /// Converts a fault into an I/O error, which makes openraft stop the member.
@@ -267,7 +280,7 @@ fn fault(fault: Fault) -> io::Error {
 }
 
 impl<E: Engine> RaftStateMachine<TypeConfig> for Machine<E> {
-    type SnapshotData = SnapshotData<E>;
+    type SnapshotData = SnapshotData;
     type SnapshotBuilder = SnapshotBuilder<E>;
 
     async fn applied_state(&mut self) -> io::Result<(Option<LogId>, StoredMembership)> {
@@ -302,7 +315,7 @@ impl<E: Engine> RaftStateMachine<TypeConfig> for Machine<E> {
     }
 
     async fn get_snapshot_builder(&mut self) -> Self::SnapshotBuilder {
-        SnapshotBuilder(self.inner.checkpointed())
+        SnapshotBuilder(self.inner.engine().checkpointed(), self.inner.applied().store)
     }
 
     async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<Self::SnapshotBuilder> {
@@ -314,13 +327,13 @@ impl<E: Engine> RaftStateMachine<TypeConfig> for Machine<E> {
                 env::blocking(&*self.env, move || engine.checkpoint()).await.ok()?;
             }
         }
-        Some(SnapshotBuilder(self.inner.checkpointed()))
+        Some(SnapshotBuilder(self.inner.engine().checkpointed(), self.inner.applied().store))
     }
 
     /// Installs a snapshot, after which openraft purges the log. A crash between the two leaves a log that ends before
     /// the store's last entry, just as a lost log does. So the snapshot's position is first recorded as committed in
     /// the log, which lets `group/startup_check.rs` tell the two cases apart.
-    async fn install_snapshot(&mut self, meta: &SnapshotMeta, snapshot: SnapshotData<E>) -> io::Result<()> {
+    async fn install_snapshot(&mut self, meta: &SnapshotMeta, snapshot: SnapshotData) -> io::Result<()> {
         if let Some(last) = &meta.last_log_id {
             noted(self.log.note_committed(position(last)).await)?;
         }
@@ -329,7 +342,10 @@ impl<E: Engine> RaftStateMachine<TypeConfig> for Machine<E> {
         // error as a failed disk and stops the member, so a full disk is retried instead.
         let attempt = || {
             let (shared, snapshot) = (self.inner.shared(), snapshot.clone());
-            env::blocking(&*self.env, move || shared.install(snapshot.pieces()))
+            env::blocking(&*self.env, move || match snapshot {
+                SnapshotData::Staged(staged) => shared.install_staged(staged),
+                other => shared.install(other.pieces()),
+            })
         };
         let installed = self
             .backpressure
@@ -346,25 +362,21 @@ impl<E: Engine> RaftStateMachine<TypeConfig> for Machine<E> {
         Ok(())
     }
 
-    async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot<E>>> {
-        let reader = self.inner.checkpointed();
-        let meta = meta_of(&reader)?;
-        Ok(meta.last_log_id.map(|last| {
-            let pin = self.pins.pin(last.index);
-            Snapshot { meta, snapshot: SnapshotData::pinned(reader, Some(pin)) }
-        }))
+    async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot>> {
+        let engine = self.inner.engine();
+        let transfer = self.backpressure.transfers.begin(engine.snapshot(), engine.memory_bytes());
+        own_snapshot(transfer, self.inner.applied().store, Some(&self.pins)).map(|it| it.meta.last_log_id.map(|_| it))
     }
 }
 
 /// Builds a snapshot from the engine's last checkpoint. The checkpoint is the snapshot, so nothing is written.
-pub(crate) struct SnapshotBuilder<E: Engine>(Reader<E::View>);
+pub(crate) struct SnapshotBuilder<E: Engine>(E::View, Store);
 
 impl<E: Engine> RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder<E> {
-    type SnapshotData = SnapshotData<E>;
+    type SnapshotData = SnapshotData;
 
-    async fn build_snapshot(&mut self) -> io::Result<Snapshot<E>> {
-        let reader = self.0.clone();
-        Ok(Snapshot { meta: meta_of(&reader)?, snapshot: SnapshotData::pinned(reader, None) })
+    async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
+        own_snapshot(Transfer::new(Arc::new(self.0.clone()), 0), self.1, None)
     }
 }
 
@@ -377,7 +389,7 @@ pub(crate) mod tests {
         StorageError,
         testing::log::{StoreBuilder, Suite},
     };
-    use state::ids::{Position, Store};
+    use state::ids::Position;
     use storage::memory::MemoryEngine;
 
     use super::*;
@@ -417,10 +429,11 @@ pub(crate) mod tests {
         assert_eq!(charged.try_recv(), Ok((ScopeId::ROOT, 2)));
     }
 
-    /// An engine that calls a hook at the start of each transaction.
-    struct Watched {
-        memory: MemoryEngine,
-        begins: Box<dyn Fn() + Send + Sync>,
+    /// An engine that calls a hook at the start of each transaction, and claims so many dirty bytes.
+    pub(crate) struct Watched {
+        pub(crate) memory: MemoryEngine,
+        pub(crate) begins: Box<dyn Fn() + Send + Sync>,
+        pub(crate) dirty_bytes: AtomicU64,
     }
 
     impl Engine for Watched {
@@ -456,7 +469,7 @@ pub(crate) mod tests {
         }
 
         fn backlog(&self) -> storage::Backlog {
-            self.memory.backlog()
+            storage::Backlog { active_bytes: self.dirty_bytes.load(Ordering::Relaxed), ..Default::default() }
         }
     }
 
@@ -481,7 +494,8 @@ pub(crate) mod tests {
                 counted.fetch_add(u64::from(other.is_ok()), Ordering::Relaxed);
             }
         };
-        let mut machine = machine(Watched { memory: MemoryEngine::new(), begins: Box::new(begins) });
+        let mut machine =
+            machine(Watched { memory: MemoryEngine::new(), begins: Box::new(begins), dirty_bytes: 0.into() });
         // Run on the runtime's worker thread, as openraft does.
         let task = tokio::spawn(async move {
             let blank = |index| Entry { log_id: log_id(Position { term: 1, index }), payload: EntryPayload::Blank };

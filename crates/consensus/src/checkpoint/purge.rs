@@ -85,11 +85,13 @@ async fn purge<E: Engine>(
     let upto = if is_alone {
         checkpointed
     } else {
-        purgeable(log, tail_bytes, source.pins.lowest(Instant::now()), checkpointed)?
+        purgeable(log, (tail_bytes, source.lag_bytes_max), source.pins.lowest(Instant::now()), checkpointed)?
     };
     let upto = upto.min(archived);
     raft.trigger().purge_log(upto).await.ok()?;
-    let bound = log.tail_start(tail_bytes.saturating_mul(TAILS_MAX).max(LAG_BYTES_MIN)).min(checkpointed);
+    let bound = log
+        .tail_start(tail_bytes.saturating_mul(TAILS_MAX).max(LAG_BYTES_MIN).min(source.lag_bytes_max))
+        .min(checkpointed);
     let laggards = laggards(&raft.metrics().borrow_watched(), bound);
     for member in laggards {
         tracing::warn!(%member, "too far behind: it takes a snapshot instead of the log");
@@ -99,12 +101,17 @@ async fn purge<E: Engine>(
 }
 
 /// The last index that may be purged when a checkpoint holds all entries up to `checkpointed`.
-fn purgeable(log: &dyn LocalLog, tail_bytes: u64, pinned: Option<u64>, checkpointed: u64) -> Option<u64> {
+fn purgeable(
+    log: &dyn LocalLog,
+    (tail_bytes, bytes_max): (u64, u64),
+    pinned: Option<u64>,
+    checkpointed: u64,
+) -> Option<u64> {
     let before = |bytes: u64| log.tail_start(bytes).checked_sub(1).map(|upto| upto.min(checkpointed));
     let tail = before(tail_bytes)?;
     match pinned {
         Some(pinned) if pinned < tail => {
-            let wider = before(tail_bytes.saturating_mul(TAILS_MAX));
+            let wider = before(tail_bytes.saturating_mul(TAILS_MAX).min(bytes_max));
             Some(wider.map_or(pinned, |wider| wider.max(pinned)))
         }
         Some(_) | None => Some(tail),
@@ -151,16 +158,16 @@ mod tests {
 
     #[test]
     fn a_tail_stays_and_what_no_checkpoint_holds() {
-        assert_eq!(purgeable(&Bytes, 10, None, 995), Some(989));
-        assert_eq!(purgeable(&Bytes, 10, None, 500), Some(500));
-        assert_eq!(purgeable(&Bytes, 0, None, 995), Some(995));
+        assert_eq!(purgeable(&Bytes, (10, u64::MAX), None, 995), Some(989));
+        assert_eq!(purgeable(&Bytes, (10, u64::MAX), None, 500), Some(500));
+        assert_eq!(purgeable(&Bytes, (0, u64::MAX), None, 995), Some(995));
     }
 
     #[test]
     fn what_follows_a_snapshot_on_its_way_stays_within_the_wider_bound() {
-        assert_eq!(purgeable(&Bytes, 10, Some(900), 995), Some(900));
-        assert_eq!(purgeable(&Bytes, 10, Some(995), 995), Some(989));
-        assert_eq!(purgeable(&Bytes, 10, Some(100), 995), Some(1_000 - 10 * TAILS_MAX - 1));
-        assert_eq!(purgeable(&Bytes, 10, Some(100), 500), Some(500));
+        assert_eq!(purgeable(&Bytes, (10, u64::MAX), Some(900), 995), Some(900));
+        assert_eq!(purgeable(&Bytes, (10, u64::MAX), Some(995), 995), Some(989));
+        assert_eq!(purgeable(&Bytes, (10, u64::MAX), Some(100), 995), Some(1_000 - 10 * TAILS_MAX - 1));
+        assert_eq!(purgeable(&Bytes, (10, u64::MAX), Some(100), 500), Some(500));
     }
 }

@@ -18,6 +18,8 @@ pub(crate) struct CheckpointSource<E: Engine> {
     pub(crate) log: Arc<dyn LocalLog>,
     pub(crate) env: Arc<dyn Env>,
     pub(crate) pins: LogPins,
+    /// The most bytes of log that are kept for a member that lags, however long the tail is.
+    pub(crate) lag_bytes_max: u64,
     pub(crate) stream_cutter: StreamCutter,
     pub(crate) cancellation: Cancellation,
 }
@@ -31,6 +33,7 @@ impl<E: Engine> Clone for CheckpointSource<E> {
             log: self.log.clone(),
             env: self.env.clone(),
             pins: self.pins.clone(),
+            lag_bytes_max: self.lag_bytes_max,
             stream_cutter: self.stream_cutter.clone(),
             cancellation: self.cancellation.clone(),
         }

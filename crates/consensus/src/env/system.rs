@@ -80,6 +80,10 @@ impl Env for System {
         since_boot().saturating_sub(self.started_at_boottime)
     }
 
+    fn resident_bytes(&self) -> Option<usize> {
+        platform::resident_bytes()
+    }
+
     fn unix_ms(&self) -> u64 {
         #[expect(clippy::disallowed_methods, reason = "this is what everyone else takes the time from")]
         let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();

@@ -32,6 +32,9 @@ pub struct Options {
     pub state_bytes_max: u64,
     /// How much more than that the state's rows may really take.
     pub overhead_bytes_max: Option<u64>,
+    /// The most memory of the forwarded commands that wait to be proposed. A group without a disk keeps as much for a member that lags. `u64::MAX`
+    /// on a node without a budget of memory.
+    pub backlog_bytes_max: u64,
     /// The file that keeps the group's time across restarts. `None` for a member that does not survive a restart.
     pub time_file: Option<TimeFile>,
     /// The most bytes of log that are kept because the archive does not have them yet.
@@ -58,6 +61,7 @@ impl Options {
             spool: None,
             state_bytes_max: u64::MAX,
             overhead_bytes_max: None,
+            backlog_bytes_max: u64::MAX,
             time_file: None,
             unarchived_bytes_max: 0,
         }
@@ -69,6 +73,11 @@ impl Options {
             GroupId::Values => "values",
             GroupId::Cache { .. } => "cache",
         }
+    }
+
+    /// The most memory that is kept for a member that lags.
+    pub(crate) fn lag_bytes_max(&self) -> u64 {
+        if self.spool.is_none() { self.backlog_bytes_max } else { u64::MAX }
     }
 
     /// The leader's lease: openraft takes the greatest election timeout for it.

@@ -98,7 +98,9 @@ impl<E: Engine> Group<E> {
         join_log_and_state(options.name(), &mut log, machine.applied().position).await?;
         let shared = machine.shared();
         let engine = machine.engine().clone();
-        let backpressure = Arc::new(Backpressure::new(options.checkpoints, options.log_disk_full.clone()));
+        let backpressure = Arc::new(
+            Backpressure::new(options.checkpoints, options.log_disk_full.clone()).with_lag(options.lag_bytes_max()),
+        );
         let local_log: Arc<dyn LocalLog> = Arc::new(log.clone());
         let source = CheckpointSource {
             engine,
@@ -106,6 +108,7 @@ impl<E: Engine> Group<E> {
             log: local_log.clone(),
             env: env.clone(),
             pins: LogPins::default(),
+            lag_bytes_max: options.lag_bytes_max(),
             stream_cutter: streams.stream_cutter.clone(),
             cancellation: Cancellation::default(),
         };
@@ -171,7 +174,13 @@ impl<E: Engine> Group<E> {
             of_compaction.note(compactor.run().await.to_string());
         });
         let forwarder = Forwarder::new(peers.clone(), leadership.clone(), stall.clone());
-        let proposals = ProposalQueues::start(raft.clone(), forwarder, backpressure.clone(), time.clone());
+        let proposals = ProposalQueues::start(
+            raft.clone(),
+            forwarder,
+            backpressure.clone(),
+            time.clone(),
+            options.backlog_bytes_max,
+        );
         let follower_reads = FollowerReads::start(
             raft.clone(),
             peers.clone(),
@@ -216,6 +225,7 @@ impl<E: Engine> Group<E> {
                 shared,
                 source,
                 bytes_while_behind: 0.into(),
+                is_outgrown: false.into(),
                 installs,
                 charge,
                 long_entry,

@@ -178,6 +178,8 @@ impl<E: Engine> Group<E> {
 
     /// Proposes a command on this member. Fails if the member is not the leader.
     async fn propose(&self, command: Command, deadline: Instant) -> Result<EncodedOutcome, Error> {
+        let _slot =
+            self.proposals().forwarded_limit.take(command.scope(), command.weight_bytes()).ok_or(Error::Overloaded)?;
         let (holds, mut _pass) = (self.proposals().holds(), None);
         if holds.is_any() {
             let until = deadline.min(Instant::now() + FORWARDED_HOLD_MAX);

@@ -6,8 +6,13 @@
 //!    received so far are kept if the new stream sends the same snapshot.
 //! 3. An installation is never interrupted. A stream that waits too long for it is told to retry.
 //! 4. A snapshot that this member has already applied is not received again.
+//! 5. If memory cannot hold the snapshot beside the member's own state, the member is [outgrown](Group::is_outgrown).
 
-use std::{io, sync::Arc, time::Duration};
+use std::{
+    io,
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 
 use bytes::Bytes;
 use futures_util::{
@@ -19,12 +24,12 @@ use tokio::{sync::mpsc, time::timeout};
 
 use crate::{
     apply::snapshot::{Snapshot, SnapshotData},
-    env::{self, Env},
+    env,
     group::Group,
     log::LocalLog,
     transport::{
+        incoming::{Incoming, Sink},
         message::{self, SnapshotAnswer, SnapshotFrame, SnapshotOpening},
-        spool::Spool,
         wire::Frames,
     },
 };
@@ -88,62 +93,77 @@ impl<E: Engine> Group<E> {
             return Err(Unfinished::Failed("another snapshot is being installed".to_owned()));
         };
         if self.has_applied(opening.meta.last_log_id) {
-            // This snapshot is already applied. openraft responds without reading it, so an empty spool is enough.
-            let nothing =
-                Spool::new(opening.meta.last_log_id, None, number).map_err(|error| cannot_spool(self.log(), &error))?;
-            return Ok(self.install(opening, Arc::new(nothing)).await);
+            return Ok(self.install(opening, SnapshotData::Known).await);
         }
-        let spool = self.spool(&opening, frames, answers, number).await?;
-        Ok(self.check_and_install(opening, spool).await)
+        let incoming = self.receive_rest(&opening, frames, answers, number).await?;
+        Ok(self.check_and_install(opening, incoming).await)
     }
 
-    /// Receives the bytes that the spool does not have yet.
-    async fn spool(
+    /// Receives the bytes that no earlier stream has brought.
+    async fn receive_rest(
         &self,
         opening: &SnapshotOpening,
         mut frames: Frames,
         answers: &mpsc::Sender<Bytes>,
         number: u64,
-    ) -> Result<Spool, Unfinished> {
+    ) -> Result<Incoming, Unfinished> {
         let streams = self.snapshot_streams();
-        let mut spool = streams.take_spool(opening, number).map_err(|error| cannot_spool(self.log(), &error))?;
+        let mut incoming = streams
+            .resume(opening, number, self.local().store(), self.env())
+            .map_err(|error| cannot_spool(self.log(), &error))?;
         // Ignore a send error: the incoming frames will show that the sender is gone.
-        drop(answers.send(message::encode(&SnapshotAnswer::Have(spool.bytes()))).await);
+        drop(answers.send(message::encode(&SnapshotAnswer::Have(incoming.bytes))).await);
         loop {
             let frame = tokio::select! {
                 frame = frames.next() => frame,
                 () = streams.superseded(number) => None,
             };
             let Some(Ok(frame)) = frame else {
-                streams.leave_spool(spool);
+                streams.leave(incoming);
                 return Err(Unfinished::Left);
             };
             match message::decode(&frame).map_err(|refusal| Unfinished::Failed(refusal.0))? {
-                SnapshotFrame::Piece(piece) => {
-                    spool = push(&**self.env(), spool, piece.into())
-                        .await
-                        .map_err(|error| cannot_spool(self.log(), &error))?
+                SnapshotFrame::Piece(_) if !self.has_memory_for(incoming.bytes) => {
+                    self.outgrown().store(true, Ordering::Relaxed);
+                    return Err(Unfinished::Failed(
+                        "it does not fit into `memory` beside this member's older state".to_owned(),
+                    ));
                 }
-                SnapshotFrame::End => return Ok(spool),
+                SnapshotFrame::Piece(piece) => {
+                    incoming =
+                        incoming.push(&**self.env(), piece).await.map_err(|error| cannot_spool(self.log(), &error))?
+                }
+                SnapshotFrame::End => return Ok(incoming),
             }
         }
     }
 
     /// Verifies the whole snapshot before passing it to openraft, which would treat a failed installation as a disk
     /// failure.
-    async fn check_and_install(&self, opening: SnapshotOpening, spool: Spool) -> SnapshotAnswer {
+    async fn check_and_install(
+        &self,
+        opening: SnapshotOpening,
+        Incoming { bytes, sink, .. }: Incoming,
+    ) -> SnapshotAnswer {
         let store = self.local().store();
-        let check = move || {
-            let spool = Arc::new(spool);
-            state::snapshot::check(store, spool.pieces()).map_err(|error| error.to_string())?;
-            Ok(spool)
+        let checked = match sink {
+            Sink::File(spool) => {
+                let spool = Arc::new(spool);
+                let check = move || state::snapshot::check(store, spool.pieces()).map(|_| SnapshotData::Spooled(spool));
+                env::blocking(&**self.env(), check).await
+            }
+            Sink::Memory(pieces, staged) => {
+                drop(pieces);
+                staged.await.map(SnapshotData::Staged)
+            }
         };
-        let checked: Result<_, String> = env::blocking(&**self.env(), check).await;
-        match checked {
-            Ok(spool) => {
-                tracing::info!(bytes = spool.bytes(), last = ?opening.meta.last_log_id, "installing a snapshot");
-                let (answer, env) = (self.install(opening, spool.clone()).await, self.env().clone());
-                tokio::spawn(async move { spool.free(&*env).await });
+        match checked.map_err(|error| error.to_string()) {
+            Ok(data) => {
+                tracing::info!(bytes, last = ?opening.meta.last_log_id, "installing a snapshot");
+                let (answer, env) = (self.install(opening, data.clone()).await, self.env().clone());
+                if let SnapshotData::Spooled(spool) = data {
+                    tokio::spawn(async move { spool.free(&*env).await });
+                }
                 answer
             }
             Err(reason) => {
@@ -153,10 +173,9 @@ impl<E: Engine> Group<E> {
         }
     }
 
-    async fn install(&self, opening: SnapshotOpening, spool: Arc<Spool>) -> SnapshotAnswer {
+    async fn install(&self, opening: SnapshotOpening, snapshot: SnapshotData) -> SnapshotAnswer {
         let SnapshotOpening { vote, meta } = opening;
-        let snapshot: Snapshot<E> = Snapshot { meta, snapshot: SnapshotData::received(spool) };
-        match self.raft().install_full_snapshot(vote, snapshot).await {
+        match self.raft().install_full_snapshot(vote, Snapshot { meta, snapshot }).await {
             Ok(response) => SnapshotAnswer::Done(response.vote.into()),
             Err(fault) => SnapshotAnswer::Failed(fault.to_string()),
         }
@@ -169,11 +188,6 @@ fn cannot_spool(log: &dyn LocalLog, error: &io::Error) -> Unfinished {
         log.release_spare_space();
     }
     Unfinished::Failed(format!("cannot spool: {error}"))
-}
-
-/// Appends `piece` to the spool on a blocking thread.
-async fn push(env: &dyn Env, mut spool: Spool, piece: Bytes) -> io::Result<Spool> {
-    env::blocking(env, move || spool.push(piece).map(|()| spool)).await
 }
 
 #[cfg(test)]

@@ -12,6 +12,7 @@ use storage::memory::MemoryEngine;
 use super::*;
 use crate::{
     Options,
+    apply::state_machine::tests::Watched,
     env::System,
     log::memory::MemoryLog,
     transport::wire::Solitary,
@@ -112,13 +113,36 @@ async fn entries_wait_while_applying_is_far_behind() {
     let (raft, stall) = (member.raft().clone(), Duration::from_secs(60));
     tokio::spawn(async move { raft.with_state_machine(move |_| Box::pin(sleep(stall))).await });
     sleep(stall / 4).await;
-    let last = Some(at(TERM, UNAPPLIED_ENTRIES_MAX));
-    ask(&member, Question::Append(append(None, &Vec::from_iter(0..=UNAPPLIED_ENTRIES_MAX), last))).await.unwrap();
+    let last = Some(at(TERM, 0));
+    ask(&member, Question::Append(append(None, &[0], last))).await.unwrap();
     member.await_applying(BYTES_WHILE_BEHIND_MAX).await.unwrap();
     assert!(!member.has_applied(last), "so much is accepted at once");
-    let frames =
-        [message::encode(&Opening::Append), message::encode(&append(last, &[UNAPPLIED_ENTRIES_MAX + 1], last))];
+    let frames = [message::encode(&Opening::Append), message::encode(&append(last, &[1], last))];
     let mut answers = member.receive_stream(&route(&member), stream::iter(frames).map(Ok).boxed()).await.unwrap();
     assert!(matches!(message::decode(&answers.next().await.unwrap()), Ok(Appended::Matching(_))));
     assert!(member.has_applied(last));
+}
+
+#[tokio::test(start_paused = true)]
+async fn writes_wait_while_checkpoints_are_far_behind() {
+    use state::command::{Batch, Command, Mode, Write, Writes};
+
+    let engine = Watched { memory: MemoryEngine::new(), begins: Box::new(|| ()), dirty_bytes: 2_000.into() };
+    let (machine, mut options) = (StateMachine::open(Arc::new(engine), Store::Values).unwrap(), Options::for_tests(1));
+    (options.checkpoints.applied_bytes, options.checkpoints.dirty_bytes_max) = (500, 1_000);
+    let member = Group::start(options, MemoryLog::default(), Solitary, machine, Arc::new(System::new())).await.unwrap();
+    let write = Command::Writes(Writes::of_root([Write::bump(state::kv::Key::new("n", 1).unwrap(), 1)], Mode::Plain));
+    let (mut request, _) = checked(append(None, &[0], None)).unwrap();
+    request.entries[0].payload =
+        EntryPayload::Normal(crate::types::Proposal(Batch { time_unix_ms: 0, commands: vec![write] }.into()));
+
+    let mut accepted =
+        Box::pin(member.accept_append(message::encode(&Append { request: request.into(), quorum_age_ms: None })));
+    assert!(tokio::time::timeout(Duration::from_secs(1), &mut accepted).await.is_err());
+    assert!(
+        member.accept_append(message::encode(&append(None, &[0], None))).await.is_some(),
+        "a new leader's entry passes"
+    );
+    member.engine().dirty_bytes.store(0, Ordering::Relaxed);
+    assert!(accepted.await.is_some());
 }

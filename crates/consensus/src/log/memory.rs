@@ -35,7 +35,7 @@ struct Live {
     committed: Option<LogId>,
 }
 
-/// An entry with its [size](entry_size::entry_bytes).
+/// An entry with its [size](entry_size::entry_memory_bytes).
 #[derive(Debug)]
 struct SizedEntry {
     entry: Entry,
@@ -155,7 +155,7 @@ impl RaftLogStorage<TypeConfig> for MemoryLog {
         {
             let mut live = self.live.lock();
             for entry in entries {
-                let bytes = entry_size::entry_bytes(&entry);
+                let bytes = entry_size::entry_memory_bytes(&entry);
                 live.span.push(entry.log_id.index, SizedEntry { entry, bytes }).map_err(io::Error::other)?;
                 live.purged.free_some();
             }
@@ -171,7 +171,10 @@ impl RaftLogStorage<TypeConfig> for MemoryLog {
 
     async fn purge(&mut self, upto: LogId) -> io::Result<()> {
         let Live { span, purged, .. } = &mut *self.live.lock();
-        purged.take(span.purge(position(&upto)));
+        let mut entries = span.purge(position(&upto));
+        // An idle group would keep them, and they are few.
+        entries.retain(|sized| sized.bytes < READ_BYTES_MAX / 2);
+        purged.take(entries);
         Ok(())
     }
 }

@@ -16,7 +16,6 @@ use openraft::{
     raft::SnapshotResponse,
 };
 use parking_lot::Mutex;
-use storage::Engine;
 use tokio::{
     sync::mpsc,
     time::{Instant, timeout, timeout_at},
@@ -78,12 +77,12 @@ impl Progress {
 }
 
 /// Sends a snapshot, and reopens the stream as long as the attempts make progress.
-pub(crate) async fn send<E: Engine>(
+pub(crate) async fn send(
     streams: &CuttableStreams,
     peer: &Peer,
     route: &Route,
     vote: Vote,
-    snapshot: Snapshot<E>,
+    snapshot: Snapshot,
     env: &Arc<dyn Env>,
 ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
     let mut tries = 0;
@@ -92,6 +91,7 @@ pub(crate) async fn send<E: Engine>(
         let end = send_once(streams, (peer, route), vote, &snapshot, env, &mut offset).await;
         match end {
             End::Answered(vote) => return Ok(SnapshotResponse::new(vote)),
+            End::Broken { error, .. } if snapshot.snapshot.is_abandoned() => return Err(streaming_error(error)),
             End::Broken { progress: true, .. } => tries = 0,
             End::Broken { progress: false, error } if tries >= TRIES_MAX => return Err(streaming_error(error)),
             End::Broken { progress: false, .. } => tries += 1,
@@ -100,11 +100,11 @@ pub(crate) async fn send<E: Engine>(
     }
 }
 
-async fn send_once<E: Engine>(
+async fn send_once(
     streams: &CuttableStreams,
     (peer, route): (&Peer, &Route),
     vote: Vote,
-    snapshot: &Snapshot<E>,
+    snapshot: &Snapshot,
     env: &Arc<dyn Env>,
     offset_before: &mut u64,
 ) -> End {
@@ -170,11 +170,14 @@ fn silent() -> WireError {
 }
 
 /// Exports the snapshot's bytes from `offset` on into `frames`. Stops early if the stream is closed.
-fn export<E: Engine>(env: &dyn Env, data: SnapshotData<E>, offset: u64, frames: &mpsc::Sender<Bytes>) {
+fn export(env: &dyn Env, data: SnapshotData, offset: u64, frames: &mpsc::Sender<Bytes>) {
     let mut skip = offset;
-    for piece in data.pieces() {
+    for piece in data.clone().pieces() {
         let piece = match piece {
             Ok(piece) => piece,
+            Err(_) if data.is_abandoned() => {
+                return tracing::warn!("a snapshot starts over: too much was written while it was sent");
+            }
             // Without the end frame the receiver installs nothing. An operator must check the disk.
             Err(error) => return tracing::error!(%error, "a snapshot cannot be read"),
         };

@@ -82,6 +82,11 @@ impl MemoryLimit {
         Some(self.overhead_bytes_max.load(Ordering::Relaxed)).filter(|bytes| *bytes > 0)
     }
 
+    /// The most memory of the rows.
+    pub(crate) fn memory_bytes_max(&self) -> u64 {
+        self.overhead_bytes_max().map_or(u64::MAX, |bytes| bytes.saturating_add(self.bytes_max()))
+    }
+
     pub(crate) fn set_capacity(&self, capacity: Capacity) {
         self.bytes_max.store(capacity.cache_bytes, Ordering::Relaxed);
         self.overhead_bytes_max.store(capacity.overhead_bytes.unwrap_or(0), Ordering::Relaxed);
@@ -93,7 +98,7 @@ impl MemoryLimit {
 
     /// Estimates the memory that a command needs on top of `state`.
     pub(crate) fn need<E: Engine>(&self, command: &Writes, state: &Shared<E>) -> Result<MemoryNeed, Fault> {
-        let (held_bytes, real_bytes) = (state.held_bytes(), state.real_bytes());
+        let (held_bytes, real_bytes) = (state.held_bytes(), state.engine().memory_bytes());
         let (growth_bytes, record_bytes) =
             (growth_bytes(command, &state.reader())?, self.record_bytes(command, state)?);
         let (real_excess_bytes, is_promised) =
@@ -102,7 +107,15 @@ impl MemoryLimit {
         let to_evict = (real_excess_bytes as f64 * held_bytes.max(1) as f64 / real_bytes.max(1) as f64).ceil() as u64;
         let excess_bytes = (held_bytes + growth_bytes).saturating_sub(self.bytes_max()).max(to_evict);
         let missing_bytes = if growth_bytes > 0 { excess_bytes } else { to_evict.min(record_bytes) };
-        Ok(MemoryNeed { growth_bytes, missing_bytes, lacks_real_memory: real_excess_bytes > 0, is_promised })
+        // The leader's rows may take a little more memory than this member's.
+        let is_nearer =
+            real_bytes as f64 / self.memory_bytes_max() as f64 > held_bytes as f64 / self.bytes_max() as f64;
+        Ok(MemoryNeed {
+            growth_bytes,
+            missing_bytes,
+            lacks_real_memory: real_excess_bytes > 0 || is_nearer,
+            is_promised,
+        })
     }
 
     /// The real memory that must be freed before the command's scope may grow, and whether it is promised to others.
@@ -113,7 +126,7 @@ impl MemoryLimit {
         real_bytes: u64,
     ) -> Result<(u64, bool), Fault> {
         let Some(overhead_bytes) = self.overhead_bytes_max() else { return Ok((0, false)) };
-        let real_bytes_max = self.bytes_max().saturating_add(overhead_bytes);
+        let real_bytes_max = self.memory_bytes_max();
         let excess =
             |needed_free_bytes: u64| real_bytes.saturating_add(needed_free_bytes).saturating_sub(real_bytes_max);
         let with_overhead = |bytes: u64| (bytes as f64 * real_bytes_max as f64 / self.bytes_max().max(1) as f64) as u64;
@@ -125,7 +138,7 @@ impl MemoryLimit {
             return Ok((0, false));
         }
         let (reader, quota_bytes) = (state.reader(), command.quota_bytes.filter(|_| promised_bytes > 0).unwrap_or(0));
-        let own_bytes = reader.real_bytes(command.scope)?;
+        let own_bytes = reader.weight_bytes(command.scope)?;
         if own_bytes < with_overhead(quota_bytes) {
             return Ok((excess(0), false));
         }
@@ -157,11 +170,15 @@ impl MemoryLimit {
     /// [`Error::MemoryFull`]; [`Error::Stopped`] when the state cannot be read.
     pub(crate) fn reserve<E: Engine>(&self, command: &Command, state: &Shared<E>) -> Result<Reservation<'_>, Error> {
         let nothing = Reservation { limit: self, bytes: 0 };
+        // Each access count is a row.
+        if matches!(command, Command::Accessed(_)) && state.engine().memory_bytes() > self.memory_bytes_max() {
+            return Err(Error::MemoryFull);
+        }
         let Some(command) = command.writes() else { return Ok(nothing) };
         let record_bytes = self.record_bytes(command, state).map_err(|_| Error::Stopped)?;
         let real_excess_bytes =
             |real_bytes| self.real_excess(command, state, real_bytes).map(|(bytes, _)| bytes).or(Err(Error::Stopped));
-        if record_bytes > 0 && real_excess_bytes(state.real_bytes() + record_bytes)? > 0 {
+        if record_bytes > 0 && real_excess_bytes(state.engine().memory_bytes() + record_bytes)? > 0 {
             return Err(Error::MemoryFull);
         }
         let bytes: u64 = command.writes.iter().map(bytes_of).sum();
@@ -170,7 +187,7 @@ impl MemoryLimit {
         }
         let reserved_bytes = self.reserved_bytes.fetch_add(bytes, Ordering::AcqRel) + bytes;
         let reservation = Reservation { limit: self, bytes };
-        let (held_bytes, real_bytes) = (state.held_bytes(), state.real_bytes());
+        let (held_bytes, real_bytes) = (state.held_bytes(), state.engine().memory_bytes());
         let excess_bytes = held_bytes.saturating_add(reserved_bytes).saturating_sub(self.bytes_max());
         let excess_bytes = excess_bytes.max(real_excess_bytes(real_bytes + reserved_bytes)?);
         if excess_bytes == 0 {

@@ -11,8 +11,10 @@ const QUEUED_BYTES_MAX: usize = 128 * 1_048_576;
 const LARGE_BYTES: usize = 4_096;
 
 /// Counts the queued bytes, and refuses commands that would exceed the limit.
-#[derive(Default)]
-pub(crate) struct QueueLimit(Mutex<QueuedBytes>);
+pub(crate) struct QueueLimit {
+    queued: Mutex<QueuedBytes>,
+    bytes_max: usize,
+}
 
 #[derive(Default)]
 struct QueuedBytes {
@@ -30,17 +32,21 @@ pub(crate) struct QueueSlot<'a> {
 }
 
 impl QueueLimit {
+    pub(crate) fn new(bytes_max: u64) -> Self {
+        Self { queued: Mutex::default(), bytes_max: bytes_max.min(QUEUED_BYTES_MAX as u64) as usize }
+    }
+
     /// Reserves `bytes` in the queue. Returns `None` if the queue is full, or if the scope's large commands would
-    /// occupy more than remains free. So the large commands of one tenant take at most half of the queue, and leave
+    /// occupy more than remains free and are more than one. So the large commands of one tenant take at most half of the queue, and leave
     /// space for another tenant. Small commands count only against the total. `service::ledger` applies
     /// the same rule per node; this queue also receives the commands that other nodes forward.
     pub(crate) fn take(&self, scope: Option<ScopeId>, bytes: usize) -> Option<QueueSlot<'_>> {
         let scope = scope.filter(|_| bytes >= LARGE_BYTES);
-        let mut queued = self.0.lock();
-        let left = QUEUED_BYTES_MAX.checked_sub(queued.all + bytes)?;
+        let mut queued = self.queued.lock();
+        let left = self.bytes_max.checked_sub(queued.all + bytes)?;
         if let Some(scope) = scope {
             let of_scope = queued.of_scopes.get(&scope).copied().unwrap_or_default() + bytes;
-            if of_scope > left {
+            if of_scope > left.max(bytes) {
                 return None;
             }
             queued.of_scopes.insert(scope, of_scope);
@@ -52,7 +58,7 @@ impl QueueLimit {
 
 impl Drop for QueueSlot<'_> {
     fn drop(&mut self) {
-        let mut queued = self.limit.0.lock();
+        let mut queued = self.limit.queued.lock();
         queued.all -= self.bytes;
         if let Some(scope) = self.scope
             && let Entry::Occupied(mut of_scope) = queued.of_scopes.entry(scope)
@@ -74,7 +80,7 @@ mod tests {
     #[test]
     fn no_scopes_large_commands_hold_more_than_they_leave() {
         const LARGE: usize = 1 << 20;
-        let limit = QueueLimit::default();
+        let limit = QueueLimit::new(u64::MAX);
         let scope = |number: u128| Some(ScopeId(Uuid::from_u128(number)));
         let fill = |scope: Option<ScopeId>, bytes: usize| -> Vec<QueueSlot<'_>> {
             std::iter::from_fn(|| limit.take(scope, bytes)).collect()
@@ -85,8 +91,8 @@ mod tests {
         assert!(limit.take(scope(1), 100).is_some(), "small ones are accepted");
         assert!(limit.take(None, LARGE).is_some(), "what is nobody's counts against all alone");
         drop(alone);
-        assert_eq!(limit.0.lock().all, 0);
-        assert!(limit.0.lock().of_scopes.is_empty());
+        assert_eq!(limit.queued.lock().all, 0);
+        assert!(limit.queued.lock().of_scopes.is_empty());
         assert_eq!(fill(scope(3), 100).len(), QUEUED_BYTES_MAX / 100, "the bound on all");
     }
 }

@@ -38,6 +38,8 @@ pub(crate) struct ProposalQueues {
     /// The queues that forward commands when another member is the leader.
     forwarder: Forwarder,
     limit: QueueLimit,
+    /// For the commands of other members, for which no request on this node has reserved memory.
+    pub(crate) forwarded_limit: QueueLimit,
     holds: Holds,
     /// Limits the entries in flight. The batcher holds one permit per entry until the entry's result is known.
     in_flight: Arc<Semaphore>,
@@ -50,13 +52,21 @@ impl ProposalQueues {
         forwarder: Forwarder,
         backpressure: Arc<Backpressure>,
         time: Arc<GroupTime>,
+        forwarded_bytes_max: u64,
     ) -> Self {
         let (local, queue) = mpsc::channel(QUEUED_COMMANDS_MAX);
         let in_flight = Arc::new(Semaphore::new(ENTRIES_IN_FLIGHT_MAX));
         let queue = FairQueue::new(queue);
         let batcher = Batcher { raft, queue, in_flight: in_flight.clone(), backpressure, time };
         tokio::spawn(batcher.run());
-        Self { local, forwarder, limit: QueueLimit::default(), holds: Holds::default(), in_flight }
+        Self {
+            local,
+            forwarder,
+            limit: QueueLimit::new(u64::MAX),
+            forwarded_limit: QueueLimit::new(forwarded_bytes_max),
+            holds: Holds::default(),
+            in_flight,
+        }
     }
 
     /// Waits, for at most `wait_max`, until every entry that this member has proposed has a result.

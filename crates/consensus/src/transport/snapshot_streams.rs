@@ -1,18 +1,23 @@
 //! Chooses which incoming snapshot stream a member receives, and keeps the bytes of an interrupted one.
 
-use std::{io, path::PathBuf};
+use std::{io, path::PathBuf, sync::Arc};
 
 use parking_lot::Mutex;
+use state::ids::Store;
 use tokio::sync::watch;
 
-use super::{message::SnapshotOpening, spool::Spool};
-use crate::types::Vote;
+use super::{
+    incoming::{Incoming, Sink},
+    message::SnapshotOpening,
+    spool::Spool,
+};
+use crate::{env::Env, types::Vote};
 
 /// The streams of snapshots to one member. One at a time is received and installed.
 pub(crate) struct SnapshotStreams {
     dir: Option<PathBuf>,
-    /// The spool of an interrupted stream. The stream that resumes the transfer takes it out.
-    left: Mutex<Option<Spool>>,
+    /// What an interrupted stream has received. The stream that resumes the transfer takes it out.
+    left: Mutex<Option<Incoming>>,
     /// Held by the stream that is received and installed.
     turn: tokio::sync::Mutex<()>,
     newest: watch::Sender<Newest>,
@@ -65,17 +70,32 @@ impl SnapshotStreams {
         drop(self.newest.subscribe().wait_for(|newest| newest.number > number).await);
     }
 
-    /// Returns the spool of an interrupted transfer of the same snapshot, or else a new spool.
-    pub(crate) fn take_spool(&self, opening: &SnapshotOpening, number: u64) -> io::Result<Spool> {
-        let left = self.left.lock().take();
-        match left.filter(|spool| spool.log_id() == opening.meta.last_log_id) {
-            Some(spool) => Ok(spool),
-            None => Spool::new(opening.meta.last_log_id, self.dir.as_deref(), number),
+    /// Returns an interrupted transfer of the same snapshot, or else a new one.
+    pub(crate) fn resume(
+        &self,
+        opening: &SnapshotOpening,
+        number: u64,
+        store: Store,
+        env: &Arc<dyn Env>,
+    ) -> io::Result<Incoming> {
+        let log_id = opening.meta.last_log_id;
+        if let Some(left) = self.left.lock().take().filter(|left| left.log_id == log_id) {
+            return Ok(left);
         }
+        let sink = match &self.dir {
+            Some(dir) => Sink::File(Spool::new(dir, number)?),
+            None => Sink::in_memory(store, env),
+        };
+        Ok(Incoming { log_id, bytes: 0, sink })
     }
 
-    /// Keeps the spool of an interrupted stream for the next one.
-    pub(crate) fn leave_spool(&self, spool: Spool) {
-        *self.left.lock() = Some(spool);
+    /// Keeps an interrupted transfer for the next stream.
+    pub(crate) fn leave(&self, incoming: Incoming) {
+        *self.left.lock() = Some(incoming);
+    }
+
+    /// Drops an interrupted transfer whose snapshot the member no longer needs.
+    pub(crate) fn forget_if(&self, is_applied: impl FnOnce(&Incoming) -> bool) {
+        self.left.lock().take_if(|left| is_applied(left));
     }
 }

@@ -1,10 +1,4 @@
-//! Buffers an incoming snapshot until it is complete: in a file for the durable group, and in memory for the cache
-//! group.
-//!
-//! An interrupted transfer resumes where it stopped. Every member exports the same bytes for the same log position, so
-//! the position identifies the transfer, and another leader can continue it. Usually a new leader's checkpoint is at
-//! another position, and the transfer starts over, but a change of leader during a transfer is rare. If the bytes
-//! differ nevertheless, verification detects it before anything is installed. A spool does not survive a restart.
+//! The file that holds an incoming snapshot of the durable group until it is complete. It does not survive a restart.
 
 use std::{
     io,
@@ -15,10 +9,7 @@ use std::{
 use bytes::Bytes;
 use storage::fs::{Disk, File, OsDisk, shorten};
 
-use crate::{
-    env::{self, Env},
-    types::LogId,
-};
+use crate::env::{self, Env};
 
 /// The prefix and suffix of a spool file's name. A unique number goes between them, so that a new spool never reuses a
 /// file that is still being read or removed.
@@ -31,28 +22,16 @@ const UNSYNCED_BYTES_MAX: u64 = 1 << 20;
 
 /// The bytes of one snapshot received so far.
 pub(crate) struct Spool {
-    log_id: Option<LogId>,
     bytes: u64,
-    content: Content,
-}
-
-enum Content {
-    Memory(Vec<Bytes>),
-    File { file: Arc<dyn File>, path: PathBuf },
+    file: Arc<dyn File>,
+    path: PathBuf,
 }
 
 impl Spool {
-    /// Creates an empty spool for the snapshot at `log_id`, in a file in `dir` or in memory. `number` must be unique in
-    /// this process.
-    pub(crate) fn new(log_id: Option<LogId>, dir: Option<&Path>, number: u64) -> io::Result<Self> {
-        let content = match dir {
-            None => Content::Memory(Vec::new()),
-            Some(dir) => {
-                let path = dir.join(format!("{FILE_PREFIX}-{number}{FILE_SUFFIX}"));
-                Content::File { file: OsDisk.create(&path)?, path }
-            }
-        };
-        Ok(Self { log_id, bytes: 0, content })
+    /// Creates an empty spool in `dir`. `number` must be unique in this process.
+    pub(crate) fn new(dir: &Path, number: u64) -> io::Result<Self> {
+        let path = dir.join(format!("{FILE_PREFIX}-{number}{FILE_SUFFIX}"));
+        Ok(Self { bytes: 0, file: OsDisk.create(&path)?, path })
     }
 
     /// Removes the spools that an earlier process has left in `dir`.
@@ -69,27 +48,12 @@ impl Spool {
         Ok(())
     }
 
-    /// The last entry that the snapshot holds.
-    pub(crate) fn log_id(&self) -> Option<LogId> {
-        self.log_id
-    }
-
-    /// How many bytes have arrived.
-    pub(crate) fn bytes(&self) -> u64 {
-        self.bytes
-    }
-
     /// Adds the next bytes.
     pub(crate) fn push(&mut self, piece: Bytes) -> io::Result<()> {
         let bytes = piece.len() as u64;
-        match &mut self.content {
-            Content::Memory(pieces) => pieces.push(piece),
-            Content::File { file, .. } => {
-                file.write_all_at(&piece, self.bytes)?;
-                if self.bytes % UNSYNCED_BYTES_MAX + bytes >= UNSYNCED_BYTES_MAX {
-                    file.sync_data()?;
-                }
-            }
+        self.file.write_all_at(&piece, self.bytes)?;
+        if self.bytes % UNSYNCED_BYTES_MAX + bytes >= UNSYNCED_BYTES_MAX {
+            self.file.sync_data()?;
         }
         self.bytes += bytes;
         Ok(())
@@ -102,8 +66,7 @@ impl Spool {
 
     /// Gives the file's space back in steps, unless the spool is still in use.
     pub(crate) async fn free(self: Arc<Self>, env: &dyn Env) {
-        let Content::File { file, .. } = &self.content else { return };
-        let file = file.clone();
+        let file = self.file.clone();
         drop(self);
         loop {
             let file = file.clone();
@@ -116,10 +79,8 @@ impl Spool {
 
 impl Drop for Spool {
     fn drop(&mut self) {
-        if let Content::File { path, .. } = &self.content {
-            // If the removal fails, the next startup repeats it.
-            drop(std::fs::remove_file(path));
-        }
+        // If the removal fails, the next startup repeats it.
+        drop(std::fs::remove_file(&self.path));
     }
 }
 
@@ -136,14 +97,9 @@ impl Iterator for Pieces {
     fn next(&mut self) -> Option<Self::Item> {
         let number = self.next;
         self.next += 1;
-        match &self.spool.content {
-            Content::Memory(pieces) => Some(Ok(pieces.get(number)?.to_vec())),
-            Content::File { file, .. } => {
-                let offset = (number * PIECE_BYTES) as u64;
-                let mut piece = vec![0; PIECE_BYTES.min(self.spool.bytes.saturating_sub(offset) as usize)];
-                (!piece.is_empty()).then(|| file.read_exact_at(&mut piece, offset).map(|()| piece))
-            }
-        }
+        let offset = (number * PIECE_BYTES) as u64;
+        let mut piece = vec![0; PIECE_BYTES.min(self.spool.bytes.saturating_sub(offset) as usize)];
+        (!piece.is_empty()).then(|| self.spool.file.read_exact_at(&mut piece, offset).map(|()| piece))
     }
 }
 
@@ -158,9 +114,9 @@ mod tests {
     #[test]
     fn spools_of_one_snapshot_have_nothing_in_common_and_leave_nothing() {
         let dir = tempfile::tempdir().unwrap();
-        let mut first = Spool::new(None, Some(dir.path()), 1).unwrap();
+        let mut first = Spool::new(dir.path(), 1).unwrap();
         first.push(Bytes::from_static(b"one")).unwrap();
-        let mut second = Spool::new(None, Some(dir.path()), 2).unwrap();
+        let mut second = Spool::new(dir.path(), 2).unwrap();
         second.push(Bytes::from_static(b"the other")).unwrap();
         assert_eq!(content(first), b"one");
         assert_eq!(content(second), b"the other");
@@ -172,7 +128,7 @@ mod tests {
         let disk = storage::fs::faulty::FaultyDisk::new();
         disk.create_dir("/spool".as_ref()).unwrap();
         let file = disk.create("/spool/file".as_ref()).unwrap();
-        let mut spool = Spool { log_id: None, bytes: 0, content: Content::File { file, path: PathBuf::new() } };
+        let mut spool = Spool { bytes: 0, file, path: PathBuf::new() };
         let bytes = Vec::from_iter((0..=250).cycle().take(5_000_000));
         bytes.chunks(70_000).for_each(|piece| spool.push(piece.to_vec().into()).unwrap());
         assert!(disk.unsynced_bytes_most() < UNSYNCED_BYTES_MAX + 70_000);
@@ -182,7 +138,7 @@ mod tests {
     #[tokio::test]
     async fn only_the_last_user_frees_the_file() {
         let (dir, env) = (tempfile::tempdir().unwrap(), env::System::new());
-        let mut spool = Spool::new(None, Some(dir.path()), 1).unwrap();
+        let mut spool = Spool::new(dir.path(), 1).unwrap();
         spool.push(vec![1; 3_000_000].into()).unwrap();
         let (spool, file) = (Arc::new(spool), OsDisk.open(&dir.path().join("snapshot-1.part")).unwrap());
         for (user, bytes_left) in [(spool.clone(), 3_000_000), (spool, 0)] {

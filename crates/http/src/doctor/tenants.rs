@@ -11,6 +11,7 @@ use service::{
 use state::{
     Fault,
     api_keys::Entity,
+    bounds::VALUE_BYTES_MAX_LIMIT,
     ids::Store,
     kv::{Page, PageStart},
     query::Reader,
@@ -47,6 +48,10 @@ const QUEUES: [&str; 12] = [
 ];
 /// So many keys are examined under each of those.
 const KEYS_MAX: u32 = 32;
+/// So many keys of each database are examined for large values.
+const SIZED_KEYS_MAX: u32 = 200_000;
+/// A member's size includes its name.
+const NAME_BYTES: u64 = 4_096;
 
 pub(super) async fn survey(app: &App) -> Result<Survey, service::Error> {
     let (recent, _) = reports::stats(app, Selection { minutes: 2, scopes: None }).await?;
@@ -59,7 +64,8 @@ pub(super) async fn survey(app: &App) -> Result<Survey, service::Error> {
 fn pass(service: &Service, recent: &Report) -> Result<Survey, Fault> {
     let (values, cache, mut survey) =
         (service.values().local(), service.cache().map(|it| it.group.local()), Survey::default());
-    let [mut near, mut refused, mut queues] = [const { Vec::new() }; 3];
+    let [mut near, mut refused, mut queues, mut beyond, mut large] = [const { Vec::new() }; 5];
+    let capacity = service.capacity().unwrap_or_default();
     for tenant @ Entity { name, scope, limits, .. } in &values.entities(0, u32::MAX)? {
         let (quotas, on_disk) = (limits.quotas(), values.usage(*scope)?.bytes);
         let cached = cache.as_ref().map(|cache| cache.usage(*scope)).transpose()?.map_or(0, |usage| usage.bytes);
@@ -81,15 +87,29 @@ fn pass(service: &Service, recent: &Report) -> Result<Survey, Fault> {
                 .and_then(|it| refusals(it))
                 .map(|it| format!("Tenant `{name}` was refused in the last two minutes: {it}.")),
         );
+        if quotas.bytes_in_memory > capacity.cache_bytes && (cached > 0 || limits.evicts()) {
+            let (quota, bytes) = (quotas.bytes_in_memory >> 20, capacity.cache_bytes >> 20);
+            beyond.push(format!("Tenant `{name}` cannot reach its quota of {quota} MiB: the Cache holds {bytes} MiB."));
+        }
+        if let Some(bytes_max) = capacity.value_bytes.filter(|bytes| *bytes < on_disk.min(VALUE_BYTES_MAX_LIMIT as u64))
+            && let bytes = largest_value(&values, tenant)?
+            && bytes > bytes_max + NAME_BYTES
+        {
+            large.push(format!("Tenant `{name}` has a value of {bytes} bytes, and `memory` allows {bytes_max}."));
+        }
         if let Some(cache) = cache.as_ref().filter(|_| cached > 0) {
             queues.extend(queue(cache, tenant)?.map(|number| {
                 format!("Tenant `{name}` seems to have a job queue in database {number}, which is in the Cache.")
             }));
         }
     }
-    for (finding, mut messages) in
-        [(Finding::TenantNearQuota, near), (Finding::TenantRefused, refused), (Finding::QueueInCache, queues)]
-    {
+    for (finding, mut messages) in [
+        (Finding::TenantNearQuota, near),
+        (Finding::TenantRefused, refused),
+        (Finding::QueueInCache, queues),
+        (Finding::QuotasBeyondCache, beyond),
+        (Finding::ValuesBeyondMemory, large),
+    ] {
         if let further @ 1.. = messages.drain(NAMED_MAX.min(messages.len())..).count() {
             messages.push(format!("There are {further} more such tenants."));
         }
@@ -103,6 +123,19 @@ fn refusals(minutes: &[Counts]) -> Option<String> {
     let texts =
         Vec::from_iter(REFUSALS.iter().filter_map(|it| Some(format!("{} times {}", all.get(it.name())?, it.name()))));
     (!texts.is_empty()).then(|| texts.join(", "))
+}
+
+/// The size of the largest durable value. A collection counts with the mean size of its members.
+fn largest_value(values: &Reader<impl View>, tenant: &Entity) -> Result<u64, Fault> {
+    let mut bytes = 0;
+    for database in tenant.databases.layout().iter().filter(|it| it.store() == Store::Values) {
+        let page = Page::unbounded("", PageStart::Offset(0), SIZED_KEYS_MAX).within(database.space());
+        values.visit_entries(tenant.scope, &page, |_, stored| {
+            bytes = bytes.max(stored.content_bytes() / stored.summary().map_or(1, |it| it.length.max(1)));
+            Ok::<_, Fault>(true)
+        })?;
+    }
+    Ok(bytes)
 }
 
 /// The number of a volatile database that has a job library's collection.

@@ -51,10 +51,11 @@ pub(super) async fn collect(app: &App) -> Result<ClusterStatus, Error> {
             Ok(_) | Err(_) => (node, None),
         }
     }));
-    let (asked, outdated, health, endpoints, judge) = tokio::join!(
+    let (asked, outdated, health, checkups, endpoints, judge) = tokio::join!(
         asked,
         peer_service.outdated_nodes(STATUS_WAIT_MAX),
         reports::health(app),
+        reports::checkups(app),
         reports::endpoints(app),
         doctor::examine(app)
     );
@@ -97,8 +98,11 @@ pub(super) async fn collect(app: &App) -> Result<ClusterStatus, Error> {
     let timeline;
     (status.history, timeline) = super::history::status(app)?.unzip();
     (status.endpoints, status.feature_level) = (endpoints, service.peer_service().level());
-    status.attention = judge(&status, &health, timeline.as_ref())?;
+    status.attention = judge(&status, &health, &checkups, timeline.as_ref())?;
     status.health = health.into_iter().map(describe_health).collect();
+    for health in &mut status.health {
+        health.memory = checkups.iter().find(|it| it.node == health.node).and_then(|it| it.memory.clone());
+    }
     Ok(status)
 }
 

@@ -19,6 +19,9 @@ use crate::{KnownCall, error::Error, long_texts};
 
 /// The most bytes of keys and values that one answer has.
 pub(crate) const ANSWER_BYTES_MAX: usize = 16 << 20;
+/// A page is shorter unless the budget has so many times its size free, down to this size.
+const FREE_PER_BYTE: usize = 8;
+const SHORT_PAGE_BYTES: usize = 128 << 10;
 
 /// The memory of entries whose keys and values have `bytes`: as they were read, and as text or base64.
 pub(crate) fn memory_bytes(entries: usize, bytes: usize) -> usize {
@@ -104,6 +107,9 @@ fn read_page(
     let logged_ms = reader.time_ms()?;
     let (mut found, mut items, mut bytes, mut has_more) = (Page::default(), 0, 0, false);
     let (mut last, mut left_out, mut left_out_before_last) = (Vec::new(), 0, 0);
+    let budget = call.call.app.service.in_flight.budget.as_ref();
+    let bytes_max =
+        budget.map_or(usize::MAX, |it| it.free_bytes() / FREE_PER_BYTE).clamp(SHORT_PAGE_BYTES, ANSWER_BYTES_MAX);
     let past_folder = |key: &[u8]| shape.folder(page.prefix(), key).map(|folder| PageStart::AfterPrefix(folder.into()));
     let after_folder = if let PageStart::After(after) = page.start() { past_folder(after) } else { None };
     let mut next_start = after_folder.or_else(|| Some(page.start().clone()));
@@ -121,7 +127,7 @@ fn read_page(
                 }
                 // Values count even if they are not returned, because short ones are read.
                 bytes += key.len() + if stored.is_collection() { 0 } else { stored.content_bytes() as usize };
-                has_more = items >= page.limit() || (bytes > ANSWER_BYTES_MAX && items > 0);
+                has_more = items >= page.limit() || (bytes > bytes_max && items > 0);
                 if has_more {
                     return Ok(false);
                 }

@@ -63,6 +63,7 @@ pub(crate) struct Driver {
     pub(crate) reset_after: Duration,
     pub(crate) capacity: Capacity,
     pub(crate) buffer_bytes: usize,
+    pub(crate) backlog_bytes_max: u64,
     /// Shuts the node down when its member fails.
     pub(crate) shutdown: ShutdownSender,
     /// The incarnation under which this process is registered.
@@ -98,6 +99,12 @@ impl Driver {
 
     /// Executes one step. Returns false if the driver should wait before the next one.
     async fn step(&mut self) -> anyhow::Result<bool> {
+        if self.cache.load().as_ref().is_some_and(|cache| cache.group.is_outgrown()) {
+            // For the registry this is a restart of the node.
+            tracing::warn!("this node is too far behind in the Cache: it drops its copy, and joins again");
+            self.incarnation = None;
+            self.end().await;
+        }
         let mut reader = self.values.local();
         let mut seen = self.observe(reader.registry()?);
         if seen.suspects && seen.drop_generation.is_some() {
@@ -116,7 +123,12 @@ impl Driver {
                 let incarnation = self.incarnation.take();
                 // Read this from the same view as the registry that named the generation.
                 let first_revision = reader.first_revision(start.generation)?;
-                let limits = Limits { capacity: self.capacity, buffer_bytes: self.buffer_bytes, first_revision };
+                let limits = Limits {
+                    capacity: self.capacity,
+                    buffer_bytes: self.buffer_bytes,
+                    backlog_bytes_max: self.backlog_bytes_max,
+                    first_revision,
+                };
                 let starting = member::start(start, self.peers(), limits, self.wire.clone(), self.env.clone());
                 let cache = run_on(&self.runtime, starting).await?;
                 self.incarnation = incarnation;

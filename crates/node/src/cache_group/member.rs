@@ -45,6 +45,8 @@ pub(super) struct Limits {
     pub(super) capacity: Capacity,
     /// Bounds the log's tail, and the histories for watchers.
     pub(super) buffer_bytes: usize,
+    /// As [`Options::backlog_bytes_max`].
+    pub(super) backlog_bytes_max: u64,
     /// The revision at which each scope starts in this generation.
     pub(super) first_revision: u64,
 }
@@ -74,6 +76,7 @@ pub(super) async fn start<W: Wire>(
         spool: None,
         state_bytes_max: limits.capacity.cache_bytes,
         overhead_bytes_max: limits.capacity.overhead_bytes,
+        backlog_bytes_max: limits.backlog_bytes_max,
         time_file: None,
         unarchived_bytes_max: 0,
     };

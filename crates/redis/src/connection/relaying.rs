@@ -1,24 +1,24 @@
 //! Turns a connection whose tenant has moved into a [relayed](crate::relay) one.
 
-use std::{io, mem, sync::Arc};
+use std::{io, mem};
 
 use executor::Error;
+use host::listen::Slots;
 use service::{
     journal::WaitsFor,
     ledger::{Reservation, Resource},
     stats::Refusal,
 };
-use tokio::sync::Semaphore;
 
 use super::Serving;
 use crate::{link::Transport, relay::Moved};
 
 impl Serving<'_> {
     /// Relays the connection until it ends. `slots` are the listener's.
-    pub(super) async fn relay(&mut self, moved: &Moved, slots: Arc<Semaphore>) -> io::Result<()> {
+    pub(super) async fn relay(&mut self, moved: &Moved, slots: Slots) -> io::Result<()> {
         let (in_flight, tenant) = (&self.redis.service.in_flight, moved.caller.scope_in_flight());
         // The socket to the target needs a file descriptor too.
-        let slot = slots.try_acquire_owned().ok();
+        let slot = slots.take();
         let mut reserved = Reservation::new(&in_flight.reserve_connections, tenant.cloned());
         let mut counted = Reservation::new(&in_flight.relayed_connections, tenant.cloned());
         if (slot.is_none() && reserved.add(1).is_err()) || counted.add(1).is_err() {

@@ -50,7 +50,8 @@ impl Pipeline<'_> {
         let mut writes = deletes(names, self.session.database, self.session.sizes(&self.redis.service));
         let count = if fits_one_entry(names) {
             let (mut held, pool) = (Held::default(), &self.redis.service.in_flight.work_bytes);
-            held.resize(pool, self.session.scope_in_flight(), names.len() * WRITE_BYTES + bytes_of(names))?;
+            let bytes = names.len() * WRITE_BYTES + bytes_of(names);
+            self.with_memory(|it| Ok(held.resize(pool, it.session.scope_in_flight(), bytes)?)).await?;
             self.delete_at_once(fair::apart(|| writes.collect::<Result<_, _>>())?).await?
         } else {
             // A command with an invalid key deletes none.

@@ -131,7 +131,7 @@ impl<'a> Pipeline<'a> {
 
     /// Executes the gathered commands if they are as many as may be executed together.
     pub(super) async fn settle_if_full(&mut self) {
-        if self.gathered.steps.len() >= GATHERED_MAX || self.gathered.bytes >= GATHERED_BYTES_MAX {
+        if self.gathered.steps.len() >= GATHERED_MAX || (self.gathered.bytes >= GATHERED_BYTES_MAX && !self.is_last) {
             self.settle().await;
         }
     }
@@ -169,7 +169,7 @@ impl<'a> Pipeline<'a> {
         let is_plain =
             answers.len() == steps.len() && !(keeps_receipts && writes.iter().any(|write| write.condition().is_some()));
         let only_writes = is_plain && writes.len() == steps.len();
-        if only_writes && bytes > KEPT_BYTES_MAX && !keeps_receipts {
+        if only_writes && bytes > KEPT_BYTES_MAX && (!keeps_receipts || steps.len() == 1) {
             steps.iter_mut().for_each(shorten_step);
         }
         let (steps, writes, later) = (share(steps), share(writes), self.replies.bytes.split_off(places[0].0));
@@ -248,7 +248,7 @@ impl<'a> Pipeline<'a> {
                 // They may cover only the first writes: see `service::Written::results`.
                 Ok(written) => written.results,
                 // Nothing was applied, and the executor finds out which write is refused.
-                Err(Error::Service(service::Error::Refused { .. })) if keeps_receipts => {
+                Err(Error::Service(service::Error::Refused { .. })) if keeps_receipts && answers.len() > 1 => {
                     return Box::pin(self.settle_steps(Load::Light, None, order)).await;
                 }
                 Err(error) => return Err(error),

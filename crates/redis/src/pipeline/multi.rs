@@ -9,6 +9,17 @@ use super::Pipeline;
 use crate::session::{Queue, Watch};
 
 impl Pipeline<'_> {
+    /// Queues a command after `MULTI`.
+    pub(super) async fn enqueue(&mut self, command: &Command<'_>) -> Result<(), Error> {
+        let service = &self.redis.service;
+        if service.in_flight.budget.is_some() {
+            self.with_memory(|it| it.session.reserve_queued(service, command.args))
+                .await
+                .inspect_err(|_| self.session.spoil_queue())?;
+        }
+        self.session.enqueue(service, command).map(|()| self.reply().simple("QUEUED"))
+    }
+
     pub(super) async fn watch(&mut self, keys: Args<'_>) -> Result<(), Error> {
         if self.session.queue.is_some() {
             return Err(commands::Error::text("WATCH inside MULTI is not allowed").into());

@@ -10,14 +10,25 @@
 use std::{future::pending, sync::Arc, time::Duration};
 
 use commands::{Command, Load, Op, Part, Step, connection::Control};
-use executor::{Class, Client, Error, Obstacle, Operation, Patience, Policy};
-use service::admission::callers::KnownCaller;
+use executor::{Attempt, Attempted, Class, Client, Error, Obstacle, Operation, Patience, Policy};
+use service::{admission::callers::KnownCaller, ledger::Resource};
 use state::ids::Store;
 use timing::{OUTAGE_PAUSE, OUTAGE_TIME_MAX};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::Pipeline;
 use crate::link::CHUNK_BYTES;
+
+/// A step on the connection itself that reserves memory.
+struct Reserving<F>(F);
+
+impl<T, F: FnMut(&mut Pipeline<'_>) -> Result<T, Error> + Send> Operation<Pipeline<'_>> for Reserving<F> {
+    type Reply = T;
+
+    async fn attempt(&mut self, pipeline: &mut Pipeline<'_>, _: &mut Attempt) -> Attempted<T> {
+        self.0(pipeline).map(Some)
+    }
+}
 
 impl Client for Pipeline<'_> {
     fn caller(&mut self) -> Result<&mut Arc<KnownCaller>, Error> {
@@ -63,6 +74,18 @@ impl Client for Pipeline<'_> {
 }
 
 impl Pipeline<'_> {
+    /// Runs a step, and repeats it within the command's patience while the node's budget refuses its memory.
+    pub(super) async fn with_memory<T: Send>(
+        &mut self,
+        mut step: impl FnMut(&mut Pipeline<'_>) -> Result<T, Error> + Send,
+    ) -> Result<T, Error> {
+        match step(self) {
+            Err(Error::Service(service::Error::Exhausted(Resource::Memory))) => self.views.clear(),
+            done => return done,
+        }
+        Box::pin(self.submit(&mut Reserving(step), self.policy())).await
+    }
+
     /// The policy of a command on the selected database.
     pub(super) fn policy(&self) -> Policy {
         Policy {

@@ -46,7 +46,9 @@ impl Pipeline<'_> {
         let source = match found {
             Found::Stored(source) => return Ok(source),
             Found::Cached(source) => source,
-            Found::Nothing(flushes) => self.compile(script.new_source(digest)?, flushes)?,
+            Found::Nothing(flushes) => {
+                Box::pin(self.with_memory(|it| it.compile(script.new_source(digest)?, flushes))).await?
+            }
         };
         if executor.shares_scripts() {
             self.gathered.push_script(&source);

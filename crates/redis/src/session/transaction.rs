@@ -63,6 +63,13 @@ impl Session {
         Ok(())
     }
 
+    /// Reserves the memory to queue a command. After an error, the transaction is as it was.
+    pub(crate) fn reserve_queued(&mut self, service: &Service, args: Args<'_>) -> Result<(), Error> {
+        let (Queue { held, memory_bytes, .. }, scope) =
+            (self.queue.get_or_insert_default(), self.caller.as_deref().and_then(KnownCaller::scope_in_flight));
+        Ok(held.resize(&service.in_flight.body_bytes, scope, *memory_bytes + queued_bytes(args))?)
+    }
+
     /// Queues a command after `MULTI`.
     pub(crate) fn enqueue(&mut self, service: &Service, command: &Command<'_>) -> Result<(), Error> {
         let (selected, capacity) = (self.selected_by(command), self.capacity(service));
@@ -93,6 +100,10 @@ impl Session {
     }
 }
 
+fn queued_bytes(args: Args<'_>) -> usize {
+    COMMAND_OVERHEAD_BYTES + args.iter().map(|arg| ARG_OVERHEAD_BYTES + arg.len()).sum::<usize>()
+}
+
 impl Queue {
     /// Counts a command against the bounds of a transaction, and reserves its memory.
     pub(crate) fn count(
@@ -105,8 +116,7 @@ impl Queue {
             Op::Delete(keys) => self.count_delete(keys)?,
             _ => self.count_other(command.args, capacity)?,
         }
-        self.memory_bytes +=
-            COMMAND_OVERHEAD_BYTES + command.args.iter().map(|arg| ARG_OVERHEAD_BYTES + arg.len()).sum::<usize>();
+        self.memory_bytes += queued_bytes(command.args);
         Ok(self.held.resize(
             &service.in_flight.body_bytes,
             caller.and_then(KnownCaller::scope_in_flight),

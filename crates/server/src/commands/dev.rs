@@ -52,7 +52,6 @@ pub(crate) fn dev(arguments: &DevArgs, environment: &Environment) -> Result<(), 
     if arguments.nodes > 1 {
         return dev_cluster::run(arguments, &config, environment);
     }
-    config.threads_max().into_iter().for_each(platform::restart_with_lean_allocator);
     let dir = &config.data_dir;
     dev_cluster::refuse_cluster(dir)?;
     let certificates = Certificates::read(&config)?;

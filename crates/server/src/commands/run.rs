@@ -25,12 +25,6 @@ pub(crate) fn run(arguments: &RunArgs, environment: &Environment) -> Result<(), 
         ("--log-level", "log_level", arguments.log_level.clone()),
     ];
     let config = effective(&arguments.config, environment, &flags)?;
-    // A pipe can be read only once.
-    config
-        .threads_max()
-        .filter(|_| arguments.config.is_file())
-        .into_iter()
-        .for_each(platform::restart_with_lean_allocator);
     let password = password::read(environment, config.peer_address.is_some())?;
     if password.is_some() {
         prepare_for_password(&config, environment)?;

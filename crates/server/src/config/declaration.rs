@@ -35,8 +35,8 @@ impl Config {
             capacity: Capacity {
                 cache_bytes: self.cache_bytes_max.0,
                 overhead_bytes: bound(self.cache_overhead_bytes_max.0),
-                command_bytes: self.budget().map(|_| self.body_bytes_in_flight_max.0 as u64),
-                value_bytes: self.readable_bytes(),
+                command_bytes: self.command_bytes_max(),
+                value_bytes: self.value_bytes_max(),
             },
         }
     }

@@ -1,82 +1,70 @@
-//! The setting `memory`, which sizes the pools and caches that are not set by name.
+//! The setting `memory`: the sizes of the node's [budget](service::ledger::Budget), and the limits that follow from them.
 //!
-//! The process, its fixed buffers, the named pools and the least size of each other pool come first. The rest is divided by the shares in
-//! [`POOLS`]. `just bench --suite small` measures the result.
+//! Only the Cache cannot give memory back on demand. So it alone has a fixed part, which leaves enough for the largest request.
+//! `just bench --suite small,capacity` measures the result.
 
 use http::request::body::BodyBounds;
+use service::ledger::Sizes;
+use state::{bounds::VALUE_BYTES_MAX_LIMIT, feature::Feature};
 
 use super::{Config, Memory, check::Fault};
 
 const MIB: u64 = 1 << 20;
-/// The program, its threads, the store's filters and compaction, and a backup or restore.
-const BASE_BYTES: u64 = 64 * MIB;
-/// The log's cache, the Cache's log, each store's histories, and two for subscriptions.
-const BUFFERS: u64 = 6;
-/// Each of those gets this part of the memory, up to its size without a budget.
+const BUDGET_BYTES_MIN: u64 = 128 * MIB;
+/// The program, its threads, and the buffers of an empty store.
+const BASE_BYTES: u64 = 40 * MIB;
+/// The Cache's part of the rest. The allocator needs more for it while the sizes of its values change.
+const CACHE_PERCENT: u64 = 55;
+/// The least size of each of the Cache's two limits, and of the dirty rows.
+const LIMIT_BYTES_MIN: u64 = 4 * MIB;
+/// A value is in memory at most so many times at once, as when a script stores it on a leader.
+const VALUE_COPIES: u64 = 7;
+/// The log's cache, the Cache's log and each store's histories get this part of the memory, up to their size without a budget.
 const BUFFER_DIVISOR: u64 = 64;
 const BUFFER_BYTES_MAX: u64 = 64 * MIB;
-/// The memory for each processor that serves requests, and for each arena of the allocator.
+/// The memory for each connection of a listener, for each processor that serves requests, and for each arena of the allocator.
+const CONNECTION_BYTES: u64 = 64 << 10;
 const THREAD_BYTES: u64 = 256 * MIB;
+const ARENA_BYTES: u64 = 512 * MIB;
 pub(super) const WORK_BYTES_MIN: u64 = 32 * MIB;
 
-/// A tenant gets half of a pool. Reading a value reserves up to eight times its size for the work, and twice for the reply.
-const WORK_PER_VALUE: u64 = 16;
-const ANSWER_PER_VALUE: u64 = 4;
-
-struct Pool {
-    name: &'static str,
-    get: fn(&Config) -> u64,
-    set: fn(&mut Config, u64),
-    /// The memory that each unit of the setting takes, with its copies and overhead.
-    cost: f64,
-    share: u64,
-    /// Whether it grows beyond its default.
-    is_cache: bool,
-    least: fn(&Config) -> u64,
-}
-
-macro_rules! pools {
-    ($($name:ident $(.$inner:tt)?: $cost:expr, $share:expr, $is_cache:expr, $least:expr;)*) => {
-        [$(Pool {
-            name: stringify!($name),
-            get: |config| config.$name$(.$inner)? as u64,
-            set: |config, size| config.$name$(.$inner)? = size as _,
-            cost: $cost,
-            share: $share,
-            is_cache: $is_cache,
-            least: $least,
-        },)*]
-    };
-}
-
-const POOLS: [Pool; 8] = pools! {
-    cache_bytes_max.0:                 2.0, 18, true,  |_| 4 * MIB;
-    cache_overhead_bytes_max.0:        2.0, 18, true,  |_| 4 * MIB;
-    values_page_cache_bytes.0:         1.0, 10, true,  |_| 4 * MIB;
-    values_dirty_bytes_max.0:          3.0, 14, false, Config::dirty_bytes_min;
-    body_bytes_in_flight_max.0:        3.0,  4, false, |it| BodyBounds::bytes_max(it.max_value_size.0) as u64;
-    answer_bytes_in_flight_max.0:      2.0,  8, false, |it| BodyBounds::answer_bytes_max(it.max_value_size.0) as u64;
-    work_bytes_in_flight_max.0:        1.2, 20, false, |it| WORK_BYTES_MIN.max(WORK_PER_VALUE * it.max_value_size.0 as u64);
-    connections_max:              32_768.0,  8, false, |_| 256;
-};
-
-/// These follow the size of a pool.
+/// The settings that `memory` decides unless they are named. Those of bytes in flight keep their defaults, as ceilings.
+const SIZED: [&str; 10] = [
+    CACHE,
+    OVERHEAD,
+    BLOCKS,
+    DIRTY,
+    CHECKPOINT,
+    CONNECTIONS,
+    NEW_QUOTA,
+    "body_bytes_in_flight_max",
+    "answer_bytes_in_flight_max",
+    "work_bytes_in_flight_max",
+];
+const CACHE: &str = "cache_bytes_max";
+const OVERHEAD: &str = "cache_overhead_bytes_max";
+const BLOCKS: &str = "values_page_cache_bytes";
+const DIRTY: &str = "values_dirty_bytes_max";
 const CHECKPOINT: &str = "checkpoint_bytes";
+const CONNECTIONS: &str = "connections_max";
 const NEW_QUOTA: &str = "new_key_bytes_in_memory";
 
-fn sized_names() -> impl Iterator<Item = &'static str> {
-    POOLS.iter().map(|pool| pool.name).chain([CHECKPOINT, NEW_QUOTA])
+/// The memory for the rows of the Cache.
+fn cache_bytes(budget: u64) -> u64 {
+    budget.saturating_sub(BASE_BYTES) / 100 * CACHE_PERCENT
+}
+
+fn sizes(budget: u64) -> Sizes {
+    let sizes = Sizes { total_bytes: budget as usize, base_bytes: BASE_BYTES as usize, request_bytes: 0 };
+    Sizes { request_bytes: sizes.soft_bytes().saturating_sub((BASE_BYTES + cache_bytes(budget)) as usize), ..sizes }
 }
 
 fn buffer_bytes(budget: u64) -> u64 {
     (budget / BUFFER_DIVISOR).min(BUFFER_BYTES_MAX)
 }
 
-/// The least budget that has room for pools of these sizes.
-fn needed_bytes(size: impl Fn(&Pool) -> u64) -> u64 {
-    let bytes =
-        BASE_BYTES + (POOLS.iter().map(|pool| pool.cost * size(pool) as f64).sum::<f64>() as u64).min(u64::MAX / 2);
-    bytes + BUFFERS * bytes.div_ceil(BUFFER_DIVISOR - BUFFERS).min(BUFFER_BYTES_MAX)
+fn whole_mib(bytes: u64) -> u64 {
+    bytes / MIB * MIB
 }
 
 impl Config {
@@ -89,18 +77,58 @@ impl Config {
         }
     }
 
-    /// The memory that the node takes with all pools full. An overhead without a bound counts as much as the Cache.
-    pub(crate) fn peak_bytes(&self) -> u64 {
-        self.budget().unwrap_or_else(|| {
-            needed_bytes(|pool| Some((pool.get)(self)).filter(|size| *size > 0).unwrap_or(self.cache_bytes_max.0))
-        })
+    pub(crate) fn budget_sizes(&self) -> Option<Sizes> {
+        self.budget().map(sizes)
     }
 
-    /// The largest value that a tenant can read within the budget.
-    pub(super) fn readable_bytes(&self) -> Option<u64> {
-        let bytes = (self.work_bytes_in_flight_max.0 as u64 / WORK_PER_VALUE)
-            .min(self.answer_bytes_in_flight_max.0 as u64 / ANSWER_PER_VALUE);
-        self.budget().map(|_| (bytes / MIB * MIB).max(self.max_value_size.0 as u64))
+    /// About the memory that the node takes at all its limits. An overhead without a bound counts as much as the Cache.
+    pub(crate) fn peak_bytes(&self) -> u64 {
+        let (cache, overhead) = (self.cache_bytes_max.0, self.cache_overhead_bytes_max.0);
+        // Each limit with the copies of its bytes. A follower may hold the Cache twice.
+        let limits = [
+            (cache, 2),
+            (if overhead == 0 { cache } else { overhead }, 2),
+            (self.values_page_cache_bytes.0 as u64, 1),
+            (self.values_dirty_bytes_max.0, 3),
+            (self.body_bytes_in_flight_max.0 as u64, 3),
+            (self.answer_bytes_in_flight_max.0 as u64, 2),
+            (self.work_bytes_in_flight_max.0 as u64, 1),
+            (self.connections_max as u64, CONNECTION_BYTES),
+        ];
+        let sum =
+            || limits.iter().map(|(limit, copies)| limit.saturating_mul(*copies)).fold(BASE_BYTES, u64::saturating_add);
+        self.budget().unwrap_or_else(sum)
+    }
+
+    /// The largest value that works in every command, also beside a full Cache.
+    pub(super) fn value_bytes_max(&self) -> Option<u64> {
+        let in_budget = self.budget_sizes()?.request_bytes as u64 / VALUE_COPIES;
+        // A tenant gets half of each ceiling.
+        let in_ceilings = (self.work_bytes_in_flight_max.0 / 16).min(self.answer_bytes_in_flight_max.0 / 4) as u64;
+        let held = self.spare_bytes_of_level_9().map_or(u64::MAX, |spare| 2 * MIB + spare / 96);
+        Some(whole_mib(in_budget.min(in_ceilings).min(held)).max(self.max_value_size.0 as u64))
+    }
+
+    /// The largest command in the log, which every member must hold several times.
+    pub(super) fn command_bytes_max(&self) -> Option<u64> {
+        let in_budget = (self.budget_sizes()?.request_bytes as u64 / 4).max(3 * self.max_value_size.0 as u64 + MIB);
+        let held =
+            self.spare_bytes_of_level_9().map(|spare| BodyBounds::bytes_max(self.max_value_size.0) as u64 + spare / 75);
+        Some(held.unwrap_or(in_budget).min(self.body_bytes_in_flight_max.0 as u64))
+    }
+
+    /// As [`consensus::Options::backlog_bytes_max`].
+    pub(crate) fn backlog_bytes_max(&self) -> u64 {
+        self.budget_sizes()
+            .zip(self.command_bytes_max())
+            .map_or(u64::MAX, |(sizes, command)| (sizes.request_bytes as u64 / 3).max(command + MIB))
+    }
+
+    /// Set while the level is held for the way back to release 0.6: the memory that this release divides among its fixed pools. The node
+    /// then admits no more data than those hold.
+    fn spare_bytes_of_level_9(&self) -> Option<u64> {
+        let is_held = (1..Feature::PooledMemory.level()).contains(&self.feature_level_max);
+        self.budget().filter(|_| is_held).map(|budget| budget.saturating_sub(208 * MIB + 6 * buffer_bytes(budget)))
     }
 
     /// The size of each buffer that has no setting.
@@ -108,28 +136,78 @@ impl Config {
         buffer_bytes(self.budget().unwrap_or(u64::MAX)) as usize
     }
 
-    /// The most processors that the node uses for requests, and the most arenas of its allocator.
+    /// The most processors that the node uses for requests.
     pub(crate) fn threads_max(&self) -> Option<u64> {
         self.budget().map(|bytes| (bytes / THREAD_BYTES).max(2))
     }
 
-    /// Whether `memory` decides this setting.
-    pub(super) fn is_sized(&self, name: &str) -> bool {
-        self.memory != Memory::Unset && !self.is_named(name) && sized_names().any(|it| it == name)
+    /// The most arenas of the allocator. Memory that is free in one is of no use to the others.
+    pub(crate) fn arenas_max(&self) -> Option<u64> {
+        self.budget().map(|bytes| (bytes / ARENA_BYTES).max(1))
     }
 
-    /// A file that lists all pools was generated, so nobody has chosen those that have their defaults.
+    /// Whether `memory` decides this setting.
+    pub(super) fn is_sized(&self, name: &str) -> bool {
+        self.memory != Memory::Unset && !self.is_named(name) && SIZED.contains(&name)
+    }
+
+    /// A file that lists all these settings was generated, so nobody has chosen those that have their defaults.
     pub(super) fn forget_listed_defaults(&mut self) {
-        if sized_names().all(|name| self.is_named(name)) {
+        if SIZED.into_iter().all(|name| self.is_named(name)) {
             let changed = [Self::default(), Self::recommended()].map(|it| it.differences(self));
-            sized_names()
+            SIZED
+                .into_iter()
                 .filter(|name| !changed.iter().all(|names| names.contains(name)))
                 .for_each(|name| _ = self.named.0.remove(name));
         }
     }
 
-    fn dirty_bytes_min(&self) -> u64 {
-        (4 * MIB).max(if self.is_named(CHECKPOINT) { self.checkpoint_bytes.0 } else { 0 })
+    fn named(&self, name: &str, bytes: u64) -> Option<u64> {
+        self.is_named(name).then_some(bytes)
+    }
+
+    /// The memory of the dirty rows, if a setting decides it. Unlike other ceilings, it comes out of the Cache's part.
+    fn named_dirty_bytes(&self) -> u64 {
+        let bytes =
+            self.named(DIRTY, self.values_dirty_bytes_max.0).or(self.named(CHECKPOINT, self.checkpoint_bytes.0));
+        bytes.unwrap_or(0)
+    }
+
+    /// Checks that the budget holds the data that the named settings admit.
+    fn check_budget(&self, budget: u64) -> Result<(), Fault> {
+        let of_cache = [(CACHE, self.cache_bytes_max.0), (OVERHEAD, self.cache_overhead_bytes_max.0)];
+        if let Some((name, _)) = of_cache.iter().find(|(name, bytes)| self.named(name, *bytes) == Some(0)) {
+            return Err((name, "it cannot be 0 beside `memory`: remove it".to_owned()));
+        }
+        let least = of_cache.iter().map(|(name, bytes)| self.named(name, *bytes).unwrap_or(LIMIT_BYTES_MIN));
+        let (data_bytes, value_bytes) =
+            (least.fold(self.named_dirty_bytes(), u64::saturating_add), self.max_value_size.0 as u64);
+        let for_data = (data_bytes.div_ceil(CACHE_PERCENT).saturating_mul(100)).saturating_add(BASE_BYTES);
+        let for_values = (BUDGET_BYTES_MIN..)
+            .step_by(MIB as usize)
+            .find(|budget| sizes(*budget).request_bytes as u64 >= VALUE_COPIES * value_bytes);
+        let needed = for_data.max(for_values.unwrap_or(u64::MAX));
+        if needed <= budget {
+            return Ok(());
+        }
+        let is_raised = self.max_value_size.0 > Self::default().max_value_size.0;
+        let named = [CACHE, OVERHEAD, DIRTY, CHECKPOINT].into_iter().filter(|name| self.is_named(name));
+        let names = Vec::from_iter(named.chain(is_raised.then_some("max_value_size"))).join("`, `");
+        let advice = if names.is_empty() { names } else { format!(", or lower or remove `{names}`") };
+        let given = if budget < MIB { format!("{budget} bytes") } else { format!("{} MiB", budget / MIB) };
+        Err(("memory", format!("{given} are too little: give the node {} MiB{advice}", needed.div_ceil(MIB))))
+    }
+
+    /// The limits on the Cache's keys and values, and on their overhead. Its rows may take the sum of both.
+    fn cache_limits(&self, budget: u64) -> (u64, u64) {
+        let all_bytes = cache_bytes(budget) - self.named_dirty_bytes();
+        let held_bytes = self.spare_bytes_of_level_9().map_or(u64::MAX, |spare| LIMIT_BYTES_MIN + spare / 100 * 9);
+        let beside = |other: u64| whole_mib((all_bytes - other).min(held_bytes));
+        let overhead = self.named(OVERHEAD, self.cache_overhead_bytes_max.0);
+        let data = self
+            .named(CACHE, self.cache_bytes_max.0)
+            .unwrap_or_else(|| beside(overhead.unwrap_or(LIMIT_BYTES_MIN.max(all_bytes / 8))));
+        (data, overhead.unwrap_or_else(|| beside(data)))
     }
 
     pub(super) fn size_pools(&mut self) -> Result<(), Fault> {
@@ -138,38 +216,21 @@ impl Config {
         }
         self.check_value_size()?;
         let budget = self.budget().ok_or(("memory", "the system does not tell it: give a size".to_owned()))?;
-        let (sized, named): (Vec<_>, Vec<_>) = POOLS.iter().partition(|pool| self.is_sized(pool.name));
-        if let Some(unbounded) = named.iter().find(|pool| (pool.get)(self) == 0) {
-            return Err((unbounded.name, "it cannot be 0 beside `memory`: remove it".to_owned()));
+        self.check_budget(budget)?;
+        (self.cache_bytes_max.0, self.cache_overhead_bytes_max.0) = self.cache_limits(budget);
+        let defaults = Self::default();
+        if self.is_sized(BLOCKS) {
+            self.values_page_cache_bytes.0 = whole_mib(cache_bytes(budget)) as usize;
         }
-        let needed = needed_bytes(|pool| if self.is_sized(pool.name) { pool.least } else { pool.get }(self));
-        if needed > budget {
-            let is_raised = self.max_value_size.0 > Self::default().max_value_size.0;
-            let names = Vec::from_iter(named.iter().map(|pool| pool.name).chain(is_raised.then_some("max_value_size")));
-            let advice =
-                if names.is_empty() { String::new() } else { format!(", or lower or remove `{}`", names.join("`, `")) };
-            return Err((
-                "memory",
-                format!(
-                    "{} are too little: give the node {} MiB{advice}",
-                    if budget < MIB { format!("{budget} bytes") } else { format!("{} MiB", budget / MIB) },
-                    needed.div_ceil(MIB)
-                ),
-            ));
-        }
-        let spare = (budget - needed).saturating_sub(BUFFERS * (buffer_bytes(budget) - buffer_bytes(needed)));
-        let (shares, defaults) = (sized.iter().map(|pool| pool.share).sum::<u64>(), Self::default());
-        for pool in sized {
-            let least = (pool.least)(self);
-            let size = (least + ((spare / shares * pool.share) as f64 / pool.cost) as u64).min(if pool.is_cache {
-                u64::MAX
-            } else {
-                (pool.get)(&defaults)
-            });
-            (pool.set)(self, least.max(if size > MIB { size / MIB * MIB } else { size }));
+        if self.is_sized(DIRTY) {
+            self.values_dirty_bytes_max.0 =
+                whole_mib(budget / 32).min(defaults.values_dirty_bytes_max.0).max(self.named_dirty_bytes());
         }
         if self.is_sized(CHECKPOINT) {
             self.checkpoint_bytes.0 = defaults.checkpoint_bytes.0.min(self.values_dirty_bytes_max.0 / 4);
+        }
+        if self.is_sized(CONNECTIONS) {
+            self.connections_max = defaults.connections_max.min((budget / CONNECTION_BYTES) as usize);
         }
         if self.is_sized(NEW_QUOTA) {
             self.new_key_bytes_in_memory.0 = defaults.new_key_bytes_in_memory.0.min(self.cache_bytes_max.0 / 4);
@@ -185,7 +246,10 @@ impl Config {
         let sizes =
             lines.filter_map(|(line, usual)| Some((line.name, line.value.parse().ok()?, usual.value.parse().ok()?)));
         sizes
-            .chain(self.readable_bytes().map(|bytes| ("the largest value of any tenant", bytes, 16 * MIB)))
+            .chain(
+                self.value_bytes_max()
+                    .map(|bytes| ("the largest value of any tenant", bytes, VALUE_BYTES_MAX_LIMIT as u64)),
+            )
             .filter(|(_, size, usual)| size < usual)
             .map(|(name, size, usual)| format!("{name}: {} instead of {}", show(size), show(usual)))
             .collect()
@@ -205,17 +269,32 @@ mod tests {
     }
 
     #[test]
-    fn the_pools_fit_every_budget_from_the_one_that_the_refusal_names() {
+    fn the_cache_fits_every_budget_from_the_one_that_the_refusal_names() {
         for named in ["", "cache_bytes_max = '1GiB'", "max_value_size = '8MiB'", "checkpoint_bytes = '40MiB'"] {
             let with = |mib: u64| settled(&format!("memory = '{mib}MiB'\n{named}"));
             let least: u64 = with(1).unwrap_err().split(' ').filter_map(|word| word.parse().ok()).nth(1).unwrap();
             assert!(with(least - 1).is_err());
             for mib in (0..20).map(|power| least + (1 << power) - 1) {
                 let config = with(mib).unwrap();
-                assert!(needed_bytes(|pool| (pool.get)(&config)) <= mib * MIB, "{named}: {mib}");
+                assert!(
+                    config.cache_bytes_max.0 + config.cache_overhead_bytes_max.0 <= cache_bytes(mib * MIB),
+                    "{named}: {mib}"
+                );
                 assert!(!named.starts_with("cache") || config.cache_bytes_max.0 == 1 << 30);
             }
         }
+    }
+
+    #[test]
+    fn a_held_level_keeps_the_capacity_of_the_release_before() {
+        let mib = |text| {
+            let it = settled(text).unwrap().declaration().capacity;
+            [it.cache_bytes, it.overhead_bytes.unwrap(), it.command_bytes.unwrap(), it.value_bytes.unwrap()]
+                .map(|it| it / MIB)
+        };
+        assert_eq!(mib("memory = '512MiB'\nfeature_level_max = 9"), [27, 27, 21, 4]);
+        assert_eq!(mib("memory = '512m'"), [227, 32, 33, 18]);
+        assert_eq!(mib("memory = '128MiB'"), [42, 6, 4, 2]);
     }
 
     #[test]

@@ -115,6 +115,10 @@ impl Setting for Memory {
         match text {
             "" => Some(Self::Unset),
             "auto" => Some(Self::Auto),
+            // Docker's `512m` and `2g` are binary, in either case.
+            _ if text.ends_with(['k', 'm', 'g', 'K', 'M', 'G']) => {
+                text::size::parse(&format!("{text}i")).map(Self::Bytes)
+            }
             _ => text::size::parse(text).map(Self::Bytes),
         }
     }

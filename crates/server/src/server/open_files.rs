@@ -20,9 +20,12 @@ const PRIVATE_CONNECTIONS_WHEN_SHORT: usize = 1_024;
 const RESERVE_DIVISOR: usize = 8;
 
 /// The connection limits of the listeners.
+#[derive(Clone, Copy, Default)]
 pub(crate) struct ConnectionsMax {
     /// For the public listener, and for that of Redis clients.
     pub(crate) tenants: usize,
+    /// For those together. One may borrow a quarter of what another leaves idle.
+    pub(crate) all_tenants: usize,
     /// For the private listener.
     pub(crate) private: usize,
     /// For tenants that have few connections, when a listener is full.
@@ -65,7 +68,9 @@ pub(crate) fn connections_max(
         );
     }
     let waiting = reserve.min(spare.saturating_sub(reserve) / of_tenants);
-    ConnectionsMax { tenants, private: private - reserve.saturating_sub(spare), reserve, waiting }
+    let all_tenants = of_tenants * tenants;
+    let tenants = (tenants + tenants / 4).min(wanted).min(all_tenants);
+    ConnectionsMax { tenants, all_tenants, private: private - reserve.saturating_sub(spare), reserve, waiting }
 }
 
 #[cfg(test)]
@@ -79,7 +84,7 @@ mod tests {
             (32_768, true, 3, 8_192, (8_192, 8_192, 2_048)),
             (32_768, true, 3, 12_000, (12_000, 512, 2_880)),
             (20_000, false, 2, 12_000, (12_000, 1_024, 1_500)),
-            (20_000, false, 3, 8_192, (7_312, 512, 512)),
+            (20_000, false, 3, 8_192, (8_192, 512, 512)),
             (4_096, false, 2, 8_192, (2_048, 768, 256)),
             (1_024, true, 2, 8_192, (128, 112, 16)),
             (256, false, 2, 8_192, (32, 28, 4)),
@@ -90,6 +95,7 @@ mod tests {
             assert_eq!((tenants, private, reserve), expected, "{files} files, {listeners} listeners");
         }
         assert_eq!(connections_max(1_024, (false, 64), 2, 8_192).tenants, 264);
+        assert_eq!(connections_max(20_000, (false, 2), 3, 8_192).all_tenants, 2 * 7_312);
         let waiting = [32_768, 20_000].map(|files| connections_max(files, (false, 2), 3, 8_192).waiting);
         assert_eq!(waiting, [896, 0]);
     }

@@ -18,18 +18,21 @@ use service::{
     Bounds, Service,
     admission::addresses::{AddressRates, AddressRules},
     backups::Backups,
-    ledger::{InFlight, Pool, Resource},
+    ledger::{Budget, InFlight, Pool, Resource},
     metrics::Metrics,
 };
 use state::{feature::FEATURE_LEVEL, limits::Quotas};
 use storage::fs::OsDisk;
 use tokio::sync::Semaphore;
 
+use super::open_files::ConnectionsMax;
 use crate::{
     config::{Config, OnFollowerWrite},
     reload::Reloader,
     secret::InstanceSecret,
 };
+
+const SUBSCRIPTION_BYTES_MAX: usize = 128 << 20;
 
 /// How many processors serve requests.
 pub(crate) fn processors(config: &Config) -> usize {
@@ -42,6 +45,7 @@ pub(crate) fn processors(config: &Config) -> usize {
 pub(crate) fn listen_options(config: &Config, connections_max: usize, tls: Option<Acceptor>) -> listen::Options {
     listen::Options {
         connections_max,
+        descriptors: Semaphore::new(connections_max).into(),
         surplus_max: 0,
         times: Times {
             head_max: Duration::from_millis(config.header_timeout_ms),
@@ -82,7 +86,7 @@ pub(crate) fn app(
     env: Arc<dyn Env>,
     metrics: Metrics,
     reloader: Arc<Reloader>,
-    (reserve_connections, mut endpoints, threads): (usize, Endpoints, host::listen::Threads),
+    (connections, mut endpoints, threads): (ConnectionsMax, Endpoints, listen::Threads),
 ) -> Arc<App> {
     let rates = AddressRates {
         values: config.address_rate_values,
@@ -105,20 +109,24 @@ pub(crate) fn app(
         health: Default::default(),
         inventory: Default::default(),
     });
+    let budget = config.budget_sizes().map(|sizes| Arc::new(Budget::new(sizes, env.clone())));
+    let bytes = |resource, ceiling, least| Pool::within(budget.clone(), resource, ceiling, least);
     let in_flight = InFlight {
+        budget: budget.clone(),
         slots: Pool::new(Resource::Slots, config.requests_in_flight_max, 1),
         operator_slots: Pool::new(Resource::Slots, config.requests_in_flight_max, 1),
-        body_bytes: Pool::new(Resource::BodyBytes, config.body_bytes_in_flight_max.0, body.bytes_max),
-        answer_bytes: Pool::new(
+        body_bytes: bytes(Resource::BodyBytes, config.body_bytes_in_flight_max.0, body.bytes_max),
+        answer_bytes: bytes(
             Resource::AnswerBytes,
             config.answer_bytes_in_flight_max.0,
             BodyBounds::answer_bytes_max(config.max_value_size.0),
         ),
-        work_bytes: Pool::new(Resource::WorkBytes, config.work_bytes_in_flight_max.0, 0),
-        subscription_bytes: Pool::new(Resource::SubscriptionBytes, 2 * config.buffer_bytes(), 0),
+        commit_bytes: bytes(Resource::CommitBytes, usize::MAX, 0),
+        work_bytes: bytes(Resource::WorkBytes, config.work_bytes_in_flight_max.0, 0),
+        subscription_bytes: bytes(Resource::SubscriptionBytes, SUBSCRIPTION_BYTES_MAX, 0),
         scans: Pool::new(Resource::Scans, config.scans_max, 1),
         connections: Pool::new(Resource::Connections, usize::MAX, 0),
-        reserve_connections: Pool::new(Resource::Connections, reserve_connections, 1),
+        reserve_connections: Pool::new(Resource::Connections, connections.reserve, 1),
         relayed_connections: Pool::new(Resource::RelayedConnections, usize::MAX, 0),
     };
     let options = service::Options {
@@ -128,6 +136,7 @@ pub(crate) fn app(
         in_flight,
         bounds: Bounds {
             value_bytes_max: config.max_value_size.0,
+            connections_max: connections.tenants,
             request_time_max: Duration::from_millis(config.request_timeout_ms),
         },
         metrics,
@@ -197,6 +206,7 @@ pub(crate) fn node_options(
         cache_reset_after: Duration::from_millis(config.cache_reset_after_ms),
         declaration: config.declaration(),
         buffer_bytes: config.buffer_bytes(),
+        backlog_bytes_max: config.backlog_bytes_max(),
         level_max: if config.feature_level_max == 0 { FEATURE_LEVEL } else { config.feature_level_max },
     }
 }

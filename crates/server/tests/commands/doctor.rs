@@ -109,12 +109,28 @@ fn secrets_backups_memory_and_a_held_upgrade_are_found_until_they_are_mended() {
 
 #[test]
 fn a_budget_admits_no_value_that_it_could_not_read() {
-    let node = Node::start("memory = '512MiB'");
+    let node = Node::start("memory = '192MiB'");
     node.run("insic keys create shop --for redis | grep -o 'insi_.*' > key");
     let redis = |command: String| node.try_run(&format!("insic --key $(cat key) redis {command}"));
-    wait_for("a refusal", || (redis(format!("SETRANGE larger {} x", 4 << 20)).0 != Some(0)).then_some(()));
-    node.run("head -c 4194304 /dev/zero | tr '\\0' v > value; export INSIDB_API_KEY=$(cat key); insic set k - < value; insic get k | cmp value");
+    wait_for("a refusal", || (redis(format!("SETRANGE larger {} x", 5 << 20)).0 != Some(0)).then_some(()));
+    node.run("head -c 5242880 /dev/zero | tr '\\0' v > value; export INSIDB_API_KEY=$(cat key); insic set k - < value; insic get k | cmp value");
     assert_eq!(redis("GET k".to_owned()).0, Some(0));
+}
+
+#[test]
+fn a_lowered_budget_names_the_values_and_quotas_beyond_it() {
+    let mut node = Node::start("memory = '512MiB'");
+    node.run("insic keys create shop --for redis --cache-when-full evict | grep -o 'insi_.*' > key");
+    node.run("insic --key $(cat key) redis SETRANGE report 5999999 x");
+    let planted = ["`shop` has a value of 6000000 bytes", "`shop` cannot reach its quota"];
+    node.expect(false, &planted);
+    node.restart("memory = '128m'");
+    node.expect(true, &planted);
+    assert!(node.run("insic cluster status 2>&1").contains("limits: budget 128, "));
+    assert!(node.run("insic --key $(cat key) redis INFO").contains("insidb_max_value_size:2097152"));
+    assert!(
+        node.run("curl -s $INSIDB_ADMIN_URL/metrics").contains(r#"insidb_memory_limit_bytes{limit="value"} 2097152"#)
+    );
 }
 
 #[test]
@@ -130,7 +146,7 @@ fn the_budget_of_a_new_node_bounds_the_values_of_open_connections() {
     let mut redis = cluster.redis(0, &key, 0);
     let mut fits = || redis.pipeline(&["SETRANGE large 9000000 x", "DEL large"])[0].contains("9000001");
     assert!(fits());
-    cluster.replace_settings("memory = '512MiB'");
+    cluster.replace_settings("memory = '192MiB'");
     let small = cluster.reserve();
     cluster.restart(small);
     wait_for("a refusal", || (!fits()).then_some(()));

@@ -5,14 +5,17 @@ use std::sync::{
     atomic::{AtomicI64, AtomicU64, AtomicUsize, Ordering::Relaxed},
 };
 
+use platform::allocator::Counting;
 use server::embed::Embedded;
 use tracking_allocator::{AllocationGroupId, AllocationGroupToken, AllocationRegistry, AllocationTracker, Allocator};
 
 #[global_allocator]
-static ALLOCATOR: Allocator<std::alloc::System> = Allocator::system();
+static ALLOCATOR: Counting<Allocator<std::alloc::System>> = Counting(Allocator::system());
 
 /// What a running request may hold beyond its reservations: its connection's buffers, and the copies of one value.
 const UNRESERVED_BYTES_MAX: i64 = 5 << 20;
+/// What it may reserve beyond twice its allocations: the value that it is about to read, or the reports of other nodes.
+const UNUSED_BYTES_MAX: i64 = 5 << 20;
 /// The most work between two checkpoints. Reading a row takes a few allocations, and each counts as one step, and one more for
 /// each [`STEP_BYTES`].
 const SLICE_STEPS_MAX: u64 = 16_000;
@@ -26,6 +29,8 @@ static ALL_STEPS: AtomicU64 = AtomicU64::new(0);
 /// The maximums so far. That of the reservations counts, because the log and the client keep what a request leaves.
 static RESERVED_BYTES: AtomicI64 = AtomicI64::new(0);
 static UNRESERVED_BYTES: AtomicI64 = AtomicI64::new(0);
+/// The most that the request has allocated at once, and the most that it has reserved for computing.
+static PEAK_BYTES: [AtomicI64; 2] = [const { AtomicI64::new(0) }; 2];
 static SLICE_STEPS: AtomicU64 = AtomicU64::new(0);
 
 /// The large allocations of the measured requests, and those of all other threads.
@@ -64,10 +69,11 @@ impl AllocationTracker for Tracker {
         ALL_STEPS.fetch_add(steps, Relaxed);
         SLICE_STEPS.fetch_max(fair::probe::add_work(steps), Relaxed);
         let live_bytes = LIVE_BYTES.fetch_add(bytes as i64, Relaxed) + bytes as i64;
-        if live_bytes > RESERVED_BYTES.load(Relaxed) {
+        if PEAK_BYTES[0].fetch_max(live_bytes, Relaxed) < live_bytes || ALL_STEPS.load(Relaxed).is_multiple_of(64) {
             let node = NODE.lock().unwrap();
             let ledger = node.as_ref().unwrap().ledger();
-            // These are the factors of the formula in docs/operations.md.
+            PEAK_BYTES[1].fetch_max(ledger.work_bytes.taken() as i64, Relaxed);
+            // The budget keeps this much free for the copies of input and replies.
             let reserved = 4 * ledger.body_bytes.taken()
                 + ledger.work_bytes.taken()
                 + 3 * ledger.answer_bytes.taken()
@@ -86,7 +92,13 @@ impl AllocationTracker for Tracker {
 }
 
 /// Runs a request on this thread. Also returns its steps, and how it has exceeded a bound, if it has.
-pub(crate) fn measure<T>(node: &Arc<Embedded>, request: impl FnOnce() -> T) -> (T, u64, Option<String>) {
+///
+/// The memory for parsing JSON is reserved beforehand, by an estimate. So only a request `without_json` has a bound on what it reserves.
+pub(crate) fn measure<T>(
+    node: &Arc<Embedded>,
+    without_json: bool,
+    request: impl FnOnce() -> T,
+) -> (T, u64, Option<String>) {
     static START: Once = Once::new();
     static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
     START.call_once(|| {
@@ -96,16 +108,26 @@ pub(crate) fn measure<T>(node: &Arc<Embedded>, request: impl FnOnce() -> T) -> (
     let (_alone, mut group) = (ONE_AT_A_TIME.lock().unwrap(), AllocationGroupToken::register().unwrap());
     *NODE.lock().unwrap() = Some(node.clone());
     GROUP.store(group.id().as_usize().get(), Relaxed);
-    [&LIVE_BYTES, &RESERVED_BYTES, &UNRESERVED_BYTES].iter().for_each(|bytes| bytes.store(0, Relaxed));
+    [&LIVE_BYTES, &RESERVED_BYTES, &UNRESERVED_BYTES, &PEAK_BYTES[0], &PEAK_BYTES[1]]
+        .iter()
+        .for_each(|bytes| bytes.store(0, Relaxed));
     let (entered, output) = (group.enter(), request());
     drop(entered);
     NODE.lock().unwrap().take();
     let (bytes, steps) = (UNRESERVED_BYTES.load(Relaxed), SLICE_STEPS.swap(0, Relaxed));
     assert!(steps > 0, "the request ran outside a task");
-    let exceeds = bytes > UNRESERVED_BYTES_MAX || steps > SLICE_STEPS_MAX;
+    let unused_bytes = PEAK_BYTES[1].load(Relaxed) - 2 * PEAK_BYTES[0].load(Relaxed);
+    let exceeds =
+        bytes > UNRESERVED_BYTES_MAX || (without_json && unused_bytes > UNUSED_BYTES_MAX) || steps > SLICE_STEPS_MAX;
     (
         output,
         ALL_STEPS.swap(0, Relaxed),
-        exceeds.then(|| format!("{} KiB were not reserved, and a slice had {steps} steps", bytes >> 10)),
+        exceeds.then(|| {
+            format!(
+                "{} KiB were not reserved, {} KiB were reserved in vain, and a slice had {steps} steps",
+                bytes >> 10,
+                unused_bytes >> 10
+            )
+        }),
     )
 }

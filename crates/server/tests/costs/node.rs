@@ -77,10 +77,12 @@ impl Node {
 
     /// Returns the status and the start of the body.
     pub(crate) fn http(&mut self, what: &str, method: &str, path: &str, body: String) -> (u16, String) {
+        let without_json = body.is_empty();
         let request = Request::builder().method(method).uri(path).header("authorization", &self.key);
         let (request, embedded) = (request.body(Body::from(body)).unwrap(), self.embedded.clone());
         self.run(
             what,
+            without_json,
             fair::task(async {
                 let response = embedded.request(path.contains("/admin/"), request).await;
                 let (status, mut start) = (response.status().as_u16(), Vec::new());
@@ -104,7 +106,7 @@ impl Node {
         for args in [&[&["AUTH", &self.key][..], &["SELECT", "1"]], commands, &[&["QUIT"]]].concat() {
             resp::request::write(&mut input, args);
         }
-        let replies = self.run(what, async {
+        let replies = self.run(what, true, async {
             let (client, server) = duplex(64 * 1024);
             let ((mut replies, mut requests), mut start) = (tokio::io::split(client), Vec::new());
             let send = async { requests.write_all(&input).await };
@@ -122,8 +124,8 @@ impl Node {
         replies.strip_prefix("+OK\r\n+OK\r\n").unwrap_or(&replies).to_owned()
     }
 
-    fn run<T>(&mut self, what: &str, request: impl Future<Output = T>) -> T {
-        let (output, steps, fault) = measure(&self.embedded, || self.requests.block_on(request));
+    fn run<T>(&mut self, what: &str, without_json: bool, request: impl Future<Output = T>) -> T {
+        let (output, steps, fault) = measure(&self.embedded, without_json, || self.requests.block_on(request));
         self.steps = steps;
         self.faults.extend(fault.map(|fault| format!("{what}: {fault}")));
         output

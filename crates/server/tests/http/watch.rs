@@ -177,7 +177,8 @@ fn a_snapshot_joins_the_changes_without_a_gap_or_a_duplicate() {
 #[test]
 fn a_watcher_that_cannot_resume_is_told_to_start_again() {
     let dir = tempdir().unwrap();
-    let server = Server::start(dir.path());
+    // A small budget shortens the history.
+    let server = Server::start_with(dir.path(), &[], &[("INSIDB_MEMORY", "")]);
     let key = server.create_key("shop");
     let mut client = server.client(&key);
     assert_eq!(resume(server.client(&key), "/vs/watch", 1).lines(2), [RESET], "a revision from the future");

@@ -20,6 +20,7 @@ mod heavy;
 mod info;
 mod isolation;
 mod load;
+mod memory;
 mod pubsub;
 mod rights;
 mod scan;

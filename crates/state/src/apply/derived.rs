@@ -2,15 +2,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 
-use storage::{KeyRange, Read};
-
-use crate::{
-    applied::Applied,
-    ids::Store,
-    layout::{row, twins::Twins},
-    outcome::Fault,
-    rows::real_bytes,
-};
+use crate::layout::twins::Twins;
 
 #[derive(Debug, Default)]
 pub(super) struct Derived {
@@ -18,8 +10,6 @@ pub(super) struct Derived {
     pub(super) control_version: AtomicU64,
     /// See [`Shared::scripts_version`](super::Shared::scripts_version).
     pub(super) scripts_version: AtomicU64,
-    /// See [`Shared::real_bytes`](super::Shared::real_bytes).
-    pub(super) real_bytes: AtomicU64,
     /// See [`Shared::held_bytes`](super::Shared::held_bytes).
     pub(super) held_bytes: AtomicU64,
     /// See [`Footprint::replaced_bytes`](super::Footprint::replaced_bytes).
@@ -54,16 +44,5 @@ impl Derived {
     pub(super) fn view<V>(&self, take: impl FnOnce() -> V) -> (V, bool) {
         let (epoch, view) = (self.flush_epoch.load(SeqCst), take());
         (view, epoch % 2 == 1 || self.flush_epoch.load(SeqCst) != epoch)
-    }
-
-    /// Measures a whole state.
-    pub(super) fn measure(&self, read: &impl Read, applied: &Applied) -> Result<(), Fault> {
-        self.held_bytes.store(applied.totals.bytes, SeqCst);
-        if applied.store == Store::Cache {
-            let rows = read.scan(KeyRange::prefix_after(&[], &row::APPLIED.key()));
-            let bytes = rows.map(|row| row.map(|(key, value)| real_bytes(&key, &value))).sum::<Result<_, _>>()?;
-            self.real_bytes.store(bytes, SeqCst);
-        }
-        Ok(())
     }
 }

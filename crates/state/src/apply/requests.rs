@@ -192,14 +192,14 @@ fn counted<T: Transaction>(
     scope: ScopeId,
     change: impl FnOnce(&mut Rows<T>) -> Result<(), Fault>,
 ) -> Result<(), Fault> {
-    let before = rows.real_growth;
+    let before = rows.growth_bytes;
     change(rows)?;
     if rows.store != Store::Cache || !rows.has(Feature::RecordBytes) {
         return Ok(());
     }
     let key = row::RECORD_BYTES.key(scope);
     let RecordBytes(bytes) = rows.load(&key)?.unwrap_or_default();
-    match bytes.saturating_add_signed(rows.real_growth - before) {
+    match bytes.saturating_add_signed(rows.growth_bytes - before) {
         0 => rows.discard(&key),
         bytes => rows.store(&key, &RecordBytes(bytes)),
     }

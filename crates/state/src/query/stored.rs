@@ -46,11 +46,6 @@ impl Stored {
         layout::is_long(&self.row)
     }
 
-    /// Whether the value is stored in [pages](crate::pages).
-    pub fn is_paged(&self) -> bool {
-        self.reference().is_some_and(|body| body.is_paged)
-    }
-
     pub(crate) fn reference(&self) -> Option<layout::Body> {
         self.parts().body()
     }

@@ -170,7 +170,7 @@ fn follow(store: Store, commands: &[Command]) {
     assert_eq!(replica.applied(), machine.applied());
     if store == Store::Cache {
         let reopened = StateMachine::open(machine.engine().clone(), store).unwrap();
-        assert_eq!(machine.shared().real_bytes(), reopened.shared().real_bytes());
+        assert_eq!(machine.shared().held_bytes(), reopened.shared().held_bytes());
     }
 }
 

@@ -102,7 +102,7 @@ proptest! {
         for (runs, other) in steps {
             let reader = paged.machine.reader();
             let (source, stored) = (Source::new(&reader, SCOPE, &()).unwrap(), reader.get(SCOPE, &key).unwrap());
-            let found = stored.and_then(|stored| Some((Pages::of(&stored)?, stored.value().to_vec())));
+            let found = stored.and_then(|stored| Some((Pages::of(&stored).filter(|it| !it.is_whole())?, stored.value().to_vec())));
             let ((mut pages, mut bytes), mut changes) = (found.unwrap_or_default(), Changes::default());
             for (offset, length, byte) in runs {
                 pages.write(source, &mut changes, offset, &vec![byte; length]).unwrap();

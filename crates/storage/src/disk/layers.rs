@@ -5,7 +5,7 @@ use std::{iter::Peekable, sync::Arc, task::Poll};
 
 use super::lsm::{Found, Levels, LevelsScan, ValueRef};
 use crate::{
-    engine::{Bytes, Error, KeyRange, Read, Result, Row, View},
+    engine::{Bytes, Error, KeyRange, Read, Result, Row, View, copy_part},
     tree::{Change, Mark, Range, Tree},
 };
 
@@ -192,6 +192,13 @@ impl View for DiskView {
             Ok(())
         } else {
             self.0.levels.visit(key, visit)
+        }
+    }
+
+    fn read_part(&self, key: &[u8], offset: usize, out: &mut [u8]) -> Result<bool> {
+        match self.0.change(key) {
+            Some(change) => Ok(change.is_some_and(|value| copy_part(&value, offset, out))),
+            None => self.0.levels.read_part(key, offset, out),
         }
     }
 

@@ -44,7 +44,7 @@ use super::{
     error::corrupt,
     redb_reader::{RedbReader, RedbRow},
 };
-use crate::engine::{Bytes, KeyRange, Result};
+use crate::engine::{Bytes, KeyRange, Result, copy_part};
 
 /// One immutable version of the LSM tree.
 #[derive(Clone, Debug, Default)]
@@ -86,6 +86,17 @@ impl Levels {
             Ok(None)
         });
         elsewhere.map(|value| waited(value).iter().for_each(|value| visit(value)))
+    }
+
+    /// Like [`View::read_part`](crate::View::read_part).
+    pub(super) fn read_part(&self, key: &[u8], offset: usize, out: &mut [u8]) -> Result<bool> {
+        let mut is_read = false;
+        let short = self.look_up(key, Wait::Yes, |payload| {
+            let Payload::Long(value) = payload else { return self.value(key, payload) };
+            is_read = self.file_of(&value)?.read_part(key, &value, offset, out)?;
+            Ok(None)
+        })?;
+        Ok(waited(short).map_or(is_read, |value| copy_part(&value, offset, out)))
     }
 
     /// Like [`View::poll_get`](crate::View::poll_get). Reads of long values and of the legacy redb file still block.
@@ -152,10 +163,13 @@ impl Levels {
     }
 
     fn long_value(&self, key: &[u8], value: &LongValue) -> Result<Bytes> {
-        let Some(file) = self.long_values.get(&value.file) else {
-            return Err(corrupt(Path::new("the store"), "a value lies in a file that does not count"));
-        };
-        file.get(key, value)
+        self.file_of(value)?.get(key, value)
+    }
+
+    fn file_of(&self, value: &LongValue) -> Result<&Arc<LongValues>> {
+        self.long_values
+            .get(&value.file)
+            .ok_or_else(|| corrupt(Path::new("the store"), "a value lies in a file that does not count"))
     }
 
     /// Records how many bytes of a value file are in use, and drops the file if none are.

@@ -115,6 +115,16 @@ impl DiskEngine {
         })
     }
 
+    /// The memory that the block cache uses now.
+    pub fn cached_bytes(&self) -> usize {
+        self.store.cache.bytes()
+    }
+
+    /// Bounds the block cache below [`Options::cache_bytes`], and frees the blocks beyond that.
+    pub fn limit_cache(&self, bytes: usize) {
+        self.store.cache.limit(bytes);
+    }
+
     /// Freezes the active layer for a checkpoint and returns it. Returns `None` if the layer is empty.
     fn freeze(&self) -> Option<Layer> {
         let active = self.options.empty_layer_above(&self.published.load().levels);

@@ -43,7 +43,7 @@ impl Tree {
     /// Removes the rows of the ascending `keys`, without leaving tombstones.
     pub(crate) fn remove_sorted<K: AsRef<[u8]>>(&mut self, keys: &[K]) {
         self.catch_up();
-        self.root.remove_sorted(keys, self.bounds);
+        self.root.remove_sorted(keys, self.bounds, &mut self.memory_bytes);
         self.lower();
     }
 
@@ -51,19 +51,19 @@ impl Tree {
     pub(crate) fn mark_sorted<K: AsRef<[u8]>>(&mut self, keys: &[K], mark: Mark) -> Former {
         self.catch_up();
         let mut former = Former::default();
-        let siblings = self.root.mark_sorted(keys, mark, &mut former, self.bounds);
+        let siblings = self.root.mark_sorted(keys, mark, &mut former, self.bounds, &mut self.memory_bytes);
         self.grow(siblings);
         former
     }
 }
 
 impl Node {
-    fn remove_sorted<K: AsRef<[u8]>>(&mut self, mut keys: &[K], bounds: &Bounds) {
+    fn remove_sorted<K: AsRef<[u8]>>(&mut self, mut keys: &[K], bounds: &Bounds, tally: &mut usize) {
         match self {
             Self::Leaf(leaf) => {
                 let leaf = leaf.get_mut();
                 for stretch in stretches(leaf.cells(), keys).into_iter().rev() {
-                    *leaf = leaf.without(stretch.slots);
+                    node::recount(leaf, tally, |leaf| *leaf = leaf.without(stretch.slots));
                 }
             }
             Self::Branch(branch) => {
@@ -72,8 +72,8 @@ impl Node {
                 while !branch.children().is_empty()
                     && let Some((slot, others, own)) = last_child(branch, keys)
                 {
-                    branch.child_mut(slot).remove_sorted(own, bounds);
-                    branch.mend(slot, bounds);
+                    branch.child_mut(slot).remove_sorted(own, bounds, tally);
+                    branch.mend(slot, bounds, tally);
                     branch.shorten(slot);
                     keys = others;
                 }
@@ -88,6 +88,7 @@ impl Node {
         mark: Mark,
         former: &mut Former,
         bounds: &Bounds,
+        tally: &mut usize,
     ) -> Vec<Sibling> {
         match self {
             Self::Leaf(leaf) => {
@@ -98,19 +99,21 @@ impl Node {
                     former.bytes += stretch.slots.clone().map(bytes).sum::<usize>() as u64;
                     let keys = &keys[stretch.keys];
                     if keys.len() >= SPLICED_KEYS_MIN {
-                        *leaf = leaf.mark(stretch.slots, keys, mark, bounds);
+                        node::recount(leaf, tally, |leaf| *leaf = leaf.mark(stretch.slots, keys, mark, bounds));
                         continue;
                     }
                     for key in keys.iter().map(AsRef::as_ref) {
-                        leaf.put(leaf.cells().search(key), key, mark.change(), bounds);
+                        node::recount(leaf, tally, |leaf| {
+                            leaf.put(leaf.cells().search(key), key, mark.change(), bounds)
+                        });
                     }
                 }
-                node::split_leaf(leaf, Cut::Middle, bounds)
+                node::split_leaf(leaf, Cut::Middle, bounds, tally)
             }
             Self::Branch(branch) => {
                 let branch = Arc::make_mut(branch);
                 while let Some((slot, others, own)) = last_child(branch, keys) {
-                    let siblings = branch.child_mut(slot).mark_sorted(own, mark, former, bounds);
+                    let siblings = branch.child_mut(slot).mark_sorted(own, mark, former, bounds, tally);
                     branch.adopt(slot, siblings);
                     keys = others;
                 }

@@ -75,14 +75,14 @@ impl Branch {
 
     /// Rebalances after the child at `slot` has lost a row. An empty child is dropped. A small one is joined with a
     /// neighbour if both fit into one node with space to spare.
-    pub(super) fn mend(&mut self, slot: usize, bounds: &Bounds) {
+    pub(super) fn mend(&mut self, slot: usize, bounds: &Bounds, tally: &mut usize) {
         if self.children[slot].is_empty() {
             self.splice(slot..slot + 1, iter::empty());
             if !self.children.is_empty() {
                 self.separators = without(&self.separators, slot.saturating_sub(1));
             }
-        } else if self.children[slot].is_small(bounds) && !self.join_at(slot, bounds) && slot > 0 {
-            self.join_at(slot - 1, bounds);
+        } else if self.children[slot].is_small(bounds) && !self.join_at(slot, bounds, tally) && slot > 0 {
+            self.join_at(slot - 1, bounds, tally);
         }
     }
 
@@ -107,9 +107,9 @@ impl Branch {
 
     /// Joins the child at `left` with the next child. Returns false if there is no next child or the result would be
     /// too large.
-    fn join_at(&mut self, left: usize, bounds: &Bounds) -> bool {
+    fn join_at(&mut self, left: usize, bounds: &Bounds, tally: &mut usize) -> bool {
         let Some([node, next]) = self.children.get(left..left + 2) else { return false };
-        let Some(joined) = node.join(|| self.separators.cells().key(left), next, bounds) else { return false };
+        let Some(joined) = node.join(|| self.separators.cells().key(left), next, bounds, tally) else { return false };
         self.separators = without(&self.separators, left);
         self.splice(left..left + 2, iter::once(joined));
         true

@@ -21,6 +21,11 @@ const OUTSIDE: &[u8] = &[2];
 /// cloning the pointer updates a reference count that is rarely in a CPU cache.
 pub(super) const OUTSIDE_BYTES: usize = 128;
 
+/// The memory of a leaf beside its page: the headers of its allocation, and its part of the branches above it.
+const LEAF_OVERHEAD_BYTES: usize = 112;
+/// The same for an outside value.
+const OUTSIDE_OVERHEAD_BYTES: usize = 56;
+
 /// Rows in ascending order. A clone shares them.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Leaf {
@@ -41,6 +46,12 @@ impl Leaf {
     /// Returns the size that [`Bounds::leaf_bytes`] limits.
     pub(super) fn bytes(&self) -> usize {
         self.page.bytes() + self.outside().len() * OUTSIDE_BYTES
+    }
+
+    /// The memory of the leaf and its values. An empty leaf is about to be dropped, and counts nothing.
+    pub(super) fn memory_bytes(&self) -> usize {
+        let outside_bytes: usize = self.outside().iter().map(|value| OUTSIDE_OVERHEAD_BYTES + value.len()).sum();
+        if self.len() == 0 { 0 } else { LEAF_OVERHEAD_BYTES + self.page.bytes() + outside_bytes }
     }
 
     pub(super) fn len(&self) -> usize {

@@ -50,6 +50,7 @@ impl Edges {
     }
 }
 
+// Each change updates `tally`, which is the memory of the whole tree.
 impl Node {
     pub(super) fn insert(
         &mut self,
@@ -58,15 +59,16 @@ impl Node {
         edges: Edges,
         log_base: u64,
         bounds: &Bounds,
+        tally: &mut usize,
     ) -> Inserted {
         match self {
-            Self::Leaf(leaf) => insert_into_leaf(leaf.get_mut(), key, change, edges, bounds),
+            Self::Leaf(leaf) => insert_into_leaf(leaf.get_mut(), key, change, edges, bounds, tally),
             Self::Branch(branch) => {
                 let branch = Arc::make_mut(branch);
                 let slot = branch.slot(key);
                 branch.log_base = log_base;
                 let edges = edges.under(slot, branch.children().len());
-                let inserted = branch.child_mut(slot).insert(key, change, edges, log_base, bounds);
+                let inserted = branch.child_mut(slot).insert(key, change, edges, log_base, bounds, tally);
                 if inserted.siblings.is_empty() {
                     return inserted;
                 }
@@ -77,19 +79,19 @@ impl Node {
     }
 
     /// Removes `key`, which must exist.
-    pub(super) fn remove(&mut self, key: &[u8], bounds: &Bounds) {
+    pub(super) fn remove(&mut self, key: &[u8], bounds: &Bounds, tally: &mut usize) {
         match self {
             Self::Leaf(leaf) => {
                 let leaf = leaf.get_mut();
                 let slot = leaf.cells().search(key).expect("the caller has found it");
-                *leaf = leaf.without(slot..slot + 1);
+                recount(leaf, tally, |leaf| *leaf = leaf.without(slot..slot + 1));
             }
             Self::Branch(branch) => {
                 let branch = Arc::make_mut(branch);
                 let slot = branch.slot(key);
                 debug_assert!(branch.cleared.is_empty(), "a neighbour would take over keys that were never looked at");
-                branch.child_mut(slot).remove(key, bounds);
-                branch.mend(slot, bounds);
+                branch.child_mut(slot).remove(key, bounds, tally);
+                branch.mend(slot, bounds, tally);
                 branch.shorten(slot);
             }
         }
@@ -150,7 +152,13 @@ impl Node {
 
     /// Joins this node with its `right` neighbour, with `separator` between them. Returns `None` if the result would be
     /// more than three quarters full, because it might soon be split again.
-    pub(super) fn join(&self, separator: impl FnOnce() -> Vec<u8>, right: &Self, bounds: &Bounds) -> Option<Self> {
+    pub(super) fn join(
+        &self,
+        separator: impl FnOnce() -> Vec<u8>,
+        right: &Self,
+        bounds: &Bounds,
+        tally: &mut usize,
+    ) -> Option<Self> {
         match (self, right) {
             (Self::Leaf(left), Self::Leaf(right)) => {
                 let (left, right) = (&left.newest().leaf, &right.newest().leaf);
@@ -159,7 +167,9 @@ impl Node {
                 let fits = left.len() + right.len() <= bounds.leaf_rows * 3 / 4
                     && left.bytes() + right.bytes() <= bytes_max
                     && left.joined_bytes(right) <= bytes_max;
-                fits.then(|| Self::Leaf(Latched::new(left.join(right))))
+                let joined = fits.then(|| left.join(right))?;
+                *tally = *tally + joined.memory_bytes() - left.memory_bytes() - right.memory_bytes();
+                Some(Self::Leaf(Latched::new(joined)))
             }
             (Self::Branch(left), Self::Branch(right)) => {
                 let fits = left.children().len() + right.children().len() <= bounds.branch_children * 3 / 4
@@ -174,20 +184,36 @@ impl Node {
     }
 }
 
-fn insert_into_leaf(leaf: &mut Leaf, key: &[u8], change: Option<&[u8]>, edges: Edges, bounds: &Bounds) -> Inserted {
+/// Changes a leaf, and the memory of its tree by as much.
+#[inline]
+pub(super) fn recount(leaf: &mut Leaf, tally: &mut usize, change: impl FnOnce(&mut Leaf)) {
+    let before = leaf.memory_bytes();
+    change(leaf);
+    *tally = *tally + leaf.memory_bytes() - before;
+}
+
+fn insert_into_leaf(
+    leaf: &mut Leaf,
+    key: &[u8],
+    change: Option<&[u8]>,
+    edges: Edges,
+    bounds: &Bounds,
+    tally: &mut usize,
+) -> Inserted {
     let at = leaf.cells().search(key);
     let former_bytes = at.ok().map(|slot| leaf.value_bytes(slot));
-    leaf.put(at, key, change, bounds);
+    recount(leaf, tally, |leaf| leaf.put(at, key, change, bounds));
     let (Ok(slot) | Err(slot)) = at;
-    Inserted { former_bytes, siblings: split_leaf(leaf, edges.under(slot, leaf.len()).cut(), bounds) }
+    Inserted { former_bytes, siblings: split_leaf(leaf, edges.under(slot, leaf.len()).cut(), bounds, tally) }
 }
 
 /// Splits `leaf` if it is too large. It keeps the first part, and the other parts are returned.
-pub(super) fn split_leaf(leaf: &mut Leaf, cut: Cut, bounds: &Bounds) -> Vec<Sibling> {
+pub(super) fn split_leaf(leaf: &mut Leaf, cut: Cut, bounds: &Bounds, tally: &mut usize) -> Vec<Sibling> {
     if !leaf.is_over(bounds) {
         return Vec::new();
     }
     let parts = leaf.clone().split(cut, bounds);
+    *tally = *tally + parts.iter().map(Leaf::memory_bytes).sum::<usize>() - leaf.memory_bytes();
     let sibling = |[left, right]: &[Leaf; 2]| Sibling {
         separator: separator(left, right),
         node: Node::Leaf(Latched::new(right.clone())),

@@ -46,6 +46,7 @@ impl Tree {
         match self.overwrite(key, value) {
             Ok(former_bytes) => {
                 self.version += 1;
+                self.memory_bytes = self.memory_bytes + value.len() - former_bytes;
                 return Some(former_bytes);
             }
             Err(Declined::LogFull) => {
@@ -96,7 +97,10 @@ impl Tree {
         let keys: Vec<_> = log.since(version).all().map(|record| record.key.to_vec()).collect();
         for key in keys {
             if let Some(change) = old.get(&key) {
+                // This clone has counted its own value, but the insert replaces the newest one.
+                self.memory_bytes += self.get(&key).flatten().map_or(0, |newest| newest.len());
                 self.insert(&key, change.as_deref());
+                self.memory_bytes -= change.map_or(0, |own| own.len());
             }
         }
     }

@@ -54,7 +54,7 @@ fn made(crashed: bool) -> (Files, Rows) {
         for number in (0..600).filter(|number: &u32| number.is_multiple_of(u32::from(round) + 1)) {
             // Some of them longer than a page.
             let bytes = if number % 150 == 7 { 9_000 } else { 60 + number as usize % 50 };
-            let value: Bytes = vec![round; bytes].into();
+            let value: Bytes = (round..251).cycle().take(bytes).collect();
             transaction.put(&key(number), &value);
             rows.insert(key(number), value);
         }
@@ -78,6 +78,16 @@ fn made(crashed: bool) -> (Files, Rows) {
 /// Reads every row in both ways, and then writes and reads again.
 fn read_back(engine: &DiskEngine, expected: &Rows) -> Result<(), Error> {
     let view = engine.view();
+    for (key, value) in expected.iter().filter(|(_, value)| value.len() > 105) {
+        for range in [0..1, value.len() * 4 / 9..value.len() / 2, value.len() - 3..value.len()] {
+            let mut part = vec![9; range.len()];
+            assert!(
+                view.read_part(key, range.start, &mut part)? && part == value[range],
+                "a part is not what was written"
+            );
+        }
+        assert!(!view.read_part(key, value.len(), &mut [0])?);
+    }
     let scanned: Rows = view.scan(KeyRange { start: Bytes::from([]), end: None }).collect::<Result<_, _>>()?;
     assert!(scanned == *expected, "a scan shows other rows than were written");
     let some = expected.len() / 2;

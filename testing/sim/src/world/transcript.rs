@@ -109,6 +109,8 @@ enum Command {
     Links(u64),
     /// Lets each long entry take so many milliseconds to apply.
     Applying(u64),
+    /// Sets the resident memory of all nodes, in MiB.
+    Resident(u64),
     /// Prints how many megabytes the nodes have sent to each other since the last time.
     Traffic,
     /// Ends the pauses and the cuts.
@@ -230,6 +232,9 @@ impl goldenscript::Runner for Runner<'_> {
             Command::Links(mbit_per_s) => net.limit_links(Some(*mbit_per_s)),
             Command::Applying(ms) => {
                 self.world.hosts.iter().for_each(|host| host.clocks.long_apply_ms.store(*ms, Relaxed))
+            }
+            Command::Resident(mib) => {
+                self.world.hosts.iter().for_each(|host| host.clocks.resident_mib.store(*mib, Relaxed))
             }
             Command::Traffic => return Ok(format!("{:.1} MB", net.take_sent_bytes() as f64 / 1e6)),
             Command::Heal => (0..NODES.len()).map(End::Wake).chain([End::Heal]).for_each(|end| self.world.end(end)),

@@ -124,16 +124,40 @@ fn read(segment: &Segment) -> Result<Vec<u8>, Error> {
     Ok(content)
 }
 
-/// The end of the valid records.
+/// The end of the valid records. Segments are large, so only one at a time is in memory.
 struct Tail {
     /// The index of the segment in which they end.
     at: usize,
-    /// All bytes of that segment.
-    content: Vec<u8>,
+    /// The furthest position that a sync mark after them names in that segment.
+    later_mark: Option<LogOffset>,
     /// The offset at which they end.
     offset: usize,
-    /// The records of the previous, sealed segment.
-    sealed: Vec<u8>,
+    /// The last records of that segment, and of the previous, sealed one.
+    active: Unproven,
+    sealed: Unproven,
+}
+
+/// The verified bytes of a segment that no sync mark had proved durable when they were read.
+#[derive(Default)]
+struct Unproven {
+    offset: usize,
+    bytes: Vec<u8>,
+}
+
+impl Unproven {
+    fn of(segment: &Segment, records: &[u8], marked: LogOffset) -> Self {
+        let offset = proven_bytes(segment, marked).min(records.len());
+        Self { offset, bytes: records[offset..].to_vec() }
+    }
+}
+
+/// How much of a segment lies before the position `marked`.
+fn proven_bytes(segment: &Segment, marked: LogOffset) -> usize {
+    match marked.segment.cmp(&segment.seq) {
+        Ordering::Less => 0,
+        Ordering::Equal => marked.offset as usize,
+        Ordering::Greater => usize::MAX,
+    }
 }
 
 impl Tail {
@@ -148,15 +172,18 @@ impl Tail {
 /// Reads records, one segment after another, until they end.
 fn replay(dir: &Path, identity: &Identity, segments: &[Segment]) -> Result<(Replay, Tail), Error> {
     let mut replay = Replay { state: None, span: Span::after(None), marked: LogOffset::default() };
-    let mut sealed = Vec::new();
+    let mut sealed = Unproven::default();
     for (at, segment) in segments.iter().enumerate() {
-        let mut content = read(segment)?;
+        let content = read(segment)?;
         match replay.segment(segment, &content, identity)? {
-            End::Sealed(end) => {
-                content.truncate(end);
-                sealed = content;
+            End::Sealed(end) => sealed = Unproven::of(segment, &content[..end], replay.marked),
+            End::At(offset) => {
+                let later_mark = record::furthest_synced(&content, offset, segment.seed);
+                let mut tail = Tail { at, later_mark, offset, active: Unproven::default(), sealed };
+                tail.active =
+                    Unproven::of(segment, &content[..tail.next_batch_at(segment.seq, replay.marked)], replay.marked);
+                return Ok((replay, tail));
             }
-            End::At(offset) => return Ok((replay, Tail { at, content, offset, sealed })),
         }
     }
     let next = segments[0].seq + segments.len() as u64;
@@ -179,7 +206,7 @@ fn check_tail(
         );
         Err(Error::corrupt(&ended.path, end.offset, detail))
     };
-    let mut proof = witnessed.max(record::furthest_synced(&tail.content, tail.offset, ended.seed));
+    let mut proof = witnessed.max(tail.later_mark);
     match &segments[tail.at + 1..] {
         [] => {}
         [next] => {
@@ -238,25 +265,21 @@ fn make_durable(
     marked: LogOffset,
 ) -> Result<(), Error> {
     let active = &segments[tail.at];
-    zero_from(active, &tail.content, tail.offset)
+    zero_from(active, &read(active)?, tail.offset)
         .map_err(|source| Error::io("cut the torn tail of", &active.path, source))?;
     if let Some(sealed) = tail.at.checked_sub(1) {
         // If the active segment has no header yet, nothing proves that the sealed one is durable to its end.
         write_again(&segments[sealed], &tail.sealed, marked)?;
     }
-    write_again(active, &tail.content[..tail.next_batch_at(active.seq, marked)], marked)?;
+    write_again(active, &tail.active, marked)?;
     active.file.sync_data().map_err(|source| Error::io("sync", &active.path, source))?;
     disk.sync_dir(dir).map_err(|source| Error::io("sync", dir, source))
 }
 
 /// Rewrites and syncs the part of a segment's `records` that follows the position `marked`.
-fn write_again(segment: &Segment, records: &[u8], marked: LogOffset) -> Result<(), Error> {
-    let begin = match marked.segment.cmp(&segment.seq) {
-        Ordering::Less => 0,
-        Ordering::Equal => marked.offset as usize,
-        Ordering::Greater => return Ok(()),
-    };
-    let Some(unproven @ [_, ..]) = records.get(begin..) else { return Ok(()) };
+fn write_again(segment: &Segment, records: &Unproven, marked: LogOffset) -> Result<(), Error> {
+    let begin = proven_bytes(segment, marked).max(records.offset);
+    let Some(unproven @ [_, ..]) = records.bytes.get(begin - records.offset..) else { return Ok(()) };
     match segment.file.write_all_at(unproven, begin as u64) {
         // On a full copy-on-write file system the rewrite is impossible. Rely on these records having been read from
         // the disk.

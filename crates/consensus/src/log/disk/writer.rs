@@ -35,6 +35,9 @@ use crate::{
     types::{Entry, TypeConfig},
 };
 
+/// The capacity that the buffer keeps after a large batch.
+const BUFFER_BYTES_KEPT: usize = 4 << 20;
+
 /// How long the log must be idle before it writes the operations that nobody waits for.
 const IDLE: Duration = Duration::from_millis(100);
 
@@ -269,12 +272,15 @@ impl Writer {
         let mut begin = record::open(&mut self.buffer);
         body(&mut self.buffer);
         if !self.fits() {
-            let frame = self.buffer.split_off(begin);
+            // The record may be large, so it stays in its buffer.
+            let mut frame = std::mem::take(&mut self.buffer);
+            self.buffer.extend(frame.drain(..begin));
             self.rotate(frame.len() as u64)?;
             begin = self.buffer.len();
-            self.buffer.extend_from_slice(&frame);
+            frame.splice(..0, self.buffer.drain(..));
+            self.buffer = frame;
             if !self.fits() {
-                let (bytes, segment) = (frame.len(), self.active.bytes);
+                let (bytes, segment) = (self.buffer.len() - begin, self.active.bytes);
                 let what = format!("a record of {bytes} bytes does not fit a log segment of {segment} bytes");
                 return Err(io::Error::new(io::ErrorKind::FileTooLarge, what));
             }
@@ -356,6 +362,7 @@ impl Writer {
         self.observer.synced(self.env.monotonic().saturating_sub(began), bytes, self.batch.records);
 
         self.buffer.clear();
+        self.buffer.shrink_to(BUFFER_BYTES_KEPT);
         self.synced.offset = end;
         self.publish();
         Ok(())

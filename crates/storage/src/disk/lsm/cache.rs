@@ -10,7 +10,7 @@ use std::{
     hash::{BuildHasher, Hasher},
     ops::Deref,
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc, Mutex, MutexGuard, PoisonError,
         atomic::{AtomicU32, AtomicUsize, Ordering},
     },
 };
@@ -32,6 +32,9 @@ const ENTRY_BYTES: u64 = 100;
 /// The approximate number of recently read, uncached blocks that the admission policy tracks.
 const RECENT_BLOCKS: usize = 8192;
 
+/// The memory for the checksums of long values' pages. They cover a thousand times as much.
+const CHECKSUMS_BYTES: u64 = 1 << 20;
+
 /// Whether the cache keeps a block that was read.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Admission {
@@ -52,27 +55,50 @@ impl Admission {
 pub(super) type BlockId = (u64, u64);
 
 /// A cache of blocks, bounded in bytes. Scans do not evict frequently read blocks.
-pub(super) struct BlockCache {
+pub(in crate::disk) struct BlockCache {
     blocks: Cache<BlockId, Block, ByBytes, FixedHash>,
     /// A hash table of recently read blocks. One half of a block's hash selects the slot, which stores the other half.
     recent: Box<[AtomicU32]>,
     spares: Spares,
+    checksums: Cache<BlockId, Arc<[u32]>, ByBytes, FixedHash>,
+    bytes_max: usize,
+    sizes: Mutex<Sizes>,
+}
+
+struct Sizes {
+    /// The present bound.
     bytes: usize,
-    /// The part of `bytes` that all [`CacheReservation`]s hold together.
-    reserved_bytes: Mutex<usize>,
+    /// The part of it that all [`CacheReservation`]s hold together.
+    reserved_bytes: usize,
 }
 
 impl BlockCache {
     pub(super) fn new(bytes: usize) -> Self {
-        let options = OptionsBuilder::new()
-            .shards(SHARDS)
-            .weight_capacity(bytes as u64)
-            .estimated_items_capacity(bytes / BLOCK_BYTES)
-            .build()
-            .expect("both capacities are given");
-        let blocks = Cache::with_options(options, ByBytes, FixedHash, DefaultLifecycle::default());
+        let (blocks, checksums) = (by_bytes(SHARDS, bytes as u64), by_bytes(1, CHECKSUMS_BYTES));
         let recent = (0..RECENT_BLOCKS).map(|_| AtomicU32::new(0)).collect();
-        Self { blocks, recent, spares: Spares::default(), bytes, reserved_bytes: Mutex::new(0) }
+        let sizes = Sizes { bytes, reserved_bytes: 0 }.into();
+        Self { blocks, recent, spares: Spares::default(), checksums, bytes_max: bytes, sizes }
+    }
+
+    /// The memory that it uses now.
+    pub(in crate::disk) fn bytes(&self) -> usize {
+        (self.blocks.weight() + self.checksums.weight()) as usize + self.sizes().reserved_bytes
+    }
+
+    /// Changes its bound, up to the size that it was created with.
+    pub(in crate::disk) fn limit(&self, bytes: usize) {
+        let mut sizes = self.sizes();
+        sizes.bytes = bytes.min(self.bytes_max);
+        self.resize(&sizes);
+    }
+
+    /// The checksums of the long value at this place of a file.
+    pub(super) fn checksums<E>(
+        &self,
+        id: BlockId,
+        compute: impl FnOnce() -> Result<Arc<[u32]>, E>,
+    ) -> Result<Arc<[u32]>, E> {
+        self.checksums.get(&id).map_or_else(|| compute().inspect(|new| self.checksums.insert(id, new.clone())), Ok)
     }
 
     pub(super) fn get(&self, id: BlockId) -> Option<Block> {
@@ -98,15 +124,36 @@ impl BlockCache {
 
     /// Changes the reserved amount and returns true, unless that would leave less than half of the cache for blocks.
     fn set_reserved(&self, change: impl FnOnce(usize) -> usize) -> bool {
-        let mut reserved_bytes = self.reserved_bytes.lock().unwrap_or_else(PoisonError::into_inner);
-        let wanted = change(*reserved_bytes);
-        if wanted > self.bytes / 2 {
+        let mut sizes = self.sizes();
+        let wanted = change(sizes.reserved_bytes);
+        if wanted > sizes.reserved_bytes.max(sizes.bytes / 2) {
             return false;
         }
-        *reserved_bytes = wanted;
-        self.blocks.set_capacity((self.bytes - wanted) as u64);
+        sizes.reserved_bytes = wanted;
+        self.resize(&sizes);
         true
     }
+
+    fn resize(&self, &Sizes { bytes, reserved_bytes }: &Sizes) {
+        self.blocks.set_capacity((bytes - reserved_bytes.min(bytes / 2)) as u64);
+    }
+
+    fn sizes(&self) -> MutexGuard<'_, Sizes> {
+        self.sizes.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+fn by_bytes<V: Clone>(shards: usize, bytes: u64) -> Cache<BlockId, V, ByBytes, FixedHash>
+where
+    ByBytes: Weighter<BlockId, V>,
+{
+    let options = OptionsBuilder::new()
+        .shards(shards)
+        .weight_capacity(bytes)
+        .estimated_items_capacity(bytes as usize / BLOCK_BYTES)
+        .build()
+        .expect("both capacities are given");
+    Cache::with_options(options, ByBytes, FixedHash, DefaultLifecycle::default())
 }
 
 /// Memory taken from the block cache's budget for another use. Dropping the reservation returns it.
@@ -149,6 +196,12 @@ struct ByBytes;
 impl Weighter<BlockId, Block> for ByBytes {
     fn weight(&self, _: &BlockId, block: &Block) -> u64 {
         block.buffer_bytes() as u64 + ENTRY_BYTES
+    }
+}
+
+impl Weighter<BlockId, Arc<[u32]>> for ByBytes {
+    fn weight(&self, _: &BlockId, checksums: &Arc<[u32]>) -> u64 {
+        size_of_val(&**checksums) as u64 + ENTRY_BYTES
     }
 }
 

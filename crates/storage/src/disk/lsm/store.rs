@@ -42,7 +42,7 @@ const REDB_UNFINISHED: &str = "floor-unfinished.redb";
 pub(in crate::disk) struct Store {
     disk: Arc<dyn Disk>,
     dir: PathBuf,
-    cache: Arc<BlockCache>,
+    pub(in crate::disk) cache: Arc<BlockCache>,
     next_number: AtomicU64,
     /// The number of content changes since startup.
     contents: AtomicU64,
@@ -112,7 +112,7 @@ impl Store {
                 return Err(corrupt(&path, format_args!("it does not have {} bytes", info.bytes)));
             }
             let LongValuesInfo { number, bytes, used_bytes } = *info;
-            Ok((number, Arc::new(LongValues { number, file, path, bytes, used_bytes })))
+            Ok((number, Arc::new(LongValues { number, file, path, bytes, used_bytes, cache: self.cache.clone() })))
         };
         Ok(Levels {
             upper: manifest.upper.iter().copied().map(open_run).collect::<Result<_>>()?,
@@ -355,7 +355,7 @@ impl NewRun<'_> {
         let long_values = long_values.map(|output| {
             let bytes = output.bytes();
             let (file, path) = store.record_failure(output.finish())?;
-            Ok(Arc::new(LongValues { number, file, path, bytes, used_bytes: bytes }))
+            Ok(Arc::new(LongValues { number, file, path, bytes, used_bytes: bytes, cache: store.cache.clone() }))
         });
         Ok(Written { run, long_values: long_values.transpose()?, files })
     }

@@ -35,12 +35,24 @@ pub(super) fn check(tree: &Tree) -> Shape {
     if let Node::Branch(branch) = &tree.root {
         assert!(branch.children().len() > 1, "a root with one child is of no use");
     }
+    // The leaves of an older clone have later overwrites.
+    if tree.overwrites.as_ref().is_none_or(|overwrites| overwrites.log.newest() == tree.version) {
+        assert_eq!(tree.memory_bytes(), memory_bytes(&tree.root));
+    }
     let mut shape = Shape { depth: 0, leaves: 0, rows: 0, bytes: 0 };
     if tree.root.is_empty() {
         return Shape { depth: 1, leaves: 1, ..shape };
     }
     check_node(&tree.root, Between(&[], None), 1, tree.bounds, &mut shape);
     shape
+}
+
+/// The sum over a node's leaves.
+fn memory_bytes(node: &Node) -> usize {
+    match node {
+        Node::Leaf(leaf) => leaf.newest().leaf.memory_bytes(),
+        Node::Branch(branch) => branch.children().iter().map(memory_bytes).sum(),
+    }
 }
 
 fn check_node(node: &Node, between: Between<'_>, depth: usize, bounds: &Bounds, shape: &mut Shape) {

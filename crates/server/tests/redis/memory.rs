@@ -1,0 +1,118 @@
+//! Nodes with the smallest budgets, whose Cache is full.
+
+use std::thread;
+
+use serde_json::{Value, json};
+use tempfile::tempdir;
+
+use crate::{
+    applications::{set_cluster_limits, set_limits},
+    client::Redis,
+    harness::{Server, books::check_hashes, cluster::Cluster, redis::meanwhile, wait_for},
+};
+
+fn limits(when_full: &str) -> Value {
+    json!({"patience_ms": 30_000, "max_value_size": 16 << 20, "bytes_in_memory": 1 << 30, "cache_when_full": when_full, "rate_per_second_data_limit": 1_000_000})
+}
+
+/// Sets 100 kB of new keys, which are scattered among the earlier ones.
+fn set_keys(redis: &mut Redis, round: u32) {
+    let keys = Vec::from_iter((0..250).map(|at| (250 * round + at).reverse_bits().to_string()));
+    let value = "v".repeat(400);
+    assert_eq!(
+        redis.ask(&Vec::from_iter(["MSET"].into_iter().chain(keys.iter().flat_map(|key| [key.as_str(), &value])))),
+        "OK"
+    );
+}
+
+fn fill(redis: &mut Redis, rounds: u32) {
+    (0..rounds).for_each(|round| set_keys(redis, round));
+    let keys: u32 = redis.ask(&["DBSIZE"]).parse().unwrap();
+    assert!((200 * rounds..250 * rounds).contains(&keys), "{keys} keys");
+}
+
+fn check_peak(process: u32, budget_mib: u64) {
+    let status = std::fs::read_to_string(format!("/proc/{process}/status")).unwrap();
+    let kib: u64 = status.split_once("VmHWM:").unwrap().1.split_whitespace().next().unwrap().parse().unwrap();
+    assert!(kib >> 10 < budget_mib, "the peak is {} MiB", kib >> 10);
+}
+
+#[test]
+fn eight_clients_use_the_largest_value_beside_a_full_cache() {
+    let dir = tempdir().unwrap();
+    let server = Server::start_with(dir.path(), &[], &[("INSIDB_MEMORY", "128MiB")]);
+    let key = server.create_key("tenant");
+    assert_eq!(set_limits(&server, &key, &limits("evict")).status, 200);
+    let mut redis = Redis::login(&server, &key);
+    redis.ask(&["SELECT", "1"]);
+    fill(&mut redis, 480);
+    assert!(redis.ask(&["INFO"]).contains("insidb_max_value_size:2097152"));
+
+    let value = "v".repeat(2 << 20);
+    let work = |name: String| {
+        let mut redis = Redis::login(&server, &key);
+        let commands = "SET @ $; GETDEL @; MULTI; RPUSH @ $; EXEC; LPOP @; SADD @ $; SPOP @; XADD @ 1 f $; XRANGE @ - +; DEL @; \
+            EVAL return(redis.call('HSET','@','f',ARGV[1])) 0 $; EVAL return(redis.call('HGETALL','@')) 0";
+        let replies = commands.split("; ").map(|command| {
+            let command = command.replace('@', &name);
+            let reply =
+                redis.ask(&Vec::from_iter(command.split(' ').map(|arg| if arg == "$" { &value[16..] } else { arg })));
+            assert!(!reply.starts_with('-'), "{command}: {reply}");
+            reply.len() / (value.len() - 16)
+        });
+        assert_eq!(replies.sum::<usize>(), 5);
+    };
+    thread::scope(|scope| (0..8).for_each(|number| _ = scope.spawn(move || work(format!("k{number}")))));
+    check_peak(server.pid(), 128);
+
+    server.kill();
+    check_peak(Server::start_with(dir.path(), &[], &[("INSIDB_MEMORY", "128MiB")]).pid(), 128);
+}
+
+#[test]
+fn scripts_and_pages_stay_within_the_smallest_budget() {
+    let dir = tempdir().unwrap();
+    let server = Server::start_with(dir.path(), &[], &[("INSIDB_MEMORY", "128MiB")]);
+    let key = server.create_key("tenant");
+    assert_eq!(set_limits(&server, &key, &limits("refuse")).status, 200);
+    let mut redis = Redis::login(&server, &key);
+    for script in ["return #string.rep('x', 2e8)", "local s = 'x' while true do s = s .. s end"] {
+        assert!(redis.eval(script, &["0"]).contains("memory"));
+    }
+    (0..20).for_each(|number| assert_eq!(redis.ask(&["SET", &format!("k{number}"), &"v".repeat(1 << 20)]), "OK"));
+    assert_eq!(server.client(&key).get("/vs/iterate?prefix=k&entries=true").status, 200);
+    check_peak(server.pid(), 128);
+}
+
+#[test]
+fn expired_keys_give_way_before_a_write_is_refused() {
+    let dir = tempdir().unwrap();
+    let server = Server::start_with(dir.path(), &[], &[("INSIDB_CACHE_BYTES_MAX", "1MiB")]);
+    let (mut redis, value) = (Redis::login(&server, &server.create_key("tenant")), "v".repeat(600_000));
+    redis.ask(&["SELECT", "1"]);
+    for key in (0..10).map(|number| number.to_string()) {
+        assert_eq!(redis.ask(&["SET", &key, &value, "PX", "1"]), "OK");
+        wait_for("the key to expire", || (redis.ask(&["EXISTS", &key]) == "0").then_some(()));
+    }
+}
+
+#[test]
+fn a_node_rejoins_a_full_cache_under_writes() {
+    let mut cluster = Cluster::start_with(3, "memory = '192MiB'");
+    let (leader, (key, _)) = (cluster.leader(), cluster.create_key(0, "tenant"));
+    assert_eq!(set_cluster_limits(&cluster, &key, &limits("evict")).status, 200);
+    let (mut redis, mut rounds, follower) = (cluster.redis(leader, &key, 1), 800.., (leader + 1) % 3);
+    fill(&mut redis, rounds.start);
+    cluster.await_whole();
+    meanwhile(
+        || set_keys(&mut redis, rounds.next().unwrap()),
+        || {
+            cluster.kill(follower);
+            cluster.restart(follower);
+        },
+    );
+    cluster.await_whole();
+    check_hashes(&cluster);
+    assert!(redis.ask(&["DBSIZE"]).parse::<u32>().unwrap() > 160_000);
+    (0..3).for_each(|node| check_peak(cluster.pid(node), 192));
+}
