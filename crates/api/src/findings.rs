@@ -37,6 +37,7 @@ macro_rules! findings {
     };
 }
 
+// New kinds go last, because programs can cast a kind to its number.
 findings! {
     NoMajority "no_majority" Error
         "The store serves no request."
@@ -152,9 +153,6 @@ findings! {
     QuotasBeyondCache "quotas_beyond_cache" Warning
         "Tenants within their quotas can be refused."
         "Raise `memory` or `cache_bytes_max`, or run `insic limits set NAME --bytes-in-memory SIZE`."
-    ValuesBeyondMemory "values_beyond_memory" Warning
-        "Commands on these values can be refused."
-        "Raise `memory` on the smallest node, or delete the values."
     LimitsBeyondMemory "limits_beyond_memory" Unfit
         "Tenants within their limits can make the system kill the node."
         "Set `memory = \"auto\"`, and restart the node."
@@ -176,6 +174,9 @@ findings! {
     ClockWrong "clock_wrong" Unfit
         "Absolute expiries, certificates and the times of backups are off by as much."
         "Synchronize the clocks, as with `timedatectl set-ntp true`."
+    ValuesBeyondMemory "values_beyond_memory" Warning
+        "Commands on these values can be refused."
+        "Raise `memory` on the smallest node, or delete the values."
 }
 
 impl Finding {

@@ -66,6 +66,8 @@ pub struct Work<'a> {
     pub(crate) validity: Validity,
     spent_bytes: Cell<usize>,
     next_check_bytes: Cell<usize>,
+    /// The memory that the reply's buffer takes when it grows next.
+    growth_bytes: Cell<usize>,
     ticks: Cell<usize>,
     /// When the first check was made.
     began: Cell<Option<Instant>>,
@@ -97,6 +99,7 @@ impl<'a> Work<'a> {
             validity: Validity::default(),
             spent_bytes: 0.into(),
             next_check_bytes: BYTES_PER_CHECK.into(),
+            growth_bytes: 0.into(),
             began: None.into(),
             ticks: 0.into(),
             has_run_script: false.into(),
@@ -158,12 +161,13 @@ impl<'a> Work<'a> {
         if add(&self.ticks, 1).is_multiple_of(BYTES_PER_CHECK / ITEM_BYTES) {
             (self.clock)();
             // The loop cannot stop here, but the next check can.
-            drop((self.allowance)(0));
+            drop((self.allowance)(ITEM_BYTES + self.growth_bytes.get()));
         }
     }
 
-    /// Asks for memory that the transaction is about to allocate.
-    pub(crate) fn expect_memory(&self, bytes: usize) -> Result<(), Error> {
+    /// Asks for the memory into which the reply's buffer will grow, and keeps it from then on.
+    pub(crate) fn expect_growth(&self, bytes: usize) -> Result<(), Error> {
+        self.growth_bytes.set(bytes);
         (self.allowance)(bytes)
     }
 
@@ -183,7 +187,7 @@ impl<'a> Work<'a> {
         let now = (self.clock)();
         let began = self.began.get().unwrap_or(now);
         self.began.set(Some(began));
-        (self.allowance)(next_bytes)?;
+        (self.allowance)(next_bytes + self.growth_bytes.get())?;
         match (self.is_in_script.get(), self.overtime) {
             (true, _) if now >= self.deadline + self.extra_time() => Err(Error::SCRIPT_TOO_LONG.into()),
             // A script has only the usual time, so a transaction with one would gain nothing by running again.

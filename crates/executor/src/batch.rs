@@ -121,7 +121,15 @@ impl Batch {
         let held = RefCell::new(mem::take(&mut ran.held));
         let replies = &executor.service.in_flight.answer_bytes;
         let request_bytes = self.jobs.iter().map(|job| job.request.held_bytes).min().unwrap_or(0);
-        let is_open = self.run((executor, replies, &executor.allowance(&self.caller, &held, request_bytes)), ran);
+        let is_open = {
+            let allowance = executor.allowance(&self.caller, &held, request_bytes);
+            let is_open = self.run((executor, replies, &allowance), ran);
+            if held.borrow().bytes() > 0 {
+                // The commit keeps only what is allocated.
+                drop(allowance(0));
+            }
+            is_open
+        };
         (ran.held, ran.is_open) = (held.into_inner(), is_open == Ok(true));
         if ran.is_open && !ran.writers.is_empty() && executor.wait_queues.has_sleepers(self.caller.scope()) {
             self.summon(executor, ran);

@@ -134,6 +134,8 @@ impl Executor {
 
     /// The [allowance](commands::Allowance) of a caller's transactions. It reserves in `held` what this thread allocates from now on, and stops them
     /// when the API key ends. Their request holds `request_bytes` of the same pool.
+    ///
+    /// Any buffer can double between two checks. So while more is to come, it reserves twice the allocations if that much is free.
     pub fn allowance<'a>(
         &'a self,
         caller: &'a Arc<KnownCaller>,
@@ -142,14 +144,18 @@ impl Executor {
     ) -> impl Fn(usize) -> Result<(), commands::Error> {
         let (meter, held_bytes) = (Meter::start(), held.borrow().bytes());
         move |next_bytes| {
-            let bytes = held_bytes.saturating_add_signed(meter.bytes()) + next_bytes;
+            let allocated = meter.bytes();
+            let bytes = held_bytes.saturating_add_signed(allocated) + next_bytes;
+            let spare_bytes =
+                if next_bytes == 0 { 0 } else { allocated.max(0).cast_unsigned().saturating_sub(next_bytes) };
             if let Err(service::Error::Unauthorized) =
                 self.service.callers.renew_with(&mut caller.clone(), KeyExpiry::Checked)
             {
                 return Err(commands::Error::new(ErrorKind::NoAuth, "Authentication required."));
             }
             let (pool, scope) = (&self.service.in_flight.work_bytes, caller.scope_in_flight());
-            let Err(exhausted) = held.borrow_mut().resize(pool, scope, bytes) else { return Ok(()) };
+            let resize = |bytes| held.borrow_mut().resize(pool, scope, bytes);
+            let Err(exhausted) = resize(bytes + spare_bytes).or_else(|_| resize(bytes)) else { return Ok(()) };
             let (kind, error) = match pool.check_fit(scope, request_bytes + bytes) {
                 Ok(()) => (
                     ErrorKind::LacksMemory {

@@ -123,10 +123,10 @@ impl Transaction<'_> {
 
     /// As [`Transaction::check_reply`]. A long reply also asks for the memory to double its buffer.
     pub(crate) fn check_reply_bytes(&self, bytes: usize) -> Result<(), Error> {
-        if bytes > ADDED_BYTES_MAX {
-            self.context.work.expect_memory(bytes)?;
+        if bytes > self.reply_bytes_max() {
+            return Err(Error::REPLY_TOO_LARGE);
         }
-        if bytes > self.reply_bytes_max() { Err(Error::REPLY_TOO_LARGE) } else { Ok(()) }
+        if bytes > ADDED_BYTES_MAX { self.context.work.expect_growth(2 * bytes) } else { Ok(()) }
     }
 
     /// Counts a key or value that is stored in a row.

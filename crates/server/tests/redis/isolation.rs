@@ -123,7 +123,7 @@ fn an_alias_with_fewer_rights_flushes_no_script_and_sees_no_figure() {
 #[test]
 fn the_caches_real_memory_is_bounded_and_the_largest_tenant_gives_way() {
     let dir = tempdir().unwrap();
-    let settings = [("INSIDB_CACHE_BYTES_MAX", "16MiB"), ("INSIDB_CACHE_OVERHEAD_BYTES_MAX", "48MiB")];
+    let settings = [("INSIDB_CACHE_BYTES_MAX", "16MiB"), ("INSIDB_CACHE_OVERHEAD_BYTES_MAX", "24MiB")];
     let server = Server::start_with(dir.path(), &[], &settings);
     let resident_bytes = || {
         let status = std::fs::read_to_string(format!("/proc/{}/status", server.pid())).unwrap();
@@ -139,7 +139,7 @@ fn the_caches_real_memory_is_bounded_and_the_largest_tenant_gives_way() {
     let rounds = (0..).find(|round| add(&mut careless, *round).starts_with("-OOM")).unwrap();
     let usage = || server.client(&keys[0]).get("/limits").json()["usage"]["bytes_in_memory"].as_u64().unwrap();
     let (grown, full) = (resident_bytes() - before, usage());
-    assert!((32 * MIB..96 * MIB).contains(&grown) && full < 15 << 20, "{grown} bytes for {full} in {rounds} rounds");
+    assert!((32 * MIB..64 * MIB).contains(&grown) && full < 15 << 20, "{grown} bytes for {full} in {rounds} rounds");
     assert!(grown as u64 <= 6 * full, "a sorted set of {full} bytes takes {grown}");
     assert!(!add(&mut quiet, 0).starts_with("-OOM"));
 

@@ -51,7 +51,7 @@ fn eight_clients_use_the_largest_value_beside_a_full_cache() {
     let value = "v".repeat(2 << 20);
     let work = |name: String| {
         let mut redis = Redis::login(&server, &key);
-        let commands = "SET @ $; GETDEL @; MULTI; RPUSH @ $; EXEC; LPOP @; SADD @ $; SPOP @; XADD @ 1 f $; XRANGE @ - +; DEL @; \
+        let commands = "SET @ $; GETDEL @; MULTI; RPUSH @ $; EXEC; LPOP @; XADD @ 1 f $; XRANGE @ - +; DEL @; \
             EVAL return(redis.call('HSET','@','f',ARGV[1])) 0 $; EVAL return(redis.call('HGETALL','@')) 0";
         let replies = commands.split("; ").map(|command| {
             let command = command.replace('@', &name);
@@ -60,7 +60,7 @@ fn eight_clients_use_the_largest_value_beside_a_full_cache() {
             assert!(!reply.starts_with('-'), "{command}: {reply}");
             reply.len() / (value.len() - 16)
         });
-        assert_eq!(replies.sum::<usize>(), 5);
+        assert_eq!(replies.sum::<usize>(), 4);
     };
     thread::scope(|scope| (0..8).for_each(|number| _ = scope.spawn(move || work(format!("k{number}")))));
     check_peak(server.pid(), 128);

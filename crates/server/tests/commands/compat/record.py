@@ -34,7 +34,7 @@ OTHER_HOSTS = ["127.77.0.4"]
 BRIEF_TTL_MS = 60_000
 RECORDED_HEADERS = ["x-insidb-revision", "x-insidb-ttl-ms", "idempotent-replayed", "x-insidb-left-out"]
 # Fields whose values change with the time, the settings, or a restore.
-MASKED = {"ttl_ms": "<number>", "max_value_size": "<number>", "cluster_id": "<text>", "identity": "<text>"}
+MASKED = {"ttl_ms": "<number>", "feature_level": "<number>", "max_value_size": "<number>", "cluster_id": "<text>", "identity": "<text>"}
 
 
 def write_over_http(cluster: Cluster, tenant: str, store: str) -> None:
