@@ -5,6 +5,7 @@
 pub mod disk;
 pub mod engine;
 pub mod fs;
+mod keys;
 pub mod memory;
 mod movable_lock;
 mod overlay;

@@ -43,7 +43,7 @@ use self::{
     node::{Edges, Node, Sibling},
     overwrite::Overwrites,
 };
-use crate::engine::{Bytes, KeyRange};
+use crate::keys::{Bytes, KeyRange};
 
 /// The content of a row: a value, or `None` for a tombstone.
 pub(crate) type Change = Option<Bytes>;

@@ -11,7 +11,7 @@ use super::{
     cells::{Cells, Pieces},
     page::Page,
 };
-use crate::engine::Bytes;
+use crate::keys::Bytes;
 
 const REMOVED: &[u8] = &[0];
 const INLINE: &[u8] = &[1];

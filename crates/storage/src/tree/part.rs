@@ -1,7 +1,7 @@
 //! Finds the part of a tree that covers a key, for the search for the next live row.
 
 use super::{Node, Tree, latch::Latched};
-use crate::engine::Bytes;
+use crate::keys::Bytes;
 
 /// The key range of one leaf, or of several adjacent nodes that are [cleared](super::cleared).
 pub(crate) struct Part<'a> {

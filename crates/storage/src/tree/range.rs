@@ -3,7 +3,7 @@
 use std::slice;
 
 use super::{Change, Node, Tree, leaf::Leaf};
-use crate::engine::{Bytes, KeyRange};
+use crate::keys::{Bytes, KeyRange};
 
 /// An iterator over rows in ascending key order. The first row costs a lookup, and each later one a step.
 pub(crate) struct Range<'a> {
