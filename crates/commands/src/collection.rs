@@ -20,6 +20,9 @@ mod sample;
 
 /// A set of up to so many integers is listed in ascending order.
 pub(crate) const INTEGERS_MAX: usize = 512;
+/// A sorted set copies a name into its rows by name, score and rank in one step. For a long name, that memory is reserved first.
+const SORTED_NAME_COPIES: usize = 5;
+const LONG_NAME_BYTES: usize = 64 << 10;
 
 /// A command's copy of a collection. An absent key is an empty collection.
 pub(crate) struct Collection<'a> {
@@ -79,6 +82,9 @@ impl<'a> Collection<'a> {
     }
 
     fn change(&mut self, name: &[u8], value: Option<&[u8]>) -> Result<bool, Abort> {
+        if name.len() > LONG_NAME_BYTES && value.is_some() && self.kind() == Kind::SortedSet {
+            self.work.expect_growth(SORTED_NAME_COPIES * name.len())?;
+        }
         self.count_change(name.len() + value.map_or(0, <[u8]>::len))?;
         let is_hidden = self.moment.map_or(Ok(false), |moment| self.has_expired(moment, name))?;
         if is_hidden && value.is_none() {

@@ -66,7 +66,7 @@ pub struct Work<'a> {
     pub(crate) validity: Validity,
     spent_bytes: Cell<usize>,
     next_check_bytes: Cell<usize>,
-    /// The memory that the reply's buffer takes when it grows next.
+    /// The memory that the transaction expects to allocate between two checks.
     growth_bytes: Cell<usize>,
     ticks: Cell<usize>,
     /// When the first check was made.
@@ -165,7 +165,7 @@ impl<'a> Work<'a> {
         }
     }
 
-    /// Asks for the memory into which the reply's buffer will grow, and keeps it from then on.
+    /// Asks for memory that will be allocated between two checks, and keeps it from then on.
     pub(crate) fn expect_growth(&self, bytes: usize) -> Result<(), Error> {
         self.growth_bytes.set(bytes);
         (self.allowance)(bytes)
