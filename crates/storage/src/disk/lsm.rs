@@ -137,7 +137,7 @@ impl Levels {
 
     /// Returns the index of the only bottom run that can contain `key`.
     fn bottom_run(&self, key: &[u8]) -> Option<usize> {
-        self.bottom.partition_point(|run| *run.first_key <= *key).checked_sub(1)
+        self.bottom.partition_point(|run| *run.start <= *key).checked_sub(1)
     }
 
     /// Reads the value that a scan located for `key`.

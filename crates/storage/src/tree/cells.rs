@@ -8,6 +8,8 @@
 
 use std::{cmp::Ordering, hint::select_unpredictable, ops::Range};
 
+use crate::keys::shared_bytes_of_pieces;
+
 /// The size of the head, which has three numbers.
 pub(super) const HEAD_BYTES: usize = 3 * NUMBER_BYTES;
 /// The size of a number in a page. Numbers are little-endian.
@@ -61,6 +63,11 @@ impl<'a> Cells<'a> {
     /// The whole key at `slot`.
     pub(super) fn key(self, slot: usize) -> Vec<u8> {
         [self.prefix, self.suffix(slot)].concat()
+    }
+
+    /// The length of the common prefix of the key at `slot` and the key of `other` at `other_slot`.
+    pub(super) fn shared_bytes(self, slot: usize, other: Self, other_slot: usize) -> usize {
+        shared_bytes_of_pieces([self.prefix, self.suffix(slot)], [other.prefix, other.suffix(other_slot)])
     }
 
     /// The value of the key at `slot`, in a page that has values.
@@ -174,9 +181,4 @@ fn first_word(bytes: &[u8], count: usize) -> u64 {
 /// The length of a string in pieces.
 pub(super) fn len(string: Pieces<'_>) -> usize {
     string[0].len() + string[1].len()
-}
-
-/// Returns the length of the common prefix of `a` and `b`.
-pub(super) fn shared_bytes(a: &[u8], b: &[u8]) -> usize {
-    a.iter().zip(b).take_while(|(a, b)| a == b).count()
 }

@@ -192,6 +192,14 @@ impl Leaf {
         parts.into_iter().flat_map(|part| part.split(Cut::Middle, bounds)).collect()
     }
 
+    /// Returns the parts of this leaf around a new leaf with one row, which belongs at `slot`.
+    pub(super) fn around(&self, slot: usize, key: &[u8], change: Option<&[u8]>, bounds: &Bounds) -> Vec<Self> {
+        let mut new = Self::default();
+        new.put(Err(0), key, change, bounds);
+        let part = |rows: Range<usize>| (!rows.is_empty()).then(|| self.part(rows));
+        [part(0..slot), Some(new), part(slot..self.len())].into_iter().flatten().collect()
+    }
+
     /// Returns the first slot with at least half of the bytes before it, or else the last slot.
     fn middle(&self) -> usize {
         let cells = self.cells();
@@ -202,6 +210,9 @@ impl Leaf {
     }
 
     fn part(&self, rows: Range<usize>) -> Self {
+        if rows.len() == self.len() {
+            return self.clone();
+        }
         let outside = &self.outside()[self.outside_before(rows.start)..self.outside_before(rows.end)];
         Self { page: self.page.part(rows), outside: list(&[outside]) }
     }

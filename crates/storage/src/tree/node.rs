@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{Bounds, Cut, branch::Branch, cells::shared_bytes, latch::Latched, leaf::Leaf};
+use super::{Bounds, Cut, branch::Branch, latch::Latched, leaf::Leaf};
 
 /// A leaf or a branch. Clones share the data.
 #[derive(Clone, Debug)]
@@ -201,6 +201,13 @@ fn insert_into_leaf(
     tally: &mut usize,
 ) -> Inserted {
     let at = leaf.cells().search(key);
+    // A key that fills a leaf alone may have megabytes. Joining it with other rows only to split them would copy it twice.
+    if let Err(slot) = at
+        && key.len().max(leaf.bytes()) > bounds.leaf_bytes
+    {
+        let parts = leaf.around(slot, key, change, bounds);
+        return Inserted { former_bytes: None, siblings: replace_leaf(leaf, &parts, tally) };
+    }
     let former_bytes = at.ok().map(|slot| leaf.value_bytes(slot));
     recount(leaf, tally, |leaf| leaf.put(at, key, change, bounds));
     let (Ok(slot) | Err(slot)) = at;
@@ -212,7 +219,11 @@ pub(super) fn split_leaf(leaf: &mut Leaf, cut: Cut, bounds: &Bounds, tally: &mut
     if !leaf.is_over(bounds) {
         return Vec::new();
     }
-    let parts = leaf.clone().split(cut, bounds);
+    replace_leaf(leaf, &leaf.clone().split(cut, bounds), tally)
+}
+
+/// Replaces `leaf` with the first of `parts`, and returns the others.
+fn replace_leaf(leaf: &mut Leaf, parts: &[Leaf], tally: &mut usize) -> Vec<Sibling> {
     *tally = *tally + parts.iter().map(Leaf::memory_bytes).sum::<usize>() - leaf.memory_bytes();
     let sibling = |[left, right]: &[Leaf; 2]| Sibling {
         separator: separator(left, right),
@@ -225,10 +236,8 @@ pub(super) fn split_leaf(leaf: &mut Leaf, cut: Cut, bounds: &Bounds, tally: &mut
 
 /// Returns the shortest key that separates the keys of `left` from those of `right`.
 fn separator(left: &Leaf, right: &Leaf) -> Vec<u8> {
-    let last = left.cells().key(left.len() - 1);
-    let mut first = right.cells().key(0);
-    first.truncate(shared_bytes(&last, &first) + 1);
-    first
+    let shared = left.cells().shared_bytes(left.len() - 1, right.cells(), 0);
+    right.cells().begin(0, shared + 1).concat()
 }
 
 pub(super) fn split_branch(branch: &mut Branch, cut: Cut, bounds: &Bounds) -> Vec<Sibling> {

@@ -8,7 +8,8 @@
 
 use std::{iter, mem, ops::Range, sync::Arc};
 
-use super::cells::{Cells, HEAD_BYTES, NUMBER_BYTES, Pieces, len, shared_bytes};
+use super::cells::{Cells, HEAD_BYTES, NUMBER_BYTES, Pieces, len};
+use crate::keys::shared_bytes;
 
 /// Ascending keys, optionally with values. Clones share the buffer.
 #[derive(Clone, Debug)]
@@ -165,7 +166,7 @@ impl Page {
     /// Returns a page of the keys at `slots` and their values. `slots` must not be empty.
     pub(super) fn part(&self, slots: Range<usize>) -> Self {
         let cells = self.cells();
-        let shared = shared_bytes(&cells.key(slots.start), &cells.key(slots.end - 1));
+        let shared = cells.prefix().len() + shared_bytes(cells.suffix(slots.start), cells.suffix(slots.end - 1));
         let keys = cells.suffixes(slots.clone(), shared);
         Self::pack(cells.begin(slots.start, shared), keys, cells.values(slots))
     }
@@ -173,7 +174,7 @@ impl Page {
     /// The size that [`Page::join`] would return, if neither page is empty.
     pub(super) fn joined_bytes(&self, right: &Self) -> usize {
         let (first, last) = (self.cells(), right.cells());
-        let shared = shared_bytes(&first.key(0), &last.key(last.len() - 1));
+        let shared = first.shared_bytes(0, last, last.len() - 1);
         let whole_bytes =
             |page: &Self| page.bytes() - HEAD_BYTES + (page.cells().len() - 1) * page.cells().prefix().len();
         HEAD_BYTES + whole_bytes(self) + whole_bytes(right) - (first.len() + last.len() - 1) * shared
@@ -183,7 +184,7 @@ impl Page {
     pub(super) fn join(&self, right: &Self) -> Self {
         let (left, right) = (self.cells(), right.cells());
         let Some(last) = right.len().checked_sub(1) else { return self.clone() };
-        let shared = shared_bytes(&left.key(0), &right.key(last));
+        let shared = left.shared_bytes(0, right, last);
         let keys = left.suffixes(0..left.len(), shared).chain(right.suffixes(0..right.len(), shared));
         let values = left.values(0..left.len()).chain(right.values(0..right.len()));
         Self::pack(left.begin(0, shared), keys, values)

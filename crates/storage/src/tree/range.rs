@@ -15,7 +15,7 @@ pub(crate) struct Range<'a> {
     slot: usize,
     stop: usize,
     end: Option<Bytes>,
-    /// A buffer for the current key. The leaf's common prefix is written to it only once.
+    /// A buffer for the current key.
     key: Vec<u8>,
 }
 
@@ -58,8 +58,6 @@ impl<'a> Range<'a> {
         let end = self.end.as_deref().map_or(Err(cells.len()), |end| cells.search(end));
         let (Ok(stop) | Err(stop)) = end;
         (self.slot, self.stop) = (slot, stop);
-        self.key.clear();
-        self.key.extend_from_slice(cells.prefix());
     }
 
     /// Moves to the next leaf, or returns `None` after the last one.
@@ -109,7 +107,12 @@ impl Range<'_> {
 
     fn key_at(&mut self, slot: usize) -> Bytes {
         let cells = self.leaf.cells();
-        self.key.truncate(cells.prefix().len());
+        // A long key is alone in its leaf.
+        if cells.suffix(slot).is_empty() {
+            return cells.prefix().into();
+        }
+        self.key.clear();
+        self.key.extend_from_slice(cells.prefix());
         self.key.extend_from_slice(cells.suffix(slot));
         self.key.as_slice().into()
     }

@@ -1,8 +1,16 @@
 //! Keys that are longer than a block.
 
-use std::{path::Path, sync::Arc};
+use std::{alloc::System, collections::BTreeSet, path::Path, sync::Arc};
 
-use storage::{DiskEngine, Engine, KeyRange, Read, Transaction, disk::Options, fs::faulty::FaultyDisk};
+use platform::allocator::{Counting, Meter};
+use storage::{
+    DiskEngine, Engine, KeyRange, Read, Transaction, View,
+    disk::Options,
+    fs::{OsDisk, faulty::FaultyDisk},
+};
+
+#[global_allocator]
+static ALLOCATOR: Counting<System> = Counting(System);
 
 /// Such keys fill an index block alone. The disk's capacity ends a writer that adds levels for ever.
 #[test]
@@ -26,5 +34,73 @@ fn keys_that_differ_at_their_start_take_bounded_space() {
             assert_eq!(view.get(key).unwrap().as_deref(), Some(&key[..1]), "{count} keys of {bytes} bytes");
             assert_eq!(view.get(&key[1..]).unwrap(), None);
         }
+    }
+}
+
+#[test]
+fn scans_and_compaction_hold_a_few_keys_however_many_runs_have_one() {
+    const BYTES: usize = 1 << 20;
+    // Keys that begin alike need long separators.
+    for (differs_at, held_max) in [(1, 3), (1_000, 3), (BYTES / 2, 6), (BYTES - 1, 5)] {
+        let key = |number: u8| {
+            let mut key = vec![b'k'; BYTES];
+            key[differs_at] = number;
+            key
+        };
+        let dir = tempfile::tempdir().unwrap();
+        let engine = DiskEngine::open(Arc::new(OsDisk), dir.path(), Options { cache_bytes: 1 << 20 }).unwrap();
+        let (mut live, meter) = (BTreeSet::new(), Meter::start());
+        let check_held = |keys_max: usize| {
+            let held = meter.bytes() as f64 / BYTES as f64;
+            assert!(held < keys_max as f64 + 0.9, "{held} keys that differ at {differs_at}");
+            true
+        };
+        let check_rows = |live: &BTreeSet<u8>| {
+            check_held(0);
+            let view = engine.view();
+            let rows = view.scan(KeyRange::prefix(b"k")).inspect(|_| _ = check_held(held_max));
+            assert!(rows.map(|row| row.unwrap().0[differs_at]).eq(live.iter().copied()));
+            (0..16).for_each(|number| assert_eq!(view.get(&key(number)).unwrap().is_some(), live.contains(&number)));
+        };
+        // All keys are put, and then a part of them is deleted.
+        for (runs, count) in [(8, 16), (4, 8)] {
+            for run in 0..runs {
+                let mut transaction = engine.begin();
+                for number in (run..count).step_by(runs.into()) {
+                    if live.remove(&number) {
+                        transaction.delete(&key(number));
+                    } else {
+                        live.insert(number);
+                        transaction.put(&key(number), b"");
+                    }
+                }
+                transaction.commit().unwrap();
+                engine.checkpoint().unwrap();
+            }
+            check_rows(&live);
+            while engine.compact(&mut |_| check_held(held_max)).unwrap() {}
+            check_rows(&live);
+        }
+    }
+}
+
+/// The rows fill more bottom runs than one step of compaction writes. The second round's keys lie between those of the first.
+#[test]
+fn every_key_is_found_at_the_shortened_borders_of_runs() {
+    let key = |number: u8| [vec![b'k'; 1_000], vec![number / 2; 70_000], vec![number]].concat();
+    let dir = tempfile::tempdir().unwrap();
+    let engine = DiskEngine::open(Arc::new(OsDisk), dir.path(), Options { cache_bytes: 1 << 20 }).unwrap();
+    for (first, value) in [(1, vec![0; 4 << 20]), (0, vec![0; 2 << 20])] {
+        let mut transaction = engine.begin();
+        (first..80).step_by(2).for_each(|number| transaction.put(&key(number), &value));
+        transaction.commit().unwrap();
+        engine.checkpoint().unwrap();
+        while engine.compact(&mut |_| true).unwrap() {}
+    }
+    let view = engine.view();
+    for number in 0..80 {
+        assert!(view.get(&key(number)).unwrap().is_some(), "{number}");
+        let keys = view.keys(KeyRange { start: key(number).into(), end: None }, 0);
+        assert!(keys.take(3).map(|key| *key.unwrap().last().unwrap()).eq((number..80).take(3)));
     }
 }

@@ -49,8 +49,14 @@ enum Step {
 fn keys() -> impl Strategy<Value = Bytes> {
     // Keys are few and similar, so that a history touches the same keys again. Some are long, to deepen the tree.
     prop_oneof![
-        8 => vec(prop_oneof![Just(0), Just(b'a'), Just(b'b'), Just(255)], 0..4).prop_map(|key| Bytes::from(key.as_slice())),
-        1 => (0u8..4).prop_map(|last| Bytes::from([vec![b'k'; 1500], vec![last]].concat())),
+        24 => vec(prop_oneof![Just(0), Just(b'a'), Just(b'b'), Just(255)], 0..4).prop_map(|key| Bytes::from(key.as_slice())),
+        3 => (0u8..4).prop_map(|last| Bytes::from([vec![b'k'; 1500], vec![last]].concat())),
+        // Cursors park at these. They differ at their start, in their middle or at their end.
+        1 => (prop::sample::select(&[1, 300, 66_000, 139_999]), 0u8..3).prop_map(|(at, byte)| {
+            let mut key = vec![b'a'; 140_000];
+            key[at] = [0, b'b', 255][usize::from(byte)];
+            Bytes::from(key)
+        }),
     ]
 }
 

@@ -12,15 +12,28 @@
 //! so 2 bytes are enough for an offset. The exception is an index block, which always takes a second row: if its first
 //! key is too long for that, the offsets have 4 bytes, and the number of rows has the bit [`WIDE`].
 
-use std::{ops::Deref, sync::Arc};
+use std::{
+    ops::{Deref, Range},
+    sync::Arc,
+};
 
 use super::{long_values::LongValue, varint};
+use crate::keys::shared_bytes;
 
 /// A block accepts no more rows once it has reached this size.
 pub(super) const BLOCK_BYTES: usize = 4096;
 
+/// A key or block above this size is *long*. It may have megabytes, so it is in memory only while it is used.
+pub(super) const LONG_BYTES: usize = 64 << 10;
+
+/// So much of a long key stands in for it as a lower bound.
+pub(super) const BOUND_BYTES: usize = 256;
+
 /// The size of the two length fields at the end of a block.
 const LENGTHS_BYTES: usize = 4 + 2;
+
+/// The most bytes for a row's offset and the length of its suffix.
+const ROW_OVERHEAD_BYTES_MAX: usize = 4 + 5;
 
 /// Marks a block whose offsets have 4 bytes. No block has this many rows.
 const WIDE: u16 = 1 << 15;
@@ -87,65 +100,92 @@ impl<'a> Payload<'a> {
 /// Collects the rows of a block.
 #[derive(Debug, Default)]
 pub(super) struct BlockBuilder {
-    /// The keys and payloads, one after the other.
+    first_key: Vec<u8>,
+    /// The keys and payloads, one after the other. A key lacks the prefix that it shares with the first key.
     raw: Vec<u8>,
-    /// For each row, the offsets in `raw` at which its key and its payload end.
-    ends: Vec<(usize, usize)>,
-    /// The length of the common prefix of all keys.
-    prefix_bytes: usize,
+    rows: Vec<RawRow>,
+    /// The size of all whole keys and payloads.
+    whole_bytes: usize,
+}
+
+#[derive(Debug)]
+struct RawRow {
+    /// The length of the prefix that its key shares with the first key. That of the last row is common to all keys.
+    shared_bytes: usize,
+    /// Where the rest of its key lies in `raw`. The payload follows up to `end`.
+    key: Range<usize>,
+    end: usize,
 }
 
 impl BlockBuilder {
-    /// Whether the block can accept a row with `key`. A key that shortens the common prefix makes every row longer.
+    /// Whether the block can accept a row with `key`. A key that shortens the common prefix makes every row longer. A long
+    /// key begins a block, so that reads of other rows do not pay for it.
     pub(super) fn accepts(&self, key: &[u8]) -> bool {
-        self.raw.len() - self.ends.len() * self.shared_bytes(key) < BLOCK_BYTES
+        let shared = self.shared_bytes(key);
+        self.whole_bytes - self.rows.len() * shared < BLOCK_BYTES && key.len() - shared <= LONG_BYTES
     }
 
     /// Appends a row. Keys must be added in ascending order.
     pub(super) fn push(&mut self, key: &[u8], payload: Payload<'_>) {
-        self.prefix_bytes = self.shared_bytes(key);
-        self.raw.extend_from_slice(key);
-        let key_end = self.raw.len();
+        if self.rows.is_empty() {
+            self.first_key.reserve_exact(key.len() + LENGTHS_BYTES);
+            self.first_key.extend_from_slice(key);
+        }
+        let (shared_bytes, start) = (self.shared_bytes(key), self.raw.len());
+        self.raw.extend_from_slice(&key[shared_bytes..]);
+        let key = start..self.raw.len();
         payload.write(&mut self.raw);
-        self.ends.push((key_end, self.raw.len()));
+        self.rows.push(RawRow { shared_bytes, key, end: self.raw.len() });
+        self.whole_bytes += shared_bytes + self.raw.len() - start;
     }
 
     pub(super) fn count(&self) -> usize {
-        self.ends.len()
+        self.rows.len()
     }
 
-    pub(super) fn first_key(&self) -> Option<&[u8]> {
-        self.ends.first().map(|(key_end, _)| &self.raw[..*key_end])
+    /// Returns about the size of the encoded block.
+    pub(super) fn bytes(&self) -> usize {
+        self.rows.last().map_or(0, |last| self.whole_bytes - (self.rows.len() - 1) * last.shared_bytes)
+    }
+
+    /// Returns the last key in two pieces.
+    pub(super) fn last_key(&self) -> [&[u8]; 2] {
+        let last = self.rows.last().expect("the block has a row");
+        [&self.first_key[..last.shared_bytes], &self.raw[last.key.clone()]]
     }
 
     /// Returns the length that the common prefix would have after adding `key`.
     fn shared_bytes(&self, key: &[u8]) -> usize {
-        let Some(first) = self.first_key() else { return key.len() };
-        let prefix = &first[..self.prefix_bytes];
-        if key.starts_with(prefix) { prefix.len() } else { prefix.iter().zip(key).take_while(|(a, b)| a == b).count() }
+        let Some(last) = self.rows.last() else { return key.len() };
+        let prefix = &self.first_key[..last.shared_bytes];
+        if key.starts_with(prefix) { prefix.len() } else { shared_bytes(prefix, key) }
     }
 
-    /// Appends the encoded block to `out`, and resets the builder.
-    pub(super) fn finish(&mut self, out: &mut Vec<u8>) {
-        let begin = out.len();
-        let mut offsets = Vec::with_capacity(self.ends.len());
-        let mut row_start = 0;
-        for (key_end, row_end) in &self.ends {
-            offsets.push(u32::try_from(out.len() - begin).expect("keys are shorter than 4 GiB"));
-            let suffix = &self.raw[row_start + self.prefix_bytes..*key_end];
-            varint::write(suffix.len() as u64, out);
-            out.extend_from_slice(suffix);
-            out.extend_from_slice(&self.raw[*key_end..*row_end]);
-            row_start = *row_end;
+    /// Returns the encoded block in two pieces, and resets the builder.
+    pub(super) fn finish(&mut self) -> [Vec<u8>; 2] {
+        let prefix_bytes = self.rows.last().map_or(0, |last| last.shared_bytes);
+        let mut out = Vec::with_capacity(self.bytes() - prefix_bytes + ROW_OVERHEAD_BYTES_MAX * self.rows.len());
+        let mut offsets = Vec::with_capacity(self.rows.len());
+        for row in &self.rows {
+            offsets.push(u32::try_from(out.len()).expect("keys are shorter than 4 GiB"));
+            let shared = &self.first_key[prefix_bytes..row.shared_bytes];
+            varint::write((shared.len() + row.key.len()) as u64, &mut out);
+            out.extend_from_slice(shared);
+            out.extend_from_slice(&self.raw[row.key.start..row.end]);
         }
         let is_wide = offsets.last().is_some_and(|last| *last > u16::MAX.into());
         offsets.iter().for_each(|offset| out.extend_from_slice(&offset.to_le_bytes()[..if is_wide { 4 } else { 2 }]));
-        out.extend_from_slice(&self.raw[..self.prefix_bytes]);
-        out.extend_from_slice(&u32::try_from(self.prefix_bytes).expect("keys are shorter than 4 GiB").to_le_bytes());
-        let count = u16::try_from(self.ends.len()).expect("a full block takes no more rows");
-        out.extend_from_slice(&(if is_wide { count | WIDE } else { count }).to_le_bytes());
+
+        let mut end = std::mem::take(&mut self.first_key);
+        end.truncate(prefix_bytes);
+        end.extend_from_slice(&u32::try_from(prefix_bytes).expect("keys are shorter than 4 GiB").to_le_bytes());
+        let count = u16::try_from(self.rows.len()).expect("a full block takes no more rows");
+        end.extend_from_slice(&(if is_wide { count | WIDE } else { count }).to_le_bytes());
         self.raw.clear();
-        self.ends.clear();
+        self.raw.shrink_to(LONG_BYTES);
+        self.rows.clear();
+        self.whole_bytes = 0;
+        [out, end]
     }
 }
 
@@ -316,9 +356,7 @@ mod tests {
     fn built(rows: &BTreeMap<Vec<u8>, Owned>) -> Vec<u8> {
         let mut builder = BlockBuilder::default();
         rows.iter().for_each(|(key, payload)| builder.push(key, payload.payload()));
-        let mut out = Vec::new();
-        builder.finish(&mut out);
-        out
+        builder.finish().concat()
     }
 
     proptest! {
@@ -385,8 +423,7 @@ mod tests {
         });
         let rows = rows.count();
         assert!(!builder.accepts(b"1"));
-        let mut out = Vec::new();
-        builder.finish(&mut out);
+        let out = builder.finish().concat();
         assert!(
             rows > 300 && (BLOCK_BYTES..2 * BLOCK_BYTES).contains(&out.len()),
             "{rows} rows in {} bytes",

@@ -21,7 +21,7 @@ use quick_cache::{
 };
 
 use self::spares::Spares;
-use super::block::{BLOCK_BYTES, Block};
+use super::block::{BLOCK_BYTES, Block, LONG_BYTES};
 
 /// The number of lock shards, chosen to exceed the number of concurrent readers.
 const SHARDS: usize = 16;
@@ -115,7 +115,7 @@ impl BlockCache {
             }
             Admission::Never => false,
         };
-        if is_kept {
+        if is_kept && block.bytes() <= LONG_BYTES {
             let mut evicted = [None, None];
             self.blocks.insert_with_lifecycle(id, block.copy_into(self.spares.take(block.bytes())), &mut evicted);
             evicted.into_iter().flatten().for_each(|(_, block)| self.spares.keep(block.into_buffer()));
@@ -243,9 +243,9 @@ mod tests {
 
     /// Inserts a block with one row, whose length depends on `key`.
     fn keep(cache: &BlockCache, key: u64) -> Block {
-        let (mut builder, mut bytes) = (BlockBuilder::default(), Vec::new());
+        let mut builder = BlockBuilder::default();
         builder.push(&key.to_be_bytes(), Payload::Inline(&value(key)));
-        builder.finish(&mut bytes);
+        let bytes = builder.finish().concat();
         cache.offer((1, key), Admission::Always, &Block::parse(bytes).unwrap());
         cache.blocks.peek(&(1, key)).unwrap()
     }

@@ -1,4 +1,6 @@
 //! Merges runs into one ascending sequence of rows. Each key appears once, with its row from the newest run.
+//!
+//! Only the source of the current row keeps a long key in memory. The others are [parked](RunCursor::park).
 
 use std::sync::Arc;
 
@@ -8,7 +10,10 @@ use super::{
     run::{Run, RunCursor},
     scan::ValueRef,
 };
-use crate::{disk::redb_reader::RedbScan, engine::Result};
+use crate::{
+    disk::redb_reader::RedbScan,
+    engine::{Bytes, KeyRange, Result},
+};
 
 /// One input of a merge: rows in ascending key order, without duplicates.
 pub(super) enum Source<'a> {
@@ -21,12 +26,17 @@ pub(super) enum Source<'a> {
 }
 
 impl<'a> Source<'a> {
+    /// Returns a source over one run, positioned at `start`.
+    pub(super) fn run(run: &'a Run, start: &[u8], fills_cache: bool) -> Result<Self> {
+        RunCursor::seek_lazily(run, start, fills_cache).map(Self::Run)
+    }
+
     /// Returns a source over bottom runs, positioned at `start`. It does not fill the block cache.
     pub(super) fn bottom(runs: &'a [Arc<Run>], start: &[u8]) -> Result<Self> {
         BottomCursor::seek(runs, start, false).map(Self::Bottom)
     }
 
-    /// Returns the current key, or `None` at the end.
+    /// Like [`RunCursor::key`].
     pub(super) fn key(&self) -> Option<&[u8]> {
         match self {
             Self::Run(rows) => rows.key(),
@@ -52,7 +62,27 @@ impl<'a> Source<'a> {
         }
     }
 
-    pub(super) fn advance(&mut self) -> Result<()> {
+    fn cursor(&mut self) -> Option<&mut RunCursor<'a>> {
+        match self {
+            Self::Run(rows) => Some(rows),
+            Self::Bottom(rows) => rows.current.as_mut(),
+            Self::Redb(_) => None,
+        }
+    }
+
+    fn is_parked(&mut self) -> bool {
+        self.cursor().is_some_and(|rows| rows.is_parked())
+    }
+
+    fn load(&mut self) -> Result<()> {
+        self.cursor().map_or(Ok(()), RunCursor::load)
+    }
+
+    fn park(&mut self) {
+        self.cursor().into_iter().for_each(RunCursor::park);
+    }
+
+    fn advance(&mut self) -> Result<()> {
         match self {
             Self::Run(rows) => rows.advance(),
             Self::Bottom(rows) => rows.advance(),
@@ -62,14 +92,19 @@ impl<'a> Source<'a> {
 
     /// Moves forward to the first row whose key is at least `start`. Never moves backward.
     fn skip_to(&mut self, start: &[u8]) -> Result<()> {
-        if self.key().is_none_or(|key| key >= start) {
-            return Ok(());
+        let is_behind = |source: &Self| source.key().is_some_and(|key| key < start);
+        if is_behind(self) {
+            self.load()?;
         }
-        match self {
-            Self::Run(rows) => rows.move_to(start),
-            Self::Bottom(rows) => rows.move_to(start),
-            Self::Redb(rows) => rows.move_to(start),
+        if is_behind(self) {
+            match self {
+                Self::Run(rows) => rows.move_to(start)?,
+                Self::Bottom(rows) => rows.move_to(start)?,
+                Self::Redb(rows) => rows.move_to(start)?,
+            }
         }
+        self.park();
+        Ok(())
     }
 }
 
@@ -91,7 +126,7 @@ impl<'a> BottomCursor<'a> {
     }
 
     fn move_to(&mut self, start: &[u8]) -> Result<()> {
-        self.next = self.runs.partition_point(|run| *run.first_key <= *start).saturating_sub(1);
+        self.next = self.runs.partition_point(|run| *run.start <= *start).saturating_sub(1);
         self.open_next(start)
     }
 
@@ -112,7 +147,7 @@ impl<'a> BottomCursor<'a> {
 
     fn open_next(&mut self, start: &[u8]) -> Result<()> {
         let run = self.runs.get(self.next);
-        self.current = run.map(|run| RunCursor::seek(run, start, self.fills_cache)).transpose()?;
+        self.current = run.map(|run| RunCursor::seek_lazily(run, start, self.fills_cache)).transpose()?;
         self.next += 1;
         self.settle()
     }
@@ -129,36 +164,44 @@ pub(super) struct Merge<'a> {
     sources: Vec<Source<'a>>,
     /// The index of the source that has the current row, or `None` at the end.
     current: Option<usize>,
-    /// The index of the source with the smallest key among the other sources.
+    /// The index of the source with the smallest key or bound among the other sources.
     following: Option<usize>,
+    /// The merge ends before this key.
+    end: Option<Bytes>,
 }
 
 impl<'a> Merge<'a> {
     /// Merges `sources`, which must be ordered newest first.
-    pub(super) fn new(sources: Vec<Source<'a>>) -> Result<Self> {
-        let mut merge = Self { sources, current: None, following: None };
+    pub(super) fn new(sources: Vec<Source<'a>>, end: Option<Bytes>) -> Result<Self> {
+        let mut merge = Self { sources, current: None, following: None, end };
         merge.select()?;
         Ok(merge)
     }
 
-    /// Merges all runs of `levels`, beginning at `start`.
-    pub(super) fn of_levels(levels: &'a Levels, start: &[u8], fills_cache: bool) -> Result<Self> {
+    /// Merges a range of all runs of `levels`. It fills the block cache.
+    pub(super) fn of_levels(levels: &'a Levels, range: &KeyRange) -> Result<Self> {
+        let start = &*range.start;
         let mut sources = Vec::with_capacity(levels.upper.len() + 2);
         for run in &levels.upper {
-            sources.push(Source::Run(RunCursor::seek(run, start, fills_cache)?));
+            sources.push(Source::run(run, start, true)?);
         }
         if !levels.bottom.is_empty() {
-            sources.push(Source::Bottom(BottomCursor::seek(&levels.bottom, start, fills_cache)?));
+            sources.push(Source::Bottom(BottomCursor::seek(&levels.bottom, start, true)?));
         }
         if let Some(redb) = &levels.redb {
             sources.push(Source::Redb(Box::new(redb.reader.scan(start.max(&redb.start))?)));
         }
-        Self::new(sources)
+        Self::new(sources, range.end.clone())
     }
 
     /// Returns the source that has the current row, or `None` at the end.
     pub(super) fn current(&self) -> Option<&Source<'a>> {
         self.current.map(|at| &self.sources[at])
+    }
+
+    /// Returns the current row of a merge of runs.
+    pub(super) fn row(&self) -> Option<(&[u8], Payload<'_>)> {
+        self.current().and_then(|row| row.key().zip(row.payload()))
     }
 
     /// Goes to the next row.
@@ -173,10 +216,10 @@ impl<'a> Merge<'a> {
         let Some(current) = self.current else { return Ok(()) };
         let following = self.following.and_then(|at| self.sources[at].key());
         let is_still_least = match self.sources[current].key() {
-            Some(key) => following.is_none_or(|following| key < following),
+            Some(key) => following.into_iter().chain(self.end.as_deref()).all(|bound| key < bound),
             None => false,
         };
-        if is_still_least { Ok(()) } else { self.select() }
+        if is_still_least && !self.sources[current].is_parked() { Ok(()) } else { self.select() }
     }
 
     /// Skips between 1 and `most` rows, and returns their number. If `below` is given, only smaller keys are skipped.
@@ -188,7 +231,7 @@ impl<'a> Merge<'a> {
         let Some((Source::Bottom(rows), older)) = rest.split_first_mut() else { return self.advance().map(|()| 1) };
         let following =
             self.following.and_then(|at| if at < current { &former[at] } else { &older[at - current - 1] }.key());
-        let passed = rows.skip_rows(most, following.into_iter().chain(below).min())?;
+        let passed = rows.skip_rows(most, following.into_iter().chain(below).chain(self.end.as_deref()).min())?;
         self.settle()?;
         Ok(passed)
     }
@@ -206,20 +249,41 @@ impl<'a> Merge<'a> {
 
     /// Selects the source with the smallest key, and skips the shadowed rows with that key in older sources.
     fn select(&mut self) -> Result<()> {
-        self.current = self.least(None);
-        let Some(current) = self.current else { return Ok(()) };
-        let (newer, older) = self.sources.split_at_mut(current + 1);
-        let key = newer[current].key();
-        for source in older {
-            if source.key() == key {
-                source.advance()?;
+        let former = self.current.take();
+        let least = self.least(None).filter(|at| self.is_before_end(*at));
+        if let Some(former) = former.filter(|former| Some(*former) != least) {
+            self.sources[former].park();
+        }
+        let Some(first) = least else { return Ok(()) };
+        self.sources[first].load()?;
+        let mut current = first;
+        for other in (0..self.sources.len()).filter(|at| *at != first) {
+            if self.sources[other].key().is_some_and(|bound| Some(bound) <= self.sources[current].key()) {
+                current = self.contest(current, other)?;
             }
         }
+        self.current = Some(current).filter(|at| self.is_before_end(*at));
         self.following = self.least(Some(current));
         Ok(())
     }
 
-    /// Returns the source with the smallest key, ignoring `except`. Among equal keys, the newest source wins.
+    /// Returns the source whose row comes first, and parks the other. Of two rows with the same key, the older one is skipped.
+    fn contest(&mut self, loaded: usize, other: usize) -> Result<usize> {
+        self.sources[other].load()?;
+        let order = self.sources[loaded].key().cmp(&self.sources[other].key());
+        let (winner, loser) = if order.then(loaded.cmp(&other)).is_lt() { (loaded, other) } else { (other, loaded) };
+        if order.is_eq() {
+            self.sources[loser].advance()?;
+        }
+        self.sources[loser].park();
+        Ok(winner)
+    }
+
+    fn is_before_end(&self, source: usize) -> bool {
+        self.end.as_deref().is_none_or(|end| self.sources[source].key() < Some(end))
+    }
+
+    /// Returns the source with the smallest key or bound, ignoring `except`. Among equal keys, the newest source wins.
     fn least(&self, except: Option<usize>) -> Option<usize> {
         let mut least: Option<(usize, &[u8])> = None;
         for (at, source) in self.sources.iter().enumerate().filter(|(at, _)| Some(*at) != except) {

@@ -1,7 +1,8 @@
 //! A run: an immutable file of rows in ascending key order, known elsewhere as an SSTable.
 //!
-//! 1. The rows are stored in data [blocks](super::block). Index blocks above them hold each child block's first key,
-//!    [`Address`] and row count, up to a single *root*. So a run is a B+tree built bottom-up.
+//! 1. The rows are stored in data [blocks](super::block). Index blocks above them hold each child block's *separator*,
+//!    [`Address`] and row count, up to a single *root*. So a run is a B+tree built bottom-up. A separator is above all earlier
+//!    keys, and at most the child's first key.
 //! 2. An address includes the checksum of its block, and the [manifest](super::manifest) has the address of the root.
 //!    So a reader detects corruption anywhere, and also a file that belongs to another version of the store.
 //! 3. The root and the run's Bloom filter, if any, stay in memory. All other blocks are read through the block cache.
@@ -106,7 +107,8 @@ pub(super) struct RunInfo {
 pub(super) struct Run {
     pub(super) info: RunInfo,
     pub(super) path: PathBuf,
-    pub(super) first_key: Vec<u8>,
+    /// At most the first key. In the bottom level, it is above all keys of the run before.
+    pub(super) start: Vec<u8>,
     pub(super) file: Arc<dyn File>,
     /// How many bytes this upper run removes from the older runs' data. Set once compaction has estimated it.
     pub(super) shrinkage_bytes: OnceLock<u64>,
@@ -144,10 +146,10 @@ impl Run {
             let filter = Filter::from_bytes(&read(address)?);
             filter.ok_or_else(|| corrupt(&path, "its filter is none"))
         });
-        let first_key = [root.prefix(), root.row(0).0].concat();
+        let start = [root.prefix(), root.row(0).0].concat();
         let (summary, reservation) = (summary::SummaryCell::new(), CacheReservation::new(cache.clone()));
         let (filter, shrinkage_bytes) = (filter.transpose()?, OnceLock::new());
-        Ok(Self { info, filter, path, first_key, file, shrinkage_bytes, root, summary, cache, reservation })
+        Ok(Self { info, filter, path, start, file, shrinkage_bytes, root, summary, cache, reservation })
     }
 
     /// Returns the size of the run, including its long values.

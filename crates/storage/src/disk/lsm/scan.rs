@@ -23,18 +23,17 @@ pub(in crate::disk) enum ValueRef {
 /// An iterator over live rows in ascending key order. It ends after an error.
 pub(in crate::disk) struct LevelsScan<'a> {
     rows: Option<Merge<'a>>,
-    end: Option<Bytes>,
     /// The row that `peek` has read and `next` has not returned yet.
     ahead: Option<Result<Found>>,
 }
 
 impl<'a> LevelsScan<'a> {
     pub(super) fn new(levels: &'a Levels, range: &KeyRange) -> Self {
-        let (rows, ahead) = match Merge::of_levels(levels, &range.start, true) {
+        let (rows, ahead) = match Merge::of_levels(levels, range) {
             Ok(rows) => (Some(rows), None),
             Err(error) => (None, Some(Err(error))),
         };
-        Self { rows, end: range.end.clone(), ahead }
+        Self { rows, ahead }
     }
 
     /// Returns the next row without consuming it.
@@ -58,14 +57,12 @@ impl<'a> LevelsScan<'a> {
         if self.ahead.is_some() {
             return Ok(passed);
         }
-        let end = self.end.clone();
-        let stop = below.into_iter().chain(end.as_deref()).min();
         while passed < most && self.settle()? {
             let Some(rows) = &mut self.rows else { break };
             if !rows.current().and_then(|row| row.key()).is_some_and(is_below) {
                 break;
             }
-            let more = rows.skip_rows(most - passed, stop);
+            let more = rows.skip_rows(most - passed, below);
             if more.is_err() {
                 self.rows = None;
             }
@@ -91,11 +88,6 @@ impl<'a> LevelsScan<'a> {
         let Some(rows) = &mut self.rows else { return Ok(false) };
         let settled = loop {
             let Some(row) = rows.current() else { break Ok(false) };
-            if let (Some(key), Some(end)) = (row.key(), &self.end)
-                && *key >= **end
-            {
-                break Ok(false);
-            }
             if !row.payload().is_some_and(|payload| payload.is_removal()) {
                 break Ok(true);
             }

@@ -12,7 +12,7 @@ use std::{
 
 use super::{
     Levels, RedbTail,
-    block::Payload,
+    block::{LONG_BYTES, Payload},
     cache::BlockCache,
     filter::Filter,
     long_values::{self, INLINE_BYTES_MAX, LongValue, LongValues},
@@ -139,23 +139,23 @@ impl Store {
         Ok(file)
     }
 
-    /// Starts writing a bottom run.
-    pub(super) fn new_bottom_run(&self) -> Result<NewRun<'_>> {
-        self.new_run(None)
+    /// Starts writing a bottom run. `floor` must be above all keys of the run before it, and at most its own first key.
+    pub(super) fn new_bottom_run(&self, floor: &[u8]) -> Result<NewRun<'_>> {
+        self.new_run(None, floor)
     }
 
     /// Starts writing an upper run, with a Bloom filter sized for `rows`.
     pub(super) fn new_upper_run(&self, rows: u64) -> Result<NewRun<'_>> {
-        self.new_run(Some(Filter::for_keys(rows)))
+        self.new_run(Some(Filter::for_keys(rows)), &[])
     }
 
-    fn new_run(&self, filter: Option<Filter>) -> Result<NewRun<'_>> {
+    fn new_run(&self, filter: Option<Filter>, floor: &[u8]) -> Result<NewRun<'_>> {
         self.check()?;
         let mut files = NewFiles::none(&self.disk);
         let number = self.next_number.fetch_add(1, Ordering::Relaxed);
         let path = self.path(number, RUN_SUFFIX);
         files.paths.push(path.clone());
-        let run = self.record_failure(RunWriter::create(&*self.disk, path, number, filter))?;
+        let run = self.record_failure(RunWriter::create(&*self.disk, path, number, filter, floor))?;
         Ok(NewRun { store: self, run, long_values: None, number, files })
     }
 
@@ -346,6 +346,12 @@ impl NewRun<'_> {
     /// Returns the size written so far, including long values.
     pub(super) fn bytes(&self) -> u64 {
         self.run.bytes()
+    }
+
+    /// Returns the floor of the next bottom run, if that should begin with `next` because this one has `bytes_max`. A floor stays in
+    /// memory, so a run does not end where it would be long.
+    pub(super) fn end_before(&self, next: &[u8], bytes_max: u64) -> Option<Vec<u8>> {
+        (self.bytes() >= bytes_max).then(|| self.run.separator(next)).filter(|floor| floor.len() <= LONG_BYTES)
     }
 
     /// Finishes and syncs the files. The run must have at least one row.

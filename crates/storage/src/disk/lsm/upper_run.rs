@@ -7,7 +7,7 @@
 
 use super::{
     Levels,
-    block::Payload,
+    block::{LONG_BYTES, Payload},
     store::{NewRun, Written},
 };
 use crate::engine::{KeyRange, Result};
@@ -25,11 +25,12 @@ pub(super) struct UpperRun<'a> {
     below: &'a Levels,
     /// The keys of the most recent adjacent tombstones, not yet written to the run.
     removed: Vec<Vec<u8>>,
+    removed_bytes: usize,
 }
 
 impl<'a> UpperRun<'a> {
     pub(super) fn new(run: NewRun<'a>, below: &'a Levels) -> Self {
-        Self { run, below, removed: Vec::new() }
+        Self { run, below, removed: Vec::new(), removed_bytes: 0 }
     }
 
     /// Appends a row with its value. Keys must be added in ascending order.
@@ -40,12 +41,15 @@ impl<'a> UpperRun<'a> {
 
     /// Appends a tombstone, or a row whose value is inline or already in a value file.
     pub(super) fn push(&mut self, key: &[u8], payload: Payload<'_>, pause: &mut dyn FnMut()) -> Result<()> {
-        if payload.is_removal() {
+        if payload.is_removal() && key.len() <= LONG_BYTES {
             self.removed.push(key.to_vec());
-            return if self.removed.len() == GAP_ROWS_MAX { self.push_removed(pause) } else { Ok(()) };
+            self.removed_bytes += key.len();
+            let is_full = self.removed.len() == GAP_ROWS_MAX || self.removed_bytes > GAP_ROWS_MIN * LONG_BYTES;
+            return if is_full { self.push_removed(pause) } else { Ok(()) };
         }
         self.push_removed(pause)?;
-        self.run.push(key, payload, pause)
+        // The gap of a merged run may hide rows of the newer runs that it is merged with.
+        self.run.push(key, if payload.is_removal() { Payload::Removed } else { payload }, pause)
     }
 
     /// Finishes and syncs the files. The run must have at least one row.
@@ -64,6 +68,7 @@ impl<'a> UpperRun<'a> {
             self.run.push(key, payload, pause)?;
         }
         self.removed.clear();
+        self.removed_bytes = 0;
         Ok(())
     }
 

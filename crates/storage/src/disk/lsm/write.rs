@@ -6,7 +6,7 @@ use super::{
     Levels, Store,
     block::Payload,
     compaction::bottom_run_bytes,
-    store::{Change, with_values},
+    store::{Change, NewRun, with_values},
     upper_run::UpperRun,
 };
 use crate::{
@@ -58,14 +58,15 @@ impl Store {
         for row in rows {
             let (key, value) = row?;
             let run_bytes = bottom_run_bytes(EXPECTED_GROWTH * done_bytes);
-            if let Some(full) = current.take_if(|run: &mut super::store::NewRun<'_>| run.bytes() >= run_bytes) {
+            let run: &mut NewRun<'_> = match &mut current {
+                Some(run) => run,
+                None => current.insert(self.new_bottom_run(&[])?),
+            };
+            if let Some(floor) = run.end_before(&key, run_bytes) {
+                let full = std::mem::replace(run, self.new_bottom_run(&floor)?);
                 done_bytes += full.bytes();
                 done.push(full.finish(&mut pause)?);
             }
-            let run = match &mut current {
-                Some(run) => run,
-                None => current.insert(self.new_bottom_run()?),
-            };
             run.put(&key, &value, &mut pause)?;
         }
         if let Some(last) = current {

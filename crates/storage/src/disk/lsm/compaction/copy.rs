@@ -18,7 +18,7 @@ pub(super) fn step(store: &Store, levels: &Levels, redb: &RedbTail, pace: &mut P
     while let Some(key) = rows.key() {
         let copied = match &mut copied {
             Some(copied) => copied,
-            None => copied.insert(store.new_bottom_run()?),
+            None => copied.insert(store.new_bottom_run(&start)?),
         };
         if copied.bytes() >= run_bytes {
             break;

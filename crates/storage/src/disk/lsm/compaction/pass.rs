@@ -90,27 +90,26 @@ impl Pass {
         pace: &mut Pace<'_>,
     ) -> Result<Vec<Written>> {
         let run_bytes = bottom_run_bytes(levels.bottom_bytes());
-        let seek = |run| RunCursor::seek(run, start, false).map(Source::Run);
-        let mut sources = upper.iter().map(|run| seek(run)).collect::<Result<Vec<_>>>()?;
+        let mut sources = upper.iter().map(|run| Source::run(run, start, false)).collect::<Result<Vec<_>>>()?;
         let bottom = &levels.bottom[bottom];
         sources.push(Source::bottom(bottom, start)?);
-        let mut rows = Merge::new(sources)?;
+        let mut rows = Merge::new(sources, end.map(Into::into))?;
         let (mut done, mut current): (Vec<Written>, Option<NewRun<'_>>) = (Vec::new(), None);
-        while let Some((key, payload)) = rows.current().and_then(|row| row.key().zip(row.payload()))
-            && end.is_none_or(|end| key < end)
-        {
+        while let Some((key, payload)) = rows.row() {
             if !payload.is_removal() {
-                if let Some(full) = current.take_if(|run| run.bytes() >= run_bytes) {
+                let floor = current.as_ref().and_then(|run| run.end_before(key, run_bytes));
+                if let Some(full) = current.take_if(|_| floor.is_some()) {
                     done.push(full.finish(&mut || pace.pause())?);
                 }
+                let floor = floor.as_deref().unwrap_or(start);
                 if done.len() == STEP_RUNS_MAX {
-                    done.extend(unmerged_rest(store, bottom, key, pace)?);
-                    self.start = Some(key.to_vec());
+                    done.extend(unmerged_rest(store, bottom, floor, pace)?);
+                    self.start = Some(floor.to_vec());
                     break;
                 }
                 let run = match &mut current {
                     Some(run) => run,
-                    None => current.insert(store.new_bottom_run()?),
+                    None => current.insert(store.new_bottom_run(floor)?),
                 };
                 self.copy(levels, key, payload, run, pace)?;
             }
@@ -205,12 +204,12 @@ impl Pass {
 
 /// Copies the rows of `bottom` from `start` on into a new run, unmerged. The next step counts their long values.
 fn unmerged_rest(store: &Store, bottom: &[Arc<Run>], start: &[u8], pace: &mut Pace<'_>) -> Result<Option<Written>> {
-    let mut rows = Source::bottom(bottom, start)?;
-    if rows.key().is_none() {
+    let mut rows = Merge::new(vec![Source::bottom(bottom, start)?], None)?;
+    if rows.current().is_none() {
         return Ok(None);
     }
-    let mut run = store.new_bottom_run()?;
-    while let Some((key, payload)) = rows.key().zip(rows.payload()) {
+    let mut run = store.new_bottom_run(start)?;
+    while let Some((key, payload)) = rows.row() {
         run.push(key, payload, &mut || pace.pause())?;
         rows.advance()?;
         pace.row_done()?;
@@ -222,7 +221,7 @@ fn unmerged_rest(store: &Store, bottom: &[Arc<Run>], start: &[u8], pace: &mut Pa
 /// runs are merged together.
 fn next_range(levels: &Levels, start: &[u8]) -> (Range<usize>, Option<Vec<u8>>) {
     let (bottom, run_bytes) = (&levels.bottom, bottom_run_bytes(levels.bottom_bytes()));
-    let first = if start.is_empty() { 0 } else { bottom.partition_point(|run| *run.first_key < *start) };
+    let first = if start.is_empty() { 0 } else { bottom.partition_point(|run| *run.start < *start) };
     let mut bytes = 0;
     let count = bottom[first..].iter().take_while(|run| {
         let is_short = bytes < run_bytes / 2;
@@ -230,7 +229,7 @@ fn next_range(levels: &Levels, start: &[u8]) -> (Range<usize>, Option<Vec<u8>>) 
         is_short
     });
     let last = first + count.count();
-    (first..last, bottom.get(last).map(|run| run.first_key.clone()))
+    (first..last, bottom.get(last).map(|run| run.start.clone()))
 }
 
 /// Whether any run of `upper` has a row in `start..end`.

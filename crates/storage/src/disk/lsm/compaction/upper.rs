@@ -32,11 +32,11 @@ pub(super) fn merge(
     unused.retain(|number| *number > last_shared);
     let joined = value_files::joined(&levels.long_values_info(), &unused, spare_bytes);
     let below = Levels { upper: levels.upper[runs.end..].to_vec(), ..levels.clone() };
-    let cursors = inputs.iter().map(|run| RunCursor::seek(run, &[], false).map(Source::Run));
-    let mut rows = Merge::new(cursors.collect::<Result<_>>()?)?;
+    let cursors = inputs.iter().map(|run| Source::run(run, &[], false));
+    let mut rows = Merge::new(cursors.collect::<Result<_>>()?, None)?;
     let rows_max = inputs.iter().map(|run| run.info.rows).sum();
     let mut merged = UpperRun::new(store.new_upper_run(rows_max)?, &below);
-    while let Some((key, payload)) = rows.current().and_then(|row| row.key().zip(row.payload())) {
+    while let Some((key, payload)) = rows.row() {
         let pause = &mut || pace.pause();
         match payload {
             Payload::Long(value) if joined.contains(&value.file) => {

@@ -1,9 +1,12 @@
 //! Iterates over the rows of a run.
+//!
+//! A merge has a cursor in each run, and each of them may stand at a [long](LONG_BYTES) key. So a merge's cursor can be *parked*: it
+//! keeps its position and a lower bound of its key, but no long block.
 
 use super::{FoundRow, Run};
 use crate::{
     disk::lsm::{
-        block::{Block, Payload},
+        block::{BOUND_BYTES, Block, LONG_BYTES, Payload},
         cache::Admission,
     },
     engine::Result,
@@ -14,39 +17,73 @@ use crate::{
 pub(in crate::disk::lsm) struct RunCursor<'a> {
     run: &'a Run,
     fills_cache: bool,
+    /// Whether the cursor parks at a long block, instead of reading it.
+    is_lazy: bool,
     /// The block and row index on each level, from the root down to the data block. Empty at the end of the run.
     path: Vec<(Block, usize)>,
-    /// The key of the current row.
+    /// While parked, the row indexes in the blocks that `path` has dropped, lowest level first.
+    dropped: Vec<usize>,
+    /// The key of the current row, or its bound while parked. Empty if the block's prefix is the whole key.
     key: Vec<u8>,
+    is_parked: bool,
 }
 
 impl<'a> RunCursor<'a> {
     /// Returns a cursor at the first row whose key is at least `start`. Callers that read each block only once, such as
     /// compaction, set `fills_cache` to false.
     pub(in crate::disk::lsm) fn seek(run: &'a Run, start: &[u8], fills_cache: bool) -> Result<Self> {
-        let mut cursor = Self { run, fills_cache, path: Vec::new(), key: Vec::new() };
+        let mut cursor = Self { is_lazy: false, ..Self::seek_lazily(run, start, fills_cache)? };
+        cursor.load()?;
+        Ok(cursor)
+    }
+
+    /// Like [`RunCursor::seek`], but the cursor may be parked now and after each move.
+    pub(in crate::disk::lsm) fn seek_lazily(run: &'a Run, start: &[u8], fills_cache: bool) -> Result<Self> {
+        let (path, dropped, key) = Default::default();
+        let mut cursor = Self { run, fills_cache, is_lazy: true, path, dropped, key, is_parked: false };
         cursor.move_to(start)?;
+        cursor.park();
         Ok(cursor)
     }
 
     /// Moves to the first row whose key is at least `start`.
     pub(in crate::disk::lsm) fn move_to(&mut self, start: &[u8]) -> Result<()> {
         self.path.clear();
+        self.dropped.clear();
         let mut block = self.run.root.clone();
-        for _ in 0..self.run.info.height {
-            let child = block.last_up_to(start);
-            let below = self.run.child(&block, child, self.admission(self.path.len() + 1))?;
-            self.path.push((block, child));
+        loop {
+            let (at, is_there) = block.search(start);
+            if at == 0 || is_there || self.path.len() == self.run.info.height as usize {
+                self.path.push((block, at));
+                return self.settle();
+            }
+            let below = self.run.child(&block, at - 1, self.admission(self.path.len() + 1))?;
+            self.path.push((block, at - 1));
             block = below;
         }
-        let (at, _) = block.search(start);
-        self.path.push((block, at));
-        self.settle()
     }
 
-    /// Returns the current key, or `None` at the end.
+    /// Parks the cursor if it holds a long block.
+    pub(in crate::disk::lsm) fn park(&mut self) {
+        let Some(long) = (1..self.path.len()).find(|depth| self.path[*depth].0.bytes() > LONG_BYTES) else { return };
+        self.key = self.key().into_iter().flatten().take(BOUND_BYTES).copied().collect();
+        self.dropped.extend(self.path.drain(long..).rev().map(|(_, at)| at));
+        self.is_parked = true;
+    }
+
+    /// Reads the current row if the cursor is parked. Only [`RunCursor::key`] and [`RunCursor::move_to`] work without that.
+    pub(in crate::disk::lsm) fn load(&mut self) -> Result<()> {
+        if self.is_parked { self.descend(false) } else { Ok(()) }
+    }
+
+    pub(in crate::disk::lsm) fn is_parked(&self) -> bool {
+        self.is_parked
+    }
+
+    /// Returns the current key, or a lower bound of it while parked, or `None` at the end.
     pub(in crate::disk::lsm) fn key(&self) -> Option<&[u8]> {
-        (!self.path.is_empty()).then_some(&self.key)
+        let (block, _) = self.path.last()?;
+        Some(if self.key.is_empty() && !self.is_parked { block.prefix() } else { &self.key })
     }
 
     /// Returns the current row's payload.
@@ -106,18 +143,31 @@ impl<'a> RunCursor<'a> {
                 *at += 1;
             }
         }
-        if self.path.is_empty() {
-            return Ok(());
-        }
-        while self.path.len() <= self.run.info.height as usize {
-            let (block, at) = self.path.last().expect("it was not empty");
-            let below = self.run.child(block, *at, self.admission(self.path.len()))?;
-            self.path.push((below, 0));
-        }
-        let (block, at) = self.path.last().expect("it was not empty");
+        self.descend(self.is_lazy)
+    }
+
+    /// Completes the path down to a data block, and copies the key. If `is_lazy`, parks before a long block.
+    fn descend(&mut self, is_lazy: bool) -> Result<()> {
+        self.is_parked = false;
         self.key.clear();
-        self.key.extend_from_slice(block.prefix());
-        self.key.extend_from_slice(block.suffix(*at));
+        self.key.shrink_to(LONG_BYTES);
+        while let Some((block, at)) = self.path.last() {
+            let pieces = [block.prefix(), block.suffix(*at)];
+            if self.path.len() > self.run.info.height as usize {
+                if !pieces[1].is_empty() {
+                    self.key.reserve(pieces[0].len() + pieces[1].len());
+                    pieces.iter().for_each(|piece| self.key.extend_from_slice(piece));
+                }
+                break;
+            }
+            if is_lazy && self.run.child_info(block, *at)?.address.bytes as usize > LONG_BYTES {
+                self.key.extend(pieces.into_iter().flatten().take(BOUND_BYTES));
+                self.is_parked = true;
+                break;
+            }
+            let below = self.run.child(block, *at, self.admission(self.path.len()))?;
+            self.path.push((below, self.dropped.pop().unwrap_or(0)));
+        }
         Ok(())
     }
 }

@@ -125,12 +125,12 @@ mod tests {
             others in vec(suffixes(), 50),
         ) {
             let address = |at: usize| Address { offset: at as u64, bytes: 1, checksum: 2 };
-            let (mut builder, mut bytes) = (BlockBuilder::default(), Vec::new());
+            let mut builder = BlockBuilder::default();
             for (at, first) in firsts.iter().enumerate() {
                 let child = Child { address: address(at), rows: 1 };
                 builder.push(&[&prefix[..], first].concat(), Payload::Inline(&child.to_bytes()));
             }
-            builder.finish(&mut bytes);
+            let bytes = builder.finish().concat();
             let block: Block = Block::parse(bytes.into()).unwrap();
             let summary = Summary::of(&block, 1, &CacheReservation::new(Arc::new(BlockCache::new(1 << 20)))).unwrap();
             for key in firsts.iter().chain(&others).flat_map(|key| [key.clone(), [&prefix[..], key].concat()]) {
