@@ -12,12 +12,12 @@
 
 use std::{
     collections::BTreeMap,
-    sync::atomic::{AtomicU64, Ordering},
+    sync::atomic::{AtomicBool, AtomicU64, Ordering},
 };
 
 use state::{
     apply::Shared,
-    command::{Command, Mode, Write, Writes},
+    command::{Command, Expiry, Mode, Write, Writes},
     kv::Key,
     outcome::Fault,
     query::{Reader, Stored},
@@ -33,6 +33,8 @@ const COUNTER_BYTES_MAX: u64 = 20;
 const RESERVE_DIVISOR: u64 = 4;
 /// A scope's idempotency records may take this part of the allowed overhead even if it may not grow, so that it can still delete.
 const RECORDS_DIVISOR: u64 = 256;
+/// Deadlines are rows too. They may exceed the limit by this part of it, so that a key that was accepted also gets its deadline.
+const DEADLINES_DIVISOR: u64 = 16;
 /// About the memory of an idempotency record, and of each write in it.
 const RECORD_BYTES: u64 = 128;
 const RECORDED_WRITE_BYTES: u64 = 12;
@@ -62,6 +64,8 @@ pub(crate) struct MemoryLimit {
     reserved_bytes: AtomicU64,
     /// The sum of the quotas, or 0 if they do not fit.
     promised_bytes: AtomicU64,
+    /// Whether a member has the setting `memory`. Only then are deadlines limited.
+    has_budget: AtomicBool,
 }
 
 impl MemoryLimit {
@@ -71,6 +75,7 @@ impl MemoryLimit {
             overhead_bytes_max: overhead_bytes_max.unwrap_or(0).into(),
             reserved_bytes: AtomicU64::new(0),
             promised_bytes: AtomicU64::new(0),
+            has_budget: AtomicBool::new(false),
         }
     }
 
@@ -88,6 +93,7 @@ impl MemoryLimit {
     }
 
     pub(crate) fn set_capacity(&self, capacity: Capacity) {
+        self.has_budget.store(capacity.command_bytes.is_some(), Ordering::Relaxed);
         self.bytes_max.store(capacity.cache_bytes, Ordering::Relaxed);
         self.overhead_bytes_max.store(capacity.overhead_bytes.unwrap_or(0), Ordering::Relaxed);
     }
@@ -164,7 +170,8 @@ impl MemoryLimit {
     ///
     /// The check is conservative: the stored bytes plus all writes in flight must fit, with each write counted as a new
     /// key. Only if that check fails are the current sizes of this command's keys looked up. So deletes, and writes
-    /// that do not grow their keys, are always accepted, unless they add to a scope's many idempotency records.
+    /// that do not grow their keys, are always accepted, unless they add to a scope's many idempotency records, or to
+    /// deadlines that have outgrown the limit.
     ///
     /// # Errors
     /// [`Error::MemoryFull`]; [`Error::Stopped`] when the state cannot be read.
@@ -179,6 +186,13 @@ impl MemoryLimit {
         let real_excess_bytes =
             |real_bytes| self.real_excess(command, state, real_bytes).map(|(bytes, _)| bytes).or(Err(Error::Stopped));
         if record_bytes > 0 && real_excess_bytes(state.engine().memory_bytes() + record_bytes)? > 0 {
+            return Err(Error::MemoryFull);
+        }
+        let over_bytes = state.engine().memory_bytes().saturating_sub(self.memory_bytes_max());
+        if over_bytes > self.memory_bytes_max() / DEADLINES_DIVISOR
+            && self.has_budget.load(Ordering::Relaxed)
+            && adds_deadline(command, &state.reader()).map_err(|_| Error::Stopped)?
+        {
             return Err(Error::MemoryFull);
         }
         let bytes: u64 = command.writes.iter().map(bytes_of).sum();
@@ -196,6 +210,21 @@ impl MemoryLimit {
         let growth_bytes = growth_bytes(command, &state.reader()).map_err(|_| Error::Stopped)?;
         if growth_bytes == 0 || excess_bytes + growth_bytes <= bytes { Ok(reservation) } else { Err(Error::MemoryFull) }
     }
+}
+
+/// Whether the command gives a stored key its first deadline.
+fn adds_deadline<V: View>(command: &Writes, state: &Reader<V>) -> Result<bool, Fault> {
+    for write in &*command.writes {
+        if let Write::Touch { ttl_ms: Some(_), .. }
+        | Write::Put { expiry: Some(Expiry::After(_)), .. }
+        | Write::Edit { expiry: Some(Expiry::After(_)), .. }
+        | Write::Patch { expiry: Some(Expiry::After(_)), .. } = write
+            && state.peek(command.scope, write.key())?.is_some_and(|stored| stored.slot().is_none())
+        {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// An upper bound on the bytes that a write adds to an empty state.

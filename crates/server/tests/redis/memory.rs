@@ -51,7 +51,8 @@ fn eight_clients_use_the_largest_value_beside_a_full_cache() {
     let value = "v".repeat(2 << 20);
     let work = |name: String| {
         let mut redis = Redis::login(&server, &key);
-        let commands = "SET @ $; GETDEL @; MULTI; RPUSH @ $; EXEC; LPOP @; XADD @ 1 f $; XRANGE @ - +; DEL @; \
+        let commands = "SET @ $; GETDEL @; MULTI; RPUSH @ $; EXEC; LPOP @; SADD @ $; SPOP @; ZADD @ 1 $; ZPOPMIN @; \
+            XADD @ 1 f $; XRANGE @ - +; DEL @; \
             EVAL return(redis.call('HSET','@','f',ARGV[1])) 0 $; EVAL return(redis.call('HGETALL','@')) 0";
         let replies = commands.split("; ").map(|command| {
             let command = command.replace('@', &name);
@@ -60,7 +61,7 @@ fn eight_clients_use_the_largest_value_beside_a_full_cache() {
             assert!(!reply.starts_with('-'), "{command}: {reply}");
             reply.len() / (value.len() - 16)
         });
-        assert_eq!(replies.sum::<usize>(), 4);
+        assert_eq!(replies.sum::<usize>(), 6);
     };
     thread::scope(|scope| (0..8).for_each(|number| _ = scope.spawn(move || work(format!("k{number}")))));
     check_peak(server.pid(), 128);
@@ -81,6 +82,28 @@ fn scripts_and_pages_stay_within_the_smallest_budget() {
     }
     (0..20).for_each(|number| assert_eq!(redis.ask(&["SET", &format!("k{number}"), &"v".repeat(1 << 20)]), "OK"));
     assert_eq!(server.client(&key).get("/vs/iterate?prefix=k&entries=true").status, 200);
+    check_peak(server.pid(), 128);
+}
+
+#[test]
+fn deadlines_do_not_take_a_full_cache_beyond_its_budget() {
+    let dir = tempdir().unwrap();
+    let server = Server::start_with(dir.path(), &[], &[("INSIDB_MEMORY", "128MiB")]);
+    let key = server.create_key("tenant");
+    assert_eq!(set_limits(&server, &key, &limits("refuse")).status, 200);
+    let mut redis = Redis::login(&server, &key);
+    redis.ask(&["SELECT", "1"]);
+    // The row of a deadline repeats its key.
+    let name = |number: usize| format!("{number:<100}").repeat(1_000);
+    let keys = (0..).take_while(|number| redis.ask(&["SET", &name(*number), "v"]) == "OK").count();
+    let mut expire = |number| redis.ask(&["EXPIRE", &name(number), "1000"]);
+    let timed = (0..keys).take_while(|number| expire(*number) == "1").count();
+    assert!((keys / 16..keys / 2).contains(&timed), "{timed} of {keys}");
+    assert!(expire(timed).starts_with("-OOM"));
+    assert_eq!(expire(0), "1");
+
+    assert_eq!(set_limits(&server, &key, &limits("evict")).status, 200);
+    (timed..keys).for_each(|number| assert!(!expire(number).starts_with('-')));
     check_peak(server.pid(), 128);
 }
 
