@@ -120,7 +120,7 @@ impl Pool {
         }
         Err(Error::TooLarge(format!(
             "the request needs more memory than the {most} bytes that {} leaves to one API key; nothing was done. Send or \
-             ask for less at a time",
+             ask for less at a time, or raise that setting",
             if most < ceiling { Resource::Memory } else { self.resource }.limit()
         )))
     }
