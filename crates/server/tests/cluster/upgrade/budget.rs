@@ -49,7 +49,9 @@ fn a_held_upgrade_and_the_way_back_keep_nodes_with_a_full_cache_within_their_bud
         command.extend((0..100).flat_map(|number| [format!("{attempt}:{number}"), "v".repeat(1_000)]));
         let (body, client) = (json!(command).to_string(), Client::try_connect(addresses[attempt % 3]).ok());
         let answer = client.and_then(|client| client.key(&key).try_request("POST", "/redis/1", &body).ok());
-        if let Some(answer) = answer.filter(|answer| ![429, 503].contains(&answer.status)) {
+        // `MASTERDOWN` has the status 400, like any error of a command.
+        if let Some(answer) = answer.filter(|it| ![429, 503].contains(&it.status) && !it.text().contains("MASTERDOWN"))
+        {
             assert_eq!(answer.status, 200, "{}", answer.text());
             written.fetch_add(1, Ordering::SeqCst);
         } else {
