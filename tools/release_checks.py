@@ -19,6 +19,9 @@ DEMAND_A_PASS = " | awk '1; /^test result: ok. [1-9]/ { ok = 1 } /^test result: 
 def with_real_nodes() -> Iterator[Check]:
     command = f"INSIDB_TIME_BOUNDS=1 {NEXTEST} --test-threads 1 --filterset 'test(/_in_time$/)'"
     yield Check("time-bounds", Lane.ALONE, Inputs(("*",), ("*",)), command)
+    command = f"INSIDB_CRASH_ROUNDS=20 INSIDB_CORRUPTION_CASES=24 INSIDB_TEST_KILL_ROUNDS=5 {NEXTEST} --filterset"
+    command += " 'package(insidb-server) & test(/^(crash|crash_cluster|corruption)::|^sdk::kills_under_load/)'"
+    yield Check("rounds", Lane.FOREGROUND, Inputs(PROGRAMS, ("soak", "cluster")), command)
     clients = Inputs(PROGRAMS, ("redis",))
     # nextest would end these tests after five minutes.
     for name, setting, test in ("stalls", "STALLS=20", "celery_loses"), ("queues", "QUEUE_KILLS=10", "job_queues"):

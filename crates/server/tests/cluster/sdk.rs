@@ -111,7 +111,7 @@ fn data(client: &mut Client, path: &str) -> String {
 /// Kills nodes under load. `INSIDB_TEST_KILL_ROUNDS` sets the number of rounds.
 #[test]
 fn kills_under_load_lose_and_double_nothing() {
-    let rounds = usize::try_from(setting("INSIDB_TEST_KILL_ROUNDS", 5)).unwrap();
+    let rounds = usize::try_from(setting("INSIDB_TEST_KILL_ROUNDS", 2)).unwrap();
     let mut cluster = Cluster::start_with(3, "checkpoint_bytes = 65536");
     let (key, _) = cluster.create_key(0, "tenant");
     let load = Load::start(&cluster, &key);

@@ -244,7 +244,7 @@ fn end(mut child: Child) {
 }
 
 fn damage_a_node(end: End) {
-    let cases = setting("INSIDB_CORRUPTION_CASES", 24);
+    let cases = setting("INSIDB_CORRUPTION_CASES", 9);
     let seed = setting("INSIDB_CORRUPTION_SEED", 20_261_127);
     let made = Made::new(end);
     let files = made.files();

@@ -50,7 +50,7 @@ pub(crate) fn seed() -> u64 {
 
 #[test]
 fn nothing_acknowledged_is_lost_by_kill() {
-    let rounds = setting("INSIDB_CRASH_ROUNDS", 20);
+    let rounds = setting("INSIDB_CRASH_ROUNDS", 8);
     let seed = seed();
     println!("{rounds} rounds, INSIDB_CRASH_SEED={seed}");
     let dir = tempfile::tempdir().unwrap();

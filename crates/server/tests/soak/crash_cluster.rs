@@ -11,7 +11,7 @@ use crate::harness::{books::Landmarks, cluster::Cluster, history::Traffic, setti
 
 #[test]
 fn random_kills_lose_and_double_nothing() {
-    let rounds = setting("INSIDB_CRASH_ROUNDS", 5);
+    let rounds = setting("INSIDB_CRASH_ROUNDS", 3);
     let seed = setting("INSIDB_CRASH_SEED", u64::from(std::process::id()));
     println!("{rounds} rounds, INSIDB_CRASH_SEED={seed}");
     let mut random = Random::new(seed);
