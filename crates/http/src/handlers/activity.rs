@@ -50,8 +50,8 @@ fn own_viewer(call: &KnownCall<'_>) -> Viewer {
 async fn report(viewer: Viewer, call: KnownCall<'_>) -> Result<Response, Error> {
     let limit = bounded(&call.call.query()?, "limit", ITEMS_DEFAULT, ITEMS_MAX as u64)?;
     let service = &call.call.app.service;
-    let (activity, _held) = service.activity(&call.known, viewer, Task::Report(Topic::All, limit as usize)).await?;
-    fair::apart(|| LongJson::of(Memory::of(&call), activity).respond())
+    let (activity, held) = service.activity(&call.known, viewer, Task::Report(Topic::All, limit as usize)).await?;
+    fair::apart(|| LongJson::of(Memory::of(&call), held, activity).respond())
 }
 
 async fn ids(call: &mut KnownCall<'_>) -> Result<Vec<u64>, Error> {

@@ -31,7 +31,7 @@ use crate::{
 const ELEMENTS_MAX: usize = 4 << 20;
 const SEVERAL: &str = r#"[["SET","a",1],["GET","a"]]"#;
 const NOT_TEXT: &str = "ERR the command was executed, but its reply is not UTF-8: send Upstash-Encoding: base64";
-const TOO_LARGE: &str = "ERR the commands were executed, but their replies need more memory than work_bytes_in_flight_max or \
+const TOO_LARGE: &str = "ERR the commands were executed, but their replies need more than `memory`, work_bytes_in_flight_max or \
                          answer_bytes_in_flight_max leaves to one API key: ask for less at a time";
 
 /// `POST /redis/{0,1}`, and `/pipeline` and `/multi-exec` below it.
@@ -90,7 +90,8 @@ async fn respond(
             _ => refusal.into(),
         });
     }
-    let until = Instant::now() + if replies.may_have_written { OUTAGE_TIME_MAX } else { Duration::ZERO };
+    let may_have_written = replies.may_have_written;
+    let until = Instant::now() + if may_have_written { OUTAGE_TIME_MAX } else { Duration::ZERO };
     let memory = Memory::of(&call);
     let response = async {
         let encode = || long_texts::work(replies.bytes(), || encode(memory, &replies, form, in_base64));
@@ -100,7 +101,7 @@ async fn respond(
     };
     response.await.map_err(|error| match error {
         // The commands have run, so this must not fail as an overload, which says that nothing was done.
-        Error::Service(service::Error::Exhausted(_)) => service::Error::OutcomeUnknown.into(),
+        Error::Service(service::Error::Exhausted(_)) if may_have_written => service::Error::OutcomeUnknown.into(),
         Error::Service(service::Error::TooLarge(_)) => Error::Command(TOO_LARGE.to_owned()),
         error => error,
     })
@@ -180,14 +181,14 @@ fn encode<'a>(
     memory.hold(&mut held, 2 * replies.bytes() + VALUE_BYTES * replies.elements.min(ELEMENTS_MAX))?;
     let executed = |reply| executed(reply, in_base64);
     let json = match form {
-        CommandsForm::Pipeline => LongJson::array(memory, each.map(executed)),
+        CommandsForm::Pipeline => LongJson::array(memory, held, each.map(executed)),
         CommandsForm::Single | CommandsForm::Transaction => match each.next().expect("a command has a reply") {
             redis::Reply::Array(replies) if form == CommandsForm::Transaction => {
-                LongJson::array(memory, replies.into_iter().map(executed))
+                LongJson::array(memory, held, replies.into_iter().map(executed))
             }
             reply => match executed(reply) {
                 Executed::Error(error) => return Err(Error::Command(error)),
-                result => LongJson::of(memory, result),
+                result => LongJson::of(memory, held, result),
             },
         },
     };

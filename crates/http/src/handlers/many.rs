@@ -125,7 +125,7 @@ pub(super) async fn get(
             left_out += u64::from(!is_shown);
             is_shown.then(|| entry(key.as_bytes(), &stored, now_ms, true))
         });
-        LongJson::of(Memory::of(&call), Entries::new(entries.collect())).respond()
+        LongJson::of(Memory::of(&call), found.held, Entries::new(entries.collect())).respond()
     };
     let mut response = long_texts::work(found.bytes, write)?;
     add_staleness(&mut response, staleness);
@@ -137,7 +137,7 @@ pub(super) async fn get(
 struct Found {
     stored: Vec<Option<Stored>>,
     bytes: usize,
-    _held: Held,
+    held: Held,
     /// The view's time.
     time_ms: u64,
 }
@@ -172,5 +172,5 @@ async fn look_up(
         all.push(stored);
         call.hold(&mut held, memory_bytes(all.len(), bytes))?;
     }
-    Ok(Found { stored: all, bytes, _held: held, time_ms: reader.time_ms()? })
+    Ok(Found { stored: all, bytes, held, time_ms: reader.time_ms()? })
 }

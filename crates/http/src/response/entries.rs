@@ -89,7 +89,7 @@ pub(crate) fn respond(
     let mut read = || read_page(&reader, (&call, &mut held), &page, &shape, now_ms);
     // The store skips an offset without checkpoints.
     let (page, left_out) = if matches!(page.start(), PageStart::Offset(1..)) { fair::apart(read) } else { read() }?;
-    let mut response = long_texts::work(held.bytes() / 3, || LongJson::of(Memory::of(&call), page).respond())?;
+    let mut response = long_texts::work(held.bytes() / 3, || LongJson::of(Memory::of(&call), held, page).respond())?;
     add_left_out(&mut response, left_out);
     Ok(response)
 }

@@ -1,15 +1,29 @@
 //! Encodes a response that may be large, and reserves its memory while it grows.
 
-use std::{io, sync::Arc};
+use std::{
+    collections::VecDeque,
+    convert::Infallible,
+    io, mem,
+    pin::Pin,
+    sync::Arc,
+    task::{Context, Poll},
+};
 
-use axum::response::Response;
+use axum::{
+    body::{Body, Bytes, HttpBody},
+    response::Response,
+};
+use hyper::body::{Frame, SizeHint};
 use serde::Serialize;
-use service::ledger::{Held, InFlight, SMALL_ANSWER_BYTES, ScopeInFlight, count_answer, reserve_answer};
+use service::ledger::{Held, InFlight, Reservation, SMALL_ANSWER_BYTES, ScopeInFlight, reserve_answer};
 use timing::OUTAGE_PAUSE;
 use tokio::time::{Instant, sleep};
 
-use super::json::written;
+use super::{json::written, typed};
 use crate::{KnownCall, error::Error};
+
+/// The JSON is kept in chunks of this size. One growing buffer would take up to three times its bytes.
+const CHUNK_BYTES: usize = 256 << 10;
 
 /// The pools of the node, and the scope that is charged. Unlike its request, it can be held across a wait.
 #[derive(Clone, Copy)]
@@ -32,24 +46,34 @@ impl<'a> Memory<'a> {
 /// JSON that is being written.
 pub(crate) struct LongJson<'a> {
     memory: Memory<'a>,
-    bytes: Vec<u8>,
+    full: Chunks,
+    last: Vec<u8>,
+    /// One reservation covers the JSON and what it is made from, so that a request that can never fit is told so.
     held: Held,
+    source_bytes: usize,
     refusal: Option<Error>,
 }
 
 impl<'a> LongJson<'a> {
-    /// Encodes `body`, and drops it.
-    pub(crate) fn of(memory: Memory<'a>, body: impl Serialize) -> Self {
-        Self::with(memory, |json| serde_json::to_writer(json, &body))
+    /// Encodes `body`, whose memory is `held`, and drops it.
+    pub(crate) fn of(memory: Memory<'a>, held: Held, body: impl Serialize) -> Self {
+        Self::with(memory, held, |json| serde_json::to_writer(json, &body))
     }
 
     /// Encodes an array, of which only one item is in memory at a time.
-    pub(crate) fn array(memory: Memory<'a>, items: impl Iterator<Item = impl Serialize>) -> Self {
-        Self::with(memory, |json| serde::Serializer::collect_seq(&mut serde_json::Serializer::new(json), items))
+    pub(crate) fn array(memory: Memory<'a>, held: Held, items: impl Iterator<Item = impl Serialize>) -> Self {
+        Self::with(memory, held, |json| serde::Serializer::collect_seq(&mut serde_json::Serializer::new(json), items))
     }
 
-    fn with(memory: Memory<'a>, write: impl FnOnce(&mut Self) -> serde_json::Result<()>) -> Self {
-        let mut json = Self { memory, bytes: Vec::with_capacity(128), held: Held::default(), refusal: None };
+    fn with(memory: Memory<'a>, held: Held, write: impl FnOnce(&mut Self) -> serde_json::Result<()>) -> Self {
+        let mut json = Self {
+            memory,
+            full: Chunks::default(),
+            last: Vec::with_capacity(128),
+            source_bytes: held.bytes(),
+            held,
+            refusal: None,
+        };
         assert!(write(&mut json).is_ok() || json.refusal.is_some(), "text and numbers always serialize");
         json
     }
@@ -58,25 +82,55 @@ impl<'a> LongJson<'a> {
     /// 503 if the memory for encoding could not be reserved.
     pub(crate) fn whole(mut self) -> Result<Self, Error> {
         self.refusal.take().map_or(Ok(()), Err)?;
-        self.bytes.shrink_to_fit();
+        self.last.shrink_to_fit();
+        let bytes = self.bytes();
+        self.memory.hold(&mut self.held, bytes)?;
         Ok(self)
     }
 
     /// # Errors
     /// 503 if any memory could not be reserved.
     pub(crate) fn respond(self) -> Result<Response, Error> {
-        let Self { memory: Memory(pools, scope), bytes, held: _held, .. } = self.whole()?;
-        Ok(written(count_answer(&pools.answer_bytes, scope.cloned(), bytes)?))
+        let json = self.whole()?;
+        let reserved = json.reserve_answer()?;
+        Ok(json.into_response(reserved))
     }
 
     /// As [`LongJson::respond`] for JSON that is [whole](LongJson::whole), but it waits for the memory.
     pub(crate) async fn respond_by(self, until: Instant) -> Result<Response, Error> {
-        if self.bytes.len() <= SMALL_ANSWER_BYTES {
-            return self.respond();
+        let reserved = await_memory(until, || self.reserve_answer()).await?;
+        Ok(self.into_response(reserved))
+    }
+
+    fn bytes(&self) -> usize {
+        self.full.0.len() * CHUNK_BYTES + self.last.capacity()
+    }
+
+    fn reserve_answer(&self) -> Result<Option<Reservation>, Error> {
+        let (Memory(pools, scope), bytes) = (self.memory, self.bytes());
+        Ok((bytes > SMALL_ANSWER_BYTES)
+            .then(|| reserve_answer(&pools.answer_bytes, scope.cloned(), bytes))
+            .transpose()?)
+    }
+
+    fn into_response(mut self, reserved: Option<Reservation>) -> Response {
+        let Some(reserved) = reserved else { return written(self.last.into()) };
+        self.full.0.push_back(reserved.hold(self.last));
+        typed(Body::new(self.full), "application/json")
+    }
+
+    #[cold]
+    fn grow(&mut self) -> Result<(), Error> {
+        let more_bytes = self.last.len().min(CHUNK_BYTES);
+        let bytes = self.source_bytes + self.bytes() + more_bytes;
+        self.memory.hold(&mut self.held, bytes)?;
+        if self.last.len() < CHUNK_BYTES {
+            self.last.reserve_exact(more_bytes);
+        } else {
+            self.full.0.push_back(mem::replace(&mut self.last, Vec::with_capacity(CHUNK_BYTES)).into());
+            fair::checkpoint();
         }
-        let (Memory(pools, scope), bytes) = (self.memory, self.bytes.capacity());
-        let reserved = await_memory(until, || Ok(reserve_answer(&pools.answer_bytes, scope.cloned(), bytes)?)).await?;
-        Ok(written(reserved.hold(self.bytes)))
+        Ok(())
     }
 }
 
@@ -93,19 +147,37 @@ pub(crate) async fn await_memory<T>(until: Instant, mut attempt: impl FnMut() ->
 
 impl io::Write for LongJson<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        if self.bytes.len() + bytes.len() > self.bytes.capacity() {
-            let capacity = (self.bytes.len() + bytes.len()).max(2 * self.bytes.capacity());
-            // The old buffer lives until it is copied, and so does the last one when it shrinks.
-            if let Err(refusal) = self.memory.hold(&mut self.held, 2 * capacity) {
-                self.refusal = Some(refusal);
-                return Err(io::ErrorKind::OutOfMemory.into());
-            }
-            fair::grow(&mut self.bytes, capacity);
+        if self.last.len() == self.last.capacity()
+            && let Err(refusal) = self.grow()
+        {
+            self.refusal = Some(refusal);
+            return Err(io::ErrorKind::OutOfMemory.into());
         }
-        self.bytes.write(bytes)
+        self.last.write(&bytes[..bytes.len().min(self.last.capacity() - self.last.len())])
     }
 
     fn flush(&mut self) -> io::Result<()> {
         Ok(())
+    }
+}
+
+/// A body of known length.
+#[derive(Default)]
+struct Chunks(VecDeque<Bytes>);
+
+impl HttpBody for Chunks {
+    type Data = Bytes;
+    type Error = Infallible;
+
+    fn poll_frame(mut self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
+        Poll::Ready(self.0.pop_front().map(|chunk| Ok(Frame::data(chunk))))
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        SizeHint::with_exact(self.0.iter().map(|chunk| chunk.len() as u64).sum())
     }
 }
