@@ -9,7 +9,7 @@ use crate::command::{Command, PAGE_MEMBERS};
 use crate::records::{Member, Text, Type};
 
 /// The bytes that a page should not exceed.
-const PAGE_BYTES: u64 = 1 << 20;
+pub(crate) const PAGE_BYTES: u64 = 1 << 20;
 /// A collection of up to this many members is small. It is read together with others.
 pub(crate) const SMALL_MEMBERS: u64 = 128;
 /// A small stream may have many groups or pending entries. [`read_together`] gives it up beyond these.

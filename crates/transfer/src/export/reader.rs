@@ -10,7 +10,7 @@ use terminal::failure::{Exit, Failure};
 use terminal::output::Output;
 
 use super::versions::Versions;
-use crate::members::{Pages, SMALL_MEMBERS, read_together};
+use crate::members::{PAGE_BYTES, Pages, SMALL_MEMBERS, read_together};
 use crate::records::{NAMED_MAX, Printer, Record, Type, unix_ms};
 use crate::reply::{complaint, is_retyped};
 use crate::retries::read;
@@ -19,8 +19,9 @@ use crate::{
     listing::Listing,
 };
 
-/// The most collections whose first lines are read with one request.
+/// The most collections whose first lines are read with one request. A small node must have memory for their bytes.
 const GROUP_KEYS: usize = 16;
+const GROUP_BYTES: u64 = 2 * PAGE_BYTES;
 /// The most small streams that are read together, and the size of each.
 const GROUP_STREAMS: usize = 200;
 const SMALL_STREAM_BYTES: u64 = 64 << 10;
@@ -53,6 +54,8 @@ impl Sink for Printer {
 struct Listed {
     record: Record,
     revision: u64,
+    /// About the size of its first page.
+    first_bytes: u64,
     pages: Pages,
     expiring: Expiring,
 }
@@ -99,6 +102,7 @@ impl<S: Keyspace, K: Sink> Reader<'_, S, K> {
             if is_small_stream { &mut streams } else { &mut collections }.push(Listed {
                 record,
                 revision,
+                first_bytes: size.min(PAGE_BYTES).max(size / length.max(1)),
                 pages,
                 expiring: Expiring::None,
             });
@@ -107,7 +111,7 @@ impl<S: Keyspace, K: Sink> Reader<'_, S, K> {
         let have = deadlines::have_deadlines(&mut self.store, hashes.iter().map(|hash| &hash.record)).await?;
         hashes.into_iter().zip(have).filter(|(_, has)| *has).for_each(|(hash, _)| hash.expiring = Expiring::Any);
         let mut unverified = Vec::new();
-        while let group @ [_, ..] = &streams.drain(..GROUP_STREAMS.min(streams.len())).collect::<Vec<_>>()[..] {
+        while let group @ [_, ..] = &take_group(&mut streams, GROUP_STREAMS)[..] {
             let mut pages = Vec::from_iter(group.iter().map(|stream| stream.pages.clone()));
             let all = read_together(&mut pages, async |commands| read(commands, self.store).await).await?;
             for (stream, members) in group.iter().zip(all) {
@@ -131,7 +135,7 @@ impl<S: Keyspace, K: Sink> Reader<'_, S, K> {
                 self.judge(&record, revisions.contains(&(record.key.clone(), record.key_base64.clone(), revision)))?;
             }
         }
-        for group in collections.chunks_mut(GROUP_KEYS) {
+        while let group @ [_, ..] = &mut take_group(&mut collections, GROUP_KEYS)[..] {
             let firsts = read(group.iter().filter_map(|listed| listed.pages.command()).collect(), self.store).await?;
             for (collection, first) in group.iter_mut().zip(firsts) {
                 let is_consistent = self.collection(collection, first).await?;
@@ -154,7 +158,7 @@ impl<S: Keyspace, K: Sink> Reader<'_, S, K> {
     /// deleted since it was listed is left out, or taken back.
     async fn collection(
         &mut self,
-        Listed { record, revision, pages, expiring }: &mut Listed,
+        Listed { record, revision, pages, expiring, .. }: &mut Listed,
         mut reply: Reply,
     ) -> Result<bool, Failure> {
         let mut continues = false;
@@ -179,6 +183,17 @@ impl<S: Keyspace, K: Sink> Reader<'_, S, K> {
         }
         self.sink.retract(self.out).map(|()| false)
     }
+}
+
+/// Takes the first collections, which are read together.
+fn take_group(collections: &mut Vec<Listed>, count_max: usize) -> Vec<Listed> {
+    let mut bytes = 0;
+    let group = collections.iter().take(count_max).enumerate().take_while(|(at, listed)| {
+        bytes += listed.first_bytes;
+        *at == 0 || bytes <= GROUP_BYTES
+    });
+    let count = group.count();
+    collections.drain(..count).collect()
 }
 
 /// The revision of the record's key, if it exists.
