@@ -23,6 +23,8 @@ pub(crate) const INTEGERS_MAX: usize = 512;
 /// A sorted set copies a name into its rows by name, score and rank in one step. For a long name, that memory is reserved first.
 const SORTED_NAME_COPIES: usize = 5;
 const LONG_NAME_BYTES: usize = 64 << 10;
+/// A scan holds a member as it is stored, and as it is returned.
+const SCAN_COPIES: usize = 2;
 
 /// A command's copy of a collection. An absent key is an empty collection.
 pub(crate) struct Collection<'a> {
@@ -58,8 +60,19 @@ impl<'a> Collection<'a> {
         self.len() == 0
     }
 
+    /// Reserves memory before a member is read, if the members are long on average. Its own size is known only afterwards.
+    #[inline]
+    fn expect_member(&self, copies: usize) -> Result<(), Abort> {
+        let summary = self.members.summary();
+        if summary.bytes / LONG_NAME_BYTES as u64 <= summary.length {
+            return Ok(());
+        }
+        self.work.expect_bytes(copies * (summary.bytes / summary.length.max(1)) as usize)
+    }
+
     /// The value of a member.
     pub(crate) fn get(&self, name: &[u8]) -> Result<Option<MemberValue<'_>>, Abort> {
+        self.expect_member(1)?;
         let is_hidden = self.moment.map_or(Ok(false), |moment| self.has_expired(moment, name))?;
         let value = if is_hidden { None } else { self.members.get(self.source, name)? };
         self.work.member(name.len() + value.as_ref().map_or(0, |value| value.len()))?;
@@ -117,12 +130,19 @@ impl<'a> Collection<'a> {
 
     /// As [`Collection::scan`], with the fields that it [hides](Collection::hides).
     pub(crate) fn scan_with_expired<'s>(&'s self, order: Order<'_>) -> Walk<'s> {
-        self.counted(self.members.scan(self.source, order))
+        self.walk(|| self.members.scan(self.source, order))
     }
 
     /// As [`Collection::scan`], but the values may be left out.
     pub(crate) fn scan_names<'s>(&'s self, order: Order<'_>) -> Walk<'s> {
-        self.counted(self.members.scan_names(self.source, order))
+        self.walk(|| self.members.scan_names(self.source, order))
+    }
+
+    fn walk<'s>(&'s self, scan: impl FnOnce() -> Scan<'s>) -> Walk<'s> {
+        match self.expect_member(SCAN_COPIES) {
+            Ok(()) => self.counted(scan()),
+            Err(abort) => Box::new(std::iter::once(Err(abort))),
+        }
     }
 
     pub(crate) fn counted<'s>(&'s self, members: Scan<'s>) -> Walk<'s> {

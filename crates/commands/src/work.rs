@@ -171,6 +171,11 @@ impl<'a> Work<'a> {
         (self.allowance)(bytes)
     }
 
+    /// Asks for memory that will be allocated before the next check.
+    pub(crate) fn expect_bytes(&self, bytes: usize) -> Done {
+        Ok((self.allowance)(bytes + self.growth_bytes.get())?)
+    }
+
     /// Reports so many items, which have `bytes` together.
     pub(crate) fn items(&self, count: usize, bytes: usize) -> Done {
         self.spend(count * ITEM_BYTES + bytes)

@@ -72,7 +72,7 @@ pub(crate) struct Ran {
     pub(crate) muster: Option<Muster>,
     supplied: usize,
     /// The reservation for the memory of the writes.
-    held: Held,
+    pub(crate) held: Held,
 }
 
 impl Ran {

@@ -273,6 +273,10 @@ impl Worker {
         // A tenant with one command at a time has nothing to run ahead, and its view would only keep old versions.
         let is_promising = self.is_undisturbed.unwrap_or(batch.jobs.len() > 1);
         let may_overlap = is_promising && hold.is_none() && self.steps_max == STEPS_MAX && batch.may_go_on(&ran);
+        if !may_overlap && ran.held.bytes() > 0 {
+            // The batch's rows are dropped before the commit begins, which may need their memory.
+            ran.held.shrink_to(writes.0.iter().map(|write| size_of_val(write) + write.weight_bytes()).sum());
+        }
         let commit = Commit {
             jobs: mem::take(&mut batch.jobs),
             responses: ran.responses,

@@ -7,8 +7,9 @@ use std::time::Duration;
 use consensus::Group;
 use futures_util::future::join_all;
 use state::{
-    bounds::PURGE_ROWS_MAX,
+    bounds::{PURGE_BYTES_MAX, PURGE_ROWS_MAX},
     command::{Cleanup, Command},
+    ids::ScopeId,
     restore::{Action, Step},
 };
 use storage::Engine;
@@ -26,14 +27,27 @@ impl Job for Reaper {
 
     /// Proposes a round of one step for each scope, so that none waits for another's backlog.
     async fn step<E: Engine>(&mut self, group: &Group<E>) -> anyhow::Result<bool> {
-        let (unreaped, spares) = (group.local().unreaped()?, group.local().stale_spares()?);
-        let Some(share) = PURGE_ROWS_MAX.checked_div((unreaped.len() + spares.len()).try_into()?) else {
-            return Ok(false);
-        };
-        let rows_max = share.max(ROWS_MIN);
-        let reaps = unreaped.into_iter().map(|(scope, _)| Command::Cleanup(Cleanup::Reap { scope, rows_max }));
-        let discard = |scope| Command::Restore(Step { scope, job: 0, action: Action::Discard(rows_max) }.into());
-        let steps = reaps.chain(spares.into_iter().map(discard));
-        Ok(join_all(steps.map(|step| submit(group, step))).await.iter().all(Result::is_ok))
+        let (unreaped, mut spares) = (group.local().unreaped()?, group.local().stale_spares()?);
+        let (mut rest, mut goes_on) = (&unreaped[..], !(unreaped.is_empty() && spares.is_empty()));
+        while !(rest.is_empty() && spares.is_empty()) {
+            let together;
+            (together, rest) = rest.split_at(count_together(rest));
+            let rows_max = ROWS_MIN.max(PURGE_ROWS_MAX / u32::try_from(together.len() + spares.len())?);
+            let reaps = together.iter().map(|&(scope, _)| Command::Cleanup(Cleanup::Reap { scope, rows_max }));
+            let discard = |scope| Command::Restore(Step { scope, job: 0, action: Action::Discard(rows_max) }.into());
+            let steps = reaps.chain(std::mem::take(&mut spares).into_iter().map(discard));
+            goes_on &= join_all(steps.map(|step| submit(group, step))).await.iter().all(Result::is_ok);
+        }
+        Ok(goes_on)
     }
+}
+
+/// How many of the first scopes may share a log entry. Each step may hold [`PURGE_BYTES_MAX`] of memory, however few its rows are.
+fn count_together(unreaped: &[(ScopeId, u64)]) -> usize {
+    let mut sum = 0;
+    let together = unreaped.iter().take_while(|(_, bytes)| {
+        sum += (*bytes).min(PURGE_BYTES_MAX as u64);
+        sum <= PURGE_BYTES_MAX as u64
+    });
+    together.count()
 }

@@ -9,18 +9,20 @@
 //! With the setting `memory`, the pools of bytes are only ceilings, and all draw on one [`Budget`].
 
 mod budget;
+mod precedence;
 
 use std::sync::{
-    Arc, Weak,
+    Arc,
     atomic::{AtomicUsize, Ordering},
 };
 
 use bytes::Bytes;
-use parking_lot::Mutex;
-use tokio::task;
 
-use self::budget::Claim;
 pub use self::budget::{Budget, Sizes};
+use self::{
+    budget::Claim,
+    precedence::{Precedence, Turns},
+};
 use crate::Error;
 pub use crate::resource::Resource;
 
@@ -145,11 +147,8 @@ impl Pool {
 #[derive(Debug, Default)]
 pub struct ScopeInFlight {
     amounts: [AtomicUsize; Resource::COUNT],
-    precedence: Mutex<Weak<Precedence>>,
+    precedence: Precedence,
 }
-
-/// Names the task of the connection that has [precedence](Budget). That lasts while one of its reservations has this.
-type Precedence = Option<task::Id>;
 
 impl ScopeInFlight {
     /// The amount that the scope has reserved.
@@ -160,14 +159,6 @@ impl ScopeInFlight {
     /// The bytes of all kinds that the scope has reserved.
     pub fn memory_bytes(&self) -> usize {
         Resource::MEMORY.into_iter().map(|resource| self.held(resource)).sum()
-    }
-
-    /// Gives this task the precedence, unless another has it.
-    fn take_precedence(&self) -> Option<Arc<Precedence>> {
-        let mut holder = self.precedence.lock();
-        let precedence = holder.upgrade().unwrap_or_else(|| Arc::new(task::try_id()));
-        *holder = Arc::downgrade(&precedence);
-        Some(precedence).filter(|precedence| **precedence == task::try_id())
     }
 
     /// Charges the scope for `amount`, which was already taken from `pool`. Fails if the scope would exceed its fair
@@ -194,13 +185,13 @@ pub struct Reservation {
     pool: Arc<Pool>,
     scope_in_flight: Option<Arc<ScopeInFlight>>,
     amount: usize,
-    precedence: Option<Arc<Precedence>>,
+    turns: Turns,
 }
 
 impl Reservation {
     /// Creates an empty reservation. Later additions are charged to `scope_in_flight`, if given.
     pub fn new(pool: &Arc<Pool>, scope_in_flight: Option<Arc<ScopeInFlight>>) -> Self {
-        Self { pool: pool.clone(), scope_in_flight, amount: 0, precedence: None }
+        Self { pool: pool.clone(), scope_in_flight, amount: 0, turns: Turns::default() }
     }
 
     /// Reserves `amount` more.
@@ -235,11 +226,19 @@ impl Reservation {
         let (resource, own_bytes, scope) = (self.pool.resource, self.amount, self.scope_in_flight.as_deref());
         let (scope_bytes, all_scope_bytes) =
             scope.map_or((own_bytes, own_bytes), |it| (it.held(resource), it.memory_bytes()));
-        let claim = Claim { resource, own_bytes, scope_bytes, all_scope_bytes, node_bytes: self.pool.taken() };
-        budget.take(bytes, &claim, || {
-            self.precedence = scope.and_then(ScopeInFlight::take_precedence);
-            self.precedence.is_some() || scope.is_none()
-        })
+        let (work_bytes, precedence) =
+            (scope.map_or(0, |it| it.held(Resource::WorkBytes)), scope.map(|it| &it.precedence));
+        let claim = Claim {
+            resource,
+            growth_bytes: bytes,
+            own_bytes,
+            scope_bytes,
+            work_bytes,
+            all_scope_bytes,
+            node_bytes: self.pool.taken(),
+            precedence,
+        };
+        budget.take(&claim, &mut self.turns)
     }
 
     /// Grows the reservation to `bytes` in total. It never shrinks.
@@ -318,6 +317,11 @@ impl Held {
             return Ok(());
         }
         self.0.get_or_insert_with(|| Reservation::new(pool, scope.cloned())).resize(bytes)
+    }
+
+    /// Lowers the reserved size to at most `bytes`.
+    pub fn shrink_to(&mut self, bytes: usize) {
+        self.0.iter_mut().for_each(|reservation| reservation.release(reservation.amount.saturating_sub(bytes)));
     }
 
     /// The reserved size.

@@ -24,6 +24,7 @@ use state::{
     outcome::{Accepted, Done, Outcome, Rejection, WriteOutcome, WritesOutcome},
     space::Space,
 };
+use storage::Engine;
 use tokio::time::Instant;
 
 use super::{
@@ -37,6 +38,9 @@ use super::{
 /// The longest time that one step of eviction is expected to take.
 const STEP_TIME_MAX: Duration = Duration::from_millis(50);
 
+/// A key or a member's name becomes the key of a row, which applying, checkpoints and compaction copy. That matters from this size on.
+const LONG_NAME_BYTES: usize = 256 << 10;
+const NAME_COPIES: usize = 3;
 /// A flush of up to this many keys and bytes removes their rows at once.
 const SMALL_FLUSH_KEYS: u64 = 256;
 const SMALL_FLUSH_BYTES: u64 = 1 << 20;
@@ -340,7 +344,14 @@ impl Admitted<'_> {
             )));
         } else if bytes > SMALL_HELD_BYTES {
             let copies = usize::from(self.cache.is_none()) + if self.service.values.is_alone() { 1 } else { 3 };
-            held.resize(&self.service.in_flight.commit_bytes, self.in_flight, copies * bytes)?;
+            let in_flight = &self.service.in_flight;
+            let name_bytes = if bytes > LONG_NAME_BYTES { longest_name(command) } else { 0 };
+            // The checkpoint and compaction of the name before this one may still be to come.
+            let earlier_bytes = name_bytes.min(self.service.values.engine().memory_bytes() as usize);
+            let wanted_bytes = copies * bytes + NAME_COPIES * (name_bytes + earlier_bytes);
+            // The request holds its arguments and its command meanwhile.
+            let idle_bytes = in_flight.budget.as_ref().map_or(0, |budget| budget.sizes.lone_request_bytes(2 * bytes));
+            held.resize(&in_flight.commit_bytes, self.in_flight, wanted_bytes.min(idle_bytes).max(copies * bytes))?;
         }
         Ok(held)
     }
@@ -397,6 +408,17 @@ impl Admitted<'_> {
             rejection => Error::Refused { rejection, store, revision: Some(revision) },
         }
     }
+}
+
+/// The length of the command's longest key or name of a member.
+fn longest_name(command: &Command) -> usize {
+    let longest = |write: &Write| match write {
+        Write::Edit { edit, key, .. } => {
+            fair::paced(edit.changes()).map(|(name, _)| name.len()).fold(key.as_bytes().len(), usize::max)
+        }
+        other => other.key().as_bytes().len(),
+    };
+    command.writes().and_then(|command| fair::paced(&*command.writes).map(longest).max()).unwrap_or(0)
 }
 
 /// Whether no write was applied because more keys must be removed first than one step removes.

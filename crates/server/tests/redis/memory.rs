@@ -1,6 +1,6 @@
 //! Nodes with the smallest budgets, whose Cache is full.
 
-use std::thread;
+use std::{path::Path, process::Command, thread};
 
 use serde_json::{Value, json};
 use tempfile::tempdir;
@@ -68,6 +68,35 @@ fn eight_clients_use_the_largest_value_beside_a_full_cache() {
 
     server.kill();
     check_peak(Server::start_with(dir.path(), &[], &[("INSIDB_MEMORY", "128MiB")]).pid(), 128);
+}
+
+#[test]
+fn large_replies_and_an_export_work_beside_a_full_cache() {
+    let dir = tempdir().unwrap();
+    let server = Server::start_with(dir.path(), &[], &[("INSIDB_MEMORY", "128MiB")]);
+    let key = server.create_key("tenant");
+    assert_eq!(set_limits(&server, &key, &limits("refuse")).status, 200);
+    let mut redis = Redis::login(&server, &key);
+    redis.ask(&["SELECT", "1"]);
+    (0..).find(|number| redis.ask(&["SET", &format!("{number}"), &"v".repeat(200_000)]) != "OK");
+    redis.ask(&["SELECT", "0"]);
+
+    // Its JSON is six times as long.
+    assert_eq!(redis.ask(&["SET", "zeros", &"\0".repeat(2 << 20)]), "OK");
+    for name in ["a", "b", "c", "d", "e", "f"] {
+        assert_eq!(redis.ask(&["RPUSH", name, &name.repeat(2 << 20)]), "1");
+        assert_eq!(redis.ask(&["HSET", "hash", name, &name.repeat(2 << 20)]), "1");
+    }
+    let reply = redis.ask(&["HGETALL", "hash"]);
+    assert!(reply.len() > 12 << 20, "{reply:.200}");
+    let mut insic = Command::new(Path::new(env!("CARGO_BIN_EXE_insid")).with_file_name("insic"));
+    let export = insic
+        .args(["--url", &format!("http://{}", server.public), "export"])
+        .env("INSIDB_API_KEY", &key)
+        .output()
+        .unwrap();
+    assert!(export.status.success() && export.stdout.len() > 36 << 20, "{}", String::from_utf8_lossy(&export.stderr));
+    check_peak(server.pid(), 128);
 }
 
 #[test]

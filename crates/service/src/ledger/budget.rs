@@ -6,12 +6,14 @@
 //! | a reservation of | may grow |
 //! | --- | --- |
 //! | a tenant that holds almost nothing | always |
-//! | a tenant that holds little, or the only large request | up to the *hard* limit |
+//! | a tenant that holds little | up to the *hard* limit |
+//! | the only large request | nearly as far, so that checkpoints and compaction have room for its values |
 //! | a running command or a commit | up to the *soft* limit |
 //! | input or replies, which a client can keep | while several times its tenant's bytes stay free below the soft limit |
 //!
 //! No wait for memory deadlocks. A command or a commit that is refused frees all it has, and runs again. Only input waits while it holds
-//! memory, and that leaves most of the pool free. One connection of each tenant has *precedence*: its input may grow whatever the others hold.
+//! memory, and that leaves most of the pool free. One connection of each tenant has *precedence*: its input may grow whatever the tenant's other
+//! connections hold. If several of those wait for more, the one with the node's precedence counts as the only large request.
 
 use std::sync::{
     Arc,
@@ -20,13 +22,14 @@ use std::sync::{
 
 use consensus::env::Env;
 
+use super::precedence::{Precedence, Turns};
 use crate::resource::Resource;
 
 /// A tenant may always hold this much, and a request's body may always have a sixteenth of it.
 const GUARANTEED_BYTES: usize = 64 << 10;
 /// A tenant that holds no more than this is quiet.
 const QUIET_BYTES: usize = 1 << 20;
-/// Input is copied about so many times until it is stored.
+/// Input is usually copied so many times until it is stored, and at most twice as often.
 const COPIES: usize = 4;
 /// The resident memory is read again after reservations have grown by this much.
 const UNSAMPLED_BYTES_MAX: usize = 512 << 10;
@@ -51,6 +54,16 @@ impl Sizes {
     fn hard_bytes(self) -> usize {
         self.total_bytes / 32 * 31
     }
+
+    /// What the only large request can count on beside a full Cache, if it holds so much already.
+    pub(crate) fn lone_request_bytes(self, held_bytes: usize) -> usize {
+        self.request_bytes.saturating_sub(held_bytes.saturating_sub((self.lone_bytes() - self.soft_bytes()) / 3))
+    }
+
+    /// The limit for the only large request.
+    fn lone_bytes(self) -> usize {
+        self.total_bytes / 32 * 30
+    }
 }
 
 /// The memory of one node.
@@ -66,31 +79,51 @@ pub struct Budget {
     commit_bytes: AtomicUsize,
     reserved_bytes: AtomicUsize,
     has_refused: AtomicBool,
+    precedence: Precedence,
 }
 
 /// A reservation that wants to grow. All sizes include the growth.
-pub(super) struct Claim {
+pub(super) struct Claim<'a> {
     pub(super) resource: Resource,
+    pub(super) growth_bytes: usize,
     pub(super) own_bytes: usize,
-    /// What its tenant holds of the resource, and of all memory.
+    /// What its tenant holds of the resource, for computing, and of all memory.
     pub(super) scope_bytes: usize,
+    pub(super) work_bytes: usize,
     pub(super) all_scope_bytes: usize,
     /// What all tenants hold of the resource.
     pub(super) node_bytes: usize,
+    /// That of its tenant, if it has one.
+    pub(super) precedence: Option<&'a Precedence>,
 }
 
 impl Budget {
     /// A budget from which nothing is reserved.
     pub fn new(sizes: Sizes, env: Arc<dyn Env>) -> Self {
-        let (resident_bytes, unsampled_bytes, cache_bytes, commit_bytes, reserved_bytes, has_refused) =
+        let (resident_bytes, unsampled_bytes, cache_bytes, commit_bytes, reserved_bytes, has_refused, precedence) =
             Default::default();
-        Self { sizes, env, resident_bytes, unsampled_bytes, cache_bytes, commit_bytes, reserved_bytes, has_refused }
+        Self {
+            sizes,
+            env,
+            resident_bytes,
+            unsampled_bytes,
+            cache_bytes,
+            commit_bytes,
+            reserved_bytes,
+            has_refused,
+            precedence,
+        }
     }
 
     /// The memory in use, as of the last sample.
     pub fn used_bytes(&self) -> usize {
+        self.used_bytes_without(0)
+    }
+
+    /// The same, if the reservations count so many bytes twice.
+    fn used_bytes_without(&self, twice_bytes: usize) -> usize {
         let counted_bytes = self.sizes.base_bytes + self.cache_bytes.load(Relaxed) + self.reserved_bytes.load(Relaxed);
-        counted_bytes.max(self.resident_bytes.load(Relaxed))
+        counted_bytes.saturating_sub(twice_bytes).max(self.resident_bytes.load(Relaxed))
     }
 
     /// Whether ordinary requests get no more memory.
@@ -127,15 +160,16 @@ impl Budget {
         self.sizes.soft_bytes().saturating_sub(base_bytes + self.cache_bytes.load(Relaxed)).max(request_bytes)
     }
 
-    /// Counts `bytes` more for a reservation, and returns whether it may keep them. Otherwise the caller gives them back.
-    pub(super) fn take(&self, bytes: usize, claim: &Claim, mut has_precedence: impl FnMut() -> bool) -> bool {
+    /// Counts the growth of a reservation, and returns whether it may keep that. Otherwise the caller gives it back.
+    pub(super) fn take(&self, claim: &Claim<'_>, turns: &mut Turns) -> bool {
+        let bytes = claim.growth_bytes;
         self.counter(claim.resource).fetch_add(bytes, Relaxed);
         let is_fresh = self.unsampled_bytes.fetch_add(bytes, Relaxed) + bytes < UNSAMPLED_BYTES_MAX;
-        if is_fresh && self.admits(claim, || false) {
+        if is_fresh && self.admits(claim, None) {
             return true;
         }
         self.sample();
-        let is_admitted = self.admits(claim, &mut has_precedence);
+        let is_admitted = self.admits(claim, Some(turns));
         self.has_refused.fetch_or(!is_admitted, Relaxed);
         is_admitted
     }
@@ -148,22 +182,47 @@ impl Budget {
         if resource == Resource::CommitBytes { &self.commit_bytes } else { &self.reserved_bytes }
     }
 
-    fn admits(&self, claim: &Claim, has_precedence: impl FnOnce() -> bool) -> bool {
-        let &Claim { resource, own_bytes, scope_bytes, all_scope_bytes, node_bytes } = claim;
-        let (used_bytes, soft, hard) = (self.used_bytes(), self.sizes.soft_bytes(), self.sizes.hard_bytes());
+    fn admits(&self, claim: &Claim<'_>, turns: Option<&mut Turns>) -> bool {
+        let &Claim {
+            resource,
+            growth_bytes,
+            own_bytes,
+            scope_bytes,
+            work_bytes,
+            all_scope_bytes,
+            node_bytes,
+            precedence,
+        } = claim;
+        // A new reply is still part of what its command has allocated.
+        let used_bytes =
+            self.used_bytes_without(if resource == Resource::AnswerBytes { growth_bytes.min(work_bytes) } else { 0 });
+        let (soft, lone, hard) = (self.sizes.soft_bytes(), self.sizes.lone_bytes(), self.sizes.hard_bytes());
         if all_scope_bytes <= GUARANTEED_BYTES || (all_scope_bytes <= QUIET_BYTES && used_bytes <= hard) {
             return true;
         }
         // A commit allocates on other threads, and later.
         let leaves = |bytes: usize, limit: usize| used_bytes + self.commit_bytes.load(Relaxed) + bytes <= limit;
-        let limit_for = |bytes: usize| if node_bytes <= bytes + QUIET_BYTES { hard } else { soft };
+        let limit_for = |bytes: usize| if node_bytes <= bytes + QUIET_BYTES { lone } else { soft };
+        // Input is held while its command waits for memory. So beside other input, it must leave enough for both to finish.
+        let fits_beside = |others_bytes: usize| {
+            let most_bytes = (2 * COPIES * own_bytes).min(self.sizes.request_bytes);
+            others_bytes <= QUIET_BYTES || leaves(most_bytes + COPIES * others_bytes.min(own_bytes), lone)
+        };
         match resource {
             Resource::WorkBytes | Resource::CommitBytes => leaves(0, limit_for(own_bytes)),
-            _ if leaves(COPIES * scope_bytes, soft) => true,
+            _ if leaves(COPIES * scope_bytes, soft)
+                && (resource != Resource::BodyBytes || fits_beside(node_bytes.saturating_sub(own_bytes))) =>
+            {
+                true
+            }
             Resource::BodyBytes if own_bytes <= GUARANTEED_BYTES / 16 => true,
             Resource::BodyBytes => {
-                leaves((COPIES * own_bytes).min(self.sizes.request_bytes / 2), limit_for(scope_bytes))
-                    && has_precedence()
+                let needed_bytes = (COPIES * own_bytes).min(self.sizes.request_bytes / 2);
+                let fits =
+                    leaves(needed_bytes, limit_for(scope_bytes)) && fits_beside(node_bytes.saturating_sub(scope_bytes));
+                let may_finish = scope_bytes > growth_bytes + QUIET_BYTES && leaves(needed_bytes, lone);
+                let Some([in_scope, in_node]) = turns.filter(|_| fits || may_finish) else { return false };
+                precedence.is_none_or(|it| it.take(in_scope)) && (fits || self.precedence.take(in_node))
             }
             // A reply over HTTP is held in two forms.
             _ => scope_bytes <= 2 * own_bytes + QUIET_BYTES && leaves(0, limit_for(scope_bytes)),
