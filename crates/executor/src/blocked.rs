@@ -144,7 +144,9 @@ impl<'a> Blocked<'a> {
     /// If the leader cannot be reached.
     pub async fn confirm_leader(&self) -> Result<(), Error> {
         let (service, deadline) = (&self.executor.service, Instant::now() + CONFIRM_TIME_MAX);
-        if self.is_idle && Box::pin(service.reader(self.store, Consistency::Linearizable, deadline)).await.is_err() {
+        if self.is_idle
+            && Box::pin(service.reader(self.store, self.scope, Consistency::Linearizable, deadline)).await.is_err()
+        {
             return Err(service::Error::NoLeader.into());
         }
         Ok(())

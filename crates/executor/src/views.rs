@@ -60,7 +60,7 @@ impl Executor {
         scope: ScopeId,
         deadline: Instant,
     ) -> Result<Box<dyn StoreReader>, Error> {
-        Ok(match self.service.scope_reader(store, Some(scope), Consistency::Linearizable, deadline).await? {
+        Ok(match self.service.reader(store, scope, Consistency::Linearizable, deadline).await? {
             AnyReader::Values(reader) => Box::new(reader),
             AnyReader::Cache(reader) => Box::new(reader),
         })

@@ -90,7 +90,7 @@ impl Subscriptions {
         deadline: Instant,
     ) -> Result<(), Error> {
         let view = async |store| {
-            let reader = service.reader(store, Consistency::Linearizable, deadline).await?;
+            let reader = service.reader(store, self.scope(), Consistency::Linearizable, deadline).await?;
             let applied = match &reader {
                 AnyReader::Values(reader) => reader.applied()?,
                 AnyReader::Cache(reader) => reader.applied()?,

@@ -12,7 +12,7 @@ use service::{
     Consistency, Service,
     findings::{Findings, OpenPorts},
 };
-use state::ids::{NodeId, Store};
+use state::ids::{NodeId, ScopeId, Store};
 use timing::{DOWN_AFTER, REQUEST_TIME_MAX};
 use tokio::time::{Instant, sleep};
 
@@ -187,7 +187,7 @@ impl Roster {
     pub(crate) async fn confirmed_view(&self) -> View {
         let deadline = Instant::now() + REQUEST_TIME_MAX;
         // A read can also fail while the leader lives, so the view decides.
-        drop(self.service.reader(Store::Values, Consistency::Linearizable, deadline).await);
+        drop(self.service.reader(Store::Values, ScopeId::NOBODY, Consistency::Linearizable, deadline).await);
         self.view()
     }
 }

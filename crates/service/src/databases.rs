@@ -53,7 +53,7 @@ impl Service {
         deadline: Instant,
     ) -> Result<Option<Unchanged>, Error> {
         for database in numbers.iter().filter_map(|number| entity.databases.select(number)) {
-            let reader = self.reader(database.store(), Consistency::Linearizable, deadline).await?;
+            let reader = self.reader(database.store(), entity.scope, Consistency::Linearizable, deadline).await?;
             let keys = reader.usage_in(entity.scope, database.space())?.keys;
             if keys > 0 {
                 return Ok(Some(Unchanged::NotEmpty(database.number(), keys)));

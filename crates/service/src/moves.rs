@@ -130,7 +130,8 @@ impl Service {
         while let Outcome::Done(Done::Expired { done: false, .. }) =
             self.values.submit(expire.clone(), deadline).await?
         {}
-        let revision = self.reader(Store::Cache, Consistency::Linearizable, deadline).await?.usage(scope)?.revision;
+        let revision =
+            self.reader(Store::Cache, scope, Consistency::Linearizable, deadline).await?.usage(scope)?.revision;
         Ok(self.feed(Store::Cache).ok_or(Error::NoLeader)?.revision(revision))
     }
 

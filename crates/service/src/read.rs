@@ -135,16 +135,11 @@ fn visit_keys<V: View>(
 
 impl Service {
     /// A consistent view of a store. A linearizable read waits at most until `deadline`, and not at all on a node that has
-    /// lost touch with the store.
-    pub async fn reader(&self, store: Store, consistency: Consistency, deadline: Instant) -> Result<AnyReader, Error> {
-        self.scope_reader(store, None, consistency, deadline).await
-    }
-
-    /// As [`Service::reader`]. With a scope, the view is valid only for that scope, and waits for no long write of another.
-    pub async fn scope_reader(
+    /// lost touch with the store. The view is valid only for `scope`, and waits for no long write of another.
+    pub async fn reader(
         &self,
         store: Store,
-        scope: Option<ScopeId>,
+        scope: ScopeId,
         consistency: Consistency,
         deadline: Instant,
     ) -> Result<AnyReader, Error> {
@@ -153,7 +148,7 @@ impl Service {
         }
         match (store, consistency) {
             (Store::Values, Consistency::Linearizable) => {
-                Ok(AnyReader::Values(self.values().read_scope(scope, deadline).await?))
+                Ok(AnyReader::Values(self.values().read_scope(Some(scope), deadline).await?))
             }
             (Store::Values, Consistency::Stale) => {
                 self.callers.check_lease()?;
@@ -162,7 +157,7 @@ impl Service {
             (Store::Cache, consistency) => {
                 let cache = self.cache().ok_or(Error::NoLeader)?;
                 let reader = match consistency {
-                    Consistency::Linearizable => cache.group.read_scope(scope, deadline).await?,
+                    Consistency::Linearizable => cache.group.read_scope(Some(scope), deadline).await?,
                     Consistency::Stale => {
                         self.callers.check_lease()?;
                         cache.group.local()
@@ -192,14 +187,14 @@ impl Service {
 
     /// The API key that `which` names.
     pub async fn entity(&self, which: &KeyRef, deadline: Instant) -> Result<Entity, Error> {
-        self.values().read(deadline).await?.entity(which)?.ok_or(Error::ApiKeyNotFound)
+        self.values().read_scope(Some(ScopeId::NOBODY), deadline).await?.entity(which)?.ok_or(Error::ApiKeyNotFound)
     }
 
     /// Linearizable readers of both stores.
-    pub async fn both(&self, deadline: Instant) -> Result<BothStores, Error> {
+    pub async fn both(&self, scope: Option<ScopeId>, deadline: Instant) -> Result<BothStores, Error> {
         let cache = self.cache().ok_or(Error::NoLeader)?;
-        let values = self.values().read(deadline).await?;
-        let cache = cache.group.read(deadline).await?;
+        let values = self.values().read_scope(scope, deadline).await?;
+        let cache = cache.group.read_scope(scope, deadline).await?;
         Ok(BothStores { values, cache })
     }
 }

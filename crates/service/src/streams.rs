@@ -172,12 +172,16 @@ impl Service {
         let (feed, history, reader) = match store {
             Store::Values => {
                 let history = peers.watch(&self.values, scope).await?;
-                (self.values.feed().clone(), history, AnyReader::Values(self.values.read(deadline).await?))
+                (
+                    self.values.feed().clone(),
+                    history,
+                    AnyReader::Values(self.values.read_scope(Some(scope), deadline).await?),
+                )
             }
             Store::Cache => {
                 let group = &self.cache().ok_or(Error::NoLeader)?.group;
                 let history = peers.watch(group, scope).await?;
-                (group.feed().clone(), history, AnyReader::Cache(group.read(deadline).await?))
+                (group.feed().clone(), history, AnyReader::Cache(group.read_scope(Some(scope), deadline).await?))
             }
         };
         let revision = feed.revision(reader.usage(scope)?.revision);

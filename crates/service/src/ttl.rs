@@ -50,7 +50,7 @@ impl Service {
             return Err(Error::KeyNotFound);
         }
         self.log_time(store, scope, slot, deadline).await?;
-        let reader = self.reader(store, consistency, deadline).await?;
+        let reader = self.reader(store, scope, consistency, deadline).await?;
         let time_ms = reader.time_ms()?;
         let stored = reader.get(scope, key)?.filter(|stored| !stored.has_expired(time_ms));
         let stored = stored.ok_or(Error::KeyNotFound)?;

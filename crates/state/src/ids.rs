@@ -13,6 +13,9 @@ impl ScopeId {
     /// The root key's scope: the nil UUID, which no random UUID can equal. It always exists and has no quota.
     pub const ROOT: Self = Self(Uuid::nil());
 
+    /// A scope that nobody has. A read of it waits for no tenant's long write.
+    pub const NOBODY: Self = Self(Uuid::max());
+
     /// The byte and the bit that mark a [twin](crate::restore). It is the highest bit of a UUID's version, and a scope's is 4 or 0.
     const TWIN: (usize, u8) = (6, 0x80);
 

@@ -255,7 +255,7 @@ impl Clients {
 
     fn send(&mut self, now: u64, to: Place, key: &str, call: (Method, &str, Option<Value>), pending: Pending) -> u64 {
         let (method, below, body) = call;
-        let is_private = below.starts_with("/admin") || below == path::READYZ;
+        let is_private = below.starts_with("/admin") || below.starts_with(path::READYZ);
         let body = body.map(|body| body.to_string()).unwrap_or_default();
         let request = Request::builder()
             .method(method)

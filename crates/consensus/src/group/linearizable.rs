@@ -65,7 +65,7 @@ impl<E: Engine> Group<E> {
             return None;
         }
         // Leases are renewed during a tenant's long entry too. It is this leader's own, and so not acknowledged before it is applied here.
-        let reader = self.read_scope(Some(ScopeId::ROOT), deadline).await.ok()?;
+        let reader = self.read_scope(Some(ScopeId::NOBODY), deadline).await.ok()?;
         // The index must be the reader's: a write is acknowledged before the status counts it.
         let applied = reader.applied().ok()?.point().index;
         let after = self.status();

@@ -31,7 +31,7 @@ const LEVEL_WAIT_MAX: Duration = Duration::from_millis(500);
 
 /// `GET /limits`.
 pub(crate) async fn limits(call: KnownCall<'_>) -> Result<Response, Error> {
-    let both = call.call.app.service.both(call.call.deadline()).await?;
+    let both = call.call.app.service.both(Some(call.known.scope()), call.call.deadline()).await?;
     let hidden = response::Usage { bytes_on_disk: 0, bytes_in_memory: 0 };
     let usage = if call.sees_figures() { both.usage(call.known.scope())? } else { hidden };
     let entity = &call.known.caller.entity;

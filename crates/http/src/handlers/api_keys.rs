@@ -105,7 +105,7 @@ pub(crate) async fn admin_expiry(mut call: KnownCall<'_>) -> Result<Response, Er
 pub(crate) async fn admin_entity(mut call: KnownCall<'_>) -> Result<Response, Error> {
     let which: request::WhichKey = call.call.json().await?;
     let subject = subject(call.call.app, call.call.deadline(), which.key, which.key_uuid, ROOT_API_KEY_NAMES).await?;
-    let both = call.call.app.service.both(call.call.deadline()).await?;
+    let both = call.call.app.service.both(None, call.call.deadline()).await?;
     Ok(json(&OneEntity::new(described(&call, &both, subject)?)))
 }
 
@@ -115,7 +115,7 @@ pub(crate) async fn admin_entities(mut call: KnownCall<'_>) -> Result<Response, 
     let limit = limit.unwrap_or(bounds::PAGE_KEYS_DEFAULT.into());
     let limit = u32::try_from(limit).ok().filter(|limit| (1..=bounds::PAGE_KEYS_MAX).contains(limit));
     let limit = limit.ok_or_else(|| Error::invalid(format!("Field `limit` must be 1 to {}", bounds::PAGE_KEYS_MAX)))?;
-    let both = call.call.app.service.both(call.call.deadline()).await?;
+    let both = call.call.app.service.both(None, call.call.deadline()).await?;
     let entities = both.values.entities(offset, limit)?;
     let entities = entities.into_iter().map(|entity| describe(&both, entity)).collect::<Result<_, _>>()?;
     Ok(json(&Entities::new(entities)))
@@ -124,7 +124,7 @@ pub(crate) async fn admin_entities(mut call: KnownCall<'_>) -> Result<Response, 
 /// `POST /admin/insight/entity_by_alias`.
 pub(crate) async fn admin_entity_by_alias(mut call: KnownCall<'_>) -> Result<Response, Error> {
     let request::Alias { alias } = call.call.json().await?;
-    let both = call.call.app.service.both(call.call.deadline()).await?;
+    let both = call.call.app.service.both(None, call.call.deadline()).await?;
     let entity = both.values.entity_by_alias(&id_or_hash(&alias))?.ok_or(Error::AliasNotFound)?;
     Ok(json(&OneEntity::new(describe(&both, entity)?)))
 }

@@ -26,7 +26,7 @@ pub(crate) async fn clear(mut call: KnownCall<'_>, store: Store) -> Result<Respo
     }
     let up_to_revision = agree("up_to_revision", call.call.query()?.number("up_to_revision")?, body.up_to_revision)?;
     let app = call.call.app;
-    let reader = app.service.reader(store, Consistency::Linearizable, call.call.deadline()).await?;
+    let reader = app.service.reader(store, call.known.scope(), Consistency::Linearizable, call.call.deadline()).await?;
     call.renew_caller()?;
     permit(call.known.caller.rights.may_write(&prefix))?;
     app.service.log_delete(&call.known, *call.call.client, Delete::Clear, store);

@@ -61,8 +61,7 @@ async fn respond_page(
         return Err(Error::invalid("With `delimiter`, page by `after` instead of `offset`"));
     }
     let staleness = staleness(&call, store, consistency)?;
-    let reader =
-        call.call.app.service.scope_reader(store, Some(call.known.scope()), consistency, call.call.deadline()).await?;
+    let reader = call.call.app.service.reader(store, call.known.scope(), consistency, call.call.deadline()).await?;
     call.renew_caller()?;
     call.permit_read(page.prefix())?;
     let mut response = match shape {

@@ -120,8 +120,7 @@ impl Found {
 
 async fn find(call: &mut KnownCall<'_>, store: Store, consistency: Consistency, key: &Key) -> Result<Found, Error> {
     let staleness = staleness(call, store, consistency)?;
-    let reader =
-        call.call.app.service.scope_reader(store, Some(call.known.scope()), consistency, call.call.deadline()).await?;
+    let reader = call.call.app.service.reader(store, call.known.scope(), consistency, call.call.deadline()).await?;
     // The caller is checked after the view was taken, so it cannot see anything that was written after its API key was deleted.
     call.renew_caller()?;
     call.permit_read(key.as_bytes())?;

@@ -89,7 +89,7 @@ pub(super) fn refusal(unchanged: Unchanged) -> Error {
 pub(crate) async fn admin_get(mut call: KnownCall<'_>) -> Result<Response, Error> {
     let which: request::WhichKey = call.call.json().await?;
     let subject = subject(call.call.app, call.call.deadline(), which.key, which.key_uuid, API_KEY_NAMES).await?;
-    let both = call.call.app.service.both(call.call.deadline()).await?;
+    let both = call.call.app.service.both(None, call.call.deadline()).await?;
     Ok(json(&described(&call, &both, subject)?.usage))
 }
 

@@ -157,7 +157,7 @@ async fn look_up(
     keys: &Arc<[Key]>,
 ) -> Result<Found, Error> {
     let app = call.call.app;
-    let reader = app.service.scope_reader(store, Some(call.known.scope()), consistency, call.call.deadline()).await?;
+    let reader = app.service.reader(store, call.known.scope(), consistency, call.call.deadline()).await?;
     call.renew_caller()?;
     keys.iter().try_for_each(|key| call.permit_read(key.as_bytes()))?;
     let (mut all, mut bytes, mut held) = (Vec::with_capacity(keys.len()), 0, Held::default());

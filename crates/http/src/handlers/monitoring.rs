@@ -7,7 +7,7 @@ use service::{
     Consistency,
     metrics::{HistoryGauges, Upkeep},
 };
-use state::ids::Store;
+use state::ids::{ScopeId, Store};
 use tokio::time::Instant;
 
 use crate::{
@@ -29,14 +29,16 @@ pub(crate) async fn live() -> Result<Response, Error> {
 
 /// `GET /readyz`.
 pub(crate) async fn ready(app: &App) -> Result<Response, Error> {
-    app.service.both(Instant::now() + READY_TIME_MAX).await?;
+    app.service.both(Some(ScopeId::NOBODY), Instant::now() + READY_TIME_MAX).await?;
     app.check_readiness()?;
     Ok(typed("ok", "text/plain; charset=utf-8"))
 }
 
 /// `GET /readyz/vs`.
 pub(crate) async fn values_ready(app: &App) -> Result<Response, Error> {
-    app.service.reader(Store::Values, Consistency::Linearizable, Instant::now() + READY_TIME_MAX).await?;
+    app.service
+        .reader(Store::Values, ScopeId::NOBODY, Consistency::Linearizable, Instant::now() + READY_TIME_MAX)
+        .await?;
     app.check_values_readiness()?;
     Ok(typed("ok", "text/plain; charset=utf-8"))
 }

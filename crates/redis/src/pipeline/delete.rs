@@ -159,8 +159,9 @@ impl Pipeline<'_> {
     /// Deletes the keys that exist now. They come from one view, so this ends however fast others write.
     async fn flush_in_steps(&mut self) -> Result<(), Error> {
         let (service, deadline) = (&self.redis.service, self.budget.deadline_with(delete_time(STEP_KEYS_MAX)));
-        let policy = Policy { deadline, ..self.policy() };
-        let mut view = |attempt: &Attempt| service.reader(policy.store, Consistency::Linearizable, attempt.deadline);
+        let (policy, scope) = (Policy { deadline, ..self.policy() }, self.session.caller()?.scope());
+        let mut view =
+            |attempt: &Attempt| service.reader(policy.store, scope, Consistency::Linearizable, attempt.deadline);
         let reader = self.submit(&mut view, policy).await?;
         let (mut start, mut has_begun) = (PageStart::Offset(0), false);
         loop {

@@ -6,7 +6,7 @@ use commands::{Abort, Command, Context, Done, Op, Transaction};
 use executor::{Attempt, Attempted, Error, Operation, deadlines};
 use resp::reply::Sink;
 use service::Consistency;
-use state::ids::Store;
+use state::ids::{ScopeId, Store};
 use tokio::time::Instant;
 
 use super::Pipeline;
@@ -93,9 +93,10 @@ impl Pipeline<'_> {
         // The replicas may be ahead of the views, and the next read must not be older.
         self.views.clear();
         let deadline = Instant::now() + CATCH_UP_TIME_MAX;
+        let scope = self.session.caller().map_or(ScopeId::NOBODY, |caller| caller.scope());
         for store in [Store::Values, Store::Cache] {
             // Without a leader the command reports what the node has.
-            drop(self.redis.service.reader(store, Consistency::Linearizable, deadline).await);
+            drop(self.redis.service.reader(store, scope, Consistency::Linearizable, deadline).await);
         }
         self.recorder.publish_traffic(&self.session);
     }

@@ -71,12 +71,11 @@ impl Pipeline<'_> {
     /// Waits until this node has the scripts that any node had acknowledged when the commands arrived.
     async fn await_scripts(&mut self) -> Result<(), Error> {
         if !self.has_all_scripts && self.redis.executor.shares_scripts() {
-            let (service, scope) = (&self.redis.service, Some(self.session.caller()?.scope()));
+            let (service, scope) = (&self.redis.service, self.session.caller()?.scope());
             let policy =
                 Policy { store: Store::Values, patience: self.patience_of(&[], Load::Script), ..self.policy() };
-            let mut view = |attempt: &Attempt| {
-                service.scope_reader(Store::Values, scope, Consistency::Linearizable, attempt.deadline)
-            };
+            let mut view =
+                |attempt: &Attempt| service.reader(Store::Values, scope, Consistency::Linearizable, attempt.deadline);
             self.submit(&mut view, policy).await?;
             self.has_all_scripts = true;
         }

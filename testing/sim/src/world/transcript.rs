@@ -95,6 +95,8 @@ enum Command {
     Clock(String, i64),
     /// Prints the names of the findings that a node reports.
     Doctor(String),
+    /// Prints the statuses of both readiness probes on each node.
+    Ready,
     /// Prints the nodes that lead the Value Store and the Cache.
     Leaders,
     /// Asks once for a node to lead both stores, and does not wait for the response.
@@ -250,6 +252,7 @@ impl goldenscript::Runner for Runner<'_> {
             Command::Syncs(ms) => self.world.set_sync_times((*ms, *ms)),
             Command::Clock(node, ms) => self.world.hosts[place(node)?].set_wall_clock(*ms),
             Command::Doctor(node) => return Ok(operator::findings(self.world, place(node)?)?),
+            Command::Ready => return Ok(operator::readiness(self.world)?),
             Command::Leaders => {
                 return Ok(operator::leaders(self.world).map(|it| it.map_or("none", |it| NODES[it])).join(", "));
             }

@@ -49,6 +49,15 @@ pub(super) fn findings(world: &mut World, place: Place) -> Result<String, Violat
     Ok(format!("findings: {:?}", BTreeSet::from_iter(names.filter(|name| !UNSIMULATED.contains(name)))))
 }
 
+pub(super) fn readiness(world: &mut World) -> Result<String, Violation> {
+    let mut statuses = Vec::new();
+    for (place, path) in (0..world.hosts.len()).flat_map(|place| [(place, path::READYZ), (place, path::READYZ_VS)]) {
+        let id = world.clients.administer(world.now_ns, place, (Method::GET, path, None));
+        statuses.push(world.answer(id, u64::MAX)?.map_or(0, |answer| answer.status));
+    }
+    Ok(format!("ready: {statuses:?}"))
+}
+
 pub(super) fn transfer(world: &mut World, to: Place) {
     let target = json!({"node": format!("{:016x}", world.hosts[to].node())});
     world.clients.administer(world.now_ns, to, (Method::POST, path::CLUSTER_TRANSFER, Some(target)));
