@@ -5,13 +5,14 @@
 //! second to record the time in the log. A new leader continues from that timestamp if no member has a better reading
 //! of the time.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use consensus::Group;
 use futures_util::future::join_all;
 use state::{
     command::{Command, Expire},
     ids::{ScopeId, Slot},
+    outcome::Done,
 };
 use storage::Engine;
 use tokio::time::Instant;
@@ -26,6 +27,10 @@ const ROUND_KEYS_MIN: u32 = 16;
 const ROUND_KEYS_MAX: u32 = 512;
 /// The minimum batch size of a step, however many scopes share the round.
 const KEYS_MIN: u32 = 4;
+/// A step deletes so many further keys for each write of its scope since the last round, up to a bound. So it overtakes the scope's
+/// writers, and delays other tenants only in proportion to those.
+const KEYS_PER_WRITE: u64 = 2;
+const FURTHER_KEYS_MAX: u32 = 16_384;
 /// The age of the newest log timestamp at which an empty step is proposed.
 const TIME_AGE_MAX_MS: u64 = 1_000;
 
@@ -35,6 +40,8 @@ pub(crate) struct Expiry {
     from: Option<Slot>,
     /// How long the last round took, or zero after a pause.
     round: Duration,
+    /// The revision of each scope in the last round, with its deleted keys added. Any further change is a write.
+    revisions: BTreeMap<ScopeId, u64>,
 }
 
 impl Job for Expiry {
@@ -44,9 +51,14 @@ impl Job for Expiry {
     async fn step<E: Engine>(&mut self, group: &Group<E>) -> anyhow::Result<bool> {
         let (began, now_ms, round_keys) = (Instant::now(), group.now_ms(), keys_after(std::mem::take(&mut self.round)));
         // Drop the read view before proposing. While it is open, the steps must copy the pages that they change.
+        let mut former = std::mem::take(&mut self.revisions);
         let (due, applied) = {
             let reader = group.local();
-            (reader.expiries_due(self.from.unwrap_or(Slot::FIRST), now_ms)?, reader.applied()?)
+            let due = reader.expiries_due(self.from.unwrap_or(Slot::FIRST), now_ms)?;
+            for (scope, _) in &due.scopes {
+                self.revisions.insert(*scope, reader.usage(scope.owner())?.revision);
+            }
+            (due, reader.applied()?)
         };
         // Entries that are not applied yet have later timestamps, so their keys cannot expire before this slot.
         let present = Slot::of(applied.time_unix_ms);
@@ -60,8 +72,15 @@ impl Job for Expiry {
             return Ok(false);
         };
         // Step all scopes concurrently, so that none waits for another's backlog. The steps may share a log entry.
-        let steps = join_all(due.scopes.into_iter().map(|due| expire(due, share.max(KEYS_MIN)))).await;
-        steps.into_iter().try_for_each(|done| done.map(drop))?;
+        let steps = due.scopes.iter().map(|due @ (scope, _)| {
+            let writes = former.remove(scope).map_or(0, |revision| self.revisions[scope].saturating_sub(revision));
+            expire(*due, share.max(KEYS_MIN) + further_keys(writes))
+        });
+        for ((scope, _), done) in due.scopes.iter().zip(join_all(steps).await) {
+            if let Done::Expired { keys, .. } = done? {
+                self.revisions.entry(*scope).and_modify(|revision| *revision += u64::from(keys));
+            }
+        }
         self.round = began.elapsed();
         Ok(true)
     }
@@ -72,6 +91,10 @@ impl Job for Expiry {
 fn keys_after(round: Duration) -> u32 {
     let keys = u32::try_from(round.saturating_mul(KEYS_PER_S).as_secs()).unwrap_or(u32::MAX);
     keys.clamp(ROUND_KEYS_MIN, ROUND_KEYS_MAX)
+}
+
+fn further_keys(writes: u64) -> u32 {
+    writes.saturating_mul(KEYS_PER_WRITE).min(FURTHER_KEYS_MAX.into()) as u32
 }
 
 #[cfg(test)]
