@@ -31,6 +31,9 @@ mod digest;
 
 /// Changes wait while this many large collections are incomplete, which bounds the size of a [`Progress`].
 const BACKLOG_MAX: usize = 4;
+/// Long strings may take this many times the bytes of the other changes. Otherwise one long string that keeps changing would end
+/// each chunk, and the copy would never be current.
+const STRINGS_FACTOR: usize = 10;
 /// Hashing is this many times cheaper than sending.
 const DIGEST_FACTOR: usize = 4;
 
@@ -110,6 +113,7 @@ struct Packer<'a, V> {
 impl<V: View> Packer<'_, V> {
     fn pack_changes<'c>(&mut self, changes: impl Iterator<Item = &'c Change>) -> Result<(), Fault> {
         let mut sent_whole = BTreeSet::new();
+        let (long_bytes, mut string_bytes_left) = (self.bytes_left / STRINGS_FACTOR, STRINGS_FACTOR * self.bytes_left);
         for change in changes {
             if self.bytes_left == 0 || self.progress.backlog.len() >= BACKLOG_MAX {
                 break;
@@ -126,7 +130,13 @@ impl<V: View> Packer<'_, V> {
                             break;
                         }
                     }
+                    // The string's last change sends it.
+                    _ if stored.is_some_and(|it| !it.is_collection && it.revision > change.revision) => {}
                     _ => {
+                        let bytes = stored.map_or(0, value_bytes);
+                        if (long_bytes..=string_bytes_left).contains(&bytes) {
+                            (string_bytes_left, self.bytes_left) = (string_bytes_left - bytes, self.bytes_left + bytes);
+                        }
                         self.pack_whole(key, stored)?;
                         sent_whole.insert(key);
                     }
@@ -175,7 +185,7 @@ impl<V: View> Packer<'_, V> {
             let value = stored.with_value(self.view, self.scope, |value| Value::new(value, usize::MAX))?;
             Content::Value(value.expect("it has no bound"))
         };
-        self.spend(stored.body().map_or(stored.value.len(), |body| body.bytes as usize));
+        self.spend(value_bytes(stored));
         self.push(key, stored, content);
         Ok(())
     }
@@ -291,6 +301,10 @@ impl<V: View> Packer<'_, V> {
     fn spend(&mut self, bytes: usize) {
         self.bytes_left = self.bytes_left.saturating_sub(OVERHEAD_BYTES + bytes);
     }
+}
+
+fn value_bytes(stored: StoredValue<'_>) -> usize {
+    stored.body().map_or(stored.value.len(), |body| body.bytes as usize)
 }
 
 /// A collection whose members have rows.

@@ -359,6 +359,18 @@ fn a_copy_does_not_expire_while_the_source_may_extend_it() {
 }
 
 #[test]
+fn a_long_string_is_sent_once_however_often_it_has_changed() {
+    // A string of 15,000 bytes fits beside the other changes of the larger chunk.
+    for (bytes_max, chunks) in [(1_000, 2), (4_000, 1)] {
+        let mut pair = Pair::new();
+        pair.step(&Step::Carry(100_000, 9));
+        [Step::Set('a', 255, None), Step::Set('b', 1, None)].iter().cycle().take(20).for_each(|step| pair.step(step));
+        (0..chunks).for_each(|_| pair.step(&Step::Carry(bytes_max, usize::MAX)));
+        assert_eq!(pair.target.contents(), pair.source.contents());
+    }
+}
+
+#[test]
 fn a_copy_that_differs_is_refused() {
     let mut pair = Pair::new();
     [Step::Set('a', 1, None), Step::Set('b', 1, None), Step::Carry(1, 9), Step::Set('a', 2, None)]
