@@ -223,7 +223,10 @@ impl Response {
 
     /// The response to a request whose first step has failed outside a commit.
     pub(crate) fn failed(request: &Request, error: &Error) -> Self {
-        if request.progress.is_some_and(|progress| progress.records_reads || error.class() != Class::Refused) {
+        // An upgrade takes longer than any patience.
+        let is_final =
+            error.class() == Class::Refused || matches!(error, Error::Service(service::Error::UpgradeUnfinished(_)));
+        if request.progress.is_some_and(|progress| progress.records_reads || !is_final) {
             // A reply would have to be in a receipt. The client repeats the request, and learns the rest then.
             let other = if matches!(error, Error::Service(service::Error::DiskFull)) {
                 Failure::DiskFull
