@@ -53,7 +53,8 @@ impl<'a> Steps<'a> {
     pub fn new(executor: &'a Arc<Executor>, mut all: Request, patience: Patience, published: [u64; 2]) -> Self {
         // Messages alone go through the Cache's log, which waits for no disk, unless they need a receipt.
         let is_message = |step: &Step| matches!(step, Step::Single(Part::Publish(..)));
-        if all.progress.is_none() && patience == Patience::None && all.steps.iter().all(is_message) {
+        let needs_receipt = || patience != Patience::None && !executor.service.values().is_alone();
+        if all.progress.is_none() && all.steps.iter().all(is_message) && !needs_receipt() {
             all.store = Store::Cache;
         }
         let next = all.clone();
