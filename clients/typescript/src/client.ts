@@ -51,6 +51,8 @@ export interface Counts {
   processor_us?: number;
   /** The time spent waiting for a fair share of the processors. */
   waiting_us?: number;
+  /** The time that Redis commands spent waiting for the rate limit. */
+  rate_wait_us?: number;
 }
 
 /** The response of `GET /stats`. */

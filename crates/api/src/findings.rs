@@ -177,6 +177,9 @@ findings! {
     ValuesBeyondMemory "values_beyond_memory" Warning
         "Commands on these values can be refused."
         "Raise `memory` on the smallest node, or delete the values."
+    TenantSlowed "tenant_slowed" Warning
+        "Its application is slow, and may get no error."
+        "Raise its rate limit with `insic limits set NAME --rate-per-second N`."
 }
 
 impl Finding {

@@ -89,6 +89,11 @@ fn print(stats: &Stats, out: &mut Output) -> io::Result<()> {
         "REFUSED",
     ];
     out.table(header, stats.tenants.iter().map(|tenant| row(tenant, seconds)).collect())?;
+    for TenantStats { key_name, total, .. } in &stats.tenants {
+        if let Some(us) = total.rate_wait_us {
+            out.remark(&format!("{key_name:?} has waited {:.1} s for its rate limit", us as f64 / 1e6))?;
+        }
+    }
     let time = text::duration::show(Duration::from_secs(seconds));
     out.remark(&format!("the last {time}, counted by {nodes_answered} of {nodes} nodes"))
 }

@@ -235,7 +235,7 @@ impl<C: Client> Operation<C> for Steps<'_> {
             self.adjust(&response, attempt)?;
             if response.failure == Some(Failure::NeedsTime) {
                 client.send_replies().await;
-                attempt.renew();
+                attempt.begin_heavy_work();
             }
             return Ok(None);
         }

@@ -43,6 +43,8 @@ pub struct Policy {
     pub deadline: Instant,
     /// How much longer it waits.
     pub patience: Patience,
+    /// How much of its tenant's patience it has spent on its admission.
+    pub spent: Duration,
 }
 
 /// Whether a command waits beyond its deadline.
@@ -180,7 +182,7 @@ impl Attempt {
         let until = match policy.patience {
             Patience::None => policy.deadline,
             Patience::Outage | Patience::Pop(_) => Instant::now() + OUTAGE_TIME_MAX,
-            Patience::Tenant(patience) => policy.deadline.max(Instant::now() + patience),
+            Patience::Tenant(patience) => policy.deadline.max(Instant::now() + patience.saturating_sub(policy.spent)),
         };
         let (deadline, load, safeguard) = (policy.deadline, Load::Light, Safeguard::None);
         Self { deadline, policy, load, until, safeguard, is_repeat: false, is_in_doubt: false, outage: None }
@@ -228,9 +230,15 @@ impl Attempt {
     }
 
     /// Gives the next attempt the whole time of a request.
-    pub(crate) fn renew(&mut self) {
+    fn renew(&mut self) {
         self.policy.deadline = self.policy.deadline.max(Instant::now() + REQUEST_TIME_MAX);
         self.deadline = self.policy.deadline;
+    }
+
+    /// Gives heavy work its whole time, however long its admission took. With less it would be stopped, and that error is final.
+    pub(crate) fn begin_heavy_work(&mut self) {
+        self.until += std::mem::take(&mut self.policy.spent);
+        self.renew();
     }
 
     /// Moves the deadline by a time that must not count against it.

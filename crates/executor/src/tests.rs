@@ -298,7 +298,12 @@ async fn attempts_until_the_end(
     errors: &[fn() -> service::Error],
 ) -> (String, u128) {
     let began = Instant::now();
-    let mut attempt = Attempt::first(Policy { store: STORE, deadline: began + REQUEST_TIME_MAX, patience });
+    let mut attempt = Attempt::first(Policy {
+        store: STORE,
+        deadline: began + REQUEST_TIME_MAX,
+        patience,
+        spent: Default::default(),
+    });
     attempt.safeguard = safeguard;
     for error in errors.iter().chain(errors[errors.len() - 1..].iter().cycle()) {
         match attempt.after(error().into()) {

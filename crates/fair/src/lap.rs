@@ -7,6 +7,8 @@ use std::mem;
 pub struct Lap {
     /// Waiting for its tenant's share.
     pub waiting_ns: u64,
+    /// The part of that time in which it has waited for its tenant's rate limit.
+    pub rate_ns: u64,
     /// In its polls.
     pub running_ns: u64,
     /// Waiting for anything else.
@@ -54,7 +56,7 @@ impl Laps {
     /// Drops all that came before the running poll and its wait.
     #[inline]
     pub(crate) fn restart(&mut self) {
-        self.current = Lap { waiting_ns: mem::take(&mut self.turn_ns), running_ns: 0, idle_ns: 0 };
+        self.current = Lap { waiting_ns: mem::take(&mut self.turn_ns), ..Lap::default() };
     }
 
     /// Ends the lap, `slice_ns` into the running slice.

@@ -254,6 +254,7 @@ impl Serving<'_> {
                 Ok(Next::Request(request)) => {
                     let args: ArgList<'_> = request.iter().collect();
                     let parsed = Command::parse(&args);
+                    self.pipeline.is_lone &= received.is_empty();
                     if !bounds.authenticated && other_protocol::is_http(&args) {
                         self.pipeline.settle().await;
                         self.pipeline.replies.bytes.extend_from_slice(other_protocol::HTTP_RESPONSE);
@@ -277,6 +278,7 @@ impl Serving<'_> {
                 }
                 Ok(Next::TooLarge { .. }) => self.pipeline.refuse_too_large(bounds.request_bytes_max).await,
                 Ok(Next::Incomplete { missing_bytes }) => {
+                    self.pipeline.is_lone = false;
                     let may_have_more = !received.is_empty() || input.len() == input.capacity();
                     if !(may_have_more
                         && reads_left > 0
@@ -353,7 +355,7 @@ impl Serving<'_> {
         }
         self.input.reserve(self.read_bytes);
         let free_bytes = self.input.capacity() - self.input.len();
-        let is_stopping = *self.shutdown.borrow();
+        let (is_stopping, is_between_commands) = (*self.shutdown.borrow(), self.input.is_empty());
         let wait_max = if is_stopping { FAREWELL_TIME_MAX } else { IDLE_AFTER };
         let (began, mut login): (_, Option<StreamSignal>) = (Instant::now(), None);
         self.silence.as_mut().reset(began + wait_max);
@@ -361,7 +363,7 @@ impl Serving<'_> {
             let read = tokio::select! {
                 biased;
                 read = self.pipeline.link.transport.read(&mut self.input) => Some(read),
-                () = &mut self.silence => None,
+                () = async { self.pipeline.is_lone = is_between_commands; (&mut self.silence).await } => None,
                 Some(_) = OptionFuture::from(login.as_mut().map(|signal| Box::pin(signal.changed()))) => None,
                 () = told_to_stop(&mut self.shutdown), if !is_stopping => {
                     // A command that is already on its way still gets its reply.

@@ -42,6 +42,9 @@ pub(super) struct Link {
     pub(super) transport: Transport,
     pub(super) early: EarlyInput,
     pub(super) is_flooded: bool,
+    /// Set once the client's commands have waited for their admission. It may close without reading its replies, and Redis would have
+    /// executed all of them by then. So replies that nobody takes are dropped, and the commands go on.
+    pub(super) is_slowed: bool,
     /// Why the link was lost while commands were being executed.
     pub(super) error: Option<io::Error>,
 }
@@ -55,7 +58,7 @@ pub(super) enum Transport {
 
 impl Link {
     pub(super) fn new(transport: Transport) -> Self {
-        Self { transport, early: EarlyInput::default(), is_flooded: false, error: None }
+        Self { transport, early: EarlyInput::default(), is_flooded: false, is_slowed: false, error: None }
     }
 
     /// Reads further commands while one waits. Only so does the node learn that the client has gone,
@@ -85,11 +88,20 @@ impl Link {
         let mut rest = bytes;
         loop {
             let written = match write_some(stream, rest).now_or_never() {
-                Some(written) => Some(written?),
+                Some(written) => written.map(Some),
                 None => {
                     on_wait();
-                    Box::pin(write_and_read(stream, rest, (&mut self.early, account), stall_max)).await?
+                    Box::pin(write_and_read(stream, rest, (&mut self.early, account), stall_max)).await
                 }
+            };
+            let written = match written {
+                Err(error)
+                    if self.is_slowed
+                        && matches!(error.kind(), io::ErrorKind::BrokenPipe | io::ErrorKind::ConnectionReset) =>
+                {
+                    return Ok(bytes.len());
+                }
+                written => written?,
             };
             self.is_flooded = written.is_none();
             let Some(count @ 1..) = written else { return Ok(bytes.len() - rest.len()) };

@@ -72,6 +72,8 @@ pub(super) struct Pipeline<'a> {
     pub(super) has_all_scripts: bool,
     /// Whether the current command is the last of its input, which the connection frees before it settles.
     pub(super) is_last: bool,
+    /// Whether the current command has arrived alone, after all earlier replies were sent.
+    pub(super) is_lone: bool,
 }
 
 impl<'a> Pipeline<'a> {
@@ -92,6 +94,7 @@ impl<'a> Pipeline<'a> {
             slot,
             has_all_scripts: false,
             is_last: false,
+            is_lone: false,
         }
     }
 

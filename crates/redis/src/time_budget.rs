@@ -22,13 +22,15 @@ pub(super) struct TimeBudget {
     /// The start of the budget: when input last arrived or replies were last sent.
     since: Instant,
     waited_for_admission: Duration,
+    /// How long a patient command has waited for its admission before the start.
+    pub(super) spent_patience: Duration,
     /// When the first command of this pipeline failed in a way that lets the client send it again.
     failed_at: Option<Instant>,
 }
 
 impl TimeBudget {
     pub(super) fn new(since: Instant) -> Self {
-        Self { since, waited_for_admission: Duration::ZERO, failed_at: None }
+        Self { since, waited_for_admission: Duration::ZERO, spent_patience: Duration::ZERO, failed_at: None }
     }
 
     /// Starts a new budget when input arrives. The connection has waited for it since `silent_since`.
@@ -39,7 +41,13 @@ impl TimeBudget {
 
     /// Restarts the budget, as after all replies were sent.
     pub(super) fn restart(&mut self) {
-        self.since = Instant::now();
+        (self.since, self.spent_patience) = (Instant::now(), Duration::ZERO);
+    }
+
+    /// Restarts the budget after a wait that counts against the command's patience.
+    pub(super) fn resume(&mut self, waited_since: Instant) {
+        self.restart();
+        self.spent_patience = self.since - waited_since;
     }
 
     /// Whether the buffered replies are so old that they must be sent now.

@@ -203,6 +203,7 @@ impl Journal {
         (slow.at_unix_ms, slow.command, slow.batch_size) = (at_unix_ms, command.to_owned(), batch_size as u64);
         [slow.waiting_us, slow.running_us, slow.commit_us] =
             [lap.waiting_ns, lap.running_ns, lap.idle_ns].map(|ns| ns / 1_000);
+        slow.rate_wait_us = Some(slow.waiting_us.min(lap.rate_ns / 1_000)).filter(|us| *us > 0);
         slow.total_us = slow.waiting_us + slow.running_us + slow.commit_us;
         let mut entries = self.entries();
         // The last digits keep the ids of different nodes apart, mostly.

@@ -26,7 +26,6 @@ use state::{
 };
 use storage::{Engine, View};
 
-use self::counts::Times;
 pub use self::counts::{Counts, Holdings, Meter, Refusal};
 use crate::{Error, Service, journal::Census};
 
@@ -56,23 +55,42 @@ pub struct Report {
 }
 
 /// What follows a [`Report`] in a message. Releases up to feature level 6 omit and ignore it.
-type Trailer = Vec<(ScopeId, Holdings, Vec<Times>)>;
+type Trailer = Vec<(ScopeId, Holdings, Vec<[u64; 2]>)>;
+/// What follows that: the waits for the rate limit, if there are any. Releases up to feature level 9 omit and ignore it.
+type RateWaits = Vec<(ScopeId, Vec<u64>)>;
 
 impl Report {
     /// The message to another node.
     pub fn encode(&self) -> Vec<u8> {
-        let times = |scope| self.scopes[scope].iter().map(|counts| counts.1).collect();
+        let times = |scope| self.scopes[scope].iter().map(|counts| [counts.1[0], counts.1[1]]).collect();
         let trailer: Trailer =
             self.holdings.iter().map(|(scope, holdings)| (*scope, *holdings, times(scope))).collect();
-        postcard::to_stdvec(&(self, trailer)).expect("numbers always serialize")
+        let slowed = self.scopes.iter().filter(|(_, periods)| periods.iter().any(|counts| counts.1[2] > 0));
+        let waits: RateWaits =
+            slowed.map(|(scope, periods)| (*scope, periods.iter().map(|counts| counts.1[2]).collect())).collect();
+        let message = if waits.is_empty() {
+            postcard::to_stdvec(&(self, trailer))
+        } else {
+            postcard::to_stdvec(&(self, trailer, waits))
+        };
+        message.expect("numbers always serialize")
     }
 
     /// Reads the message of another node.
     pub fn decode(bytes: &[u8]) -> Option<Self> {
         let (mut report, trailer) = postcard::take_from_bytes::<Self>(bytes).ok()?;
-        for (scope, holdings, times) in postcard::from_bytes::<Trailer>(trailer).unwrap_or_default() {
-            report.scopes.get_mut(&scope)?.iter_mut().zip(times).for_each(|(counts, times)| counts.1 = times);
+        let (trailer, waits) = postcard::take_from_bytes::<Trailer>(trailer).unwrap_or_default();
+        for (scope, holdings, times) in trailer {
+            report
+                .scopes
+                .get_mut(&scope)?
+                .iter_mut()
+                .zip(times)
+                .for_each(|(counts, times)| counts.1[..2].copy_from_slice(&times));
             report.holdings.insert(scope, holdings);
+        }
+        for (scope, waits) in postcard::from_bytes::<RateWaits>(waits).unwrap_or_default() {
+            report.scopes.get_mut(&scope)?.iter_mut().zip(waits).for_each(|(counts, us)| counts.1[2] = us);
         }
         Some(report)
     }

@@ -53,6 +53,7 @@ class Counts(TypedDict):
     latency_p99_us: NotRequired[int]
     processor_us: NotRequired[int]
     waiting_us: NotRequired[int]
+    rate_wait_us: NotRequired[int]
 
 
 class Stats(TypedDict):

@@ -26,6 +26,8 @@ use crate::{
 };
 
 const NEAR_PERCENT: u64 = 90;
+/// A shorter wait for the rate limit is an ordinary burst.
+const RATE_WAIT_MIN_S: u64 = 5;
 /// The most tenants that one kind of finding names.
 const NAMED_MAX: usize = 10;
 /// The refusals that an operator can end.
@@ -64,7 +66,7 @@ pub(super) async fn survey(app: &App) -> Result<Survey, service::Error> {
 fn pass(service: &Service, recent: &Report) -> Result<Survey, Fault> {
     let (values, cache, mut survey) =
         (service.values().local(), service.cache().map(|it| it.group.local()), Survey::default());
-    let [mut near, mut refused, mut queues, mut beyond, mut large] = [const { Vec::new() }; 5];
+    let [mut near, mut refused, mut slowed, mut queues, mut beyond, mut large] = [const { Vec::new() }; 6];
     let capacity = service.capacity().unwrap_or_default();
     for tenant @ Entity { name, scope, limits, .. } in &values.entities(0, u32::MAX)? {
         let (quotas, on_disk) = (limits.quotas(), values.usage(*scope)?.bytes);
@@ -87,6 +89,12 @@ fn pass(service: &Service, recent: &Report) -> Result<Survey, Fault> {
                 .and_then(|it| refusals(it))
                 .map(|it| format!("Tenant `{name}` was refused in the last two minutes: {it}.")),
         );
+        let waited_us = recent.scopes.get(scope).and_then(|it| Counts::sum(it).describe().rate_wait_us);
+        if let Some(seconds @ RATE_WAIT_MIN_S..) = waited_us.map(|us| us / 1_000_000) {
+            slowed.push(format!(
+                "The commands of tenant `{name}` waited {seconds} s for its rate limit in the last two minutes."
+            ));
+        }
         if quotas.bytes_in_memory > capacity.cache_bytes && (cached > 0 || limits.evicts()) {
             let (quota, bytes) = (quotas.bytes_in_memory >> 20, capacity.cache_bytes >> 20);
             beyond.push(format!("Tenant `{name}` cannot reach its quota of {quota} MiB: the Cache holds {bytes} MiB."));
@@ -95,7 +103,9 @@ fn pass(service: &Service, recent: &Report) -> Result<Survey, Fault> {
             && let bytes = largest_value(&values, tenant)?
             && bytes > bytes_max + NAME_BYTES
         {
-            large.push(format!("Tenant `{name}` has a value of {bytes} bytes, and `memory` allows {bytes_max}."));
+            large.push(format!(
+                "Tenant `{name}` has a value or member of {bytes} bytes, and `memory` allows values of {bytes_max}."
+            ));
         }
         if let Some(cache) = cache.as_ref().filter(|_| cached > 0) {
             queues.extend(queue(cache, tenant)?.map(|number| {
@@ -106,6 +116,7 @@ fn pass(service: &Service, recent: &Report) -> Result<Survey, Fault> {
     for (finding, mut messages) in [
         (Finding::TenantNearQuota, near),
         (Finding::TenantRefused, refused),
+        (Finding::TenantSlowed, slowed),
         (Finding::QueueInCache, queues),
         (Finding::QuotasBeyondCache, beyond),
         (Finding::ValuesBeyondMemory, large),

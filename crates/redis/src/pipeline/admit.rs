@@ -1,6 +1,6 @@
 //! Admits a command that uses keys: it takes a slot among the requests in flight, and a token of the rate limit.
 
-use std::time::Duration;
+use std::{io::ErrorKind, pin::pin, time::Duration};
 
 use consensus::env::boottime_ns;
 use executor::{Attempt, Attempted, Client, Error, Operation, Patience, Policy};
@@ -17,11 +17,13 @@ impl Operation<Pipeline<'_>> for Admission {
     type Reply = ();
 
     async fn attempt(&mut self, pipeline: &mut Pipeline<'_>, _: &mut Attempt) -> Attempted<()> {
-        match pipeline.try_admit() {
-            Err(_) if pipeline.budget.admits(RETRY_PAUSE) => sleep(RETRY_PAUSE).await,
+        let is_for_rate = match pipeline.try_admit() {
+            Err(error) if pipeline.budget.admits(RETRY_PAUSE) => matches!(error, Error::RateLimited),
             admitted => return admitted.map(Some),
-        }
-        fair::edit_lap(|lap| lap.explain_idle(0, u64::MAX));
+        };
+        let began = Instant::now();
+        sleep(RETRY_PAUSE).await;
+        pipeline.note_wait(is_for_rate.then(|| began.elapsed()));
         Ok(None)
     }
 }
@@ -41,42 +43,83 @@ impl Pipeline<'_> {
         }
         self.settle().await;
         self.check_goes_on()?;
-        if let Patience::Tenant(patience) = self.session.patience()
-            && !self.session.is_http
-            && Box::pin(self.await_token(patience)).await?
-        {
-            return Ok(());
+        match self.session.patience() {
+            Patience::Tenant(patience) if !self.session.is_http => Box::pin(self.admit_patiently(patience)).await,
+            _ => Box::pin(self.await_admission()).await,
         }
-        Box::pin(self.submit(&mut Admission, Policy { deadline: Instant::now(), ..self.policy() })).await
+    }
+
+    async fn await_admission(&mut self) -> Result<(), Error> {
+        self.submit(&mut Admission, Policy { deadline: Instant::now(), ..self.policy() }).await
+    }
+
+    /// Waits for a token and for a slot. The command keeps only the rest of its patience.
+    async fn admit_patiently(&mut self, patience: Duration) -> Result<(), Error> {
+        self.link.is_slowed = true;
+        // Its latency is counted when its own reply is sent.
+        let uncounted = self.recorder.traffic.commands.min(1);
+        self.recorder.traffic.commands -= uncounted;
+        self.send_replies().await;
+        self.recorder.traffic.commands += uncounted;
+        self.check_goes_on()?;
+
+        let began = Instant::now();
+        if !self.await_token(patience).await? {
+            self.budget.resume(began);
+            self.await_admission().await?;
+        }
+        self.budget.resume(began);
+        Ok(())
     }
 
     /// Waits for the rate limit, in turn with the tenant's other connections. Returns false if the command lacks a slot.
     async fn await_token(&mut self, patience: Duration) -> Result<bool, Error> {
         match self.try_admit() {
-            Err(Error::RateLimited) => {}
+            Err(Error::RateLimited) => self.release(),
             admitted => return Ok(admitted.is_ok()),
         }
-        self.send_replies().await;
-        self.check_goes_on()?;
-        self.release();
         let (meter, signal) = (self.session.caller()?.meter.clone(), self.redis.service.stream_signal());
         let in_turn = async {
-            let _turn = meter.redis.token_queue.lock().await;
+            let _turn = self.unless_abandoned(meter.redis.token_queue.lock()).await?;
             while !*signal.borrow() {
                 // The limit may have been raised.
                 self.redis.executor.check_caller(self.caller()?)?;
                 match self.try_admit() {
-                    Err(Error::RateLimited) => sleep(RETRY_PAUSE).await,
+                    Err(Error::RateLimited) => self.unless_abandoned(sleep(RETRY_PAUSE)).await?,
                     admitted => return Ok(admitted.is_ok()),
                 }
             }
             Err(Error::RateLimited)
         };
+        let began = Instant::now();
         let admitted = timeout(patience.max(ADMISSION_TIME_MAX), in_turn).await.unwrap_or(Err(Error::RateLimited));
-        fair::edit_lap(|lap| lap.explain_idle(0, u64::MAX));
-        self.budget.restart();
+        self.note_wait(Some(began.elapsed()));
         // A later command that got a token would leave a hole in the pipeline.
         admitted.inspect_err(|_| self.budget.skip_rest())
+    }
+
+    /// Ends a wait if the client of a lone command resets its connection. Any other client may have sent its writes without
+    /// reading the replies, so they are kept.
+    async fn unless_abandoned<F: Future>(&mut self, wait: F) -> Result<F::Output, Error> {
+        let mut wait = pin!(wait);
+        tokio::select! {
+            biased;
+            read = self.link.read_early(), if self.is_lone => match read {
+                Err(error) if error.kind() == ErrorKind::ConnectionReset => return Err(self.lose_link(error)),
+                Ok(()) | Err(_) => self.is_lone = false,
+            },
+            output = &mut wait => return Ok(output),
+        }
+        Ok(wait.await)
+    }
+
+    /// Tells the slow log and the statistics of a wait, and of its time if it was for the rate limit.
+    fn note_wait(&self, for_rate: Option<Duration>) {
+        fair::edit_lap(|lap| lap.explain_idle(0, u64::MAX));
+        if let (Some(time), Ok(caller)) = (for_rate, self.session.caller()) {
+            fair::edit_lap(|lap| lap.rate_ns += time.as_nanos() as u64);
+            caller.meter.count_rate_wait(time);
+        }
     }
 
     fn try_admit(&mut self) -> Result<(), Error> {

@@ -92,6 +92,7 @@ impl Pipeline<'_> {
             store: self.session.database.store(),
             deadline: self.budget.deadline(),
             patience: self.session.patience(),
+            spent: self.budget.spent_patience,
         }
     }
 

@@ -35,6 +35,7 @@ mod streams;
 mod tracking;
 mod transcripts;
 mod trimming;
+mod waits;
 mod whole;
 
 use insidb_harness::{self as harness, redis as client};

@@ -100,6 +100,7 @@ pub struct Meter {
     /// The scope's Redis clients. Their traffic is not in `counters`.
     pub redis: RedisCounters,
     counters: [AtomicU64; COUNTERS],
+    rate_wait_us: AtomicU64,
     /// One bit for each kind of refusal that has occurred in this minute.
     refused: AtomicU32,
 }
@@ -163,6 +164,11 @@ impl Meter {
         }
     }
 
+    /// Counts a wait for the rate limit.
+    pub fn count_rate_wait(&self, time: Duration) {
+        self.rate_wait_us.fetch_add(time.as_micros() as u64, Relaxed);
+    }
+
     /// Counts reads that found their key, and reads that did not.
     pub fn count_lookups(&self, hits: u64, misses: u64) {
         self.add(HITS, hits);
@@ -181,13 +187,13 @@ impl Meter {
     }
 
     pub(crate) fn counts(&self) -> Counts {
-        let times_us = [self.share.used(), self.share.waited()].map(|time| time.as_micros() as u64);
+        let [used_us, waited_us] = [self.share.used(), self.share.waited()].map(|time| time.as_micros() as u64);
         let mut counts = array::from_fn(|at| self.counters[at].load(Relaxed));
         let Traffic { input_bytes, output_bytes, hits, misses, .. } = &self.redis.traffic;
         for (at, of_redis) in [(BYTES_IN, input_bytes), (BYTES_OUT, output_bytes), (HITS, hits), (MISSES, misses)] {
             counts[at] += of_redis.load(Relaxed);
         }
-        Counts(counts, times_us)
+        Counts(counts, [used_us, waited_us, self.rate_wait_us.load(Relaxed)])
     }
 
     pub(super) fn end_minute(&self) -> Counts {
@@ -207,8 +213,8 @@ impl Meter {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Counts([u64; COUNTERS], #[serde(skip)] pub(super) Times);
 
-/// The processor time and the waiting time, in microseconds. They are not part of the format of [`Counts`].
-pub(super) type Times = [u64; 2];
+/// The processor time, the wait for it and the wait for the rate limit, in microseconds. They are not part of the format of [`Counts`].
+type Times = [u64; 3];
 
 /// What a scope holds now. The order of the fields is the peers' format.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
@@ -247,7 +253,8 @@ impl Counts {
         (described.bytes_in, described.bytes_out) = (self.0[BYTES_IN], self.0[BYTES_OUT]);
         (described.hits, described.misses) = (self.0[HITS], self.0[MISSES]);
         described.evictions = self.0[EVICTIONS];
-        [described.processor_us, described.waiting_us] = self.1;
+        (described.processor_us, described.waiting_us) = (self.1[0], self.1[1]);
+        described.rate_wait_us = Some(self.1[2]).filter(|us| *us > 0);
         let refusals = Refusal::ALL.into_iter().zip(&self.0[REFUSALS..]).filter(|(_, count)| **count > 0);
         described.refusals = refusals.map(|(refusal, count)| (refusal.name().to_owned(), *count)).collect();
         (described.latency_p50_us, described.latency_p99_us) = (self.latency_us(50), self.latency_us(99));

@@ -116,3 +116,11 @@ fn a_scope_with_one_costly_request_is_among_the_busiest() {
     stats.meter(scope(2)).share.charge(Duration::from_secs(1));
     assert_eq!(stats.busiest_meters(1)[0].0, scope(2));
 }
+
+#[test]
+fn a_wait_for_the_rate_limit_reaches_other_nodes() {
+    let stats = Stats::new(Duration::ZERO, 0);
+    stats.meter(scope(1)).count_rate_wait(Duration::from_micros(7));
+    let sent = stats.report(&Selection { minutes: 2, scopes: None }, MINUTE).encode();
+    assert_eq!(Report::decode(&sent).unwrap().scopes[&scope(1)][0].describe().rate_wait_us, Some(7));
+}

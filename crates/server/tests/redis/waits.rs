@@ -1,0 +1,87 @@
+//! Commands that wait for the rate limit, and those that need not wait.
+
+use std::{net::Shutdown, time::Duration};
+
+use serde_json::json;
+use socket2::SockRef;
+
+use crate::{
+    applications::{set_cluster_limits, set_limits, start},
+    client::Redis,
+    harness::{cluster::Cluster, wait_for},
+};
+
+fn reset(redis: Redis) {
+    SockRef::from(&redis.stream).set_linger(Some(Duration::ZERO)).unwrap();
+}
+
+#[test]
+fn only_a_lone_command_is_dropped_when_its_client_resets_the_connection() {
+    let (_dir, server, key, mut redis) = start(&json!({"patience_ms": 30_000}));
+    let set_rate =
+        |rate: u64| assert_eq!(set_limits(&server, &key, &json!({"rate_per_second_data_limit": rate})).status, 200);
+    let await_waiting = |count: usize| {
+        wait_for("the waiting commands", || {
+            let activity = server.admin("GET", "/admin/insight/activity", "").json();
+            let connections = activity["connections"].as_array().unwrap().iter();
+            (connections.filter(|it| it["command"] == "incr").count() == count).then_some(())
+        })
+    };
+    let [mut lone, mut piped, mut orderly] = [(); 3].map(|()| Redis::login(&server, &key));
+    set_rate(0);
+    lone.send(b"INCR lone\r\n");
+    piped.send(b"INCR piped\r\nINCR piped\r\n");
+    orderly.send(b"INCR orderly\r\n");
+    await_waiting(3);
+    orderly.stream.shutdown(Shutdown::Write).unwrap();
+    reset(piped);
+    reset(lone);
+    await_waiting(2);
+
+    set_rate(1_000);
+    assert_eq!(orderly.read().unwrap(), "1");
+    await_waiting(0);
+    assert_eq!(redis.ask(&["EXISTS", "lone"]), "0");
+    assert_eq!(redis.ask(&["GET", "piped"]), "2");
+}
+
+#[test]
+fn a_pipeline_above_the_rate_keeps_its_writes_after_its_client_has_closed() {
+    let (_dir, server, key, mut redis) = start(&json!({"patience_ms": 30_000, "rate_per_second_data_limit": 50}));
+    Redis::login(&server, &key).send(&b"INCR n\r\n".repeat(100));
+    wait_for("all writes", || (redis.ask(&["GET", "n"]) == "100").then_some(()));
+}
+
+#[test]
+fn the_slow_log_and_the_statistics_name_the_rate_limit() {
+    let (_dir, server, key, mut redis) = start(&json!({"patience_ms": 30_000, "rate_per_second_data_limit": 4}));
+    wait_for("a slow command", || {
+        redis.pipeline(&["GET k"; 4]);
+        redis.ask(&["SLOWLOG", "GET"]).contains("for the rate limit").then_some(())
+    });
+    let total = &server.client(&key).get("/stats").json()["total"];
+    assert!(total["rate_wait_us"].as_u64() > Some(0) && total["latency_p99_us"].as_u64() >= Some(10_000), "{total}");
+}
+
+#[test]
+fn a_single_node_keeps_a_patient_tenants_messages_out_of_the_durable_log() {
+    let (_dir, server, _key, mut redis) = start(&json!({"patience_ms": 30_000}));
+    let index = || {
+        server.admin("GET", "/admin/cluster/status", "").json()["nodes"][0]["values"]["applied_index"].as_u64().unwrap()
+    };
+    let before = index();
+    (0..200).for_each(|_| assert_eq!(redis.ask(&["PUBLISH", "channel", "message"]), "0"));
+    assert!(index() - before < 100);
+}
+
+#[test]
+fn each_node_tells_a_patient_tenant_that_the_feature_level_is_held() {
+    let cluster = Cluster::start_with(3, "feature_level_max = 8");
+    let (key, _) = cluster.create_key(0, "tenant");
+    assert_eq!(set_cluster_limits(&cluster, &key, &json!({"patience_ms": 5_000})).status, 200);
+    for mut redis in (0..3).map(|node| cluster.redis(node, &key, 0)) {
+        redis.ask(&["HSET", "h", "f", "1"]);
+        let reply = redis.ask(&["HEXPIRE", "h", "100", "FIELDS", "1", "f"]);
+        assert!(reply.contains("feature_level_max"), "{reply}");
+    }
+}
