@@ -3,7 +3,7 @@
 use std::{path::Path, process::Command, thread};
 
 use serde_json::{Value, json};
-use tempfile::tempdir;
+use tempfile::{TempDir, tempdir};
 
 use crate::{
     applications::{set_cluster_limits, set_limits},
@@ -13,6 +13,15 @@ use crate::{
 
 fn limits(when_full: &str) -> Value {
     json!({"patience_ms": 30_000, "max_value_size": 16 << 20, "bytes_in_memory": 1 << 30, "cache_when_full": when_full, "rate_per_second_data_limit": 1_000_000})
+}
+
+fn start_smallest(when_full: &str) -> (TempDir, Server, String, Redis) {
+    let dir = tempdir().unwrap();
+    let server = Server::start_with(dir.path(), &[], &[("INSIDB_MEMORY", "128MiB")]);
+    let key = server.create_key("tenant");
+    assert_eq!(set_limits(&server, &key, &limits(when_full)).status, 200);
+    let redis = Redis::login(&server, &key);
+    (dir, server, key, redis)
 }
 
 /// Sets 100 kB of new keys, which are scattered among the earlier ones.
@@ -39,11 +48,7 @@ fn check_peak(process: u32, budget_mib: u64) {
 
 #[test]
 fn eight_clients_use_the_largest_value_beside_a_full_cache() {
-    let dir = tempdir().unwrap();
-    let server = Server::start_with(dir.path(), &[], &[("INSIDB_MEMORY", "128MiB")]);
-    let key = server.create_key("tenant");
-    assert_eq!(set_limits(&server, &key, &limits("evict")).status, 200);
-    let mut redis = Redis::login(&server, &key);
+    let (dir, server, key, mut redis) = start_smallest("evict");
     redis.ask(&["SELECT", "1"]);
     fill(&mut redis, 480);
     assert!(redis.ask(&["INFO"]).contains("insidb_max_value_size:2097152"));
@@ -72,11 +77,7 @@ fn eight_clients_use_the_largest_value_beside_a_full_cache() {
 
 #[test]
 fn large_replies_and_an_export_work_beside_a_full_cache() {
-    let dir = tempdir().unwrap();
-    let server = Server::start_with(dir.path(), &[], &[("INSIDB_MEMORY", "128MiB")]);
-    let key = server.create_key("tenant");
-    assert_eq!(set_limits(&server, &key, &limits("refuse")).status, 200);
-    let mut redis = Redis::login(&server, &key);
+    let (_dir, server, key, mut redis) = start_smallest("refuse");
     redis.ask(&["SELECT", "1"]);
     (0..).find(|number| redis.ask(&["SET", &format!("{number}"), &"v".repeat(200_000)]) != "OK");
     redis.ask(&["SELECT", "0"]);
@@ -101,11 +102,7 @@ fn large_replies_and_an_export_work_beside_a_full_cache() {
 
 #[test]
 fn scripts_and_pages_stay_within_the_smallest_budget() {
-    let dir = tempdir().unwrap();
-    let server = Server::start_with(dir.path(), &[], &[("INSIDB_MEMORY", "128MiB")]);
-    let key = server.create_key("tenant");
-    assert_eq!(set_limits(&server, &key, &limits("refuse")).status, 200);
-    let mut redis = Redis::login(&server, &key);
+    let (_dir, server, key, mut redis) = start_smallest("refuse");
     for script in ["return #string.rep('x', 2e8)", "local s = 'x' while true do s = s .. s end"] {
         assert!(redis.eval(script, &["0"]).contains("memory"));
     }
@@ -116,11 +113,7 @@ fn scripts_and_pages_stay_within_the_smallest_budget() {
 
 #[test]
 fn deadlines_do_not_take_a_full_cache_beyond_its_budget() {
-    let dir = tempdir().unwrap();
-    let server = Server::start_with(dir.path(), &[], &[("INSIDB_MEMORY", "128MiB")]);
-    let key = server.create_key("tenant");
-    assert_eq!(set_limits(&server, &key, &limits("refuse")).status, 200);
-    let mut redis = Redis::login(&server, &key);
+    let (_dir, server, key, mut redis) = start_smallest("refuse");
     redis.ask(&["SELECT", "1"]);
     // The row of a deadline repeats its key.
     let name = |number: usize| format!("{number:<100}").repeat(1_000);
