@@ -122,7 +122,7 @@ fn a_lowered_budget_names_the_values_and_quotas_beyond_it() {
     let mut node = Node::start("memory = '512MiB'");
     node.run("insic keys create shop --for redis --cache-when-full evict | grep -o 'insi_.*' > key");
     node.run("insic --key $(cat key) redis SETRANGE report 5999999 x");
-    let planted = ["`shop` has a value of 6000000 bytes", "`shop` cannot reach its quota"];
+    let planted = ["`shop` has a value or member of 6000000 bytes", "`shop` cannot reach its quota"];
     node.expect(false, &planted);
     node.restart("memory = '128m'");
     node.expect(true, &planted);
