@@ -19,7 +19,7 @@ use backup::{
     Origin,
     piece::{self, BYTES_MAX, Head},
 };
-use consensus::env;
+use consensus::{Rest, env};
 use state::{
     apply::Entry,
     history::{History, LineId, Piece, Step},
@@ -30,7 +30,7 @@ use crate::{
     activity,
     backlog::{Backlog, Scan},
     cause,
-    keeper::{Keeper, POLL_INTERVAL},
+    keeper::Keeper,
     line, mount,
     probe::Probe,
 };
@@ -59,6 +59,7 @@ pub(crate) async fn run(keeper: Arc<Keeper>) {
         works_since: None,
         has_sealed: false,
     };
+    let mut timer = keeper.timer();
     loop {
         let result = archiver.step().await;
         let problem = result.as_ref().err().map(cause::describe);
@@ -71,7 +72,9 @@ pub(crate) async fn run(keeper: Arc<Keeper>) {
         keeper.backups.health.lock().write_problem = problem;
         match result {
             Ok(true) => tokio::task::yield_now().await,
-            Ok(false) => sleep(POLL_INTERVAL).await,
+            Ok(false) => {
+                timer.wait(Rest::Second.only_if(archiver.scan.is_quiet() && archiver.unnoted.is_empty())).await
+            }
             Err(_) => sleep(RETRY).await,
         }
     }

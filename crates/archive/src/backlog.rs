@@ -2,13 +2,10 @@
 
 use std::sync::{Arc, atomic::Ordering::Relaxed};
 
+use consensus::Rest;
 use state::apply::Entry;
-use tokio::time::sleep;
 
-use crate::{
-    activity::is_change,
-    keeper::{Keeper, POLL_INTERVAL},
-};
+use crate::{activity::is_change, keeper::Keeper};
 
 /// How far the log is searched for a change.
 #[derive(Default)]
@@ -31,9 +28,10 @@ pub(crate) enum Backlog {
 
 /// Keeps the node's lag up to date. It never waits for the destination, so the lag grows while the archiver hangs.
 pub(crate) async fn report(keeper: Arc<Keeper>) {
-    let mut scan = Scan::default();
+    let (mut timer, mut scan) = (keeper.timer(), Scan::default());
     loop {
-        sleep(POLL_INTERVAL).await;
+        let is_archived = keeper.backups.health.lock().unarchived_ms.is_none();
+        timer.wait(Rest::UntilEvent.only_if(is_archived)).await;
         let Ok(Some(history)) = keeper.values.local().history() else { continue };
         let backlog = scan.backlog(&keeper, 1 + history.archived().max(keeper.unnoted.load(Relaxed))).await;
         keeper.backups.health.lock().unarchived_ms = match backlog {
@@ -45,6 +43,11 @@ pub(crate) async fn report(keeper: Arc<Keeper>) {
 }
 
 impl Scan {
+    /// Whether the last search has found no change.
+    pub(crate) fn is_quiet(&self) -> bool {
+        self.change_ms.is_none()
+    }
+
     pub(crate) async fn backlog(&mut self, keeper: &Keeper, first: u64) -> anyhow::Result<Backlog> {
         let Keeper { values, log, .. } = keeper;
         if self.from != first {

@@ -3,20 +3,19 @@
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use backup::names::{Names, START};
-use tokio::time::{Instant, sleep};
+use consensus::Rest;
+use tokio::time::Instant;
 
-use crate::{
-    Versioning, cause,
-    keeper::{Keeper, POLL_INTERVAL},
-};
+use crate::{Versioning, cause, keeper::Keeper};
 
 /// The longest pause between two checks. It begins at a second after each scrub, and doubles.
 const PAUSE_MAX: Duration = Duration::from_secs(600);
 
 pub(crate) async fn run(keeper: Arc<Keeper>) {
     let (mut known, mut checked_at, mut pause) = (None, Instant::now(), Duration::ZERO);
+    let mut timer = keeper.timer();
     loop {
-        sleep(POLL_INTERVAL).await;
+        timer.wait(known.map_or(Rest::UntilEvent, |_| Rest::Until(checked_at + pause))).await;
         let Ok(Some(index)) = keeper.values.local().scrub().map(|scrub| Some(scrub?.began.index)) else { continue };
         pause = match known.replace(index) == Some(index) {
             true if checked_at.elapsed() < pause => continue,

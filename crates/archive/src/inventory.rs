@@ -5,23 +5,23 @@
 use std::{sync::Arc, time::Duration};
 
 use backup::{archive::Files, names::Listed};
-use consensus::env;
+use consensus::{Rest, env};
 use state::{
     history::{Base, History, Point},
     restore::{Job, Stage},
 };
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
-use crate::keeper::{Keeper, POLL_INTERVAL};
+use crate::keeper::Keeper;
 
 /// The pause between two listings grows with the archive, so that a bucket gets about one request in twenty seconds.
 const INTERVAL: Duration = Duration::from_secs(20);
 const INTERVAL_PER_PIECE: Duration = Duration::from_millis(20);
 
 pub(crate) async fn run(keeper: Arc<Keeper>) {
-    let (mut seen, mut due_at) = (None, Instant::now());
+    let (mut timer, mut seen, mut due_at) = (keeper.timer(), None, Instant::now());
     loop {
-        sleep(POLL_INTERVAL).await;
+        timer.wait(Rest::Second).await;
         let Ok(reasons) = Reasons::of(&keeper) else { continue };
         if seen.replace(reasons) == Some(reasons) && Instant::now() < due_at {
             continue;

@@ -12,7 +12,7 @@ use std::{
 
 use anyhow::{Context, anyhow};
 use backup::{Identities, Recipients, names::Names};
-use consensus::{Group, env::Env, log::disk::DiskLog};
+use consensus::{Group, Timer, env::Env, log::disk::DiskLog};
 use node::{Node, peer_service::PeerService, scratch::Scratch};
 use parking_lot::Mutex;
 use service::backups::Backups;
@@ -30,7 +30,7 @@ use tokio::{
 
 use crate::{Destination, Remote};
 
-/// How often each task looks for work.
+/// The interval of each task.
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// The timeout for reading the state, and for a step in the Raft log.
 const GROUP_WAIT_MAX: Duration = Duration::from_secs(10);
@@ -128,6 +128,10 @@ impl Keeper {
 
     pub(crate) fn env(&self) -> &dyn Env {
         &*self.backups.env
+    }
+
+    pub(crate) fn timer(&self) -> Timer {
+        self.values.scheduler().timer(POLL_INTERVAL)
     }
 
     pub(crate) fn is_leader(&self) -> bool {

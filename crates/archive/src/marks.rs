@@ -2,8 +2,9 @@
 
 use std::{sync::Arc, time::Duration};
 
+use consensus::Rest;
 use state::{feature::Feature, history::Step};
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use crate::keeper::{Keeper, POLL_INTERVAL};
 
@@ -19,18 +20,19 @@ pub(crate) async fn run(keeper: Arc<Keeper>) {
 }
 
 async fn mark_steps(keeper: &Keeper) {
-    let mut seen_ms = 0;
+    let (mut timer, mut seen_ms, mut is_marked) = (keeper.timer(), 0, false);
     loop {
-        sleep(POLL_INTERVAL).await;
+        timer.wait(Rest::Second.only_if(is_marked)).await;
         // The next poll tries again.
-        drop(mark(keeper, &mut seen_ms).await);
+        is_marked = mark(keeper, &mut seen_ms).await.unwrap_or(false);
     }
 }
 
-async fn mark(keeper: &Keeper, seen_ms: &mut i64) -> anyhow::Result<()> {
+/// Returns whether no mark was due.
+async fn mark(keeper: &Keeper, seen_ms: &mut i64) -> anyhow::Result<bool> {
     let values = &keeper.values;
     if !keeper.is_leader() || !values.local().applied()?.has(Feature::History) {
-        return Ok(());
+        return Ok(true);
     }
     let (history, offset_ms) = (values.read(keeper.deadline()).await?.history()?, values.unix_offset_ms());
     let window_ms = keeper.retention()?.window_ms.unwrap_or(0);
@@ -42,11 +44,11 @@ async fn mark(keeper: &Keeper, seen_ms: &mut i64) -> anyhow::Result<()> {
     if is_steady && !is_marked {
         keeper.note(Step::Mark { offset_ms, window_ms }).await??;
     }
-    Ok(())
+    Ok(is_marked)
 }
 
 async fn bound_log(keeper: &Keeper) {
-    let mut full_since = None;
+    let (mut timer, mut full_since) = (keeper.values.scheduler().timer(4 * POLL_INTERVAL), None);
     loop {
         full_since = keeper.values.is_disk_full().then(|| full_since.unwrap_or_else(Instant::now));
         let spare_bytes = match full_since {
@@ -54,6 +56,6 @@ async fn bound_log(keeper: &Keeper) {
             _ => KEPT_BYTES_MIN.max(keeper.scratch.free_bytes().unwrap_or(0) / 2),
         };
         keeper.values.keep_unarchived(keeper.settings.unarchived_bytes_max.min(spare_bytes));
-        sleep(4 * POLL_INTERVAL).await;
+        timer.wait(Rest::Never).await;
     }
 }

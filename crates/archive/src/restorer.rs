@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use consensus::env;
+use consensus::{Rest, env};
 use state::{
     command::Command,
     compare::Comparison,
@@ -35,13 +35,14 @@ const ARCHIVE_WAIT_MAX: Duration = Duration::from_secs(60);
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(crate) async fn run(keeper: Arc<Keeper>) {
+    let mut timer = keeper.timer();
     loop {
         let jobs = if keeper.is_leader() { keeper.values.local().jobs().unwrap_or_default() } else { Vec::new() };
         // The position before a switch is what undoes it.
         let switches = jobs.iter().filter(|job| !job.has_ended()).filter_map(|job| job.switched_at);
         keeper.awaited.fetch_max(switches.max().unwrap_or(0), Relaxed);
         let Some(job) = jobs.into_iter().filter(Job::is_open).min_by_key(Job::id) else {
-            sleep(POLL_INTERVAL).await;
+            timer.wait(Rest::UntilEvent).await;
             continue;
         };
         work_on(&keeper, job).await;

@@ -11,6 +11,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use consensus::Rest;
 use state::{
     command::{Command, LastBackup},
     feature::Feature,
@@ -20,11 +21,7 @@ use state::{
 use storage::View;
 use tokio::time::{Instant, sleep};
 
-use crate::{
-    cause,
-    keeper::{Keeper, POLL_INTERVAL},
-    line, mount, retention,
-};
+use crate::{cause, keeper::Keeper, line, mount, retention};
 
 /// The first and the longest pause after a failure.
 const RETRY_MIN: Duration = Duration::from_secs(2);
@@ -40,9 +37,9 @@ pub(crate) async fn run(keeper: Arc<Keeper>) {
     let periods = Periods { every_ms: settings.every.as_millis() as u64, from_ms: settings.from.as_millis() as u64 };
     let mut schedule =
         Schedule { keeper, periods, unrecorded: None, base: None, replaced: (Instant::now(), Duration::ZERO) };
-    let (mut retry, mut checked_at) = (RETRY_MIN, Instant::now());
+    let (mut timer, mut retry, mut checked_at) = (keeper.timer(), RETRY_MIN, Instant::now());
     loop {
-        sleep(POLL_INTERVAL).await;
+        timer.wait(Rest::Second).await;
         schedule.record().await;
         if !keeper.is_leader() {
             continue;

@@ -56,6 +56,7 @@ use crate::{
     long_entry::LongEntry,
     propose::{memory_limit::MemoryLimit, queues::ProposalQueues},
     read::{follower::FollowerReads, lease_read::LeaseRead, quiet_period::QuietPeriod},
+    scheduler::Scheduler,
     stall::Stall,
     transport::{contact::Contact, snapshot_streams::SnapshotStreams, wire::GroupId},
     types::{LogId, MemberId, Peer, TypeConfig, Vote},
@@ -93,6 +94,7 @@ struct Inner<E: Engine> {
     recent_hashes: Arc<RecentHashes>,
     feed: Arc<Feed>,
     leadership: Leadership,
+    scheduler: Scheduler,
     quiet_period: QuietPeriod,
     snapshot_streams: SnapshotStreams,
     raft: Raft<TypeConfig, Machine<E>>,
@@ -167,6 +169,16 @@ impl<E: Engine> Group<E> {
             last_index: metrics.last_log_index.unwrap_or(0),
             applied_index: metrics.last_applied.map_or(0, |log_id| log_id.index()),
         }
+    }
+
+    /// Whether this member leads, and has neither followers nor learners. Jobs that watch other nodes can rest then.
+    pub fn is_solitary(&self) -> bool {
+        self.inner.leadership.is_solitary()
+    }
+
+    /// The scheduler of this member's node.
+    pub fn scheduler(&self) -> &Scheduler {
+        &self.inner.scheduler
     }
 
     /// Returns a lower bound on the group's time, by which keys expire. After a linearizable read, it is at least the

@@ -14,15 +14,25 @@ type ServerMetrics = WatchReceiverOf<TypeConfig, RaftServerMetrics<TypeConfig>>;
 #[derive(Clone)]
 pub(crate) struct Leadership {
     metrics: ServerMetrics,
-    changes: watch::Receiver<()>,
+    changes: watch::Receiver<bool>,
 }
 
 impl Leadership {
-    /// Starts the task, which runs for as long as the group does.
-    pub(crate) fn follow(metrics: ServerMetrics, group: &'static str) -> Self {
-        let (announce, changes) = watch::channel(());
-        tokio::spawn(announce_changes(metrics.clone(), announce, group));
+    /// Starts the task, which runs for as long as the group does. At each change it tells `on_change` whether this member
+    /// [is solitary](Leadership::is_solitary).
+    pub(crate) fn follow(
+        metrics: ServerMetrics,
+        group: &'static str,
+        on_change: impl Fn(bool) + Send + 'static,
+    ) -> Self {
+        let (announce, changes) = watch::channel(false);
+        tokio::spawn(announce_changes(metrics.clone(), announce, group, on_change));
         Self { metrics, changes }
+    }
+
+    /// Whether this member leads, and has neither followers nor learners. Nothing then happens to it without an event.
+    pub(crate) fn is_solitary(&self) -> bool {
+        *self.changes.borrow()
     }
 
     /// Returns the term and its leader. [`Leadership::changed`] then waits for a later change.
@@ -49,14 +59,21 @@ impl Leadership {
     }
 }
 
-async fn announce_changes(mut metrics: ServerMetrics, announce: watch::Sender<()>, group: &'static str) {
+async fn announce_changes(
+    mut metrics: ServerMetrics,
+    announce: watch::Sender<bool>,
+    group: &'static str,
+    on_change: impl Fn(bool),
+) {
     let (mut announced, mut logged) = (None, None);
     loop {
         let now = metrics.borrow_and_update().clone();
         let memberships = (*now.membership_config.log_id(), *now.committed_membership_config.log_id());
         let facts = (now.vote, now.state, now.current_leader, memberships);
         if announced.replace(facts) != Some(facts) {
-            announce.send_replace(());
+            let is_solitary = now.state.is_leader() && now.membership_config.nodes().all(|(id, _)| *id == now.id);
+            announce.send_replace(is_solitary);
+            on_change(is_solitary);
         }
         let term = now.vote.leader_id.term;
         let leading = now.current_leader.map(|leader| (leader, term));

@@ -19,7 +19,7 @@
 //! Supporting modules: `env` provides clocks, threads and randomness. `clock` measures ages across suspensions of the
 //! machine. `group_time` is the time by which keys expire, and `time_keeper` maintains it. `disk_space` tracks full
 //! disks. `backpressure` delays proposals while checkpoints lag. `recover` builds a new group from
-//! the data of one surviving member. `leadership` wakes the tasks that wait for another leader.
+//! the data of one surviving member. `leadership` wakes the tasks that wait for another leader, and `scheduler` all background jobs of a node.
 
 mod apply;
 mod backpressure;
@@ -47,6 +47,7 @@ mod outbound;
 mod propose;
 mod read;
 pub mod recover;
+mod scheduler;
 pub mod stall;
 mod time_keeper;
 pub mod transport;
@@ -63,4 +64,5 @@ pub use propose::{
     hold::{HoldFor, HoldOffer, WriteHold},
     memory_limit::MemoryNeed,
 };
+pub use scheduler::{Rest, Scheduler, Timer};
 pub use types::MemberChange;

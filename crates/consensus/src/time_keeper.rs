@@ -6,7 +6,7 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use openraft::{Raft, RaftMetrics, async_runtime::watch::WatchReceiver as _};
 use storage::Engine;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use crate::{
     apply::state_machine::Machine,
@@ -18,6 +18,7 @@ use crate::{
     },
     leadership::Leadership,
     read::follower::FollowerReads,
+    scheduler::Scheduler,
     transport::{
         message::{Answer, Question, UNDECODABLE},
         peer_client::PeerClient,
@@ -32,8 +33,10 @@ const MEASURE_INTERVAL: Duration = Duration::from_secs(1);
 const RETRY_PAUSE: Duration = Duration::from_millis(25);
 /// How long a new leader waits for unresponsive voters before it trusts a wall clock. They may have a better reading.
 const SILENCE_MAX: Duration = Duration::from_secs(3);
-/// How often the time is saved. `reading::best` discounts older records for clock drift.
+/// The time is saved when the log's newest timestamp is so far past the record. `reading::best` discounts that distance for clock drift.
 const SAVE_INTERVAL_MS: u64 = 10_000;
+/// How often the time is saved while nothing is logged.
+const IDLE_SAVE_INTERVAL_MS: u64 = 60_000;
 /// The time is also saved when the wall clock is stepped by this much.
 const CLOCK_STEP_MS: u64 = 100;
 
@@ -62,7 +65,7 @@ struct Saved {
 
 impl<E: Engine> Keeper<E> {
     /// Runs until the group stops.
-    pub(crate) async fn run(self, mut leadership: Leadership) {
+    pub(crate) async fn run(self, scheduler: Scheduler, mut leadership: Leadership) {
         let mut saved = None;
         loop {
             let (term, leader) = leadership.current();
@@ -79,8 +82,8 @@ impl<E: Engine> Keeper<E> {
                 self.time.note_announced(term);
             }
             let is_behind = leader.is_some() && !self.time.has_measured(term);
-            let pause = if is_behind { RETRY_PAUSE } else { MEASURE_INTERVAL };
-            if let Ok(false) = timeout(pause, leadership.changed()).await {
+            let next = if is_behind { Instant::now() + RETRY_PAUSE } else { scheduler.next_tick(MEASURE_INTERVAL) };
+            if let Ok(false) = timeout_at(next, leadership.changed()).await {
                 return;
             }
         }
@@ -105,7 +108,8 @@ impl<E: Engine> Keeper<E> {
         let is_due = saved.as_ref().is_none_or(|Saved { record: former, has_failed }| {
             *has_failed
                 || former.term != record.term
-                || former.time_ms + SAVE_INTERVAL_MS <= record.time_ms
+                || former.time_ms + SAVE_INTERVAL_MS <= self.time.stamp().time_ms
+                || former.time_ms + IDLE_SAVE_INTERVAL_MS <= record.time_ms
                 || former.unix_offset_ms().abs_diff(record.unix_offset_ms()) >= CLOCK_STEP_MS
         });
         if let Some(file) = self.file.as_ref().filter(|_| is_due) {

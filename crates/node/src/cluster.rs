@@ -6,7 +6,7 @@
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use arc_swap::ArcSwapOption;
-use consensus::{Group, Member, env::Env, transport::wire::WireError, types::MemberId};
+use consensus::{Group, Member, Timer, env::Env, transport::wire::WireError, types::MemberId};
 use futures_util::future::{BoxFuture, join_all};
 use peer::{
     Peers,
@@ -61,6 +61,11 @@ impl Cluster {
     /// Reads the boot clock, by which leases are measured.
     pub(crate) fn now(&self) -> Duration {
         self.env.boottime()
+    }
+
+    /// The timer of a background job with this interval.
+    pub(crate) fn timer(&self, interval: Duration) -> Timer {
+        self.values.scheduler().timer(interval)
     }
 
     /// The address that the member announced in its handshake, or else its address in the Raft membership.

@@ -1,13 +1,11 @@
 //! Deletes expired keys from both stores, in bounded steps.
 //!
 //! Reads and writes treat an expired key as absent without waiting for this task, which only frees the key's storage
-//! and quota. While keys have pending expiries and nothing else is written, the task proposes an empty step every
-//! second to record the time in the log. A new leader continues from that timestamp if no member has a better reading
-//! of the time.
+//! and quota. It rests until the slot of the next deadline begins.
 
 use std::{collections::BTreeMap, time::Duration};
 
-use consensus::Group;
+use consensus::{Group, Rest};
 use futures_util::future::join_all;
 use state::{
     command::{Command, Expire},
@@ -31,8 +29,8 @@ const KEYS_MIN: u32 = 4;
 /// writers, and delays other tenants only in proportion to those.
 const KEYS_PER_WRITE: u64 = 2;
 const FURTHER_KEYS_MAX: u32 = 16_384;
-/// The age of the newest log timestamp at which an empty step is proposed.
-const TIME_AGE_MAX_MS: u64 = 1_000;
+/// The longest rest before a deadline. Timers stop while the machine is suspended, and the group's time does not.
+const REST_MAX: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Default)]
 pub(crate) struct Expiry {
@@ -48,7 +46,7 @@ impl Job for Expiry {
     const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
     /// Deletes keys that have expired, in a round of one step per scope.
-    async fn step<E: Engine>(&mut self, group: &Group<E>) -> anyhow::Result<bool> {
+    async fn step<E: Engine>(&mut self, group: &Group<E>) -> anyhow::Result<Option<Rest>> {
         let (began, now_ms, round_keys) = (Instant::now(), group.now_ms(), keys_after(std::mem::take(&mut self.round)));
         // Drop the read view before proposing. While it is open, the steps must copy the pages that they change.
         let mut former = std::mem::take(&mut self.revisions);
@@ -65,11 +63,8 @@ impl Job for Expiry {
         self.from = Some(due.from.map_or(present, |first| first.min(present)));
         let expire = |(scope, slot), keys_max| submit(group, Command::Expire(Expire { scope, slot, keys_max }));
         let Some(share) = round_keys.checked_div(due.scopes.len().try_into()?) else {
-            if due.from.is_some() && applied.time_unix_ms + TIME_AGE_MAX_MS <= now_ms {
-                // This step only records the time. Its scope does not matter, and the first slot is long past.
-                expire((ScopeId::ROOT, Slot::FIRST), 0).await?;
-            }
-            return Ok(false);
+            let time_until = |slot: Slot| Duration::from_millis(slot.first_ms().saturating_sub(now_ms)).min(REST_MAX);
+            return Ok(Some(due.from.map_or(Rest::UntilEvent, |slot| Rest::Until(began + time_until(slot)))));
         };
         // Step all scopes concurrently, so that none waits for another's backlog. The steps may share a log entry.
         let steps = due.scopes.iter().map(|due @ (scope, _)| {
@@ -82,7 +77,7 @@ impl Job for Expiry {
             }
         }
         self.round = began.elapsed();
-        Ok(true)
+        Ok(None)
     }
 }
 

@@ -8,7 +8,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use consensus::{Member, OnFollower};
+use consensus::{Member, OnFollower, Rest};
 use futures_util::future::join_all;
 use peer::message::{Ask, Told};
 use state::{
@@ -30,27 +30,26 @@ const PAUSE: Duration = Duration::from_secs(1);
 /// Raises the cluster to this release's feature level, and pins it on this node. It passes the cluster's level on to
 /// each generation of the Cache. Never returns.
 pub(crate) async fn raise(cluster: Arc<Cluster>, format: Arc<Format>) {
+    let mut timer = cluster.timer(PAUSE);
     while current(&cluster) < FEATURE_LEVEL {
         let is_leader = cluster.values.status().is_leader;
         let is_blocked = is_leader && try_raise(&cluster, &format).await.is_err();
         raise_cache(&cluster).await;
-        sleep(if is_blocked { PAUSE } else { POLL_INTERVAL }).await;
+        if is_blocked { timer.wait(Rest::Never).await } else { sleep(POLL_INTERVAL).await }
     }
     // A node that joined after the level was raised has not been asked to pin it.
     while pin(&format, FEATURE_LEVEL).is_err() {
         sleep(PAUSE).await;
     }
     loop {
-        raise_cache(&cluster).await;
-        sleep(PAUSE).await;
+        timer.wait(Rest::UntilEvent.only_if(raise_cache(&cluster).await)).await;
     }
 }
 
-/// Raises the level of the Cache's state, if this node leads the Cache. A write that comes first does that itself.
-async fn raise_cache(cluster: &Cluster) {
-    if let Some(cache) = cluster.cache.load_full().filter(|cache| cache.group.status().is_leader) {
-        cache.raise_to(current(cluster), Instant::now() + STEP_WAIT_MAX).await.ok();
-    }
+/// Raises the level of the Cache's state, if this node leads the Cache. A write that comes first does that itself. Returns false after a failure.
+async fn raise_cache(cluster: &Cluster) -> bool {
+    let Some(cache) = cluster.cache.load_full().filter(|cache| cache.group.status().is_leader) else { return true };
+    cache.raise_to(current(cluster), Instant::now() + STEP_WAIT_MAX).await.is_ok()
 }
 
 /// The cluster's feature level, as far as this node has applied the log.

@@ -6,14 +6,14 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use consensus::{Group, Member};
+use consensus::{Group, Member, Rest};
 use futures_util::future::join_all;
 use peer::{
     Peers,
     message::{Ask, Told},
 };
 use storage::disk::DiskEngine;
-use tokio::time::{Instant, MissedTickBehavior, interval};
+use tokio::time::Instant;
 
 /// The interval at which the task checks for new members.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -25,16 +25,15 @@ const PROBE_WAIT_MAX: Duration = Duration::from_secs(1);
 /// Periodically asks each other member for its identity, to keep connections open and to detect replaced nodes.
 pub(super) async fn run(values: Group<DiskEngine>, peers: Peers) {
     let mut asked: BTreeMap<String, Instant> = BTreeMap::new();
-    let mut ticks = interval(POLL_INTERVAL);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut timer = values.scheduler().timer(POLL_INTERVAL);
     loop {
-        ticks.tick().await;
         asked.retain(|_, at| at.elapsed() < PROBE_PAUSE);
         let mut others = values.members().members;
         others.retain(|member| member.id != values.member() && !asked.contains_key(&member.peer.address));
         join_all(others.iter().map(|member| probe(&peers, member))).await;
         let now = Instant::now();
         asked.extend(others.into_iter().map(|member| (member.peer.address, now)));
+        timer.wait(asked.values().min().map_or(Rest::UntilEvent, |at| Rest::Until(*at + PROBE_PAUSE))).await;
     }
 }
 

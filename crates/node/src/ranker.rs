@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use consensus::Group;
+use consensus::{Group, Rest};
 use state::{
     bounds::PURGE_ROWS_MAX,
     command::Cleanup,
@@ -35,17 +35,17 @@ pub(crate) struct Ranker {
 impl Job for Ranker {
     const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-    async fn step<E: Engine>(&mut self, group: &Group<E>) -> anyhow::Result<bool> {
+    async fn step<E: Engine>(&mut self, group: &Group<E>) -> anyhow::Result<Option<Rest>> {
         if self.last.is_none() {
             self.level = group.local().applied()?.feature_level;
         }
         if self.level <= self.done_level || !Feature::RankTrees.is_in(self.level) {
-            return Ok(false);
+            return Ok(Some(Rest::UntilEvent));
         }
         for _ in 0..COLLECTIONS_PER_PAUSE {
             let Some((scope, id, lacks_tree)) = group.local().collection_after(self.last)? else {
                 self.end_pass(if group.local().store() == Store::Values { "values" } else { "cache" });
-                return Ok(false);
+                return Ok(Some(Rest::UntilEvent));
             };
             if lacks_tree {
                 repeat(group, Cleanup::Rank { scope, id, rows_max: PURGE_ROWS_MAX }).await?;
@@ -57,7 +57,7 @@ impl Job for Ranker {
             self.last = Some((scope, id));
         }
         tokio::time::sleep(PAUSE).await;
-        Ok(true)
+        Ok(None)
     }
 }
 

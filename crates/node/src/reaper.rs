@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use consensus::Group;
+use consensus::{Group, Rest};
 use futures_util::future::join_all;
 use state::{
     bounds::{PURGE_BYTES_MAX, PURGE_ROWS_MAX},
@@ -26,9 +26,12 @@ impl Job for Reaper {
     const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
     /// Proposes a round of one step for each scope, so that none waits for another's backlog.
-    async fn step<E: Engine>(&mut self, group: &Group<E>) -> anyhow::Result<bool> {
+    async fn step<E: Engine>(&mut self, group: &Group<E>) -> anyhow::Result<Option<Rest>> {
         let (unreaped, mut spares) = (group.local().unreaped()?, group.local().stale_spares()?);
-        let (mut rest, mut goes_on) = (&unreaped[..], !(unreaped.is_empty() && spares.is_empty()));
+        if unreaped.is_empty() && spares.is_empty() {
+            return Ok(Some(Rest::UntilEvent));
+        }
+        let (mut rest, mut goes_on) = (&unreaped[..], true);
         while !(rest.is_empty() && spares.is_empty()) {
             let together;
             (together, rest) = rest.split_at(count_together(rest));
@@ -38,7 +41,7 @@ impl Job for Reaper {
             let steps = reaps.chain(std::mem::take(&mut spares).into_iter().map(discard));
             goes_on &= join_all(steps.map(|step| submit(group, step))).await.iter().all(Result::is_ok);
         }
-        Ok(goes_on)
+        Ok((!goes_on).then_some(Rest::Never))
     }
 }
 

@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use anyhow::{Context, Result};
 use arc_swap::ArcSwapOption;
-use consensus::Group;
+use consensus::{Group, Rest};
 use state::{
     command::Command,
     feature::Feature,
@@ -35,15 +35,15 @@ pub(crate) struct Restores {
 impl Job for Restores {
     const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-    async fn step<E: Engine>(&mut self, values: &Group<E>) -> Result<bool> {
+    async fn step<E: Engine>(&mut self, values: &Group<E>) -> Result<Option<Rest>> {
         let mut jobs = values.local().jobs()?;
         jobs.retain(|job| !job.has_ended());
         self.opened.retain(|id| jobs.iter().any(|job| (job.scope, job.id()) == *id));
-        for job in jobs {
+        for job in &jobs {
             // The next poll tries again. A tenant that waits for its Cache must not hold up another.
-            drop(self.advance(values, &job).await);
+            drop(self.advance(values, job).await);
         }
-        Ok(false)
+        Ok(Some(Rest::UntilEvent.only_if(jobs.is_empty())))
     }
 }
 

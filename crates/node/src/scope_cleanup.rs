@@ -12,7 +12,7 @@
 use std::{sync::Arc, time::Duration};
 
 use arc_swap::ArcSwapOption;
-use consensus::Group;
+use consensus::{Group, Rest};
 use state::{
     bounds::PURGE_ROWS_MAX,
     command::{Cleanup, Command},
@@ -34,12 +34,12 @@ pub(crate) struct ScopeCleanup {
 impl Job for ScopeCleanup {
     const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-    async fn step<E: Engine>(&mut self, values: &Group<E>) -> anyhow::Result<bool> {
+    async fn step<E: Engine>(&mut self, values: &Group<E>) -> anyhow::Result<Option<Rest>> {
         let result = remove_page(values, &self.cache).await;
         if let (false, Err(error)) = (std::mem::replace(&mut self.is_failing, result.is_err()), &result) {
             tracing::warn!(error = format!("{error:#}"), "cannot remove deleted scopes yet; trying again");
         }
-        result.map(|()| false)
+        result.map(|()| Some(Rest::UntilEvent))
     }
 }
 

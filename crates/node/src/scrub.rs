@@ -9,8 +9,11 @@
 use std::time::Duration;
 
 use anyhow::Result;
-use consensus::{Group, log::disk::DiskLog};
-use state::{command::Command, history::Step};
+use consensus::{Group, Rest, log::disk::DiskLog};
+use state::{
+    command::Command,
+    history::{Scrub, Step},
+};
 use storage::disk::DiskEngine;
 use tokio::time::{Instant, sleep};
 
@@ -30,8 +33,9 @@ pub(crate) struct Scrubber {
 impl Scrubber {
     /// Runs until the task is aborted.
     pub(crate) async fn run(self) {
+        let mut timer = self.values.scheduler().timer(POLL_INTERVAL);
         loop {
-            sleep(POLL_INTERVAL).await;
+            timer.wait(Rest::UntilEvent.only_if(matches!(self.pending(), Ok(None)))).await;
             if let Err(error) = self.scrub_if_due().await {
                 tracing::warn!(reason = format!("{error:#}"), "cannot scrub yet; trying again");
                 sleep(RETRY).await;
@@ -39,9 +43,14 @@ impl Scrubber {
         }
     }
 
+    /// The scrub in which this node has not done its part.
+    fn pending(&self) -> Result<Option<Scrub>> {
+        Ok(self.values.local().scrub()?.filter(|scrub| !scrub.done.contains(&self.values.member().node)))
+    }
+
     async fn scrub_if_due(&self) -> Result<()> {
         let (values, node) = (&self.values, self.values.member().node);
-        let Some(scrub) = values.local().scrub()?.filter(|scrub| !scrub.done.contains(&node)) else { return Ok(()) };
+        let Some(scrub) = self.pending()? else { return Ok(()) };
         if !values.local().deletions()?.is_empty() || !self.scratch.files()?.is_empty() {
             return Ok(());
         }

@@ -2,6 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use consensus::Rest;
 use state::{
     Fault,
     command::Command,
@@ -17,14 +18,18 @@ const PAUSE: Duration = Duration::from_secs(1);
 
 /// Runs until the task is aborted.
 pub(crate) async fn declare(cluster: Arc<Cluster>) {
+    let (mut timer, mut slow_timer) = (cluster.timer(POLL_INTERVAL), cluster.timer(PAUSE));
     loop {
         let declared = cluster.values.local().declarations().unwrap_or_default();
         let is_declared = declared.of(cluster.node) == Some(&cluster.declaration);
         if !is_declared && Feature::Declarations.is_in(feature_level::current(&cluster)) {
             drop(submit(&cluster.values, Command::Declare(command(&cluster, &declared).into())).await);
             sleep(PAUSE).await;
+        } else if is_declared {
+            slow_timer.wait(Rest::UntilEvent).await;
+        } else {
+            timer.wait(Rest::UntilEvent).await;
         }
-        sleep(if is_declared { PAUSE } else { POLL_INTERVAL }).await;
     }
 }
 

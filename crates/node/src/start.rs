@@ -13,7 +13,7 @@ use std::{
 
 use anyhow::{Context, bail};
 use consensus::{
-    Group, TimeFile,
+    Group, Scheduler, TimeFile,
     log::disk::{DiskLog, Setup},
     transport::wire::GroupId,
     types::{MemberId, Peer},
@@ -144,6 +144,7 @@ async fn start_values(
         overhead_bytes_max: None,
         time_file: Some(TimeFile::new(options.disk.clone(), data_dir.time())),
         unarchived_bytes_max: options.unarchived_bytes_max,
+        scheduler: Scheduler::default(),
     };
     let (group_log, env) = (log.clone(), options.env.clone());
     let starting = async move {

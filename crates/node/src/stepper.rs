@@ -4,38 +4,41 @@
 use std::time::Duration;
 
 use anyhow::{Result, bail};
-use consensus::Group;
+use consensus::{Group, Rest, Timer};
 use state::{
     command::{Cleanup, Command},
     outcome::{Done, Outcome},
 };
 use storage::Engine;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use crate::timing::STEP_WAIT_MAX;
 
 /// Background work, with its progress in one store.
 pub(crate) trait Job: Clone + Send + 'static {
-    /// The pause after a step that has failed or found nothing more to do.
+    /// The job's interval, at which it also repeats a step that has failed.
     const POLL_INTERVAL: Duration;
 
-    /// Finds and makes the next step. Returns whether another may follow at once.
-    fn step<E: Engine>(&mut self, group: &Group<E>) -> impl Future<Output = Result<bool>> + Send;
+    /// Finds and makes the next step. Returns how long the job may rest, or `None` if another step follows at once.
+    fn step<E: Engine>(&mut self, group: &Group<E>) -> impl Future<Output = Result<Option<Rest>>> + Send;
 }
 
 /// Runs a job until the task is aborted. `store` returns the running generation and its group. Each generation begins
 /// with a copy of `fresh`.
-pub(crate) async fn run<J: Job, E: Engine>(fresh: J, store: impl Fn() -> Option<(u64, Group<E>)>) {
+pub(crate) async fn run<J: Job, E: Engine>(fresh: J, mut timer: Timer, store: impl Fn() -> Option<(u64, Group<E>)>) {
     let (mut job, mut generation) = (fresh.clone(), 0);
     loop {
+        let mut rest = None;
         if let Some((running, group)) = store() {
             if running != generation {
                 (job, generation) = (fresh.clone(), running);
             }
             // The next poll retries a failed step. A state that cannot be read stops the node when it next applies an entry.
-            while group.status().is_leader && job.step(&group).await.unwrap_or(false) {}
+            while rest.is_none() && group.status().is_leader {
+                rest = job.step(&group).await.unwrap_or(Some(Rest::Never));
+            }
         }
-        sleep(J::POLL_INTERVAL).await;
+        timer.wait(rest.unwrap_or(Rest::UntilEvent)).await;
     }
 }
 

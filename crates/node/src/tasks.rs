@@ -103,15 +103,16 @@ impl Tasks {
         self.background.push(tokio::spawn(task).abort_handle());
     }
 
-    fn step_values(&mut self, cluster: &Cluster, job: impl Job) {
+    fn step_values<J: Job>(&mut self, cluster: &Cluster, job: J) {
         let values = cluster.values.clone();
-        self.spawn(stepper::run(job, move || Some((0, values.clone()))));
+        self.spawn(stepper::run(job, cluster.timer(J::POLL_INTERVAL), move || Some((0, values.clone()))));
     }
 
-    fn step_both(&mut self, cluster: &Cluster, job: impl Job) {
+    fn step_both<J: Job>(&mut self, cluster: &Cluster, job: J) {
         self.step_values(cluster, job.clone());
         let cache = cluster.cache.clone();
-        self.spawn(stepper::run(job, move || cache.load_full().map(|cache| (cache.generation, cache.group.clone()))));
+        let running = move || cache.load_full().map(|cache| (cache.generation, cache.group.clone()));
+        self.spawn(stepper::run(job, cluster.timer(J::POLL_INTERVAL), running));
     }
 
     /// On a node that has just founded its cluster, keeps checking that the cluster did not exist before.

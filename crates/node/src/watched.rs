@@ -5,7 +5,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use consensus::Group;
+use consensus::{Group, Rest};
 use feed::History;
 use futures_util::future::join_all;
 use peer::message::{Ask, Told};
@@ -15,7 +15,6 @@ use state::{
     ids::{ScopeId, Store},
 };
 use storage::Engine;
-use tokio::time::sleep;
 
 use crate::{cluster::Cluster, feature_level};
 
@@ -26,8 +25,9 @@ const WAIT_MAX: Duration = Duration::from_millis(200);
 
 /// Announces this node's watched scopes, and drops unused histories. Never returns.
 pub(crate) async fn run(cluster: Arc<Cluster>) {
+    let mut timer = cluster.timer(INTERVAL);
     loop {
-        sleep(INTERVAL).await;
+        timer.wait(Rest::Never).await;
         let cache = cluster.cache.load_full().map(|cache| (Store::Cache, cache.group.feed().clone()));
         for (store, feed) in [(Store::Values, cluster.values.feed().clone())].into_iter().chain(cache) {
             let (scopes, prefixes) = (feed.sweep(), feed.sweep_prefixes());

@@ -17,7 +17,7 @@ use state::{
     ids::{ApiKeyId, ScopeId, Store},
     moves::Absence,
 };
-use tokio::{sync::watch, time::timeout};
+use tokio::sync::watch;
 
 use crate::{Redis, session::Session};
 
@@ -99,9 +99,13 @@ impl Redis {
     /// Dismisses connections whenever there is a reason. Never returns.
     pub async fn dismiss_connections(&self) {
         let (service, mut checked_version) = (&self.service, None);
-        let mut signal = service.stream_signal();
+        let (mut signal, mut timer) = (service.stream_signal(), service.timer(CHECK_INTERVAL));
         loop {
-            drop(timeout(CHECK_INTERVAL, signal.changed()).await);
+            tokio::select! {
+                biased;
+                _ = signal.changed() => {}
+                () = timer.wait(service.rest_from_peers()) => {}
+            }
             let version = Some(service.values().control_version());
             if *signal.borrow() {
                 self.dismissals.dismiss(|_| true);

@@ -6,10 +6,7 @@ use std::{collections::BTreeSet, mem, sync::Arc, time::Duration};
 
 use service::Service;
 use state::ids::{NodeId, Store};
-use tokio::{
-    sync::{broadcast, watch},
-    time::sleep,
-};
+use tokio::sync::{broadcast, watch};
 
 use crate::{
     master::Node,
@@ -49,9 +46,9 @@ impl Events {
     /// Never returns.
     pub(crate) async fn announce(&self, service: &Service, roster: &Roster, names: &[String]) {
         let (mut last, mut sentinels) = (None::<Node>, BTreeSet::new());
-        let mut was_in_touch = false;
+        let (mut timer, mut was_in_touch) = (service.timer(CHECK_INTERVAL), false);
         loop {
-            sleep(CHECK_INTERVAL).await;
+            timer.wait(service.rest_from_peers()).await;
             if mem::replace(&mut was_in_touch, service.is_in_touch(Store::Values)) && !was_in_touch {
                 drop(self.messages.send(Messages::default()));
             }

@@ -102,7 +102,7 @@ impl Roster {
     /// Keeps asking the other members, and publishes the findings. Never returns.
     pub(crate) async fn poll_others(&self) {
         let (peers, values) = (self.service.peer_service(), self.service.values());
-        let mut was_unreachable = false;
+        let (mut timer, mut was_unreachable) = (self.service.timer(POLL_INTERVAL), false);
         loop {
             let mut members = values.members().members;
             members.retain(|member| member.id.node != values.member().node);
@@ -128,7 +128,7 @@ impl Roster {
                 (false, None) | (true, Some(_)) => {}
             }
             self.service.note_findings(findings);
-            sleep(POLL_INTERVAL).await;
+            timer.wait(self.service.rest_from_peers()).await;
         }
     }
 

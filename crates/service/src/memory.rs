@@ -9,10 +9,10 @@
 use std::time::Duration;
 
 use api::operating::NodeMemory;
-use consensus::env;
+use consensus::{Rest, env};
 use state::{bounds::VALUE_BYTES_MAX_LIMIT, settings::Capacity};
 use storage::Engine;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use crate::Service;
 
@@ -90,6 +90,7 @@ impl Service {
             (budget.sizes.soft_bytes() - budget.sizes.request_bytes, budget.sizes.total_bytes / SMALL_PART_DIVISOR);
         // The least resident memory beside the known uses, since the last trim.
         let (mut least_other_bytes, mut trim_at) = (budget.sizes.base_bytes, Instant::now());
+        let mut timer = self.timer(INTERVAL);
         loop {
             let (uses, resident_bytes) = (self.memory_use(), budget.sample());
             budget.set_cache_bytes(uses.cache);
@@ -114,7 +115,7 @@ impl Service {
                 least_other_bytes = budget.sample().saturating_sub(self.memory_use().sum());
                 trim_at = began + TRIM_TIME_DIVISOR * began.elapsed();
             }
-            sleep(INTERVAL).await;
+            timer.wait(Rest::Second.only_if(!is_short)).await;
         }
     }
 }

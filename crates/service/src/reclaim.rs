@@ -15,6 +15,7 @@ use std::{
     time::Duration,
 };
 
+use consensus::Rest;
 use futures_util::future::join_all;
 use state::{
     api_keys::Caller,
@@ -68,7 +69,7 @@ impl Service {
     /// Keeps telling the Cache the members' capacity and the sum of the quotas, for which it holds memory back, and the log the size of the largest
     /// value. Never returns.
     pub async fn report_quotas(&self) {
-        let (mut summed_version, mut sum_bytes) = (None, 0);
+        let (mut timer, mut summed_version, mut sum_bytes) = (self.timer(QUOTAS_INTERVAL), None, 0);
         loop {
             let version = Some(self.values.control_version());
             if std::mem::replace(&mut summed_version, version) != version {
@@ -84,7 +85,7 @@ impl Service {
                 self.cache().iter().for_each(|cache| cache.group.set_capacity(capacity));
             }
             self.cache().iter().for_each(|cache| cache.group.set_quotas(sum_bytes));
-            sleep(QUOTAS_INTERVAL).await;
+            timer.wait(Rest::UntilEvent).await;
         }
     }
 

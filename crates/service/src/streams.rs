@@ -9,10 +9,7 @@ use state::{
     ids::{ApiKeyHash, ApiKeyId, ScopeId, Store},
     moves::{Absence, Relay},
 };
-use tokio::{
-    sync::watch,
-    time::{Instant, sleep},
-};
+use tokio::{sync::watch, time::Instant};
 
 use super::{AnyReader, Error, Service, admission::callers::KnownCaller, touch::Outages};
 
@@ -76,6 +73,7 @@ impl Service {
     /// Raises the signals whenever there is a reason, and checks the views that wait for clients. Never returns.
     pub async fn signal_streams(&self) {
         let (mut last, mut last_version, mut outages) = (None, None, Outages::default());
+        let mut timer = self.timer(CHECK_INTERVAL);
         loop {
             let generation = self.cache().map(|cache| cache.generation);
             let lost_touch = self.poll_touch(&mut outages);
@@ -88,7 +86,7 @@ impl Service {
                 self.signal_changed_keys();
             }
             self.check_kept_views();
-            sleep(CHECK_INTERVAL).await;
+            timer.wait(self.rest_from_peers()).await;
         }
     }
 

@@ -12,6 +12,7 @@ use std::{
     time::Duration,
 };
 
+use consensus::{Rest, Timer};
 use state::ids::Store;
 use timing::{OUTAGE_TIME_MAX, QUORUM_AGE_MAX, TOUCH_AGE_MAX};
 use tokio::time::Instant;
@@ -55,6 +56,16 @@ impl Service {
             }
             is_lost
         })
+    }
+
+    /// How long a job that watches this node's contact with the others may rest. A solitary node loses touch only if it is paused.
+    pub fn rest_from_peers(&self) -> Rest {
+        Rest::Second.only_if(self.values.is_solitary() && self.check_in_touch().is_ok())
+    }
+
+    /// The timer of a background job with this interval.
+    pub fn timer(&self, interval: Duration) -> Timer {
+        self.values.scheduler().timer(interval)
     }
 
     /// Whether this node is in touch with a store now.

@@ -107,9 +107,14 @@ impl Slot {
         Self(time_ms >> Self::BITS)
     }
 
+    /// Returns the slot's first millisecond.
+    pub fn first_ms(self) -> u64 {
+        self.0 << Self::BITS
+    }
+
     /// Returns the slot's last millisecond.
     pub(crate) fn last_ms(self) -> u64 {
-        (self.0 << Self::BITS) | ((1 << Self::BITS) - 1)
+        self.first_ms() | ((1 << Self::BITS) - 1)
     }
 }
 

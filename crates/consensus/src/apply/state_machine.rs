@@ -41,6 +41,7 @@ use crate::{
         pins::LogPins,
     },
     long_entry::{LONG_COST_BYTES, LongEntry, scope_if_long},
+    scheduler::Scheduler,
     stall::Stall,
     types::{Entry, LogId, Reply, SnapshotMeta, StoredMembership, TypeConfig, position},
 };
@@ -80,6 +81,7 @@ pub(crate) struct Machine<E: Engine> {
     pub(crate) charge: Arc<OnceLock<Charge>>,
     pub(crate) long_entry: LongEntry,
     pub(crate) stall: Stall,
+    pub(crate) scheduler: Scheduler,
 }
 
 impl<E: Engine> Machine<E> {
@@ -105,6 +107,7 @@ impl<E: Engine> Machine<E> {
             charge: Arc::default(),
             long_entry: LongEntry::default(),
             stall: Stall::default(),
+            scheduler: Scheduler::default(),
         };
         machine.note_time();
         machine
@@ -311,6 +314,7 @@ impl<E: Engine> RaftStateMachine<TypeConfig> for Machine<E> {
                 chunk.last().and_then(|(entry, _)| batch(entry)).is_some_and(|last| last.commands.is_empty());
             self.apply_beside_others(chunk).map_err(fault)?;
             self.stall.end(expects_long_entry);
+            self.scheduler.raise();
         }
     }
 
@@ -359,6 +363,7 @@ impl<E: Engine> RaftStateMachine<TypeConfig> for Machine<E> {
         let revision = |scope| Ok(state.usage(scope)?.revision);
         self.feed.applying().skip_to(self.inner.position(), revision).map_err(fault)?;
         self.installs.fetch_add(1, Ordering::Relaxed);
+        self.scheduler.raise();
         Ok(())
     }
 

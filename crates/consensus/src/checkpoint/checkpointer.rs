@@ -10,7 +10,12 @@ use tokio::{
 };
 
 use super::source::CheckpointSource;
-use crate::{apply::state_machine::Machine, backpressure::Backpressure, types::TypeConfig};
+use crate::{
+    apply::state_machine::Machine,
+    backpressure::Backpressure,
+    scheduler::{Rest, Scheduler},
+    types::TypeConfig,
+};
 
 /// How often to check whether backpressure on proposals can be released.
 const PACE: Duration = Duration::from_millis(2);
@@ -35,6 +40,7 @@ pub(crate) struct Checkpointer<E: Engine> {
     pub(crate) source: CheckpointSource<E>,
     pub(crate) backpressure: Arc<Backpressure>,
     pub(crate) status: watch::Sender<CheckpointStatus>,
+    pub(crate) scheduler: Scheduler,
 }
 
 impl<E: Engine> Checkpointer<E> {
@@ -81,8 +87,9 @@ impl<E: Engine> Checkpointer<E> {
     /// While the disk is full, repeatedly purges the log and requests a checkpoint. A checkpoint that is waiting for
     /// disk space cannot purge the log itself.
     async fn relieve_full_disk(&self) -> storage::Error {
+        let mut timer = self.scheduler.timer(RELIEF_PACE);
         loop {
-            tokio::time::sleep(RELIEF_PACE).await;
+            timer.wait(Rest::Never).await;
             if !self.backpressure.disk_space().is_full() {
                 continue;
             }

@@ -22,7 +22,9 @@ use tokio::time::Instant;
 use crate::{
     apply::state_machine::Machine,
     election::{backoff::Backoff, slow_votes::SlowVotes},
+    leadership::Leadership,
     log::LocalLog,
+    scheduler::{Rest, Scheduler},
     types::{MemberId, TypeConfig},
 };
 
@@ -66,14 +68,16 @@ impl<E: Engine> DiskWatchdog<E> {
     }
 
     /// Runs until the task is aborted.
-    pub(crate) async fn run(mut self) {
+    pub(crate) async fn run(mut self, scheduler: Scheduler, leadership: Leadership) {
+        let mut timer = scheduler.timer(POLL_INTERVAL);
         loop {
             self.check_disk();
             self.allow_campaigns();
             self.hand_over().await;
-            let next = Instant::now() + POLL_INTERVAL;
-            tokio::time::sleep_until(next).await;
-            if next.elapsed() > STALL_MAX / 2 {
+            // A solitary member has no successor, so its stalls are only logged.
+            let (began, is_solitary) = (Instant::now(), leadership.is_solitary());
+            timer.wait(Rest::Second.only_if(is_solitary)).await;
+            if began.elapsed() > STALL_MAX / 2 + if is_solitary { STALL_MAX } else { POLL_INTERVAL } {
                 // The process was paused, by SIGSTOP for example. Let an interrupted write finish before checking.
                 tokio::time::sleep(POLL_INTERVAL).await;
             }

@@ -27,6 +27,8 @@ use tokio::time::{Instant, sleep};
 
 use crate::{
     apply::state_machine::Machine,
+    leadership::Leadership,
+    scheduler::{Rest, Scheduler},
     transport::{
         message::{Answer, Question},
         peer_client::PeerClient,
@@ -70,10 +72,11 @@ pub(crate) struct ReachabilityCheck<E: Engine> {
 
 impl<E: Engine> ReachabilityCheck<E> {
     /// Runs until the task is aborted.
-    pub(crate) async fn run(self) {
-        let mut failed_checks = 0;
+    pub(crate) async fn run(self, scheduler: Scheduler, mut leadership: Leadership) {
+        let (mut timer, mut failed_checks) = (scheduler.timer(POLL_INTERVAL), 0);
         loop {
-            sleep(POLL_INTERVAL).await;
+            let has_followers = leadership.current().1 == Some(*self.raft.node_id()) && !leadership.is_solitary();
+            timer.wait(Rest::UntilEvent.only_if(!has_followers)).await;
             let successor = successor(&self.raft.metrics().borrow_watched(), self.requests.recent());
             failed_checks = if successor.is_some() { failed_checks + 1 } else { 0 };
             if let Some((id, peer)) = successor.filter(|_| failed_checks >= FAILED_CHECKS_MAX) {

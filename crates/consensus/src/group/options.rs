@@ -3,8 +3,8 @@
 use std::{path::PathBuf, time::Duration};
 
 use crate::{
-    backpressure::policy::CheckpointPolicy, disk_space::DiskFull, group_time::TimeFile, transport::wire::GroupId,
-    types::MemberId,
+    backpressure::policy::CheckpointPolicy, disk_space::DiskFull, group_time::TimeFile, scheduler::Scheduler,
+    transport::wire::GroupId, types::MemberId,
 };
 
 /// The settings of one member of a group.
@@ -39,6 +39,8 @@ pub struct Options {
     pub time_file: Option<TimeFile>,
     /// The most bytes of log that are kept because the archive does not have them yet.
     pub unarchived_bytes_max: u64,
+    /// The node's scheduler, which is told of applied entries and of changes of leader or members.
+    pub scheduler: Scheduler,
 }
 
 impl Options {
@@ -64,6 +66,7 @@ impl Options {
             backlog_bytes_max: u64::MAX,
             time_file: None,
             unarchived_bytes_max: 0,
+            scheduler: Scheduler::default(),
         }
     }
 

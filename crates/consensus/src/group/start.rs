@@ -119,7 +119,8 @@ impl<E: Engine> Group<E> {
             .await
             .map_err(|error| format!("the {} group cannot start: {error}", options.name()))?;
         let (feed, charge, long_entry) = (machine.feed(), machine.charge.clone(), machine.long_entry.clone());
-        let stall = machine.stall.clone();
+        let (stall, scheduler) = (machine.stall.clone(), options.scheduler.clone());
+        machine.scheduler = scheduler.clone();
         let (recent_hashes, installs, time) = (machine.recent_hashes(), machine.installs(), machine.time());
         if let Some(file) = &options.time_file {
             time.load(file, vote.as_ref().map_or(0, |vote| vote.leader_id.term));
@@ -149,7 +150,14 @@ impl<E: Engine> Group<E> {
             .map_err(|fault| format!("the {} group cannot start: {fault}", options.name()))?;
         contact.follow(raft.metrics());
         lease_read.follow(raft.metrics());
-        let leadership = Leadership::follow(raft.server_metrics(), options.name());
+        let (own_raft, jobs) = (raft.clone(), scheduler.clone());
+        let leadership = Leadership::follow(raft.server_metrics(), options.name(), move |is_solitary| {
+            // The heartbeat's timer runs even if there is nobody to send to.
+            if own_raft.runtime_config().is_tick_enabled() == is_solitary {
+                own_raft.runtime_config().tick(!is_solitary);
+            }
+            jobs.raise();
+        });
         let watchdog = DiskWatchdog::new(
             raft.clone(),
             local_log,
@@ -157,13 +165,18 @@ impl<E: Engine> Group<E> {
             slow_votes,
             options.name(),
         );
-        let watchdog = tokio::spawn(watchdog.run()).abort_handle();
+        let watchdog = tokio::spawn(watchdog.run(scheduler.clone(), leadership.clone())).abort_handle();
 
         let status = CheckpointStatus { at: Instant::now(), took: Duration::ZERO, count: 0 };
         let (status, checkpoints) = watch::channel(status);
         let fault = FirstFault::default();
-        let checkpointer =
-            Checkpointer { raft: raft.clone(), source: source.clone(), backpressure: backpressure.clone(), status };
+        let checkpointer = Checkpointer {
+            raft: raft.clone(),
+            source: source.clone(),
+            backpressure: backpressure.clone(),
+            status,
+            scheduler: scheduler.clone(),
+        };
         let of_checkpoints = fault.clone();
         let checkpointer = tokio::spawn(async move {
             of_checkpoints.note(checkpointer.run().await.to_string());
@@ -192,11 +205,14 @@ impl<E: Engine> Group<E> {
         );
         let last_requests = Arc::<LastRequests>::default();
         let (requests, group) = (last_requests.clone(), options.name());
-        let reachability =
-            tokio::spawn(ReachabilityCheck { raft: raft.clone(), peers: peers.clone(), requests, group }.run());
+        let reachability = tokio::spawn(
+            ReachabilityCheck { raft: raft.clone(), peers: peers.clone(), requests, group }
+                .run(scheduler.clone(), leadership.clone()),
+        );
         let (reads, file) = (follower_reads.clone(), options.time_file.clone());
         let keeper = tokio::spawn(
-            Keeper { raft: raft.clone(), peers, reads, time: time.clone(), env, file }.run(leadership.clone()),
+            Keeper { raft: raft.clone(), peers, reads, time: time.clone(), env, file }
+                .run(scheduler.clone(), leadership.clone()),
         );
         let tasks = [
             checkpointer.abort_handle(),
@@ -219,6 +235,7 @@ impl<E: Engine> Group<E> {
                 last_requests,
                 lease_read,
                 leadership,
+                scheduler,
                 quiet_period,
                 snapshot_streams,
                 raft,

@@ -8,7 +8,7 @@ use storage::Engine;
 use timing::FOLLOWER_IDLE_MAX;
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot},
-    time::timeout,
+    time::sleep,
 };
 
 use crate::{
@@ -97,8 +97,14 @@ impl<E: Engine> Follower<E> {
         loop {
             let permit = answers.clone().acquire_owned().await.expect("the semaphore is never closed");
             let mut reads = Vec::new();
-            if timeout(FOLLOWER_IDLE_MAX, arriving.recv_many(&mut reads, usize::MAX)).await == Ok(0) {
-                return;
+            let idle = async {
+                self.leadership.until(|(_, leader)| leader != Some(*self.raft.node_id())).await;
+                sleep(FOLLOWER_IDLE_MAX).await;
+            };
+            tokio::select! {
+                biased;
+                count = arriving.recv_many(&mut reads, usize::MAX) => if count == 0 { return },
+                () = idle => {}
             }
             // A read that arrives from now on may begin after the leader has responded, so it must wait for the next
             // request.

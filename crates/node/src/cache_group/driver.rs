@@ -10,7 +10,7 @@ use std::{
 use anyhow::bail;
 use arc_swap::ArcSwapOption;
 use consensus::{
-    Error, Group,
+    Error, Group, Rest,
     env::Env,
     types::{MemberId, Peer},
 };
@@ -79,13 +79,18 @@ pub(crate) struct Driver {
 impl Driver {
     /// Runs until the task is aborted.
     pub(crate) async fn run(mut self) {
-        let mut is_failing = false;
+        let (mut timer, mut is_failing) = (self.values.scheduler().timer(POLL_INTERVAL), false);
         loop {
             match self.step().await {
                 Ok(true) => is_failing = false,
                 Ok(false) => {
                     is_failing = false;
-                    self.values.await_leader_change(Instant::now() + POLL_INTERVAL).await;
+                    if self.values.is_solitary() && self.cache.load().as_ref().is_some_and(|it| it.group.is_solitary())
+                    {
+                        timer.wait(Rest::UntilEvent).await;
+                    } else {
+                        self.values.await_leader_change(Instant::now() + POLL_INTERVAL).await;
+                    }
                 }
                 Err(error) => {
                     if !std::mem::replace(&mut is_failing, true) {
@@ -129,11 +134,14 @@ impl Driver {
                     backlog_bytes_max: self.backlog_bytes_max,
                     first_revision,
                 };
-                let starting = member::start(start, self.peers(), limits, self.wire.clone(), self.env.clone());
+                let scheduler = self.values.scheduler().clone();
+                let starting =
+                    member::start(start, self.peers(), limits, self.wire.clone(), self.env.clone(), scheduler);
                 let cache = run_on(&self.runtime, starting).await?;
                 self.incarnation = incarnation;
                 let cache = Arc::new(cache);
                 self.cache.store(Some(cache.clone()));
+                self.values.scheduler().raise();
                 self.watch(cache);
             }
             Step::Propose(change) => self.propose(change).await?,

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use consensus::{
-    CheckpointPolicy, Group, Options,
+    CheckpointPolicy, Group, Options, Scheduler,
     env::Env,
     log::memory::MemoryLog,
     transport::wire::{GroupId, Wire},
@@ -58,6 +58,7 @@ pub(super) async fn start<W: Wire>(
     limits: Limits,
     wire: W,
     env: Arc<dyn Env>,
+    scheduler: Scheduler,
 ) -> anyhow::Result<Cache> {
     let machine = StateMachine::open(Arc::new(MemoryEngine::new()), Store::Cache)?;
     let machine = machine.with_first_revision(limits.first_revision);
@@ -79,6 +80,7 @@ pub(super) async fn start<W: Wire>(
         backlog_bytes_max: limits.backlog_bytes_max,
         time_file: None,
         unarchived_bytes_max: 0,
+        scheduler,
     };
     let group = Group::start_in_memory(
         options,

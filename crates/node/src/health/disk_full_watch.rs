@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use tokio::time::{MissedTickBehavior, interval, sleep};
+use consensus::Rest;
+use tokio::time::sleep;
 
 use super::{HealthReports, disk_full::lacks_disk_space};
 use crate::{
@@ -15,12 +16,13 @@ use crate::{
 pub(crate) async fn run(cluster: Arc<Cluster>, health: Arc<HealthReports>) {
     let values = &cluster.values;
     let full_nodes = || health.disks().full(cluster.now());
-    let mut ticks = interval(POLL_INTERVAL);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let (mut timer, mut rest) = (cluster.timer(POLL_INTERVAL), Rest::Never);
     loop {
-        ticks.tick().await;
+        timer.wait(rest).await;
         let leads = values.status().is_leader;
         values.note_majority(leads && lacks_disk_space(values.member(), &values.members().members, &full_nodes()));
+        rest =
+            if leads { Rest::Second.only_if(values.is_solitary() && !values.is_disk_full()) } else { Rest::UntilEvent };
         if !(values.is_disk_full() && leads) {
             continue;
         }

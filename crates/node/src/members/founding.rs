@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
+use consensus::Rest;
 use peer::message::{Ask, Status, Told};
-use tokio::time::sleep;
 
 use crate::{
     cluster::Cluster,
@@ -27,7 +27,8 @@ pub(crate) async fn watch_for_first_founding(
     join: Vec<String>,
     shutdown: ShutdownSender,
 ) {
-    while cluster.values.members().members.len() < 2 {
+    let mut timer = cluster.timer(timing::FOUNDING_CHECK_INTERVAL);
+    while !join.is_empty() && cluster.values.members().members.len() < 2 {
         let removed = cluster.values.local().registry().unwrap_or_default().removed;
         let found = others(&cluster, &join, |status| {
             let follows_another = status.values.leader.is_some_and(|leader| leader.node != cluster.node);
@@ -38,7 +39,7 @@ pub(crate) async fn watch_for_first_founding(
             shutdown.send_replace(Some(End::Fault(second_founding(&address))));
             return;
         }
-        sleep(timing::FOUNDING_CHECK_INTERVAL).await;
+        timer.wait(Rest::Never).await;
     }
 }
 

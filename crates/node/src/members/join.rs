@@ -2,6 +2,7 @@
 
 use std::{convert::Infallible, sync::Arc};
 
+use consensus::Rest;
 use peer::{
     Peers,
     message::{Ask, Condemned, Identity, Newcomer, Told},
@@ -34,7 +35,7 @@ pub(crate) async fn join(
         let members = values.members().members;
         members.iter().any(|member| member.id == values.member() && member.peer.address == own.address)
     };
-    let mut next_log_at = Instant::now();
+    let (mut timer, mut next_log_at) = (cluster.timer(timing::REJOIN_PAUSE), Instant::now());
     loop {
         // This loop may run again: an uncommitted membership can be lost, and the node's new address with it.
         while !is_known() {
@@ -50,7 +51,7 @@ pub(crate) async fn join(
         // ask in order to learn that, or to be contacted again.
         next_log_at = Instant::now() + timing::WAIT_LOG_INTERVAL;
         while is_known() {
-            sleep(timing::REJOIN_PAUSE).await;
+            timer.wait(Rest::UntilEvent.only_if(values.is_solitary())).await;
             if cluster.live_leader().is_some() {
                 next_log_at = Instant::now() + timing::WAIT_LOG_INTERVAL;
                 continue;

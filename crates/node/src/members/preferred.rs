@@ -6,10 +6,11 @@
 
 use std::{sync::Arc, time::Duration};
 
+use consensus::Rest;
 use parking_lot::Mutex;
 use peer::message::{Ask, Told};
 use state::ids::NodeId;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use super::{admin::Admin, transfer::transfer};
 use crate::{
@@ -26,9 +27,9 @@ const PAUSE_MAX: Duration = Duration::from_secs(1_800);
 
 /// The task of the preferred node.
 pub(crate) async fn claim(cluster: Arc<Cluster>, dispatch: Arc<dyn Dispatch>, lease: Arc<HeldLease>) {
-    let mut since = Instant::now();
+    let (mut timer, mut since) = (cluster.timer(CHECK_INTERVAL), Instant::now());
     loop {
-        sleep(CHECK_INTERVAL).await;
+        timer.wait(Rest::Never).await;
         if !lease.is_valid(cluster.now()) || !is_ready_to_lead(&cluster).await {
             since = Instant::now();
         } else if since.elapsed() >= STEADY_TIME {

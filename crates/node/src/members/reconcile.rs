@@ -12,14 +12,14 @@
 
 use std::collections::BTreeSet;
 
-use consensus::{Group, Member, MemberChange, Members, types::MemberId};
+use consensus::{Group, Member, MemberChange, Members, Rest, types::MemberId};
 use state::{
     command::{Command, Registry},
     ids::NodeId,
     registry::{NodeChange, RegistryState},
 };
 use storage::disk::DiskEngine;
-use tokio::time::{Instant, MissedTickBehavior, interval};
+use tokio::time::Instant;
 
 use super::{change::change, majority::shortfall_without};
 use crate::{
@@ -49,18 +49,16 @@ enum Step {
 /// Reconciles the membership whenever this node is the leader, until the task is aborted.
 pub(crate) async fn run(leadership: Leadership) {
     let values = &leadership.cluster().values;
-    let mut ticks = interval(POLL_INTERVAL);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut timer = values.scheduler().timer(POLL_INTERVAL);
     loop {
-        ticks.tick().await;
-        if !values.status().is_leader {
-            continue;
-        }
-        if let Some(step) = next(values, &values.members())
+        let leads = values.status().is_leader;
+        let step = leads.then(|| next(values, &values.members())).flatten();
+        if let Some(step) = &step
             && let Err(error) = carry_out(values, &leadership, step.clone()).await
         {
             tracing::debug!(?step, error, "a step of the cluster's membership is tried again");
         }
+        timer.wait(Rest::UntilEvent.only_if(!leads || (step.is_none() && values.is_solitary()))).await;
     }
 }
 

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
-use consensus::Group;
+use consensus::{Group, Rest};
 use peer::message::{Ask, Renewal, Renewed, Sample, Told};
 use storage::Engine;
 use tokio::time::Instant;
@@ -30,6 +30,7 @@ pub(crate) struct Renewer {
 impl Renewer {
     /// Renews the lease until the task is aborted.
     pub(crate) async fn run(self) {
+        let mut timer = self.cluster.timer(RENEWAL_INTERVAL);
         loop {
             let began = Instant::now();
             let next = match self.renew().await {
@@ -37,7 +38,8 @@ impl Renewer {
                 NextRenewal::OnChange => began,
             };
             if next > Instant::now() {
-                tokio::time::sleep_until(next).await;
+                // A solitary node has no election for which its lease must last.
+                timer.wait(Rest::Second.only_if(self.cluster.values.is_solitary())).await;
             } else {
                 self.cluster.values.await_leader_change(Instant::now() + RENEWAL_INTERVAL).await;
             }

@@ -109,7 +109,8 @@ pub(crate) fn app(
         health: Default::default(),
         inventory: Default::default(),
     });
-    let budget = config.budget_sizes().map(|sizes| Arc::new(Budget::new(sizes, env.clone())));
+    let budget =
+        config.budget_sizes().map(|sizes| Arc::new(Budget::new(sizes, env.clone(), node.values().scheduler().clone())));
     let bytes = |resource, ceiling, least| Pool::within(budget.clone(), resource, ceiling, least);
     let in_flight = InFlight {
         budget: budget.clone(),

@@ -2,12 +2,15 @@
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
+use consensus::Rest;
 use service::Service;
-use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
+use tokio::time::Instant;
 
 /// How often idle callers are dropped from memory, in seconds.
 const SWEEP_TICKS: u64 = 60;
 const OBSERVE_INTERVAL: Duration = Duration::from_millis(250);
+/// A node whose threads run for less than this part of the time is idle.
+const IDLE_DIVISOR: u32 = 100;
 
 /// Proposes the Cache's access counts, tells streams when to end, samples the metrics, and drops the state of idle
 /// callers and client addresses. Runs until the task is aborted.
@@ -22,21 +25,20 @@ async fn observe_processors(service: &Service, processors: usize) {
     if processors <= 2 {
         return;
     }
+    let (mut timer, mut is_idle) = (service.timer(OBSERVE_INTERVAL), false);
     loop {
-        sleep(OBSERVE_INTERVAL).await;
+        timer.wait(Rest::Second.only_if(is_idle)).await;
         let (times, now): (HashMap<_, _>, _) = (platform::thread_times().into_iter().collect(), Instant::now());
         let [ran, waited] = [0, 1]
             .map(|at| times.iter().filter_map(|(thread, times)| times[at].checked_sub(last.get(thread)?[at])).sum());
         service.stats.processors().observe(now - last_at, ran, waited);
-        (last, last_at) = (times, now);
+        (last, last_at, is_idle) = (times, now, ran < (now - last_at) / IDLE_DIVISOR);
     }
 }
 
 async fn sample_and_sweep(service: &Service) {
-    let mut ticks = interval(Duration::from_secs(1));
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut timer = service.timer(Duration::from_secs(1));
     for tick in 0_u64.. {
-        ticks.tick().await;
         service.metrics.sample();
         if let Err(error) = service.sample_stats() {
             tracing::warn!(?error, "the tenants' statistics lack evictions");
@@ -45,5 +47,6 @@ async fn sample_and_sweep(service: &Service) {
         if tick % SWEEP_TICKS == 0 {
             service.callers.sweep();
         }
+        timer.wait(Rest::Never).await;
     }
 }

@@ -26,6 +26,7 @@ mod password;
 mod recipes;
 mod reference;
 mod reload;
+mod rest;
 mod restore;
 mod schedule;
 mod service;

@@ -20,7 +20,7 @@ use std::sync::{
     atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
 };
 
-use consensus::env::Env;
+use consensus::{Scheduler, env::Env};
 
 use super::precedence::{Precedence, Turns};
 use crate::resource::Resource;
@@ -72,6 +72,7 @@ pub struct Budget {
     /// Its sizes.
     pub sizes: Sizes,
     env: Arc<dyn Env>,
+    scheduler: Scheduler,
     resident_bytes: AtomicUsize,
     unsampled_bytes: AtomicUsize,
     cache_bytes: AtomicUsize,
@@ -99,12 +100,13 @@ pub(super) struct Claim<'a> {
 
 impl Budget {
     /// A budget from which nothing is reserved.
-    pub fn new(sizes: Sizes, env: Arc<dyn Env>) -> Self {
+    pub fn new(sizes: Sizes, env: Arc<dyn Env>, scheduler: Scheduler) -> Self {
         let (resident_bytes, unsampled_bytes, cache_bytes, commit_bytes, reserved_bytes, has_refused, precedence) =
             Default::default();
         Self {
             sizes,
             env,
+            scheduler,
             resident_bytes,
             unsampled_bytes,
             cache_bytes,
@@ -171,6 +173,7 @@ impl Budget {
         self.sample();
         let is_admitted = self.admits(claim, Some(turns));
         self.has_refused.fetch_or(!is_admitted, Relaxed);
+        self.scheduler.raise();
         is_admitted
     }
 
