@@ -87,6 +87,14 @@ struct View {
     reader: Box<dyn StoreReader>,
     /// The store's time for this view, in milliseconds. Expiries are compared with it.
     now_ms: u64,
+    /// A time that counts as logged, or 0.
+    settled_ms: u64,
+}
+
+impl View {
+    fn logged_ms(&self) -> Result<u64, Fault> {
+        Ok(self.reader.logged_ms()?.max(self.settled_ms))
+    }
 }
 
 /// Keys in order, and the key after which the next page begins, if there is a next page.
@@ -114,9 +122,22 @@ impl Views {
 
     /// Adds the newest view. Expiries are compared with `now_ms`.
     pub fn insert(&mut self, store: Store, reader: Box<dyn StoreReader>, now_ms: u64) {
-        self.views[store as usize] = Some(View { reader, now_ms });
+        self.views[store as usize] = Some(View { reader, now_ms, settled_ms: 0 });
         self.older = Some(Self::other(store)).filter(|other| self.has(*other));
         self.witness = None;
+    }
+
+    /// Sets the time of a store's view to the logged one, or to `settled_ms` if that is later. No key has then expired by the clock alone.
+    /// The caller ensures that nothing is ever applied after the view with an earlier time.
+    ///
+    /// # Errors
+    /// If the view is damaged.
+    pub fn settle(&mut self, store: Store, settled_ms: u64) -> Result<(), Fault> {
+        if let Some(view) = &mut self.views[store as usize] {
+            view.settled_ms = settled_ms;
+            view.now_ms = view.logged_ms()?;
+        }
+        Ok(())
     }
 
     /// Moves the time of a store's view forward.
@@ -193,6 +214,11 @@ impl Views {
         Ok(&*self.view(store)?.reader)
     }
 
+    /// The time by which keys may be reported as expired.
+    pub(crate) fn logged_ms(&self, store: Store) -> Result<u64, Abort> {
+        Ok(self.view(store)?.logged_ms()?)
+    }
+
     /// The store's time, in milliseconds.
     pub(crate) fn now_ms(&self, store: Store) -> Result<u64, Abort> {
         Ok(self.view(store)?.now_ms)
@@ -202,11 +228,11 @@ impl Views {
     /// only by the leader's clock, this aborts with `Abort::HasExpired`. The current time is then committed and the
     /// command runs again, so that the key cannot reappear under a leader with a slower clock.
     pub(crate) fn get(&self, store: Store, scope: ScopeId, key: &Key) -> Result<Option<Stored>, Abort> {
-        let View { reader, now_ms } = self.view(store)?;
+        let view @ View { reader, now_ms, .. } = self.view(store)?;
         let Some(stored) = reader.peek(scope, key)? else { return Ok(None) };
         match stored.slot().filter(|_| stored.has_expired(*now_ms)) {
             None => Ok(Some(stored)),
-            Some(_) if stored.has_expired(reader.logged_ms()?) => Ok(None),
+            Some(_) if stored.has_expired(view.logged_ms()?) => Ok(None),
             Some(slot) => Err(Abort::HasExpired(store, slot)),
         }
     }
@@ -234,14 +260,14 @@ impl Views {
         listed: Listed,
         budget: Budget,
     ) -> Result<Listing, Abort> {
-        let View { reader, now_ms } = self.view(store)?;
+        let View { reader, now_ms, .. } = self.view(store)?;
         Ok(reader.listing(scope, listed, *now_ms, budget)?)
     }
 
     /// The keys of a page that have not expired, and the last key that was scanned if there may be more. Unlike `get`,
     /// this hides a key as soon as it has expired by the view's clock, without committing that time to the log.
     pub(crate) fn keys(&self, store: Store, scope: ScopeId, page: &Page, work: &Work<'_>) -> Result<KeyPage, Abort> {
-        let View { reader, now_ms } = self.view(store)?;
+        let View { reader, now_ms, .. } = self.view(store)?;
         let (mut keys, mut count, mut bytes, mut last) = (Vec::new(), 0, 0, None);
         let mut counted = Ok(());
         reader.visit_entries(scope, page, &mut |key, stored| {

@@ -153,6 +153,8 @@ fn questions() {
         (Question::Propose(Forwarded { wait_ms: vec![1_000], commands: vec![command()] }), &*propose),
         (Question::ReadIndex, "01 05"),
         (Question::ReadIndexAndTime, "01 06"),
+        (Question::SettleTime, "01 08"),
+        (Question::SaveTime(300), "01 09 ac02"),
     ] {
         assert_message(&question, written);
     }
@@ -179,6 +181,7 @@ fn answers() {
         (Answer::Stopped, "01 05"),
         (Answer::ReadIndexAndTime(Ok((Some(AT), 300))), "01 06 00 01 03 ac02 ac02"),
         (Answer::ReadIndexAndTime(Err(Error::NoQuorum)), "01 06 01 02"),
+        (Answer::SettledTime(Ok(300)), "01 08 00 ac02"),
     ] {
         assert_message(&answer, written);
     }

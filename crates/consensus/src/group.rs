@@ -1,7 +1,7 @@
 //! A running member of one Raft group: its log, its state machine, and the tasks between them. A node runs two groups.
 //!
 //! [`Group`] is the handle. `start` assembles its parts, `submit` writes, and `linearizable` reads. The modules
-//! `archiving`, `scrub`, `membership` and `inbound` add further operations.
+//! `archiving`, `scrub`, `settled_time`, `membership` and `inbound` add further operations.
 
 mod archiving;
 mod fault;
@@ -11,6 +11,7 @@ pub(crate) mod linearizable;
 mod node_groups;
 pub(crate) mod options;
 mod scrub;
+mod settled_time;
 mod start;
 pub(crate) mod startup_check;
 pub(crate) mod submit;
@@ -58,7 +59,7 @@ use crate::{
     read::{follower::FollowerReads, lease_read::LeaseRead, quiet_period::QuietPeriod},
     scheduler::Scheduler,
     stall::Stall,
-    transport::{contact::Contact, snapshot_streams::SnapshotStreams, wire::GroupId},
+    transport::{contact::Contact, peer_client::PeerClient, snapshot_streams::SnapshotStreams, wire::GroupId},
     types::{LogId, MemberId, Peer, TypeConfig, Vote},
 };
 
@@ -89,6 +90,7 @@ struct Inner<E: Engine> {
     lease: Duration,
     clock: Arc<Clock>,
     contact: Arc<Contact>,
+    peers: PeerClient,
     last_requests: Arc<LastRequests>,
     lease_read: Arc<LeaseRead>,
     recent_hashes: Arc<RecentHashes>,

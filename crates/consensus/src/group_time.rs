@@ -27,7 +27,10 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use tokio::{sync::watch, time::timeout};
+use tokio::{
+    sync::{Notify, watch},
+    time::timeout,
+};
 
 pub use self::file::TimeFile;
 pub(crate) use self::reading::Reading;
@@ -49,6 +52,8 @@ pub(crate) struct GroupTime {
     env: Arc<dyn Env>,
     known: Mutex<Known>,
     progress: watch::Sender<Progress>,
+    /// Asks the keeper to measure and save the time now.
+    pub(crate) wanted: Notify,
     /// The greater of the offsets in [`Known`], for lock-free readers.
     offset_us: AtomicI64,
     /// The newest term whose time this member has started as the leader.
@@ -83,6 +88,8 @@ struct Progress {
     saved: u64,
     /// The newest term in which this member, as the leader, finished steps 3 and 4 or was deposed during them.
     announced: u64,
+    /// The reading in this member's file.
+    on_disk: Option<Reading>,
 }
 
 impl GroupTime {
@@ -91,6 +98,7 @@ impl GroupTime {
             env,
             known: Mutex::default(),
             progress: watch::Sender::default(),
+            wanted: Notify::new(),
             offset_us: AtomicI64::new(0),
             leading_term: AtomicU64::new(0),
             unix_offset_ms: AtomicI64::new(0),
@@ -178,6 +186,21 @@ impl GroupTime {
     pub(crate) async fn reading_after(&self, term: u64) -> Option<Reading> {
         self.await_progress(ANSWER_WAIT_MAX * 3 / 4, |progress| progress.saved >= term).await;
         self.reading()
+    }
+
+    /// Waits, with a timeout, until this member's file has a time that it has heard at `time_ms` or later. Returns that reading.
+    pub(crate) async fn save_from(&self, time_ms: u64) -> Option<Reading> {
+        let saved = |progress: &Progress| progress.on_disk.filter(|reading| reading.measured_ms >= time_ms);
+        if saved(&self.progress.borrow()).is_none() {
+            self.wanted.notify_one();
+            self.await_progress(ANSWER_WAIT_MAX * 3 / 4, |progress| saved(progress).is_some()).await;
+        }
+        saved(&self.progress.borrow())
+    }
+
+    /// Records that this reading is durable.
+    pub(crate) fn note_on_disk(&self, reading: Reading) {
+        self.progress.send_modify(|progress| progress.on_disk = Some(reading));
     }
 
     pub(crate) fn reading(&self) -> Option<Reading> {

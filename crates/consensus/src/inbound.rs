@@ -111,6 +111,8 @@ impl<E: Engine> Group<E> {
                 Answer::ReadIndexAndTime(self.read_index().await.map(|index| (index, self.now_ms())))
             }
             Question::Time { saved_term } => Answer::Time(self.time().reading_after(saved_term).await),
+            Question::SettleTime => Answer::SettledTime(self.settle_time_for_follower().await),
+            Question::SaveTime(time_ms) => Answer::Time(self.time().save_from(time_ms).await),
         };
         Ok(message::encode(&answer))
     }

@@ -66,7 +66,7 @@ struct Saved {
 impl<E: Engine> Keeper<E> {
     /// Runs until the group stops.
     pub(crate) async fn run(self, scheduler: Scheduler, mut leadership: Leadership) {
-        let mut saved = None;
+        let (mut saved, mut is_wanted) = (None, false);
         loop {
             let (term, leader) = leadership.current();
             let leads = leader == Some(*self.raft.node_id());
@@ -76,16 +76,18 @@ impl<E: Engine> Keeper<E> {
             } else if leader.is_some() && !leads {
                 self.measure(term).await;
             }
-            self.save(&mut saved).await;
+            self.save(&mut saved, is_wanted).await;
             if is_elected {
                 self.while_leading(&leadership, term, self.poll_voters(term, |_| true)).await;
                 self.time.note_announced(term);
             }
             let is_behind = leader.is_some() && !self.time.has_measured(term);
             let next = if is_behind { Instant::now() + RETRY_PAUSE } else { scheduler.next_tick(MEASURE_INTERVAL) };
-            if let Ok(false) = timeout_at(next, leadership.changed()).await {
-                return;
-            }
+            is_wanted = tokio::select! {
+                biased;
+                goes_on = timeout_at(next, leadership.changed()) => if goes_on == Ok(false) { return } else { false },
+                () = self.time.wanted.notified() => true,
+            };
         }
     }
 
@@ -102,11 +104,12 @@ impl<E: Engine> Keeper<E> {
     }
 
     /// Saves the time if that is due. A failure does not stop the member: the others save the time too.
-    async fn save(&self, saved: &mut Option<Saved>) {
+    async fn save(&self, saved: &mut Option<Saved>, is_wanted: bool) {
         let Some(reading) = self.time.reading().filter(|reading| reading.source == Source::BootClock) else { return };
         let record = Record::new(reading, &*self.env);
         let is_due = saved.as_ref().is_none_or(|Saved { record: former, has_failed }| {
-            *has_failed
+            is_wanted
+                || *has_failed
                 || former.term != record.term
                 || former.time_ms + SAVE_INTERVAL_MS <= self.time.stamp().time_ms
                 || former.time_ms + IDLE_SAVE_INTERVAL_MS <= record.time_ms
@@ -120,6 +123,7 @@ impl<E: Engine> Keeper<E> {
             {
                 tracing::warn!(file = %file.path().display(), %error, "cannot save the time");
             }
+            written.iter().for_each(|()| self.time.note_on_disk(reading));
             *saved = Some(Saved { record, has_failed: written.is_err() });
         }
         self.time.note_saved(record.term);

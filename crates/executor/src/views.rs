@@ -26,11 +26,9 @@ impl Executor {
             Abort::NeedsAlignment(store) => Box::pin(self.align(views, store, scope, deadline)).await,
             Abort::HasExpired(store, slot) => {
                 // The current time is committed first: see `Service::unless_expired`.
-                Box::pin(self.service.log_time(store, scope, slot, deadline)).await?;
-                let reader = Box::pin(self.reader(store, scope, deadline)).await?;
-                let now_ms = reader.logged_ms()?;
-                views.insert(store, reader, now_ms);
-                Ok(())
+                let settled_ms = Box::pin(self.service.log_time(store, scope, slot, deadline)).await?;
+                Box::pin(self.take(views, store, scope, deadline)).await?;
+                Ok(views.settle(store, settled_ms)?)
             }
             Abort::NeedsOwnBatch | Abort::OtherStore | Abort::NeedsTime | Abort::Writes | Abort::Overtakes => {
                 Err(service::Error::Internal(format!("no view helps a command that was aborted with {need:?}")).into())

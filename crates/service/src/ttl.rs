@@ -4,6 +4,7 @@ use node::timing::POLL_INTERVAL;
 use state::{
     bounds::EXPIRE_KEYS_MAX,
     command::{Command, Expire},
+    feature::Feature,
     ids::{ScopeId, Slot, Store},
     kv::Key,
     query::Stored,
@@ -49,9 +50,9 @@ impl Service {
         if consistency == Consistency::Stale || stored.has_expired(reader.time_ms()?) {
             return Err(Error::KeyNotFound);
         }
-        self.log_time(store, scope, slot, deadline).await?;
+        let settled_ms = self.log_time(store, scope, slot, deadline).await?;
         let reader = self.reader(store, scope, consistency, deadline).await?;
-        let time_ms = reader.time_ms()?;
+        let time_ms = reader.time_ms()?.max(settled_ms);
         let stored = reader.get(scope, key)?.filter(|stored| !stored.has_expired(time_ms));
         let stored = stored.ok_or(Error::KeyNotFound)?;
         let ttl_ms = stored.ttl_ms(time_ms);
@@ -75,14 +76,33 @@ impl Service {
         }
     }
 
-    /// Commits the current time to the log, and deletes a batch of expired keys in one expiry slot of a scope.
-    pub async fn log_time(&self, store: Store, scope: ScopeId, slot: Slot, deadline: Instant) -> Result<(), Error> {
+    /// Commits the current time to the log, and deletes a batch of expired keys in one expiry slot of a scope. If the disks are
+    /// full, it [settles](consensus::Group::settle_time) the time instead and returns it. Otherwise it returns 0.
+    pub async fn log_time(&self, store: Store, scope: ScopeId, slot: Slot, deadline: Instant) -> Result<u64, Error> {
         let command = Command::Expire(Expire { scope, slot, keys_max: EXPIRE_KEYS_MAX });
         let done = match store {
             Store::Values => self.values().submit(command, deadline).await,
             Store::Cache => self.cache().ok_or(Error::NoLeader)?.group.submit(command, deadline).await,
         };
-        done.map(drop).map_err(|error| self.error_of_own_command(store, error))
+        match done {
+            Ok(_) => Ok(0),
+            Err(consensus::Error::DiskFull) => self.settle_time(deadline).await,
+            Err(error) => Err(self.error_of_own_command(store, error)),
+        }
+    }
+
+    /// The time by which a listing hides keys although it is not logged, or 0. While the disk is full, nothing removes expired keys.
+    pub async fn time_for_listing(&self, store: Store, consistency: Consistency, deadline: Instant) -> u64 {
+        let is_stuck =
+            store == Store::Values && consistency == Consistency::Linearizable && self.values().is_disk_full();
+        if is_stuck { self.settle_time(deadline).await.unwrap_or(0) } else { 0 }
+    }
+
+    async fn settle_time(&self, deadline: Instant) -> Result<u64, Error> {
+        if !self.peer_service().has(Feature::SettledTime) {
+            return Err(Error::DiskFull);
+        }
+        Ok(Box::pin(self.values().settle_time(deadline)).await?)
     }
 
     /// No write of the client has been submitted, so a retry is safe: this never reports an unknown outcome.

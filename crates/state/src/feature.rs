@@ -78,4 +78,5 @@ features! {
     9 Redirects        "Invalidations go to a connection on another node, and a transaction announces its flush."
     9 Declarations     "The Value Store keeps each node's settings."
     10 PooledMemory    "The Cache and single values may be larger than a node of level 9 could hold in the same budget."
+    10 SettledTime     "While the disks are full, the voters' time files take the place of a logged time."
 }

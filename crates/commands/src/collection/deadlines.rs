@@ -37,7 +37,7 @@ impl Collection<'_> {
     pub(crate) fn hide_expired(&mut self, views: &Views, store: Store) -> Done {
         let now_ms = views.now_ms(store)?;
         let expired = self.count_before(now_ms)?;
-        let logged_ms = if expired == 0 { now_ms } else { views.reader(store)?.logged_ms()? };
+        let logged_ms = if expired == 0 { now_ms } else { views.logged_ms(store)? };
         self.moment = Some(Moment { store, now_ms, logged_ms, expired });
         Ok(())
     }

@@ -211,7 +211,7 @@ impl<E: Engine> Group<E> {
         );
         let (reads, file) = (follower_reads.clone(), options.time_file.clone());
         let keeper = tokio::spawn(
-            Keeper { raft: raft.clone(), peers, reads, time: time.clone(), env, file }
+            Keeper { raft: raft.clone(), peers: peers.clone(), reads, time: time.clone(), env, file }
                 .run(scheduler.clone(), leadership.clone()),
         );
         let tasks = [
@@ -232,6 +232,7 @@ impl<E: Engine> Group<E> {
                 recent_hashes,
                 feed,
                 contact,
+                peers,
                 last_requests,
                 lease_read,
                 leadership,

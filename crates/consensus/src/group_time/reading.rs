@@ -38,9 +38,20 @@ pub(crate) struct Stamp {
 /// Without a reliable boot-clock reading, any wall clock may be ahead. The smallest of all readings is then the safest,
 /// however old it is: one member with a correct clock keeps keys from expiring early. That reading may be behind the
 /// last timestamp, which the leader takes as a floor.
+///
+/// No choice lies before a time that a member has heard from a leader, because that time may be settled (`group/settled_time.rs`).
 pub(crate) fn best(readings: &[Reading], last: Stamp) -> Option<Reading> {
-    by_boot_clock(readings, last)
-        .or_else(|| readings.iter().map(|it| it.without_drift(last)).min_by_key(|it| it.time_ms))
+    let best = by_boot_clock(readings, last)
+        .or_else(|| readings.iter().map(|it| it.without_drift(last)).min_by_key(|it| it.time_ms))?;
+    // The record of an earlier release has no term, and no measurement.
+    let heard = current(readings, last).filter(|it| it.term > 0).map(|it| it.measured_ms.min(it.time_ms));
+    Some(Reading { time_ms: heard.fold(best.time_ms, u64::max), ..best })
+}
+
+/// The readings from the last timestamp's term on, or else those of the newest term.
+fn current(readings: &[Reading], last: Stamp) -> impl Iterator<Item = &Reading> {
+    let term = readings.iter().map(|reading| reading.term).max().unwrap_or(0).min(last.term);
+    readings.iter().filter(move |reading| reading.term >= term)
 }
 
 /// Whether the readings are good enough to start from. If not, the leader should wait for the remaining voters.
@@ -54,8 +65,7 @@ pub(crate) fn suffice(readings: &[Reading], last: Stamp) -> bool {
 /// reading from an older term may be ahead of that time, and is used only if no member has a newer one. Stale readings
 /// are ignored (`STALE_MS`).
 fn by_boot_clock(readings: &[Reading], last: Stamp) -> Option<Reading> {
-    let term = readings.iter().map(|reading| reading.term).max()?.min(last.term);
-    let current = || readings.iter().filter(|reading| reading.term >= term);
+    let current = || current(readings, last);
     let unchecked_max_ms = current().map(|it| it.unchecked_ms(last)).min()?.saturating_add(STALE_MS);
     let reliable = current().filter(|it| it.source == Source::BootClock && it.unchecked_ms(last) <= unchecked_max_ms);
     reliable.map(|it| it.without_drift(last)).max_by_key(|it| it.time_ms)
@@ -127,6 +137,12 @@ mod tests {
             let stale = Reading { measured_ms: LAST.time_ms - 900_000, ..reading(5, 1_004_000, source) };
             assert_eq!(start(&[ahead, stale]), (Some(1_002_200), false));
         }
+    }
+
+    #[test]
+    fn a_clock_that_was_set_back_does_not_undo_a_time_that_another_member_has_heard() {
+        let heard = Reading { measured_ms: 1_030_000, ..reading(5, 1_034_000, WallClock) };
+        assert_eq!(start(&[heard, reading(5, 1_000_000, WallClock)]), (Some(1_030_000), false));
     }
 
     #[test]

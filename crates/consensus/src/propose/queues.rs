@@ -69,11 +69,10 @@ impl ProposalQueues {
         }
     }
 
-    /// Waits, for at most `wait_max`, until every entry that this member has proposed has a result.
-    pub(crate) async fn drain(&self, wait_max: Duration) {
+    /// Waits, for at most `wait_max`, until every entry that this member has proposed has a result. Returns whether they have.
+    pub(crate) async fn drain(&self, wait_max: Duration) -> bool {
         let all = u32::try_from(ENTRIES_IN_FLIGHT_MAX).expect("they are few");
-        // After the timeout, callers that are still waiting are told that the outcome is unknown.
-        drop(timeout(wait_max, self.in_flight.acquire_many(all)).await);
+        timeout(wait_max, self.in_flight.acquire_many(all)).await.is_ok()
     }
 
     /// The queue of this member's own batcher.

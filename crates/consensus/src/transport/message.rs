@@ -50,6 +50,10 @@ pub(crate) enum Question {
         /// The member first waits briefly until it has saved the time of this term.
         saved_term: u64,
     },
+    /// Asks the leader to settle the present time. It needs feature level 10, like the next.
+    SettleTime,
+    /// Asks a voter to measure and save a time that is no earlier than this one.
+    SaveTime(u64),
 }
 
 /// Whether a request is safe to resend. This holds for all except those that carry commands, which are never resent
@@ -66,7 +70,11 @@ pub fn is_for_quorum(question: &[u8]) -> bool {
         | Question::Append(_)
         | Question::Transfer(_)
         | Question::Time { .. } => true,
-        Question::Propose(_) | Question::ReadIndex | Question::ReadIndexAndTime => false,
+        Question::Propose(_)
+        | Question::ReadIndex
+        | Question::ReadIndexAndTime
+        | Question::SettleTime
+        | Question::SaveTime(_) => false,
     })
 }
 
@@ -108,8 +116,10 @@ pub(crate) enum Answer {
     Stopped,
     /// To [`Question::ReadIndexAndTime`]: the time is in milliseconds.
     ReadIndexAndTime(Result<(Option<Position>, u64), Error>),
-    /// To [`Question::Time`].
+    /// To [`Question::Time`] and [`Question::SaveTime`].
     Time(Option<Reading>),
+    /// To [`Question::SettleTime`].
+    SettledTime(Result<u64, Error>),
 }
 
 /// The first frame of a stream, which selects its kind.

@@ -61,11 +61,13 @@ async fn respond_page(
         return Err(Error::invalid("With `delimiter`, page by `after` instead of `offset`"));
     }
     let staleness = staleness(&call, store, consistency)?;
-    let reader = call.call.app.service.reader(store, call.known.scope(), consistency, call.call.deadline()).await?;
+    let (service, deadline) = (&call.call.app.service, call.call.deadline());
+    let settled_ms = if shape.is_some() { service.time_for_listing(store, consistency, deadline).await } else { 0 };
+    let reader = service.reader(store, call.known.scope(), consistency, deadline).await?;
     call.renew_caller()?;
     call.permit_read(page.prefix())?;
     let mut response = match shape {
-        Some(shape) => entries::respond(call, reader, store, page, shape)?,
+        Some(shape) => entries::respond(call, (reader, settled_ms), store, page, shape)?,
         None => key_page::respond(call, reader, page, form).await?,
     };
     add_staleness(&mut response, staleness);

@@ -107,9 +107,9 @@ pub(super) async fn get(
     {
         // A key expired after the view was taken. As for a single key, commit the current time to the log before
         // reporting the key as missing (`Service::unless_expired`).
-        app.service.log_time(store, call.known.scope(), slot, call.call.deadline()).await?;
+        let settled_ms = app.service.log_time(store, call.known.scope(), slot, call.call.deadline()).await?;
         found = look_up(&mut call, store, consistency, &keys).await?;
-        now_ms = found.time_ms;
+        now_ms = found.time_ms.max(settled_ms);
     }
     if store == Store::Cache && call.known.caller.entity.limits.evicts() {
         let read = keys.iter().zip(&found.stored).filter(|(_, stored)| stored.is_some());

@@ -80,13 +80,13 @@ impl Shape {
 /// Responds with a page of entries. The page ends early at [`ANSWER_BYTES_MAX`], but holds at least one item.
 pub(crate) fn respond(
     call: KnownCall<'_>,
-    reader: AnyReader,
+    (reader, settled_ms): (AnyReader, u64),
     store: Store,
     page: kv::Page,
     shape: Shape,
 ) -> Result<Response, Error> {
     let (now_ms, mut held) = (call.call.app.service.now_ms(store)?, Held::default());
-    let mut read = || read_page(&reader, (&call, &mut held), &page, &shape, now_ms);
+    let mut read = || read_page(&reader, (&call, &mut held), &page, &shape, (now_ms, settled_ms));
     // The store skips an offset without checkpoints.
     let (page, left_out) = if matches!(page.start(), PageStart::Offset(1..)) { fair::apart(read) } else { read() }?;
     let mut response = long_texts::work(held.bytes() / 3, || LongJson::of(Memory::of(&call), held, page).respond())?;
@@ -101,10 +101,10 @@ fn read_page(
     (call, held): (&KnownCall<'_>, &mut Held),
     page: &kv::Page,
     shape: &Shape,
-    now_ms: u64,
+    (now_ms, settled_ms): (u64, u64),
 ) -> Result<(Page, u64), Error> {
-    // Only a time that is in the log may hide a key, because the next leader's clock may be slightly behind.
-    let logged_ms = reader.time_ms()?;
+    // Only a time that is logged or settled may hide a key, because the next leader's clock may be slightly behind.
+    let logged_ms = reader.time_ms()?.max(settled_ms);
     let (mut found, mut items, mut bytes, mut has_more) = (Page::default(), 0, 0, false);
     let (mut last, mut left_out, mut left_out_before_last) = (Vec::new(), 0, 0);
     let budget = call.call.app.service.in_flight.budget.as_ref();

@@ -87,6 +87,10 @@ enum Command {
     Kill(String),
     /// Starts a node, or `all` one by one, with these settings. A node that runs is killed first.
     Start(String, #[arg(optional)] Vec<String>),
+    /// Crashes all machines, and starts their nodes again.
+    Reboot,
+    /// Leaves no free space on any disk.
+    Fill,
     /// Sets the round trip between all machines, in milliseconds.
     Distance(u64),
     /// Sets the time of each sync, in milliseconds.
@@ -244,6 +248,11 @@ impl goldenscript::Runner for Runner<'_> {
             Command::Start(node, settings) => {
                 places(node)?.into_iter().try_for_each(|it| self.operator.start(self.world, it, settings))?
             }
+            Command::Reboot => {
+                self.world.hosts.iter_mut().for_each(|host| host.end(&net, Some(0)));
+                (0..NODES.len()).for_each(|place| self.world.start(place));
+            }
+            Command::Fill => self.world.hosts.iter().for_each(|host| host.limit_disk(Some(0))),
             Command::Distance(ms) => net.set_weather(Weather {
                 delay_us: (500 * ms, 500 * ms + 100),
                 loss_per_mille: 0,
