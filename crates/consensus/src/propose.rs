@@ -16,6 +16,7 @@
 //! Commands are batched because an entry needs one fsync, however many commands it holds. A batch forms while earlier
 //! entries are in flight, and no timer waits for it to fill, so an idle group adds no delay.
 
+mod appointments;
 mod batcher;
 mod fair_queue;
 pub(crate) mod forward;

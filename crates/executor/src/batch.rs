@@ -60,6 +60,8 @@ pub(crate) struct Ran {
     pub(crate) responses: Vec<Response>,
     /// The positions of the jobs that have writes.
     pub(crate) writers: Vec<usize>,
+    /// Whether a step has writes of its own, and so commits on the condition that its reads still hold.
+    pub(crate) has_effects: bool,
     /// How many steps have a reply.
     pub(crate) steps: usize,
     /// The deadline of the commit.
@@ -82,6 +84,7 @@ impl Ran {
             writes,
             responses,
             writers,
+            has_effects: false,
             steps: 0,
             deadline: Instant::now(),
             revision,
@@ -364,6 +367,7 @@ impl Batch {
             response.published = Some(0);
         }
         if effects.needs_commit() {
+            ran.has_effects = true;
             ran.add_writer(job.deadline + request.commit_time);
             if request.has_extra_time {
                 let late = job.deadline.max(Instant::now()) + work.extra_time().max(REQUEST_TIME_MAX);

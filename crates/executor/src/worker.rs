@@ -14,7 +14,7 @@ use state::{
     command::{Atomic, Mode},
     feature::Feature,
 };
-use timing::{COMMIT_TIME_MIN, REQUEST_TIME_MAX};
+use timing::{COMMIT_RESERVE, COMMIT_TIME_MIN, REQUEST_TIME_MAX};
 use tokio::{
     task::yield_now,
     time::{Instant, sleep},
@@ -187,6 +187,7 @@ impl Worker {
             hold = self.hold(&batch, HoldFor::Batch).await;
         }
         let responses = loop {
+            let began = Instant::now();
             match self.attempt(&mut batch, ran.take(), hold.as_ref()).await {
                 Ok(Attempt::Committed(next)) => return next,
                 Ok(Attempt::Done(responses)) => break responses,
@@ -200,7 +201,10 @@ impl Worker {
                     match first_hold {
                         Some(first_hold) => self.await_queued_writes(&batch, hold.insert(first_hold)).await,
                         // A key has expired or was evicted, or this node does not lead. Fewer steps read fewer keys.
-                        None => self.steps_max = steps.div_ceil(2),
+                        None => {
+                            self.steps_max = steps.div_ceil(2);
+                            hold.iter().for_each(|hold| hold.appoint(self.appointment(&batch, steps, began.elapsed())));
+                        }
                     }
                 }
                 // Only the first job has asked for views of both stores.
@@ -227,6 +231,15 @@ impl Worker {
         Box::pin(offer.take(first.deadline + first.request.commit_time)).await.map(Arc::new)
     }
 
+    /// The [time](WriteHold::appoint) as of which a single step runs next, after an attempt that took so long has lost against a deadline.
+    fn appointment(&self, batch: &Batch, steps: usize, took: Duration) -> Option<u64> {
+        let first = batch.jobs.first().filter(|_| steps == 1)?;
+        let left =
+            (first.deadline + first.request.commit_time).checked_duration_since(Instant::now() + COMMIT_RESERVE)?;
+        let lead = (took + took / 2 + COMMIT_TIME_MIN).min(left);
+        Some(self.executor.service.now_ms(batch.store).ok()? + lead.as_millis() as u64)
+    }
+
     /// Returns the batch's later jobs to the queue.
     fn keep_first(&self, batch: &mut Batch, count: usize) {
         if count < batch.jobs.len() {
@@ -244,10 +257,20 @@ impl Worker {
         ran: Option<Ran>,
         hold: Option<&Arc<WriteHold>>,
     ) -> Result<Attempt, Error> {
+        let appointment_ms = hold.and_then(|hold| hold.appointment_ms());
         let mut ran = match ran {
             Some(ran) => ran,
-            None => self.run_on_new_view(batch).await?,
+            None => self.run_on_new_view(batch, appointment_ms).await?,
         };
+        if let Some((hold, time_ms)) = hold.zip(appointment_ms).filter(|_| !ran.has_effects) {
+            // Only a commit would make that time true, so the step runs again once the time has come.
+            hold.appoint(None);
+            batch.views.clear();
+            drop(ran);
+            let left_ms = time_ms.saturating_sub(self.executor.service.now_ms(batch.store)?);
+            Box::pin(sleep(Duration::from_millis(left_ms))).await;
+            return Ok(Attempt::Again);
+        }
         if let Some(muster) = ran.muster.take().filter(|_| ran.is_open && batch.may_go_on(&ran)) {
             Box::pin(muster.wait(batch.jobs[0].deadline)).await;
             batch.run_waiting(&self.executor, &mut ran);
@@ -368,7 +391,7 @@ impl Worker {
         Ok(Attempt::Done(responses))
     }
 
-    async fn run_on_new_view(&self, batch: &mut Batch) -> Result<Ran, Error> {
+    async fn run_on_new_view(&self, batch: &mut Batch, appointment_ms: Option<u64>) -> Result<Ran, Error> {
         let (service, scope, now) = (&self.executor.service, self.id.0, Instant::now());
         batch.jobs.iter_mut().for_each(|job| job.renew(now));
         let (deadline, first_load) = (batch.jobs[0].deadline, batch.jobs[0].request.load);
@@ -378,6 +401,7 @@ impl Worker {
         loop {
             fair::restart_lap();
             self.executor.provide(&mut batch.views, scope, need, latest_attempt(first_load, deadline)).await?;
+            appointment_ms.map(|time_ms| batch.views.settle(batch.store, time_ms)).transpose()?;
             let view_time = Duration::from_nanos(fair::lap(Instant::now()).idle_ns);
             batch.jobs.iter_mut().for_each(|job| job.waits_since += view_time);
             // The caller is checked after the view was taken, so it sees nothing that was written after its key ended.

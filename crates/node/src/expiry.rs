@@ -50,7 +50,7 @@ impl Job for Expiry {
         let (began, now_ms, round_keys) = (Instant::now(), group.now_ms(), keys_after(std::mem::take(&mut self.round)));
         // Drop the read view before proposing. While it is open, the steps must copy the pages that they change.
         let mut former = std::mem::take(&mut self.revisions);
-        let (due, applied) = {
+        let (mut due, applied) = {
             let reader = group.local();
             let due = reader.expiries_due(self.from.unwrap_or(Slot::FIRST), now_ms)?;
             for (scope, _) in &due.scopes {
@@ -61,6 +61,7 @@ impl Job for Expiry {
         // Entries that are not applied yet have later timestamps, so their keys cannot expire before this slot.
         let present = Slot::of(applied.time_unix_ms);
         self.from = Some(due.from.map_or(present, |first| first.min(present)));
+        due.scopes.retain(|(scope, _)| !group.has_appointment(*scope));
         let expire = |(scope, slot), keys_max| submit(group, Command::Expire(Expire { scope, slot, keys_max }));
         let Some(share) = round_keys.checked_div(due.scopes.len().try_into()?) else {
             let time_until = |slot: Slot| Duration::from_millis(slot.first_ms().saturating_sub(now_ms)).min(REST_MAX);

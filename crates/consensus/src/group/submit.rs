@@ -86,13 +86,13 @@ impl<E: Engine> Group<E> {
                         } else {
                             None
                         };
-                        self.enqueue_here(command, deadline).await
+                        self.enqueue_here(command, deadline, None).await
                     }
                 },
                 Leader::Other(id, _) if on_follower == OnFollower::Refuse => return Err(Error::NotLeader(Some(id))),
                 Leader::Other(id, peer) => {
                     let queue = self.proposals().to_leader(id, &peer, &command);
-                    self.enqueue(&queue, command, deadline).await
+                    self.enqueue(&queue, command, deadline, None).await
                 }
                 Leader::Nobody => Err(Failed { error: Error::NoLeader, command: Some(Box::new(command)) }),
             };
@@ -114,8 +114,13 @@ impl<E: Engine> Group<E> {
     ///
     /// # Errors
     /// As [`Group::submit`].
-    pub async fn submit_held(&self, command: Command, deadline: Instant, _: &WriteHold) -> Result<Outcome, Error> {
-        self.enqueue_here(command, deadline).await.map_err(|failed| failed.error)
+    pub async fn submit_held(&self, command: Command, deadline: Instant, hold: &WriteHold) -> Result<Outcome, Error> {
+        self.enqueue_here(command, deadline, hold.appointment_ms()).await.map_err(|failed| failed.error)
+    }
+
+    /// Whether the scope's hold has an [appointment](WriteHold::appoint). None of its keys is removed for its expiry meanwhile.
+    pub fn has_appointment(&self, scope: ScopeId) -> bool {
+        self.proposals().holds().has_appointment(scope)
     }
 
     /// Estimates the memory that a command needs. The leader decides by its own state, which may be newer.
@@ -187,10 +192,16 @@ impl<E: Engine> Group<E> {
             _pass = Box::pin(holds.pass(&command, until)).await.or(Err(Error::NoLeader))?;
         }
         let encode = command.outcome_encoder();
-        self.enqueue_here(command, deadline).await.map(encode).map_err(|failed| failed.error)
+        self.enqueue_here(command, deadline, None).await.map(encode).map_err(|failed| failed.error)
     }
 
-    async fn enqueue_here(&self, command: Command, deadline: Instant) -> CommandResult {
+    async fn enqueue_here(&self, mut command: Command, deadline: Instant, stamp_ms: Option<u64>) -> CommandResult {
+        if let Command::Expire(step) = &mut command
+            && self.has_appointment(step.scope)
+        {
+            // It still logs the time. To remove a key would make the appointed command conflict.
+            step.keys_max = 0;
+        }
         let quiet_until = self.quiet_period().until();
         // This wait happens once in the group's life. Boxing keeps its timers out of every command's future.
         if Instant::now() < quiet_until
@@ -204,7 +215,7 @@ impl<E: Engine> Group<E> {
             return Err(Error::DiskFull.into());
         }
         let _reservation = self.memory_limit().reserve(&command, self.shared())?;
-        self.enqueue(self.proposals().local(), command, deadline).await
+        self.enqueue(self.proposals().local(stamp_ms.is_some()), command, deadline, stamp_ms).await
     }
 
     /// Refuses a conditional write if a lease read shows that its condition fails, so that clients which wait for a
@@ -226,9 +237,15 @@ impl<E: Engine> Group<E> {
         self.local().refusal(writes, || self.now_ms()).unwrap_or_default().map(Outcome::Writes)
     }
 
-    async fn enqueue(&self, queue: &CommandQueue, command: Command, deadline: Instant) -> CommandResult {
+    async fn enqueue(
+        &self,
+        queue: &CommandQueue,
+        command: Command,
+        deadline: Instant,
+        stamp_ms: Option<u64>,
+    ) -> CommandResult {
         // A command that is already in flight may still be proposed after the deadline, so its outcome is unknown.
-        let enqueued = pin!(self.proposals().enqueue(queue, command, deadline));
+        let enqueued = pin!(self.proposals().enqueue(queue, command, deadline, stamp_ms));
         stall::within(deadline, |at| self.extend(at), enqueued).await.unwrap_or(Err(Error::OutcomeUnknown.into()))
     }
 

@@ -22,6 +22,7 @@ use tokio::{
 };
 
 use super::{
+    appointments::Appointments,
     fair_queue::{FairQueue, Permits},
     pending_command::{CommandResult, Failed, PendingCommand},
 };
@@ -39,6 +40,7 @@ use crate::{
 pub(crate) struct Batcher<E: Engine> {
     pub(crate) raft: Raft<TypeConfig, Machine<E>>,
     pub(crate) queue: FairQueue,
+    pub(crate) appointments: Appointments,
     /// Limits the entries in flight. Each entry holds a permit until its result arrives.
     pub(crate) in_flight: Arc<Semaphore>,
     pub(crate) backpressure: Arc<Backpressure>,
@@ -48,20 +50,33 @@ pub(crate) struct Batcher<E: Engine> {
 impl<E: Engine> Batcher<E> {
     /// Runs until the queue is empty and all its senders are dropped.
     pub(crate) async fn run(mut self) {
-        while self.queue.wait().await {
+        while self.wait().await {
             let permit = self.in_flight.clone().acquire_owned().await.expect("the semaphore is never closed");
             let capacity = self.backpressure.await_capacity().await;
             let term = self.stamping_term().await;
             self.queue.ration(self.backpressure.is_rationed());
-            let (mut entry, heavy) = self.queue.take();
+            let now_ms = self.time.now_ms();
+            let (stamp_ms, (mut entry, heavy)) = match self.appointments.take(now_ms) {
+                Some(command) => (command.stamp_ms.unwrap_or(now_ms), (vec![command], None)),
+                None => (now_ms, self.queue.take()),
+            };
             if capacity == EngineCapacity::DiskFull {
                 entry = refuse_unless_vital(entry);
             }
             match term {
-                Some(term) => self.propose(term, entry, permit, heavy).await,
+                Some(term) => self.propose((term, stamp_ms), entry, permit, heavy).await,
                 // The send fails only if the caller has stopped waiting.
                 None => entry.into_iter().for_each(|it| drop(it.answer.send(Err(not_appended(&it.command))))),
             }
+        }
+    }
+
+    /// Waits for a command. Returns false once no more can come.
+    async fn wait(&mut self) -> bool {
+        tokio::select! {
+            biased;
+            goes_on = self.queue.wait() => goes_on,
+            () = self.appointments.wait(&self.time) => true,
         }
     }
 
@@ -77,7 +92,7 @@ impl<E: Engine> Batcher<E> {
 
     async fn propose(
         &mut self,
-        term: u64,
+        (term, stamp_ms): (u64, u64),
         entry: Vec<PendingCommand>,
         permit: OwnedSemaphorePermit,
         heavy: Option<Permits>,
@@ -96,7 +111,7 @@ impl<E: Engine> Batcher<E> {
         if commands.is_empty() {
             return;
         }
-        let batch = Arc::new(Batch { time_unix_ms: self.time.now_ms(), commands });
+        let batch = Arc::new(Batch { time_unix_ms: stamp_ms, commands });
         let (proposed, leader, is_long) =
             (batch.clone(), CommittedLeaderId::new(term), scope_if_long(&batch).is_some());
         if is_long {

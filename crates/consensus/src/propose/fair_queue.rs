@@ -284,6 +284,7 @@ mod tests {
             bytes,
             is_landmark: false,
             deadline,
+            stamp_ms: None,
             answer: oneshot::channel().0,
         }
     }

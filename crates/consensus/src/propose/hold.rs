@@ -6,6 +6,7 @@
 //! 1. After a conflict the executor takes a hold: the scope's further writes wait before they are queued, and only the holder's pass.
 //! 2. From then on the scope is *contended*, and each of its writes has a [`Pass`] until its outcome. A hold waits for those.
 //! 3. If conflicts follow each other, the executor gets holds in advance, for ever more batches. They then alternate with the plain writes.
+//! 4. If it is expiry that a transaction keeps losing against, its hold gets an appointment (`appointments.rs`).
 //!
 //! A hold only helps a transaction to succeed. Its conditions still decide whether it does.
 
@@ -14,7 +15,7 @@ use std::{
     mem,
     sync::{
         Arc,
-        atomic::{AtomicBool, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::Duration,
 };
@@ -43,6 +44,8 @@ pub(crate) struct Holds {
 struct Contention {
     /// It is fair, so neither side starves.
     gate: Arc<RwLock<()>>,
+    /// The time of the present hold's appointment, or 0.
+    appointment_ms: Arc<AtomicU64>,
     until: Instant,
     /// How many more batches get a hold in advance, and how many do after the next conflict.
     advance: u32,
@@ -63,10 +66,11 @@ pub enum HoldFor {
 /// Holds back a scope's writes on this member until it is dropped. Writes from before the scope was contended still proceed.
 pub struct WriteHold {
     _gate: OwnedRwLockWriteGuard<()>,
+    appointment_ms: Arc<AtomicU64>,
 }
 
 /// A hold that can be had.
-pub struct HoldOffer(Arc<RwLock<()>>);
+pub struct HoldOffer(Arc<RwLock<()>>, Arc<AtomicU64>);
 
 /// Keeps the next hold waiting.
 pub(crate) type Pass = OwnedRwLockReadGuard<()>;
@@ -80,6 +84,7 @@ impl Holds {
         if reason == HoldFor::Conflict {
             scopes.entry(scope).or_insert(Contention {
                 gate: Arc::default(),
+                appointment_ms: Arc::default(),
                 until,
                 advance: 0,
                 next_advance: 0,
@@ -102,12 +107,17 @@ impl Holds {
             }
         }
         own.until = until;
-        Some(HoldOffer(own.gate.clone()))
+        Some(HoldOffer(own.gate.clone(), own.appointment_ms.clone()))
     }
 
     /// Whether a command may need a [`Pass`].
     pub(crate) fn is_any(&self) -> bool {
         self.is_any.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn has_appointment(&self, scope: ScopeId) -> bool {
+        self.is_any()
+            && self.scopes.lock().get(&scope).is_some_and(|own| own.appointment_ms.load(Ordering::Acquire) > 0)
     }
 
     /// Waits for the end of the present hold on the command's scope, and not for a later one. Fails if `until` comes first.
@@ -135,6 +145,25 @@ impl Holds {
 impl HoldOffer {
     /// Waits for the outcomes of the scope's writes that have passed. `None` if `until` comes first.
     pub async fn take(self, until: Instant) -> Option<WriteHold> {
-        timeout_at(until, self.0.write_owned()).await.ok().map(|_gate| WriteHold { _gate })
+        timeout_at(until, self.0.write_owned()).await.ok().map(|_gate| WriteHold { _gate, appointment_ms: self.1 })
+    }
+}
+
+impl WriteHold {
+    /// Lets the holder's commands wait for this time of the group, and stamps them with it. A command that is submitted after that time may
+    /// get a later one. `None` ends the appointment.
+    pub fn appoint(&self, time_ms: Option<u64>) {
+        self.appointment_ms.store(time_ms.unwrap_or(0), Ordering::Release);
+    }
+
+    /// The time of the appointment.
+    pub fn appointment_ms(&self) -> Option<u64> {
+        Some(self.appointment_ms.load(Ordering::Acquire)).filter(|time_ms| *time_ms > 0)
+    }
+}
+
+impl Drop for WriteHold {
+    fn drop(&mut self) {
+        self.appoint(None);
     }
 }

@@ -20,6 +20,8 @@ pub(crate) struct PendingCommand {
     pub(crate) is_landmark: bool,
     /// The time at which the caller stops waiting for the result.
     pub(crate) deadline: Instant,
+    /// The time of its [appointment](super::appointments), if it has one.
+    pub(crate) stamp_ms: Option<u64>,
     pub(crate) answer: oneshot::Sender<CommandResult>,
 }
 

@@ -11,6 +11,7 @@ use tokio::{
 };
 
 use super::{
+    appointments::Appointments,
     batcher::Batcher,
     fair_queue::FairQueue,
     forward::Forwarder,
@@ -35,6 +36,8 @@ const QUEUED_COMMANDS_MAX: usize = 16_384;
 pub(crate) struct ProposalQueues {
     /// The queue of this member's own batcher.
     local: CommandQueue,
+    /// The same for commands with an appointment.
+    appointed: CommandQueue,
     /// The queues that forward commands when another member is the leader.
     forwarder: Forwarder,
     limit: QueueLimit,
@@ -57,10 +60,13 @@ impl ProposalQueues {
         let (local, queue) = mpsc::channel(QUEUED_COMMANDS_MAX);
         let in_flight = Arc::new(Semaphore::new(ENTRIES_IN_FLIGHT_MAX));
         let queue = FairQueue::new(queue);
-        let batcher = Batcher { raft, queue, in_flight: in_flight.clone(), backpressure, time };
+        let (appointed, appointments) = mpsc::channel(QUEUED_COMMANDS_MAX);
+        let appointments = Appointments::new(appointments);
+        let batcher = Batcher { raft, queue, appointments, in_flight: in_flight.clone(), backpressure, time };
         tokio::spawn(batcher.run());
         Self {
             local,
+            appointed,
             forwarder,
             limit: QueueLimit::new(u64::MAX),
             forwarded_limit: QueueLimit::new(forwarded_bytes_max),
@@ -76,8 +82,8 @@ impl ProposalQueues {
     }
 
     /// The queue of this member's own batcher.
-    pub(crate) fn local(&self) -> &CommandQueue {
-        &self.local
+    pub(crate) fn local(&self, has_appointment: bool) -> &CommandQueue {
+        if has_appointment { &self.appointed } else { &self.local }
     }
 
     /// The scopes whose writes must wait before they enter the local queue.
@@ -91,11 +97,17 @@ impl ProposalQueues {
     }
 
     /// Queues `command` and waits for its outcome. If the future is dropped, the command may or may not be applied.
-    pub(crate) async fn enqueue(&self, queue: &CommandQueue, command: Command, deadline: Instant) -> CommandResult {
+    pub(crate) async fn enqueue(
+        &self,
+        queue: &CommandQueue,
+        command: Command,
+        deadline: Instant,
+        stamp_ms: Option<u64>,
+    ) -> CommandResult {
         let (bytes, is_landmark) = (command.cost_bytes(), command.is_landmark());
         let _place = self.limit.take(command.scope(), command.weight_bytes()).ok_or(Error::Overloaded)?;
         let (answer, outcome) = oneshot::channel();
-        match queue.try_send(PendingCommand { command, bytes, is_landmark, deadline, answer }) {
+        match queue.try_send(PendingCommand { command, bytes, is_landmark, deadline, stamp_ms, answer }) {
             Ok(()) => outcome.await.unwrap_or(Err(Error::OutcomeUnknown.into())),
             Err(mpsc::error::TrySendError::Full(_)) => Err(Error::Overloaded.into()),
             Err(mpsc::error::TrySendError::Closed(_)) => Err(Error::Stopped.into()),
