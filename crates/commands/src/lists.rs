@@ -1,7 +1,7 @@
 //! The commands of lists. [`elements`] has the operations behind them, and [`blocking`](crate::blocking) the pops that wait.
 
 use resp::reply::Sink;
-use state::{collection::Kind::List, kv::Key};
+use state::{collection::Kind::List, feature::Feature, kv::Key};
 
 pub(crate) use self::elements::End;
 use crate::{
@@ -14,6 +14,7 @@ use crate::{
 };
 
 mod elements;
+mod gaps;
 
 /// A command on a list. An invalid index is reported only if the list exists, as in Redis.
 pub enum Op<'a> {
@@ -136,7 +137,8 @@ impl Op<'_> {
                 let found = list.find(element, searched_from(count), u64::MAX).take(all_if_zero(count) as usize);
                 let mut found = found.collect::<Result<Vec<_>, _>>()?;
                 found.sort_unstable();
-                list.remove_at(&found).map(|()| reply.count(found.len()))?;
+                let may_leave_gaps = Feature::ListGaps.is_in(tx.context.host.feature_level());
+                list.remove_at(&found, may_leave_gaps).map(|()| reply.count(found.len()))?;
             }
             Self::Position(position) => position.run(&list, tx, reply)?,
         }

@@ -17,7 +17,7 @@ use smallvec::SmallVec;
 use storage::{Bytes, KeyRange, Overlay, Row, View};
 
 use self::draft::{Draft, LazyOrder};
-pub use crate::member::{Edit, Gap, Kind, Member, Order, Score, Summary, cursor, position, stream};
+pub use crate::member::{Edit, Gap, Gaps, Kind, ListGap, Member, Order, Score, Summary, cursor, position, stream};
 use crate::{
     ids::ScopeId,
     layout::{
@@ -322,6 +322,17 @@ impl Members {
     /// Sets [`Members::first`], and records it in `edit`.
     pub fn set_first(&mut self, edit: &mut Edit, first: i64) {
         (self.head.first, edit.first) = (first, first);
+    }
+
+    /// The gaps of a list.
+    pub fn gaps(&self) -> &Gaps {
+        &self.head.gaps
+    }
+
+    /// Replaces the gaps of a list that is not inline, and records that in `edit`.
+    pub fn set_gaps(&mut self, edit: &mut Edit, gaps: Gaps) {
+        edit.push_gaps(&gaps);
+        self.head.set_gaps(gaps);
     }
 
     fn collection(&self, source: Source<'_>) -> Option<Collection> {

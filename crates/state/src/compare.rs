@@ -134,7 +134,7 @@ impl<'a, V: View> Side<'a, V> {
             for row in view.scan(collection.named_from(&[])) {
                 let (key, value) = row?;
                 let member = collection.member(&key, &value)?;
-                hash.insert(&member.name, &member.value);
+                hash.insert(&head.gaps.dense_name(&member.name), &member.value);
             }
         }
         Ok(hash)

@@ -79,4 +79,5 @@ features! {
     9 Declarations     "The Value Store keeps each node's settings."
     10 PooledMemory    "The Cache and single values may be larger than a node of level 9 could hold in the same budget."
     10 SettledTime     "While the disks are full, the voters' time files take the place of a logged time."
+    10 ListGaps        "A removal in the middle of a large list leaves a gap."
 }

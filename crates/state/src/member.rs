@@ -13,10 +13,14 @@ use std::borrow::Cow;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
-pub use self::edit::Edit;
 pub(crate) use self::edit::Update;
+pub use self::{
+    edit::Edit,
+    gaps::{Gaps, ListGap},
+};
 
 mod edit;
+mod gaps;
 pub(crate) mod packed;
 pub mod stream;
 
@@ -32,7 +36,7 @@ pub enum Kind {
     Set,
     /// Distinct members, ordered by their scores.
     SortedSet,
-    /// Elements at consecutive positions.
+    /// Elements at consecutive positions, apart from a few [`Gaps`].
     List,
     /// Entries with rising ids, and their consumer groups. Needs feature level 7.
     Stream,

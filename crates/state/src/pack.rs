@@ -3,6 +3,8 @@
 //! A change only says *which* key or members to send again. Their state always comes from the view. The copy may thus be
 //! ahead of the changes that it has got, which the remaining changes make harmless: once none remains, the copied keys
 //! equal the view's.
+//!
+//! A list is copied without its [gaps](Gaps), which a target of an earlier release cannot hold. So a change of its gaps sends it whole.
 
 use std::collections::BTreeSet;
 
@@ -20,7 +22,7 @@ use crate::{
         members::{Collection, PREFIX_BYTES, RowsOf},
         row,
     },
-    member::Edit,
+    member::{Edit, Gaps},
     moves::{Chunk, Content, Handover, Identity, Item, MoveId, Place, Progress, Stage},
     outcome::{Fault, RequestRecord},
     query::Reader,
@@ -124,9 +126,9 @@ impl<V: View> Packer<'_, V> {
                 let row = self.row(key.stored())?;
                 let stored = row.as_deref().map(layout::decode_value).transpose()?;
                 match (&change.effect, stored.map(|stored| self.large(stored)).transpose()?.flatten()) {
-                    (Effect::Touch { .. }, Some(large)) => self.push_rows(key, large, large.edit()),
+                    (Effect::Touch { .. }, Some(large)) => self.push_rows(key, &large, large.edit()),
                     (Effect::Edit { members: Some(members), .. }, Some(large)) => {
-                        if !self.pack_members(key, large, members)? {
+                        if !self.pack_members(key, &large, members)? {
                             break;
                         }
                     }
@@ -148,7 +150,7 @@ impl<V: View> Packer<'_, V> {
     }
 
     /// Sends the members that one change has named. Returns whether all of them are sent.
-    fn pack_members(&mut self, key: &Key, large: Large<'_>, named: &Edit) -> Result<bool, Fault> {
+    fn pack_members(&mut self, key: &Key, large: &Large<'_>, named: &Edit) -> Result<bool, Fault> {
         let (mut edit, mut names) = (large.edit(), named.changes().skip(self.progress.members_sent).peekable());
         // If the type differs, a later change replaces the whole collection.
         if named.kind != edit.kind {
@@ -156,7 +158,7 @@ impl<V: View> Packer<'_, V> {
         }
         while let Some((name, _)) = names.next_if(|_| self.bytes_left > 0) {
             let value = self.view.get(&large.collection.key(name))?;
-            edit.push(name, value.as_deref());
+            edit.push(&large.gaps.dense_name(name), value.as_deref());
             self.pack_deadline(large, name, &mut edit)?;
             self.spend(name.len() + value.map_or(0, |value| value.len()));
             self.progress.members_sent += 1;
@@ -173,7 +175,7 @@ impl<V: View> Packer<'_, V> {
             return Ok(());
         };
         if let Some(large) = self.large(stored)? {
-            return self.pack_rows(key, large, &[]);
+            return self.pack_rows(key, &large, &[]);
         }
         let content = if stored.is_collection {
             let head = Head::decode(stored.value)?;
@@ -191,7 +193,7 @@ impl<V: View> Packer<'_, V> {
     }
 
     /// Sends a large collection's members from the row `from` on, which is empty for the first.
-    fn pack_rows(&mut self, key: &Key, large: Large<'_>, from: &[u8]) -> Result<(), Fault> {
+    fn pack_rows(&mut self, key: &Key, large: &Large<'_>, from: &[u8]) -> Result<(), Fault> {
         let (view, mut edit) = (self.view, large.edit());
         edit.is_new = from.is_empty();
         for row in view.scan(large.collection.named_from(from)) {
@@ -202,7 +204,7 @@ impl<V: View> Packer<'_, V> {
                 break;
             }
             let member = large.collection.member(&row_key, &value)?;
-            edit.push(&member.name, Some(&member.value));
+            edit.push(&large.gaps.dense_name(&member.name), Some(&member.value));
             self.pack_deadline(large, &member.name, &mut edit)?;
             self.spend(member.name.len() + member.value.len());
         }
@@ -211,7 +213,7 @@ impl<V: View> Packer<'_, V> {
     }
 
     /// A field's deadline travels as its time to live, as a key's does.
-    fn pack_deadline(&mut self, large: Large<'_>, name: &[u8], edit: &mut Edit) -> Result<(), Fault> {
+    fn pack_deadline(&mut self, large: &Large<'_>, name: &[u8], edit: &mut Edit) -> Result<(), Fault> {
         if large.has_deadlines
             && let Some(at_ms) = fields::deadline(&RowsOf(self.view), large.collection, name)?
         {
@@ -229,7 +231,7 @@ impl<V: View> Packer<'_, V> {
             if let (Some(row), Ok(key)) = (self.row(&key)?, Key::of_stored(&key))
                 && let Some(large) = self.large(layout::decode_value(&row)?)?
             {
-                self.pack_rows(&key, large, &member)?;
+                self.pack_rows(&key, &large, &member)?;
             }
         }
         Ok(())
@@ -279,16 +281,17 @@ impl<V: View> Packer<'_, V> {
         if !stored.is_collection {
             return Ok(None);
         }
-        let (Head { summary, first, id, deadlines, .. }, _) = Head::split(stored.value)?;
+        let (Head { summary, first, id, deadlines, gaps, .. }, _) = Head::split(stored.value)?;
         Ok(id.map(|id| Large {
             stored,
             first,
+            gaps,
             has_deadlines: deadlines.count > 0,
             collection: Collection { scope: self.scope, id, kind: summary.kind },
         }))
     }
 
-    fn push_rows(&mut self, key: &Key, large: Large<'_>, edit: Edit) {
+    fn push_rows(&mut self, key: &Key, large: &Large<'_>, edit: Edit) {
         self.push(key, large.stored, Content::Rows(edit.into()));
     }
 
@@ -308,17 +311,17 @@ fn value_bytes(stored: StoredValue<'_>) -> usize {
 }
 
 /// A collection whose members have rows.
-#[derive(Clone, Copy)]
 struct Large<'a> {
     stored: StoredValue<'a>,
     first: i64,
+    gaps: Gaps,
     has_deadlines: bool,
     collection: Collection,
 }
 
 impl Large<'_> {
     /// An edit without changes.
-    fn edit(self) -> Edit {
+    fn edit(&self) -> Edit {
         let mut edit = Edit::new(self.collection.kind, false);
         edit.first = self.first;
         edit

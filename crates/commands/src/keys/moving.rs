@@ -9,6 +9,7 @@ use crate::{
     Database,
     collection::Collection,
     error::{Abort, Done, Error, ErrorKind},
+    lists::End,
     transaction::Transaction,
 };
 
@@ -88,6 +89,11 @@ fn copy_members(
     copy.work.expect_changes(source.len()).map_err(|error| {
         if copy.work.patience.is_some() { error } else { Error { text: too_large.into(), ..error } }
     })?;
+    if source.kind() == Kind::List {
+        // The copy has no gaps.
+        source.all().try_for_each(|member| copy.push(End::Right, &member?.value))?;
+        return tx.replace(to, copy, expires_at_ms, "copy_to");
+    }
     for member in source.all() {
         let member = member?;
         copy.set(&member.name, &member.value)?;

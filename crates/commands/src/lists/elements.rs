@@ -1,5 +1,5 @@
-//! The operations of lists. Elements have consecutive positions, so any index is found at once. An insertion or a removal
-//! in the middle moves the elements on its shorter side.
+//! The operations of lists. Elements have consecutive positions apart from a few [gaps](super::gaps), so any index is found at once.
+//! An insertion in the middle moves the elements on its shorter side, and so does a removal that leaves no gap.
 
 use std::{ops::Range, sync::Arc};
 
@@ -29,11 +29,11 @@ impl End {
 }
 
 impl Collection<'_> {
-    fn position_of(&self, index: u64) -> i64 {
-        self.members.first().wrapping_add_unsigned(index)
+    pub(super) fn position_of(&self, index: u64) -> i64 {
+        self.members.gaps().spread(self.members.first().wrapping_add_unsigned(index))
     }
 
-    fn shift_first(&mut self, by: i64) {
+    pub(super) fn shift_first(&mut self, by: i64) {
         let first = self.members.first().wrapping_add(by);
         Arc::make_mut(&mut self.members).set_first(&mut self.edit, first);
     }
@@ -98,6 +98,7 @@ impl Collection<'_> {
             if end == End::Left {
                 self.shift_first(1);
             }
+            self.drop_outer_gap();
         }
         Ok(())
     }
@@ -147,7 +148,7 @@ impl Collection<'_> {
     }
 
     /// Removes the elements at these ascending indexes.
-    pub(crate) fn remove_at(&mut self, indexes: &[u64]) -> Done {
+    pub(crate) fn remove_at(&mut self, indexes: &[u64], may_leave_gaps: bool) -> Done {
         let (Some(&first), Some(&last)) = (indexes.first(), indexes.last()) else { return Ok(()) };
         let (old, length, count) = (self.copy(), self.len(), indexes.len() as u64);
         let (end, moved, mut to) = if last + 1 < length - first {
@@ -155,6 +156,10 @@ impl Collection<'_> {
         } else {
             (End::Right, first..length, first)
         };
+        if may_leave_gaps && self.gaps_are_cheaper(count, moved.end - moved.start) {
+            drop(old);
+            return indexes.iter().rev().try_for_each(|index| self.cut(*index));
+        }
         self.work.expect_changes(moved.end - moved.start)?;
         for (at, member) in (moved.start..).zip(old.elements(moved)) {
             let member = member?;

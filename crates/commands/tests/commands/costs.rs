@@ -36,14 +36,14 @@ const CHEAP: &str = "\
     ZINTER 2 z small; ZDIFF 2 small z; ZINTERCARD 2 z z LIMIT 5; ZPOPMIN z 5; ZPOPMAX z 5; ZREMRANGEBYRANK z 10000 10009; \
     ZREMRANGEBYSCORE z 5000 5009; MEMORY USAGE z; OBJECT ENCODING z; EXPIRE z 1000; RENAME z to; DEL to h s x";
 
-fn ask(client: &mut Client<'_>, command: &str) -> String {
+pub(crate) fn ask(client: &mut Client<'_>, command: &str) -> String {
     let reply = String::from_utf8(client.send(&Vec::from_iter(command.split_whitespace().map(str::as_bytes)))).unwrap();
     assert!(!reply.starts_with('-'), "{command:.100}: {reply}");
     reply
 }
 
 /// The strings of a reply.
-fn strings(client: &mut Client<'_>, command: &str) -> Vec<String> {
+pub(crate) fn strings(client: &mut Client<'_>, command: &str) -> Vec<String> {
     ask(client, command).lines().filter(|line| !line.starts_with(['*', '$', ':'])).map(str::to_owned).collect()
 }
 

@@ -6,5 +6,6 @@ mod allocations;
 mod client;
 mod costs;
 mod like_redis;
+mod lists;
 mod random;
 mod table;

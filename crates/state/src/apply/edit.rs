@@ -62,6 +62,7 @@ impl<'a, T: Transaction> Guarded<'a, T> {
                 Update::Deadline(at_ms) => {
                     head.change_deadline(rows, place, name, at_ms.map(|at_ms| origin_ms.saturating_add(at_ms)))?
                 }
+                Update::Gaps(gaps) => head.set_gaps(postcard::from_bytes(gaps).unwrap_or_default()),
             }
             if let Some(id) = head.id.filter(|_| mem::take(&mut may_append)) {
                 self.append(head, Collection { scope, id, kind: Kind::Set }, &mut changes)?;
@@ -297,7 +298,7 @@ impl Writer {
             summary,
             expires_at_ms,
             keeps_expiry,
-            members: edit.map(|edit| edit.without_values().into()),
+            members: edit.and_then(Edit::without_values).map(Into::into),
         })
     }
 

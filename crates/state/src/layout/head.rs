@@ -12,11 +12,11 @@ use super::{
 use crate::{
     bounds::INLINE_BYTES_MAX,
     ids::ScopeId,
-    member::{Kind, Score, Summary, packed},
+    member::{Gaps, Kind, Score, Summary, packed},
     outcome::Fault,
 };
 
-/// The value of a collection's key: its first three fields in postcard, and then the inline members or the deadlines.
+/// The value of a collection's key: its first three fields in postcard, and then the inline members, the deadlines or the gaps.
 #[derive(Clone)]
 pub(crate) struct Head {
     pub(crate) summary: Summary,
@@ -26,6 +26,8 @@ pub(crate) struct Head {
     pub(crate) id: Option<u64>,
     /// The deadlines of a hash's fields.
     pub(crate) deadlines: Deadlines,
+    /// The gaps of a list whose members have rows.
+    pub(crate) gaps: Gaps,
     /// The name and the value of each member, in the order in which they were added.
     inline: Vec<u8>,
 }
@@ -37,6 +39,7 @@ impl Head {
             first: 0,
             id: None,
             deadlines: Deadlines::default(),
+            gaps: Gaps::default(),
             inline: Vec::new(),
         }
     }
@@ -57,12 +60,16 @@ impl Head {
     /// Decodes a head without its inline members, and returns their bytes.
     pub(crate) fn split(bytes: &[u8]) -> Result<(Self, &[u8]), Fault> {
         let invalid = |error| damaged("a collection's head", error);
-        let ((summary, first, id), rest) = postcard::take_from_bytes(bytes).map_err(invalid)?;
-        let (deadlines, inline) = match (id, rest) {
-            (Some(_), [_, ..]) => (postcard::from_bytes(rest).map_err(invalid)?, &[][..]),
-            _ => (Deadlines::default(), rest),
-        };
-        Ok((Self { summary, first, id, deadlines, inline: Vec::new() }, inline))
+        let ((summary, first, id), rest): ((Summary, _, _), _) = postcard::take_from_bytes(bytes).map_err(invalid)?;
+        let mut head = Self { summary, first, id, ..Self::new(Kind::Hash) };
+        match (id, rest) {
+            (Some(_), [_, ..]) if summary.kind == Kind::List => {
+                head.gaps = postcard::from_bytes(rest).map_err(invalid)?
+            }
+            (Some(_), [_, ..]) => head.deadlines = postcard::from_bytes(rest).map_err(invalid)?,
+            _ => return Ok((head, rest)),
+        }
+        Ok((head, &[]))
     }
 
     pub(crate) fn encode(&self) -> Vec<u8> {
@@ -70,10 +77,17 @@ impl Head {
         let mut bytes =
             postcard::to_extend(&(self.summary, self.first, self.id), bytes).expect("numbers always serialize");
         bytes.extend_from_slice(&self.inline);
-        if self.deadlines.count == 0 {
-            bytes
-        } else {
-            postcard::to_extend(&self.deadlines, bytes).expect("numbers always serialize")
+        match (self.deadlines.count, self.gaps.all()) {
+            (0, []) => bytes,
+            (0, _) => postcard::to_extend(&self.gaps, bytes).expect("numbers always serialize"),
+            _ => postcard::to_extend(&self.deadlines, bytes).expect("numbers always serialize"),
+        }
+    }
+
+    /// Replaces the gaps of a list whose members have rows. Any other collection has none.
+    pub(crate) fn set_gaps(&mut self, gaps: Gaps) {
+        if self.id.is_some() && self.summary.kind == Kind::List {
+            self.gaps = gaps;
         }
     }
 

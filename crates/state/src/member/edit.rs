@@ -4,7 +4,7 @@ use std::{borrow::Cow, fmt, iter, mem};
 
 use serde::{Deserialize, Deserializer, Serialize, de::Error};
 
-use super::{Kind, packed};
+use super::{Gaps, Kind, packed};
 use crate::feature::Feature;
 
 /// Changes of members, in the order in which they take effect. It is valid only under the condition that the collection
@@ -24,6 +24,8 @@ pub struct Edit {
     changes: Vec<u8>,
     #[serde(skip)]
     has_deadlines: bool,
+    #[serde(skip)]
+    has_gaps: bool,
     /// The names of the keyspace notifications that announce the changes, separated by spaces. They are no part of the
     /// state, and need feature level 7.
     #[serde(skip)]
@@ -37,6 +39,8 @@ pub(crate) enum Update<'a> {
     Set(&'a [u8]),
     /// A hash's field gets this deadline in the state's time, or none. Both other variants end its deadline.
     Deadline(Option<u64>),
+    /// A large list gets these [`Gaps`], in postcard. The change has no name.
+    Gaps(&'a [u8]),
 }
 
 impl Edit {
@@ -49,6 +53,7 @@ impl Edit {
             bytes_after: 0,
             changes: Vec::new(),
             has_deadlines: false,
+            has_gaps: false,
             events: Cow::Borrowed(""),
         }
     }
@@ -72,6 +77,7 @@ impl Edit {
     pub fn append(&mut self, mut later: Self) {
         self.changes.append(&mut later.changes);
         self.has_deadlines |= later.has_deadlines;
+        self.has_gaps |= later.has_gaps;
         (self.first, self.bytes_after) = (later.first, later.bytes_after);
     }
 
@@ -93,9 +99,18 @@ impl Edit {
         self.has_deadlines = true;
     }
 
+    /// Adds the change of a list's gaps.
+    pub fn push_gaps(&mut self, gaps: &Gaps) {
+        let gaps = postcard::to_stdvec(gaps).expect("numbers always serialize");
+        self.changes = postcard::to_extend(&(&[0_u8; 0][..], Update::Gaps(&gaps)), mem::take(&mut self.changes))
+            .expect("bytes always serialize");
+        self.has_gaps = true;
+    }
+
     /// The newest feature that the changes need.
     pub fn feature(&self) -> Feature {
         match self.kind {
+            _ if self.has_gaps => Feature::ListGaps,
             _ if self.has_deadlines => Feature::FieldExpiry,
             Kind::Stream => Feature::Streams,
             _ if !self.events.is_empty() => Feature::CollectionEvents,
@@ -103,11 +118,11 @@ impl Edit {
         }
     }
 
-    /// An edit that only names the same members.
-    pub(crate) fn without_values(&self) -> Self {
+    /// An edit that only names the same members. `None` if other members get another dense position too.
+    pub(crate) fn without_values(&self) -> Option<Self> {
         let mut names = Self::new(self.kind, self.is_new);
         self.updates().for_each(|(name, _)| names.push(name, None));
-        names
+        (!self.has_gaps).then_some(names)
     }
 
     /// The changes of values, in order. A removal has none.
@@ -115,7 +130,7 @@ impl Edit {
         self.updates().filter_map(|(name, update)| match update {
             Update::Remove => Some((name, None)),
             Update::Set(value) => Some((name, Some(value))),
-            Update::Deadline(_) => None,
+            Update::Deadline(_) | Update::Gaps(_) => None,
         })
     }
 
@@ -126,6 +141,7 @@ impl Edit {
             let update = match rest.split_off_first()? {
                 0 => Update::Remove,
                 1 => Update::Set(packed::take(&mut rest)?),
+                3 => Update::Gaps(packed::take(&mut rest)?),
                 _ => {
                     let (at_ms, after) = postcard::take_from_bytes(rest).ok()?;
                     rest = after;
@@ -145,7 +161,11 @@ impl Edit {
                 postcard::take_from_bytes(rest).map_err(D::Error::custom)?;
             let value = if let Update::Set(value) = update { Some(value) } else { None };
             edit.has_deadlines |= matches!(update, Update::Deadline(_));
+            edit.has_gaps |= matches!(update, Update::Gaps(_));
             let fits = match edit.kind {
+                kind if let Update::Gaps(gaps) = update => {
+                    kind == Kind::List && postcard::from_bytes::<Gaps>(gaps).is_ok()
+                }
                 Kind::Hash => true,
                 _ if edit.has_deadlines => false,
                 Kind::Set => value.is_none_or(<[u8]>::is_empty),

@@ -1,6 +1,6 @@
 //! Hashes a stretch of a scope's keys and members, alike on the source and on the target.
 //!
-//! The hash leaves out what differs between exact copies: the scope, the ids of collections, and the deadlines, of which
+//! The hash leaves out what differs between exact copies: the scope, the ids of collections, the gaps of lists, and the deadlines, of which
 //! it covers only whether a key has one, and how many fields do.
 
 use storage::{KeyRange, Read};
@@ -42,15 +42,16 @@ pub(crate) fn digest(
         let mut head = Head::decode(stored.value)?;
         let id = head.id.as_mut().map(std::mem::take);
         (head.deadlines.first_ms, head.deadlines.last_ms) = (0, 0);
+        let gaps = std::mem::take(&mut head.gaps);
         let without_id = head.encode();
         hash.insert(&header, &without_id);
         bytes += without_id.len();
         let Some(id) = id else { continue };
         let collection = Collection { scope, id, kind: head.summary.kind };
         let start = if key == from.key { &from.member[..] } else { &[] };
-        for (number, row) in read.scan(collection.named_from(start)).enumerate() {
+        for (number, row) in read.scan(collection.named_from(&gaps.spread_name(start))).enumerate() {
             let (row_key, value) = row?;
-            let member = &row_key[PREFIX_BYTES..];
+            let member = &*gaps.dense_name(&row_key[PREFIX_BYTES..]);
             if number > 0 && bytes >= bytes_max {
                 return Ok((hash, Some(Place { key: key.to_vec(), member: member.to_vec() })));
             }

@@ -7,7 +7,7 @@ use state::{
     api_keys::Entity,
     apply::{Content, Entry, Payload, StateMachine},
     changes::Change,
-    collection::{Edit, Kind, Members, Order, Score, Source, position, stream},
+    collection::{Edit, Gaps, Kind, Members, Order, Score, Source, position, stream},
     command::{
         Admin, Atomic, Batch, Cleanup, Command, Condition, Expire, Expiry, Flush, KeyRef, Mode, Once, RaiseLevel,
         Write, Writes,
@@ -116,10 +116,14 @@ impl Side {
                 let left_ms = |name: &[u8]| {
                     members.deadline(source, name).unwrap().map(|at_ms| at_ms.saturating_sub(self.now_ms))
                 };
+                let name = |name: &[u8], at| {
+                    if members.gaps().all().is_empty() { name.to_vec() } else { position(at).to_vec() }
+                };
+                let all = all.zip(members.first()..);
                 (
                     members.summary(),
                     members.first(),
-                    Vec::from_iter(all.map(|it| (it.name.to_vec(), it.value.to_vec(), left_ms(&it.name)))),
+                    Vec::from_iter(all.map(|(it, at)| (name(&it.name, at), it.value.to_vec(), left_ms(&it.name)))),
                 )
             });
             Some((format!("{name} {:?} {members:?}", stored.value()), stored.revision(), stored.ttl_ms(self.now_ms)))
@@ -366,6 +370,29 @@ fn a_long_string_is_sent_once_however_often_it_has_changed() {
         pair.step(&Step::Carry(100_000, 9));
         [Step::Set('a', 255, None), Step::Set('b', 1, None)].iter().cycle().take(20).for_each(|step| pair.step(step));
         (0..chunks).for_each(|_| pair.step(&Step::Carry(bytes_max, usize::MAX)));
+        assert_eq!(pair.target.contents(), pair.source.contents());
+    }
+}
+
+#[test]
+fn a_list_arrives_without_its_gaps_at_a_target_of_an_earlier_level() {
+    for (bytes_max, chunks) in [(1, 0), (1, 5), (500, 2), (500, 9), (100_000, 1)] {
+        let (mut pair, mut gaps) = (Pair::new(), Gaps::default());
+        pair.step(&Step::UpgradeSource);
+        pair.step(&Step::Edit('a', Kind::List, true, (0..20).map(|at| (at, Some(at))).collect()));
+        for removed in [9, 3, 10, 15] {
+            let mut edit = Edit::new(Kind::List, false);
+            gaps.add(removed, 1);
+            edit.push(&position(removed), None);
+            edit.push_gaps(&gaps);
+            let write =
+                Write::Edit { key: parse_key("a"), edit: edit.into(), condition: Condition::Always, expiry: None };
+            pair.source.write(write, pair.source.index).result.unwrap();
+            (0..chunks).for_each(|_| pair.step(&Step::Carry(bytes_max, 9)));
+            pair.step(&Step::Edit('a', Kind::List, false, vec![(0, Some(1)), (18, Some(removed as u8))]));
+        }
+        let last = pair.last_chunk(bytes_max);
+        assert_eq!(pair.target.step(Move::Receive(last)), ACCEPTED);
         assert_eq!(pair.target.contents(), pair.source.contents());
     }
 }
