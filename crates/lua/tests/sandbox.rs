@@ -78,6 +78,22 @@ fn counting_the_keys_of_a_table_ends_at_the_deadline() {
     }
 }
 
+/// Of two keys with the same hash, the order of insertion decides which one `next` finds first.
+#[test]
+fn long_strings_that_differ_in_one_byte_do_not_collide() {
+    let code = "local function with(at, byte) return ('x'):rep(at) .. byte .. ('x'):rep(319 - at) end \
+        for at = 0, 319 do \
+            local is_apart = false \
+            for byte = 1, 32 do \
+                local one, other = with(at, 'a'), with(at, string.char(byte * 7)) \
+                is_apart = is_apart or (one ~= other and next({[one] = 1, [other] = 1}) == next({[other] = 1, [one] = 1})) \
+            end \
+            if not is_apart then return at end \
+        end \
+        return -1";
+    assert_eq!(run(code).unwrap(), ":-1\r\n");
+}
+
 #[test]
 fn scripts_have_no_files_environments_or_finalizers() {
     for name in ["debug", "dofile", "getfenv", "io", "loadfile", "newproxy", "os", "package", "require", "setfenv"] {
