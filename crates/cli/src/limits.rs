@@ -1,7 +1,7 @@
 //! `insic limits`: the usage and limits of an API key.
 
 use clap::Subcommand;
-use insidb_client::account;
+use insidb_client::{Admin, account};
 
 use crate::failure::{Exit, Failure};
 use crate::keys::{Which, limit, named};
@@ -40,6 +40,7 @@ pub(crate) async fn run(command: Command, session: &mut Session) -> Result<Exit,
             let before = if patch.databases.is_some() { Some(admin.all_limits(key.clone()).await?) } else { None };
             admin.set_all_limits(key, patch).await?;
             before.map(|before| explain(&before.max_limits, &patch, out)).transpose()?;
+            warn_of_memory(&admin, &patch, out).await?;
             out.ok()?;
         }
     }
@@ -61,6 +62,20 @@ fn print(limits: &account::Limits, out: &mut Output) -> Result<(), Failure> {
     ];
     rows.extend(optional.map(|(name, text)| [name.to_owned(), "-".to_owned(), text]));
     Ok(out.table(["", "USED", "LIMIT"], rows)?)
+}
+
+/// Warns of new limits that the nodes' memory lowers. The limits are set, so a status that cannot be read is no failure.
+async fn warn_of_memory(admin: &Admin, patch: &account::LimitsPatch, out: &mut Output) -> Result<(), Failure> {
+    let Some(wanted @ 1..) = patch.max_value_size else { return Ok(()) };
+    let Ok(status) = admin.cluster_status().await else { return Ok(()) };
+    let allowed = status.health.iter().filter_map(|health| health.memory.as_ref()?.limits.get("value")).min();
+    if let Some(bytes) = allowed.filter(|bytes| **bytes < wanted.cast_unsigned()) {
+        out.warn(&format!(
+            "the nodes' `memory` allows values of only {}. Raise it for larger ones",
+            size::show(*bytes)
+        ))?;
+    }
+    Ok(())
 }
 
 /// Says what a tenant that had two databases must know about more.

@@ -7,6 +7,7 @@ use anyhow::Context;
 use crate::{
     backups,
     certificates::Certificates,
+    checkup,
     cli::CheckConfigArgs,
     commands::{
         Failure,
@@ -27,7 +28,13 @@ pub(crate) fn check_config(arguments: &CheckConfigArgs, environment: &Environmen
         let missing = missing_secret(&arguments.file);
         drop(writeln!(std::io::stderr(), "insid: warning: `insid run` will not start, because {missing}"));
     }
-    for warning in [config.warnings(), Certificates::read(&config)?.objections(&config)].concat() {
+    let beyond_memory = config
+        .budget()
+        .and_then(|_| checkup::memory(&config))
+        .map(|(_, text)| format!("this machine {text} Lower `memory`"));
+    for warning in
+        [config.warnings(), Certificates::read(&config)?.objections(&config), Vec::from_iter(beyond_memory)].concat()
+    {
         drop(writeln!(std::io::stderr(), "insid: warning: {warning}"));
     }
     let mut shown = config.to_toml();

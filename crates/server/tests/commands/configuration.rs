@@ -30,6 +30,8 @@ fn a_configuration_is_checked_and_shown() {
         assert!(said.lines().any(|found| found == line), "{line} in {said}");
     }
     assert!(!said.contains("hush"));
+    let (code, _, warned) = output(&["check-config", shown], &[("INSIDB_MEMORY", "1000000GiB")]);
+    assert!(code == Some(0) && warned.contains("Lower `memory`"), "{warned}");
 
     std::fs::write(&path, "\nscan_max = 7\n").unwrap();
     for command in [vec!["check-config", shown], vec!["run", "--config", shown]] {

@@ -315,3 +315,12 @@ fn a_new_site_and_a_rebuilt_one_have_no_finding() {
         site.kill_all();
     }
 }
+
+#[test]
+fn a_limit_on_values_that_memory_lowers_gets_a_warning() {
+    let node = Node::start("memory = '128MiB'");
+    node.run("insic keys create shop");
+    let set = |size: &str| node.run(&format!("insic limits set shop --max-value-size {size} 2>&1"));
+    assert!(set("16MiB").contains("`memory` allows values of only 2"));
+    assert!(!set("2MiB").contains("warning"));
+}
