@@ -90,7 +90,7 @@ struct Follower<'a, 'i, S> {
     used: BTreeSet<u32>,
     /// The target has all tracked changes up to this time.
     current_at: Instant,
-    /// A pass lets changes wait until then. It gets at least half of the time, however many there are.
+    /// A pass lets changes wait until then. It gets at least a fifth of the time, however many there are.
     catch_up_at: Instant,
     /// The last sign of a write at the source, and the differences that were counted by then.
     written_at: Instant,
@@ -320,7 +320,7 @@ impl<'a, 'i, S: Keyspace> Follower<'a, 'i, S> {
             let may_be_written = self.traces.show_write(&mut self.source, &keys, self.current_at.elapsed()).await?;
             self.note_doubt(may_be_written)?;
         }
-        (self.failing_since, self.catch_up_at) = (None, Instant::now() + began.elapsed().max(5 * INTERVAL));
+        (self.failing_since, self.catch_up_at) = (None, Instant::now() + (began.elapsed() / 4).max(5 * INTERVAL));
         self.current_at = if self.tracker.is_some() { began } else { self.current_at };
         Ok(())
     }
