@@ -57,6 +57,9 @@ def computations() -> Iterator[Check]:
     for first in range(1, 1000, 100):
         command = f'{BUILD} && "$CARGO_TARGET_DIR/debug/insidb-sim" --seed {first} --seeds 100 --keep-going'
         yield Check(f"seeds-{first}-{first + 99}", Lane.BACKGROUND, Inputs(SIMULATOR), command)
+    command = 'cargo run --locked --target-dir "$CARGO_TARGET_DIR/validating" --package insidb-sim'
+    command += " --config profile.dev.package.validit.debug-assertions=true -- --seed 1001 --seeds 200 --keep-going"
+    yield Check("seeds-validating", Lane.BACKGROUND, Inputs(SIMULATOR), command)
     for file in sorted(Path("testing/sim/tests/long_transcripts").iterdir()):
         command = f'{BUILD} && "$CARGO_TARGET_DIR/debug/insidb-sim" --transcript {file}'
         yield Check(f"transcript-{file.name}", Lane.BACKGROUND, Inputs(SIMULATOR, files=(str(file),)), command)
