@@ -1,16 +1,16 @@
-//! Compiles Lua 5.1 with `src/whole_strings.h`, which makes it hash all bytes of a string.
+//! Compiles Lua 5.1 with `src/amendments.h`.
 //!
 //! `lua-src` takes compiler flags only from the environment, so this program runs once more with them.
 
 use std::{env, error::Error, process::Command};
 
-const FLAGS: &str = "-Isrc -DLUA_USER_H=<whole_strings.h>";
+const FLAGS: &str = "-Isrc -DLUA_USER_H=<amendments.h>";
 
 #[expect(clippy::disallowed_methods, reason = "Cargo configures a build script through the environment")]
 fn main() -> Result<(), Box<dyn Error>> {
     let flags = env::var("CFLAGS").unwrap_or_default();
     if !flags.contains(FLAGS) {
-        println!("cargo::rerun-if-changed=src/whole_strings.h");
+        println!("cargo::rerun-if-changed=src/amendments.h");
         let status = Command::new(env::current_exe()?).env("CFLAGS", format!("{flags} {FLAGS}")).status()?;
         return if status.success() { Ok(()) } else { Err(format!("cannot compile Lua: {status}").into()) };
     }

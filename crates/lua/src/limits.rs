@@ -128,16 +128,14 @@ impl Limits {
 
     /// Counts an allocation, unless it is refused.
     ///
-    /// The hook enforces the heap's limit. The allocator's is twice as high, so that a C function can always double a stack. Lua would
-    /// exit the process if a coroutine's stack failed to grow.
+    /// The hook enforces the heap's limit. The allocator's is twice as high, so that the hook can always double a stack.
     #[inline]
     pub(super) fn resize_block(&self, old_bytes: usize, new_bytes: usize, may_refuse: bool) -> bool {
         let bytes = self.heap_bytes.get() - old_bytes + new_bytes;
         if new_bytes > old_bytes {
-            // Once the allowance has refused, only a stack can still double, and an error gets its text.
+            // Once the allowance has refused, only a small stack can still grow, and an error gets its text.
             let is_granted = self.report(new_bytes - old_bytes)
-                || new_bytes <= 2 * old_bytes + ERROR_BYTES
-                || (old_bytes > 0 && new_bytes <= STACK_RESERVE_BYTES);
+                || new_bytes <= if old_bytes > 0 { STACK_RESERVE_BYTES } else { ERROR_BYTES };
             if may_refuse && (!is_granted || bytes > 2 * self.heap_bytes_max.get() + STACK_RESERVE_BYTES) {
                 return false;
             }
@@ -265,5 +263,20 @@ impl Limits {
     pub(super) fn take_stop(&self) -> Option<Error> {
         self.has_stopped.set(false);
         self.stop.take()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_large_block_does_not_double_against_the_allowance() {
+        let (clock, lua_time) = (Instant::now, Duration::ZERO);
+        let limits =
+            Limits::new(Bounds { deadline: clock(), lua_time, clock, heap_bytes: 64 << 20, redis_version: "" });
+        assert!(limits.resize_block(0, 16 << 20, true));
+        assert!(!with_allowance(&|_| false, || limits.resize_block(16 << 20, 32 << 20, true)));
+        assert_eq!(limits.heap_bytes(), 16 << 20);
     }
 }

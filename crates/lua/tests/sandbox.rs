@@ -41,12 +41,16 @@ impl Commands for StartClock {
 }
 
 fn run(code: &str) -> Result<String, Error> {
+    run_in(2 << 20, code)
+}
+
+fn run_in(heap_bytes: usize, code: &str) -> Result<String, Error> {
     CLOCK.set((clock(), Duration::ZERO));
     let bounds = Bounds {
         deadline: clock() + Duration::from_micros(50),
         lua_time: Duration::from_secs(1),
         clock,
-        heap_bytes: 2 << 20,
+        heap_bytes,
         redis_version: resp::REDIS_VERSION,
     };
     let script = Script {
@@ -119,5 +123,31 @@ fn errors_and_statuses_stay_on_one_line() {
     for usage in ["error(text)", "error({err = text})", "return redis.error_reply(text)", "return {ok = text}"] {
         let reply = run(&format!(r"local text = 'two\r\nlines' {usage}")).unwrap();
         assert!(reply.contains("two  lines") && reply.lines().count() == 1, "{usage}: {reply}");
+    }
+}
+
+/// Some of the coroutines get more arguments than their large stacks have room for. Each allocation is refused in turn.
+#[test]
+fn a_coroutine_whose_stack_may_not_grow_stops_only_its_script() {
+    let code = "local function deep(n, ...) if n > 0 then deep(n - 1, ...) else coroutine.yield() end end
+        local threads = {}
+        for n = 66, 140, 8 do
+            threads[#threads + 1] = coroutine.create(deep)
+            coroutine.resume(threads[#threads], n, unpack({}, 1, 500))
+        end
+        local function resume_all(...)
+            for _, thread in ipairs(threads) do coroutine.resume(thread, ...) end
+        end
+        resume_all(unpack({}, 1, 7900))";
+    let count = Cell::new(0);
+    let refuse_at = |last: usize| {
+        count.set(0);
+        lua::with_allowance(&|_| count.replace(count.get() + 1) < last, || run_in(64 << 20, code))
+    };
+    assert!(refuse_at(usize::MAX).is_ok() && count.get() > 20);
+    // The first allocations are those of the new interpreter.
+    for last in 4..count.get() {
+        let result = refuse_at(last);
+        assert_eq!(matches!(result, Err(Error::LacksMemory)), count.get() > last, "{last}: {result:?}");
     }
 }
