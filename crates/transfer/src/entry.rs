@@ -69,7 +69,7 @@ impl Entry {
             place,
             key,
             kind: record.kind,
-            words,
+            words: words.into_iter().map(compact).collect(),
             expiring: deadlines.iter().flatten().count(),
             deadlines,
             usage_bytes,
@@ -140,6 +140,16 @@ impl Entry {
     /// Names the entry in a message.
     pub(crate) fn name(&self) -> String {
         self.place.map_or_else(|| key_name(bytes(&self.key)), |(unit, number)| format!("{unit} {number}"))
+    }
+}
+
+/// Sends a long text with many control characters as bytes. JSON writes each as six, which a node's `memory` may not allow.
+fn compact(word: Value) -> Value {
+    match word {
+        Value::Text(text) if text.len() > 1 << 20 && text.bytes().filter(|it| *it < b' ').count() > text.len() / 4 => {
+            Value::Bytes(text.into_bytes())
+        }
+        word => word,
     }
 }
 
