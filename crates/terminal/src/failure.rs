@@ -328,7 +328,7 @@ pub fn code_hint(code: Code, wait_seconds: u64) -> Option<String> {
         Code::DiskFull | Code::MemoryFull => "nothing was done; an operator must free disk space or memory on the node",
         Code::HeadTimeout | Code::BodyTimeout => "nothing was done: the connection is slow, try again",
         Code::KeyTooLarge | Code::ValueTooLarge => {
-            "nothing was done; `max_value_size` in the node's configuration bounds keys and values"
+            "nothing was done; `max_value_size` bounds keys and values, and a small `memory` of the nodes lowers it"
         }
         Code::Internal => "see the node's log for the cause",
         _ => return None,
