@@ -2,11 +2,33 @@
 
 /*
  * luaS_newlstr hashes only every step-th byte of a long string, so jobs that differ in a few bytes all collide. Here each loop of
- * lstring.c begins by setting `step` to 1. In its other functions that name is the unused variable below.
+ * lstring.c begins with `hash_whole`. Outside luaS_newlstr, its arguments are the unused variables below.
  */
 #ifdef lstring_c
+#include <stdint.h>
+#include <string.h>
+
 static _Thread_local size_t step;
-#define for(...) for (step = 1, __VA_ARGS__)
+static unsigned int h;
+static const char *const str;
+static const size_t l;
+
+/* Returns the step. Lua's loop is too slow for megabytes, so those are hashed here by words, and the loop then has nothing to do. */
+static inline size_t hash_whole(unsigned int *hash, size_t former_step, const char *text, size_t bytes) {
+    if (bytes <= 1024) return 1;
+    if (former_step != SIZE_MAX) {
+        uint64_t sum = bytes, word;
+        for (size_t at = 0; at < bytes; at += 8) {
+            memcpy(&word, text + (at + 8 < bytes ? at : bytes - 8), 8);
+            sum = (sum ^ word) * 0x9e3779b97f4a7c15;
+            sum ^= sum >> 32;
+        }
+        *hash = (unsigned int)sum;
+    }
+    return SIZE_MAX;
+}
+
+#define for(...) for (step = hash_whole(&h, step, str, l), __VA_ARGS__)
 #endif
 
 /*
