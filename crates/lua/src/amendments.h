@@ -23,7 +23,7 @@ static inline size_t hash_whole(unsigned int *hash, size_t former_step, const ch
             sum = (sum ^ word) * 0x9e3779b97f4a7c15;
             sum ^= sum >> 32;
         }
-        *hash = (unsigned int)sum;
+        *hash = (unsigned int)(sum * 0x9e3779b97f4a7c15 >> 32);
     }
     return SIZE_MAX;
 }

@@ -85,17 +85,21 @@ fn counting_the_keys_of_a_table_ends_at_the_deadline() {
 /// Of two keys with the same hash, the order of insertion decides which one `next` finds first.
 #[test]
 fn long_strings_that_differ_in_one_byte_do_not_collide() {
-    let code = "local function with(at, byte) return ('x'):rep(at) .. byte .. ('x'):rep(319 - at) end \
-        for at = 0, 319 do \
+    let code = "local function with(at, byte) return ('x'):rep(at) .. byte .. ('x'):rep(last - at) end \
+        for at = 0, last do \
             local is_apart = false \
             for byte = 1, 32 do \
                 local one, other = with(at, 'a'), with(at, string.char(byte * 7)) \
-                is_apart = is_apart or (one ~= other and next({[one] = 1, [other] = 1}) == next({[other] = 1, [one] = 1})) \
+                is_apart = one ~= other and next({[one] = 1, [other] = 1}) == next({[other] = 1, [one] = 1}) \
+                if is_apart then break end \
             end \
             if not is_apart then return at end \
         end \
         return -1";
-    assert_eq!(run(code).unwrap(), ":-1\r\n");
+    // The second size is hashed by words.
+    for last in [319, 1_026] {
+        assert_eq!(run(&format!("local last = {last} {code}")).unwrap(), ":-1\r\n", "{last}");
+    }
 }
 
 #[test]
