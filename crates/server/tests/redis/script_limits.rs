@@ -2,9 +2,11 @@
 
 use std::{fs, thread};
 
+use serde_json::json;
 use tempfile::tempdir;
 
 use crate::{
+    applications::set_limits,
     client::Redis,
     harness::{Server, wait_for},
 };
@@ -103,7 +105,10 @@ fn compilation_is_stopped_too() {
 fn the_heap_and_the_stack_are_bounded() {
     let dir = tempdir().unwrap();
     let server = Server::start(dir.path());
-    let mut redis = Redis::login(&server, &server.create_key("tenant"));
+    // On a slow machine, filling the heap in one call outlasts a command's usual time.
+    let key = server.create_key("tenant");
+    assert_eq!(set_limits(&server, &key, &json!({"patience_ms": 3_000})).status, 200);
+    let mut redis = Redis::login(&server, &key);
     for script in [
         "local t = {} while true do t[#t + 1] = string.rep('x', 100000) .. #t end",
         "while true do pcall(string.rep, 'x', 1e9) end",
