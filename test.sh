@@ -19,7 +19,12 @@ timings=$(mktemp)
 declare -A running=()
 
 clean_up() {
-    for job in "${running[@]}"; do kill -- "-$job" 2>/dev/null || true; done
+    for job in "${!running[@]}"; do
+        echo "test.sh: $job has not ended. Its last lines and its processes:"
+        tail -n 20 "$target/$job.log"
+        pgrep --list-full --pgroup "${running[$job]}" 2>/dev/null | cut -c -200 || true
+        kill -- "-${running[$job]}" 2>/dev/null || true
+    done
     if [ -s "$timings" ]; then printf '%-18s %8s %8s %8s %8s\n' step seconds user system "ended at" | cat - "$timings"; fi
     sort -u "$INSIDB_SKIP_LOG" >&2
     rm -f "$INSIDB_SKIP_LOG" "$timings" "$timings".*
@@ -62,12 +67,10 @@ await() {
 long_runs='package(insidb-sim) & test(/^seeds::/)
     | package(insidb-server) & (binary(soak) | binary(costs) | binary(faults) | binary(redis) & test(/^clients::/))
     | package(insidb-server) & binary(cluster) & test(/^(watch|watch_clients|moves)::/)'
-# It repeats seeds_from_1000 with other seeds, so it is left to the release check.
-repeats='package(insidb-sim) & test(=seeds::seeds_from_2000)'
+repeats=$(grep -v '^#' testing/repeats.txt)
 # These only compute. Tests that compare exact output are left out: a simulated thread that is starved for half a second changes the run.
 seeds='package(insidb-sim) & test(/^(seeds|half_cut)::/) & not test(=seeds::a_seed_is_a_run)'
-# The test programs that run longest. `rest` builds them first, and the others while these run.
-first_programs=(cluster commands costs faults http redis simulator soak)
+web_clients=(clients/typescript clients/python crates/server/tests/openapi)
 # The tests that an earlier stage has run.
 tested='none()'
 
@@ -168,7 +171,7 @@ lint_scripts() {
 
 test_tools() {
     if python3 -c 'import tomllib' 2>/dev/null; then
-        python3 -B -m unittest discover --start-directory tools
+        timeout --verbose 300 python3 -B -m unittest discover --verbose --start-directory tools
     else
         testing/skip.sh tools "Python 3.11 or later is not installed"
     fi
@@ -195,32 +198,26 @@ check_boundary() {
 lint() {
     yield_processor
     step clippy cargo clippy --workspace --all-targets --locked -- -D warnings
+    step docs check_docs
+    step sdk-interface .ci/sdk-interface.sh
+}
+
+check_scripts() {
     step linters lint_scripts
     step tools test_tools
     step boundary check_boundary
-    step docs check_docs
-    step sdk-interface .ci/sdk-interface.sh
 }
 
 build_programs() {
     cargo build --workspace --bins --examples --locked
 }
 
-# build_tests TARGETS...: takes cargo's options that select targets.
 build_tests() {
-    cargo test --workspace "$@" --locked --no-run --timings
+    cargo test --workspace --tests --locked --no-run --timings
     build_programs
     if has_nextest; then
-        cargo nextest list --workspace "$@" --locked --list-type binaries-only --message-format json >"$target/test-programs.new"
-        # A step in the foreground may be reading the list.
-        mv "$target"/test-programs.{new,json}
+        cargo nextest list --workspace --tests --locked --list-type binaries-only --message-format json >"$target/test-programs.json"
     fi
-}
-
-build_others_and_lint() {
-    yield_processor
-    step build-others build_tests --tests
-    lint
 }
 
 # Runs one test at a time. The priority is low but not idle, so that the simulated threads do not starve.
@@ -234,10 +231,10 @@ installs() {
     step installs install_tools
 }
 
-# prepare TARGETS...: the installs mostly wait for downloads, so they run beside the build.
+# The installs mostly wait for downloads, so they run beside the build.
 prepare() {
     beside installs
-    step build build_tests "$@"
+    step build build_tests
     await installs
     if [ -z "${INSIDB_VALKEY:-}" ] && [ -x "$target/valkey/bin/valkey-server" ]; then
         INSIDB_VALKEY=$(realpath "$target/valkey/bin/valkey-server")
@@ -261,15 +258,16 @@ check_programs() {
 }
 
 gate() {
-    prepare --tests
+    prepare
     cargo fmt --all --check
     beside lint
     if has_nextest; then step tests run_tests "not ($long_runs)"; else step tests cargo test --workspace --tests --locked; fi
     check_programs
+    check_scripts
     await lint
 }
 
-# The console, the clients for TypeScript and Python, and the OpenAPI description, against the programs that the gate has built.
+# web PART...: runs the test.sh in each of these directories, against the programs that were built.
 web() {
     if ! type npm python3 chromium-headless-shell >/dev/null 2>&1; then
         testing/skip.sh web "npm, python3 or chromium-headless-shell is not installed"
@@ -277,39 +275,39 @@ web() {
     fi
     # Python then compiles only the modules that are imported.
     export PIP_COMPILE=false
-    for part in console clients/typescript clients/python crates/server/tests/openapi; do
+    for part; do
         step "${part##*/}" "$part/test.sh"
     done
 }
 
-web_and_deploy() {
-    web
+clients_and_deploy() {
+    web "${web_clients[@]}"
     if [ "$stage" = rest-and-deploy ]; then step deploy deploy/test.sh; fi
 }
 
 rest() {
     if ! has_nextest; then
         gate
-        web_and_deploy
+        web console
+        clients_and_deploy
         return
     fi
-    local names="${first_programs[*]}"
-    local first="kind(test) & binary(/^(${names// /|})$/)"
-    prepare "${first_programs[@]/#/--test=}"
+    prepare
     tested=$(core_filterset)
     cargo fmt --all --check
-    beside build_others_and_lint
+    beside lint
     beside simulate
-    step first-tests run_tests "($first) - ($long_runs) - ($seeds)"
+    step tests run_tests "not ($long_runs | $seeds)"
     check_programs
     # The next steps would leave the seeds too little processor time.
     await simulate
     # These spend much of their time waiting, and so do the long runs.
-    beside web_and_deploy
-    step long run_tests "($first) & ($long_runs) - ($seeds)"
-    await web_and_deploy
-    await build_others_and_lint
-    step other-tests run_tests "not ($first)"
+    beside clients_and_deploy
+    step long run_tests "($long_runs) - ($seeds)"
+    web console
+    check_scripts
+    await clients_and_deploy
+    await lint
 }
 
 case $stage in
@@ -318,24 +316,27 @@ core)
     farewell=' Run ./test.sh rest for the linters and all other tests.'
     ;;
 rest | rest-and-deploy) rest ;;
-build) prepare --tests ;;
-build-first) prepare "${first_programs[@]/#/--test=}" ;;
+install)
+    mkdir -p "$target"
+    installs
+    ;;
+build) prepare ;;
 quick) quick "${@:2}" ;;
 gate) gate ;;
 long)
     has_nextest || { echo "test.sh: the long runs alone need cargo-nextest; without it the gate includes them" >&2; exit 2; }
-    prepare --tests
+    prepare
     step long run_tests "$long_runs"
     ;;
 web)
     step build build_programs
-    web
+    web console "${web_clients[@]}"
     ;;
 all)
     core
     rest
     ;;
-*) echo "usage: ./test.sh [core | rest | all | quick [CRATE...] | gate | long | web | build | build-first | rest-and-deploy]" >&2; exit 2 ;;
+*) echo "usage: ./test.sh [core | rest | all | quick [CRATE...] | gate | long | web | install | build | rest-and-deploy]" >&2; exit 2 ;;
 esac
 trap - EXIT
 clean_up

@@ -18,7 +18,7 @@ DOCS = ("*.md", "docs/*", "LICENSE")
 OPTIONAL = (
     *(".ci/*", ".github/*", "bench/*", "clients/*", "console/*", "deploy/*", "fuzz/*", "mutations/*", "tools/*"),
     *(".dockerignore", "Dockerfile", "clippy.toml", "deny.toml", "justfile", "openapi.json", "rustfmt.toml", "test.sh"),
-    *("testing/core.sh", "testing/link-macos.sh", "testing/smoke*.sh", "testing/upgrade.sh"),
+    *("testing/core.sh", "testing/link-macos.sh", "testing/repeats.txt", "testing/smoke*.sh", "testing/upgrade.sh"),
 )
 SYMBOLIC_LINK = "120000"
 

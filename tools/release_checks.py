@@ -10,6 +10,7 @@ from release_runner import Check, Lane, main
 FUZZ_SECONDS = 180
 PROGRAMS = ("crates/server", "crates/cli")
 SIMULATOR = ("testing/sim",)
+REPEATS = "testing/repeats.txt"
 BUILD = "cargo build --workspace --bins --examples --locked"
 NEXTEST = "cargo nextest run --workspace --tests --locked --no-tests fail"
 # `cargo test` also succeeds if its filter matches no test.
@@ -22,6 +23,8 @@ def with_real_nodes() -> Iterator[Check]:
     command = f"INSIDB_CRASH_ROUNDS=20 INSIDB_CORRUPTION_CASES=24 INSIDB_TEST_KILL_ROUNDS=5 {NEXTEST} --filterset"
     command += " 'package(insidb-server) & test(/^(crash|crash_cluster|corruption)::|^sdk::kills_under_load/)'"
     yield Check("rounds", Lane.FOREGROUND, Inputs(PROGRAMS, ("soak", "cluster")), command)
+    command = f"""./test.sh build && {NEXTEST} --filterset "$(grep -v '^#' {REPEATS})" """
+    yield Check("repeats", Lane.FOREGROUND, Inputs((*PROGRAMS, *SIMULATOR), ("*",), (REPEATS,)), command)
     clients = Inputs(PROGRAMS, ("redis",))
     # nextest would end these tests after five minutes.
     for name, setting, test in ("stalls", "STALLS=20", "celery_loses"), ("queues", "QUEUE_KILLS=10", "job_queues"):
@@ -63,8 +66,6 @@ def computations() -> Iterator[Check]:
     for file in sorted(Path("testing/sim/tests/long_transcripts").iterdir()):
         command = f'{BUILD} && "$CARGO_TARGET_DIR/debug/insidb-sim" --transcript {file}'
         yield Check(f"transcript-{file.name}", Lane.BACKGROUND, Inputs(SIMULATOR, files=(str(file),)), command)
-    command = f"{NEXTEST} --filterset 'test(=seeds::seeds_from_2000)'"
-    yield Check("seeds-2000-2005", Lane.BACKGROUND, Inputs(SIMULATOR, ("simulator",)), command)
 
 
 def inputs_of_mutation(patch: Path) -> Inputs:
