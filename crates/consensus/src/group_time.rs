@@ -60,6 +60,8 @@ pub(crate) struct GroupTime {
     leading_term: AtomicU64,
     /// The last result of [`GroupTime::unix_offset_ms`].
     unix_offset_ms: AtomicI64,
+    /// The last result of [`GroupTime::seal`].
+    sealed_ms: AtomicU64,
 }
 
 /// The sources of a member's time. Each offset is the group's time minus this member's boot clock.
@@ -102,12 +104,25 @@ impl GroupTime {
             offset_us: AtomicI64::new(0),
             leading_term: AtomicU64::new(0),
             unix_offset_ms: AtomicI64::new(0),
+            sealed_ms: AtomicU64::new(0),
         }
     }
 
     /// Returns the group's time as this member knows it. On a follower it may be slightly behind the leader's.
     pub(crate) fn now_ms(&self) -> u64 {
         to_ms(self.clock_us().saturating_add(self.offset_us.load(Ordering::Relaxed)))
+    }
+
+    /// Returns the group's time, before which no appointment is kept from now on.
+    pub(crate) fn seal(&self) -> u64 {
+        let now_ms = self.now_ms();
+        self.sealed_ms.fetch_max(now_ms, Ordering::SeqCst);
+        now_ms
+    }
+
+    /// The earliest timestamp that an entry may get.
+    pub(crate) fn sealed_ms(&self) -> u64 {
+        self.sealed_ms.load(Ordering::SeqCst)
     }
 
     /// Returns this member's wall clock minus the group's time.

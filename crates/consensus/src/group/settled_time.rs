@@ -3,7 +3,8 @@
 //! A key may count as expired only at a time before which no later entry is stamped. A log entry usually proves that. Without disk space
 //! the voters' time files do, which are overwritten in place. Such a time is *settled*:
 //!
-//! 1. The leader reads its time, and waits until all entries that it has stamped before are applied.
+//! 1. The leader reads its time, and waits until all entries that it has stamped before are applied. An appointment for an earlier
+//!    moment counts as missed.
 //! 2. A quorum measures the leader's time again, and saves it.
 //! 3. The leader confirms that it still leads in the same term. So each later leader polls its quorum after those saves, and starts no earlier
 //!    (`group_time/reading.rs`).
@@ -44,7 +45,7 @@ impl<E: Engine> Group<E> {
 
     async fn settle_time_here(&self, deadline: Instant) -> Result<u64, Error> {
         let term = self.confirm_leadership(deadline).await.ok_or(Error::NoLeader)?.term;
-        let (time_ms, membership) = (self.now_ms(), self.contact().membership().ok_or(Error::NoLeader)?);
+        let (time_ms, membership) = (self.time().seal(), self.contact().membership().ok_or(Error::NoLeader)?);
         let is_saved = self.proposals().drain(deadline.saturating_duration_since(Instant::now())).await
             && timeout_at(deadline, self.save_on_quorum(&membership, term, time_ms)).await == Ok(true);
         if !is_saved {

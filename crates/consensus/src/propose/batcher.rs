@@ -57,7 +57,10 @@ impl<E: Engine> Batcher<E> {
             self.queue.ration(self.backpressure.is_rationed());
             let now_ms = self.time.now_ms();
             let (stamp_ms, (mut entry, heavy)) = match self.appointments.take(now_ms) {
-                Some(command) => (command.stamp_ms.unwrap_or(now_ms), (vec![command], None)),
+                Some(command) => {
+                    let earliest_ms = self.time.sealed_ms().min(now_ms);
+                    (command.stamp_ms.map_or(now_ms, |at_ms| at_ms.max(earliest_ms)), (vec![command], None))
+                }
                 None => (now_ms, self.queue.take()),
             };
             if capacity == EngineCapacity::DiskFull {

@@ -61,3 +61,20 @@ async fn after_conflicts_in_a_row_batches_alternate_with_the_plain_writes() {
         assert_eq!(get(leader, "n").await.as_deref(), Some(count.as_bytes()));
     }
 }
+
+/// Otherwise the command could renew a key that a read has reported as expired.
+#[tokio::test]
+async fn an_appointment_before_a_settled_time_is_missed() {
+    let cluster = Cluster::start_with(1, members::options).await;
+    let leader = cluster.member(cluster.leader().await);
+    let hold = leader.hold_writes(ScopeId::ROOT, HoldFor::Conflict).unwrap().take(soon()).await.unwrap();
+    for is_settled in [false, true] {
+        leader.submit_held(bump("n"), soon(), &hold).await.unwrap();
+        let moment_ms = leader.now_ms() + 1;
+        hold.appoint(Some(moment_ms));
+        tokio::time::sleep(Duration::from_millis(20)).await;
+        let expected_ms = if is_settled { leader.settle_time(soon()).await.unwrap() } else { moment_ms };
+        leader.submit_held(bump("n"), soon(), &hold).await.unwrap();
+        assert_eq!(leader.local().applied().unwrap().time_unix_ms, expected_ms);
+    }
+}
