@@ -111,6 +111,9 @@ pub(crate) fn app(
     });
     let budget =
         config.budget_sizes().map(|sizes| Arc::new(Budget::new(sizes, env.clone(), node.values().scheduler().clone())));
+    if let Some(budget) = &budget {
+        node.values().engine().gate_compaction(budget.clone());
+    }
     let bytes = |resource, ceiling, least| Pool::within(budget.clone(), resource, ceiling, least);
     let in_flight = InFlight {
         budget: budget.clone(),

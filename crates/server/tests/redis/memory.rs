@@ -75,6 +75,35 @@ fn eight_clients_use_the_largest_value_beside_a_full_cache() {
     check_peak(Server::start_with(dir.path(), &[], &[("INSIDB_MEMORY", "128MiB")]).pid(), 128);
 }
 
+/// This budget has the largest values for its size. The names of members are keys of the store, which checkpoints and compaction load.
+#[test]
+fn eight_tenants_use_the_largest_names_beside_a_full_cache() {
+    let dir = tempdir().unwrap();
+    let server = Server::start_with(dir.path(), &[], &[("INSIDB_MEMORY", "512MiB")]);
+    let login = |name: &str| {
+        let key = server.create_key(name);
+        let mut limits = limits("evict");
+        limits["bytes_on_disk"] = json!(1 << 30);
+        assert_eq!(set_limits(&server, &key, &limits).status, 200);
+        Redis::login(&server, &key)
+    };
+    let mut redis = login("cache");
+    redis.ask(&["SELECT", "1"]);
+    fill(&mut redis, 2_400);
+
+    let work = |mut redis: Redis| {
+        for name in ["a", "b"].map(|letter| letter.repeat(16 << 20)) {
+            for command in [&["ZADD", "z", "1", &name][..], &["HSET", "h", &name, &name], &["DEL", "z", "h"]] {
+                let reply = wait_for("memory", || Some(redis.ask(command)).filter(|it| !it.contains("overloaded")));
+                assert_eq!(reply, if command[0] == "DEL" { "2" } else { "1" });
+            }
+        }
+    };
+    let tenants = Vec::from_iter((0..8).map(|number| login(&format!("t{number}"))));
+    thread::scope(|scope| tenants.into_iter().for_each(|redis| _ = scope.spawn(move || work(redis))));
+    check_peak(server.pid(), 512);
+}
+
 #[test]
 fn large_replies_and_an_export_work_beside_a_full_cache() {
     let (_dir, server, key, mut redis) = start_smallest("refuse");

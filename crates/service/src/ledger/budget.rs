@@ -7,20 +7,26 @@
 //! | --- | --- |
 //! | a tenant that holds almost nothing | always |
 //! | a tenant that holds little | up to the *hard* limit |
-//! | the only large request | nearly as far, so that checkpoints and compaction have room for its values |
+//! | the only large request | nearly as far, so that a checkpoint has room for its values |
 //! | a running command or a commit | up to the *soft* limit |
 //! | input or replies, which a client can keep | while several times its tenant's bytes stay free below the soft limit |
+//!
+//! Compaction takes turns with commits: it reserves each long key like one, and waits for those that were admitted before.
 //!
 //! No wait for memory deadlocks. A command or a commit that is refused frees all it has, and runs again. Only input waits while it holds
 //! memory, and that leaves most of the pool free. One connection of each tenant has *precedence*: its input may grow whatever the tenant's other
 //! connections hold. If several of those wait for more, the one with the node's precedence counts as the only large request.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
+    },
+    time::Duration,
 };
 
 use consensus::{Scheduler, env::Env};
+use storage::disk::MemoryGate;
 
 use super::precedence::{Precedence, Turns};
 use crate::resource::Resource;
@@ -33,6 +39,9 @@ const QUIET_BYTES: usize = 1 << 20;
 const COPIES: usize = 4;
 /// The resident memory is read again after reservations have grown by this much.
 const UNSAMPLED_BYTES_MAX: usize = 512 << 10;
+/// Compaction waits no longer for a commit, which may itself be waiting for compaction.
+const COMMIT_WAIT_MAX: Duration = Duration::from_secs(2);
+const COMMIT_POLL: Duration = Duration::from_millis(5);
 
 /// The sizes of a [`Budget`].
 #[derive(Clone, Copy, Debug)]
@@ -230,5 +239,22 @@ impl Budget {
             // A reply over HTTP is held in two forms.
             _ => scope_bytes <= 2 * own_bytes + QUIET_BYTES && leaves(0, limit_for(scope_bytes)),
         }
+    }
+}
+
+impl MemoryGate for Budget {
+    fn pass(&self, bytes: usize, allocate: &mut dyn FnMut()) {
+        self.commit_bytes.fetch_add(bytes, Relaxed);
+        let (never, until) = (self.env.signal(), self.env.monotonic() + COMMIT_WAIT_MAX);
+        let must_wait = || {
+            let commit_bytes = self.commit_bytes.load(Relaxed);
+            commit_bytes > bytes + QUIET_BYTES && self.sample() + commit_bytes > self.sizes.lone_bytes()
+        };
+        while must_wait() && self.env.monotonic() < until {
+            never.wait(Some(COMMIT_POLL));
+        }
+        allocate();
+        self.sample();
+        self.commit_bytes.fetch_sub(bytes, Relaxed);
     }
 }

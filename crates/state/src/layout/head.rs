@@ -139,6 +139,14 @@ impl Head {
                 }
                 old.map(|old| kind.member_bytes(name, &old))
             }
+            // This has the same result as the last arm, without a copy of a large member in the head.
+            None if value.is_some_and(|value| name.len() + value.len() > INLINE_BYTES_MAX)
+                && unpack(&self.inline).all(|(_, found, _)| found != name) =>
+            {
+                let collection = self.spill((rows, reorders), (scope, new_id))?;
+                change_rows((rows, reorders), collection, (name, &collection.key(name)), None, value)?;
+                None
+            }
             None => self.change_inline(name, value),
         };
         let Summary { length, bytes, .. } = &mut self.summary;

@@ -90,7 +90,7 @@ impl Layer {
         self.changes.is_empty()
     }
 
-    pub(super) fn changes(&self) -> impl Iterator<Item = (Bytes, Change)> + '_ {
+    pub(super) fn changes(&self) -> Range<'_> {
         self.changes.iter()
     }
 

@@ -77,6 +77,12 @@ impl Default for Options {
     }
 }
 
+/// Decides when compaction may load a long key, which can have megabytes.
+pub trait MemoryGate: Send + Sync {
+    /// Blocks until the process has room for `bytes` more, and then calls `allocate`. The wait must be bounded.
+    fn pass(&self, bytes: usize, allocate: &mut dyn FnMut());
+}
+
 /// A durable ordered map. Only one engine may use a directory: two would delete each other's files.
 #[derive(Debug)]
 pub struct DiskEngine {
@@ -123,6 +129,11 @@ impl DiskEngine {
     /// Bounds the block cache below [`Options::cache_bytes`], and frees the blocks beyond that.
     pub fn limit_cache(&self, bytes: usize) {
         self.store.cache.limit(bytes);
+    }
+
+    /// Makes compaction ask `gate` from now on. Only the first call has an effect.
+    pub fn gate_compaction(&self, gate: Arc<dyn MemoryGate>) {
+        self.store.cache.gate.get_or_init(|| gate);
     }
 
     /// Freezes the active layer for a checkpoint and returns it. Returns `None` if the layer is empty.

@@ -89,7 +89,14 @@ impl Range<'_> {
     /// The next row's key, without its value.
     pub(crate) fn next_key(&mut self) -> Option<Bytes> {
         let slot = self.step()?;
-        Some(self.key_at(slot))
+        Some(self.key_at(slot).into())
+    }
+
+    /// The next row, without a copy of a long key.
+    pub(crate) fn next_borrowed(&mut self) -> Option<(&[u8], Change)> {
+        let slot = self.step()?;
+        let change = self.leaf.change(self.leaf.cells(), slot);
+        Some((self.key_at(slot), change))
     }
 
     /// Moves to the next row, and returns its slot in `leaf`.
@@ -105,16 +112,16 @@ impl Range<'_> {
         Some(slot)
     }
 
-    fn key_at(&mut self, slot: usize) -> Bytes {
+    fn key_at(&mut self, slot: usize) -> &[u8] {
         let cells = self.leaf.cells();
         // A long key is alone in its leaf.
         if cells.suffix(slot).is_empty() {
-            return cells.prefix().into();
+            return cells.prefix();
         }
         self.key.clear();
         self.key.extend_from_slice(cells.prefix());
         self.key.extend_from_slice(cells.suffix(slot));
-        self.key.as_slice().into()
+        &self.key
     }
 }
 
@@ -122,7 +129,6 @@ impl Iterator for Range<'_> {
     type Item = (Bytes, Change);
 
     fn next(&mut self) -> Option<(Bytes, Change)> {
-        let slot = self.step()?;
-        Some((self.key_at(slot), self.leaf.change(self.leaf.cells(), slot)))
+        self.next_borrowed().map(|(key, change)| (key.into(), change))
     }
 }

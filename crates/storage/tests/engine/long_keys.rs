@@ -1,11 +1,16 @@
 //! Keys that are longer than a block.
 
-use std::{alloc::System, collections::BTreeSet, path::Path, sync::Arc};
+use std::{
+    alloc::System,
+    collections::BTreeSet,
+    path::Path,
+    sync::{Arc, Mutex},
+};
 
 use platform::allocator::{Counting, Meter};
 use storage::{
     DiskEngine, Engine, KeyRange, Read, Transaction, View,
-    disk::Options,
+    disk::{MemoryGate, Options},
     fs::{OsDisk, faulty::FaultyDisk},
 };
 
@@ -82,6 +87,61 @@ fn scans_and_compaction_hold_a_few_keys_however_many_runs_have_one() {
             check_rows(&live);
         }
     }
+}
+
+/// Counts the bytes that were asked for and those that were allocated meanwhile.
+#[derive(Default)]
+struct Tally(Mutex<(usize, usize)>);
+
+impl MemoryGate for Tally {
+    fn pass(&self, bytes: usize, allocate: &mut dyn FnMut()) {
+        let meter = Meter::start();
+        allocate();
+        let (asked, allocated) = &mut *self.0.lock().unwrap();
+        (*asked, *allocated) = (*asked + bytes, *allocated + meter.bytes() as usize);
+    }
+}
+
+#[test]
+fn a_checkpoint_copies_one_key_and_compaction_asks_before_it_loads_one() {
+    const BYTES: usize = 1 << 20;
+    let (dir, tally) = (tempfile::tempdir().unwrap(), Arc::<Tally>::default());
+    let engine = DiskEngine::open(Arc::new(OsDisk), dir.path(), Options { cache_bytes: 1 << 20 }).unwrap();
+    engine.gate_compaction(tally.clone());
+    for run in 0..8 {
+        let mut transaction = engine.begin();
+        [run, run + 8].into_iter().for_each(|byte| transaction.put(&vec![byte; BYTES], b""));
+        transaction.commit().unwrap();
+        let meter = Meter::start();
+        let mut check = |_| {
+            assert!((meter.bytes() as f64) < 1.9 * BYTES as f64);
+            true
+        };
+        engine.checkpoint_when(|_| Ok(()), &mut check).unwrap();
+    }
+    assert_eq!(engine.view().scan(KeyRange::prefix(b"")).count(), 16);
+    assert_eq!(*tally.0.lock().unwrap(), (0, 0), "a request has its own reservation");
+    while engine.compact(&mut |_| true).unwrap() {}
+    let (asked, allocated) = *tally.0.lock().unwrap();
+    assert!(allocated >= 16 * BYTES && asked > allocated, "{asked} {allocated}");
+}
+
+#[test]
+fn tombstones_around_long_keys_hide_none() {
+    const BYTES: usize = 1 << 20;
+    let dir = tempfile::tempdir().unwrap();
+    let engine = DiskEngine::open(Arc::new(OsDisk), dir.path(), Options { cache_bytes: 1 << 20 }).unwrap();
+    for is_put in [true, false] {
+        let mut transaction = engine.begin();
+        (0..200).for_each(|byte| if is_put { transaction.put(&[byte], b"") } else { transaction.delete(&[byte]) });
+        if is_put {
+            transaction.put(&vec![100; BYTES], b"");
+        }
+        transaction.commit().unwrap();
+        engine.checkpoint().unwrap();
+    }
+    let view = engine.view();
+    assert!(view.scan(KeyRange::prefix(b"")).map(|row| row.unwrap().0.len()).eq([BYTES]));
 }
 
 /// The rows fill more bottom runs than one step of compaction writes. The second round's keys lie between those of the first.

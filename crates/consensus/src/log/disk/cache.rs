@@ -1,6 +1,12 @@
 //! Keeps the newest entries in memory. Replication and the state machine nearly always read those.
 
-use std::collections::VecDeque;
+use std::{
+    collections::VecDeque,
+    sync::{Arc, Weak},
+};
+
+use openraft::EntryPayload;
+use state::command::Batch;
 
 use super::slot::{EntryState, Slot};
 use crate::{
@@ -8,7 +14,7 @@ use crate::{
         deferred_free::{self, DeferredFree},
         span::Span,
     },
-    types::Entry,
+    types::{Entry, LogId, Proposal},
 };
 
 /// The number of newest entries that stay cached whatever their size, within the cache's overall limit. The state
@@ -26,6 +32,8 @@ pub(super) struct Cache {
     bytes: usize,
     bytes_max: usize,
     purged: DeferredFree<Cached>,
+    /// The entry before `entries`, and its size. If it was too large to stay, its proposer still has it. Reading it back would make a second copy.
+    evicted: Option<(LogId, Weak<Batch>, usize)>,
 }
 
 /// An entry with its [size](crate::log::entry_size).
@@ -43,7 +51,7 @@ impl Cached {
 impl Cache {
     /// An empty cache, bounded to `bytes_max`.
     pub(super) fn new(bytes_max: usize) -> Self {
-        Self { entries: VecDeque::new(), bytes: 0, bytes_max, purged: DeferredFree::default() }
+        Self { entries: VecDeque::new(), bytes: 0, bytes_max, purged: DeferredFree::default(), evicted: None }
     }
 
     fn first(&self) -> Option<u64> {
@@ -51,9 +59,15 @@ impl Cache {
     }
 
     /// Returns the entry at `index` and its size.
-    pub(super) fn get(&self, index: u64) -> Option<(&Entry, usize)> {
+    pub(super) fn get(&self, index: u64) -> Option<(Entry, usize)> {
+        if let Some((log_id, batch, bytes)) = self.evicted.as_ref().filter(|(log_id, ..)| log_id.index == index) {
+            return Some((
+                Entry { log_id: *log_id, payload: EntryPayload::Normal(Proposal(batch.upgrade()?)) },
+                *bytes,
+            ));
+        }
         let cached = self.entries.get(usize::try_from(index.checked_sub(self.first()?)?).ok()?)?;
-        Some((&cached.entry, cached.bytes))
+        Some((cached.entry.clone(), cached.bytes))
     }
 
     /// Appends the log's new last entry, whose size is `bytes`.
@@ -65,6 +79,7 @@ impl Cache {
 
     /// Drops the entries after `last`, to mirror a truncation of the log.
     pub(super) fn truncate_after(&mut self, last: Option<u64>) {
+        self.evicted.take_if(|(log_id, ..)| Some(log_id.index) > last);
         while let Some(cached) = self.entries.pop_back_if(|cached| Some(cached.index()) > last) {
             self.bytes -= cached.bytes;
         }
@@ -72,6 +87,7 @@ impl Cache {
 
     /// Drops the entries up to `upto`, to mirror a purge of the log.
     pub(super) fn purge(&mut self, upto: u64) {
+        self.evicted.take_if(|(log_id, ..)| log_id.index <= upto);
         let count = self.entries.partition_point(|cached| cached.index() <= upto);
         self.bytes -= self.entries.range(..count).map(|cached| cached.bytes).sum::<usize>();
         self.purged.take(deferred_free::take_front(&mut self.entries, count));
@@ -92,6 +108,12 @@ impl Cache {
             };
             let Some(cached) = self.entries.pop_front_if(written) else { break };
             self.bytes -= cached.bytes;
+            self.evicted = match &cached.entry.payload {
+                EntryPayload::Normal(Proposal(batch)) => {
+                    Some((cached.entry.log_id, Arc::downgrade(batch), cached.bytes))
+                }
+                EntryPayload::Blank | EntryPayload::Membership(_) => None,
+            };
             old.push(cached.entry);
         }
         old
@@ -100,7 +122,6 @@ impl Cache {
 
 #[cfg(test)]
 mod tests {
-    use openraft::EntryPayload;
     use state::ids::Position;
 
     use super::{super::slot::Location, *};
@@ -144,6 +165,23 @@ mod tests {
         assert_eq!(shrunk(log(&[1 << 20; 60], 60), Some(20)), 40);
         assert_eq!(shrunk(log(&[1 << 20; 60], 60), Some(50)), RECENT_ENTRIES);
         assert_eq!(shrunk(log(&[1 << 20; 100], 100), Some(20)), 64);
+    }
+
+    #[test]
+    fn an_entry_that_is_too_large_is_found_while_its_proposer_has_it() {
+        for is_truncated in [false, true] {
+            let ((mut span, mut cache), batch) =
+                (log(&[100 << 20], 1), Arc::new(Batch { time_unix_ms: 7, commands: Vec::new() }));
+            cache.entries[0].entry.payload = EntryPayload::Normal(Proposal(batch.clone()));
+            assert_eq!(cache.shrink(&mut span, Some(0)).len(), 1);
+            assert_eq!(cache.get(0).unwrap().0.payload, EntryPayload::Normal(Proposal(batch.clone())));
+            if is_truncated {
+                cache.truncate_after(None)
+            } else {
+                drop(batch)
+            }
+            assert!(cache.get(0).is_none());
+        }
     }
 
     #[test]

@@ -157,8 +157,8 @@ impl Live {
         let mut bytes = 0;
         for (index, slot) in self.span.range(range) {
             let cached = self.cache.get(index);
-            bytes += match (cached, slot.state) {
-                (Some((_, bytes)), _) => bytes,
+            bytes += match (&cached, slot.state) {
+                (Some((_, bytes)), _) => *bytes,
                 (None, EntryState::Written(location)) => location.length as usize,
                 (None, EntryState::Queued(_)) => unreachable!("a queued entry is in the cache until it is written"),
             };
@@ -166,7 +166,7 @@ impl Live {
                 break;
             }
             match (cached, slot.state) {
-                (Some((entry, _)), _) => picked.entries.push(entry.clone()),
+                (Some((entry, _)), _) => picked.entries.push(entry),
                 (None, EntryState::Written(location)) => {
                     let segment = self.segments.get(&location.segment).expect("a segment with live entries is kept");
                     picked.frames.push((Arc::clone(segment), location, Position { term: slot.term, index }));

@@ -10,7 +10,7 @@ use std::{
     hash::{BuildHasher, Hasher},
     ops::Deref,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc, Mutex, MutexGuard, OnceLock, PoisonError,
         atomic::{AtomicU32, AtomicUsize, Ordering},
     },
 };
@@ -22,6 +22,7 @@ use quick_cache::{
 
 use self::spares::Spares;
 use super::block::{BLOCK_BYTES, Block, LONG_BYTES};
+use crate::disk::MemoryGate;
 
 /// The number of lock shards, chosen to exceed the number of concurrent readers.
 const SHARDS: usize = 16;
@@ -63,6 +64,8 @@ pub(in crate::disk) struct BlockCache {
     checksums: Cache<BlockId, Arc<[u32]>, ByBytes, FixedHash>,
     bytes_max: usize,
     sizes: Mutex<Sizes>,
+    /// Admits the long blocks that compaction reads.
+    pub(in crate::disk) gate: OnceLock<Arc<dyn MemoryGate>>,
 }
 
 struct Sizes {
@@ -77,7 +80,7 @@ impl BlockCache {
         let (blocks, checksums) = (by_bytes(SHARDS, bytes as u64), by_bytes(1, CHECKSUMS_BYTES));
         let recent = (0..RECENT_BLOCKS).map(|_| AtomicU32::new(0)).collect();
         let sizes = Sizes { bytes, reserved_bytes: 0 }.into();
-        Self { blocks, recent, spares: Spares::default(), checksums, bytes_max: bytes, sizes }
+        Self { blocks, recent, spares: Spares::default(), checksums, bytes_max: bytes, sizes, gate: OnceLock::new() }
     }
 
     /// The memory that it uses now.

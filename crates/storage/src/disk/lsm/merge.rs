@@ -168,18 +168,24 @@ pub(super) struct Merge<'a> {
     following: Option<usize>,
     /// The merge ends before this key.
     end: Option<Bytes>,
+    /// Whether it ends early instead of loading a long key.
+    avoids_long: bool,
 }
 
 impl<'a> Merge<'a> {
     /// Merges `sources`, which must be ordered newest first.
     pub(super) fn new(sources: Vec<Source<'a>>, end: Option<Bytes>) -> Result<Self> {
-        let mut merge = Self { sources, current: None, following: None, end };
+        Self::begin(sources, end, false)
+    }
+
+    fn begin(sources: Vec<Source<'a>>, end: Option<Bytes>, avoids_long: bool) -> Result<Self> {
+        let mut merge = Self { sources, current: None, following: None, end, avoids_long };
         merge.select()?;
         Ok(merge)
     }
 
-    /// Merges a range of all runs of `levels`. It fills the block cache.
-    pub(super) fn of_levels(levels: &'a Levels, range: &KeyRange) -> Result<Self> {
+    /// Merges a range of all runs of `levels`. It fills the block cache. If it `avoids_long`, it ends once it [is blocked](Self::is_blocked).
+    pub(super) fn of_levels(levels: &'a Levels, range: &KeyRange, avoids_long: bool) -> Result<Self> {
         let start = &*range.start;
         let mut sources = Vec::with_capacity(levels.upper.len() + 2);
         for run in &levels.upper {
@@ -191,7 +197,12 @@ impl<'a> Merge<'a> {
         if let Some(redb) = &levels.redb {
             sources.push(Source::Redb(Box::new(redb.reader.scan(start.max(&redb.start))?)));
         }
-        Self::new(sources, range.end.clone())
+        Self::begin(sources, range.end.clone(), avoids_long)
+    }
+
+    /// Whether a source stands at a long key that may be before the end.
+    pub(super) fn is_blocked(&mut self) -> bool {
+        (0..self.sources.len()).any(|at| self.sources[at].is_parked() && self.is_before_end(at))
     }
 
     /// Returns the source that has the current row, or `None` at the end.
@@ -250,6 +261,9 @@ impl<'a> Merge<'a> {
     /// Selects the source with the smallest key, and skips the shadowed rows with that key in older sources.
     fn select(&mut self) -> Result<()> {
         let former = self.current.take();
+        if self.avoids_long && self.is_blocked() {
+            return Ok(());
+        }
         let least = self.least(None).filter(|at| self.is_before_end(*at));
         if let Some(former) = former.filter(|former| Some(*former) != least) {
             self.sources[former].park();

@@ -22,7 +22,7 @@ use std::{
 
 pub(super) use self::{cursor::RunCursor, writer::RunWriter};
 use super::{
-    block::{Block, Payload},
+    block::{Block, LONG_BYTES, Payload},
     cache::{Admission, BlockCache, BlockId, CacheReservation},
     filter::{Filter, KeyHash},
 };
@@ -168,7 +168,14 @@ impl Run {
 
     /// Reads the child block that row `at` of an index block points to.
     fn child(&self, block: &Block, at: usize, admission: Admission) -> Result<Block> {
-        self.block(self.child_info(block, at)?.address, admission, Wait::Yes).map(waited)
+        let address = self.child_info(block, at)?.address;
+        let read = || self.block(address, admission, Wait::Yes).map(waited);
+        let is_gated = matches!(admission, Admission::Never) && address.bytes as usize > LONG_BYTES;
+        let Some(gate) = self.cache.gate.get().filter(|_| is_gated) else { return read() };
+        let mut found = None;
+        // The new run's writer copies the key.
+        gate.pass(2 * address.bytes as usize, &mut || found = Some(read()));
+        found.expect("the gate lets every caller pass")
     }
 
     fn block(&self, address: Address, admission: Admission, wait: Wait) -> Result<Poll<Block>> {

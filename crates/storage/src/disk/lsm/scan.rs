@@ -29,7 +29,7 @@ pub(in crate::disk) struct LevelsScan<'a> {
 
 impl<'a> LevelsScan<'a> {
     pub(super) fn new(levels: &'a Levels, range: &KeyRange) -> Self {
-        let (rows, ahead) = match Merge::of_levels(levels, range) {
+        let (rows, ahead) = match Merge::of_levels(levels, range, false) {
             Ok(rows) => (Some(rows), None),
             Err(error) => (None, Some(Err(error))),
         };

@@ -8,6 +8,7 @@
 use super::{
     Levels,
     block::{LONG_BYTES, Payload},
+    merge::Merge,
     store::{NewRun, Written},
 };
 use crate::engine::{KeyRange, Result};
@@ -73,7 +74,7 @@ impl<'a> UpperRun<'a> {
     }
 
     /// Returns the end of the gap that the buffered tombstones form. Returns `None` if they are too few, or if an older
-    /// run has a live row among them that they do not shadow.
+    /// run has a live row among them that they do not shadow. No gap is worth the memory for a long key among them.
     fn gap_end(&self) -> Result<Option<Vec<u8>>> {
         let [first, .., last] = &*self.removed else { return Ok(None) };
         if self.removed.len() < GAP_ROWS_MIN {
@@ -82,13 +83,18 @@ impl<'a> UpperRun<'a> {
         let end = [&last[..], &[0]].concat();
         let mut removed = self.removed.iter();
         let range = KeyRange { start: first.as_slice().into(), end: Some(end.as_slice().into()) };
-        for row in self.below.scan(&range) {
-            let (live, _) = row?;
+        let mut rows = Merge::of_levels(self.below, &range, true)?;
+        while let Some(row) = rows.current() {
+            if row.payload().is_some_and(|payload| payload.is_removal()) {
+                rows.skip_gap()?;
+                continue;
+            }
             // Both sequences ascend, so the whole loop visits each tombstone once.
-            if removed.find(|key| ***key >= *live).is_none_or(|key| **key != *live) {
+            if removed.find(|key| Some(&key[..]) >= row.key()).map(|key| &key[..]) != row.key() {
                 return Ok(None);
             }
+            rows.advance()?;
         }
-        Ok(Some(end))
+        Ok((!rows.is_blocked()).then_some(end))
     }
 }

@@ -28,10 +28,11 @@ impl Store {
         pace: &mut Pace<'_>,
     ) -> Result<Change> {
         let mut run = UpperRun::new(self.new_upper_run(layer.rows())?, below);
-        for (key, change) in layer.changes() {
+        let mut changes = layer.changes();
+        while let Some((key, change)) = changes.next_borrowed() {
             match &change {
-                Some(value) => run.put(&key, value, &mut || pace.pause())?,
-                None => run.push(&key, Payload::Removed, &mut || pace.pause())?,
+                Some(value) => run.put(key, value, &mut || pace.pause())?,
+                None => run.push(key, Payload::Removed, &mut || pace.pause())?,
             }
             written_bytes.fetch_add((key.len() + change.map_or(0, |value| value.len())) as u64, Relaxed);
             pace.row_done()?;
