@@ -1,9 +1,10 @@
 //! Tests that a hold makes one scope's writes wait at the leader, except those of its owner.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
-use consensus::{Error, HoldFor};
+use consensus::{Error, HoldFor, Options, TimeFile};
 use state::{command::Command, ids::ScopeId};
+use storage::fs::OsDisk;
 
 use crate::members::{self, Cluster, bump, get, set, soon, within};
 
@@ -65,7 +66,9 @@ async fn after_conflicts_in_a_row_batches_alternate_with_the_plain_writes() {
 /// Otherwise the command could renew a key that a read has reported as expired.
 #[tokio::test]
 async fn an_appointment_before_a_settled_time_is_missed() {
-    let cluster = Cluster::start_with(1, members::options).await;
+    let dir = tempfile::tempdir().unwrap();
+    let time_file = || Some(TimeFile::new(Arc::new(OsDisk), dir.path().join("time")));
+    let cluster = Cluster::start_with(1, |id| Options { time_file: time_file(), ..members::options(id) }).await;
     let leader = cluster.member(cluster.leader().await);
     let hold = leader.hold_writes(ScopeId::ROOT, HoldFor::Conflict).unwrap().take(soon()).await.unwrap();
     for is_settled in [false, true] {
