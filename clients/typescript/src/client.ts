@@ -51,8 +51,8 @@ export interface Counts {
   processor_us?: number;
   /** The time spent waiting for a fair share of the processors. */
   waiting_us?: number;
-  /** The time that Redis commands spent waiting for the rate limit. */
-  rate_wait_us?: number;
+  /** The time that requests spent waiting, for each cause that occurred. */
+  waits_us?: Record<string, number>;
 }
 
 /** The response of `GET /stats`. */

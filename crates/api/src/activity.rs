@@ -87,12 +87,12 @@ response! {
         total_us: u64,
         /// The time waited for the tenant's share of the processors, for its rate limit, or behind its other commands.
         waiting_us: u64,
-        /// The part of `waiting_us` in which a Redis command waited for the rate limit. Absent if it did not.
-        rate_wait_us?: u64,
         /// The time that it computed, or read from the disk.
         running_us: u64,
         /// The time waited for the cluster to commit its writes, or to confirm its read.
         commit_us: u64,
+        /// The parts of `waiting_us` and `commit_us` by their cause, such as `rate_limit` or `leader`. Absent if none is known.
+        waits_us?: BTreeMap<String, u64>,
     }
 }
 response! {

@@ -179,7 +179,7 @@ findings! {
         "Raise `memory` on the smallest node, or delete the values."
     TenantSlowed "tenant_slowed" Warning
         "Its application is slow, and may get no error."
-        "Raise its rate limit with `insic limits set NAME --rate-per-second N`."
+        "Raise its rate limit with `insic limits set NAME --rate-per-second N`, or the setting `memory`. For the other causes, `insic top` shows who is busy."
 }
 
 impl Finding {

@@ -34,8 +34,8 @@ response! {
         /// The time that its connections have waited for its share of the processors, all added up, in microseconds.
         #[serde(default)]
         waiting_us: u64,
-        /// The time that its Redis commands have waited for its rate limit, all added up, in microseconds. Absent if none has.
-        rate_wait_us?: u64,
+        /// The time that its requests have waited, by cause and all added up, in microseconds. Absent if none has. Later releases may add causes.
+        waits_us?: BTreeMap<String, u64>,
         /// Refused requests by reason. Reasons that did not occur are absent, and later releases may add reasons.
         refusals: BTreeMap<String, u64>,
         /// The median latency in microseconds, rounded up to a power of two. Absent without requests.

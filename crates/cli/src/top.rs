@@ -90,8 +90,9 @@ fn print(stats: &Stats, out: &mut Output) -> io::Result<()> {
     ];
     out.table(header, stats.tenants.iter().map(|tenant| row(tenant, seconds)).collect())?;
     for TenantStats { key_name, total, .. } in &stats.tenants {
-        if let Some(us) = total.rate_wait_us {
-            out.remark(&format!("{key_name:?} has waited {:.1} s for its rate limit", us as f64 / 1e6))?;
+        let long = total.waits_us.iter().flatten().filter(|(_, us)| **us >= 50_000);
+        if let Some(waits) = text::duration::list(long, |us| format!("{:.1} s", us as f64 / 1e6)) {
+            out.remark(&format!("{key_name:?} has waited: {waits}"))?;
         }
     }
     let time = text::duration::show(Duration::from_secs(seconds));

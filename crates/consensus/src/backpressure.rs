@@ -14,10 +14,15 @@
 use std::{
     future::Future,
     sync::atomic::{AtomicU64, Ordering},
+    time::Duration,
 };
 
+use parking_lot::Mutex;
 use storage::Backlog;
-use tokio::sync::{Notify, watch};
+use tokio::{
+    sync::{Notify, watch},
+    time::Instant,
+};
 
 use self::{policy::CheckpointPolicy, transfers::Transfers};
 use crate::{
@@ -53,6 +58,8 @@ pub(crate) struct Backpressure {
     policy: CheckpointPolicy,
     due: Notify,
     memory: watch::Sender<Memory>,
+    /// When `memory` has last changed.
+    changed_at: Mutex<Option<Instant>>,
     disk_space: DiskSpace,
     pub(crate) transfers: Transfers,
 }
@@ -64,6 +71,7 @@ impl Backpressure {
             policy,
             due: Notify::new(),
             memory: watch::Sender::new(Memory::Ample),
+            changed_at: Mutex::default(),
             disk_space: DiskSpace::new(log_disk_full),
             transfers: Transfers::new(u64::MAX),
         }
@@ -185,13 +193,20 @@ impl Backpressure {
             () if self.policy.is_scarce(backlog) || self.transfers.is_any_behind() => Memory::Scarce,
             () => Memory::Ample,
         };
-        self.memory.send_if_modified(|current| std::mem::replace(current, memory) != memory);
+        if self.memory.send_if_modified(|current| std::mem::replace(current, memory) != memory) {
+            *self.changed_at.lock() = Some(Instant::now());
+        }
+    }
+
+    /// How long ago proposals last had to wait. That is zero while they do.
+    pub(crate) fn age(&self) -> Option<Duration> {
+        if self.is_rationed() { Some(Duration::ZERO) } else { self.changed_at.lock().map(|at| at.elapsed()) }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::{sync::Arc, time::Duration};
+    use std::sync::Arc;
 
     use super::*;
 

@@ -27,6 +27,7 @@ use std::{
     time::Duration,
 };
 
+use fair::Wait;
 use feed::Feed;
 use openraft::{
     Raft,
@@ -214,6 +215,15 @@ impl<E: Engine> Group<E> {
     /// Moves a deadline past the long entry that this member is applying, or has just applied.
     pub fn extend(&self, deadline: tokio::time::Instant) -> tokio::time::Instant {
         self.inner.stall.extend(deadline, self.contact())
+    }
+
+    /// How long ago each of these causes has last kept commands waiting. That is zero while it does.
+    pub fn hindrances(&self) -> [(Wait, Option<Duration>); 3] {
+        [
+            (Wait::LongEntry, self.inner.stall.age()),
+            (Wait::Backpressure, self.backpressure().age()),
+            (Wait::Leader, self.contact().outage_age()),
+        ]
     }
 
     /// Returns the state's hash after the entry at `index`, if this member applied that entry recently.

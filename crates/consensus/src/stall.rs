@@ -1,13 +1,11 @@
 //! Moves deadlines while a long entry is replicated and applied, so that one tenant's large write delays other writes without failing them.
 
-use std::{pin::pin, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
+use tokio::time::Instant;
 
-use timing::{REQUEST_TIME_MAX, STALL_DELAY_MAX};
-use tokio::time::{Instant, timeout_at};
-
-use crate::transport::contact::Contact;
+use crate::{deadline::Delay, transport::contact::Contact};
 
 /// An entry counts as a stall once it has taken this long.
 const STALL_MIN: Duration = Duration::from_millis(50);
@@ -60,18 +58,13 @@ impl Stall {
     pub(crate) fn extend_if(&self, deadline: Instant, has_leader: impl Fn() -> bool) -> Instant {
         let state = *self.0.lock();
         let since = state.applying_since.or(state.expected_since.filter(|_| has_leader()));
-        state.end(since).map_or(deadline, |end| (end + REQUEST_TIME_MAX).clamp(deadline, deadline + STALL_DELAY_MAX))
+        state.end(since).map_or(deadline, |end| Delay::Stall(end).apply(deadline))
     }
-}
 
-/// Awaits a future until a deadline, which `extend` may move each time that it comes.
-pub async fn within<F: Future>(deadline: Instant, extend: impl Fn(Instant) -> Instant, future: F) -> Option<F::Output> {
-    let (mut future, mut until) = (pin!(future), deadline);
-    loop {
-        match timeout_at(until, &mut future).await {
-            Ok(output) => return Some(output),
-            Err(_) => until = Some(extend(deadline)).filter(|later| *later > until)?,
-        }
+    /// How long ago the last stall has ended. That is zero while it goes on.
+    pub(crate) fn age(&self) -> Option<Duration> {
+        let state = *self.0.lock();
+        state.end(state.applying_since.or(state.expected_since)).map(|end| end.elapsed())
     }
 }
 
@@ -79,9 +72,11 @@ pub async fn within<F: Future>(deadline: Instant, extend: impl Fn(Instant) -> In
 mod tests {
     use std::future::pending;
 
+    use timing::{REQUEST_TIME_MAX, STALL_DELAY_MAX};
     use tokio::time::sleep;
 
     use super::*;
+    use crate::deadline::within;
 
     #[tokio::test(start_paused = true)]
     async fn a_deadline_moves_past_a_stall_but_not_for_ever() {

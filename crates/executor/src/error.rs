@@ -6,6 +6,7 @@
 use std::borrow::Cow;
 
 use commands::{ErrorKind, Part};
+use fair::Wait;
 use resp::reply::{Version, Writer};
 use service::{ledger::Resource, stats::Refusal};
 use state::{moves::Absence, outcome::Rejection};
@@ -90,6 +91,17 @@ impl Error {
                 return Class::Refused;
             }
         })
+    }
+
+    /// What an attempt has waited for that ends with this error.
+    pub(crate) fn wait(&self) -> Option<Wait> {
+        match (self, self.class()) {
+            (Self::Service(service::Error::Absent(_)), Class::TryAgain(_)) => Some(Wait::Move),
+            (Self::Service(service::Error::Exhausted(Resource::Memory)), _) => Some(Wait::Memory),
+            (_, Class::TryAgain(Obstacle::Outage)) => Some(Wait::Leader),
+            (Self::Service(service::Error::Exhausted(_)), _) => Some(Wait::Overload),
+            _ => None,
+        }
     }
 
     /// The error of a delete in steps. Once a step `has_begun`, no error may say that nothing was done.

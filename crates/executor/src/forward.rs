@@ -9,7 +9,7 @@
 
 use std::sync::Arc;
 
-use consensus::{stall, transport::wire::WireError};
+use consensus::{deadline, transport::wire::WireError};
 use peer::message::{Ask, Opaque, Told};
 use service::ledger::Reservation;
 use state::feature::Feature;
@@ -52,7 +52,7 @@ pub(crate) async fn send(executor: &Executor, address: &str, jobs: Vec<Job>) {
     let message = Opaque(wire::encode_requests(caller, requests, service.env.unix_ms()));
     let (ask, until) = (Ask::Execute(message), until + 2 * WAY_BACK);
     let told = service.peer_service().peers().ask(address, &ask, until.duration_since(now) + STALL_DELAY_MAX);
-    let Some(told) = stall::within(until, |at| service.extend(first.request.store, at), told).await else {
+    let Some(told) = deadline::within(until, |at| service.extend(first.request.store, at), told).await else {
         return fail_all(jobs, &service::Error::OutcomeUnknown.into());
     };
     let failure = match told {

@@ -14,7 +14,7 @@ use std::{
 };
 
 use commands::delete_time;
-use consensus::stall;
+use consensus::deadline::{self, Delay};
 use service::{admission::callers::KnownCaller, ledger::Pool};
 use state::{
     bounds::DELETE_KEYS_MAX,
@@ -178,7 +178,7 @@ impl Job {
     pub(crate) fn end_delay(&mut self) {
         if self.state.delay_ms.load(Ordering::Acquire) == DELAY_UNKNOWN {
             let delay_ms = self.waits_since.elapsed().min(STALL_DELAY_MAX).as_millis() as u32;
-            self.deadline += Duration::from_millis(delay_ms.into());
+            self.deadline = Delay::Thread(Duration::from_millis(delay_ms.into())).apply(self.deadline);
             self.state.delay_ms.store(delay_ms, Ordering::Release);
         }
     }
@@ -189,7 +189,7 @@ impl Job {
         if self.request.is_patient {
             let spare = self.request.commit_time.saturating_sub(REQUEST_TIME_MAX);
             let waited = spare.min(now - mem::replace(&mut self.renewed_at, now));
-            self.deadline += waited;
+            self.deadline = Delay::Queue(waited).apply(self.deadline);
             self.request.commit_time -= waited;
         }
     }
@@ -231,10 +231,10 @@ impl Submitter {
     /// safe to cancel.
     pub(crate) async fn response(&mut self, extend: impl Fn(Instant) -> Instant) -> Option<Response> {
         let delayed = |at: Instant| match self.state.delay_ms.load(Ordering::Acquire) {
-            DELAY_UNKNOWN => (Instant::now() + WAY_BACK).min(at + STALL_DELAY_MAX),
-            delay_ms => extend(at + Duration::from_millis(delay_ms.into())),
+            DELAY_UNKNOWN => Delay::Thread((Instant::now() + WAY_BACK).duration_since(at)).apply(at),
+            delay_ms => extend(Delay::Thread(Duration::from_millis(delay_ms.into())).apply(at)),
         };
-        let response = match stall::within(self.until + WAY_BACK, delayed, &mut self.response).await {
+        let response = match deadline::within(self.until + WAY_BACK, delayed, &mut self.response).await {
             None if !self.withdraw() => {
                 timeout_at(Instant::now() + self.claimed_wait_max, &mut self.response).await.ok()
             }

@@ -38,12 +38,13 @@ use service::{
 pub use self::{
     blocked::Blocked,
     busy_keys::BusyKeys,
+    context::{Context, PIPELINE_GAP},
     error::{Class, Error, Obstacle, is_failed_condition},
     operations::{Flush, Writes},
     request::{Ended, Progress, Request, Response},
     scripts::Found,
     steps::Steps,
-    submit::{Attempt, Attempted, Client, Operation, Patience, Policy},
+    submit::{Attempt, Attempted, Client, Operation, Patience, Policy, Time},
     summons::Summons,
 };
 
@@ -52,6 +53,7 @@ mod batch;
 mod blocked;
 mod busy_keys;
 mod commit;
+mod context;
 pub mod deadlines;
 mod error;
 mod figures;

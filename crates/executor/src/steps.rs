@@ -3,8 +3,9 @@
 use std::{mem, pin::pin, sync::Arc};
 
 use commands::{Load, Outcome, Part, Step, Views};
+use consensus::deadline::Delay;
 use state::ids::{ScopeId, Store};
-use timing::{RETRY_PAUSE, TRIAL_TIME_MAX};
+use timing::RETRY_PAUSE;
 use tokio::time::Instant;
 
 use crate::{
@@ -195,7 +196,7 @@ impl<C: Client> Operation<C> for Steps<'_> {
         if mem::take(&mut self.has_trial) {
             let began = Instant::now();
             let response = Box::pin(executor.try_as_read(self.all.clone(), caller.clone())).await;
-            attempt.postpone(began.elapsed().min(TRIAL_TIME_MAX));
+            attempt.delay(Delay::Trial(began.elapsed()));
             return Ok(response);
         }
         if attempt.is_repeat {

@@ -18,6 +18,7 @@
 use std::{pin::Pin, sync::Arc, time::Duration};
 
 use commands::Load;
+use consensus::deadline::Delay;
 use service::admission::callers::KnownCaller;
 use state::{
     command::Once,
@@ -27,7 +28,7 @@ use timing::{OUTAGE_PAUSE, OUTAGE_TIME_MAX, REQUEST_TIME_MAX, RETRY_PAUSE};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::{
-    Executor,
+    Context, Executor,
     deadlines::latest_attempt,
     error::{Class, Error, Obstacle},
     job::Whereabouts,
@@ -39,12 +40,21 @@ use crate::{
 pub struct Policy {
     /// The store that it waits for.
     pub store: Store,
-    /// When its first attempt must be answered. A stall of the store moves it.
-    pub deadline: Instant,
+    /// The time of its first attempt.
+    pub time: Time,
     /// How much longer it waits.
     pub patience: Patience,
-    /// How much of its tenant's patience it has spent on its admission.
-    pub spent: Duration,
+}
+
+/// The time of a first attempt.
+#[derive(Clone, Copy)]
+pub enum Time {
+    /// It waits for nothing, so only a patient command tries again.
+    None,
+    /// It lasts until the deadline of the command's [`Context`].
+    Usual,
+    /// It lasts longer.
+    More(Delay),
 }
 
 /// Whether a command waits beyond its deadline.
@@ -63,6 +73,9 @@ pub enum Patience {
 
 /// The connection whose command is submitted.
 pub trait Client: Send {
+    /// The context of its command.
+    fn context(&mut self) -> &mut Context;
+
     /// The authenticated caller.
     ///
     /// # Errors
@@ -107,10 +120,12 @@ pub struct Attempt {
     /// When the current attempt must be answered.
     pub deadline: Instant,
     /// The same without the delay by a stall.
+    unstalled: Instant,
     pub(crate) policy: Policy,
     pub(crate) load: Load,
-    /// When the patience ends.
+    /// When the patience ends, and how much of it earlier operations of the command have spent.
     until: Instant,
+    spent: Duration,
     pub(crate) safeguard: Safeguard,
     pub(crate) is_repeat: bool,
     pub(crate) is_in_doubt: bool,
@@ -150,7 +165,7 @@ impl Executor {
         policy: Policy,
         client: &mut C,
     ) -> Result<O::Reply, Error> {
-        let mut attempt = Attempt::first(policy);
+        let mut attempt = Attempt::first(policy, client.context());
         loop {
             let error = match operation.attempt(client, &mut attempt).await {
                 Ok(Some(reply)) => return Ok(reply),
@@ -158,34 +173,60 @@ impl Executor {
                 Err(error) => error,
             };
             let store = attempt.policy.store;
-            attempt.deadline = self.service.extend(store, attempt.policy.deadline);
+            attempt.deadline = self.service.extend(store, attempt.unstalled);
             if matches!(policy.patience, Patience::Pop(_)) && self.check_may_block(store).is_err() {
                 attempt.until = Instant::now();
             }
-            match attempt.after(error) {
-                Next::Sleep => Box::pin(sleep(RETRY_PAUSE)).await,
-                Next::Wait { pause, renews } => {
-                    if !Box::pin(client.wait(pause, attempt.is_in_doubt)).await {
-                        return Err(attempt.explain(service::Error::Overloaded.into()));
-                    } else if renews {
-                        attempt.renew();
-                    }
+            let cause = error.wait();
+            let end = match attempt.after(error) {
+                Next::Sleep => {
+                    Box::pin(sleep(RETRY_PAUSE)).await;
+                    None
                 }
-                Next::End(error) => return Err(error),
+                Next::Wait { pause, renews } => {
+                    let goes_on = Box::pin(client.wait(pause, attempt.is_in_doubt)).await;
+                    if renews {
+                        attempt.delay(Delay::Renewal);
+                    }
+                    (!goes_on).then(|| attempt.explain(service::Error::Overloaded.into()))
+                }
+                Next::End(error) => Some(error),
+            };
+            if let (Some(cause), Ok(caller)) = (cause, client.caller()) {
+                caller.meter.note_wait(cause, Duration::MAX);
             }
+            end.map_or(Ok(()), Err)?;
         }
     }
 }
 
 impl Attempt {
-    pub(crate) fn first(policy: Policy) -> Self {
-        let until = match policy.patience {
-            Patience::None => policy.deadline,
-            Patience::Outage | Patience::Pop(_) => Instant::now() + OUTAGE_TIME_MAX,
-            Patience::Tenant(patience) => policy.deadline.max(Instant::now() + patience.saturating_sub(policy.spent)),
+    pub(crate) fn first(policy: Policy, context: &mut Context) -> Self {
+        let deadline = match policy.time {
+            Time::None => Instant::now(),
+            Time::Usual => context.deadline(),
+            Time::More(delay) => delay.apply(context.deadline()),
         };
-        let (deadline, load, safeguard) = (policy.deadline, Load::Light, Safeguard::None);
-        Self { deadline, policy, load, until, safeguard, is_repeat: false, is_in_doubt: false, outage: None }
+        let (until, spent) = match policy.patience {
+            Patience::None => (deadline, Duration::ZERO),
+            Patience::Outage | Patience::Pop(_) => (context.patient_since() + OUTAGE_TIME_MAX, Duration::ZERO),
+            Patience::Tenant(patience) => {
+                let since = context.patient_since();
+                (deadline.max(since + patience), since.elapsed())
+            }
+        };
+        Self {
+            deadline,
+            unstalled: deadline,
+            policy,
+            load: Load::Light,
+            until,
+            spent,
+            safeguard: Safeguard::None,
+            is_repeat: false,
+            is_in_doubt: false,
+            outage: None,
+        }
     }
 
     /// Decides what follows an error.
@@ -229,22 +270,16 @@ impl Attempt {
         }
     }
 
-    /// Gives the next attempt the whole time of a request.
-    fn renew(&mut self) {
-        self.policy.deadline = self.policy.deadline.max(Instant::now() + REQUEST_TIME_MAX);
-        self.deadline = self.policy.deadline;
+    /// Moves the deadline of the next attempt.
+    pub(crate) fn delay(&mut self, delay: Delay) {
+        self.unstalled = delay.apply(self.unstalled);
+        self.deadline = self.deadline.max(self.unstalled);
     }
 
     /// Gives heavy work its whole time, however long its admission took. With less it would be stopped, and that error is final.
     pub(crate) fn begin_heavy_work(&mut self) {
-        self.until += std::mem::take(&mut self.policy.spent);
-        self.renew();
-    }
-
-    /// Moves the deadline by a time that must not count against it.
-    pub(crate) fn postpone(&mut self, time: Duration) {
-        self.policy.deadline += time;
-        self.deadline += time;
+        self.until += std::mem::take(&mut self.spent);
+        self.delay(Delay::Renewal);
     }
 
     /// Says that the operation changes nothing, and so can always be repeated.

@@ -23,7 +23,7 @@ use crate::{
     job::{Job, Origin, Submitter},
     queues::{Purpose, Queues},
     request::{Failure, Progress, Request, Response},
-    submit::{Attempt, Next, Patience, Policy, Safeguard},
+    submit::{Attempt, Next, Patience, Policy, Safeguard, Time},
     wait_queues::{WaitQueueId, WaitQueues},
 };
 
@@ -298,12 +298,8 @@ async fn attempts_until_the_end(
     errors: &[fn() -> service::Error],
 ) -> (String, u128) {
     let began = Instant::now();
-    let mut attempt = Attempt::first(Policy {
-        store: STORE,
-        deadline: began + REQUEST_TIME_MAX,
-        patience,
-        spent: Default::default(),
-    });
+    let mut attempt =
+        Attempt::first(Policy { store: STORE, time: Time::Usual, patience }, &mut crate::Context::new(began));
     attempt.safeguard = safeguard;
     for error in errors.iter().chain(errors[errors.len() - 1..].iter().cycle()) {
         match attempt.after(error().into()) {

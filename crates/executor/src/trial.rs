@@ -50,7 +50,10 @@ impl Executor {
             let earlier = fair::lap(Instant::now());
             let ran = batch.begin().and_then(|mut ran| batch.run_on(self, &mut ran).map(|()| ran.responses.pop()));
             let running_ns = ran.iter().flatten().map(|response| response.timing.running_ns).sum::<u64>();
-            fair::edit_lap(|lap| *lap = fair::Lap { running_ns: earlier.running_ns + running_ns, ..earlier });
+            fair::edit_lap(|lap| {
+                *lap = earlier;
+                lap.running_ns += running_ns;
+            });
             need = match ran {
                 Ok(response) => return response.filter(|response| response.ended.len() == steps_max),
                 Err(need @ (Abort::NeedsView(_) | Abort::HasExpired(..))) if Instant::now() < until => need,

@@ -25,7 +25,7 @@ mod tests;
 
 pub use self::{
     detach::RUNTIME_THREADS,
-    lap::Lap,
+    lap::{Lap, Wait},
     share::{Processors, Share, Turn},
     task::{
         Pace, apart, charge_to, checkpoint, edit_lap, exempt, grow, lap, may_begin, measure, paced, restart_lap,

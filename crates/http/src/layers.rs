@@ -237,6 +237,7 @@ fn operate_within_rate<'a>(
     Either::Right(Box::pin(async move {
         let taken = call.known.await_token(env).await;
         fair::edit_lap(|lap| lap.explain_idle(0, u64::MAX));
+        call.known.meter.note_wait(fair::Wait::RateLimit, std::time::Duration::MAX);
         taken?;
         route.handler.call(call).await
     }))

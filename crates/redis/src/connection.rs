@@ -16,7 +16,7 @@ mod relaying;
 use std::{io, panic::AssertUnwindSafe, pin::Pin, sync::Arc, time::Duration};
 
 use commands::{ArgList, Command, Database, Op, connection::Local};
-use executor::{Error, Patience};
+use executor::{Error, PIPELINE_GAP, Patience};
 use futures_util::{
     FutureExt,
     future::{Abortable, OptionFuture},
@@ -44,7 +44,6 @@ use super::{
     pipeline::{Parsed, Pipeline},
     relay,
     session::Session,
-    time_budget::PIPELINE_GAP,
 };
 
 /// The initial and the maximum size of one read, in bytes. A large command with a reservation is read in larger pieces.
@@ -179,7 +178,7 @@ impl Serving<'_> {
                 return Err(io::Error::other(MISTAKE));
             }
             let now = Instant::now();
-            self.pipeline.budget.received(silent_since, now);
+            self.pipeline.context.received(silent_since, now);
             self.pipeline.recorder.received_at = now;
             self.pipeline.session.connection.wait_for(WaitsFor::Reply);
             fair::restart_lap_after(silent_since);
@@ -200,7 +199,7 @@ impl Serving<'_> {
             }
             has_read_ahead = self.pipeline.take_early(&mut self.input);
             if !has_read_ahead {
-                let is_last = self.pipeline.budget.skips_rest() || *self.shutdown.borrow();
+                let is_last = self.pipeline.context.skips_rest() || *self.shutdown.borrow();
                 has_read_ahead = is_last && Box::pin(self.read_ahead()).await?;
             }
             if self.pipeline.session.tracking.is_some() {
@@ -237,7 +236,7 @@ impl Serving<'_> {
         let count = timeout(PIPELINE_GAP, self.pipeline.link.transport.read(&mut self.input)).await.unwrap_or(Ok(0))?;
         self.pipeline.recorder.traffic.input_bytes += count as u64;
         if count == 0 {
-            self.pipeline.budget.end_pipeline();
+            self.pipeline.context.end_pipeline();
         }
         Ok(count > 0)
     }
@@ -453,15 +452,17 @@ impl Serving<'_> {
             Patience::Tenant(patience) => patience.max(self.times.head_max),
             _ => self.times.head_max,
         };
-        let (pool, until) = (&self.redis.service.in_flight.body_bytes, Instant::now() + wait_max);
+        let pool = &self.redis.service.in_flight.body_bytes;
         let bytes = bytes.min(pool.share_max()).max(self.reserved.bytes());
         while let Err(error) = self.reserved.resize(pool, self.pipeline.session.scope_in_flight(), bytes) {
-            if Instant::now() > until {
+            let began = Instant::now();
+            if began > self.pipeline.context.patient_since() + wait_max {
                 self.pipeline.refuse(&error.into());
                 self.pipeline.replies.are_last = true;
                 return self.pipeline.send().await;
             }
             sleep(RETRY_PAUSE).await;
+            self.pipeline.note_wait(fair::Wait::Memory, began);
         }
         if missing_bytes > self.input.capacity() {
             // A buffer that doubles as it fills would take up to twice what is reserved.

@@ -151,8 +151,9 @@ fn command_line(CommandStats { command, calls, errors, running_us, total_us, .. 
 fn write_slow(entry: &SlowRequest, reply: &mut dyn Sink) {
     let SlowRequest { waiting_us, running_us, commit_us, batch_size, .. } = entry;
     let batch = if *batch_size > 1 { format!(", for {batch_size} commands") } else { String::new() };
-    let rate = entry.rate_wait_us.map(|us| format!(", {us} us of the waiting for the rate limit")).unwrap_or_default();
-    let times = format!("(waiting {waiting_us} us, running {running_us} us, commit {commit_us} us{batch}{rate})");
+    let waits = text::duration::list(entry.waits_us.iter().flatten(), |us| format!("{us} us"));
+    let waits = waits.map(|waits| format!("; waits: {waits}")).unwrap_or_default();
+    let times = format!("(waiting {waiting_us} us, running {running_us} us, commit {commit_us} us{batch}{waits})");
     let arguments = entry.arguments.iter().flatten().chain([&times]).map(String::as_str);
     let words = Vec::from_iter(entry.command.split('|').chain(arguments));
     reply.array(6);

@@ -31,7 +31,6 @@ mod recorder;
 mod relay;
 mod replies;
 mod session;
-mod time_budget;
 
 /// The state that all Redis connections of a node share.
 pub struct Redis {

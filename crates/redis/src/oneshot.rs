@@ -113,7 +113,7 @@ impl Redis {
         let may_have_written = !given.iter().flatten().all(Command::only_reads);
         match once.filter(|_| may_have_written) {
             Some(once) => {
-                self.service.await_level(Feature::Receipts.level(), pipeline.budget.deadline()).await?;
+                self.service.await_level(Feature::Receipts.level(), pipeline.context.deadline()).await?;
                 match pipeline.execute_once(given, is_atomic, once).await {
                     // The replies are cut off, and a repeat would get no further.
                     _ if pipeline.replies.are_last => {}

@@ -10,7 +10,7 @@
 use std::io;
 
 use commands::{Args, Command, ErrorKind, Op, Route, Spec, Step, Views, connection::Control};
-use executor::{Class, Error, Obstacle, Patience};
+use executor::{Class, Context, Error, Obstacle, Patience};
 use resp::reply::Writer;
 use service::{
     journal::WaitsFor,
@@ -25,7 +25,6 @@ use crate::{
     relay::Moved,
     replies::{REPLIES_BYTES, Replies},
     session::Session,
-    time_budget::TimeBudget,
 };
 
 mod admit;
@@ -61,7 +60,7 @@ pub(super) struct Pipeline<'a> {
     pub(super) session: Session,
     pub(super) replies: Replies,
     pub(super) recorder: Recorder<'a>,
-    pub(super) budget: TimeBudget,
+    pub(super) context: Context,
     /// Set by a login whose connection must be relayed.
     pub(super) moved: Option<Box<Moved>>,
     gathered: gather::Gathered,
@@ -78,8 +77,8 @@ pub(super) struct Pipeline<'a> {
 
 impl<'a> Pipeline<'a> {
     pub(super) fn new(redis: &'a Redis, transport: Transport, session: Session) -> Self {
-        let (link, recorder, budget) =
-            (Link::new(transport), Recorder::new(&redis.service), TimeBudget::new(Instant::now()));
+        let (link, recorder, context) =
+            (Link::new(transport), Recorder::new(&redis.service), Context::new(Instant::now()));
         let (replies, moved, gathered, views, slot) = Default::default();
         Self {
             redis,
@@ -87,7 +86,7 @@ impl<'a> Pipeline<'a> {
             session,
             replies,
             recorder,
-            budget,
+            context,
             moved,
             gathered,
             views,
@@ -114,7 +113,10 @@ impl<'a> Pipeline<'a> {
         }
         let now = fair::checkpoint();
         match self.gathered.is_empty() {
-            true => self.recorder.record_command(&self.session, args, now),
+            true => {
+                self.context.next_turn();
+                self.recorder.record_command(&self.session, args, now);
+            }
             false => self.recorder.record_call(&self.session, args),
         }
         now
@@ -201,7 +203,7 @@ impl<'a> Pipeline<'a> {
                 let step = Step::Single(self.part(command).await?);
                 self.gather(step, command.load());
                 if command.args.len() > QUICK_ARGS_MAX {
-                    self.budget.restart();
+                    self.context.renew();
                 }
             }
         }
@@ -239,7 +241,7 @@ impl<'a> Pipeline<'a> {
         let class = error.class();
         self.recorder.has_unknown_outcome |= class == Class::Unknown;
         if class.ends_pipeline() {
-            self.budget.skip_rest();
+            self.context.skip_rest();
         }
         let has_waited = class == Class::TryAgain(Obstacle::Outage) && self.session.patience() != Patience::None;
         // The client's next connection is relayed, or goes to another node.
@@ -273,7 +275,7 @@ impl<'a> Pipeline<'a> {
     /// Ends the connection after the replies so far. Later commands are skipped, and get no reply.
     fn hang_up(&mut self) {
         self.replies.cut();
-        self.budget.skip_rest();
+        self.context.skip_rest();
     }
 
     /// Ends the connection with `error`, without a further command or reply. Returns the error of those commands.
@@ -302,14 +304,14 @@ impl<'a> Pipeline<'a> {
 
     /// Whether the buffered replies must be sent before further commands are executed.
     pub(super) fn has_replies_due(&self, now: Instant) -> bool {
-        self.replies.bytes.len() >= REPLIES_BYTES || self.budget.is_reply_old(now)
+        self.replies.bytes.len() >= REPLIES_BYTES || self.context.is_reply_old(now)
     }
 
     /// Checks that a further command may be executed.
     fn check_goes_on(&self) -> Result<(), Error> {
         match () {
             () if self.link.is_flooded => Err(FLOODED.into()),
-            () if self.budget.skips_rest() => Err(Error::Skipped),
+            () if self.context.skips_rest() => Err(Error::Skipped),
             () => Ok(()),
         }
     }
@@ -335,7 +337,7 @@ impl<'a> Pipeline<'a> {
         } else {
             replies.clear();
         }
-        self.budget.restart();
+        self.context.renew();
         Ok(())
     }
 

@@ -204,7 +204,8 @@ impl<'a> Recorder<'a> {
     #[cold]
     fn record_slow(&self, session: &Session, name: &str, batch: (Lap, usize), arguments: impl FnOnce() -> Vec<String>) {
         if let Some(caller) = &session.caller {
-            caller.journal.add_slow(self.service.env.unix_ms(), name, batch, Self::excerpt(session, name, arguments()));
+            let excerpt = Self::excerpt(session, name, arguments());
+            self.service.add_slow((caller, session.database.store()), name, batch, excerpt);
         }
     }
 

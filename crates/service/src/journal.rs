@@ -28,7 +28,7 @@ pub use self::{
     excerpt::{Excerpt, shorten, shorten_all},
 };
 
-use crate::redaction;
+use crate::{redaction, stats::counts::named_waits};
 
 mod busy_keys;
 mod connection;
@@ -196,14 +196,14 @@ impl Journal {
     }
 
     /// Adds a request to the slow log. Its idle time counts as the commit.
-    pub fn add_slow(&self, at_unix_ms: u64, command: &str, (lap, batch_size): (Lap, usize), excerpt: Excerpt) {
+    pub(crate) fn add_slow(&self, at_unix_ms: u64, command: &str, (lap, batch_size): (Lap, usize), excerpt: Excerpt) {
         let mut slow = SlowRequest::default();
         (slow.sender, slow.arguments) = excerpt.into_parts();
         self.hide_password(slow.arguments.iter_mut().flatten().chain([&mut slow.sender.name]));
         (slow.at_unix_ms, slow.command, slow.batch_size) = (at_unix_ms, command.to_owned(), batch_size as u64);
         [slow.waiting_us, slow.running_us, slow.commit_us] =
             [lap.waiting_ns, lap.running_ns, lap.idle_ns].map(|ns| ns / 1_000);
-        slow.rate_wait_us = Some(slow.waiting_us.min(lap.rate_ns / 1_000)).filter(|us| *us > 0);
+        slow.waits_us = named_waits(lap.waits_us.map(u64::from));
         slow.total_us = slow.waiting_us + slow.running_us + slow.commit_us;
         let mut entries = self.entries();
         // The last digits keep the ids of different nodes apart, mostly.

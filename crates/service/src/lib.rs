@@ -56,6 +56,7 @@ mod reclaim;
 pub mod redaction;
 mod relays;
 mod resource;
+mod slow;
 pub mod stats;
 mod streams;
 mod throttle;

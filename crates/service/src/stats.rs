@@ -29,7 +29,7 @@ use storage::{Engine, View};
 pub use self::counts::{Counts, Holdings, Meter, Refusal};
 use crate::{Error, Service, journal::Census};
 
-mod counts;
+pub(crate) mod counts;
 #[cfg(test)]
 mod tests;
 
@@ -56,8 +56,8 @@ pub struct Report {
 
 /// What follows a [`Report`] in a message. Releases up to feature level 6 omit and ignore it.
 type Trailer = Vec<(ScopeId, Holdings, Vec<[u64; 2]>)>;
-/// What follows that: the waits for the rate limit, if there are any. Releases up to feature level 9 omit and ignore it.
-type RateWaits = Vec<(ScopeId, Vec<u64>)>;
+/// What follows that: the time of each [`fair::Wait`] in each period, if there are any. Releases up to feature level 9 omit and ignore it.
+type Waits = Vec<(ScopeId, Vec<Vec<u64>>)>;
 
 impl Report {
     /// The message to another node.
@@ -65,9 +65,13 @@ impl Report {
         let times = |scope| self.scopes[scope].iter().map(|counts| [counts.1[0], counts.1[1]]).collect();
         let trailer: Trailer =
             self.holdings.iter().map(|(scope, holdings)| (*scope, *holdings, times(scope))).collect();
-        let slowed = self.scopes.iter().filter(|(_, periods)| periods.iter().any(|counts| counts.1[2] > 0));
-        let waits: RateWaits =
-            slowed.map(|(scope, periods)| (*scope, periods.iter().map(|counts| counts.1[2]).collect())).collect();
+        let slowed = self
+            .scopes
+            .iter()
+            .filter(|(_, periods)| periods.iter().any(|counts| counts.1[2..].iter().any(|us| *us > 0)));
+        let waits: Waits = slowed
+            .map(|(scope, periods)| (*scope, periods.iter().map(|counts| counts.1[2..].to_vec()).collect()))
+            .collect();
         let message = if waits.is_empty() {
             postcard::to_stdvec(&(self, trailer))
         } else {
@@ -89,8 +93,10 @@ impl Report {
                 .for_each(|(counts, times)| counts.1[..2].copy_from_slice(&times));
             report.holdings.insert(scope, holdings);
         }
-        for (scope, waits) in postcard::from_bytes::<RateWaits>(waits).unwrap_or_default() {
-            report.scopes.get_mut(&scope)?.iter_mut().zip(waits).for_each(|(counts, us)| counts.1[2] = us);
+        for (scope, waits) in postcard::from_bytes::<Waits>(waits).unwrap_or_default() {
+            for (counts, waits) in report.scopes.get_mut(&scope)?.iter_mut().zip(waits) {
+                counts.1[2..].iter_mut().zip(waits).for_each(|(own_us, us)| *own_us = us);
+            }
         }
         Some(report)
     }

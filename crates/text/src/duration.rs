@@ -35,6 +35,15 @@ pub fn show(time: Duration) -> String {
     if parts.is_empty() { "0ms".to_owned() } else { parts.concat() }
 }
 
+/// Lists named times, as in `rate limit 3 ms, leader 1 s`. `None` if there are none.
+pub fn list<'a>(
+    times: impl IntoIterator<Item = (&'a String, &'a u64)>,
+    show: impl Fn(u64) -> String,
+) -> Option<String> {
+    let times = times.into_iter().map(|(name, time)| format!("{} {}", name.replace('_', " "), show(*time)));
+    times.reduce(|all, next| format!("{all}, {next}"))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -53,7 +53,7 @@ class Counts(TypedDict):
     latency_p99_us: NotRequired[int]
     processor_us: NotRequired[int]
     waiting_us: NotRequired[int]
-    rate_wait_us: NotRequired[int]
+    waits_us: NotRequired[dict[str, int]]
 
 
 class Stats(TypedDict):

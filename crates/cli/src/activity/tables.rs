@@ -36,7 +36,8 @@ impl Tables<'_> {
             } else {
                 String::new()
             };
-            let cause = it.rate_wait_us.map(|us| format!(" ({} for the rate limit)", time(us))).unwrap_or_default();
+            let cause = text::duration::list(it.waits_us.iter().flatten(), time);
+            let cause = cause.map(|waits| format!(" (waits: {waits})")).unwrap_or_default();
             let command = request(&it.command, it.arguments.as_deref()) + &others + &cause;
             [clock(it.at_unix_ms), total, waiting, running, commit, self.client(&it.sender), command]
         });

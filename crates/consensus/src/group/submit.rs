@@ -22,14 +22,13 @@ use tokio::time::{Instant, timeout_at};
 
 use super::Group;
 use crate::{
-    Error,
+    Error, deadline,
     disk_space::is_vital,
     propose::{
         hold::{HoldFor, HoldOffer, WriteHold},
         memory_limit::MemoryNeed,
         pending_command::{CommandQueue, CommandResult, Failed},
     },
-    stall,
     transport::message::{Answer, Forwarded},
     types::{MemberId, Peer},
 };
@@ -246,7 +245,7 @@ impl<E: Engine> Group<E> {
     ) -> CommandResult {
         // A command that is already in flight may still be proposed after the deadline, so its outcome is unknown.
         let enqueued = pin!(self.proposals().enqueue(queue, command, deadline, stamp_ms));
-        stall::within(deadline, |at| self.extend(at), enqueued).await.unwrap_or(Err(Error::OutcomeUnknown.into()))
+        deadline::within(deadline, |at| self.extend(at), enqueued).await.unwrap_or(Err(Error::OutcomeUnknown.into()))
     }
 
     fn leader(&self) -> Leader {

@@ -24,9 +24,9 @@ use super::{
     pending_command::{CommandQueue, CommandResult, CommandSize, Failed, PendingCommand},
 };
 use crate::{
-    Error,
+    Error, deadline,
     leadership::Leadership,
-    stall::{self, Stall},
+    stall::Stall,
     transport::{
         message::{Answer, Forwarded, Question},
         peer_client::PeerClient,
@@ -149,7 +149,7 @@ impl Sender {
         let question = Question::Propose(forwarded);
         let answer = self.peers.ask(self.leader, &self.peer, &question, wait_max + STALL_DELAY_MAX);
         let answer = tokio::select! {
-            answer = stall::within(Instant::now() + wait_max, |at| self.stall.extend_if(at, || true), answer) => answer,
+            answer = deadline::within(Instant::now() + wait_max, |at| self.stall.extend_if(at, || true), answer) => answer,
             () = deposed(&self.leadership, self.leader) => None,
         };
         let Some(answer) = answer else { return unknown() };

@@ -16,6 +16,7 @@ use openraft::{
     type_config::alias::WatchReceiverOf,
 };
 use parking_lot::Mutex;
+use timing::QUORUM_AGE_MAX;
 
 use crate::{
     clock::{Clock, Moment},
@@ -50,6 +51,8 @@ pub(crate) struct Contact {
     progress: Mutex<Progress>,
     /// This member's last quorum as the leader.
     led: Mutex<Option<Moment>>,
+    /// When this member has last seen that the leader lacked a quorum.
+    lacked_quorum: Mutex<Option<Moment>>,
     /// The members whose log has lost acknowledged entries, and when that was last seen.
     reverted: Mutex<BTreeMap<MemberId, Moment>>,
 }
@@ -63,6 +66,7 @@ impl Contact {
             heard: Mutex::default(),
             progress: Mutex::default(),
             led: Mutex::default(),
+            lacked_quorum: Mutex::default(),
             reverted: Mutex::default(),
         }
     }
@@ -78,6 +82,7 @@ impl Contact {
     pub(crate) fn heard(&self, quorum_age_ms: Option<u64>) {
         let mut heard = self.heard.lock();
         let known = heard.and_then(|before| before.quorum_age.map(|age| age + self.clock.age_of(before.at)));
+        known.into_iter().for_each(|age| self.note_quorum_age(age));
         let quorum_age = quorum_age_ms.map(Duration::from_millis).or(known);
         *heard = Some(Heard { at: Moment::now(), quorum_age });
     }
@@ -118,6 +123,14 @@ impl Contact {
             let heard = (*self.heard.lock())?;
             heard.quorum_age.map(|age| age + self.clock.age_of(heard.at))
         })
+    }
+
+    /// How long ago the group was last without a leader that has a quorum. That is zero while it is.
+    pub(crate) fn outage_age(&self) -> Option<Duration> {
+        match self.quorum_age() {
+            Some(age) if age < QUORUM_AGE_MAX => self.lacked_quorum.lock().map(|at| self.clock.age_of(at)),
+            Some(_) | None => Some(Duration::ZERO),
+        }
     }
 
     /// Returns the quorum age that this leader includes in an append.
@@ -179,7 +192,13 @@ impl Contact {
         }
         let acked = *metrics.last_quorum_acked?;
         *self.led.lock() = Some(acked);
-        Some(self.clock.age_of(acked))
+        Some(self.clock.age_of(acked)).inspect(|age| self.note_quorum_age(*age))
+    }
+
+    fn note_quorum_age(&self, age: Duration) {
+        if age >= QUORUM_AGE_MAX {
+            *self.lacked_quorum.lock() = Some(Moment::now());
+        }
     }
 }
 

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use api::{findings::Finding, operating::Attention};
 use consensus::env;
+use fair::Wait;
 use service::{
     Service,
     stats::{Counts, Refusal, Report, Selection},
@@ -26,8 +27,8 @@ use crate::{
 };
 
 const NEAR_PERCENT: u64 = 90;
-/// A shorter wait for the rate limit is an ordinary burst.
-const RATE_WAIT_MIN_S: u64 = 5;
+/// A shorter wait is an ordinary burst.
+const WAIT_MIN_S: u64 = 5;
 /// The most tenants that one kind of finding names.
 const NAMED_MAX: usize = 10;
 /// The refusals that an operator can end.
@@ -89,12 +90,13 @@ fn pass(service: &Service, recent: &Report) -> Result<Survey, Fault> {
                 .and_then(|it| refusals(it))
                 .map(|it| format!("Tenant `{name}` was refused in the last two minutes: {it}.")),
         );
-        let waited_us = recent.scopes.get(scope).and_then(|it| Counts::sum(it).describe().rate_wait_us);
-        if let Some(seconds @ RATE_WAIT_MIN_S..) = waited_us.map(|us| us / 1_000_000) {
-            slowed.push(format!(
-                "The commands of tenant `{name}` waited {seconds} s for its rate limit in the last two minutes."
-            ));
-        }
+        slowed.extend(
+            recent
+                .scopes
+                .get(scope)
+                .and_then(|it| waits(it))
+                .map(|it| format!("The commands of tenant `{name}` waited in the last two minutes: {it}.")),
+        );
         if quotas.bytes_in_memory > capacity.cache_bytes && (cached > 0 || limits.evicts()) {
             let (quota, bytes) = (quotas.bytes_in_memory >> 20, capacity.cache_bytes >> 20);
             beyond.push(format!("Tenant `{name}` cannot reach its quota of {quota} MiB: the Cache holds {bytes} MiB."));
@@ -127,6 +129,15 @@ fn pass(service: &Service, recent: &Report) -> Result<Survey, Fault> {
         survey.findings.extend(messages.into_iter().map(|message| finding.saying(message)));
     }
     Ok(survey)
+}
+
+/// The long waits. Elections and moves have findings of their own.
+fn waits(periods: &[Counts]) -> Option<String> {
+    let mut waits = Counts::sum(periods).describe().waits_us?;
+    waits.retain(|name, us| {
+        *us >= WAIT_MIN_S * 1_000_000 && ![Wait::Leader.name(), Wait::Move.name()].contains(&&**name)
+    });
+    text::duration::list(&waits, |us| format!("{} s", us / 1_000_000))
 }
 
 fn refusals(minutes: &[Counts]) -> Option<String> {

@@ -116,14 +116,15 @@ impl<'a> RequestEvent<'a> {
 
     fn add_to_journal(&self, known: &KnownCaller, payload: &Payload, lap: fair::Lap) {
         let (service, calls) = (&self.app.service, Calls::of(1, lap));
+        let store = if self.class == Class::Cache { Store::Cache } else { Store::Values };
         known.journal.count(self.command, calls);
         if calls.total_ns >= service.slow_ns {
-            known.journal.add_slow(service.env.unix_ms(), self.command, (lap, 1), self.excerpt(payload));
+            service.add_slow((known, store), self.command, (lap, 1), self.excerpt(payload));
         }
         if journal::is_sampled()
             && let Some(key) = self.key(payload)
         {
-            known.journal.count_key(if self.class == Class::Cache { Store::Cache } else { Store::Values }, &key);
+            known.journal.count_key(store, &key);
         }
     }
 

@@ -3,10 +3,11 @@
 use std::{io::ErrorKind, pin::pin, time::Duration};
 
 use consensus::env::boottime_ns;
-use executor::{Attempt, Attempted, Client, Error, Operation, Patience, Policy};
+use executor::{Attempt, Attempted, Client, Error, Operation, Patience, Policy, Time};
+use fair::Wait;
 use service::ledger::{Reservation, Resource};
 use timing::{ADMISSION_TIME_MAX, RETRY_PAUSE};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use super::Pipeline;
 
@@ -17,13 +18,19 @@ impl Operation<Pipeline<'_>> for Admission {
     type Reply = ();
 
     async fn attempt(&mut self, pipeline: &mut Pipeline<'_>, _: &mut Attempt) -> Attempted<()> {
-        let is_for_rate = match pipeline.try_admit() {
-            Err(error) if pipeline.budget.admits(RETRY_PAUSE) => matches!(error, Error::RateLimited),
+        let cause = match pipeline.try_admit() {
+            Err(error) if pipeline.context.admits(RETRY_PAUSE) => {
+                if matches!(error, Error::RateLimited) {
+                    Wait::RateLimit
+                } else {
+                    Wait::Overload
+                }
+            }
             admitted => return admitted.map(Some),
         };
         let began = Instant::now();
         sleep(RETRY_PAUSE).await;
-        pipeline.note_wait(is_for_rate.then(|| began.elapsed()));
+        pipeline.note_wait(cause, began);
         Ok(None)
     }
 }
@@ -50,7 +57,7 @@ impl Pipeline<'_> {
     }
 
     async fn await_admission(&mut self) -> Result<(), Error> {
-        self.submit(&mut Admission, Policy { deadline: Instant::now(), ..self.policy() }).await
+        self.submit(&mut Admission, Policy { time: Time::None, ..self.policy() }).await
     }
 
     /// Waits for a token and for a slot. The command keeps only the rest of its patience.
@@ -63,17 +70,16 @@ impl Pipeline<'_> {
         self.recorder.traffic.commands += uncounted;
         self.check_goes_on()?;
 
-        let began = Instant::now();
-        if !self.await_token(patience).await? {
-            self.budget.resume(began);
+        let until = self.context.patient_since() + patience.max(ADMISSION_TIME_MAX);
+        if !self.await_token(until).await? {
             self.await_admission().await?;
         }
-        self.budget.resume(began);
+        self.context.renew();
         Ok(())
     }
 
     /// Waits for the rate limit, in turn with the tenant's other connections. Returns false if the command lacks a slot.
-    async fn await_token(&mut self, patience: Duration) -> Result<bool, Error> {
+    async fn await_token(&mut self, until: Instant) -> Result<bool, Error> {
         match self.try_admit() {
             Err(Error::RateLimited) => self.release(),
             admitted => return Ok(admitted.is_ok()),
@@ -92,10 +98,10 @@ impl Pipeline<'_> {
             Err(Error::RateLimited)
         };
         let began = Instant::now();
-        let admitted = timeout(patience.max(ADMISSION_TIME_MAX), in_turn).await.unwrap_or(Err(Error::RateLimited));
-        self.note_wait(Some(began.elapsed()));
+        let admitted = timeout_at(until, in_turn).await.unwrap_or(Err(Error::RateLimited));
+        self.note_wait(Wait::RateLimit, began);
         // A later command that got a token would leave a hole in the pipeline.
-        admitted.inspect_err(|_| self.budget.skip_rest())
+        admitted.inspect_err(|_| self.context.skip_rest())
     }
 
     /// Ends a wait if the client of a lone command resets its connection. Any other client may have sent its writes without
@@ -113,12 +119,11 @@ impl Pipeline<'_> {
         Ok(wait.await)
     }
 
-    /// Tells the slow log and the statistics of a wait, and of its time if it was for the rate limit.
-    fn note_wait(&self, for_rate: Option<Duration>) {
+    /// Tells the slow log and the statistics of a wait that ends now.
+    pub(crate) fn note_wait(&self, cause: Wait, began: Instant) {
         fair::edit_lap(|lap| lap.explain_idle(0, u64::MAX));
-        if let (Some(time), Ok(caller)) = (for_rate, self.session.caller()) {
-            fair::edit_lap(|lap| lap.rate_ns += time.as_nanos() as u64);
-            caller.meter.count_rate_wait(time);
+        if let Ok(caller) = self.session.caller() {
+            caller.meter.note_wait(cause, began.elapsed());
         }
     }
 

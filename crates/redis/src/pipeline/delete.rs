@@ -7,7 +7,8 @@
 use std::sync::Arc;
 
 use commands::{Args, Arguments, BULK_KEYS_MIN, Load, Outcome, Part, Sizes, delete_time, deletes};
-use executor::{Attempt, Client, Error, Flush, Policy};
+use consensus::deadline::Delay;
+use executor::{Attempt, Client, Error, Flush, Policy, Time};
 use service::{AnyReader, Consistency, audit::Delete, ledger::Held};
 use state::{
     bounds::{DELETE_KEY_BYTES_MAX, DELETE_KEYS_MAX},
@@ -17,8 +18,6 @@ use state::{
     kv::{Page, PageStart},
     usage::Usage,
 };
-use timing::DELETE_STEP_TIME_MAX;
-use tokio::time::Instant;
 
 use super::Pipeline;
 
@@ -69,8 +68,8 @@ impl Pipeline<'_> {
 
     /// Deletes keys atomically, and returns how many existed.
     pub(super) async fn delete_at_once(&mut self, writes: Arc<[Write]>) -> Result<i64, Error> {
-        let deadline = self.budget.deadline_with(delete_time(writes.len()));
-        self.delete_until(writes, deadline).await
+        let delay = Delay::Delete(delete_time(writes.len()));
+        self.delete_with(writes, delay).await
     }
 
     /// `FLUSHDB`
@@ -89,7 +88,7 @@ impl Pipeline<'_> {
         let (selected, mut flushed) = (self.session.database, Ok(true));
         for database in self.session.caller()?.caller.entity.databases.layout().iter() {
             self.session.database = database;
-            self.budget.restart();
+            self.context.restart();
             flushed = self.flush_selected().await.map_err(|error| error.of_delete(database.number() > 0));
             if !matches!(flushed, Ok(true)) {
                 break;
@@ -121,7 +120,7 @@ impl Pipeline<'_> {
             }
             return Ok(ended.outcome == Outcome::Reply);
         }
-        match self.redis.service.await_level(Feature::BulkDeletes.level(), self.budget.deadline()).await {
+        match self.redis.service.await_level(Feature::BulkDeletes.level(), self.context.deadline()).await {
             Ok(()) if self.flush_at_once().await.map_err(|error| error.of_delete(false))? => {}
             Ok(()) | Err(service::Error::UpgradeUnfinished(_)) => self.flush_in_steps().await?,
             Err(error) => return Err(error.into()),
@@ -138,8 +137,8 @@ impl Pipeline<'_> {
     /// Deletes all keys atomically. Returns false, with nothing done, if they are too many.
     async fn flush_at_once(&mut self) -> Result<bool, Error> {
         let keys = self.local_usage()?.keys;
-        let deadline = self.budget.deadline_with(delete_time(usize::try_from(keys).unwrap_or(usize::MAX)));
-        self.submit(&mut Flush(&self.redis.executor, self.session.database), Policy { deadline, ..self.policy() }).await
+        let time = Time::More(Delay::Delete(delete_time(usize::try_from(keys).unwrap_or(usize::MAX))));
+        self.submit(&mut Flush(&self.redis.executor, self.session.database), Policy { time, ..self.policy() }).await
     }
 
     /// Whether the database is small enough for a flush in a transaction. The margin is wide, because this node may lag.
@@ -158,8 +157,8 @@ impl Pipeline<'_> {
 
     /// Deletes the keys that exist now. They come from one view, so this ends however fast others write.
     async fn flush_in_steps(&mut self) -> Result<(), Error> {
-        let (service, deadline) = (&self.redis.service, self.budget.deadline_with(delete_time(STEP_KEYS_MAX)));
-        let (policy, scope) = (Policy { deadline, ..self.policy() }, self.session.caller()?.scope());
+        let (service, time) = (&self.redis.service, Time::More(Delay::Delete(delete_time(STEP_KEYS_MAX))));
+        let (policy, scope) = (Policy { time, ..self.policy() }, self.session.caller()?.scope());
         let mut view =
             |attempt: &Attempt| service.reader(policy.store, scope, Consistency::Linearizable, attempt.deadline);
         let reader = self.submit(&mut view, policy).await?;
@@ -196,13 +195,12 @@ impl Pipeline<'_> {
     }
 
     async fn delete_step(&mut self, writes: Arc<[Write]>, has_begun: bool) -> Result<i64, Error> {
-        self.delete_until(writes, Instant::now() + DELETE_STEP_TIME_MAX)
-            .await
-            .map_err(|error| error.of_delete(has_begun))
+        self.context.next_turn();
+        self.delete_with(writes, Delay::Step).await.map_err(|error| error.of_delete(has_begun))
     }
 
-    async fn delete_until(&mut self, writes: Arc<[Write]>, deadline: Instant) -> Result<i64, Error> {
-        let written = self.write(writes, Mode::Atomic(Atomic::default()), deadline).await?;
+    async fn delete_with(&mut self, writes: Arc<[Write]>, delay: Delay) -> Result<i64, Error> {
+        let written = self.write_to(&[], writes, Mode::Atomic(Atomic::default()), Time::More(delay)).await?;
         Ok(written.results.iter().flatten().map(|write| i64::from(write.changed)).sum())
     }
 }

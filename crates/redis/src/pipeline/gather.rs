@@ -13,7 +13,9 @@ use commands::{
     Answer, Arena, Command, Database, Load, Outcome, Part, Sizes, Step,
     script::{Digest, Source},
 };
-use executor::{Class, Client, Ended, Error, Policy, Progress, Request, Response, Steps, Writes, is_failed_condition};
+use executor::{
+    Class, Client, Ended, Error, Policy, Progress, Request, Response, Steps, Time, Writes, is_failed_condition,
+};
 use service::{Written, journal::shorten_all, stats::Refusal};
 use state::{
     command::{Eviction, Mode, Write},
@@ -142,13 +144,13 @@ impl<'a> Pipeline<'a> {
     }
 
     /// As [`Pipeline::settle`], before a command that runs alone. If the gathered commands took long, their replies are
-    /// sent, so that the next command has a new time budget.
+    /// sent, so that the next command has a new deadline.
     pub(super) async fn settle_earlier(&mut self) {
         if self.gathered.is_empty() {
             return;
         }
         self.settle().await;
-        if self.has_replies_due(fair::checkpoint()) && !self.budget.skips_rest() {
+        if self.has_replies_due(fair::checkpoint()) && !self.context.skips_rest() {
             self.send_replies().await;
         }
     }
@@ -214,6 +216,7 @@ impl<'a> Pipeline<'a> {
             order.steps[order.answered].show(|args| shorten_all(args))
         });
         order.advance(&mut self.replies.bytes);
+        self.context.next_turn();
         if let Some(next) = order.databases.get(order.answered) {
             self.session.database = *next;
         }
@@ -237,12 +240,7 @@ impl<'a> Pipeline<'a> {
         loop {
             self.prepare_next(order).await?;
             let results = match self
-                .write_to(
-                    order.databases_left(),
-                    writes.clone(),
-                    Mode::Independent(Eviction::Off),
-                    self.budget.deadline(),
-                )
+                .write_to(order.databases_left(), writes.clone(), Mode::Independent(Eviction::Off), Time::Usual)
                 .await
             {
                 // They may cover only the first writes: see `service::Written::results`.
@@ -270,28 +268,18 @@ impl<'a> Pipeline<'a> {
         }
     }
 
-    /// Submits writes that do not depend on an earlier read.
-    pub(super) async fn write(
-        &mut self,
-        writes: Arc<[Write]>,
-        mode: Mode,
-        deadline: Instant,
-    ) -> Result<Written, Error> {
-        self.write_to(&[], writes, mode, deadline).await
-    }
-
-    /// As [`Pipeline::write`], to these databases if there are any.
-    async fn write_to(
+    /// Submits writes that do not depend on an earlier read. They go to these databases if there are any, or else to the selected one.
+    pub(super) async fn write_to(
         &mut self,
         databases: &[Database],
         writes: Arc<[Write]>,
         mode: Mode,
-        deadline: Instant,
+        time: Time,
     ) -> Result<Written, Error> {
         let databases = if databases.is_empty() { &[self.session.database] } else { databases };
         self.views.clear();
         let written = self
-            .submit(&mut Writes(&self.redis.executor, databases, writes, mode), Policy { deadline, ..self.policy() })
+            .submit(&mut Writes(&self.redis.executor, databases, writes, mode), Policy { time, ..self.policy() })
             .await?;
         // The results in a receipt may have been pushed out.
         if written.is_replay && written.results.is_empty() {

@@ -3,11 +3,10 @@
 use std::future::ready;
 
 use commands::{Load, Part, Step, connection::Local};
-use executor::{Attempt, Error, Policy};
+use executor::{Attempt, Error, Policy, Time};
 use pubsub::Question;
 use resp::reply::{Sink, Writer};
 use state::ids::Store;
-use tokio::time::Instant;
 
 use super::Pipeline;
 use crate::{
@@ -74,7 +73,7 @@ impl Pipeline<'_> {
     async fn prepare_report(&mut self) -> Result<usize, Error> {
         self.await_earlier().await?;
         let (callers, mut caller) = (&self.redis.service.callers, self.session.caller()?.clone());
-        let policy = Policy { deadline: Instant::now(), ..self.policy() };
+        let policy = Policy { time: Time::None, ..self.policy() };
         self.submit(&mut |_: &Attempt| ready(callers.renew(&mut caller)), policy).await?;
         self.session.caller = Some(caller);
         Ok(self.replies.bytes.len())

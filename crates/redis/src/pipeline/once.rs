@@ -69,7 +69,7 @@ impl Pipeline<'_> {
             plan.push((name, Planned::Part(self.refused(&error))));
             self.recorder.record_call(&self.session, args);
         }
-        self.budget.restart();
+        self.context.restart();
         let mut progress = Progress { once, position: 0, records_reads: true };
         let done = self.execute_plan(plan, is_atomic, load, &mut progress).await;
         done.map_err(|error| if progress.position > 0 { service::Error::OutcomeUnknown.into() } else { error })

@@ -10,7 +10,7 @@
 use std::{future::pending, sync::Arc, time::Duration};
 
 use commands::{Command, Load, Op, Part, Step, connection::Control};
-use executor::{Attempt, Attempted, Class, Client, Error, Obstacle, Operation, Patience, Policy};
+use executor::{Attempt, Attempted, Class, Client, Context, Error, Obstacle, Operation, Patience, Policy, Time};
 use service::{admission::callers::KnownCaller, ledger::Resource};
 use state::ids::Store;
 use timing::{OUTAGE_PAUSE, OUTAGE_TIME_MAX};
@@ -31,6 +31,10 @@ impl<T, F: FnMut(&mut Pipeline<'_>) -> Result<T, Error> + Send> Operation<Pipeli
 }
 
 impl Client for Pipeline<'_> {
+    fn context(&mut self) -> &mut Context {
+        &mut self.context
+    }
+
     fn caller(&mut self) -> Result<&mut Arc<KnownCaller>, Error> {
         self.session.caller.as_mut().ok_or(Error::NoAuth)
     }
@@ -50,7 +54,7 @@ impl Client for Pipeline<'_> {
         let is_patient = self.session.patience() != Patience::None;
         let leaves = self.is_leaving() && !(is_patient && is_in_doubt);
         self.session.is_sent_away = leaves && is_patient;
-        if leaves || self.budget.skips_rest() {
+        if leaves || self.context.skips_rest() {
             return false;
         }
         self.views.clear();
@@ -69,7 +73,7 @@ impl Client for Pipeline<'_> {
         if let Ok(Err(error)) = timeout(pause, watch).await {
             self.lose_link(error);
         }
-        !self.budget.skips_rest()
+        !self.context.skips_rest()
     }
 }
 
@@ -88,12 +92,7 @@ impl Pipeline<'_> {
 
     /// The policy of a command on the selected database.
     pub(super) fn policy(&self) -> Policy {
-        Policy {
-            store: self.session.database.store(),
-            deadline: self.budget.deadline(),
-            patience: self.session.patience(),
-            spent: self.budget.spent_patience,
-        }
+        Policy { store: self.session.database.store(), time: Time::Usual, patience: self.session.patience() }
     }
 
     pub(super) fn submit<O: Operation<Self>>(

@@ -10,7 +10,7 @@ use std::{
 
 use commands::{Args, Arguments, BlockingPop, Command, Load, Op, Outcome, Part, Step};
 use executor::{
-    Attempt, Attempted, Blocked, Class, Client, Error, Obstacle, Operation, Patience, Policy, Response, Steps,
+    Attempt, Attempted, Blocked, Class, Client, Error, Obstacle, Operation, Patience, Policy, Response, Steps, Time,
 };
 use futures_util::FutureExt;
 use service::{journal::WaitsFor, ledger::Held};
@@ -65,7 +65,7 @@ impl Pipeline<'_> {
         let mut held = Held::default();
         self.hold(&mut held, args.iter().map(|key| WAITER_BYTES + key.len()).sum())?;
         let (database, caller) = (self.session.database, self.session.caller()?.clone());
-        let (executor, policy) = (&self.redis.executor, Policy { deadline: Instant::now(), ..self.policy() });
+        let (executor, policy) = (&self.redis.executor, Policy { time: Time::None, ..self.policy() });
         let mut blocked =
             self.submit(&mut |_: &Attempt| ready(Blocked::new(executor, database, &caller, pop)), policy).await?;
         match self.pop_until_answered(&mut blocked, &Arguments::new(args)).await {
@@ -143,8 +143,8 @@ impl Pipeline<'_> {
                 break is_due;
             }
         };
-        // The next attempt, and the commands after it, have their whole time budget.
-        self.budget.restart();
+        // The next attempt, and the commands after it, have their whole time.
+        self.context.restart();
         self.recorder.received_at = Instant::now();
         self.session.connection.wait_for(WaitsFor::Reply);
         fair::restart_lap();

@@ -81,7 +81,7 @@ impl Pipeline<'_> {
     /// Most reads find the view that they need, and do not wait.
     pub(super) async fn read_with(&mut self, read: &mut Read<'_>) -> Result<(), Error> {
         self.views.keep_newer();
-        match self.read_once(read, self.budget.deadline()) {
+        match self.read_once(read, self.context.deadline()) {
             Ok(None) => Ok(()),
             first => Box::pin(self.submit(&mut Reading(read, Some(first)), self.policy())).await,
         }

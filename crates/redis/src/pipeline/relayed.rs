@@ -55,7 +55,7 @@ impl Pipeline<'_> {
         service.addresses.take(self.session.client, Class::System)?;
         let (tenant, token, peer, hops) = match args[1..] {
             [b"CLUSTER"] => {
-                service.await_level(Feature::Relays.level(), self.budget.deadline()).await?;
+                service.await_level(Feature::Relays.level(), self.context.deadline()).await?;
                 return Ok(service.cluster_id.to_string());
             }
             [b"FROM", tenant, token, peer, hops] => {

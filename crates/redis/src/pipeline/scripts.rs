@@ -60,7 +60,7 @@ impl Pipeline<'_> {
         let (executor, caller, held) = (&*self.redis.executor, self.session.caller()?, RefCell::default());
         let allowance = executor.allowance(caller, &held, self.session.request_bytes);
         let patience = if let Patience::Tenant(patience) = self.session.patience() { Some(patience) } else { None };
-        let mut work = deadlines::work(self.budget.deadline() + patience.unwrap_or_default(), None, &allowance);
+        let mut work = deadlines::work(self.context.deadline() + patience.unwrap_or_default(), None, &allowance);
         work.patience = patience;
         source.text.flushes.store(flushes, Relaxed);
         let compile = || source.compile(executor, caller.scope(), &work);
@@ -122,7 +122,7 @@ impl Pipeline<'_> {
         self.gathered.scripts.clear();
         if self.redis.executor.shares_scripts() {
             self.submit(&mut FlushScripts, Policy { store: Store::Values, ..self.policy() }).await?;
-            self.budget.restart();
+            self.context.restart();
         }
         self.redis.executor.caches().forget_scripts(self.session.caller()?.scope());
         self.reply().simple("OK");

@@ -55,7 +55,7 @@ impl Pipeline<'_> {
         if let Some(subscriptions) = &self.session.subscriptions {
             all.extend(subscriptions.names(kind).filter(|_| names.is_empty()).cloned());
             // A client can unsubscribe without a leader. It then loses the messages that this node has not applied.
-            drop(subscriptions.catch_up(&self.redis.service, (kind, &[]), self.budget.deadline()).await);
+            drop(subscriptions.catch_up(&self.redis.service, (kind, &[]), self.context.deadline()).await);
             if let Err(error) = self.deliver().await {
                 return drop(self.lose_link(error));
             }

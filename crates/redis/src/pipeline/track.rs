@@ -96,10 +96,11 @@ impl Pipeline<'_> {
     pub(super) async fn track_again(&mut self) -> Result<(), Closed> {
         let tracking = self.session.tracking.clone().ok_or(Closed::Missed)?;
         self.session.stop_tracking();
-        self.budget.restart();
+        self.context.restart();
         self.submit(&mut StartTracking(tracking, self.session.route.clone()), self.policy())
             .await
             .map_err(|_| Closed::Missed)?;
+        self.context.next_turn();
         self.session.tracked().iter().for_each(|tracked| tracked.flush());
         Ok(())
     }

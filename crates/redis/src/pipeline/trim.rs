@@ -1,9 +1,8 @@
 //! Sends the portions of a [trim](commands::trimming) that is too large for one transaction.
 
 use commands::{Arguments, Load, Outcome, Part, Trimmed};
-use executor::{Error, Policy};
-use timing::DELETE_STEP_TIME_MAX;
-use tokio::time::Instant;
+use consensus::deadline::Delay;
+use executor::{Error, Policy, Time};
 
 use super::Pipeline;
 
@@ -12,7 +11,8 @@ impl Pipeline<'_> {
         let mut trimmed: Option<Trimmed> = None;
         loop {
             let request = self.request(Part::Trim(args.clone(), trimmed.unwrap_or_default()), Load::Light);
-            let policy = Policy { deadline: Instant::now() + DELETE_STEP_TIME_MAX, ..self.policy() };
+            self.context.next_turn();
+            let policy = Policy { time: Time::More(Delay::Step), ..self.policy() };
             let response = match self.submit(&mut self.steps(request.with_extra_time(), policy), policy).await {
                 Err(error) if trimmed.is_some() => return Err(Error::of_trim(&error.cause(), error.refusal())),
                 response => response?,

@@ -57,10 +57,13 @@ fn the_slow_log_and_the_statistics_name_the_rate_limit() {
     let (_dir, server, key, mut redis) = start(&json!({"patience_ms": 30_000, "rate_per_second_data_limit": 4}));
     wait_for("a slow command", || {
         redis.pipeline(&["GET k"; 4]);
-        redis.ask(&["SLOWLOG", "GET"]).contains("for the rate limit").then_some(())
+        redis.ask(&["SLOWLOG", "GET"]).contains("waits: rate limit").then_some(())
     });
     let total = &server.client(&key).get("/stats").json()["total"];
-    assert!(total["rate_wait_us"].as_u64() > Some(0) && total["latency_p99_us"].as_u64() >= Some(10_000), "{total}");
+    assert!(
+        total["waits_us"]["rate_limit"].as_u64() > Some(0) && total["latency_p99_us"].as_u64() >= Some(10_000),
+        "{total}"
+    );
 }
 
 #[test]

@@ -2,6 +2,7 @@
 
 use std::{
     array,
+    collections::BTreeMap,
     sync::{
         Arc,
         atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering::Relaxed},
@@ -9,6 +10,7 @@ use std::{
     time::Duration,
 };
 
+use fair::Wait;
 use resp::Traffic;
 use serde::{Deserialize, Serialize};
 
@@ -100,7 +102,7 @@ pub struct Meter {
     /// The scope's Redis clients. Their traffic is not in `counters`.
     pub redis: RedisCounters,
     counters: [AtomicU64; COUNTERS],
-    rate_wait_us: AtomicU64,
+    waits_us: [AtomicU64; WAITS],
     /// One bit for each kind of refusal that has occurred in this minute.
     refused: AtomicU32,
 }
@@ -164,9 +166,13 @@ impl Meter {
         }
     }
 
-    /// Counts a wait for the rate limit.
-    pub fn count_rate_wait(&self, time: Duration) {
-        self.rate_wait_us.fetch_add(time.as_micros() as u64, Relaxed);
+    /// [Names the cause](fair::Lap::blame) of a wait that the current task's command has behind it, and counts that wait.
+    pub fn note_wait(&self, cause: Wait, time_max: Duration) {
+        fair::edit_lap(|lap| self.count_wait(cause, lap.blame(cause, time_max)));
+    }
+
+    pub(crate) fn count_wait(&self, cause: Wait, us: u32) {
+        self.waits_us[cause as usize].fetch_add(us.into(), Relaxed);
     }
 
     /// Counts reads that found their key, and reads that did not.
@@ -193,7 +199,8 @@ impl Meter {
         for (at, of_redis) in [(BYTES_IN, input_bytes), (BYTES_OUT, output_bytes), (HITS, hits), (MISSES, misses)] {
             counts[at] += of_redis.load(Relaxed);
         }
-        Counts(counts, [used_us, waited_us, self.rate_wait_us.load(Relaxed)])
+        let mut times = [used_us, waited_us].into_iter().chain(self.waits_us.iter().map(|us| us.load(Relaxed)));
+        Counts(counts, array::from_fn(|_| times.next().unwrap_or_default()))
     }
 
     pub(super) fn end_minute(&self) -> Counts {
@@ -213,8 +220,15 @@ impl Meter {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Counts([u64; COUNTERS], #[serde(skip)] pub(super) Times);
 
-/// The processor time, the wait for it and the wait for the rate limit, in microseconds. They are not part of the format of [`Counts`].
-type Times = [u64; 3];
+/// The processor time, the wait for it and each other [`Wait`], in microseconds. They are not part of the format of [`Counts`].
+type Times = [u64; 2 + WAITS];
+const WAITS: usize = Wait::ALL.len();
+
+/// The waits that have occurred, by name. `None` if there are none.
+pub(crate) fn named_waits(waits_us: impl IntoIterator<Item = u64>) -> Option<BTreeMap<String, u64>> {
+    let waits = Wait::ALL.into_iter().zip(waits_us).filter(|(_, us)| *us > 0);
+    Some(BTreeMap::from_iter(waits.map(|(wait, us)| (wait.name().to_owned(), us)))).filter(|it| !it.is_empty())
+}
 
 /// What a scope holds now. The order of the fields is the peers' format.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
@@ -254,7 +268,7 @@ impl Counts {
         (described.hits, described.misses) = (self.0[HITS], self.0[MISSES]);
         described.evictions = self.0[EVICTIONS];
         (described.processor_us, described.waiting_us) = (self.1[0], self.1[1]);
-        described.rate_wait_us = Some(self.1[2]).filter(|us| *us > 0);
+        described.waits_us = named_waits(self.1[2..].iter().copied());
         let refusals = Refusal::ALL.into_iter().zip(&self.0[REFUSALS..]).filter(|(_, count)| **count > 0);
         described.refusals = refusals.map(|(refusal, count)| (refusal.name().to_owned(), *count)).collect();
         (described.latency_p50_us, described.latency_p99_us) = (self.latency_us(50), self.latency_us(99));

@@ -118,9 +118,12 @@ fn a_scope_with_one_costly_request_is_among_the_busiest() {
 }
 
 #[test]
-fn a_wait_for_the_rate_limit_reaches_other_nodes() {
+fn the_cause_of_a_wait_reaches_other_nodes() {
     let stats = Stats::new(Duration::ZERO, 0);
-    stats.meter(scope(1)).count_rate_wait(Duration::from_micros(7));
+    stats.meter(scope(1)).count_wait(fair::Wait::Memory, 7);
     let sent = stats.report(&Selection { minutes: 2, scopes: None }, MINUTE).encode();
-    assert_eq!(Report::decode(&sent).unwrap().scopes[&scope(1)][0].describe().rate_wait_us, Some(7));
+    assert_eq!(
+        Report::decode(&sent).unwrap().scopes[&scope(1)][0].describe().waits_us,
+        Some([("memory".to_owned(), 7)].into())
+    );
 }
