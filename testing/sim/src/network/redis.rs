@@ -76,7 +76,7 @@ impl Net {
 /// Opens a connection, and returns the client's end.
 pub(super) fn connect(app: Arc<Embedded>) -> DuplexStream {
     let (client, server) = duplex(BUFFER_BYTES);
-    tokio::spawn(async move { app.serve_redis(server).await });
+    tokio::spawn(fair::task(async move { app.serve_redis(server).await }));
     client
 }
 

@@ -71,6 +71,8 @@ enum Command {
     Limit(String, String, Value),
     /// Deletes a client's API key, and waits until that is acknowledged.
     Revoke(String),
+    /// Prints what a client's tenant has waited for, and the memory that it holds.
+    Waits(String),
     /// Prints how many entries the Value Store's log has gained since the last time.
     Commits,
     /// Closes the connections of clients.
@@ -206,6 +208,10 @@ impl goldenscript::Runner for Runner<'_> {
             Command::Revoke(client) => {
                 let key = json!({"key": self.key_of(client)?});
                 self.world.insist(0, None, (Method::POST, path::ADMIN_DELETE, Some(key)))?;
+            }
+            Command::Waits(client) => {
+                let key = self.key_of(client)?;
+                return Ok(operator::waits(self.world, &key)?);
             }
             Command::Commits => {
                 let (index, _) = self.world.hosts[0]

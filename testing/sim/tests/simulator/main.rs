@@ -6,3 +6,4 @@ mod half_cut;
 mod mutations;
 mod seeds;
 mod transcripts;
+mod waits;

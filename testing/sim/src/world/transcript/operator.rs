@@ -12,6 +12,9 @@ use crate::{destination::Shelf, host::USUAL, invariants::Violation, network::Pla
 const UNSIMULATED: [&str; 5] =
     ["disk_low", "quotas_beyond_disk", "limits_beyond_memory", "backups_on_data_disk", "secret_short"];
 
+/// A shorter wait can be a side effect of any fault.
+const LONG_WAIT_US: u64 = 300_000;
+
 pub(super) struct Operator {
     shelf: Arc<Shelf>,
     files: BTreeSet<String>,
@@ -47,6 +50,13 @@ pub(super) fn findings(world: &mut World, place: Place) -> Result<String, Violat
     let status = world.insist(place, None, (Method::GET, path::CLUSTER_STATUS, None))?;
     let names = status["attention"].as_array().into_iter().flatten().filter_map(|it| it["name"].as_str());
     Ok(format!("findings: {:?}", BTreeSet::from_iter(names.filter(|name| !UNSIMULATED.contains(name)))))
+}
+
+pub(super) fn waits(world: &mut World, key: &str) -> Result<String, Violation> {
+    let stats = world.insist(0, Some(key), (Method::GET, path::STATS, None))?;
+    let waits = stats["total"]["waits_us"].as_object().into_iter().flatten();
+    let long = waits.filter(|(_, us)| us.as_u64() >= Some(LONG_WAIT_US)).map(|(cause, _)| cause);
+    Ok(format!("waits: {:?}, holds: {}", Vec::from_iter(long), stats["memory_bytes"]))
 }
 
 pub(super) fn readiness(world: &mut World) -> Result<String, Violation> {
