@@ -47,7 +47,7 @@ fn a_run_in_which_nothing_is_served_fails() {
     assert_eq!(row.split_whitespace().collect::<Vec<_>>(), ["all", "0", "0", "-", "-", "-", "-", "-", "-"]);
     let keeper = Keeper::faulty(None, |_, _| Fault::Refuse(400, "value_too_large"));
     let run = insic(&keeper).run(&["bench", "--op", "set", "--requests", "2", "--connections", "1"]);
-    run.says("value_too_large").says("`max_value_size` in the node's configuration");
+    run.says("value_too_large").says("`max_value_size` bounds keys and values");
 
     let keeper = Keeper::faulty(None, |_, _| Fault::HangUp);
     let run = insic(&keeper).run(&["--json", "bench", "--op", "set", "--requests", "3", "--connections", "1"]);
