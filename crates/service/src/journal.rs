@@ -10,7 +10,7 @@ use std::{
 };
 
 use api::activity::{RefusedRequest, Sender, SlowRequest};
-use fair::Lap;
+use fair::{Lap, Wait};
 use parking_lot::{Mutex, MutexGuard};
 use state::{
     api_keys::Caller,
@@ -28,7 +28,7 @@ pub use self::{
     excerpt::{Excerpt, shorten, shorten_all},
 };
 
-use crate::{redaction, stats::counts::named_waits};
+use crate::redaction;
 
 mod busy_keys;
 mod connection;
@@ -265,4 +265,10 @@ impl std::fmt::Debug for Journal {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         formatter.debug_tuple("Journal").field(&self.api_key).finish()
     }
+}
+
+/// The waits that have occurred, by name. `None` if there are none.
+pub(crate) fn named_waits(waits_us: impl IntoIterator<Item = u64>) -> Option<BTreeMap<String, u64>> {
+    let waits = Wait::ALL.into_iter().zip(waits_us).filter(|(_, us)| *us > 0);
+    Some(BTreeMap::from_iter(waits.map(|(wait, us)| (wait.name().to_owned(), us)))).filter(|it| !it.is_empty())
 }

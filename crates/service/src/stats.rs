@@ -29,7 +29,7 @@ use storage::{Engine, View};
 pub use self::counts::{Counts, Holdings, Meter, Refusal};
 use crate::{Error, Service, journal::Census};
 
-pub(crate) mod counts;
+mod counts;
 #[cfg(test)]
 mod tests;
 

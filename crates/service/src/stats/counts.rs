@@ -2,7 +2,6 @@
 
 use std::{
     array,
-    collections::BTreeMap,
     sync::{
         Arc,
         atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering::Relaxed},
@@ -15,7 +14,7 @@ use resp::Traffic;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    journal::{Journals, Readers},
+    journal::{Journals, Readers, named_waits},
     ledger::{Resource, ScopeInFlight},
     throttle::Throttle,
 };
@@ -223,12 +222,6 @@ pub struct Counts([u64; COUNTERS], #[serde(skip)] pub(super) Times);
 /// The processor time, the wait for it and each other [`Wait`], in microseconds. They are not part of the format of [`Counts`].
 type Times = [u64; 2 + WAITS];
 const WAITS: usize = Wait::ALL.len();
-
-/// The waits that have occurred, by name. `None` if there are none.
-pub(crate) fn named_waits(waits_us: impl IntoIterator<Item = u64>) -> Option<BTreeMap<String, u64>> {
-    let waits = Wait::ALL.into_iter().zip(waits_us).filter(|(_, us)| *us > 0);
-    Some(BTreeMap::from_iter(waits.map(|(wait, us)| (wait.name().to_owned(), us)))).filter(|it| !it.is_empty())
-}
 
 /// What a scope holds now. The order of the fields is the peers' format.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
