@@ -75,7 +75,9 @@ async fn an_appointment_before_a_settled_time_is_missed() {
         leader.submit_held(bump("n"), soon(), &hold).await.unwrap();
         let moment_ms = leader.now_ms() + 1;
         hold.appoint(Some(moment_ms));
-        tokio::time::sleep(Duration::from_millis(20)).await;
+        while leader.now_ms() <= moment_ms {
+            tokio::task::yield_now().await;
+        }
         let expected_ms = if is_settled { leader.settle_time(soon()).await.unwrap() } else { moment_ms };
         leader.submit_held(bump("n"), soon(), &hold).await.unwrap();
         assert_eq!(leader.local().applied().unwrap().time_unix_ms, expected_ms);
