@@ -48,6 +48,7 @@ pub struct Policy {
 
 /// The time of a first attempt.
 #[derive(Clone, Copy)]
+#[non_exhaustive]
 pub enum Time {
     /// It waits for nothing, so only a patient command tries again.
     None,
