@@ -71,8 +71,13 @@ impl Pipeline<'_> {
         self.check_goes_on()?;
 
         let until = self.context.patient_since() + patience.max(ADMISSION_TIME_MAX);
-        if !self.await_token(until).await? {
-            self.await_admission().await?;
+        while !self.await_token(until).await? {
+            match self.await_admission().await {
+                Ok(()) => break,
+                // It has a slot now.
+                Err(Error::RateLimited) => {}
+                Err(error) => return Err(error),
+            }
         }
         self.context.renew();
         Ok(())
