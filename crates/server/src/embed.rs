@@ -23,7 +23,12 @@ use node::{
 use peer::Network;
 use prometheus_client::metrics::counter::Counter;
 use redis::Redis;
-use service::{Service, admission::callers, ledger::InFlight, metrics::Metrics};
+use service::{
+    Service,
+    admission::callers,
+    ledger::{InFlight, Reservation},
+    metrics::Metrics,
+};
 use state::{
     hash::StateHash,
     ids::{NodeId, Position, ScopeId},
@@ -243,6 +248,13 @@ impl Embedded {
         let in_values = usage(&values, scope, 0)?;
         let cache = self.node.cache().load_full();
         Some((in_values, cache.and_then(|cache| usage(&cache.group.local(), scope, cache.generation))))
+    }
+
+    /// Takes all free slots for tenants' requests, until the result is dropped.
+    pub fn crowd(&self) -> Reservation {
+        let mut slots = Reservation::new(&self.service.in_flight.slots, None);
+        while slots.add(1).is_ok() {}
+        slots
     }
 
     /// A view of the node's Cache, if it is a member of that group.

@@ -24,7 +24,7 @@ use crate::{
 mod again;
 pub(crate) mod careless;
 mod expiries;
-mod freeze;
+pub(crate) mod freeze;
 pub(crate) mod queues;
 mod redis;
 mod rotation;

@@ -27,6 +27,8 @@ use tokio::runtime::Handle;
 /// may not be reproducible.
 const BLOCKED_AFTER: Duration = Duration::from_millis(500);
 
+const BACKGROUND: &str = "background";
+
 /// The panic payload that unwinds a killed thread.
 struct Killed;
 
@@ -43,6 +45,8 @@ pub(crate) struct Clocks {
     pub(crate) boot_id: AtomicU64,
     /// How long a long entry takes to apply, or 0 for a random time.
     pub(crate) long_apply_ms: AtomicU64,
+    /// Whether work of low priority, such as a checkpoint, gets no turn.
+    pub(crate) holds_background: AtomicBool,
     /// The resident memory that the machine's process sees.
     pub(crate) resident_mib: AtomicU64,
 }
@@ -115,8 +119,9 @@ impl Threads {
         let slots = lock(&self.0.slots).clone();
         let now = self.now_ns();
         let mut ran = false;
+        let holds_background = self.0.clocks.holds_background.load(Ordering::Relaxed);
         for slot in &slots {
-            if slot.is_ready(now) {
+            if slot.is_ready(now) && !(holds_background && slot.name == BACKGROUND) {
                 slot.give_turn();
                 ran = true;
             }
@@ -275,7 +280,7 @@ impl Env for Threads {
     }
 
     fn run_in_background(&self, body: Body) {
-        self.run_blocking(body);
+        drop(self.start(BACKGROUND, body).expect("a thread can be started"));
     }
 
     fn signal(&self) -> Arc<dyn Signal> {

@@ -5,7 +5,10 @@ use api::path;
 use axum::http::Method;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde_json::{Value, json};
-use state::moves::{MoveId, Progress};
+use state::{
+    feature::FEATURE_LEVEL,
+    moves::{MoveId, Progress},
+};
 
 use super::{Clients, Pending};
 use crate::network::Answer;
@@ -22,6 +25,13 @@ pub(super) enum Step {
     Probe(&'static [&'static str]),
 }
 
+/// The body of a request for one step of a move at its source.
+pub(crate) fn move_step(key: &str, step: &str) -> Value {
+    let bookmark = postcard::to_stdvec(&(MOVE, Progress::default(), FEATURE_LEVEL)).expect("numbers always serialize");
+    let move_id = format!("{}:{}", MOVE.cluster, MOVE.index);
+    json!({"key": key, "step": step, "move_id": move_id, "bookmark": STANDARD.encode(bookmark), "urls": ["http://target"]})
+}
+
 impl Clients {
     pub(crate) fn freeze_key(&mut self, now: u64) {
         self.step_as_root(now, path::ADMIN_CREATE, json!({"key_name": "moved"}), Step::Create);
@@ -30,11 +40,6 @@ impl Clients {
     pub(super) fn continue_freeze(&mut self, now: u64, step: Step, answer: Option<Answer>) {
         let Some(answer) = answer else { return };
         let text = format!("status {} {}", answer.status, String::from_utf8_lossy(&answer.body));
-        let request = |key: &str, step: &str| {
-            let bookmark = postcard::to_stdvec(&(MOVE, Progress::default())).expect("numbers always serialize");
-            let move_id = format!("{}:{}", MOVE.cluster, MOVE.index);
-            json!({"key": key, "step": step, "move_id": move_id, "bookmark": STANDARD.encode(bookmark), "urls": ["http://target"]})
-        };
         match step {
             Step::Probe(never) if never.iter().any(|words| text.contains(words)) => {
                 self.findings.push(format!("a tenant that is moving away was answered with {text}"));
@@ -44,17 +49,17 @@ impl Clients {
             Step::Create => {
                 let body: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
                 let key = body["key"].as_str().unwrap_or_default().to_owned();
-                self.step_as_root(now, path::ADMIN_MOVE, request(&key, "leave"), Step::Leave(key));
+                self.step_as_root(now, path::ADMIN_MOVE, move_step(&key, "leave"), Step::Leave(key));
             }
             Step::Leave(key) => {
                 // Puts the key into the nodes' caches of callers.
                 self.probe(now, &key, &[]);
-                self.step_as_root(now, path::ADMIN_MOVE, request(&key, "freeze"), Step::Freeze(key));
+                self.step_as_root(now, path::ADMIN_MOVE, move_step(&key, "freeze"), Step::Freeze(key));
             }
             Step::Freeze(key) => {
                 *self.counts.entry("freezes").or_default() += 1;
                 self.probe(now, &key, &["status 200"]);
-                self.step_as_root(now, path::ADMIN_MOVE, request(&key, "finish"), Step::Finish(key));
+                self.step_as_root(now, path::ADMIN_MOVE, move_step(&key, "finish"), Step::Finish(key));
             }
             Step::Finish(key) => self.probe(now, &key, &["status 200", "being handed over"]),
         }

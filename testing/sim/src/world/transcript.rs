@@ -22,6 +22,7 @@ use server::embed::Embedded;
 use self::operator::Operator;
 use super::{MS_NS, Options, RECOVERY_MS, Report, World, faults::End, simulate};
 use crate::{
+    clients::freeze::move_step,
     host::USUAL,
     invariants::{Invariant, Violation},
     network::{Kind, Place, Socket, Weather},
@@ -117,6 +118,12 @@ enum Command {
     Links(u64),
     /// Lets each long entry take so many milliseconds to apply.
     Applying(u64),
+    /// Holds the checkpoints of all nodes, or lets them go on.
+    HoldCheckpoints(bool),
+    /// Takes all slots for requests on the leader, or frees them.
+    Crowd(bool),
+    /// Begins to move a client's tenant away and freezes it, or lets it stay.
+    Freeze(String, bool),
     /// Sets the resident memory of all nodes, in MiB.
     Resident(u64),
     /// Prints how many megabytes the nodes have sent to each other since the last time.
@@ -148,6 +155,7 @@ struct Runner<'a> {
     counted_index: u64,
     last_integer: String,
     operator: Operator,
+    crowd: Option<Box<dyn Send>>,
 }
 
 /// Runs the transcript in a file on three nodes, and compares its output. With `UPDATE_GOLDENFILES=1`, it rewrites the file.
@@ -164,6 +172,7 @@ pub fn run_transcript(options: Options, path: PathBuf) -> Result<Report, Violati
                 sent_ns: 0,
                 counted_index: 0,
                 last_integer: String::new(),
+                crowd: None,
             },
             path,
         );
@@ -244,6 +253,18 @@ impl goldenscript::Runner for Runner<'_> {
             Command::Links(mbit_per_s) => net.limit_links(Some(*mbit_per_s)),
             Command::Applying(ms) => {
                 self.world.hosts.iter().for_each(|host| host.clocks.long_apply_ms.store(*ms, Relaxed))
+            }
+            Command::HoldCheckpoints(holds) => {
+                self.world.hosts.iter().for_each(|host| host.clocks.holds_background.store(*holds, Relaxed))
+            }
+            Command::Crowd(is_on) => {
+                self.crowd = self.world.hosts[0].look(|app| is_on.then(|| Box::new(app.crowd()) as _)).flatten()
+            }
+            Command::Freeze(client, is_on) => {
+                let key = self.key_of(client)?;
+                for step in if *is_on { &["leave", "freeze"][..] } else { &["stay"] } {
+                    self.world.insist(0, None, (Method::POST, path::ADMIN_MOVE, Some(move_step(&key, step))))?;
+                }
             }
             Command::Resident(mib) => {
                 self.world.hosts.iter().for_each(|host| host.clocks.resident_mib.store(*mib, Relaxed))
