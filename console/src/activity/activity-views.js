@@ -103,13 +103,16 @@ function slow({ slow: entries, slow_threshold_us: thresholdUs }, context) {
   const rows = context.order.sorted(entries).map((entry) => {
     const part = (/** @type {number} */ us) => div("share", timeSpent(us), meter(us, entry.total_us || 1));
     const batch = entry.batch_size > 1 && div("hint", `The longest of ${count(entry.batch_size)} pipelined commands`);
+    const causes = Object.entries(entry.waits_us ?? {}).map(([cause, us]) =>
+      div("hint", `${cause.replaceAll("_", " ")}: ${timeSpent(us)}`),
+    );
     return {
       Request: [request(entry), batch],
       Tenant: tenant(entry.sender, context),
       Client: client(entry.sender.name, entry.sender.address),
       Ended: moment(entry.at_unix_ms),
       Total: h("strong", { class: "number" }, timeSpent(entry.total_us)),
-      Waiting: part(entry.waiting_us),
+      Waiting: [part(entry.waiting_us), ...causes],
       Running: part(entry.running_us),
       Commit: part(entry.commit_us),
     };
