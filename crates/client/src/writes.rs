@@ -6,6 +6,7 @@ use std::time::Duration;
 use api::many::{Cleared, Entries, Iterate, Page, WriteResult, Written};
 use api::write::{BatchWrite, Clear, Op};
 use api::{header, path, request};
+use base64::{Engine as _, engine::general_purpose::STANDARD};
 use reqwest::{Method, header::HeaderMap};
 use serde::{Serialize, de::DeserializeOwned};
 
@@ -134,6 +135,20 @@ impl<S: Keyspace> Store<S> {
         let entries = answer.value.entries.iter().map(|entry| entry.clone().map(read).transpose());
         let entries = entries.collect::<Result<Vec<_>, _>>()?;
         Ok((answer.map(|_| entries), success.headers.contains_key(header::LEFT_OUT)))
+    }
+
+    /// Reads up to 1,000 keys of any bytes and any type from one consistent snapshot, as the HTTP API has them with `types=all`.
+    ///
+    /// # Errors
+    /// As [`Store::get_many`].
+    pub async fn get_any<K: AsRef<[u8]> + Sync>(&self, keys: &[K]) -> Result<Answer<Entries>, Error> {
+        #[derive(Serialize)]
+        struct Keys {
+            keys_base64: Vec<String>,
+            types: &'static str,
+        }
+        let keys_base64 = keys.iter().map(|key| STANDARD.encode(key)).collect();
+        self.ask(path::GET, &Keys { keys_base64, types: "all" }).await
     }
 
     /// Returns one page of entries, and the `after` of the next page if there is one. It leaves out collections, and

@@ -1,11 +1,11 @@
-//! Lists the keys of all types that have a prefix, page by page.
+//! Reads the entries of keys of all types: those with a prefix page by page, or the ones that are named.
 
 use insidb_client::{
     Error, Keyspace, Store, Value,
     many::{Entry, Iterate, Page},
 };
 
-use crate::records::Record;
+use crate::{records::Record, retries};
 
 /// How many entries are asked for at once.
 const PAGE_ENTRIES: u64 = 1_000;
@@ -44,6 +44,27 @@ impl Listing {
         }
         Ok(Some(entries))
     }
+}
+
+/// Reads keys with few requests, and returns what `keep` makes of the position and the entry of each that exists.
+pub(crate) async fn read_entries<S: Keyspace, T>(
+    store: &Store<S>,
+    keys: &[&[u8]],
+    keep: impl Fn(usize, Entry) -> T,
+) -> Result<Vec<Option<T>>, Error> {
+    let (mut kept, mut count_max) = (Vec::with_capacity(keys.len()), PAGE_ENTRIES as usize);
+    while let Some(group) = keys[kept.len()..].chunks(count_max).next() {
+        match retries::repeat(true, async || store.get_any(group).await).await {
+            // The values are too large for one response.
+            Err(Error::Refused(refusal)) if refusal.status == 400 && group.len() > 1 => count_max = group.len() / 2,
+            read => {
+                let mut entries = read?.value.entries.into_iter();
+                let positions = kept.len()..kept.len() + group.len();
+                kept.extend(positions.map(|at| entries.next().flatten().map(|entry| keep(at, entry))));
+            }
+        }
+    }
+    Ok(kept)
 }
 
 /// The name of a listed key.

@@ -43,10 +43,17 @@ pub(crate) async fn read<S: Keyspace>(commands: Vec<Command>, store: &Store<S>) 
 
 /// Executes a transaction. Its refusal and an unknown outcome are errors of the request.
 pub(crate) async fn write<S: Keyspace>(commands: &[Command], store: &Store<S>) -> Result<Vec<Reply>, Error> {
+    repeat(false, async || store.transaction(commands.to_vec()).await).await
+}
+
+/// Repeats a request while it is refused for the moment. One that `only_reads` is also repeated after a lost response.
+pub(crate) async fn repeat<T>(only_reads: bool, request: impl AsyncFn() -> Result<T, Error>) -> Result<T, Error> {
     let deadline = Instant::now() + REPEAT_TIME_MAX;
+    let may_repeat =
+        |error: &_| is_refused_for_now(error) || (only_reads && matches!(error, Error::OutcomeUnknown { .. }));
     loop {
-        match store.transaction(commands.to_vec()).await {
-            Err(error) if Instant::now() < deadline && is_refused_for_now(&error) => sleep(PAUSE).await,
+        match request().await {
+            Err(error) if Instant::now() < deadline && may_repeat(&error) => sleep(PAUSE).await,
             result => return result,
         }
     }

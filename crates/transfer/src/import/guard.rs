@@ -2,9 +2,10 @@
 //!
 //! Each database is watched, and a change that the import has not announced ends it. A write takes three steps:
 //!
-//! 1. A script reads a fingerprint of each key, because scripts cannot compare revisions.
+//! 1. It reads the revision of each key. Only a script can write a collection, and scripts cannot compare revisions. So for a group
+//!    with a collection, a script reads a *fingerprint* of each key.
 //! 2. A *barrier* sets and deletes a staging key in one batch. Once the watch has reported that, it has reported all before it.
-//! 3. The write's script does nothing unless the fingerprints still hold.
+//! 3. The write does nothing unless the revisions or the fingerprints still hold.
 
 use std::{collections::BTreeMap, future::ready, mem, time::Duration};
 
@@ -22,6 +23,9 @@ use crate::routes::{Route, Selection};
 /// How long a barrier waits for the next event.
 const SILENCE_MAX: Duration = Duration::from_secs(60);
 
+/// A key with less time to live gets no condition. Among many such keys, one would always expire between the steps.
+pub(super) const ENDING_MS: u64 = 2_000;
+
 /// Begins the next two scripts. A script's time is limited, so the size stands for the content of a large key.
 pub(super) const FINGERPRINT: &str = "
 local reads = {hash = {'HGETALL'}, set = {'SMEMBERS'}, zset = {'ZRANGE', 0, -1, 'WITHSCORES'}, list = {'LRANGE', 0, -1}}
@@ -33,12 +37,12 @@ local function fingerprint(key)
   return content and redis.sha1hex(content):sub(1, 12) or tostring(bytes or 0)
 end";
 
-/// Returns the fingerprints as one text, with `*` for a key that is about to expire.
+/// Takes [`ENDING_MS`]. Returns the fingerprints as one text, with `*` for a key that is about to expire.
 pub(super) const READ_FINGERPRINTS: &str = "
 local all = {}
 for number, key in ipairs(KEYS) do
   local ttl = redis.call('PTTL', key)
-  all[number] = ttl == -2 and '0' or ttl >= 0 and ttl < 2000 and '*' or fingerprint(key)
+  all[number] = ttl == -2 and '0' or ttl >= 0 and ttl < tonumber(ARGV[1]) and '*' or fingerprint(key)
 end
 return table.concat(all, ' ')";
 

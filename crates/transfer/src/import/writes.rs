@@ -1,7 +1,7 @@
 //! The requests of an import.
 //!
-//! A group of values goes in a batch, which every release accepts and which is retried safely. A group with a collection,
-//! `--only-missing` and `--follow` use scripts: one script writes many keys of any type, each whole or not at all, for one token of
+//! A group of values goes in a batch, which every release accepts and which is retried safely. A group with a collection, and
+//! `--only-missing`, use scripts: one script writes many keys of any type, each whole or not at all, for one token of
 //! the rate limit. A tenant without scripts gets [transactions](super::plain).
 
 use std::{collections::BTreeSet, time::Duration};
@@ -14,10 +14,11 @@ use state::feature::Feature;
 use terminal::failure::Failure;
 use tokio::time::sleep;
 
-use super::guard::{CHECK_FINGERPRINTS, FINGERPRINT, Guard, READ_FINGERPRINTS};
+use super::guard::{CHECK_FINGERPRINTS, ENDING_MS, FINGERPRINT, Guard, READ_FINGERPRINTS};
 use super::plain::Plain;
 use crate::command::{Command, STAGED_TTL_MS, bytes, mark, staging};
 use crate::entry::Entry;
+use crate::listing::read_entries;
 use crate::records::Type;
 use crate::remote::Info;
 use crate::reply;
@@ -89,16 +90,6 @@ redis.pcall('HDEL', KEYS[1], mark)
 if progress() == 0 then redis.call('DEL', KEYS[2]) else redis.call('RENAME', KEYS[1], KEYS[2]) end
 if ARGV[2] == '' then redis.call('PERSIST', KEYS[2]) else redis.call('PEXPIRE', KEYS[2], ARGV[2]) end
 return 1 + exists";
-
-/// Takes a time in milliseconds. Returns how many keys it has removed that had longer to live.
-const REMOVE: &str = "
-local lasting = 0
-for _, key in ipairs(KEYS) do
-  local ttl = redis.call('PTTL', key)
-  if ttl == -1 or ttl > tonumber(ARGV[1]) then lasting = lasting + 1 end
-  redis.call('DEL', key)
-end
-return lasting";
 
 /// Why a request has failed.
 pub(super) enum Unwritten {
@@ -190,7 +181,12 @@ impl<S: Keyspace> Writer<'_, S> {
 
     /// Writes whole keys. Returns for each whether it was set.
     pub(super) async fn set_all(&mut self, entries: &[Entry]) -> Result<Vec<bool>, Unwritten> {
-        if !self.only_missing && self.guard.0.is_empty() && entries.iter().all(|entry| entry.kind.is_none()) {
+        let keys = Vec::from_iter(entries.iter().map(|entry| entry.key.clone()));
+        if !self.only_missing && entries.iter().all(|entry| entry.kind.is_none()) {
+            if !self.guard.0.is_empty() {
+                let before = self.batch_guarded(ChangeKind::Set, &keys, |at| set(&entries[at])).await?;
+                return Ok(before.iter().map(|old| self.was_set(1 + u64::from(old.is_some()))).collect());
+            }
             let overwritten = self.overwritten_after(entries).await;
             self.store.batch(&entries.iter().map(set).collect::<Batch>()).await?;
             self.overwritten = overwritten;
@@ -210,8 +206,7 @@ impl<S: Keyspace> Writer<'_, S> {
             arguments
         };
         let source = adding(SET_ALL, entries.iter().any(takes_several));
-        let keys = entries.iter().map(|entry| entry.key.clone()).collect();
-        let reply = self.change(ChangeKind::Set, &source, keys, arguments).await?;
+        let reply = self.change(&source, keys, arguments).await?;
         Ok(numbers(reply, entries.len())?.into_iter().map(|result| self.was_set(result)).collect())
     }
 
@@ -250,7 +245,7 @@ impl<S: Keyspace> Writer<'_, S> {
         }
         let (only_missing, keys) = (self.only_missing, vec![staging(&entry.key), entry.key.clone()]);
         let arguments = || vec![progress.to_string().into(), ttl_word(entry), flag(only_missing)];
-        let result = staged(self.change(ChangeKind::Set, &[PROGRESS, PUBLISH].concat(), keys, arguments).await?)?;
+        let result = staged(self.change(&[PROGRESS, PUBLISH].concat(), keys, arguments).await?)?;
         Ok(self.was_set(result))
     }
 
@@ -268,34 +263,67 @@ impl<S: Keyspace> Writer<'_, S> {
         if self.guard.0.is_empty() {
             return number(self.execute(&[[vec!["DEL".into()], keys].concat()], 1).await?.remove(0));
         }
-        number(self.change(ChangeKind::Delete, REMOVE, keys, || vec![ttl_ms.to_string().into()]).await?)
+        let before = self.batch_guarded(ChangeKind::Delete, &keys, |at| named(Op::Delete, &keys[at])).await?;
+        Ok(before.iter().flatten().filter(|left_ms| **left_ms > ttl_ms).count() as u64)
     }
 
-    /// Runs a script that sets or deletes keys, with the steps of the [guard](super::guard). The arguments are built last,
+    /// Makes one `write` for each key, with the steps of the [guard](super::guard). Returns the time to live of each key that existed.
+    async fn batch_guarded(
+        &mut self,
+        kind: ChangeKind,
+        keys: &[Value],
+        write: impl Fn(usize) -> BatchWrite,
+    ) -> Result<Vec<Option<u64>>, Unwritten> {
+        self.check_frozen()?;
+        let names = Vec::from_iter(keys.iter().map(bytes));
+        loop {
+            let found =
+                read_entries(self.store, &names, |_, old| (old.revision, old.ttl_ms.unwrap_or(u64::MAX))).await?;
+            Box::pin(self.guard.announce(self.store, kind, keys)).await.map_err(Unwritten::Failed)?;
+            // A scan may return a key twice.
+            let mut seen = BTreeSet::new();
+            let batch = Batch::from_iter(found.iter().enumerate().map(|(at, old)| {
+                let ((revision, ttl_ms), mut write) = (old.unwrap_or((0, u64::MAX)), write(at));
+                write.if_revision = (seen.insert(names[at]) && ttl_ms >= ENDING_MS).then_some(revision);
+                write
+            }));
+            match retries::repeat(false, async || self.store.batch(&batch).await).await?.value {
+                Ok(_) => return Ok(found.into_iter().map(|old| Some(old?.1)).collect()),
+                // The next barrier shows whether a client has changed the key, or an expiry or eviction.
+                Err(_) => self.guard.withdraw(self.store),
+            }
+        }
+    }
+
+    fn check_frozen(&self) -> Result<(), Unwritten> {
+        if self.is_frozen { Err(Unwritten::Failed(replaced_source())) } else { Ok(()) }
+    }
+
+    /// Runs a script that sets keys, with the steps of the [guard](super::guard). The arguments are built last,
     /// because they have times to live.
     async fn change(
         &mut self,
-        kind: ChangeKind,
         source: &str,
         keys: Vec<Value>,
         arguments: impl Fn() -> Vec<Value>,
     ) -> Result<Reply, Unwritten> {
-        if self.is_frozen {
-            return Err(Unwritten::Failed(replaced_source()));
-        }
+        self.check_frozen()?;
         loop {
             let write = if self.guard.0.is_empty() {
                 script(source, keys.clone(), arguments())
             } else {
-                let read = script(&[FINGERPRINT, READ_FINGERPRINTS].concat(), keys.clone(), Vec::new());
+                let read = script(
+                    &[FINGERPRINT, READ_FINGERPRINTS].concat(),
+                    keys.clone(),
+                    vec![ENDING_MS.to_string().into()],
+                );
                 let reply = retries::read(vec![read], self.store).await?.remove(0);
                 let Reply::Bytes(fingerprints) = reply else { return Err(unexpected(reply)) };
-                Box::pin(self.guard.announce(self.store, kind, &keys)).await.map_err(Unwritten::Failed)?;
+                Box::pin(self.guard.announce(self.store, ChangeKind::Set, &keys)).await.map_err(Unwritten::Failed)?;
                 let arguments = arguments().into_iter().chain([fingerprints.into()]).collect();
                 script(&[FINGERPRINT, CHECK_FINGERPRINTS, source].concat(), keys.clone(), arguments)
             };
             match self.execute(&[write], keys.len()).await?.remove(0) {
-                // The next barrier shows whether a client has changed the key, or an expiry or eviction.
                 Reply::Null => self.guard.withdraw(self.store),
                 reply => return Ok(reply),
             }
@@ -343,14 +371,23 @@ impl<S: Keyspace> Writer<'_, S> {
     }
 }
 
-fn set(entry: &Entry) -> BatchWrite {
-    let fields = |value: &Value| match value {
+/// A key or a value as text, or else in base64.
+fn fields(value: &Value) -> (Option<String>, Option<String>) {
+    match value {
         Value::Text(text) => (Some(text.clone()), None),
         value => (None, Some(STANDARD.encode(bytes(value)))),
-    };
+    }
+}
+
+fn named(op: Op, key: &Value) -> BatchWrite {
     let mut write = BatchWrite::default();
-    (write.op, write.ttl_ms) = (Some(Op::Set), entry.written_ttl_ms().map(Some));
-    ((write.key, write.key_base64), (write.value, write.value_base64)) = (fields(&entry.key), fields(&entry.words[0]));
+    (write.op, (write.key, write.key_base64)) = (Some(op), fields(key));
+    write
+}
+
+fn set(entry: &Entry) -> BatchWrite {
+    let mut write = named(Op::Set, &entry.key);
+    (write.ttl_ms, (write.value, write.value_base64)) = (entry.written_ttl_ms().map(Some), fields(&entry.words[0]));
     write
 }
 

@@ -123,14 +123,21 @@ fn a_write_that_overtakes_the_imports_own_is_kept() {
     let mut tenant = Tenant::start();
     let Some((_source, port)) = Source::redis(tenant.dir.path(), &[]) else { return };
     let node = tenant.server.public.port();
-    for (source, write) in [("SET k src", "SET k"), ("HSET k f src", "HSET k f"), ("SET other 1", "SET k")] {
+    let long = format!("SETRANGE k {}", 100 << 10);
+    for (source, write, condition) in [
+        ("SET k src", "SET k", "if_revision"),
+        ("SET k src", &long, "if_revision"),
+        ("HSET k f src", "HSET k f", "table.remove"),
+        ("SET other 1", "SET k", "if_revision"),
+    ] {
         let mut ours = Redis::login(&tenant.server, &tenant.key);
         login(port).pipeline(&[READER, "FLUSHALL", source]);
         ours.pipeline(&["DEL k", &format!("{write} old")]);
         let overtake = move || drop(ours.pipeline(&[&format!("{write} app")]));
-        tenant.server.public.set_port(before(node, "table.remove", overtake));
+        tenant.server.public.set_port(before(node, condition, overtake));
         Following::start(&tenant, port, &["--replace"]).end().is(1, FOREIGN);
-        tenant.run(&["export"]).is(0, "\"app\"");
+        let read: &[&str] = if write.starts_with('H') { &["HGET", "k", "f"] } else { &["GETRANGE", "k", "-3", "-1"] };
+        assert_eq!(Redis::login(&tenant.server, &tenant.key).ask(read), "app");
     }
 }
 

@@ -2,7 +2,10 @@
 //!
 //! Small keys are read together, in pipelines that fit the [`Budget`]. A large collection is read by itself, page by page.
 
-use std::time::{Duration, Instant};
+use std::{
+    collections::BTreeMap,
+    time::{Duration, Instant},
+};
 
 use insidb_client::Keyspace;
 use terminal::failure::{Exit, Failure};
@@ -13,6 +16,7 @@ use super::{
     source::{Mode, Source},
     walk::Walk,
 };
+use crate::listing::read_entries;
 use crate::members::SMALL_MEMBERS;
 use crate::records::{TOLERANCE_MS, Type, key_name, unix_ms};
 use crate::{
@@ -25,7 +29,7 @@ const SLOW_COPY: Duration = Duration::from_secs(1);
 /// `--follow` remembers the keys that it leaves out, and gives up beyond this many.
 const UNFIT_MAX: usize = 10_000;
 
-/// A key, and what the two sides have under it. A blind copy takes the target's for absent.
+/// A key, and what the two sides have under it. A blind copy takes the target's for absent. So does a string, until it is compared.
 #[derive(Clone, Copy)]
 struct Pair<'k> {
     key: &'k [u8],
@@ -106,7 +110,9 @@ impl<S: Keyspace> Source<'_, '_, S> {
         let mut targets = vec![Shape::Absent; keys.len()];
         if mode != Mode::Blind {
             // The target refuses the names that it cannot have.
-            let places = keys.iter().map(|key| self.importer.place_of(key)).enumerate();
+            let is_string = |at: usize| matches!(sources[at], Shape::Sized(None, length) if length <= value_bytes_max);
+            let places =
+                keys.iter().map(|key| self.importer.place_of(key)).enumerate().filter(|(at, _)| !is_string(*at));
             let (at, places): (Vec<_>, Vec<_>) =
                 places.filter(|(_, key)| (1..=value_bytes_max).contains(&(key.len() as u64))).unzip();
             at.into_iter()
@@ -203,9 +209,15 @@ impl<S: Keyspace> Source<'_, '_, S> {
         let places = Vec::from_iter(alike.iter().map(|pair| self.importer.place_of(pair.key)));
         let alike = Vec::from_iter(places.iter().zip(alike).map(|(place, pair)| (&place[..], pair.kind())));
         let mut copies = contents(&mut &self.route.store, &alike, Expiring::ByEncoding).await?.into_iter();
-        for (&pair, content) in pairs.iter().zip(read) {
-            let is_equal = pair.is_alike(expiring) && copies.next().is_some_and(|copy| copy.equals(&content));
-
+        let strings = if mode == Mode::Blind { BTreeMap::new() } else { self.compare_strings(pairs, &read).await? };
+        for ((at, &(mut pair)), content) in pairs.iter().enumerate().zip(read) {
+            let is_equal = match strings.get(&at) {
+                Some(is_equal) => {
+                    pair.target = pair.source;
+                    *is_equal
+                }
+                None => pair.is_alike(expiring) && copies.next().is_some_and(|copy| copy.equals(&content)),
+            };
             match content {
                 _ if is_equal => {}
                 Content::Absent => self.count_absent(),
@@ -221,6 +233,23 @@ impl<S: Keyspace> Source<'_, '_, S> {
             self.settle(pair, stale)?;
         }
         Ok(())
+    }
+
+    /// For the position of each string under whose name the target has a key, whether the two are equal. That takes one request, and no script.
+    async fn compare_strings(
+        &mut self,
+        pairs: &[Pair<'_>],
+        read: &[Content],
+    ) -> Result<BTreeMap<usize, bool>, Failure> {
+        let names_max = self.importer.value_bytes_max().await;
+        let strings = pairs.iter().enumerate().filter(|(_, pair)| pair.kind().is_none());
+        let (positions, places): (Vec<_>, Vec<_>) = strings
+            .map(|(at, pair)| (at, self.importer.place_of(pair.key)))
+            .filter(|(_, place)| (1..=names_max).contains(&place.len()))
+            .unzip();
+        let (places, now_ms) = (Vec::from_iter(places.iter().map(Vec::as_slice)), unix_ms());
+        let compare = |number: usize, entry| (positions[number], read[positions[number]].is_string(entry, now_ms));
+        Ok(read_entries(&self.route.store, &places, compare).await?.into_iter().flatten().collect())
     }
 
     /// A stream takes several commands, so it is read again to find a change. `--follow` finds it anyway.

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use api::write::TTL_MS_MAX;
-use insidb_client::Reply;
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use insidb_client::{Reply, many::Entry};
 use terminal::failure::Failure;
 
 use super::digest::Digest;
@@ -44,6 +45,15 @@ pub(super) enum Content {
 impl Content {
     pub(super) fn record_mut(&mut self) -> Option<&mut Record> {
         if let Self::Whole(record) = self { Some(record) } else { None }
+    }
+
+    /// Whether it is the string of an entry that was read at `now_ms`.
+    pub(super) fn is_string(&self, Entry { value, value_base64, ttl_ms, .. }: Entry, now_ms: u64) -> bool {
+        let Self::Whole(own) = self else { return false };
+        let bytes = value.map(String::into_bytes).or_else(|| STANDARD.decode(value_base64?).ok());
+        let other = bytes.map(|bytes| Record::default().with_value(&bytes));
+        other.is_some_and(|other| (&own.value, &own.value_base64) == (&other.value, &other.value_base64))
+            && are_near(own.expires_at_ms, ttl_ms.map(|ttl_ms| now_ms.saturating_add(ttl_ms)))
     }
 
     /// Whether both are whole, and equal but for their names.
