@@ -10,7 +10,8 @@ spent in a function and in all that it calls, by the calls of one phase:
     redis get, redis set, redis script
                      the tasks of the connection and of the executor, without Raft
     redis gets       the same for a pipeline of 16 gets
-    200 tenants      the same for an HSET, which each tenant sends in turn
+    cache entry      the tasks of the Cache's group for a lone SET: the batcher, Raft's core and the state machine
+    200 tenants      as `redis set`, for an HSET, which each tenant sends in turn
     bullmq job       the same for adding, fetching and completing one job, with the real library
 
 More than 5 % above `instructions.json` is a failure, which names the function; a change that is worth its instructions changes
@@ -45,6 +46,12 @@ REDIS = {
 }
 TASK = "<fair::task::Task<F> as core::future::future::Future>::poll"
 PATHS |= {phase: (phase, TASK) for phase in (*REDIS, "200 tenants", "bullmq job")}
+# The tasks that share the fixed cost of a log entry.
+ENTRY_TASKS = (
+    "consensus::propose::batcher::Batcher<E>::run::{{closure}}",
+    "openraft::core::raft_core::RaftCore<C,NF,LS,SM>::do_main::{{closure}}::{{closure}}",
+    "openraft::core::sm::worker::Worker<C,SM>::worker_loop::{{closure}}::{{closure}}",
+)
 # The machine's speed decides how often a poll outlasts its slice, so the change of thread is not counted.
 END_OF_SLICE = "fair::task::Running::end_slice"
 
@@ -106,6 +113,10 @@ def count_alone(insid: pathlib.Path, data: pathlib.Path, costs: dict) -> None:
         for phase, load in REDIS.items():
             redis.warm_up(*load)
             measure(phase, REQUESTS, (redis.ask(*load) for _ in range(REQUESTS)))
+        cache = RedisClient(addresses["resp"], key)
+        for load in ((("SELECT", "1"), 1, 1), REDIS["redis set"]):
+            cache.warm_up(*load)
+        measure("cache entry", REQUESTS, (cache.ask(*REDIS["redis set"]) for _ in range(REQUESTS)))
         if not applications.LIBRARIES.is_dir():
             subprocess.run([ROOT / "testing/skip.sh", "instruction-counts::bullmq", "the Redis clients are not installed"], check=True)
             return
@@ -140,7 +151,7 @@ def count(insid, scratch):
         if function not in costs[phase]:
             sys.exit(f"{function} was not called in the phase {phase}, or has another name: look after PATHS")
         found[path] = round(costs[phase][function] - (costs[phase].get(END_OF_SLICE, 0) if function == TASK else 0))
-    return found
+    return found | {"cache entry": round(sum(costs["cache entry"][task] for task in ENTRY_TASKS))}
 
 
 class Client:
