@@ -150,7 +150,8 @@ async fn a_disk_that_fails_ends_the_member_with_the_reason() {
     durable.running[&1].session.fail_syncs(true);
     assert!(group.submit(bump("n"), soon()).await.is_err(), "it is not durable");
     let fault = tokio::time::timeout(Duration::from_secs(10), group.fault()).await.expect("a fault that is told");
-    assert!(fault.contains("sync"), "{fault}");
+    // The log may still be preparing its next segment, which also syncs.
+    assert!(fault.contains("sync") || fault.contains("cannot change the files"), "{fault}");
     drop(group);
     durable.crash(1, None).await;
 }

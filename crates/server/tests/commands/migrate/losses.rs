@@ -133,7 +133,8 @@ fn a_write_that_overtakes_the_imports_own_is_kept() {
         let mut ours = Redis::login(&tenant.server, &tenant.key);
         login(port).pipeline(&[READER, "FLUSHALL", source]);
         ours.pipeline(&["DEL k", &format!("{write} old")]);
-        let overtake = move || drop(ours.pipeline(&[&format!("{write} app")]));
+        let overtaking = format!("{write} app");
+        let overtake = move || drop(ours.pipeline(&[&overtaking]));
         tenant.server.public.set_port(before(node, condition, overtake));
         Following::start(&tenant, port, &["--replace"]).end().is(1, FOREIGN);
         let read: &[&str] = if write.starts_with('H') { &["HGET", "k", "f"] } else { &["GETRANGE", "k", "-3", "-1"] };
