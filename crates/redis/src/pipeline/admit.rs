@@ -19,13 +19,12 @@ impl Operation<Pipeline<'_>> for Admission {
 
     async fn attempt(&mut self, pipeline: &mut Pipeline<'_>, _: &mut Attempt) -> Attempted<()> {
         let cause = match pipeline.try_admit() {
-            Err(error) if pipeline.context.admits(RETRY_PAUSE) => {
-                if matches!(error, Error::RateLimited) {
-                    Wait::RateLimit
-                } else {
-                    Wait::Overload
-                }
-            }
+            Err(error) if pipeline.context.admits(RETRY_PAUSE) => match error {
+                Error::RateLimited => Wait::RateLimit,
+                // The leader hands out the shares of the rate limit.
+                Error::Service(service::Error::NoLeader) => Wait::Leader,
+                _ => Wait::Overload,
+            },
             admitted => return admitted.map(Some),
         };
         let began = Instant::now();
