@@ -104,6 +104,16 @@ impl LimitsPatch {
         let (databases, cache_databases) = (Some(16), Some(DatabaseNumbers::default()));
         Self { databases, cache_databases, max_value_size: Some(16 << 20), patience_ms: Some(5_000), ..Self::default() }
     }
+
+    /// The same, for a tenant that has the cluster to itself: both quotas follow the nodes, and the rate limit is beyond reach.
+    #[must_use]
+    pub fn with_whole_node(self) -> Self {
+        Self {
+            auto_quotas: Some(crate::limits::AutoQuotas::Both),
+            rate_per_second_data_limit: Some(100_000_000),
+            ..self
+        }
+    }
 }
 
 impl MaxLimits {

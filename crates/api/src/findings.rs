@@ -65,7 +65,7 @@ findings! {
         "Upgrade the node. If it is only busy, run `insic doctor` again."
     SingleVoter "single_voter" Unfit
         "Any failure stops the service, and a lost disk loses all since the last backup."
-        "Unless nodes are joining, add two with `insid init --from`."
+        "Unless nodes are joining, add two: with `insid init --from`, or as docs/password.md says. History then needs a destination that all nodes share."
     EvenVoters "even_voters" Warning
         "They survive no more failures than one node less would."
         "Unless a node is joining, add one with `insid init --from`, or run `insic cluster remove NODE`."
@@ -180,6 +180,12 @@ findings! {
     TenantSlowed "tenant_slowed" Warning
         "Its application is slow, and may get no error."
         "Raise its rate limit with `insic limits set NAME --rate-per-second N`, or the setting `memory`. For the other causes, `insic top` shows who is busy."
+    VariableIgnored "variable_ignored" Warning
+        "The application does not get what the node's environment says."
+        "Change the variable as the message says, or remove it, and restart the node."
+    NoUndo "no_undo" Unfit
+        "A flush cannot be undone."
+        "Enlarge the volume, or set `backup_every`, and `backup_bucket` or `backup_directory`."
 }
 
 impl Finding {

@@ -110,7 +110,7 @@ response! {
 }
 
 request! {
-    /// Begins a restore. Without `as` and `dry_run`, the past replaces the tenant's data.
+    /// Begins a restore. Without `as`, `dry_run` and `only_missing`, the past replaces the tenant's data.
     BeginRestore {
         /// The public id of the API key, or its name if no other key has that name. With `as` or `dry_run` it may be deleted.
         key_uuid: String,
@@ -120,6 +120,14 @@ request! {
         r#as?: String,
         /// Only compares the past with the present.
         dry_run?: bool,
+        /// Brings back only the keys that are absent now, and changes no other. Needs feature level 10.
+        only_missing?: bool,
+        /// With `only_missing`: only the keys of this database.
+        database?: u8,
+        /// With `only_missing`: only the keys that begin with this text.
+        prefix?: String,
+        /// With `only_missing`: begins anew, although the same restore has run before. Keys that it has brought back, and that were deleted since, return again.
+        again?: bool,
     }
 }
 
@@ -144,6 +152,10 @@ pub enum RestoreKind {
     Copy,
     /// It replaces the tenant's data.
     InPlace,
+    /// It brings back the keys that are absent.
+    OnlyMissing,
+    /// It finds the keys that `only_missing` would bring back.
+    OnlyMissingDryRun,
 }
 
 /// How far a restore has come.
@@ -165,9 +177,9 @@ pub enum RestoreStage {
     Switched,
     /// It has succeeded.
     Done,
-    /// It has failed, and has changed nothing.
+    /// It has failed. Only the keys that `only_missing` has brought back stay.
     Failed,
-    /// It was cancelled, and has changed nothing.
+    /// It was cancelled. Only the keys that `only_missing` has brought back stay.
     Cancelled,
 }
 
@@ -200,8 +212,10 @@ response! {
         percent: u8,
         /// The past, once it is read.
         past?: RestoredPast,
-        /// The result of a dry run.
+        /// The result of a dry run. With `only_missing`, `returning` has the keys that come back, and `changing` those that exist, differ and stay.
         difference?: Difference,
+        /// With `only_missing`: `true` if it goes on where the same restore has ended before, and includes its counts.
+        is_resumed?: bool,
         /// The position that undoes a restore in place.
         undo_position?: u64,
         /// Why it has failed.
@@ -238,7 +252,7 @@ response! {
 }
 
 response! {
-    /// A number of keys, and the first ten.
+    /// A number of keys, and the first ten. Of those that `only_missing` leaves as they are, it has the first thousand.
     DifferingKeys {
         /// Their number.
         count: u64,

@@ -103,6 +103,9 @@ limits! {
     /// Whether the API key and its aliases may run Lua scripts.
     9 Scripts { scripts: bool }
         "scripts", SWITCH, 0..=1, level 9, optional true;
+    /// The quotas that the cluster keeps as large as its disks and its memory allow. Setting such a quota ends that.
+    10 AutoQuotas { auto_quotas: AutoQuotas }
+        "auto_quotas", Unit::Word(&["none", "disk", "memory", "both"]), 0..=3, level 10, optional true;
 }
 
 response! {
@@ -126,6 +129,8 @@ response! {
         cache_databases?: DatabaseNumbers,
         /// `false` if the API key may not run Lua scripts. Absent if it may.
         scripts?: bool,
+        /// The quotas that follow the cluster's disks and memory. Absent if none does.
+        auto_quotas?: AutoQuotas,
     }
 }
 
@@ -191,6 +196,33 @@ pub enum CacheWhenFull {
     Evict,
 }
 
+/// The quotas that follow the cluster's disks and memory.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "lowercase")]
+#[non_exhaustive]
+pub enum AutoQuotas {
+    /// Neither.
+    #[default]
+    None,
+    /// `bytes_on_disk`.
+    Disk,
+    /// `bytes_in_memory`.
+    Memory,
+    /// Both.
+    Both,
+}
+
+impl AutoQuotas {
+    /// Each quota, and its bit in the number of [`Limit::AutoQuotas`].
+    pub const BITS: [(Limit, u64); 2] = [(Limit::BytesOnDisk, 1), (Limit::BytesInMemory, 2)];
+
+    /// The number of the limit without the quotas that somebody has set.
+    pub fn without(number: u64, is_set: impl Fn(Limit) -> bool) -> u64 {
+        Self::BITS.into_iter().filter(|(quota, _)| is_set(*quota)).fold(number, |number, (_, bit)| number & !bit)
+    }
+}
+
 /// A set of database numbers, each below 16. It is an array in JSON.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(inline))]
@@ -246,5 +278,6 @@ numbers! {
     u64: |field| field, |number| number;
     i64: |field| field.cast_unsigned(), |number| number.try_into().unwrap_or(Self::MAX);
     CacheWhenFull: |field| field as u64, |number| if number == 0 { Self::Refuse } else { Self::Evict };
+    AutoQuotas: |field| field as u64, |number| [Self::None, Self::Disk, Self::Memory, Self::Both][number as usize % 4];
     DatabaseNumbers: |field| field.0.into(), |number| Self(number as u16);
 }

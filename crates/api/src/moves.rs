@@ -104,6 +104,8 @@ response! {
         feature_level?: u32,
         /// The API key's public id. Absent if this cluster does not have the API key.
         key_uuid?: String,
+        /// In the answer to `status`: `true` if the tenant's secret is a password, which works only in a cluster of feature level 10.
+        has_password?: bool,
         /// The tenant's keys in the Value Store.
         keys: u64,
         /// Absent if the tenant is served and is not moving.

@@ -1,5 +1,6 @@
 //! Where backups and pieces are stored. [`backup::names`] has their names.
 
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::{io, sync::Arc};
 
 use bytes::Bytes;
@@ -19,6 +20,11 @@ pub trait Destination: Send + Sync {
 
     /// Its path, if it is a directory.
     fn directory(&self) -> Option<&std::path::Path> {
+        None
+    }
+
+    /// Its part of the node's disk, if it gives way to the store.
+    fn share(&self) -> Option<&Share> {
         None
     }
 
@@ -54,5 +60,21 @@ pub(crate) fn kind_of(error: &anyhow::Error) -> io::ErrorKind {
         (Some(Bucket::PermissionDenied { .. } | Bucket::Unauthenticated { .. }), _) => PermissionDenied,
         (None, Some(kind @ (NotFound | PermissionDenied))) => kind,
         _ => Other,
+    }
+}
+
+/// The disk space that a history that gives way has, and may have.
+#[derive(Default)]
+pub struct Share {
+    pub(crate) used_bytes: AtomicU64,
+    pub(crate) bytes_max: AtomicU64,
+    pub(crate) is_backing_up: AtomicBool,
+    /// Whether a backup has failed for that bound since the history last gave way.
+    pub(crate) is_short: AtomicBool,
+}
+
+impl Share {
+    pub(crate) fn is_exceeded(&self) -> bool {
+        self.used_bytes.load(Relaxed) > self.bytes_max.load(Relaxed)
     }
 }

@@ -5,10 +5,11 @@ use std::{
     io::{self, Read, Write},
     os::unix::fs::{MetadataExt, OpenOptionsExt},
     path::{Path, PathBuf},
+    sync::atomic::Ordering::Relaxed,
     time::Duration,
 };
 
-use anyhow::{Context, ensure};
+use anyhow::{Context, bail, ensure};
 use backup::archive::{Folder, Source};
 use bytes::Bytes;
 use consensus::env::{Env, System};
@@ -19,13 +20,17 @@ use state::applied::Totals;
 use storage::fs::{Disk, OsDisk};
 use tokio::{runtime::Handle, task::block_in_place};
 
-use crate::{Destination, cause, destination::Answer};
+use crate::{
+    Destination, cause,
+    destination::{Answer, Share},
+};
 
 /// The file name suffix of an unfinished backup.
 const PARTIAL: &str = ".part";
 /// The disk space that backups leave free when they share a disk with the store.
 const KEPT_FREE_BYTES: u64 = 512 << 20;
 
+const BLOCK_BYTES: u64 = 4_096;
 /// The size of one read.
 const READ_BYTES: u64 = 256 << 10;
 /// An unfinished piece of this age is no other node's work in progress.
@@ -35,6 +40,7 @@ const ABANDONED: Duration = Duration::from_secs(600);
 pub struct Directory {
     path: PathBuf,
     data_dir: PathBuf,
+    share: Option<Share>,
 }
 
 impl Destination for Directory {
@@ -43,12 +49,19 @@ impl Destination for Directory {
             self.delete_unfinished(stem, Duration::ZERO);
             self.delete_unfinished(&format!("{stem}log/"), ABANDONED);
             // A failed backup is made again under a new name, so it must leave no file.
-            self.write(name, PARTIAL, pieces).inspect_err(|_| drop(fs::remove_file(self.path.join(name))))
+            self.share.iter().for_each(|share| share.is_backing_up.store(true, Relaxed));
+            let written = self.write(name, PARTIAL, pieces).inspect_err(|_| drop(self.remove(name)));
+            self.share.iter().for_each(|share| share.is_backing_up.store(false, Relaxed));
+            written
         })
     }
 
     fn directory(&self) -> Option<&Path> {
         Some(&self.path)
+    }
+
+    fn share(&self) -> Option<&Share> {
+        self.share.as_ref()
     }
 
     fn put<'a>(&'a self, name: &'a str, bytes: Bytes) -> Answer<'a, ()> {
@@ -79,6 +92,14 @@ impl Destination for Directory {
     }
 }
 
+/// The disk space of a file, or of the files in a directory.
+fn bytes_below(path: &Path) -> u64 {
+    match fs::read_dir(path) {
+        Ok(entries) => entries.flatten().map(|entry| bytes_below(&entry.path())).sum(),
+        Err(_) => fs::metadata(path).map_or(0, |file| file.len().next_multiple_of(BLOCK_BYTES)),
+    }
+}
+
 fn blocking<'a, T>(work: impl FnOnce() -> anyhow::Result<T> + Send + 'a) -> Answer<'a, T> {
     async move { block_in_place(work) }.boxed()
 }
@@ -91,20 +112,29 @@ impl Directory {
     pub fn new(path: &Path, data_dir: &Path) -> anyhow::Result<Self> {
         ensure!(!path.to_string_lossy().contains("s3:/"), "`backup_directory` names a bucket: set `backup_bucket`");
         ensure!(path.is_dir() || !path.exists(), "`backup_directory`: {} is no directory", path.display());
-        Ok(Self { path: path.to_owned(), data_dir: data_dir.to_owned() })
+        Ok(Self { path: path.to_owned(), data_dir: data_dir.to_owned(), share: None })
+    }
+
+    /// The same directory, whose files give way to the store. It must be on the disk of the data directory, and no other node's.
+    #[must_use]
+    pub fn yielding(self) -> Self {
+        Self { share: Some(Share { used_bytes: bytes_below(&self.path).into(), ..Share::default() }), ..self }
     }
 
     fn write(&self, name: &str, suffix: &str, pieces: Pieces) -> anyhow::Result<u64> {
-        let (partial, whole) = (self.path.join(format!("{name}{suffix}")), self.path.join(name));
+        let unfinished = format!("{name}{suffix}");
+        let (partial, whole) = (self.path.join(&unfinished), self.path.join(name));
         let folder = whole.parent().unwrap_or(&self.path);
         if !folder.exists() {
             create_private_dir(&self.path)?;
             create_private_dir(folder)?;
             sync_dir(&self.path)?;
         }
-        let written = self.fill(&partial, pieces).inspect_err(|_| drop(fs::remove_file(&partial)));
+        let written = self.fill(&partial, pieces).inspect_err(|_| drop(self.remove(&unfinished)));
         let bytes = written.with_context(|| format!("cannot write {}", whole.display()))?;
+        let replaced_bytes = self.counted_bytes(&whole);
         fs::rename(&partial, &whole).with_context(|| format!("cannot rename {}", partial.display()))?;
+        self.count(replaced_bytes, 0);
         sync_dir(folder)?;
         Ok(bytes)
     }
@@ -130,9 +160,11 @@ impl Directory {
         let mut file = File::options().write(true).create_new(true).mode(0o600).open(path)?;
         let shares_disk = file.metadata()?.dev() == fs::metadata(&self.data_dir)?.dev();
         while let Some(piece) = Handle::current().block_on(pieces.try_next())? {
-            file.write_all(&piece)?;
+            let (before_bytes, written) = (self.counted_bytes(path), file.write_all(&piece));
+            self.count(before_bytes, self.counted_bytes(path));
+            written?;
             if shares_disk {
-                ensure!(OsDisk.free_bytes(&self.path)? >= KEPT_FREE_BYTES, "the store needs the room on this disk");
+                self.check_space(path)?;
                 // Sync each piece. A large amount of dirty data would delay the Raft log's next sync.
                 file.sync_data()?;
             }
@@ -141,13 +173,41 @@ impl Directory {
         Ok(file.metadata()?.len())
     }
 
+    /// A piece of the log is always stored in a share, since older files give way to it.
+    fn check_space(&self, path: &Path) -> anyhow::Result<()> {
+        match &self.share {
+            None => ensure!(OsDisk.free_bytes(&self.path)? >= KEPT_FREE_BYTES, "the store needs the room on this disk"),
+            Some(share) if path.parent() == Some(&self.path) && share.is_exceeded() => {
+                share.is_short.store(true, Relaxed);
+                bail!(
+                    "it does not fit into the {} MiB of the volume that the history may take",
+                    share.bytes_max.load(Relaxed) >> 20
+                );
+            }
+            Some(_) => {}
+        }
+        Ok(())
+    }
+
+    fn counted_bytes(&self, file: &Path) -> u64 {
+        self.share.as_ref().map_or(0, |_| bytes_below(file))
+    }
+
+    /// Notes that a file's size has changed.
+    fn count(&self, old_bytes: u64, new_bytes: u64) {
+        if let Some(share) = &self.share {
+            share.used_bytes.update(Relaxed, Relaxed, |bytes| (bytes + new_bytes).saturating_sub(old_bytes));
+        }
+    }
+
     fn names(&self, prefix: &str, after: &str) -> anyhow::Result<Vec<String>> {
         Folder(self.path.clone()).list(prefix, after).with_context(|| format!("cannot list {}", self.path.display()))
     }
 
     fn remove(&self, name: &str) -> anyhow::Result<()> {
         let path = self.path.join(name);
-        match fs::remove_file(&path) {
+        let bytes = self.counted_bytes(&path);
+        match fs::remove_file(&path).inspect(|()| self.count(bytes, 0)) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
             removed => removed.with_context(|| format!("cannot delete {}", path.display())),
         }

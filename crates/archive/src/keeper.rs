@@ -28,7 +28,7 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
-use crate::{Destination, Remote};
+use crate::{Destination, Remote, destination::Share};
 
 /// The interval of each task.
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -62,6 +62,7 @@ pub struct Keeper {
     peers: Arc<PeerService>,
     pub(crate) log: DiskLog,
     pub(crate) scratch: Scratch,
+    pub(crate) volume: Arc<node::volume::Volume>,
     pub(crate) names: Names,
     /// Somebody waits for the log up to this index to be archived.
     pub(crate) awaited: AtomicU64,
@@ -81,7 +82,8 @@ impl Keeper {
     /// The keeper of a running node.
     pub fn new(settings: Settings, node: &Node, backups: Arc<Backups>) -> Arc<Self> {
         backups.health.lock().is_on = settings.has_history;
-        Arc::new(Self {
+        let keeper = Arc::new(Self {
+            volume: node.volume().clone(),
             names: Names::of(&backups.cluster_id),
             settings,
             backups,
@@ -95,7 +97,10 @@ impl Keeper {
             branched_by: OnceLock::new(),
             empty_since: Mutex::default(),
             damaged: Mutex::default(),
-        })
+        });
+        // The first backup needs the bound. The task that renews it reports a failure.
+        drop(keeper.settings.destination.share().map(|share| keeper.measure(share)));
+        keeper
     }
 
     /// Archives the last writes of a leader that stops, unless that takes long. Otherwise the next leader does.
@@ -111,9 +116,25 @@ impl Keeper {
         drop(timeout(LAST_PIECE_WAIT_MAX, archived).await);
     }
 
+    /// Renews the bound of a history that gives way. Returns whether files may be deleted: a restore may be reading them, and its scratch files lower the bound.
+    pub(crate) fn measure(&self, share: &Share) -> anyhow::Result<bool> {
+        let (state, used_bytes) = (self.values.local(), share.used_bytes.load(Ordering::Relaxed));
+        let may_yield = !state.jobs()?.iter().any(|job| job.is_open());
+        share
+            .bytes_max
+            .store(self.volume.history_bytes_max(state.applied()?.totals.bytes, used_bytes)?, Ordering::Relaxed);
+        self.volume.note_yielding(if may_yield { used_bytes } else { 0 });
+        Ok(may_yield)
+    }
+
     /// What any member would keep.
     pub(crate) fn retention(&self) -> anyhow::Result<Retention> {
-        self.peers.declarations()?.retention().context("no node makes backups")
+        let declared = self.peers.declarations()?.retention().context("no node makes backups")?;
+        let Some(share) = self.settings.destination.share() else { return Ok(declared) };
+        // The next backup must fit beside the others.
+        let next_bytes = self.values.local().newest_base()?.map_or(0, |base| base.bytes + base.bytes / 4);
+        let bytes_max = (share.bytes_max.load(Ordering::Relaxed) / 8 * 7).saturating_sub(next_bytes);
+        Ok(Retention { bytes_max: Some(bytes_max), ..declared })
     }
 
     /// Whether it is known what each member would keep.

@@ -2,7 +2,7 @@
 //!
 //! 1. The `schedule` stores a backup at the [`Destination`] when one is due: in a [`Directory`] or a [`Bucket`].
 //! 2. The `archiver` stores the committed log after it, in pieces. `marks` gives the entries their time of day.
-//! 3. `retention` deletes what no second of the window needs.
+//! 3. `retention` deletes what no second of the window needs. A history that nobody has configured is also `yielding` to the store.
 //! 4. The `restorer` builds one tenant's `past` from these files, and copies it back through the log.
 //! 5. The `inventory` compares the destination with what the state remembers of it. The other tasks and the status go by its result.
 //!
@@ -34,6 +34,7 @@ mod source;
 mod undo;
 mod upload;
 mod versioning;
+mod yielding;
 
 use std::{panic::resume_unwind, sync::Arc};
 
@@ -42,6 +43,7 @@ use tokio::task::{JoinError, JoinSet};
 pub use self::{
     bucket::{Bucket, BucketOptions},
     destination::Destination,
+    destination::Share,
     directory::Directory,
     keeper::{Keeper, Settings, read_identities},
     source::Remote,
@@ -50,6 +52,7 @@ pub use self::{
 
 /// Runs a node's part in all of this, until the task is aborted.
 pub async fn run(keeper: Arc<Keeper>) {
+    yielding::forget_deleted(&keeper).await;
     // They are separate tasks, because a request to a directory blocks its task.
     let mut tasks = JoinSet::new();
     tasks.spawn(line::begin(keeper.clone()));
@@ -60,6 +63,7 @@ pub async fn run(keeper: Arc<Keeper>) {
         tasks.spawn(inventory::run(keeper.clone()));
         tasks.spawn(backlog::report(keeper.clone()));
         tasks.spawn(archiver::run(keeper.clone()));
+        tasks.spawn(yielding::run(keeper.clone()));
         tasks.spawn(restorer::run(keeper));
     }
     while let Some(ended) = tasks.join_next().await {

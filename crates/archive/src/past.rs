@@ -7,6 +7,7 @@ use state::{
     api_keys::Entity,
     apply::StateMachine,
     command::KeyRef,
+    databases::Layout,
     ids::Store,
     limits::Limit,
     moves::Residence,
@@ -71,7 +72,7 @@ impl Built {
 /// Checks that the disk has room for the scratch store and for the copy, if the tenant was about as large as it is.
 pub(crate) fn check_disk(keeper: &Keeper, job: &Job) -> Result<(), Stop> {
     let usage = keeper.values.local().usage(job.order.source.1)?;
-    let copies = if job.order.kind == Kind::DryRun { 1 } else { 2 };
+    let copies = if matches!(job.order.kind, Kind::Copy | Kind::InPlace) { 2 } else { 1 };
     needs_bytes(keeper, copies * (usage.bytes + usage.keys * KEY_OVERHEAD_BYTES))
 }
 
@@ -155,6 +156,29 @@ pub(crate) fn fit(keeper: &Keeper, job: &Job, Built { reader, entity: then, past
         )));
     }
     Ok(Fit::Keep(now.databases.epoch))
+}
+
+/// Checks that the absent keys of the past have a database to return to.
+pub(crate) fn fit_missing(keeper: &Keeper, job: &Job, built: &Built, selected: Option<u8>) -> Result<(), Stop> {
+    let now = keeper.values.local().entity(&KeyRef::Id(job.order.key))?.ok_or(Stop::Over)?.databases.layout();
+    let is_durable = |layout: Layout, number| layout.get(number).is_some_and(|it| it.store() == Store::Values);
+    let then = built.entity.databases.layout();
+    if let Some(number) = selected.filter(|number| !is_durable(then, *number)) {
+        return Err(Stop::Refused(format!(
+            "the tenant had no durable database {number} then, and the Cache has no history"
+        )));
+    }
+    for database in
+        then.iter().filter(|it| it.store() == Store::Values && selected.is_none_or(|number| number == it.number()))
+    {
+        if !is_durable(now, database.number()) && built.reader.usage_in(job.scope, database.space())?.keys > 0 {
+            let number = database.number();
+            return Err(Stop::Refused(format!(
+                "database {number} had keys then, and is no longer durable. Change it back, or choose another with --database"
+            )));
+        }
+    }
+    Ok(())
 }
 
 pub(crate) fn over_quota(bytes: u64, quota_bytes: u64) -> Stop {

@@ -66,7 +66,7 @@ async fn work_on(keeper: &Arc<Keeper>, job: Job) {
                 sleep(RETRY).await;
             }
             Err(Stop::Failed(reason) | Stop::Refused(reason)) => {
-                tracing::warn!(job = job.id(), reason, "a restore has failed, and has changed nothing");
+                tracing::warn!(job = job.id(), reason, "a restore has failed");
                 return drop(attempt.work(Work::Fail(reason)).await);
             }
         }
@@ -87,7 +87,9 @@ impl Attempt {
         self.await_archive().await?;
         let built = Arc::new(self.build().await?);
         self.work(Work::Found(built.past)).await?;
-        if self.job.order.kind == Kind::DryRun {
+        if self.job.order.kind.is_of_missing() {
+            return self.merge(built).await;
+        } else if self.job.order.kind == Kind::DryRun {
             return self.compare(built).await;
         }
         past::fit(&self.keeper, &self.job, &built)?;
@@ -168,6 +170,32 @@ impl Attempt {
         self.work(Work::Compared(env::background(self.keeper.env(), compare).await?)).await
     }
 
+    /// Brings back the absent keys, or only counts them. [`state::restore::missing`] has the steps.
+    async fn merge(&self, built: Arc<Built>) -> Result<(), Stop> {
+        let (mut job, is_dry) = (self.job.clone(), self.job.order.kind.is_dry_run());
+        job.past = Some(built.past);
+        let missing = self.keeper.values.local().missing(&job)?.ok_or(Stop::Over)?;
+        past::fit_missing(&self.keeper, &job, &built, missing.request.selection.database)?;
+        let mut walk = missing.walk(&job);
+        for number in 0.. {
+            let (past, values) = (built.clone(), self.keeper.values.clone());
+            let read = move || {
+                let bounds = (if is_dry { 0 } else { PAGE_BYTES }, values.now_ms());
+                walk.step((&past.reader, &values.local()), job.scope, bounds).map(|step| (step, walk))
+            };
+            let step;
+            (step, walk) = env::blocking(self.keeper.env(), read).await?;
+            let (is_last, percent) = (step.is_last(), (100 * walk.passed / built.past.keys.max(1)).min(99) as u8);
+            if !is_dry {
+                self.work(Work::Merge(number, step.into(), percent)).await?;
+            }
+            if is_last || self.is_over() {
+                break;
+            }
+        }
+        if is_dry { self.work(Work::Compared(walk.difference)).await } else { Ok(()) }
+    }
+
     async fn copy(&self, built: Arc<Built>) -> Result<(), Stop> {
         while self.keeper.values.local().has_spare(self.job.scope)? {
             self.pause().await?;
@@ -224,6 +252,11 @@ impl Attempt {
             return match self.keeper.submit(step.clone()).await {
                 Ok(Ok(_)) => Ok(()),
                 Ok(Err(_)) if self.is_over() => Err(Stop::Over),
+                Ok(Err(Rejection::QuotaExceeded { quota_bytes, .. })) if self.job.order.kind == Kind::Missing => {
+                    Err(Stop::Refused(format!(
+                        "the keys exceed the tenant's quota of {quota_bytes} bytes. Raise it or delete keys, and repeat this restore: it goes on"
+                    )))
+                }
                 Ok(Err(Rejection::QuotaExceeded { used_bytes, quota_bytes })) => {
                     Err(past::over_quota(used_bytes, quota_bytes))
                 }

@@ -73,14 +73,20 @@ pub(crate) async fn prune(keeper: &Keeper, newest: Option<&str>) -> anyhow::Resu
             drop(inventory::take(keeper).await);
         }
         let trimmed = due(keeper)?;
-        while let Some(index) = trimmed
-            && keeper.note(Step::Trim(index)).await?? == (Done::Purged { rows: 0, done: false })
-        {}
+        if let Some(index) = trimmed {
+            trim(keeper, index).await?;
+        }
         let (backups, pieces) = old_files(keeper, newest, trimmed).await?;
         let backups = delete(keeper, &backups, "backups").await;
         backups.and(delete(keeper, &pieces, "pieces of the log").await)
     };
     timeout(TIME_MAX, pruning).await.with_context(|| format!("deleting old backups took longer than {TIME_MAX:?}"))?
+}
+
+/// Makes the state forget the history before this index.
+pub(crate) async fn trim(keeper: &Keeper, index: u64) -> anyhow::Result<()> {
+    while keeper.note(Step::Trim(index)).await?? == (Done::Purged { rows: 0, done: false }) {}
+    Ok(())
 }
 
 async fn old_files(
@@ -117,7 +123,7 @@ async fn old_files(
     Ok((backups, old.into_iter().map(|piece| piece.name).collect()))
 }
 
-async fn delete(keeper: &Keeper, names: &[String], what: &str) -> anyhow::Result<()> {
+pub(crate) async fn delete(keeper: &Keeper, names: &[String], what: &str) -> anyhow::Result<()> {
     let deletes: Vec<_> = names.iter().map(|name| keeper.settings.destination.delete(name)).collect();
     let failures: Vec<_> =
         stream::iter(deletes).buffered(DELETES_MAX).filter_map(async |done| done.err()).collect().await;

@@ -9,7 +9,10 @@
 //!    counts, and the failure is reported separately.
 //! 4. A failed backup is logged, counted and retried with backoff. Writes never wait for a backup.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, atomic::Ordering::Relaxed},
+    time::Duration,
+};
 
 use consensus::Rest;
 use state::{
@@ -57,8 +60,7 @@ pub(crate) async fn run(keeper: Arc<Keeper>) {
             Err(reason) => {
                 backups.counted.observe_scheduled_failure(backups.env.unix_ms());
                 tracing::error!(reason, "a scheduled backup has failed");
-                let is_urgent = schedule.is_needed(&keeper.values.local()).unwrap_or(false);
-                sleep(retry.min(settings.every).min(if is_urgent { URGENT_RETRY_MAX } else { RETRY_MAX })).await;
+                schedule.pause(retry.min(settings.every)).await;
                 retry = RETRY_MAX.min(2 * retry);
             }
         }
@@ -77,7 +79,26 @@ struct Schedule<'a> {
 }
 
 impl Schedule<'_> {
+    /// Waits after a failure. A backup that has not fitted the history's share is tried again as soon as that is much larger beside the store.
+    async fn pause(&self, time: Duration) {
+        let (keeper, until) = (self.keeper, Instant::now() + time);
+        let Some(share) = keeper.settings.destination.share() else {
+            let is_urgent = self.is_needed(&keeper.values.local()).unwrap_or(false);
+            return sleep(if is_urgent { time.min(URGENT_RETRY_MAX) } else { time }).await;
+        };
+        let stored_bytes = || keeper.values.local().applied().map_or(0, |applied| applied.totals.bytes) + 1;
+        let ratio = || share.bytes_max.load(Relaxed) as f64 / stored_bytes() as f64;
+        let failed_at = ratio();
+        while Instant::now() < until && ratio() <= 1.5 * failed_at {
+            sleep(RETRY_MIN).await;
+        }
+    }
+
     fn is_due(&self, state: &Reader<impl View>, now_unix_ms: u64) -> anyhow::Result<bool> {
+        // Such a backup serves only the history, and would delay its first one by a second.
+        if self.keeper.settings.destination.share().is_some() && state.history()?.is_none() {
+            return Ok(false);
+        }
         let lasts = [self.unrecorded, state.last_backup()?];
         // Names have seconds.
         let is_new_name = lasts.iter().flatten().all(|last| last.created_unix_ms / 1_000 != now_unix_ms / 1_000);

@@ -202,7 +202,7 @@ pub(crate) async fn run(command: Command, session: &mut Session) -> Result<Exit,
             if let Some(patch) = &patch {
                 admin.require_limits(patch).await?;
             }
-            let created = once.apply(admin.clone()).create_key(name, expires_at).await?;
+            let created = once.apply(admin.clone()).create_key(name.clone(), expires_at).await?;
             // The secret is shown this once, so also if the limits fail.
             let limited = match patch {
                 Some(patch) => admin.set_all_limits(ApiKey::Uuid(created.key_uuid.clone()), patch).await,
@@ -215,6 +215,9 @@ pub(crate) async fn run(command: Command, session: &mut Session) -> Result<Exit,
                 out.warn(&format!("the API key exists, but may lack its limits. {advice}"))?;
                 return Err(error.into());
             }
+            let key = ApiKey::Uuid(created.key_uuid.clone());
+            warn_of_idle_eviction(&admin, key, &patch.unwrap_or_default(), out).await?;
+            tell_of_neighbours(&admin, (&name, &created.key_uuid), out).await?;
             if has_expired {
                 out.warn(&format!(
                     "--expires-at is in the past, so the key does not work. Change that with `insic keys expiry {} TIME`",
@@ -273,6 +276,44 @@ pub(crate) async fn run(command: Command, session: &mut Session) -> Result<Exit,
 /// Whether an RFC 3339 time has passed, by this machine's clock. The node validates the text.
 fn is_past(time: &str) -> bool {
     time.parse::<jiff::Timestamp>().is_ok_and(|time| time <= jiff::Timestamp::now())
+}
+
+/// Warns of eviction that no Redis client gets. The limits are set, so limits that cannot be read are no failure.
+pub(crate) async fn warn_of_idle_eviction(
+    admin: &Admin,
+    key: ApiKey,
+    patch: &account::LimitsPatch,
+    out: &mut Output,
+) -> Result<(), Failure> {
+    if patch.cache_when_full == Some(account::CacheWhenFull::Evict)
+        && admin.all_limits(key).await.is_ok_and(|limits| limit_text::listed(limits.max_limits.layout().1).is_none())
+    {
+        out.warn("no database is in the Cache, so only keys of /cache are evicted. Move empty ones there with --cache-databases, as in 0,1")?;
+    }
+    Ok(())
+}
+
+/// Says what a new tenant means for the others. It exists, so a request that fails is no failure.
+async fn tell_of_neighbours(admin: &Admin, (name, id): (&str, &str), out: &mut Output) -> Result<(), Failure> {
+    // A name that several tenants have is refused.
+    if admin
+        .entity(ApiKey::Uuid(name.to_owned()))
+        .await
+        .is_err_and(|error| error.refusal().is_some_and(|it| it.status == 400))
+    {
+        out.warn(&format!("another tenant is called {name} too, so both must be named by their UUIDs"))?;
+    }
+    let all = admin.accounts(0, Some(3)).await.unwrap_or_default();
+    if let Some(first) =
+        all.iter().find(|it| all.len() == 2 && it.key_uuid != id && it.usage.max_limits.auto_quotas.is_some())
+    {
+        out.notice(&format!(
+            "tenant {0} has had the nodes to itself. Its quotas now leave space for this one's, and both get a fair share of processor time and memory. \
+             But it has no rate limit to speak of, so its load can delay this tenant. To bound it: insic limits set {0} --rate-per-second N",
+            first.key_name
+        ))?;
+    }
+    Ok(())
 }
 
 /// Refuses an API key that has not moved away, or that clients still use through this cluster.

@@ -6,14 +6,15 @@ use api::{
     account::{DatabaseNumbers, LimitsPatch, MaxLimits},
     limits::{Limit, Spec, UNBOUNDED, Unit},
 };
-use clap::{Arg, ArgGroup, ArgMatches, Args, Command, FromArgMatches};
+use clap::{Arg, ArgAction, ArgGroup, ArgMatches, Args, Command, FromArgMatches};
 use text::duration;
 
 use crate::{failure::Failure, size};
 
 const FOR_HELP: &str = "Choose the limits for an application that was written for `redis` or `valkey`: 16 durable databases, values of 16MiB, and a patience of 5s";
+const WHOLE_HELP: &str = "Give the tenant all that the others leave, as a password's tenant has it: `--auto-quotas both`, and no rate limit to speak of";
 
-/// `--for`, and one option for each limit.
+/// `--for`, `--whole-node`, and one option for each limit.
 pub(crate) struct Options<const REQUIRED: bool>(LimitsPatch);
 
 impl<const REQUIRED: bool> Args for Options<REQUIRED> {
@@ -31,7 +32,8 @@ impl<const REQUIRED: bool> Args for Options<REQUIRED> {
             arg.help(format!("{help} Takes {}", expected(limit))).value_parser(move |text: &str| parse(limit, text))
         };
         let server = Arg::new("for").long("for").value_name("SERVER").help(FOR_HELP).value_parser(preset);
-        let all = Limit::ALL.iter().map(option).chain([server]).map(|arg| arg.group("given"));
+        let whole = Arg::new("whole").long("whole-node").action(ArgAction::SetTrue).help(WHOLE_HELP);
+        let all = Limit::ALL.iter().map(option).chain([server, whole]).map(|arg| arg.group("given"));
         command.group(ArgGroup::new("given").multiple(true).required(REQUIRED)).args(all)
     }
 
@@ -43,6 +45,7 @@ impl<const REQUIRED: bool> Args for Options<REQUIRED> {
 impl<const REQUIRED: bool> FromArgMatches for Options<REQUIRED> {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
         let preset: LimitsPatch = matches.get_one("for").copied().unwrap_or_default();
+        let preset = if matches.get_flag("whole") { preset.with_whole_node() } else { preset };
         Ok(Self(patch(|limit| matches.get_one(limit.spec().option).copied().or(preset.get(limit)))))
     }
 
@@ -118,6 +121,7 @@ pub(crate) fn optional(limits: &MaxLimits) -> impl Iterator<Item = (&'static str
         Some(match (limit, listed(limits.layout().1)) {
             (Limit::CacheWhenFull, _) => ("when full", "the Cache evicts".to_owned()),
             (Limit::Connections, _) => ("connections", format!("{text} on each node")),
+            (Limit::AutoQuotas, _) => ("automatic", if text == "both" { "disk, memory".to_owned() } else { text }),
             (Limit::MaxValueSize, _) => ("values", format!("up to {text}")),
             (Limit::Databases, None) => ("dbs", format!("{text}, all durable")),
             (Limit::Databases, Some(numbers)) => ("dbs", format!("{text}, in the Cache: {numbers}")),

@@ -4,7 +4,7 @@ use clap::Subcommand;
 use insidb_client::{Admin, account};
 
 use crate::failure::{Exit, Failure};
-use crate::keys::{Which, limit, named};
+use crate::keys::{Which, limit, named, warn_of_idle_eviction};
 use crate::limit_text::{Options, listed, optional};
 use crate::output::Output;
 use crate::session::Session;
@@ -38,7 +38,8 @@ pub(crate) async fn run(command: Command, session: &mut Session) -> Result<Exit,
             let patch = limits.patch()?;
             let (admin, key) = (client.admin(), which.resolve(stdin)?);
             let before = if patch.databases.is_some() { Some(admin.all_limits(key.clone()).await?) } else { None };
-            admin.set_all_limits(key, patch).await?;
+            admin.set_all_limits(key.clone(), patch).await?;
+            warn_of_idle_eviction(&admin, key, &patch, out).await?;
             before.map(|before| explain(&before.max_limits, &patch, out)).transpose()?;
             warn_of_memory(&admin, &patch, out).await?;
             out.ok()?;

@@ -16,6 +16,7 @@ mod child;
 mod cluster;
 mod completions;
 mod confirm;
+mod container;
 mod doctor;
 mod entries;
 mod input;
@@ -80,10 +81,11 @@ async fn dispatch(command: Command, session: &mut Session) -> Result<Exit, Failu
     let has_database = match &command {
         Command::Values(_) | Command::Redis(_) => true,
         Command::Backup(command) => command.is_extract(),
+        Command::Keys(keys::Command::Restore(command)) => command.is_of_missing(),
         _ => false,
     };
     if session.settings.database.is_some() && !has_database {
-        let hint = "it is for get, set, export and the other data commands, `redis`, and `backup extract`";
+        let hint = "it is for get, set, export and the other data commands, `redis`, `backup extract`, and `keys restore --only-missing`";
         return Err(Failure::usage("this command takes no --database", hint));
     }
     match command {

@@ -1,7 +1,7 @@
 //! Resolves the URL and the API key.
 //!
 //! Each setting comes from the first source that has it: the flags, the profile named by `--profile`, the environment,
-//! and the profile `default`. The last is used only without `--profile`.
+//! and the profile `default`. The last is used only without `--profile`. In a node's [container](crate::container), a missing API key comes from the node.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -115,10 +115,11 @@ impl Settings {
         let mut profiles = Profiles::load()?;
         let flags = self.flags.clone();
         let environment = self.environment.clone();
-        match &self.profile {
-            Some(name) => Ok(flags.or(profiles.named(name)?).or(environment)),
-            None => Ok(flags.or(environment).or(profiles.remove(DEFAULT_PROFILE).unwrap_or_default())),
-        }
+        let given = match &self.profile {
+            Some(name) => flags.or(profiles.named(name)?).or(environment),
+            None => flags.or(environment).or(profiles.remove(DEFAULT_PROFILE).unwrap_or_default()),
+        };
+        Ok(crate::container::complete(&given, self.listener).unwrap_or(given))
     }
 }
 

@@ -9,7 +9,7 @@ use commands::{ErrorKind, Part};
 use fair::Wait;
 use resp::reply::{Version, Writer};
 use service::{ledger::Resource, stats::Refusal};
-use state::{moves::Absence, outcome::Rejection};
+use state::{ids::Store, moves::Absence, outcome::Rejection};
 
 /// Why a command failed.
 #[derive(Debug)]
@@ -274,7 +274,7 @@ pub(crate) fn describe_service(error: &service::Error) -> (&'static str, Cow<'st
         service::Error::UpgradeUnfinished(laggard) => {
             return ("ERR", format!("{laggard}; nothing was done, try again when every node runs this release").into());
         }
-        service::Error::Refused { rejection, .. } => return describe_rejection(rejection),
+        service::Error::Refused { rejection, store, .. } => return describe_rejection(rejection, *store),
         service::Error::NotPermitted => return describe_command(&commands::Error::NOT_PERMITTED),
         service::Error::KeyNotFound => return describe_command(&commands::Error::NO_SUCH_KEY),
         service::Error::NotAnInteger => return describe_command(&commands::Error::NOT_AN_INTEGER),
@@ -285,10 +285,19 @@ pub(crate) fn describe_service(error: &service::Error) -> (&'static str, Cow<'st
     (code, text.into())
 }
 
-fn describe_rejection(rejection: &Rejection) -> (&'static str, Cow<'static, str>) {
+fn describe_rejection(rejection: &Rejection, store: Store) -> (&'static str, Cow<'static, str>) {
     match rejection {
         Rejection::QuotaExceeded { used_bytes, quota_bytes } => {
-            let text = format!("quota exceeded: {used_bytes} of {quota_bytes} bytes are used; nothing was done");
+            let remedy = match store {
+                Store::Values => {
+                    "Delete keys in the Value Store, or raise its quota with `insic limits set NAME --bytes-on-disk SIZE`. One that follows the disk needs a larger volume"
+                }
+                Store::Cache => {
+                    "Delete keys in the Cache, or give it more with `insic limits set NAME --bytes-in-memory SIZE`, or `--cache-when-full evict`"
+                }
+            };
+            let text =
+                format!("quota exceeded: {used_bytes} of {quota_bytes} bytes are used; nothing was done. {remedy}");
             ("OOM", text.into())
         }
         Rejection::WrongType => describe_command(&commands::Error::WRONG_TYPE),

@@ -143,6 +143,10 @@ pub async fn serve(
             Some(_) = connections.join_next() => continue,
         };
         let (socket, peer) = match accepted {
+            // A listener of both IP versions shows an IPv4 client under an IPv6 address.
+            Ok((socket, peer)) if peer.ip() != peer.ip().to_canonical() => {
+                (socket, (peer.ip().to_canonical(), peer.port()).into())
+            }
             Ok(accepted) => accepted,
             Err(error) => {
                 tracing::warn!(%error, "cannot accept a connection");

@@ -89,6 +89,7 @@ impl Audit {
             }
             Admin::DeleteKey(key) | Admin::DeleteAlias { alias: key, .. } => (id_of(key), None),
             Admin::SetLimits(key, limits, _) => (id_of(key), Some(format!("{limits:?}"))),
+            Admin::FitQuotas(id, quotas) => (Some(id.to_string()), Some(format!("{quotas:?}"))),
             Admin::FenceDatabases(key, numbers) => (id_of(key), Some(format!("{numbers:?}"))),
             // Prefixes are parts of stored keys, which no log holds.
             Admin::SetRights(key, _) => (id_of(key), None),

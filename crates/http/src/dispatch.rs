@@ -10,6 +10,7 @@ use axum::{
     response::Response,
 };
 use rustc_hash::FxHashMap;
+use service::admission::password::Presented;
 
 use crate::{
     App,
@@ -52,8 +53,10 @@ impl Router {
     }
 
     pub(crate) async fn answer(&self, admission: Admission<'_>, mut request: Request<Body>) -> Response {
-        if let (Some(_), Ok(origin)) = (self.app.service.callers.password.get(), &admission) {
-            self.exchange_password(origin, request.headers_mut());
+        if let (true, Ok(origin)) = (self.app.service.callers.takes_passwords(), &admission)
+            && Box::pin(self.exchange_password(origin, request.headers_mut())).await == Some(false)
+        {
+            request.extensions_mut().insert(layers::Unverified);
         }
 
         // Boxed, so that an idle connection does not hold the memory of a request's future.
@@ -61,13 +64,19 @@ impl Router {
         Box::pin(layers::answer(&self.app, self.listener, found, admission, request)).await
     }
 
-    /// Puts the API key in the place of the password, so that no secret is ever derived from that.
-    fn exchange_password(&self, origin: &Origin, headers: &mut HeaderMap) -> Option<HeaderValue> {
-        let (service, networks) = (&self.app.service, self.app.service.addresses.networks());
-        let client = layers::client_of(&networks, origin, headers);
-        networks.admit(client).ok()?;
-        let key = service.callers.exchange(presented(headers).ok()?, client)?;
-        headers.insert(AUTHORIZATION, format!("Bearer {key}").try_into().ok()?)
+    /// Puts the API key in the place of the password, so that no secret is ever derived from that. Returns whether the node could tell, if it has looked.
+    async fn exchange_password(&self, origin: &Origin, headers: &mut HeaderMap) -> Option<bool> {
+        let client = {
+            let networks = self.app.service.addresses.networks();
+            Some(layers::client_of(&networks, origin, headers)).filter(|client| networks.admit(*client).is_ok())?
+        };
+        let key = match self.app.service.exchange(presented(headers).ok()?, client).await {
+            Presented::Other => return Some(true),
+            Presented::Unverified => return Some(false),
+            Presented::Password(key) => HeaderValue::try_from(format!("Bearer {key}")).ok()?,
+            Presented::Refused => HeaderValue::from_static("Bearer -"),
+        };
+        headers.insert(AUTHORIZATION, key).map(|_| true)
     }
 
     /// Whether a request may go on although its connection is beyond the limit: it is a health check or a metrics scrape, or

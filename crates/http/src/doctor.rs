@@ -46,10 +46,11 @@ pub(crate) async fn examine(
         let declared = service.peer_service().declarations()?;
         let mut found = nodes::find(status, health, (now_ms / 1_000).cast_signed());
         found.extend(nodes::setup(status));
-        let weak = service.callers.password.get().filter(|password| password.is_weak);
+        let weak = service.callers.passwords.own.get().filter(|password| password.is_weak);
         found.extend(
             weak.map(|_| Finding::PasswordWeak.saying("The password has fewer than 16 characters, or repeats a few.")),
         );
+        found.extend(archive::no_undo(status.history.as_ref(), app.backups.failure.lock().as_deref()));
         found.extend(archive::losses(node, timeline));
         found.extend(archive::stuck(node, &service.values().local().jobs()?));
         found.extend(archive::problems(status.history.as_ref(), clock_ahead_ms, &archives));

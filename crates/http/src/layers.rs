@@ -178,7 +178,7 @@ async fn admit_and_operate<'a>(
     } else {
         app.service.callers.authenticate_without_lease(key)
     };
-    let known = known.map_err(|error| refuse_key(app, listener, client, error))?;
+    let known = known.map_err(|error| refuse_key(app, (listener, parts), client, error))?;
     event.note_caller(&known, route, (origin, client));
     authorize(route.permission, known.kind)?;
     payload.admit(&known)?;
@@ -214,8 +214,14 @@ pub(crate) fn client_of(networks: &Networks, origin: &Origin, headers: &HeaderMa
     networks.client(origin.peer, || headers.get_all("x-forwarded-for").iter().map(HeaderValue::as_bytes))
 }
 
-fn refuse_key(app: &App, listener: Listener, client: Client, error: service::Error) -> Error {
-    if !matches!(error, service::Error::Unauthorized) || listener != Listener::Public {
+/// Marks a request whose API key may be a password that the node could not check in time.
+#[derive(Clone)]
+pub(crate) struct Unverified;
+
+fn refuse_key(app: &App, (listener, parts): (Listener, &Parts), client: Client, error: service::Error) -> Error {
+    if parts.extensions.get::<Unverified>().is_some() {
+        return service::Error::Overloaded.into();
+    } else if !matches!(error, service::Error::Unauthorized) || listener != Listener::Public {
         return error.into();
     }
     app.service.log_invalid_key(client, "http");

@@ -11,7 +11,7 @@
 //!
 //! | layer | modules |
 //! | --- | --- |
-//! | building blocks | `timing`, `stepper`, `data_dir`, `scratch`, `rate_limit`, `cache_group` |
+//! | building blocks | `timing`, `stepper`, `data_dir`, `scratch`, `volume`, `rate_limit`, `cache_group` |
 //! | the shared view | `cluster` |
 //! | protocols among the nodes | `lease`, `feature_level`, `settings`, `health`, then `renewal`, `members`, `rate_shares` |
 //! | the dispatcher | `peer_service` |
@@ -47,6 +47,7 @@ mod start;
 mod stepper;
 mod tasks;
 pub mod timing;
+pub mod volume;
 mod watched;
 
 use std::sync::Arc;
@@ -83,6 +84,7 @@ pub struct Node {
     rates: Arc<Buckets>,
     log: DiskLog,
     scratch: Scratch,
+    volume: Arc<volume::Volume>,
     tasks: Tasks,
     end: watch::Receiver<Option<End>>,
     runtime: Handle,
@@ -103,6 +105,7 @@ impl Node {
     async fn start_on_its_runtime(options: Options) -> anyhow::Result<Self> {
         let data_dir = DataDir::open(&options.data_dir)?;
         let scratch = Scratch::new(options.disk.clone(), &options.data_dir, options.buffer_bytes / 2);
+        let volume = Arc::new(volume::Volume::new(options.disk.clone(), options.data_dir.clone()));
         scratch.clear().context("cannot remove the scratch files of an interrupted restore")?;
         let (format, is_new) = (data_dir.format(), data_dir.is_new());
         let (cluster, log, starts) = start::open(&options, &data_dir).await?;
@@ -126,7 +129,7 @@ impl Node {
         let rates = if has_peers { tasks.share_rate_limits(&shared) } else { Arc::new(Buckets::alone()) };
         tracing::info!(cluster = %cluster.id, node = %cluster.node, "node started");
         let runtime = options.runtimes.rest.clone();
-        Ok(Self { cluster, shared, rates, log, scratch, tasks, end, runtime, _data_dir: data_dir })
+        Ok(Self { cluster, shared, rates, log, scratch, volume, tasks, end, runtime, _data_dir: data_dir })
     }
 
     /// Waits, without a timeout, until the node can serve linearizable reads and writes of both stores. Periodically
@@ -192,6 +195,11 @@ impl Node {
     /// The log of that group.
     pub fn log(&self) -> &DiskLog {
         &self.log
+    }
+
+    /// The disk of the data directory.
+    pub fn volume(&self) -> &Arc<volume::Volume> {
+        &self.volume
     }
 
     /// The scratch space of restores.

@@ -11,6 +11,7 @@ use std::{
             net::SocketAddr,
         },
     },
+    path::PathBuf,
     sync::LazyLock,
     task::Poll,
     time::{Duration, Instant},
@@ -95,6 +96,17 @@ pub fn lower_thread_priority() -> io::Result<()> {
     Ok(rustix::process::nice(BACKGROUND_NICE).map(drop)?)
 }
 
+/// Whether a socket that listens on `[::]` takes IPv4 too.
+pub fn has_dual_stack_sockets() -> bool {
+    fs::read_to_string("/proc/sys/net/ipv6/bindv6only").is_ok_and(|text| text.trim() == "0")
+}
+
+/// The mount points that this process sees.
+pub fn mount_points() -> Vec<PathBuf> {
+    let mounts = fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
+    mounts.lines().filter_map(|line| Some(line.split(' ').nth(4)?.replace("\\040", " ").into())).collect()
+}
+
 /// Raises the limit on open files as far as the system allows.
 pub fn raise_open_files_max() {
     crate::raise_open_files_max_to(None);
@@ -118,6 +130,11 @@ pub fn usage() -> Usage {
 /// The memory that this process may use: its cgroup's limit, or else the machine's.
 pub fn memory_bytes() -> Option<u64> {
     crate::memory::limit_below("/".as_ref())
+}
+
+/// Whether a cgroup gives this process less memory than the machine has.
+pub fn has_memory_limit() -> bool {
+    memory_bytes() != crate::memory::machine_below("/".as_ref())
 }
 
 /// The resident memory of this process. It takes one system call.

@@ -83,6 +83,24 @@ pub fn memory_bytes() -> Option<u64> {
     sysctl("hw.memsize")?.parse().ok()
 }
 
+/// A process has all of the machine's memory.
+#[cfg(not(target_os = "linux"))]
+pub fn has_memory_limit() -> bool {
+    false
+}
+
+/// Only the image asks, and it runs on Linux.
+#[cfg(not(target_os = "linux"))]
+pub fn has_dual_stack_sockets() -> bool {
+    false
+}
+
+/// Only the image asks, and it runs on Linux.
+#[cfg(not(target_os = "linux"))]
+pub fn mount_points() -> Vec<std::path::PathBuf> {
+    Vec::new()
+}
+
 /// POSIX has no quick call for this.
 #[cfg(not(target_os = "linux"))]
 pub fn resident_bytes() -> Option<usize> {

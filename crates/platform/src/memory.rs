@@ -2,12 +2,17 @@
 
 use std::{fs, path::Path};
 
-/// The limit in bytes, as the files below `root` tell it.
+/// The machine's memory in bytes, as the files below `root` tell it.
+pub(crate) fn machine_below(root: &Path) -> Option<u64> {
+    let machine = fs::read_to_string(root.join("proc/meminfo")).ok()?;
+    let kib = |line: &str| line.strip_prefix("MemTotal:")?.split_whitespace().next()?.parse::<u64>().ok();
+    Some(machine.lines().find_map(kib)? << 10)
+}
+
+/// The same for the limit.
 pub(crate) fn limit_below(root: &Path) -> Option<u64> {
     let read = |path: &Path| fs::read_to_string(root.join(path)).unwrap_or_default();
-    let (machine, groups) = (read("proc/meminfo".as_ref()), read("proc/self/cgroup".as_ref()));
-    let kib =
-        machine.lines().find_map(|line| line.strip_prefix("MemTotal:")?.split_whitespace().next()?.parse::<u64>().ok());
+    let groups = read("proc/self/cgroup".as_ref());
     let of_group = |line: &str| {
         let (controllers, group) = line.split_once(':')?.1.split_once(":/")?;
         let (mount, files) = match controllers {
@@ -19,7 +24,7 @@ pub(crate) fn limit_below(root: &Path) -> Option<u64> {
         let limit = |line: &str| line.trim_start_matches("hierarchical_memory_limit ").parse::<u64>().ok();
         groups.flat_map(|group| files.map(|file| read(&group.join(file)).lines().find_map(limit))).flatten().min()
     };
-    groups.lines().filter_map(of_group).chain(kib.map(|kib| kib << 10)).min()
+    groups.lines().filter_map(of_group).chain(machine_below(root)).min()
 }
 
 #[cfg(test)]

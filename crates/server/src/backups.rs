@@ -6,7 +6,10 @@ use anyhow::{Context, anyhow};
 use archive::{Bucket, BucketOptions, Destination, Directory, Settings};
 use backup::Recipients;
 
-use crate::config::{BucketAddressing, Config, ConfigError};
+use crate::{
+    config::{BucketAddressing, Config, ConfigError},
+    password::history,
+};
 
 /// The settings, or `None` if `backup_every` is not set.
 ///
@@ -15,6 +18,7 @@ use crate::config::{BucketAddressing, Config, ConfigError};
 pub(crate) fn settings(config: &Config) -> Result<Option<Settings>, ConfigError> {
     let build = || {
         let destination: Arc<dyn Destination> = match &config.backup_directory {
+            Some(path) if history::is_in_use(config) => Arc::new(Directory::new(path, &config.data_dir)?.yielding()),
             Some(path) => Arc::new(Directory::new(path, &config.data_dir)?),
             None => Arc::new(bucket(config, &config.backup_bucket)?),
         };

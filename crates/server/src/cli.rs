@@ -195,6 +195,9 @@ pub(crate) struct RootKeyArgs {
     /// The configuration file (TOML) that names the instance secret's file. INSIDB_INSTANCE_SECRET overrides that file
     #[arg(long, value_name = "FILE")]
     pub(crate) config: PathBuf,
+    /// Print the node's listeners and credentials as JSON, for an `insic` in the same container
+    #[arg(long, hide = true, conflicts_with = "command")]
+    pub(crate) for_insic: bool,
     /// Run this command with the key in INSIDB_API_KEY instead, as in `-- insic doctor`
     #[arg(last = true)]
     pub(crate) command: Vec<std::ffi::OsString>,

@@ -33,7 +33,7 @@ pub(crate) use rollout::rollout;
 pub(crate) use root_key::root_key;
 pub(crate) use run::run;
 
-use crate::{config::ConfigError, owner::Owner, server::attention::NeedsAttention};
+use crate::{config::ConfigError, ineffective::IMAGE_VOLUME, owner::Owner, server::attention::NeedsAttention};
 
 /// The failure of a command. The variant determines the exit code.
 #[derive(Debug)]
@@ -76,7 +76,15 @@ fn for_owner<T>(dir: &Path, other_files: &[&str], command: impl FnOnce() -> Resu
 
 /// Creates a directory if it is missing.
 fn create_dir(path: &Path) -> Result<(), Failure> {
-    create_private_dir(path).map_err(unusable)
+    create_private_dir(path).map_err(|error| {
+        let is_denied = error.downcast_ref().map(io::Error::kind) == Some(ErrorKind::PermissionDenied);
+        match unusable(error) {
+            Failure::Usage(message) if is_denied && path.parent() == Some(IMAGE_VOLUME.as_ref()) => Failure::Usage(format!(
+                "{message}. The image runs as user 10001: use a named volume, or run `chown 10001:10001` on the host's directory"
+            )),
+            failure => failure,
+        }
+    })
 }
 
 /// Classifies a file error. A wrong path or missing permission is a usage error, with exit code 2.

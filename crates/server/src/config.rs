@@ -113,6 +113,8 @@ settings! {
     Own private_address: SocketAddr = SocketAddr::from(([127, 0, 0, 1], 8081));
     /// The address for Redis clients. It uses TLS if public_tls_certificate is set. Empty: no Redis port.
     Own resp_address: Option<SocketAddr> = None;
+    /// Whether a node with INSIDB_PASSWORD takes IPv6 too, if this file's public_address is 0.0.0.0 and the host has IPv6.
+    Own ipv6_with_password: bool = false;
     /// Whether a Redis connection whose SELECT was refused may use no database until a SELECT succeeds. Otherwise it
     /// goes on in the database that it had, and only FLUSHDB is refused. `insid init` and `insid dev` turn it on.
     Agreed resp_strict_select: bool = false;
@@ -393,8 +395,8 @@ impl Config {
         }
     }
 
-    /// Overrides settings with `INSIDB_…` variables. An unknown variable is ignored, since it may be meant for `insic`,
-    /// unless it looks like a misspelled setting.
+    /// Overrides settings with `INSIDB_…` variables. An unknown variable gets only a [warning](crate::ineffective), since it may be meant for
+    /// another program, unless it looks like a misspelled setting.
     pub(crate) fn apply_environment(&mut self, environment: &Environment) -> Result<(), ConfigError> {
         for (variable, name, value) in environment.settings() {
             let known = Self::NAMES.contains(&name.as_str());

@@ -184,6 +184,7 @@ impl Embedded {
                 futures_util::future::OptionFuture::from(keeper.map(archive::run)),
                 app.service.report_accesses(),
                 app.service.report_quotas(),
+                app.service.keep_quotas_fitted(),
                 app.service.signal_streams(),
                 of_redis.dismiss_connections(),
                 of_redis.manage_memory()

@@ -17,6 +17,7 @@ mod commands;
 mod config;
 #[cfg(not(test))]
 pub mod embed;
+mod ineffective;
 mod owner;
 mod password;
 #[cfg(not(test))]

@@ -1,124 +1,118 @@
-//! `INSIDB_PASSWORD`: a single node with one tenant for a Redis application. [`service::admission::password`] checks the password.
+//! `INSIDB_PASSWORD`: a node with one tenant for a Redis application, and the variables that go with it.
+//!
+//! [`service::admission::password`] checks passwords. [`tenant`] gives this one to its tenant, and [`history`] gives the node an undo.
 
-use std::{net::SocketAddr, path::Path, time::Duration};
+use std::{
+    net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener},
+    path::Path,
+};
 
-use anyhow::{Context, anyhow};
-use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
-use consensus::env::random_bytes;
-use http::App;
-use service::{
-    admission::{
-        callers::{KEY_BYTES_MAX, hash_api_key},
-        password::Password,
-    },
-    redaction::TENANT,
-};
-use sha2::{Digest, Sha256};
-use state::{
-    command::{Admin, KeyRef},
-    ids::{ApiKeyId, ScopeId},
-    tenant::Tenant,
-};
-use tokio::time::Instant;
+use service::admission::callers::KEY_BYTES_MAX;
+use state::databases::{DATABASES_MAX, Numbers};
 
 use crate::config::{Config, ConfigError, Environment, Memory};
 
+pub(crate) mod history;
+mod remembered;
+pub(crate) mod tenant;
+
 pub(crate) const VARIABLE: &str = "INSIDB_PASSWORD";
-const FILE_VARIABLE: &str = "INSIDB_PASSWORD_FILE";
-const LABEL: &str = "insidb-password/default";
+pub(crate) const FILE_VARIABLE: &str = "INSIDB_PASSWORD_FILE";
+pub(crate) const CACHE_VARIABLE: &str = "INSIDB_CACHE_DATABASES";
 const REDIS_PORT: u16 = 6379;
-const WAIT_MAX: Duration = Duration::from_secs(60);
+/// What a file system leaves of a disk of 1 GiB.
+const VOLUME_MIB_MIN: u64 = 900;
+/// Many Redis applications open a connection for each of their requests.
+const LOG_LEVEL: &str = "info,server::redis::connection=warn";
+
+/// What the environment says of the password's tenant.
+pub(crate) struct Given {
+    pub(crate) password: String,
+    /// The databases that should be in the Cache.
+    in_cache: Option<Numbers>,
+}
 
 pub(crate) fn is_given(environment: &Environment) -> bool {
     environment.get(VARIABLE).or(environment.get(FILE_VARIABLE)).is_some()
 }
 
-/// Sets what a node with a password has unless its settings say otherwise.
-pub(crate) fn add_defaults(config: &mut Config) {
+/// Sets what a node with a password has unless its settings say otherwise. `is_public_chosen` says whether a variable or a flag has set
+/// the public address.
+pub(crate) fn add_defaults(config: &mut Config, is_public_chosen: bool) {
+    if config.ipv6_with_password
+        && !is_public_chosen
+        && config.public_address.ip() == Ipv4Addr::UNSPECIFIED
+        && has_dual_stack()
+    {
+        config.public_address.set_ip(Ipv6Addr::UNSPECIFIED.into());
+    }
     if !config.is_named("resp_address") {
         config.resp_address = Some(SocketAddr::new(config.public_address.ip(), REDIS_PORT));
     }
     if !config.is_named("memory") {
         config.memory = Memory::Auto;
     }
+    if !config.is_named("log_level") && config.log_level == Config::default().log_level {
+        LOG_LEVEL.clone_into(&mut config.log_level);
+    }
+}
+
+/// The warning for a volume of which the log alone may take most.
+pub(crate) fn volume_warning(config: &Config) -> Option<String> {
+    let size_mib = platform::disk_space(&config.data_dir).ok()?.size_bytes >> 20;
+    (size_mib < VOLUME_MIB_MIN).then(|| {
+        format!("the volume has only {size_mib} MiB, so it may get too full even for deletes: give it at least 1 GiB")
+    })
+}
+
+/// Whether a listener on `[::]` takes both IPv6 and IPv4.
+fn has_dual_stack() -> bool {
+    platform::has_dual_stack_sockets() && TcpListener::bind((Ipv6Addr::LOCALHOST, 0)).is_ok()
+}
+
+fn refusal(origin: &str, message: impl Into<String>) -> ConfigError {
+    ConfigError { origin: origin.to_owned(), message: message.into() }
 }
 
 /// Reads and checks the password, if there is one.
-pub(crate) fn read(environment: &Environment, has_peers: bool) -> Result<Option<String>, ConfigError> {
-    let refuse =
-        |origin: &str, message: &str| Err(ConfigError { origin: origin.to_owned(), message: message.to_owned() });
-    let (origin, text) = match (environment.get(VARIABLE), environment.get(FILE_VARIABLE)) {
+pub(crate) fn read(environment: &Environment) -> Result<Option<Given>, ConfigError> {
+    let (origin, password) = match (environment.get(VARIABLE), environment.get(FILE_VARIABLE)) {
         (None, None) => return Ok(None),
-        (Some(_), Some(_)) => return refuse(FILE_VARIABLE, &format!("{VARIABLE} is set too: remove one of them")),
+        (Some(_), Some(_)) => return Err(refusal(FILE_VARIABLE, format!("{VARIABLE} is set too: remove one of them"))),
         (Some(text), None) => (VARIABLE, text.to_owned()),
         (None, Some(path)) => match text::file::read(Path::new(path)) {
             Ok(text) => (FILE_VARIABLE, text.trim().to_owned()),
             Err(error) if Path::new(path).exists() => {
-                return refuse(
+                return Err(refusal(
                     FILE_VARIABLE,
-                    &format!("{path} {error}. In the image, user 10001 must be able to read it"),
-                );
+                    format!("{path} {error}. In the image, user 10001 must be able to read it"),
+                ));
             }
             // The variable may hold the password itself.
-            Err(error) => return refuse(FILE_VARIABLE, &format!("the file {error}")),
+            Err(error) => return Err(refusal(FILE_VARIABLE, format!("the file {error}"))),
         },
     };
-    if !(1..=KEY_BYTES_MAX).contains(&text.len()) || !text.bytes().all(|byte| byte.is_ascii_graphic()) {
+    if password.ends_with(['\n', '\r']) {
+        return Err(refusal(
+            origin,
+            format!(
+                "the password has a line end. Store it without, as `tr -d '\\r\\n'` does, or name its file in {FILE_VARIABLE}"
+            ),
+        ));
+    } else if !(1..=KEY_BYTES_MAX).contains(&password.len()) || !password.bytes().all(|byte| byte.is_ascii_graphic()) {
         let rule =
             format!("a password has 1 to {KEY_BYTES_MAX} ASCII characters and no space, so that HTTP can carry it");
-        return refuse(origin, &format!("{rule}. Make one with `openssl rand -hex 16`"));
-    } else if has_peers {
-        return refuse(
-            origin,
-            "a password is for a single node: remove it, and give the application an API key or an alias",
-        );
+        return Err(refusal(origin, format!("{rule}. Make one with `openssl rand -hex 16`")));
     }
-    Ok(Some(text))
+    Ok(Some(Given { password, in_cache: environment.get(CACHE_VARIABLE).map(databases).transpose()? }))
 }
 
-/// Creates the password's tenant, or changes its API key if the password is another one.
-pub(crate) async fn admit(app: &App, password: &str) -> anyhow::Result<()> {
-    let (service, deadline, mut stretched) = (&app.service, Instant::now() + WAIT_MAX, [0; 32]);
-    // This takes 32 MiB, which fit the smallest budget.
-    scrypt::scrypt(
-        password.as_bytes(),
-        service.cluster_id.as_bytes(),
-        &scrypt::Params::new(15, 8, 3)?,
-        &mut stretched,
-    )?;
-    let state = service.values().read(deadline).await?;
-    let tenant = state.labelled(LABEL)?.map(KeyRef::Id);
-    if let Some(tenant) = &tenant {
-        state.entity(tenant)?.context("its tenant has moved away: remove the variable")?;
-    } else if !state.entities(0, 1)?.is_empty() {
-        tracing::warn!("the password gets a new, empty tenant: the existing data needs its API keys");
-    }
-    // A revoked key cannot return, but a password may. So a password has a series of keys.
-    let (key, hash, is_current) = loop {
-        stretched = Sha256::digest(stretched).into();
-        let key = format!("insi_{}", URL_SAFE_NO_PAD.encode(stretched));
-        let hash = hash_api_key(&key);
-        let is_current = tenant.is_some() && state.caller(&hash)?.is_some_and(|it| it.grace_until_unix_ms.is_none());
-        if is_current || !state.is_hash_used(&hash)? {
-            break (key, hash, is_current);
-        }
+fn databases(text: &str) -> Result<Numbers, ConfigError> {
+    let number = |word: &str| word.trim().parse().ok().filter(|number| *number < DATABASES_MAX);
+    let numbers = match &*text.trim().to_lowercase() {
+        "all" => Some((0..DATABASES_MAX).collect()),
+        "" | "none" => Some(Numbers::default()),
+        list => list.split(',').map(number).collect(),
     };
-    drop(state);
-    if !is_current {
-        let id = || uuid::Builder::from_random_bytes(random_bytes(&*service.env)).into_uuid();
-        let change = match tenant {
-            Some(key) => Admin::RotateKey { key, hash, grace_until_unix_ms: None, deletes_aliases: false },
-            None => {
-                let new = Tenant::new(ApiKeyId(id()), hash, TENANT.to_owned(), app.limits_for_redis());
-                Admin::CreateKey(Tenant { label: Some(LABEL.to_owned()), ..new }.into(), ScopeId(id()))
-            }
-        };
-        service
-            .administer(change, deadline)
-            .await
-            .map_err(|error| anyhow!("the store refuses the change: {error:?}"))?;
-        tracing::info!(key_name = TENANT, "the tenant has a new password");
-    }
-    service.callers.password.get_or_init(|| Password::new(password, key));
-    Ok(())
+    numbers.ok_or_else(|| refusal(CACHE_VARIABLE, "it must be `all`, `none`, or numbers from 0 to 15, as in 0,1"))
 }

@@ -26,10 +26,15 @@ pub fn main() -> ExitCode {
 fn parse() -> Result<Command, Failure> {
     const OF_REDIS: [&str; 6] =
         ["redis-server", "valkey-server", "--appendonly", "--maxmemory", "--requirepass", "--save"];
-    if let Some(word) = std::env::args_os().nth(1).filter(|word| OF_REDIS.iter().any(|it| word == it)) {
+    const SHELLS: [&str; 3] = ["sh", "bash", "ash"];
+    let words = Vec::from_iter(std::env::args_os().skip(1).map(|word| word.to_string_lossy().into_owned()));
+    let first = words.first().and_then(|word| word.rsplit('/').next()).unwrap_or_default();
+    // The rest of the line may hold a password, and is not repeated.
+    let is_named =
+        |word: &&str| first == *word || (SHELLS.contains(&first) && words.iter().any(|it| it.contains(*word)));
+    if let Some(word) = OF_REDIS.into_iter().find(is_named) {
         return Err(Failure::Usage(format!(
-            "`{}` is for Redis: remove the container's command and health check, and set {}",
-            word.display(),
+            "`{word}` is for Redis: remove the container's command and health check, and set {}",
             password::VARIABLE
         )));
     }

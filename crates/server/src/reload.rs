@@ -6,7 +6,7 @@
 //! 3. Certificates are also reloaded automatically, once their files have changed and then stayed the same for one
 //!    poll.
 
-use std::{sync::Arc, time::Duration};
+use std::{sync::Arc, sync::OnceLock, time::Duration};
 
 use api::findings::Finding;
 use arc_swap::ArcSwap;
@@ -26,6 +26,8 @@ use crate::{
     secret::InstanceSecret,
     telemetry::LogFilter,
 };
+
+type Find = Box<dyn Fn() -> Vec<(Finding, String)> + Send + Sync>;
 
 /// How often the certificate files are read. Modification times are not enough, since Kubernetes replaces files by
 /// swapping symbolic links.
@@ -51,6 +53,8 @@ pub(crate) struct Reloader {
     /// The contents of the current and the previous instance secret's file at startup.
     secrets: [Option<Vec<u8>>; 2],
     checkup: Checkup,
+    /// Finds the problems with the password, which need the running node.
+    pub(crate) of_password: OnceLock<Find>,
     /// Why the last reload has failed.
     failure: Mutex<Option<String>>,
 }
@@ -88,6 +92,7 @@ impl Settings for Reloader {
                 (Finding::ReloadFailed, format!("has refused its new settings or certificate: {reason}."))
             }),
         );
+        findings.extend(self.of_password.get().into_iter().flat_map(|find| find()));
         Examined { agreed: config.agreed(), would_found: config.declaration().would_found, findings }
     }
 }
@@ -119,6 +124,7 @@ impl Reloader {
             log_filter,
             secrets: secrets(config),
             checkup: Checkup::new(config, secret),
+            of_password: OnceLock::new(),
             failure: Mutex::default(),
         }
     }

@@ -53,6 +53,7 @@ use self::{
 use crate::{
     certificates::Certificates,
     config::{self, Config},
+    password::{self, tenant::Admission},
     reload::{self, Reloader},
     secret::InstanceSecret,
     telemetry::{self, LogFilter},
@@ -79,8 +80,10 @@ pub(crate) struct Start {
     pub(crate) manager: ServiceManager,
     /// The secret from which the root key and the peer token are derived.
     pub(crate) secret: InstanceSecret,
-    /// The text of `INSIDB_PASSWORD`.
-    pub(crate) password: Option<String>,
+    /// `INSIDB_PASSWORD`, and the variables that go with it.
+    pub(crate) password: Option<password::Given>,
+    /// What the node was given and does not use.
+    pub(crate) warnings: Vec<String>,
     /// The certificates that the settings name.
     pub(crate) certificates: Certificates,
     /// Builds the banner that is printed when the node is ready.
@@ -160,11 +163,13 @@ async fn serve(
         manager,
         secret,
         password,
+        warnings,
         certificates,
         announce,
         stops_with_stdin,
         needs_resp,
     } = start;
+    warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
     let stdin = if stops_with_stdin { Some(end_of_stdin(&*env)?) } else { None };
     let mut signals = Signals::new(stdin)?;
     let reloader = Arc::new(Reloader::new(&config, &secret, source, certificates.clone(), Some(log_filter)));
@@ -239,18 +244,34 @@ async fn serve(
     };
     let endpoints =
         options::endpoints(&config, addresses.public, config.advertised(addresses.resp, addresses.sentinel));
-    let app =
-        app(&config, &node, &secret, env.clone(), metrics, reloader, (connections_max, endpoints, requests.clone()));
+    let app = app(
+        &config,
+        &node,
+        &secret,
+        env.clone(),
+        metrics,
+        reloader.clone(),
+        (connections_max, endpoints, requests.clone()),
+    );
     config.warnings().iter().for_each(|warning| tracing::warn!("{warning}"));
 
-    if let Some(password) = password {
-        let admitted = async {
-            node.await_serving().await?;
-            crate::password::admit(&app, &password).await
-        };
-        tokio::select! {
-            admitted = admitted => admitted.context("cannot set the password")?,
-            () = signals.next() => return stopped_while_starting(),
+    let mut housekeeping = JoinSet::new();
+    if let Some(given) = password {
+        let admission = Admission::begin(&app.service, given).await;
+        let (examined, service) = (admission.clone(), Arc::downgrade(&app.service));
+        reloader
+            .of_password
+            .get_or_init(|| Box::new(move || service.upgrade().map_or(Vec::new(), |it| examined.findings(&it))));
+        housekeeping.spawn_on(password::history::tend(config.clone()), &operators);
+        if has_peers {
+            // Its listeners must serve while it waits for the other nodes.
+            let (app, config) = (app.clone(), config.clone());
+            housekeeping.spawn_on(async move { drop(admission.settle(&app, &config).await) }, &operators);
+        } else {
+            tokio::select! {
+                settled = async { node.await_serving().await?; admission.settle(&app, &config).await } => settled?,
+                () = signals.next() => return stopped_while_starting(),
+            }
         }
     }
     let (stop, stopping) = watch::channel(false);
@@ -285,7 +306,6 @@ async fn serve(
         stopping,
         Threads::new([operators.clone()]),
     ));
-    let mut housekeeping = JoinSet::new();
     housekeeping.spawn(run_periodic_tasks(app.service.clone(), processors(&config)));
     let of_redis = redis.clone();
     housekeeping.spawn(async move {

@@ -45,7 +45,7 @@ impl Takes {
         match admin {
             Admin::CreateKey(..) | Admin::SetLabel { .. } | Admin::CreateAlias(..) => Self::Nothing,
             Admin::CreateOperator(..) | Admin::DeleteOperator(_) => Self::Nothing,
-            Admin::SetLimits(_, limits, _)
+            Admin::SetLimits(_, limits, _) | Admin::FitQuotas(_, limits)
                 if limits.iter().all(|(limit, _)| matches!(limit, Limit::BytesOnDisk | Limit::RatePerSecond)) =>
             {
                 Self::Nothing
@@ -55,6 +55,7 @@ impl Takes {
             | Admin::SetExpiry(key, _)
             | Admin::FenceDatabases(key, _) => Self::Part(key.clone()),
             Admin::DeclareAlias(alias) | Admin::RenameAlias(_, alias) => Self::Part(KeyRef::Id(alias.owner)),
+            Admin::FitQuotas(id, _) => Self::Part(KeyRef::Id(*id)),
             Admin::RotateKey { hash, .. } => Self::Part(KeyRef::Hash(*hash)),
             Admin::DeleteAlias { .. } => Self::Alias,
             Admin::DeleteKey(_) => Self::Scope,

@@ -36,6 +36,7 @@ pub mod activity;
 mod admin;
 pub mod admission;
 pub mod audit;
+mod auto_quotas;
 pub mod backups;
 mod class;
 mod clear;
@@ -133,6 +134,7 @@ pub struct Service {
     pub metrics: Metrics,
     /// The cluster's id.
     pub cluster_id: uuid::Uuid,
+    volume: Arc<node::volume::Volume>,
     /// [`Options::slow_time`] in nanoseconds.
     pub slow_ns: u64,
     /// It starts at a random number, which keeps the ids of different nodes and processes apart.
@@ -175,6 +177,7 @@ impl Service {
             cluster_id: node.cluster_id(),
             values: node.values().clone(),
             cache: node.cache(),
+            volume: node.volume().clone(),
             cluster: ClusterSide { peer_service: node.peer_service(), leader_url: node.leader_url(), on_follower },
             accessed: AccessedKeys::default(),
             invalid_keys: throttle::Throttle::default(),

@@ -74,7 +74,7 @@ impl Service {
             let version = Some(self.values.control_version());
             if std::mem::replace(&mut summed_version, version) != version {
                 // A state that cannot be read stops the node when it next applies an entry.
-                sum_bytes = self.values.local().cache_quotas().unwrap_or(0);
+                sum_bytes = self.values.local().quota_sums().map_or(0, |[_, sum]| sum.try_into().unwrap_or(u64::MAX));
                 if let Ok(bytes @ 1..) = self.values.local().highest_value_limit() {
                     self.values.expect_commands(bytes);
                 }

@@ -12,12 +12,19 @@ const DISTINCTIVE_BYTES: usize = 8;
 /// The password of this process, for the log.
 pub(crate) static HIDDEN: OnceLock<String> = OnceLock::new();
 
-/// Hides the password, also within quotes. No other tenant may see the result, or it could test guesses.
+/// Hides the password in lines of the log, also within quotes. One that could be a word of the node's own messages stays, because
+/// the gap would give it away.
 pub fn redact(text: &[u8]) -> Cow<'_, [u8]> {
-    HIDDEN.get().map_or(text.into(), |password| without(password, &String::from_utf8_lossy(text)).into_bytes().into())
+    let hidden = HIDDEN.get().filter(|password| !is_wordlike(password));
+    hidden.map_or(text.into(), |password| without(password, &String::from_utf8_lossy(text)).into_bytes().into())
 }
 
-/// As [`redact`], in place.
+fn is_wordlike(password: &str) -> bool {
+    password.len() < DISTINCTIVE_BYTES
+        || (password.len() < 2 * DISTINCTIVE_BYTES && !password.contains(char::is_numeric))
+}
+
+/// Hides the password in what clients have sent. No other tenant may see the result, or it could test guesses.
 pub(crate) fn redact_all<'a>(texts: impl IntoIterator<Item = &'a mut String>) {
     let Some(password) = HIDDEN.get() else { return };
     texts.into_iter().for_each(|text| *text = without(password, text));

@@ -21,6 +21,7 @@ mod flush;
 mod history;
 mod labels;
 mod level;
+mod missing;
 mod moves;
 mod operators;
 mod past;

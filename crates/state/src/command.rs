@@ -296,7 +296,10 @@ impl Command {
                 writes.len() >= deletes_min && writes.iter().filter(|write| write.is_delete()).count() >= deletes_min
             }
             Self::Flush(_) | Self::FlushLazily(_) | Self::Admin(Admin::DeleteKey(_)) => true,
-            Self::Restore(step) => matches!(step.action, restore::Action::Begin(_) | restore::Action::Switch),
+            Self::Restore(step) => matches!(
+                step.action,
+                restore::Action::Begin(_) | restore::Action::BeginMissing(..) | restore::Action::Switch
+            ),
             Self::Move(step) => matches!(**step, Move::Expect(..)),
             _ => false,
         }

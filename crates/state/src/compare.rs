@@ -1,5 +1,7 @@
 //! Compares a tenant's past with its present, key by key, for the dry run of a restore.
 
+pub mod walk;
+
 use std::cmp::Ordering;
 
 use storage::{Bytes, KeyRange, Row, View};
@@ -15,9 +17,9 @@ use crate::{
 };
 
 /// The most keys that one page compares.
-const PAGE_KEYS: usize = 4_096;
+pub(crate) const PAGE_KEYS: usize = 4_096;
 /// How many keys of each kind are named, and by how many bytes.
-const NAMED_KEYS_MAX: usize = 10;
+pub(crate) const NAMED_KEYS_MAX: usize = 10;
 const NAME_BYTES_MAX: usize = 200;
 
 /// A comparison in pages, so that it needs no view of the present for long.
@@ -52,10 +54,10 @@ impl Comparison {
                 return Ok(false);
             }
             match (order, &old, &new) {
-                (Ordering::Less, ..) => count(&mut self.difference.returning, key),
+                (Ordering::Less, ..) => self.difference.returning.count(key, NAMED_KEYS_MAX),
                 (Ordering::Equal, Some((_, old)), Some((_, new))) if past.equals(old, &present, new)? => {}
-                (Ordering::Equal, ..) => count(&mut self.difference.changing, key),
-                (Ordering::Greater, ..) => count(&mut self.difference.going, key),
+                (Ordering::Equal, ..) => self.difference.changing.count(key, NAMED_KEYS_MAX),
+                (Ordering::Greater, ..) => self.difference.going.count(key, NAMED_KEYS_MAX),
             }
             if order.is_le() {
                 old = earlier.next().transpose()?;
@@ -68,27 +70,35 @@ impl Comparison {
     }
 }
 
-fn count(keys: &mut Keys, stored: &[u8]) {
-    keys.count += 1;
-    if keys.first.len() < NAMED_KEYS_MAX {
-        let (space, name) = Space::split(stored);
-        keys.first.push((space.and_then(Space::number).unwrap_or(0), name[..name.len().min(NAME_BYTES_MAX)].to_vec()));
+impl Keys {
+    pub(crate) fn count(&mut self, stored: &[u8], named_max: usize) {
+        self.count += 1;
+        if self.first.len() < named_max {
+            let (space, name) = Space::split(stored);
+            self.first
+                .push((space.and_then(Space::number).unwrap_or(0), name[..name.len().min(NAME_BYTES_MAX)].to_vec()));
+        }
+    }
+
+    pub(crate) fn add(&mut self, more: &Self, named_max: usize) {
+        self.count = self.count.saturating_add(more.count);
+        self.first.extend(more.first.iter().take(named_max.saturating_sub(self.first.len())).cloned());
     }
 }
 
-struct Side<'a, V: View> {
+pub(crate) struct Side<'a, V: View> {
     reader: &'a Reader<V>,
     live: ScopeId,
     now_ms: u64,
 }
 
 impl<'a, V: View> Side<'a, V> {
-    fn of(reader: &'a Reader<V>, scope: ScopeId, now_ms: u64) -> Result<Self, Fault> {
+    pub(crate) fn of(reader: &'a Reader<V>, scope: ScopeId, now_ms: u64) -> Result<Self, Fault> {
         Ok(Self { reader, live: reader.live(scope)?, now_ms })
     }
 
     /// The unexpired keys from `start` on, each in its stored form and with its row.
-    fn rows(&self, start: &[u8]) -> Result<impl Iterator<Item = Result<Row, Fault>> + use<'a, V>, Fault> {
+    pub(crate) fn rows(&self, start: &[u8]) -> Result<impl Iterator<Item = Result<Row, Fault>> + use<'a, V>, Fault> {
         let (start, now_ms) = (layout::value_key(Store::Values, self.live, start)[..].into(), self.now_ms);
         let range = KeyRange { start, ..KeyRange::prefix(&layout::values(Store::Values).key(self.live)) };
         let unexpired = move |row: storage::Result<Row>| {
@@ -103,7 +113,17 @@ impl<'a, V: View> Side<'a, V> {
             .filter_map(move |row| unexpired(row).transpose()))
     }
 
-    fn equals(&self, row: &[u8], other: &Side<'_, impl View>, other_row: &[u8]) -> Result<bool, Fault> {
+    /// The row of a stored key, unless it is absent or has expired.
+    pub(crate) fn row(&self, key: &[u8]) -> Result<Option<Bytes>, Fault> {
+        let (row, horizon) = (
+            self.reader.view().get(&layout::value_key(Store::Values, self.live, key))?,
+            self.reader.horizon(self.live)?,
+        );
+        let Some(row) = row.filter(|row| !horizon.hides(row)) else { return Ok(None) };
+        Ok((!layout::decode_value(&row)?.has_expired(self.now_ms)).then_some(row))
+    }
+
+    pub(crate) fn equals(&self, row: &[u8], other: &Side<'_, impl View>, other_row: &[u8]) -> Result<bool, Fault> {
         let (one, two) = (layout::decode_value(row)?, layout::decode_value(other_row)?);
         if (one.expires_at_ms, one.summary(), one.size_bytes(&[]))
             != (two.expires_at_ms, two.summary(), two.size_bytes(&[]))

@@ -80,4 +80,6 @@ features! {
     10 PooledMemory    "The Cache and single values may be larger than a node of level 9 could hold in the same budget."
     10 SettledTime     "While the disks are full, the voters' time files take the place of a logged time."
     10 ListGaps        "A removal in the middle of a large list leaves a gap."
+    10 Passwords       "Every node takes the passwords of all tenants."
+    10 OnlyMissing     "Restores of the keys that are absent."
 }

@@ -126,3 +126,14 @@ pub struct Position {
     /// The entry's index.
     pub index: u64,
 }
+
+impl ApiKeyHash {
+    /// The hash of a password begins with these random bytes. So a password is stored, moved and rotated like any secret, and one
+    /// lookup tells whether a cluster has any.
+    pub const OF_PASSWORD: [u8; 8] = [0x70, 0x77, 0xd4, 0x1b, 0x8e, 0x25, 0xc9, 0x63];
+
+    /// Whether it is the hash of a password.
+    pub fn is_of_password(&self) -> bool {
+        self.0.starts_with(&Self::OF_PASSWORD)
+    }
+}

@@ -2,7 +2,7 @@
 
 use std::{fmt, ops::Index};
 
-pub use api::limits::Limit;
+pub use api::limits::{AutoQuotas, Limit};
 use api::limits::{Spec, Unit};
 use serde::{Deserialize, Serialize};
 

@@ -93,6 +93,29 @@ impl<V: View> Reader<V> {
         Ok((Page(packer.items), progress.stage != Stage::Copying && progress.backlog.is_empty()))
     }
 
+    /// One key of a state that does not change, or its next members if `progress` has begun it. It is whole once `progress` has no backlog.
+    pub(crate) fn pack_key(
+        &self,
+        scope: ScopeId,
+        key: &Key,
+        progress: &mut Progress,
+        bytes_left: &mut usize,
+    ) -> Result<Item, Fault> {
+        let (view, scope, from) = (self.view(), self.live(scope)?, std::mem::take(progress));
+        let (horizon, items) = (self.horizon(scope)?, Vec::new());
+        let mut packer = Packer { view, scope, horizon, now_ms: 0, progress: from, items, bytes_left: *bytes_left };
+        if packer.progress.backlog.is_empty() {
+            packer.pack_whole(key, packer.row(key.stored())?.as_deref().map(layout::decode_value).transpose()?)?;
+        } else {
+            packer.pack_backlog()?;
+        }
+        (*progress, *bytes_left) = (packer.progress, packer.bytes_left);
+        packer
+            .items
+            .pop()
+            .ok_or_else(|| layout::damaged("a collection", "it has vanished from a state that does not change"))
+    }
+
     /// The handover for a [current](Chunk::is_current) chunk of this view. The tenant's freeze must have been in force
     /// on all nodes, and its expired keys removed, before the view was taken.
     pub fn handover(&self, entity: &Entity, cache_revision: u64, target_level: u32) -> Result<Handover, Fault> {

@@ -370,11 +370,12 @@ impl<V: View> Reader<V> {
         Ok(self.load::<RecordBytes>(&row::RECORD_BYTES.key(scope))?.unwrap_or_default().0)
     }
 
-    /// The sum of all tenants' quotas in the Cache. Only the Value Store has them.
-    pub fn cache_quotas(&self) -> Result<u64, Fault> {
-        self.view.scan(row::ACCOUNT.all()).try_fold(0_u64, |sum, row| {
+    /// The sums of all tenants' quotas in the Value Store and in the Cache. Only the Value Store has them.
+    pub fn quota_sums(&self) -> Result<[u128; 2], Fault> {
+        self.view.scan(row::ACCOUNT.all()).try_fold([0, 0], |[on_disk, in_memory], row| {
             let Account { limits, closed, .. } = layout::decode(&row?.1)?;
-            Ok(sum.saturating_add(limits.filter(|_| !closed).map_or(0, |limits| limits.bytes_in_memory)))
+            let [disk, memory] = limits.filter(|_| !closed).map_or([0, 0], |it| [it.bytes_on_disk, it.bytes_in_memory]);
+            Ok([on_disk + u128::from(disk), in_memory + u128::from(memory)])
         })
     }
 

@@ -17,8 +17,11 @@
 //!
 //! The order of variants and fields here is the format of the log and of rows. All of it needs feature level 8.
 
+pub mod missing;
+
 use serde::{Deserialize, Serialize};
 
+use self::missing::{Merge, Request};
 use crate::{
     history::{Moment, Point},
     ids::{ApiKeyId, ScopeId},
@@ -68,6 +71,8 @@ pub enum Action {
     Discard(u32),
     /// Cancels a job that [is stuck](Job::is_stuck). Needs feature level 9.
     GiveUp,
+    /// As [`Action::Begin`], for the two kinds that concern [absent keys](crate::restore::missing). Needs feature level 10.
+    BeginMissing(Order, Box<Request>),
 }
 
 /// A step of one attempt.
@@ -87,6 +92,8 @@ pub enum Work {
     Fail(String),
     /// Before the first page: gives the past revisions above this one, which a fork may have issued. Needs feature level 9.
     SkipRevisions(u64),
+    /// Applies the step of [`Kind::Missing`] with this number, and notes the percentage that is done. The last one ends the job.
+    Merge(u64, Box<Merge>, u8),
 }
 
 /// What an admin has asked for.
@@ -113,6 +120,22 @@ pub enum Kind {
     Copy,
     /// It replaces the present.
     InPlace,
+    /// Its keys that are absent now [come back](crate::restore::missing).
+    Missing,
+    /// Those keys are only counted.
+    MissingDryRun,
+}
+
+impl Kind {
+    /// Whether it changes nothing.
+    pub fn is_dry_run(self) -> bool {
+        matches!(self, Self::DryRun | Self::MissingDryRun)
+    }
+
+    /// Whether it concerns only absent keys.
+    pub fn is_of_missing(self) -> bool {
+        matches!(self, Self::Missing | Self::MissingDryRun)
+    }
 }
 
 /// A scope's newest job.
@@ -130,7 +153,7 @@ pub struct Job {
     pub percent: u8,
     /// The past, once it is read.
     pub past: Option<Past>,
-    /// The result of a dry run.
+    /// The result of a dry run, or of [`Kind::Missing`].
     pub difference: Option<Difference>,
     /// The index of [`Action::Switch`].
     pub switched_at: Option<u64>,

@@ -7,6 +7,7 @@
 //! | --- | --- | --- |
 //! | a backup | nothing | |
 //! | a move | the label, if the target has given it away, or still has a label for this tenant | Labels are unique in a cluster. |
+//! | a move, and a restore as a new tenant | the limit `auto_quotas` | The tenant would take what other tenants are using. It keeps its present quotas. |
 //! | a move that involves an earlier release | see [`Tenant::for_target`] | That release cannot decode more. |
 //! | a restore in place | all: the present record stays | A revoked secret must stay revoked. |
 //! | a restore as a new tenant | all but the limits: see [`Tenant::for_copy`] | |
@@ -77,6 +78,7 @@ impl Tenant {
     /// reports the rest.
     #[must_use]
     pub fn for_target(mut self, level: u32) -> Self {
+        self.limits = self.limits.with(Limit::AutoQuotas, None);
         if !Feature::Records.is_in(level) {
             (self.label, self.spent, self.limits) = (None, Vec::new(), carried(self.limits, level));
             self.aliases.iter_mut().for_each(|alias| alias.is_declared = false);
@@ -109,5 +111,6 @@ impl Tenant {
 
 /// The limits that a move or a restore carries to a cluster of this feature level.
 pub fn carried(limits: Limits, level: u32) -> Limits {
+    let limits = limits.with(Limit::AutoQuotas, None);
     if Feature::Records.is_in(level) { limits } else { limits.with(Limit::Connections, None) }
 }

@@ -136,7 +136,11 @@ async fn read_server<S: Keyspace>(
     let mut importer = Importer::new(&routes[0].store, options, out);
     let read = async {
         let mut source = Source::open(origin, routes, &mut importer).await?;
-        if source.importer.options.follow { follow::run(source, until_quiet).await } else { source.copy_all().await }
+        if !source.importer.options.follow {
+            return source.copy_all().await;
+        }
+        source.importer.warn_of_root().await?;
+        follow::run(source, until_quiet).await
     };
     let read = read.await;
     importer.finish(read).await

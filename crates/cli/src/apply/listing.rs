@@ -6,7 +6,7 @@ use insidb_client::{
     Admin,
     access::{KeyRights, Rights},
     account::{Entity, MaxLimits},
-    limits::Limit,
+    limits::{AutoQuotas, Limit},
     moves::MoveState,
 };
 
@@ -73,12 +73,20 @@ fn new_key(name: &str, taken: &mut HashSet<String>) -> String {
 
 fn entry(key: &str, entity: &Entity, rights: &KeyRights) -> Vec<String> {
     // The quotas and the rate are always written, so that the file does not depend on a node's defaults.
-    let mut plain = Settings::new(key, &MaxLimits::default()).fields();
-    let always = [Limit::BytesOnDisk, Limit::BytesInMemory, Limit::RatePerSecond].map(|limit| limit.spec().option);
-    plain.iter_mut().filter(|(name, _)| always.contains(name)).for_each(|(_, it)| it.clear());
+    // One that follows the nodes is never written, since that would end it.
+    let (mut plain, mut fields) =
+        (Settings::new(key, &MaxLimits::default()).fields(), Settings::of(entity, &rights.rights).fields());
+    let auto = entity.usage.max_limits.get(Limit::AutoQuotas).unwrap_or(0);
+    for (limit, bit) in AutoQuotas::BITS.into_iter().chain([(Limit::RatePerSecond, 0)]) {
+        let at = plain.iter().position(|(name, _)| *name == limit.spec().option).expect("each limit is a field");
+        plain[at].1.clear();
+        if auto & bit != 0 {
+            fields[at].1.clear();
+        }
+    }
     let mut lines =
         vec![String::new(), format!("[tenants.{}]", toml_key(key)), format!("uuid = {}", quoted(&entity.key_uuid))];
-    lines.extend(settings::lines(plain, Settings::of(entity, &rights.rights).fields()));
+    lines.extend(settings::lines(plain, fields));
     for alias in &rights.aliases {
         let Some(name) = &alias.name else {
             lines.push(format!("# The alias {} has no name, and stays as it is.", alias.alias_uuid));

@@ -229,8 +229,8 @@ impl<'a> Planner<'a> {
             return Ok(());
         }
         let (id, label, rights) = (&entity.key_uuid, self.file.label(entry), &self.survey.rights[&entity.key_uuid]);
-        let (present, wanted) =
-            (Settings::of(entity, &rights.rights), entry.settings.completed(&self.labels.default_limits));
+        let present = Settings::of(entity, &rights.rights);
+        let wanted = entry.settings.completed(&self.labels.default_limits).with_auto_quotas_of(&present);
         let (mut details, mut changes) = (changed(present.fields(), wanted.fields()), Vec::new());
         let former = entity.label.as_ref().or(entity.carried_label.as_ref());
         let action = match former {

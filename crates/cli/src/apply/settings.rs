@@ -3,7 +3,7 @@
 use insidb_client::{
     access::Rights,
     account::{Entity, LimitsPatch, MaxLimits},
-    limits::{Limit, SWITCH, Spec, Unit},
+    limits::{AutoQuotas, Limit, SWITCH, Spec, Unit},
 };
 use state::bounds::{KEY_NAME_BYTES_MAX, RIGHTS_PREFIX_BYTES_MAX, RIGHTS_PREFIXES_MAX};
 use text::rfc3339;
@@ -48,9 +48,22 @@ impl Settings {
     pub(super) fn completed(&self, defaults: &MaxLimits) -> Self {
         let (given, plain) = (self.limits, all_limits(defaults));
         let mut limits = limit_text::patch(|limit| given.get(limit).or(plain.get(limit)));
-        let left = defaults.layout().1.iter().filter(|number| Some(i64::from(*number)) < limits.databases);
+        let count = limits.databases;
+        let left = defaults.layout().1.iter().filter(|number| Some(i64::from(*number)) < count);
+        let auto =
+            given.get(Limit::AutoQuotas).map(|auto| AutoQuotas::without(auto, |quota| given.get(quota).is_some()));
+        limits.set(Limit::AutoQuotas, auto.or(Some(0)));
         limits.cache_databases = given.cache_databases.or_else(|| Vec::from_iter(left).try_into().ok());
         Self { limits, ..self.clone() }
+    }
+
+    /// The same settings, with the numbers of `other` for the quotas that follow the nodes.
+    pub(super) fn with_auto_quotas_of(mut self, other: &Self) -> Self {
+        let auto = self.number(Limit::AutoQuotas);
+        for (quota, _) in AutoQuotas::BITS.into_iter().filter(|(_, bit)| auto & bit != 0) {
+            self.limits.set(quota, other.limits.get(quota));
+        }
+        self
     }
 
     /// The limits to send to a tenant that has those of `present`. The databases are named only if they change, because that closes
@@ -58,7 +71,11 @@ impl Settings {
     pub(super) fn patch_for(&self, present: &Self) -> LimitsPatch {
         // An earlier release may not know a limit that neither has.
         let is_unset = |limit: Limit| [self, present].iter().all(|it| !limit.is_set_by(it.number(limit)));
-        let mut patch = limit_text::patch(|limit| self.limits.get(limit).filter(|_| !is_unset(limit)));
+        let is_auto = |limit| {
+            AutoQuotas::BITS.into_iter().any(|(quota, bit)| quota == limit && self.number(Limit::AutoQuotas) & bit != 0)
+        };
+        let mut patch =
+            limit_text::patch(|limit| self.limits.get(limit).filter(|_| !is_unset(limit) && !is_auto(limit)));
         if (patch.databases, patch.cache_databases) == (present.limits.databases, present.limits.cache_databases) {
             (patch.databases, patch.cache_databases) = (None, None);
         }

@@ -128,6 +128,9 @@ pub(super) async fn run(command: Command, source: Admin, session: &mut Session) 
         out.warn("the target was restored from a backup. If the original still runs, both serve the API key")?;
     }
     let carries_record = here.feature_level.min(there.feature_level) >= Some(Feature::Records.level());
+    if here.has_password == Some(true) && there.feature_level < Some(Feature::Passwords.level()) && !command.abort {
+        out.warn("the tenant's password works at the target only once that is upgraded. Until then its application needs an alias")?;
+    }
     let mut mover = Mover { source, target, urls, carries_record, frozen_at: None };
     if !command.abort && !carries_record {
         mover.warn_of_earlier_release(out).await?;

@@ -5,7 +5,9 @@ use std::time::Duration;
 use clap::Args;
 use insidb_client::{
     Admin, ApiKey, Error,
-    history::{BeginRestore, Difference, Restore, RestoreKind, RestoreStage, RestoredPast, WhichHistory},
+    history::{
+        BeginRestore, Difference, DifferingKeys, Restore, RestoreKind, RestoreStage, RestoredPast, WhichHistory,
+    },
 };
 use tokio::time::{Instant, sleep};
 
@@ -34,6 +36,15 @@ pub(crate) struct Command {
     /// Put the past into a new tenant with this name and a secret of its own, and leave this one as it is
     #[arg(long = "as", value_name = "NAME", allow_hyphen_values = true)]
     new_name: Option<String>,
+    /// Bring back only the keys that are absent now, also those that were deleted on purpose. Other keys and the Cache stay as they are. --database chooses one database
+    #[arg(long, conflicts_with_all = ["new_name", "cancel", "wait"])]
+    only_missing: bool,
+    /// With --only-missing: only the keys that begin with this text
+    #[arg(long, value_name = "TEXT", requires = "only_missing", allow_hyphen_values = true)]
+    prefix: Option<String>,
+    /// With --only-missing: begin anew although the same restore has run, and bring back the keys that were deleted again since
+    #[arg(long, requires = "only_missing")]
+    again: bool,
     /// Only show how many keys would come back, change and go, and the first of each
     #[arg(long, conflicts_with = "new_name")]
     dry_run: bool,
@@ -49,9 +60,17 @@ pub(crate) struct Command {
     once: Once,
 }
 
+impl Command {
+    pub(crate) fn is_of_missing(&self) -> bool {
+        self.only_missing
+    }
+}
+
 pub(super) async fn run(command: Command, admin: Admin, session: &mut Session) -> Result<Exit, Failure> {
     let mut request = BeginRestore::default();
     request.key_uuid = id_or_name(command.which, &admin, session).await?;
+    (request.only_missing, request.again) = (command.only_missing.then_some(true), command.again.then_some(true));
+    (request.database, request.prefix) = (session.settings.database, command.prefix);
     let out = &mut session.out;
     let Some(at) = command.at else {
         let mut restores = restores_of(&admin, request.key_uuid).await?.into_iter();
@@ -60,7 +79,13 @@ pub(super) async fn run(command: Command, admin: Admin, session: &mut Session) -
             false => finish(&admin, restores.next().ok_or_else(|| none("has had no restore"))?, out).await,
         };
     };
-    let question = format!("Replace all data of {} by its state at {at}, and empty its Cache?", request.key_uuid);
+    let question = match command.only_missing {
+        true => format!(
+            "Bring back the absent keys of {} as of {at}, also those that were deleted on purpose?",
+            request.key_uuid
+        ),
+        false => format!("Replace all data of {} by its state at {at}, and empty its Cache?", request.key_uuid),
+    };
     if command.new_name.is_none() && !command.dry_run && !command.confirmation.ask(&question, out)? {
         return Ok(Exit::Negative);
     }
@@ -101,7 +126,18 @@ async fn cancel(admin: &Admin, restores: Vec<Restore>, out: &mut Output) -> Resu
     }
     for restore in restores {
         let cancelled = admin.cancel_restore(restore.id).await?;
-        out.json_or_line(&cancelled, &format!("restore {} is cancelled, and has changed nothing", restore.id))?;
+        out.json_or_line(
+            &cancelled,
+            &format!(
+                "restore {} is cancelled, and {}",
+                restore.id,
+                if cancelled.kind == RestoreKind::OnlyMissing {
+                    left(&cancelled)
+                } else {
+                    "has changed nothing".to_owned()
+                }
+            ),
+        )?;
     }
     Ok(Exit::Done)
 }
@@ -109,10 +145,7 @@ async fn cancel(admin: &Admin, restores: Vec<Restore>, out: &mut Output) -> Resu
 async fn finish(admin: &Admin, begun: Restore, out: &mut Output) -> Result<Exit, Failure> {
     let mut restore = wait(admin, begun.clone(), out.json).await?;
     restore.new_key = begun.new_key.filter(|_| restore.stage == RestoreStage::Done);
-    let unchanged = match restore.kind {
-        RestoreKind::Copy => "nothing was changed, and the new tenant is deleted",
-        _ => "nothing was changed",
-    };
+    let unchanged = left(&restore);
     match (&restore.past, restore.stage) {
         (Some(_), RestoreStage::Done) if out.json => out.json(&restore)?,
         (Some(past), RestoreStage::Done) => print(&restore, past, out)?,
@@ -125,6 +158,18 @@ async fn finish(admin: &Admin, begun: Restore, out: &mut Output) -> Result<Exit,
         }
     }
     Ok(Exit::Done)
+}
+
+/// What is left of a restore that has ended early.
+fn left(restore: &Restore) -> String {
+    match (restore.kind, restore.difference.as_ref().map(|it| it.returning.count)) {
+        (RestoreKind::Copy, _) => "nothing was changed, and the new tenant is deleted".to_owned(),
+        (RestoreKind::OnlyMissing, Some(count @ 1..)) => {
+            let at = restore.past.as_ref().map(|past| format!(" with --at {}", past.at.position)).unwrap_or_default();
+            format!("{} came back. The same restore{at} goes on from there", keys(count))
+        }
+        _ => "nothing was changed".to_owned(),
+    }
 }
 
 async fn wait(admin: &Admin, mut restore: Restore, is_quiet: bool) -> Result<Restore, Failure> {
@@ -140,7 +185,7 @@ async fn wait(admin: &Admin, mut restore: Restore, is_quiet: bool) -> Result<Res
         let doing = match (restore.stage, restore.kind) {
             (RestoreStage::Waiting, _) => "waiting for earlier restores",
             (RestoreStage::Reading, _) => "reading the archive",
-            (RestoreStage::Copying, RestoreKind::DryRun) => "comparing",
+            (RestoreStage::Copying, RestoreKind::DryRun | RestoreKind::OnlyMissingDryRun) => "comparing",
             (RestoreStage::Copying, _) => "copying",
             (RestoreStage::Switched, _) => "switched; archiving the state before",
             _ => "switching",
@@ -171,6 +216,10 @@ fn print(restore: &Restore, past: &RestoredPast, out: &mut Output) -> std::io::R
     let state = format!("{}, {}", keys(past.keys), size::round(past.bytes));
     let moment = format!("{} UTC (position {})", show(&past.at.time), past.at.position);
     match (&restore.difference, &restore.new_key_uuid) {
+        (Some(difference), _) if restore.kind != RestoreKind::DryRun => {
+            out.line(&format!("as of {moment}"))?;
+            return print_missing(restore, difference, out);
+        }
         (Some(difference), _) => {
             out.line(&format!("as of {moment}: {state}"))?;
             print_difference(difference, out)?;
@@ -185,16 +234,42 @@ fn print(restore: &Restore, past: &RestoredPast, out: &mut Output) -> std::io::R
     restore.undo_position.map_or(Ok(()), undo)
 }
 
+fn print_missing(restore: &Restore, difference: &Difference, out: &mut Output) -> std::io::Result<()> {
+    let is_dry = restore.kind == RestoreKind::OnlyMissingDryRun;
+    let mut predicate = if is_dry { "would come back" } else { "came back" };
+    if restore.is_resumed == Some(true) {
+        out.warn(
+            "this restore has run before, and brings no key back twice, even after another flush. --again begins anew",
+        )?;
+        predicate = if is_dry { predicate } else { "came back, now or in an earlier run" };
+    }
+    print_keys(&difference.returning, predicate, out)?;
+    let differing = &difference.changing;
+    print_keys(
+        differing,
+        if differing.count == 1 { "exists, differs, and stays" } else { "exist, differ, and stay" },
+        out,
+    )?;
+    if differing.count > differing.first.len() as u64 {
+        out.remark("to see the others, narrow a dry run with --database or --prefix, and add --again")?;
+    }
+    out.remark("keys that were deleted on purpose since that moment return too. The Cache stays as it is")
+}
+
+fn print_keys(differing: &DifferingKeys, predicate: &str, out: &mut Output) -> std::io::Result<()> {
+    out.line(&format!("{} {predicate}", keys(differing.count)))?;
+    differing.first.iter().try_for_each(|key| {
+        let database = if key.database == 0 { String::new() } else { format!("  (database {})", key.database) };
+        out.line(&format!("  {}{database}", key.key))
+    })
+}
+
 fn print_difference(
     Difference { returning, changing, going, obstacle, .. }: &Difference,
     out: &mut Output,
 ) -> std::io::Result<()> {
     for (differing, verb) in [(returning, "come back"), (changing, "change"), (going, "go")] {
-        out.line(&format!("{} would {verb}", keys(differing.count)))?;
-        for key in &differing.first {
-            let database = if key.database == 0 { String::new() } else { format!("  (database {})", key.database) };
-            out.line(&format!("  {}{database}", key.key))?;
-        }
+        print_keys(differing, &format!("would {verb}"), out)?;
     }
     obstacle.as_ref().map_or(Ok(()), |obstacle| out.warn(&format!("a restore in place would be refused: {obstacle}")))
 }

@@ -16,13 +16,12 @@ fn entity(name: &str, limits: &str) -> String {
 #[test]
 fn keys_are_made_and_shown_once() {
     let created = format!(r#"{{"key_name":"n","key":"insi_new","key_uuid":"{UUID}"}}"#);
-    let server = Server::start([Reply::json(200, &created), Reply::json(200, &created)]);
-    let insic = Insic::of(&server);
-    insic
+    let [server, other] = [(); 2].map(|()| Server::start([Reply::json(200, &created)]));
+    Insic::of(&server)
         .run(&["keys", "create", "n", "--expires-at", "2030-01-01T00:00:00Z"])
         .is(0, &format!("name  n\nuuid  {UUID}\nkey   insi_new\n"))
         .says("shown this once");
-    insic.run(&["--json", "keys", "create", "n"]).is(0, &format!("{created}\n"));
+    Insic::of(&other).run(&["--json", "keys", "create", "n"]).is(0, &format!("{created}\n"));
     assert_eq!(server.requests()[0].body, r#"{"key_name":"n","expires_at":"2030-01-01T00:00:00Z"}"#);
 }
 

@@ -181,20 +181,19 @@ fn what_begins_with_a_dash_is_text_unless_it_is_an_option() {
             r#"{"key_uuid":"-name","limits":{"rate_per_second_data_limit":5}}"#,
         ),
     ];
-    let server = Server::start(commands.iter().map(|(command, ..)| match command[0] {
-        "ls" => Reply::json(200, "[]"),
-        "keys" => Reply::json(200, r#"{"key_name":"-name","key":"insi_new","key_uuid":"u"}"#),
-        _ => data("1"),
-    }));
-    let insic = Insic::of(&server);
-    for (command, ..) in commands {
-        let run = insic.run(command);
+    for (command, line, body) in commands {
+        let server = Server::start([match command[0] {
+            "ls" => Reply::json(200, "[]"),
+            "keys" => Reply::json(200, r#"{"key_name":"-name","key":"insi_new","key_uuid":"u"}"#),
+            _ => data("1"),
+        }]);
+        let run = Insic::of(&server).run(command);
         assert_eq!(run.exit, 0, "{command:?}: {run:?}");
-    }
-    for (request, (command, line, body)) in server.requests().iter().zip(commands) {
-        let line = line.replacen(" /", " /db/api/v1/", 1);
+        let (request, line) = (&server.requests()[0], line.replacen(" /", " /db/api/v1/", 1));
         assert_eq!((request.line(), request.body.as_str()), (line, *body), "{command:?}");
     }
+    let server = Server::start([]);
+    let insic = Insic::of(&server);
     for refused in [&["set", "k", "v", "--ttl=5"][..], &["get", "--json"], &["bump", "k", "-x"], &["ls", "--limit"]] {
         assert_eq!(insic.run(refused).exit, 2, "{refused:?}");
     }

@@ -65,6 +65,12 @@ pub(super) fn problems(
     problems
 }
 
+/// Reports a history that has no window because the answering node's backup has failed.
+pub(super) fn no_undo(history: Option<&HistoryStatus>, failure: Option<&str>) -> Option<Attention> {
+    let (_, failure) = history.filter(|history| history.windows.is_empty()).zip(failure)?;
+    Some(Finding::NoUndo.saying(format!("There is no undo, because the history has no backup: {failure}.")))
+}
+
 /// Reports the files that the answering node has found to be lost.
 pub(super) fn losses(node: NodeId, timeline: Option<&Timeline>) -> Option<Attention> {
     let (is_error, consequence) = match timeline.filter(|timeline| timeline.has_losses)?.windows.last() {

@@ -15,6 +15,7 @@ use state::{
     bounds::VALUE_BYTES_MAX_LIMIT,
     ids::Store,
     kv::{Page, PageStart},
+    limits::{AutoQuotas, Limit},
     query::Reader,
     settings::Capacity,
 };
@@ -73,7 +74,10 @@ fn pass(service: &Service, recent: &Report) -> Result<Survey, Fault> {
         let (quotas, on_disk) = (limits.quotas(), values.usage(*scope)?.bytes);
         let cached = cache.as_ref().map(|cache| cache.usage(*scope)).transpose()?.map_or(0, |usage| usage.bytes);
         let kept = if limits.evicts() { 0 } else { cached };
-        survey.unused_bytes = survey.unused_bytes.saturating_add(quotas.bytes_on_disk.saturating_sub(on_disk));
+        // A quota that follows the disk shrinks with it.
+        let follows_disk = limits[Limit::AutoQuotas] & AutoQuotas::Disk as u64 != 0;
+        let unused_bytes = if follows_disk { 0 } else { quotas.bytes_on_disk.saturating_sub(on_disk) };
+        survey.unused_bytes = survey.unused_bytes.saturating_add(unused_bytes);
         survey.cache_bytes = survey.cache_bytes.saturating_add(if kept > 0 { quotas.bytes_in_memory } else { 0 });
         for (store, used, quota) in
             [("Value Store", on_disk, quotas.bytes_on_disk), ("Cache", kept, quotas.bytes_in_memory)]

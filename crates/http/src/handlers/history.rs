@@ -17,7 +17,8 @@ use uuid::Uuid;
 use crate::{App, KnownCall, error::Error, response::json::json};
 
 const DAY_MS: u64 = 24 * HOUR_MS;
-const OFF: &str = "This node keeps no history. Set `history` in the table [backup] of every node, or start `insid dev` with --history 1d";
+const OFF: &str = "This node keeps no history. Set `history` in the table [backup] of every node, or start `insid dev` with --history 1d. \
+    With a password, set INSIDB_HISTORY=1d";
 const ROOT: &str = "The root key is no tenant: its data comes back only with the whole cluster, by `insid restore`";
 const UNCHECKED: &str = "the destination, which this node has not checked yet; ask again in a moment";
 const NOT_BEGUN: &str =

@@ -11,7 +11,7 @@ use state::{
     command::{Admin, KeyRef},
     databases::Layout,
     feature::Feature,
-    limits::{Limit, Limits},
+    limits::{AutoQuotas, Limit, Limits},
     outcome::Rejection,
 };
 
@@ -30,7 +30,9 @@ pub(super) fn parse(given: &LimitsPatch) -> Result<Limits, Error> {
         let end = if range == UNBOUNDED { "or more".to_owned() } else { format!("to {}", range.end()) };
         Err(Error::invalid(format!("Field `limits.{field}` must be {} {end}", range.start())))
     };
-    Ok(Limit::ALL.iter().try_fold(Limits::default(), add)?.with_layout(None))
+    let limits = Limit::ALL.iter().try_fold(Limits::default(), add)?.with_layout(None);
+    let auto = limits.get(Limit::AutoQuotas).map(|auto| AutoQuotas::without(auto, |quota| limits.get(quota).is_some()));
+    Ok(limits.with(Limit::AutoQuotas, auto))
 }
 
 pub(super) fn names_databases(given: &LimitsPatch) -> bool {
@@ -100,9 +102,9 @@ pub(crate) fn max_limits(limits: &Limits) -> MaxLimits {
 }
 
 impl crate::App {
-    /// The limits of a new tenant that is made `--for redis`.
-    pub fn limits_for_redis(&self) -> Limits {
-        let given = LimitsPatch::for_redis();
+    /// The limits of a new tenant that is made `--for redis`, and with these others.
+    pub fn limits_for_redis(&self, change: impl FnOnce(LimitsPatch) -> LimitsPatch) -> Limits {
+        let given = change(LimitsPatch::for_redis());
         self.new_api_key_limits
             .changed_by(parse(&given).expect("the preset is valid"))
             .with_layout(layout(&given, Layout::default()).ok())

@@ -116,7 +116,10 @@ async fn perform(
     match service.step_move(step, deadline).await {
         Err(service::Error::Refused { rejection: Rejection::TookOver, .. }) => status.has_taken_over = true,
         Err(service::Error::Refused { rejection: Rejection::IdInUse, .. }) => {
-            return Err(Error::MoveConflict("This cluster has the API key already, or one of its aliases".into()));
+            return Err(Error::MoveConflict(
+                "This cluster has the API key already, or one of its aliases, or another tenant here has its password"
+                    .into(),
+            ));
         }
         done => done?,
     }
@@ -161,7 +164,9 @@ async fn describe(
     let Some(entity) = reader.entity(&KeyRef::Id(key))? else { return Ok(()) };
     (status.key_uuid, status.keys) = (Some(key.to_string()), reader.usage(entity.scope)?.keys);
     if step == MoveStep::Status {
-        status.identity = Some(encode(&Identity::from(fair::apart(|| reader.tenant(&entity))?)));
+        let tenant = fair::apart(|| reader.tenant(&entity))?;
+        status.has_password = tenant.hash.is_of_password().then_some(true);
+        status.identity = Some(encode(&Identity::from(tenant)));
         status.last_takeover = reader.last_takeover(key)?;
     }
     if let Some(Relay { urls, token, .. }) = reader.relay(key)? {

@@ -9,10 +9,15 @@ use service::{
 use state::{
     api_keys::Role,
     command::{Admin, Command, KeyRef},
+    databases::DATABASES_MAX,
+    feature::Feature,
     history::Point,
     outcome::Rejection,
     query::Reader,
-    restore::{Action, Job, Keys, Kind, Order, Stage, Step},
+    restore::{
+        Action, Job, Keys, Kind, Order, Stage, Step,
+        missing::{self, Selection},
+    },
 };
 use storage::View;
 
@@ -25,13 +30,20 @@ use crate::{KnownCall, error::Error, response::json::json};
 
 const NO_BACKUP: &str = "Nothing can be restored yet: the destination has no backup of the history. The cluster's status says if one fails or is lost";
 const SHARED_ID: &str = "An earlier release has given this id to the restores of several tenants, so none was cancelled. Let the restore end, and undo it";
+const PREFIX_BYTES_MAX: usize = 1_024;
 const UNKNOWN: &str = "No restore has this id. Only a tenant's newest restore is kept";
 
 /// `POST /admin/history/restore`.
 pub(crate) async fn begin(mut call: KnownCall<'_>) -> Result<Response, Error> {
     let request: BeginRestore = call.call.json().await?;
     let (app, deadline) = (call.call.app, call.call.deadline());
+    let missing = missing(&request)?;
     let kind = match (&request.r#as, request.dry_run.unwrap_or(false)) {
+        (Some(_), _) if missing.is_some() => return Err(Error::invalid("Give `as` or `only_missing`, not both")),
+        (None, is_dry) if missing.is_some() => {
+            app.service.await_level(Feature::OnlyMissing.level(), deadline).await?;
+            if is_dry { Kind::MissingDryRun } else { Kind::Missing }
+        }
         (Some(_), true) => return Err(Error::invalid("Give `as` or `dry_run`, not both")),
         (Some(name), false) => check_name("as", name).map(|()| Kind::Copy)?,
         (None, true) => Kind::DryRun,
@@ -48,7 +60,7 @@ pub(crate) async fn begin(mut call: KnownCall<'_>) -> Result<Response, Error> {
     if let Some(audit) = &mut call.call.audit {
         audit.note(tenant.id, format!("{kind:?}, at: {:?}", request.at));
     }
-    if tenant.last.is_some() && kind == Kind::InPlace {
+    if tenant.last.is_some() && (kind == Kind::InPlace || kind.is_of_missing()) {
         return Err(Error::RestoreRefused(
             "The tenant is deleted. Restore it as a new one, with `as` (--as NAME)".to_owned(),
         ));
@@ -67,7 +79,8 @@ pub(crate) async fn begin(mut call: KnownCall<'_>) -> Result<Response, Error> {
     }
     call.renew_caller()?;
     let (key, scope) = issued.as_ref().map_or((tenant.id, tenant.scope), |new| (new.id, new.scope));
-    let action = Action::Begin(Order { kind, source: (tenant.id, tenant.scope), key, at, nonce });
+    let order = Order { kind, source: (tenant.id, tenant.scope), key, at, nonce };
+    let action = missing.map_or(Action::Begin(order), |request| Action::BeginMissing(order, request.into()));
     let state = match app.service.step_history(Command::Restore(Step { scope, job: 0, action }.into()), deadline).await
     {
         Ok(state) => state,
@@ -79,9 +92,28 @@ pub(crate) async fn begin(mut call: KnownCall<'_>) -> Result<Response, Error> {
             return Err(refusal(error, "Another restore of this tenant is under way. Wait for it, or cancel it"));
         }
     };
-    let mut restore = describe(&timeline, &state.job(scope)?.ok_or(service::Error::OutcomeUnknown)?, true);
+    let mut restore = describe((&state, &timeline), &state.job(scope)?.ok_or(service::Error::OutcomeUnknown)?, true)?;
     restore.new_key = issued.as_ref().map(|new| new.secret.clone());
     Ok(issued.map_or_else(|| json(&restore), |issued| issued.respond(&restore)))
+}
+
+/// The part of a request that concerns `only_missing`, if it has that.
+fn missing(
+    BeginRestore { only_missing, database, prefix, again, .. }: &BeginRestore,
+) -> Result<Option<missing::Request>, Error> {
+    let selection = Selection { database: *database, prefix: prefix.clone().unwrap_or_default().into_bytes() };
+    let request = missing::Request { selection, again: *again == Some(true) };
+    match only_missing {
+        _ if *database >= Some(DATABASES_MAX) => Err(Error::invalid("Field `database` must be 0 to 15")),
+        _ if request.selection.prefix.len() > PREFIX_BYTES_MAX => {
+            Err(Error::invalid(format!("Field `prefix` may have {PREFIX_BYTES_MAX} bytes")))
+        }
+        Some(true) => Ok(Some(request)),
+        _ if request.again || database.is_some() || prefix.is_some() => {
+            Err(Error::invalid("The fields `database`, `prefix` and `again` need `only_missing`"))
+        }
+        _ => Ok(None),
+    }
 }
 
 fn outside(timeline: &Timeline, nearest: Option<Point>, first: Option<Point>, last: Option<Point>) -> Error {
@@ -112,7 +144,8 @@ pub(crate) async fn list(call: KnownCall<'_>) -> Result<Response, Error> {
     jobs.sort_by_key(|job| std::cmp::Reverse(job.id()));
     if let Some(timeline) = Timeline::of(&state, &Inventory::default(), 0)? {
         let sees_data = call.known.kind != Caller::Operator(Role::Observer);
-        list.restores = jobs.iter().map(|job| describe(&timeline, job, sees_data)).collect();
+        list.restores =
+            jobs.iter().map(|job| describe((&state, &timeline), job, sees_data)).collect::<Result<_, _>>()?;
     }
     Ok(json(&list))
 }
@@ -131,7 +164,7 @@ pub(crate) async fn cancel(mut call: KnownCall<'_>) -> Result<Response, Error> {
         "The restore has ended or is switching, and can no longer be cancelled. A restore in place can be undone";
     let state = service.step_history(step, deadline).await.map_err(|error| refusal(error, too_late))?;
     let timeline = Timeline::of(&state, &Inventory::default(), 0)?.ok_or_else(|| Error::invalid(UNKNOWN))?;
-    Ok(json(&describe(&timeline, &find(&state, id)?, true)))
+    Ok(json(&describe((&state, &timeline), &find(&state, id)?, true)?))
 }
 
 fn find(state: &Reader<impl View>, id: u64) -> Result<Job, Error> {
@@ -140,12 +173,19 @@ fn find(state: &Reader<impl View>, id: u64) -> Result<Job, Error> {
     if jobs.next().is_some() { Err(Error::RestoreRefused(SHARED_ID.to_owned())) } else { Ok(job) }
 }
 
-fn describe(timeline: &Timeline, job: &Job, sees_data: bool) -> body::Restore {
+fn describe(
+    (state, timeline): (&Reader<impl View>, &Timeline),
+    job: &Job,
+    sees_data: bool,
+) -> Result<body::Restore, Error> {
     let mut restore = body::Restore::default();
+    restore.is_resumed = state.missing(job)?.and_then(|missing| missing.is_resumed(job).then_some(true));
     (restore.id, restore.key_uuid, restore.percent) = (job.id(), job.order.source.0.to_string(), job.percent);
     restore.began = describe_point(timeline, job.began).time;
     match job.order.kind {
         Kind::DryRun => restore.kind = RestoreKind::DryRun,
+        Kind::Missing => restore.kind = RestoreKind::OnlyMissing,
+        Kind::MissingDryRun => restore.kind = RestoreKind::OnlyMissingDryRun,
         Kind::Copy => (restore.kind, restore.new_key_uuid) = (RestoreKind::Copy, Some(job.order.key.to_string())),
         Kind::InPlace => {
             (restore.kind, restore.undo_position) = (RestoreKind::InPlace, job.switched_at.map(|at| at - 1))
@@ -174,7 +214,7 @@ fn describe(timeline: &Timeline, job: &Job, sees_data: bool) -> body::Restore {
         described.obstacle = difference.obstacle.clone();
         described
     });
-    restore
+    Ok(restore)
 }
 
 fn describe_keys(keys: &Keys, sees_data: bool) -> body::DifferingKeys {

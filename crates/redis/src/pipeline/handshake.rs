@@ -10,7 +10,10 @@ use executor::{Attempt, Client, Error, Policy};
 use resp::reply::Version;
 use service::{
     Class,
-    admission::callers::{Kind, KnownCaller},
+    admission::{
+        callers::{Kind, KnownCaller},
+        password::Presented,
+    },
     stats::Refusal,
 };
 
@@ -49,7 +52,13 @@ impl Pipeline<'_> {
     pub(super) async fn log_in(&mut self, key: &[u8]) -> Result<Login, Error> {
         self.redis.service.addresses.take(self.session.client, Class::System)?;
         let (key, callers) = (&*String::from_utf8_lossy(key), &self.redis.service.callers);
-        let key = callers.exchange(key, self.session.client).unwrap_or(key);
+        let presented = Box::pin(self.redis.service.exchange(key, self.session.client)).await;
+        let key = match &presented {
+            Presented::Other => key,
+            Presented::Password(key) => key,
+            Presented::Refused => "",
+            Presented::Unverified => return Err(service::Error::Overloaded.into()),
+        };
         let found = match self.authenticate(key).await {
             Ok(caller) => Ok((caller, None)),
             Err(error) => self.moved(key).map(|moved| (moved.caller.clone(), Some(Box::new(moved)))).ok_or(error),

@@ -14,7 +14,7 @@ use crate::{
         run::{effective, missing_secret},
     },
     config::{Config, ConfigError, Environment},
-    password,
+    ineffective, password,
     secret::{self, InstanceSecret},
 };
 
@@ -22,7 +22,7 @@ use crate::{
 pub(crate) fn check_config(arguments: &CheckConfigArgs, environment: &Environment) -> Result<(), Failure> {
     let config = effective(&arguments.file, environment, &[])?;
     check_files(&config, environment)?;
-    let password = password::read(environment, config.peer_address.is_some())?;
+    let password = password::read(environment)?;
     if password.is_none() && config.instance_secret_file.is_none() && environment.get(secret::VARIABLE).is_none() {
         // Only a warning: the service may get the variable from an environment that this shell lacks.
         let missing = missing_secret(&arguments.file);
@@ -32,8 +32,13 @@ pub(crate) fn check_config(arguments: &CheckConfigArgs, environment: &Environmen
         .budget()
         .and_then(|_| checkup::memory(&config))
         .map(|(_, text)| format!("this machine {text} Lower `memory`"));
-    for warning in
-        [config.warnings(), Certificates::read(&config)?.objections(&config), Vec::from_iter(beyond_memory)].concat()
+    for warning in [
+        config.warnings(),
+        ineffective::warnings(&config, environment),
+        Certificates::read(&config)?.objections(&config),
+        Vec::from_iter(beyond_memory),
+    ]
+    .concat()
     {
         drop(writeln!(std::io::stderr(), "insid: warning: {warning}"));
     }

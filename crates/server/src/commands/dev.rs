@@ -18,7 +18,7 @@ use crate::{
     certificates::Certificates,
     cli::DevArgs,
     config::{Config, Environment},
-    password,
+    ineffective, password,
     secret::{self, InstanceSecret},
     server::{self, Start, addresses::ListenAddresses, notify::ServiceManager},
 };
@@ -39,9 +39,12 @@ pub(crate) fn dev(arguments: &DevArgs, environment: &Environment) -> Result<(), 
     config.data_dir.clone_from(&arguments.data_dir);
     config.public_address = arguments.public.unwrap_or(PUBLIC);
     config.private_address = arguments.private.unwrap_or(PRIVATE);
-    let password = password::read(environment, arguments.nodes > 1)?;
-    if password.is_some() {
-        password::add_defaults(&mut config);
+    let password = password::read(environment)?;
+    if password.is_some() && arguments.nodes > 1 {
+        let text = "`insid dev` takes a password for a single node: remove it, and give the application an API key or an alias";
+        return Err(Failure::Usage(format!("{}: {text}", password::VARIABLE)));
+    } else if password.is_some() {
+        password::add_defaults(&mut config, true);
     }
     let resp = arguments.resp.or(config.resp_address);
     let is_free = ![config.public_address, config.private_address].contains(&RESP);
@@ -52,6 +55,9 @@ pub(crate) fn dev(arguments: &DevArgs, environment: &Environment) -> Result<(), 
     if arguments.nodes > 1 {
         return dev_cluster::run(arguments, &config, environment);
     }
+    if password.is_some() {
+        password::history::add(&mut config, environment)?;
+    }
     let dir = &config.data_dir;
     dev_cluster::refuse_cluster(dir)?;
     let certificates = Certificates::read(&config)?;
@@ -59,6 +65,9 @@ pub(crate) fn dev(arguments: &DevArgs, environment: &Environment) -> Result<(), 
     let given = InstanceSecret::of_environment(environment)?;
     prepare_data_dir(dir)?;
 
+    if password.is_some() {
+        password::history::prepare(&config)?;
+    }
     let env = System::new();
     if !DataDir::exists(dir) {
         server::create_data_dir(dir, false, &env)?;
@@ -80,6 +89,7 @@ pub(crate) fn dev(arguments: &DevArgs, environment: &Environment) -> Result<(), 
     };
     let needs_resp = resp.is_some() || config.sentinel_address.is_some();
     server::run(Start {
+        warnings: ineffective::warnings(&config, environment),
         config,
         source: None,
         schedule,

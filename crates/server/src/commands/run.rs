@@ -11,6 +11,7 @@ use crate::{
     cli::RunArgs,
     commands::{Failure, prepare_data_dir},
     config::{Config, ConfigError, Environment, Flags, file},
+    ineffective::{self, IMAGE_VOLUME},
     password,
     secret::{self, InstanceSecret},
     server::{self, Start, attention::needs_attention, notify::ServiceManager},
@@ -25,7 +26,7 @@ pub(crate) fn run(arguments: &RunArgs, environment: &Environment) -> Result<(), 
         ("--log-level", "log_level", arguments.log_level.clone()),
     ];
     let config = effective(&arguments.config, environment, &flags)?;
-    let password = password::read(environment, config.peer_address.is_some())?;
+    let password = password::read(environment)?;
     if password.is_some() {
         prepare_for_password(&config, environment)?;
     }
@@ -47,6 +48,7 @@ pub(crate) fn run(arguments: &RunArgs, environment: &Environment) -> Result<(), 
     let manager = ServiceManager(environment.notify_socket());
     let (path, environment) = (arguments.config.clone(), environment.clone());
     server::run(Start {
+        warnings: ineffective::warnings(&config, &environment),
         config,
         source: Some(Box::new(move || effective(&path, &environment, &flags))),
         schedule,
@@ -63,7 +65,6 @@ pub(crate) fn run(arguments: &RunArgs, environment: &Environment) -> Result<(), 
 
 /// Refuses a container that still has Redis's volume, and makes the instance secret unless one is given.
 fn prepare_for_password(config: &Config, environment: &Environment) -> Result<(), Failure> {
-    const IMAGE_VOLUME: &str = "/var/lib/insidb";
     let (dir, is_new) = (&config.data_dir, !DataDir::exists(&config.data_dir));
     // The image has neither directory, so one that exists is mounted.
     if is_new
@@ -75,7 +76,13 @@ fn prepare_for_password(config: &Config, environment: &Environment) -> Result<()
         )));
     }
     if config.instance_secret_file.is_none() && environment.get(secret::VARIABLE).is_none() {
-        if !is_new && !dir.join(secret::SECRET_FILE).exists() {
+        let has_secret = dir.join(secret::SECRET_FILE).exists();
+        if !has_secret && !config.join.is_empty() {
+            return Err(Failure::Usage(format!(
+                "nodes trust each other by a secret of their own, and not by the password: give each the same {}, from `openssl rand -base64 32`",
+                secret::VARIABLE
+            )));
+        } else if !is_new && !has_secret {
             drop(writeln!(
                 std::io::stderr(),
                 "insid: warning: the root key changes, unless you set the former {}",
@@ -85,7 +92,10 @@ fn prepare_for_password(config: &Config, environment: &Environment) -> Result<()
         prepare_data_dir(dir)?;
         InstanceSecret::read_or_make(dir, &System::new())?;
     }
-    Ok(())
+    if config.join.is_empty() {
+        prepare_data_dir(dir)?;
+    }
+    Ok(password::history::prepare(config)?)
 }
 
 /// Refuses to start with an empty data directory while the node's data is in the working directory. Earlier versions
@@ -126,10 +136,14 @@ pub(crate) fn effective(path: &Path, environment: &Environment, flags: &Flags<'_
     let mut config = file::read(path)?;
     config.apply_environment(environment)?;
     config.apply_flags(flags)?;
+    let is_flagged = flags.iter().any(|(_, name, value)| *name == "public_address" && value.is_some());
     if password::is_given(environment) {
-        password::add_defaults(&mut config);
+        password::add_defaults(&mut config, is_flagged || environment.variable_of("public_address").is_some());
     }
     config.settle(environment, flags)?;
+    if password::is_given(environment) {
+        password::history::add(&mut config, environment)?;
+    }
     config.follow_cluster();
     Ok(config)
 }

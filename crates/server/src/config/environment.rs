@@ -48,7 +48,7 @@ impl Environment {
     }
 
     /// All `INSIDB_…` variables, each as its name, the setting that it would set, and its value.
-    pub(super) fn settings(&self) -> impl Iterator<Item = (&str, String, &str)> {
+    pub(crate) fn settings(&self) -> impl Iterator<Item = (&str, String, &str)> {
         self.0.iter().filter_map(|(variable, value)| {
             let name = variable.strip_prefix(ENVIRONMENT_PREFIX)?.to_lowercase();
             Some((variable.as_str(), name, value.as_str()))
@@ -61,7 +61,7 @@ impl Environment {
     }
 
     /// The variable that has set this setting.
-    pub(super) fn variable_of(&self, setting: &str) -> Option<&str> {
+    pub(crate) fn variable_of(&self, setting: &str) -> Option<&str> {
         if setting == "log_level" && self.log_directives().is_some() {
             return Some(RUST_LOG);
         }

@@ -201,6 +201,10 @@ impl Config {
     /// The limits on the Cache's keys and values, and on their overhead. Its rows may take the sum of both.
     fn cache_limits(&self, budget: u64) -> (u64, u64) {
         let all_bytes = cache_bytes(budget) - self.named_dirty_bytes();
+        // Without a container's limit, the machine has other programs too.
+        let shares_machine = self.memory == Memory::Auto && !platform::has_memory_limit();
+        let is_capped = shares_machine && !self.is_named(CACHE) && !self.is_named(OVERHEAD);
+        let all_bytes = if is_capped { all_bytes.min(budget / 4) } else { all_bytes };
         let held_bytes = self.spare_bytes_of_level_9().map_or(u64::MAX, |spare| LIMIT_BYTES_MIN + spare / 100 * 9);
         let beside = |other: u64| whole_mib((all_bytes - other).min(held_bytes));
         let overhead = self.named(OVERHEAD, self.cache_overhead_bytes_max.0);

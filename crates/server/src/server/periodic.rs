@@ -12,11 +12,18 @@ const OBSERVE_INTERVAL: Duration = Duration::from_millis(250);
 /// A node whose threads run for less than this part of the time is idle.
 const IDLE_DIVISOR: u32 = 100;
 
-/// Proposes the Cache's access counts, tells streams when to end, samples the metrics, and drops the state of idle
+/// Proposes the Cache's access counts, fits quotas, tells streams when to end, samples the metrics, and drops the state of idle
 /// callers and client addresses. Runs until the task is aborted.
 pub(crate) async fn run_periodic_tasks(service: Arc<Service>, processors: usize) {
     let (accesses, quotas, streams) = (service.report_accesses(), service.report_quotas(), service.signal_streams());
-    tokio::join!(accesses, quotas, streams, observe_processors(&service, processors), sample_and_sweep(&service));
+    tokio::join!(
+        accesses,
+        quotas,
+        streams,
+        service.keep_quotas_fitted(),
+        observe_processors(&service, processors),
+        sample_and_sweep(&service)
+    );
 }
 
 /// Tells the tenants' shares how much processor time the node gets. They never count on fewer than two processors.

@@ -5,6 +5,7 @@
 mod databases;
 mod interceptor;
 mod labels;
+mod password;
 mod record;
 mod relay;
 mod upgrade;

@@ -8,6 +8,8 @@ use crate::harness::{https, wait_for};
 fn insid(arguments: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_insid"));
     command.args(arguments).stdin(Stdio::null()).env_remove("RUST_LOG");
+    // The node would warn of the variables that are meant for the tests.
+    std::env::vars().filter(|(name, _)| name.starts_with("INSIDB_")).for_each(|(name, _)| _ = command.env_remove(name));
     command
 }
 

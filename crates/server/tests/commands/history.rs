@@ -6,6 +6,7 @@ mod bank;
 mod destination;
 mod kills;
 mod losses;
+mod missing;
 mod rollback;
 mod secrecy;
 mod tenant;

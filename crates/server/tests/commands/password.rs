@@ -1,4 +1,4 @@
-//! A node with `INSIDB_PASSWORD`. `deploy/checks/container.sh` runs the manual's snippets on the image.
+//! A node with `INSIDB_PASSWORD`. `deploy/checks/life.sh` follows the manual on the image.
 
 use std::{
     fs,
@@ -34,6 +34,12 @@ fn redis(at: &Value, commands: &str) -> String {
     replies.replace("\r\n", " ")
 }
 
+/// A busy machine may leave the slow hash no time, and then the node asks for another try.
+fn is_wrong(at: &Value, password: &str) -> bool {
+    let reply = || Some(redis(at, &format!("AUTH {password}"))).filter(|reply| !reply.contains("try again"));
+    wait_for("a verdict", reply).starts_with("-WRONGPASS")
+}
+
 #[test]
 fn a_password_changes_and_returns_and_the_data_stays() {
     let mut site = site();
@@ -43,10 +49,7 @@ fn a_password_changes_and_returns_and_the_data_stays() {
     for (count, (variable, value, [right, wrong])) in (1..).zip([weak, strong, weak, weak]) {
         let at = restart(&mut site, variable, value);
         assert_eq!(redis(&at, &format!("AUTH default {right};SELECT 15;INCR n")), format!("+OK +OK :{count} +OK "));
-        assert!(
-            redis(&at, &format!("AUTH {wrong}")).starts_with("-WRONGPASS")
-                && redis(&at, "GET n").starts_with("-NOAUTH")
-        );
+        assert!(is_wrong(&at, wrong) && redis(&at, "GET n").starts_with("-NOAUTH"));
         assert_eq!(
             site.run(&format!("insic --url http://{} --key {right} --database 15 get n", at["public"])),
             count.to_string()
@@ -74,7 +77,11 @@ fn a_password_is_neither_stored_nor_shown_and_guesses_are_throttled() {
 
     // The guesses are forgotten every minute.
     wait_for("a refusal over both protocols", || {
-        (0..20).for_each(|guess| drop(redis(&at, &format!("AUTH guess-{guess}"))));
+        // A guess counts while it waits for the slow hash.
+        let guess = |number| {
+            TcpStream::connect(at["resp"].as_str().unwrap())?.write_all(format!("AUTH guess-{number}\r\n").as_bytes())
+        };
+        (0..20).try_for_each(guess).unwrap();
         let http = site.run(&format!("curl -sH 'Authorization: {STRONG}' http://{}/db/api/v1/ping", at["public"]));
         [redis(&at, &format!("AUTH {STRONG}")), http]
             .iter()
@@ -82,6 +89,74 @@ fn a_password_is_neither_stored_nor_shown_and_guesses_are_throttled() {
             .then_some(())
     });
     site.run(&format!("insid root-key --config insid.toml -- insic --url http://{} set k v", at["public"]));
+}
+
+#[test]
+fn an_api_key_in_the_variable_keeps_its_meaning_and_a_history_that_was_off_misses_nothing() {
+    let mut site = site();
+    let insic = |site: &Site, words: &str| site.run(&format!("INSIDB_CONFIG=insid.toml insic {words}"));
+    let await_undo = |site: &Site| {
+        wait_for("an undo", || {
+            site.try_run("INSIDB_CONFIG=insid.toml insic keys history default").1.contains("restorable").then_some(())
+        });
+    };
+    let at = restart(&mut site, "INSIDB_PASSWORD", STRONG);
+    await_undo(&site);
+    let key = insic(&site, "keys create blog | grep -o 'insi_[^ ]*'").lines().next().unwrap().to_owned();
+    let key: &str = key.leak();
+    redis(&at, &format!("AUTH {key};SET owner blog;AUTH {STRONG};SET owner default"));
+    site.kill_all();
+    site.variables = vec![("INSIDB_PASSWORD", key), ("INSIDB_HISTORY", "off")];
+    let at = site.serve(".", "127.0.0.1");
+    wait_for("both tenants", || {
+        let found = redis(&at, &format!("AUTH {key};GET owner;AUTH {STRONG};GET owner"));
+        (found == "+OK $4 blog +OK $7 default +OK ").then_some(())
+    });
+    insic(&site, "keys rotate blog --grace 0s");
+    site.kill_all();
+    assert!(is_wrong(&site.serve(".", "127.0.0.1"), key));
+    wait_for("the files to go", || site.run("find data/history -type f").is_empty().then_some(()));
+    restart(&mut site, "INSIDB_PASSWORD", STRONG);
+    await_undo(&site);
+    assert!(!site.text("..log").contains("missing or damaged"), "{}", site.text("..log"));
+}
+
+#[test]
+fn a_database_goes_into_the_cache_only_while_it_is_empty() {
+    let mut site = site();
+    for (in_cache, commands, replies, is_ignored) in [
+        ("1", "SET durable 1;SELECT 1;SET cached 1", "+OK +OK +OK", false),
+        ("all", "EXISTS durable;SELECT 1;EXISTS cached", ":1 +OK :0", true),
+        ("2", "SELECT 1;SET durable 1;SELECT 2;SET cached 1", "+OK +OK +OK +OK", false),
+        ("2", "SELECT 1;EXISTS durable;SELECT 2;EXISTS cached", "+OK :1 +OK :0", false),
+    ] {
+        site.kill_all();
+        site.variables =
+            vec![("INSIDB_PASSWORD", STRONG), ("INSIDB_CACHE_DATABASES", in_cache), ("INSIDB_HISTORIE", "")];
+        let at = site.serve(".", "127.0.0.1");
+        assert_eq!(redis(&at, &format!("AUTH {STRONG};{commands}")), format!("+OK {replies} +OK "));
+        let log = site.text("..log");
+        assert!(log.contains("differs from its tenant's databases") == is_ignored, "{log}");
+        assert!(log.contains("the nearest is INSIDB_HISTORY") && !log.contains("redis connection"), "{log}");
+    }
+}
+
+#[test]
+fn insic_finds_its_nodes_credentials_and_sends_them_nowhere_else() {
+    let mut site = site();
+    restart(&mut site, "INSIDB_PASSWORD", STRONG);
+    site.variables.push(("INSIDB_CONFIG", "insid.toml"));
+    assert_eq!(site.run("insic set owner tenant; insic get owner"), "tenant");
+    let said = site.run("insic keys create default");
+    assert!(said.contains("has had the nodes to itself") && said.contains("is called default too"), "{said}");
+
+    let other = crate::harness::scripted::Server::start([]);
+    for command in [format!("--url {} get owner", other.url()), format!("--admin-url {} doctor", other.url())] {
+        assert!(site.try_run(&format!("insic {command}")).0 == Some(2) && other.requests().is_empty(), "{command}");
+    }
+    site.variables =
+        vec![("INSIDB_INSTANCE_SECRET", "0123456789abcdef0123456789abcdef0123"), ("INSIDB_CONFIG", "insid.toml")];
+    assert_eq!(site.try_run("insic get owner").0, Some(2), "it has fallen back to the root key");
 }
 
 #[test]
@@ -93,7 +168,10 @@ fn an_unfit_password_is_refused_before_anything_is_written() {
         ("INSIDB_PASSWORD=grün", "ASCII"),
         ("INSIDB_PASSWORD_FILE=absent", "INSIDB_PASSWORD_FILE"),
         ("INSIDB_PASSWORD=a INSIDB_PASSWORD_FILE=b", "remove one"),
-        ("INSIDB_PASSWORD=a INSIDB_PEER_ADDRESS=127.0.0.1:0", "single node"),
+        ("INSIDB_PASSWORD='a\n'", "line end"),
+        ("INSIDB_PASSWORD=a INSIDB_CACHE_DATABASES=16", "0 to 15"),
+        ("INSIDB_PASSWORD=a INSIDB_HISTORY=soon", "as in 7d"),
+        ("INSIDB_PASSWORD=a INSIDB_PEER_ADDRESS=127.0.0.1:0 INSIDB_JOIN=127.0.0.1:1", "INSIDB_INSTANCE_SECRET"),
         ("", "no instance secret"),
     ] {
         let (code, said) = site.try_run(&format!("{variables} insid run --config insid.toml --public 127.0.0.1:0"));

@@ -9,5 +9,6 @@ mod disk_full;
 mod network;
 mod small_disk;
 mod under_traffic;
+mod whole_node;
 
 use insidb_harness as harness;

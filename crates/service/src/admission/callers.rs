@@ -14,7 +14,7 @@
 
 use std::{
     sync::{
-        Arc, OnceLock,
+        Arc,
         atomic::{
             AtomicU64,
             Ordering::{Acquire, Relaxed, Release},
@@ -46,7 +46,10 @@ use storage::disk::DiskEngine;
 use subtle::{Choice, ConstantTimeEq};
 use tokio::time::sleep;
 
-use super::{addresses::Client, password::Password};
+use super::{
+    addresses::Client,
+    password::{DERIVED, Passwords},
+};
 use crate::{
     Error,
     journal::{Excerpt, Journal},
@@ -187,8 +190,10 @@ fn refusal(refused: Refused) -> Error {
 
 /// Authenticates API keys, and caches the callers that this node has seen.
 pub struct Callers {
-    /// It is set before the listeners serve, or never.
-    pub password: OnceLock<Password>,
+    /// What the node knows of passwords.
+    pub passwords: Passwords,
+    /// The lowest bit says whether any tenant has a password. The others have the control version of that reading, plus one.
+    has_password: AtomicU64,
     env: Arc<dyn Env>,
     values: Group<DiskEngine>,
     lease: Arc<HeldLease>,
@@ -215,7 +220,8 @@ impl Callers {
         Self {
             env,
             root_hashes,
-            password: OnceLock::new(),
+            passwords: Passwords::default(),
+            has_password: 0.into(),
             root: Arc::new(root),
             known: HashMap::default(),
             values: node.values().clone(),
@@ -261,19 +267,21 @@ impl Callers {
         Ok(known)
     }
 
-    /// The API key that `presented` stands for, if it is the password.
-    pub fn exchange(&self, presented: &str, client: Client) -> Option<&str> {
-        self.password
-            .get()?
-            .exchange(presented, client, || self.is_root(presented) || self.identify(presented).is_some())
+    /// Whether a client may present a password. Otherwise no wrong API key costs a slow hash.
+    pub fn takes_passwords(&self) -> bool {
+        let (version, noted) = (self.control_version() + 1, self.has_password.load(Relaxed));
+        if noted >> 1 == version {
+            return noted & 1 == 1 || self.passwords.own.get().is_some();
+        }
+        // A state that cannot be read stops the node when it next applies an entry.
+        let has_password = self.values.local().has_password().unwrap_or(true);
+        self.has_password.store(version << 1 | u64::from(has_password), Relaxed);
+        has_password || self.passwords.own.get().is_some()
     }
 
     /// The reason to give for an unknown key, if the client has guessed too often.
     pub fn lockout(&self, client: Client) -> Option<&'static str> {
-        self.password
-            .get()?
-            .is_closed_to(client)
-            .then_some("Too many wrong passwords from this address: wait for a minute")
+        self.passwords.is_closed_to(client).then_some("Too many wrong passwords from this address: wait for a minute")
     }
 
     /// Waits for this node's lease, for as long as the patience of the API key's tenant.
@@ -418,7 +426,7 @@ impl Callers {
     /// Drops state that the next request can rebuild: cache entries of an older control version, and full token buckets
     /// that no entry refers to. Called periodically, so that deleted API keys leak no memory.
     pub fn sweep(&self) {
-        self.password.get().into_iter().for_each(Password::sweep);
+        self.passwords.sweep(|key| self.identify(key).is_some());
         let control_version = self.control_version();
         self.known.pin().retain(|_, known| known.control_version == control_version);
         self.rates.sweep(boottime_ns(&*self.env));
@@ -436,9 +444,13 @@ pub(crate) fn is_equal(one: &ApiKeyHash, other: &ApiKeyHash) -> Choice {
     one_high.ct_eq(&other_high) & one_low.ct_eq(&other_low)
 }
 
-/// Hashes an API key with SHA-256. The cluster stores only this hash.
+/// Hashes an API key with SHA-256. The cluster stores only this hash. That of a password's key is [marked](ApiKeyHash::OF_PASSWORD).
 pub fn hash_api_key(key: &str) -> ApiKeyHash {
-    ApiKeyHash(Sha256::digest(key.as_bytes()).into())
+    let mut hash = ApiKeyHash(Sha256::digest(key.as_bytes()).into());
+    if key.starts_with(DERIVED) {
+        hash.0[..ApiKeyHash::OF_PASSWORD.len()].copy_from_slice(&ApiKeyHash::OF_PASSWORD);
+    }
+    hash
 }
 
 /// Builds the [`Caller`] for an operator. Operators own no data, so its rights cover no key.

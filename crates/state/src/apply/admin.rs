@@ -42,6 +42,7 @@ pub(super) fn apply<T: Transaction>(
             limits.layout().map_or(Ok(()), |layout| check_layout(rows, id, layout, *epoch))?;
             tenant::set_limits(rows, (id, entity.scope), **limits)?;
         }
+        Admin::FitQuotas(id, quotas) => tenant::fit_quotas(rows, *id, quotas)?,
         Admin::FenceDatabases(key, numbers) => fence_databases(rows, key, *numbers)?,
         Admin::SetLabel { key, label, name } => labels::set(rows, key, label, name)?,
         Admin::DeclareAlias(alias) => labels::declare_alias(rows, alias)?,

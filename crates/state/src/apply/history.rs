@@ -8,7 +8,7 @@ use crate::{
     ids::{ApiKeyId, ScopeId, Store},
     layout::{self, EntityRow, activity_key, all, base_key, row},
     outcome::{Done, Fault, Rejection},
-    restore::Job,
+    restore::{Job, missing::Missing},
     rows::{Abort, Rows},
 };
 
@@ -47,6 +47,7 @@ pub(super) fn apply<T: Transaction>(rows: &mut Rows<T>, next: &Applied, step: &S
                     rows.discard(&row_key)?;
                 }
             }
+            forget_runs(rows)?;
             rows.store(&row::SCRUB.key(), &Scrub { began: next.point(), done: Vec::new() })?;
         }
         Step::Seal => {}
@@ -116,6 +117,7 @@ pub(super) fn trim<T: Transaction>(rows: &mut Rows<T>, index: u64) -> Result<boo
     discard_if(rows, row::CREATED.all(), |created: &Point| created.index <= index)?;
     discard_if(rows, row::DELETED.all(), |deleted: &Deleted| deleted.at.index <= index)?;
     discard_if(rows, row::JOB.all(), |job: &Job| job.has_ended() && job.id() < index)?;
+    forget_runs(rows)?;
     let mut old = row::ACTIVITY.all();
     if index < u64::MAX {
         let from_ms = rows.load::<Base>(&base_key(index))?.map_or(0, |base| base.point.time_ms);
@@ -131,6 +133,16 @@ pub(super) fn trim<T: Transaction>(rows: &mut Rows<T>, index: u64) -> Result<boo
         rows.discard(&row::HISTORY.key())?;
     }
     Ok(is_done)
+}
+
+/// Removes what the jobs that are gone have left of their runs.
+fn forget_runs<T: Transaction>(rows: &mut Rows<T>) -> Result<(), Fault> {
+    for (row_key, missing) in all::<Missing>(rows.read(), row::MISSING.all())? {
+        if !rows.contains(&row::JOB.key(missing.scope))? {
+            rows.discard(&row_key)?;
+        }
+    }
+    Ok(())
 }
 
 fn discard_if<T: Transaction, R: layout::Record>(

@@ -47,7 +47,7 @@ pub(super) fn store<T: Transaction>(
         }
         // The writer gives a key the next revision.
         writer.usage.revision = item.revision.saturating_sub(1);
-        writer.receive(rows, item, &mut arrival.collections)?;
+        writer.receive(rows, item, Some(&mut arrival.collections))?;
     }
     let usage = Usage { revision, ..writer.usage };
     opened.account.usage = usage;
@@ -74,20 +74,26 @@ pub(super) fn check_revision(revision: u64) -> Result<(), Rejection> {
 }
 
 impl Writer {
-    /// Stores an item. `ids` counts the ids that large collections and long values have got.
+    /// Stores an item. `ids` counts the ids that large collections and long values have got in a new copy. Among live keys, they get revisions.
     pub(super) fn receive<T: Transaction>(
         &mut self,
         rows: &mut Rows<T>,
         item: &Item,
-        ids: &mut u64,
+        mut ids: Option<&mut u64>,
     ) -> Result<(), Abort> {
+        let next_id = self.next_id();
+        let mut id = |is_new: bool| {
+            ids.as_deref_mut().map_or(next_id, |count| {
+                *count += u64::from(is_new);
+                REVISION_END + *count
+            })
+        };
         let (key, row) = (&item.key, Target::read(rows.read(), self.store, self.scope, &item.key)?);
         let expires_at_ms = item.ttl_ms.map(|ttl_ms| self.now_ms.saturating_add(ttl_ms));
         let (edit, has_rows) = match &item.content {
             Content::Absent => return self.delete(rows, key, row, Removal::Requested),
             Content::Value(value) => {
-                *ids += u64::from(rows.has(Feature::Bodies) && value.as_bytes().len() > INLINE_BYTES_MAX);
-                let id = REVISION_END + *ids;
+                let id = id(rows.has(Feature::Bodies) && value.as_bytes().len() > INLINE_BYTES_MAX);
                 return self.put(rows, key, &row, (value.as_bytes(), || value.clone()), (expires_at_ms, id));
             }
             Content::Inline(edit) => (edit, false),
@@ -96,9 +102,8 @@ impl Writer {
         let continued = continued(&row, edit)?.filter(|_| has_rows);
         if continued.is_none() {
             self.release(rows, row.stored()?)?;
-            *ids += 1;
         }
-        let new_id = REVISION_END + *ids;
+        let new_id = id(continued.is_none());
         let mut head = continued.unwrap_or_else(|| Head::new(edit.kind));
         head.id = head.id.or(has_rows.then_some(new_id));
         let members_before = head.row_members();

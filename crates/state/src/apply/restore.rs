@@ -2,7 +2,7 @@
 
 use storage::Transaction;
 
-use super::{accounts::Opened, admin, receive, spare, tenant};
+use super::{accounts::Opened, admin, missing, receive, spare, tenant};
 use crate::{
     applied::Applied,
     bounds::REQUEST_KEPT_MS,
@@ -11,7 +11,7 @@ use crate::{
     layout::{CachePause, EntityRow, row},
     outcome::{Done, Fault, Rejection},
     query::moves::residence,
-    restore::{Action, Fit, Job, Kind, Order, Stage, Step, Work},
+    restore::{Action, Fit, Job, Kind, Order, Stage, Step, Work, missing::Request},
     rows::{Abort, Rows},
     usage::{Account, REVISION_GAP, Usage},
 };
@@ -28,7 +28,8 @@ pub(super) fn apply<T: Transaction>(
         (Action::EmptyCache, Store::Cache) => empty_cache(rows, *scope, *job, first_revision),
         (Action::OpenCache, Store::Cache) => open_cache(rows, *scope, *job, first_revision),
         (_, Store::Cache) => Err(Rejection::WrongGroup.into()),
-        (Action::Begin(order), Store::Values) => begin(rows, *scope, *order),
+        (Action::Begin(order), Store::Values) => begin(rows, *scope, *order, None),
+        (Action::BeginMissing(order, request), Store::Values) => begin(rows, *scope, *order, Some(request)),
         (action, Store::Values) => advance(rows, *scope, *job, action),
     };
     applied.inspect_err(|_| rows.rollback(savepoint)).map(|()| Done::Accepted)
@@ -39,10 +40,12 @@ pub(super) fn changes_control(step: &Step) -> bool {
     matches!(step.action, Action::Cancel | Action::Work(_, Work::Commit(_) | Work::Fail(_)))
 }
 
-/// Refuses what a decided job could no longer take into account, or what a new tenant cannot do before it has its data.
+/// Refuses what a decided job could no longer take into account, what would disturb keys that are coming back, or what a new tenant cannot do
+/// before it has its data.
 pub(super) fn refuse_while_switching<T: Transaction>(rows: &Rows<T>, scope: ScopeId) -> Result<(), Abort> {
-    let is_switching =
-        rows.load::<Job>(&row::JOB.key(scope))?.is_some_and(|job| job.stage == Stage::Switching || awaits_data(&job));
+    let is_switching = rows.load::<Job>(&row::JOB.key(scope))?.is_some_and(|job| {
+        job.stage == Stage::Switching || awaits_data(&job) || (job.order.kind == Kind::Missing && job.is_open())
+    });
     if is_switching { Err(Rejection::NotServed.into()) } else { Ok(()) }
 }
 
@@ -52,23 +55,32 @@ pub(super) fn awaits_data(job: &Job) -> bool {
 
 /// Ends the job of a tenant that is being deleted, or whose cluster is recovered.
 pub(super) fn abandon<T: Transaction>(rows: &mut Rows<T>, scope: ScopeId) -> Result<(), Fault> {
-    let Some(job) = rows.load::<Job>(&row::JOB.key(scope))?.filter(|job| !job.has_ended()) else { return Ok(()) };
+    let Some(mut job) = rows.load::<Job>(&row::JOB.key(scope))?.filter(|job| !job.has_ended()) else { return Ok(()) };
     spare::give_up(rows, scope)?;
+    if let Err(Abort::Failed(fault)) = missing::pause(rows, &mut job) {
+        return Err(fault);
+    }
     if awaits_data(&job) {
         tenant::set_closed(rows, scope, false)?;
     }
     rows.store(&row::JOB.key(scope), &Job { stage: Stage::Cancelled, ..job })
 }
 
-fn begin<T: Transaction>(rows: &mut Rows<T>, scope: ScopeId, order: Order) -> Result<(), Abort> {
+fn begin<T: Transaction>(
+    rows: &mut Rows<T>,
+    scope: ScopeId,
+    order: Order,
+    request: Option<&Request>,
+) -> Result<(), Abort> {
     match rows.load::<Job>(&row::JOB.key(scope))? {
         Some(job) if job.order.nonce == order.nonce => return Ok(()),
         Some(job) if !job.has_ended() => return Err(Rejection::NotReady.into()),
         Some(_) | None => {}
     }
-    if order.kind != Kind::DryRun {
+    if !order.kind.is_dry_run() {
         check_target(rows, scope, order)?;
     }
+    request.map_or(Ok(()), |request| missing::begin(rows, scope, request))?;
     if order.kind == Kind::Copy {
         // The switch would discard its writes.
         tenant::set_closed(rows, scope, true)?;
@@ -91,6 +103,7 @@ fn advance<T: Transaction>(rows: &mut Rows<T>, scope: ScopeId, id: u64, action: 
     match (action, &job.stage) {
         (Action::Claim(attempt), _) if job.is_open() => {
             spare::give_up(rows, scope)?;
+            missing::pause(rows, &mut job)?;
             (job.attempt, job.stage, job.percent, job.past) = (*attempt, Stage::Reading, 0, None);
         }
         (Action::Work(attempt, work), Stage::Reading | Stage::Copying) if *attempt == job.attempt => {
@@ -114,7 +127,16 @@ fn advance<T: Transaction>(rows: &mut Rows<T>, scope: ScopeId, id: u64, action: 
 fn apply_work<T: Transaction>(rows: &mut Rows<T>, job: &mut Job, work: &Work) -> Result<(), Abort> {
     match (work, job.past, job.order.kind) {
         (Work::Read(percent), None, _) => job.percent = *percent,
-        (Work::Found(past), None, _) => (job.stage, job.percent, job.past) = (Stage::Copying, 0, Some(*past)),
+        (Work::Found(past), None, kind) => {
+            (job.stage, job.percent, job.past) = (Stage::Copying, 0, Some(*past));
+            if kind == Kind::Missing {
+                missing::found(rows, job, *past)?;
+            }
+        }
+        (Work::Merge(number, merge, percent), Some(_), Kind::Missing) => {
+            job.percent = *percent;
+            missing::merge(rows, job, *number, merge)?;
+        }
         (Work::Fill(number, page), Some(past), Kind::Copy | Kind::InPlace) => {
             let bytes = spare::fill(rows, job.scope, *number, page)?.bytes;
             job.percent = (bytes.saturating_mul(100) / past.bytes.max(1)).min(100) as u8;
@@ -131,7 +153,7 @@ fn apply_work<T: Transaction>(rows: &mut Rows<T>, job: &mut Job, work: &Work) ->
             make_fit(rows, job, fit, past.bytes)?;
             job.stage = Stage::Switching;
         }
-        (Work::Compared(difference), Some(_), Kind::DryRun) => {
+        (Work::Compared(difference), Some(_), Kind::DryRun | Kind::MissingDryRun) => {
             (job.stage, job.percent, job.difference) = (Stage::Done, 100, Some(difference.clone()));
         }
         (Work::Fail(reason), ..) => end_early(rows, job, Stage::Failed(reason.clone()))?,
@@ -158,6 +180,7 @@ fn make_fit<T: Transaction>(rows: &mut Rows<T>, job: &Job, fit: &Fit, used_bytes
 fn end_early<T: Transaction>(rows: &mut Rows<T>, job: &mut Job, stage: Stage) -> Result<(), Abort> {
     job.stage = stage;
     spare::give_up(rows, job.scope)?;
+    missing::pause(rows, job)?;
     if job.order.kind == Kind::Copy {
         admin::delete_key(rows, &KeyRef::Id(job.order.key))?;
     }

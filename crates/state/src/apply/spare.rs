@@ -46,7 +46,7 @@ pub(super) fn fill<T: Transaction>(
     // At the time 0, an item's time to live is its deadline.
     let mut writer = Writer::unlimited(Store::Values, spare, 0, opened.account.usage);
     let watching = rows.recorder.pause();
-    let stored = page.0.iter().try_for_each(|item| writer.receive(rows, item, &mut collections));
+    let stored = page.0.iter().try_for_each(|item| writer.receive(rows, item, Some(&mut collections)));
     rows.recorder.resume(watching);
     stored?;
     opened.account.usage = writer.usage;

@@ -13,7 +13,7 @@ use crate::{
         self, AliasName, AliasRow, Credential, EntityRow, Flag, FormerSecret, Label, Labelled, LimitRow, SpentBy,
         labelled_key, row,
     },
-    limits::Limits,
+    limits::{AutoQuotas, Limit, Limits},
     moves::Residence,
     outcome::{Fault, Rejection},
     query::moves::residence,
@@ -66,13 +66,24 @@ pub(super) fn forget<T: Transaction>(rows: &mut Rows<T>, id: ApiKeyId) -> Result
     Ok(row::of_api_key(id).try_for_each(|key| rows.discard(&key))?)
 }
 
-/// Changes the limits that are given.
+/// Changes those of these quotas that follow the nodes.
+pub(super) fn fit_quotas<T: Transaction>(rows: &mut Rows<T>, id: ApiKeyId, quotas: &Limits) -> Result<(), Abort> {
+    let (_, entity) = find_entity(rows, &KeyRef::Id(id))?;
+    let auto = layout::limits::optional(rows.read(), id)?[Limit::AutoQuotas];
+    let following = AutoQuotas::BITS.into_iter().filter(|(_, bit)| auto & bit != 0);
+    let change = following.fold(Limits::default(), |change, (quota, _)| change.with(quota, quotas.get(quota)));
+    Ok(set_limits(rows, (id, entity.scope), change.with(Limit::AutoQuotas, auto))?)
+}
+
+/// Changes the limits that are given. A quota that is given by itself no longer follows the nodes.
 pub(super) fn set_limits<T: Transaction>(
     rows: &mut Rows<T>,
     (id, scope): (ApiKeyId, ScopeId),
     change: Limits,
 ) -> Result<(), Fault> {
     let (mut opened, before) = (account_of(rows, scope)?, layout::limits::optional(rows.read(), id)?);
+    let auto = AutoQuotas::without(before[Limit::AutoQuotas], |quota| change.get(quota).is_some());
+    let before = before.changed_by(Limits::default().with(Limit::AutoQuotas, auto));
     let limits = before.changed_by(opened.account.limits.unwrap_or_default().into()).changed_by(change);
     for (limit, kind) in layout::limits::OWN_ROWS {
         rows.set(&kind.key(id), limits.get(limit).map(LimitRow))?;

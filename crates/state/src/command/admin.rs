@@ -78,6 +78,8 @@ pub enum Admin {
     DeclareAlias(Box<DeclaredAlias>),
     /// Gives the alias with this id the declared name and rights. It keeps its secret.
     RenameAlias(ApiKeyId, Box<DeclaredAlias>),
+    /// Changes those of the given quotas that [follow the nodes](crate::limits::Limit::AutoQuotas). So it never undoes an admin's change.
+    FitQuotas(ApiKeyId, Box<Limits>),
 }
 
 /// A change that issues a secret, with the idempotency key of its request. Needs feature level 6.

@@ -267,6 +267,7 @@ records! {
     CacheStart => "the start of the Cache's generation",
     RegistryState => "the cache registry",
     Job => "a restore",
+    crate::restore::missing::Missing => "a restore of absent keys",
     CachePause => "the pause of a scope's Cache",
     History => "the progress of the archive",
     Base => "the note of an archived backup",

@@ -87,6 +87,7 @@ kinds! {
     0x45 SCRIPT          Scope  Data    "nothing, a number or a digest: the tenant's [scripts](super::scripts)"
     0x46 EXPIRED         Scope  Data    "[`Expired`](crate::usage::Expired)"
     0x47 DECLARATIONS    Single Cluster "[`Declarations`](crate::settings::Declarations)"
+    0x48 MISSING         Scope  Data    "[`Missing`](crate::restore::missing::Missing), as long as the scope has a job"
 }
 
 /// [`CacheStart`](super::CacheStart), under the bare tag of another kind.

@@ -47,6 +47,7 @@ enum Form {
     Tenant(Box<Tenant>, ScopeId),
     Limits(KeyRef, Box<Limits>, u64),
     Alias(KeyRef, Box<Alias>),
+    FitQuotas(ApiKeyId, Box<Limits>),
 }
 
 encoded_as!(Admin, Form);
@@ -67,6 +68,7 @@ impl Admin {
             Form::RenameAlias(..) => Feature::AliasRenames.level(),
             Form::Tenant(tenant, _) => Feature::Records.level().max(tenant.limits.level()),
             Form::Limits(_, limits, _) => Feature::Records.level().max(limits.level()),
+            Form::FitQuotas(..) => Limit::AutoQuotas.spec().level,
             Form::Alias(..) => Feature::Records.level(),
         }
     }
@@ -91,6 +93,7 @@ impl From<&Admin> for Form {
             Admin::SetLabel { key, label, name } => Self::SetLabel { key, label, name },
             Admin::DeclareAlias(alias) => Self::DeclareAlias(alias),
             Admin::RenameAlias(id, alias) => Self::RenameAlias(id, alias),
+            Admin::FitQuotas(id, quotas) => Self::FitQuotas(id, quotas),
         }
     }
 }
@@ -167,6 +170,7 @@ impl From<Form> for Admin {
             Form::SetLabel { key, label, name } => Self::SetLabel { key, label, name },
             Form::DeclareAlias(alias) => Self::DeclareAlias(alias),
             Form::RenameAlias(id, alias) => Self::RenameAlias(id, alias),
+            Form::FitQuotas(id, quotas) => Self::FitQuotas(id, quotas),
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Reading API keys, aliases and operators.
 
-use storage::View;
+use storage::{KeyRange, View};
 
 use super::Reader;
 use crate::{
@@ -9,6 +9,7 @@ use crate::{
     databases::Databases,
     ids::{ApiKeyHash, ApiKeyId, ScopeId},
     layout::{self, AliasRow, Credential, EntityRow, FormerSecret, row},
+    limits::{Limit, Limits},
     moves::Residence,
     outcome::Fault,
     rights::Rights,
@@ -96,6 +97,35 @@ impl<V: View> Reader<V> {
             scopes.extend(entity.map(|entity| entity.scope));
         }
         Ok(scopes)
+    }
+
+    /// Whether any tenant has a password.
+    pub fn has_password(&self) -> Result<bool, Fault> {
+        self.has_password_row(row::CREDENTIAL.prefix())
+    }
+
+    /// Whether any tenant has a password, or has had one.
+    pub fn has_had_password(&self) -> Result<bool, Fault> {
+        Ok(self.has_password()? || self.has_password_row(row::SPENT.prefix())?)
+    }
+
+    fn has_password_row(&self, tag: [u8; 1]) -> Result<bool, Fault> {
+        let range = KeyRange::prefix(&[&tag[..], &ApiKeyHash::OF_PASSWORD].concat());
+        Ok(self.view.keys(range, 0).next().transpose()?.is_some())
+    }
+
+    /// The tenants with a quota that follows the nodes, unless they are moving. Reads a row of each tenant with a recent limit.
+    pub fn with_auto_quotas(&self) -> Result<Vec<Entity>, Fault> {
+        let mut entities = Vec::new();
+        for (key, limits) in layout::all::<Limits>(&self.view, row::LATER_LIMITS.all())? {
+            if limits.get(Limit::AutoQuotas).is_some()
+                && let Some(entity) = self.entity_by_id(ApiKeyId(layout::row_id(&key)?))?
+                && self.residence(entity.scope)?.is_none()
+            {
+                entities.push(entity);
+            }
+        }
+        Ok(entities)
     }
 
     /// The rights that an entity key or an alias was given.

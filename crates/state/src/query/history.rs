@@ -72,6 +72,11 @@ impl<V: View> Reader<V> {
         self.load(&row::JOB.key(scope))
     }
 
+    /// The request of a scope's job, if that concerns absent keys.
+    pub fn missing(&self, job: &Job) -> Result<Option<crate::restore::missing::Missing>, Fault> {
+        if job.order.kind.is_of_missing() { self.load(&row::MISSING.key(job.scope)) } else { Ok(None) }
+    }
+
     /// Whether a job has paused its scope's writes in this generation of the Cache.
     pub fn is_paused_by(&self, job: &Job) -> Result<bool, Fault> {
         Ok(self.load(&row::CACHE_PAUSE.key(job.scope))? == Some(CachePause { job: job.id(), lasts: true }))

@@ -7,7 +7,10 @@ use state::{
     history::Moment,
     moves::Progress,
     outcome::{Done, Outcome},
-    restore::{self, Action, Difference, Fit, Kind, Order, Past, Work},
+    restore::{
+        self, Action, Difference, Fit, Kind, Order, Past, Work,
+        missing::{Request, Selection},
+    },
     snapshot,
 };
 use storage::{Engine, KeyRange, Read};
@@ -111,6 +114,38 @@ impl Case {
         self.pair.source.sweep();
     }
 
+    /// Brings back the absent keys. Each step arrives twice, and a new attempt begins after the step `broken_at`, with `meanwhile` before it.
+    fn merge(&mut self, past: &Side, bytes_max: usize, (broken_at, meanwhile): (u64, &[Step])) {
+        let (scope, reader, job) = (past.entity().scope, past.machine.reader(), self.pair.source.index + 1);
+        let (point, request) =
+            (past.machine.applied().point(), Request { selection: Selection::default(), again: false });
+        let order =
+            Order { kind: Kind::Missing, source: (KEY, scope), key: KEY, at: Moment::Index(point.index), nonce: job };
+        assert_eq!(self.act(job, Action::BeginMissing(order, request.into())), ACCEPTED);
+        for attempt in [0, u64::MAX].map(restore::attempt_number) {
+            let found = Work::Found(Past { point, keys: 0, bytes: 0, expired_keys: 0 });
+            [Action::Claim(attempt), Action::Work(attempt, found)]
+                .into_iter()
+                .for_each(|it| assert_eq!(self.act(job, it), ACCEPTED));
+            let begun = self.pair.source.machine.reader().jobs().unwrap().remove(0);
+            let mut walk = self.pair.source.machine.reader().missing(&begun).unwrap().unwrap().walk(&begun);
+            for number in 0.. {
+                let present = &self.pair.source;
+                let step = walk.step((&reader, &present.machine.reader()), scope, (bytes_max, present.now_ms)).unwrap();
+                let work = Action::Work(attempt, Work::Merge(number, step.clone().into(), 0));
+                assert_eq!(self.act(job, work.clone()), ACCEPTED);
+                if step.is_last() {
+                    return;
+                }
+                assert_eq!(self.act(job, work), ACCEPTED);
+                if number == broken_at && attempt == restore::attempt_number(0) {
+                    break;
+                }
+            }
+            self.run(meanwhile);
+        }
+    }
+
     fn difference(&self, past: &Side) -> Difference {
         let (present, mut comparison) = (&self.pair.source, Comparison::default());
         let readers = (&past.machine.reader(), &present.machine.reader());
@@ -121,6 +156,25 @@ impl Case {
 
 proptest! {
     #![proptest_config(ProptestConfig { cases: 60, failure_persistence: None, ..ProptestConfig::default() })]
+
+    #[test]
+    fn only_absent_keys_return_and_each_is_whole(before in steps(), after in steps(), bytes_max in 1..3_000_usize, broken_at in 0..6_u64) {
+        let mut case = Case::new();
+        case.run(&before);
+        let (backup, index) = (case.backup.clone(), case.pair.source.index);
+        case.run(&after);
+        case.pair.source.sweep();
+        let (past, mut expected) = (case.past(&backup, index, true), contents(&case.pair.source));
+        let (revisions, names) = (case.pair.source.contents(), String::from_iter(expected.iter().map(|(text, _)| &text[..1])));
+        expected.extend(contents(&past).into_iter().filter(|(text, _)| !names.contains(&text[..1])));
+        expected.sort();
+        case.merge(&past, bytes_max, (broken_at, &[]));
+        prop_assert_eq!(contents(&case.pair.source), expected.clone());
+        prop_assert!(revisions.iter().all(|it| case.pair.source.contents().contains(it)));
+        prop_assert_eq!(case.pair.source.machine.reader().usage(past.entity().scope).unwrap().keys, expected.len() as u64);
+        // A replay of the merge gives the same.
+        prop_assert_eq!(contents(&case.past(&backup, case.pair.source.index, true)), expected);
+    }
 
     /// The second round replays the first one's restore.
     #[test]
@@ -187,6 +241,19 @@ fn a_dry_run_names_the_keys_that_would_come_back_change_and_go() {
         [returning, changing, going].map(|keys| keys.first),
         [b"a", b"b", b"d"].map(|name| vec![(0, name.to_vec())])
     );
+}
+
+#[test]
+fn no_key_returns_twice_and_one_that_is_written_meanwhile_stays() {
+    let mut case = Case::new();
+    case.run(&['a', 'b', 'c'].map(|name| Step::Set(name, 1, None)));
+    let past = case.past(&case.backup, case.pair.source.index, true);
+    case.run(&[Step::Flush]);
+    case.merge(&past, 1, (0, &[Step::Delete('a'), Step::Set('c', 2, None)]));
+    let once = contents(&case.pair.source);
+    assert!(once.len() == 2 && once[0] == contents(&past)[1] && once[1] != contents(&past)[2], "{once:?}");
+    case.merge(&past, 1, (9, &[]));
+    assert_eq!(contents(&case.pair.source), once);
 }
 
 #[test]

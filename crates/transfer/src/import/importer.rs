@@ -330,9 +330,20 @@ impl<'a, S: Keyspace> Importer<'a, S> {
         }
         self.tally.overwritten = self.writer.overwritten;
         self.tally.warnings().iter().try_for_each(|warning| self.warn(warning))?;
+        if self.tally.keys > 0 {
+            self.warn_of_root().await?;
+        }
         drop(self.progress);
         self.out.json_or_line(&self.tally, &self.tally.line())?;
         Ok(if self.tally.is_complete() { Exit::Done } else { Exit::Negative })
+    }
+
+    pub(super) async fn warn_of_root(&mut self) -> Result<(), Failure> {
+        // Only the root key has no quota.
+        if self.writer.store.usage().await.is_ok_and(|(_, quota)| quota.is_none()) {
+            self.warn("this import writes the root key's own data, which no tenant sees. For an application, use its API key or password")?;
+        }
+        Ok(())
     }
 
     /// Removes a staged collection, and adds the count to the failure.

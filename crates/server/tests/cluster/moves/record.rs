@@ -41,6 +41,11 @@ pub(super) fn entry(name: &str, secret: u8) -> String {
     format!("[tenants.{name}]\nsecret_sha256 = \"{}\"\n", hash(secret))
 }
 
+/// A tenant has the whole node only where an admin has given it that. `password.rs` tests that limit.
+fn carried() -> impl Iterator<Item = &'static Limit> {
+    Limit::ALL.iter().filter(|limit| **limit != Limit::AutoQuotas)
+}
+
 /// A number in the limit's range that is not its default.
 fn odd(limit: Limit) -> u64 {
     match (limit, *limit.spec().range.end()) {
@@ -67,7 +72,7 @@ fn assert_odd(tenant: &Tenant) {
     assert!(name == "shop" && label.is_some() && expires_at_unix_ms.is_some() && *created_at_unix_ms > 0);
     assert!(*rights != Rights::All && former.is_some_and(|former| former.0 != *hash));
     assert!(spent.len() == 4 && spent.contains(hash) && spent.contains(&hash_api_key(&secret(REVOKED))));
-    for limit in Limit::ALL {
+    for limit in carried() {
         assert!(
             limits[*limit] == odd(*limit) && limits[*limit] != Limits::from(Quotas::default())[*limit],
             "{limit:?}"
@@ -103,7 +108,7 @@ impl Pair {
         self.apply(side, &kept, 0);
         assert_eq!(self.client(side, &secret(FIRST)).post("/alias/set", json!({})).status, 200);
         let mut limits = LimitsPatch::default();
-        Limit::ALL.iter().filter(|it| it.spec().level <= level).for_each(|it| limits.set(*it, Some(odd(*it))));
+        carried().filter(|it| it.spec().level <= level).for_each(|it| limits.set(*it, Some(odd(*it))));
         let set = self.clusters[side].ask_admin("/admin/limits/set", &json!({"key_uuid": "shop", "limits": limits}));
         assert_eq!(set.status, 200, "{}", set.text());
         self.insic_at(side, &["keys", "rights", "shop", "--read", "ä/", "--write", "b \"c\"/"], 0);

@@ -25,6 +25,11 @@ fn a_node_with_a_password_and_a_budget_opens_with_its_data_and_limits() {
         assert_eq!(stored["largest_bytes"], largest.len());
         assert!(largest.bytes().all(|byte| byte == b'v'));
         assert_eq!(redis.ask(&["SET", "later", &largest]), "OK");
-        assert_eq!(server.client("another-password").get("/limits").status, 401);
+        assert_eq!(
+            crate::harness::books::until_served(|| server.client("another-password").get("/limits")).status,
+            401
+        );
+        let history = server.admin("POST", "/admin/history", r#"{"key_uuid":"default"}"#);
+        assert!(history.status == 409 && limits["max_limits"]["auto_quotas"].is_null(), "{}", history.text());
     }
 }

@@ -7,7 +7,10 @@ use crate::{
     kv::{Key, Value},
     member::{Edit, Kind as Collection, position},
     moves::{Content, Item},
-    restore::{Action, Fit, Kind, Order, Page, Past, Step, Work},
+    restore::{
+        Action, Fit, Kind, Order, Page, Past, Step, Work,
+        missing::{Merge, Request},
+    },
 };
 
 /// Each batch runs `present`, which creates the tenant and gives it keys, before and after its steps.
@@ -41,6 +44,23 @@ pub(super) fn batches((key, scope): (ApiKeyId, ScopeId), present: &[Command]) ->
         let actions = [&[Action::Begin(order), Action::Claim(1)], &work[..], last, &[Action::Discard(2)]].concat();
         Vec::from_iter(actions.into_iter().map(|action| step(0, action)))
     };
+    let order = Order { kind: Kind::Missing, source: (key, scope), key, at: Moment::Index(0), nonce: 1 };
+    let (request, past) =
+        (Request { selection: Default::default(), again: false }, Past { point, keys: 2, bytes: 3, expired_keys: 0 });
+    let (part, next) =
+        (Item { key: Key::new("z", 64).expect("it is short"), ..page.0[0].clone() }, Some(b"z".to_vec()));
+    let merges = [
+        Work::Found(past),
+        Work::Merge(
+            0,
+            Merge { items: page.0[1..].into(), part: Some((part.clone(), false)), next, ..Merge::default() }.into(),
+            1,
+        ),
+        Work::Merge(1, Merge { part: Some((part, true)), ..Merge::default() }.into(), 2),
+    ];
+    let missing = [Action::BeginMissing(order, request.into()), Action::Claim(1)]
+        .into_iter()
+        .chain(merges.map(|work| Action::Work(1, work)));
     let purge = Command::Cleanup(Cleanup::Purge { scope, rows_max: 2 });
     let steps = [
         archive.map(|step| Command::History(step.into())).into(),
@@ -51,6 +71,7 @@ pub(super) fn batches((key, scope): (ApiKeyId, ScopeId), present: &[Command]) ->
         ),
         [job(Kind::Copy, &[Action::Cancel]), vec![purge]].concat(),
         [Action::EmptyCache, Action::OpenCache, Action::Discard(2)].map(|action| step(1, action)).into(),
+        missing.map(|action| step(0, action)).collect(),
     ];
     steps.map(|steps| [present, &steps, present].concat()).into()
 }

@@ -1,0 +1,344 @@
+//! Gives the password of the environment to its tenant.
+//!
+//! The environment may be older than the cluster's state: the password may have been revoked, or other nodes may have a newer one. So a
+//! node acts only on a variable that differs from the one that it [remembers](Remembered), and [`decide`] keeps it from undoing a rotation.
+
+use std::{
+    sync::{Arc, atomic::Ordering::Relaxed},
+    time::Duration,
+};
+
+use anyhow::{Context, anyhow, bail};
+use api::{account::LimitsPatch, findings::Finding};
+use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
+use consensus::env::{blocking, random_bytes};
+use http::App;
+use service::{
+    Service,
+    admission::{callers::hash_api_key, password::derive},
+    databases::Unchanged,
+    redaction::TENANT,
+};
+use sha2::{Digest, Sha256};
+use state::{
+    api_keys::Entity,
+    command::{Admin, KeyRef},
+    databases::{Layout, Numbers},
+    feature::Feature,
+    ids::{ApiKeyHash, ApiKeyId, ScopeId},
+    limits::{AutoQuotas, Limit, Limits},
+    tenant::Tenant,
+};
+use tokio::time::{Instant, sleep};
+
+use super::{CACHE_VARIABLE, Given, VARIABLE, remembered::Remembered};
+use crate::config::Config;
+
+const LABEL: &str = "insidb-password/default";
+const WAIT_MAX: Duration = Duration::from_secs(60);
+const RETRY: Duration = Duration::from_millis(500);
+
+/// The password of a running node.
+pub(crate) struct Admission {
+    given: Given,
+    key: String,
+    hash: ApiKeyHash,
+    /// The key that the password stands for. It is `key` unless it is still one of release 0.6, or the password is an API key.
+    key_in_use: parking_lot::Mutex<String>,
+}
+
+/// What a node knows when it decides.
+#[derive(Clone, Copy)]
+struct Facts {
+    /// Whether the variable differs from the one that the node remembers. `None` if it remembers none.
+    has_changed: Option<bool>,
+    /// Whether the password that it remembers is still the tenant's secret.
+    is_remembered_current: bool,
+    /// Whether the variable's password has ever been a secret in this cluster.
+    was_used: bool,
+    has_tenant: bool,
+    is_single: bool,
+    /// Whether any tenant has a password, and whether any has had one, other than in the form of release 0.6.
+    has_password: bool,
+    has_had_password: bool,
+}
+
+#[derive(Debug, PartialEq)]
+enum Decision {
+    Nothing,
+    Create,
+    Replace,
+}
+
+/// What to do with a password that does not work.
+fn decide(facts: Facts) -> Decision {
+    let (acts, action) = match (facts.has_changed, facts.has_tenant) {
+        (Some(false), _) => return Decision::Nothing,
+        // A former password returns only in the place of the one that this node knows. A stale node knows an older one.
+        (Some(true), true) => (!facts.was_used || facts.is_remembered_current, Decision::Replace),
+        (None, true) => (!facts.was_used && facts.is_single && !facts.has_had_password, Decision::Replace),
+        // The cluster's password may belong to a tenant that has lost its label.
+        (None, false) => (!facts.was_used && (facts.is_single || !facts.has_password), Decision::Create),
+        (Some(true), false) => (!facts.was_used, Decision::Create),
+    };
+    if acts { action } else { Decision::Nothing }
+}
+
+impl Admission {
+    /// Hashes the password. Until [`Admission::settle`] has ended, its clients are told to try again.
+    pub(crate) async fn begin(service: &Service, given: Given) -> Arc<Self> {
+        let password = given.password.clone();
+        let key = blocking(&*service.env, move || derive(&password)).await;
+        service.callers.passwords.set_own(&given.password, &key);
+        Arc::new(Self { given, hash: hash_api_key(&key), key_in_use: key.clone().into(), key })
+    }
+
+    /// Acts on the variables. A node with peers tries until it succeeds, because other nodes may do the same, or may still be upgraded.
+    pub(crate) async fn settle(&self, app: &App, config: &Config) -> anyhow::Result<()> {
+        let mut has_warned = false;
+        while let Err(error) = self.try_settle(app, config).await {
+            if config.peer_address.is_none() {
+                return Err(error.context("cannot set the password"));
+            } else if !std::mem::replace(&mut has_warned, true) {
+                tracing::warn!(reason = format!("{error:#}"), "cannot set the password yet; trying again");
+            }
+            sleep(RETRY).await;
+        }
+        app.service.callers.passwords.own.get().iter().for_each(|own| own.is_pending.store(false, Relaxed));
+        self.findings(&app.service).iter().for_each(|(_, text)| tracing::warn!("this node {text}"));
+        Ok(())
+    }
+
+    /// The variables that have no effect now. Each text is the end of a sentence about the node.
+    pub(crate) fn findings(&self, service: &Service) -> Vec<(Finding, String)> {
+        let caller = service.callers.identify(&self.key_in_use.lock());
+        let text = match caller.as_ref().map(|known| &known.caller) {
+            _ if service.callers.passwords.own.get().is_some_and(|own| own.is_pending.load(Relaxed)) => {
+                format!("could not set its {VARIABLE} yet; its log says why.")
+            }
+            Some(caller) if !caller.has_expired(|| service.env.unix_ms()) => {
+                match layout_for(&caller.entity, self.given.in_cache) {
+                    None => return Vec::new(),
+                    Some(_) => format!(
+                        "has an {CACHE_VARIABLE} that differs from its tenant's databases. A database changes its store only while it is empty: \
+                     export it, run FLUSHDB, and then `insic limits set {} --cache-databases N --cache-when-full evict`.",
+                        caller.entity.name
+                    ),
+                }
+            }
+            _ => format!(
+                "has an {VARIABLE} that does not work: it was revoked, or the tenant has another. Give it the present password, or one that was never used."
+            ),
+        };
+        vec![(Finding::VariableIgnored, text)]
+    }
+
+    async fn try_settle(&self, app: &App, config: &Config) -> anyhow::Result<()> {
+        let (service, is_single) = (&app.service, config.peer_address.is_none());
+        if !is_single {
+            service.await_level(Feature::Passwords.level(), deadline()).await.map_err(refused)?;
+        }
+        let remembered = Remembered::read(&config.data_dir)?;
+        let was_used_before = self.convert(service).await?;
+        let state = service.values().read(deadline()).await?;
+        let holder = state.caller(&hash_api_key(&self.key_in_use.lock()))?.map(|caller| caller.entity.id);
+        let mut tenant = None;
+        for id in [remembered.and_then(|it| it.tenant), holder, state.labelled(LABEL)?].into_iter().flatten() {
+            tenant = tenant.or(state.entity(&KeyRef::Id(id))?.map(|entity| entity.id));
+        }
+        if is_single && tenant.is_none() && state.labelled(LABEL)?.is_some() {
+            bail!("its tenant has moved away: remove the variable");
+        }
+        let current = remembered.map(|it| state.caller(&it.hash)).transpose()?.flatten();
+        let facts = Facts {
+            has_changed: remembered.map(|it| it.hash != self.hash),
+            is_remembered_current: current.is_some_and(|it| Some(it.id) == tenant && it.grace_until_unix_ms.is_none()),
+            was_used: was_used_before || state.is_hash_used(&self.hash)?,
+            has_tenant: tenant.is_some(),
+            is_single,
+            has_password: state.has_password()?,
+            has_had_password: state.has_had_password()?,
+        };
+        let has_others = !state.entities(0, 1)?.is_empty();
+        let password = &self.given.password;
+        let is_api_key =
+            holder.is_none() && (service.callers.is_root(password) || state.is_hash_used(&hash_api_key(password))?);
+        drop(state);
+        if is_api_key {
+            tracing::warn!("{VARIABLE} is an API key, or has been one. It keeps that meaning, and no password changes");
+            self.stand_for(service, password.clone());
+        }
+        match (if holder.is_some() || is_api_key { Decision::Nothing } else { decide(facts) }, tenant) {
+            (Decision::Replace, Some(id)) => {
+                // Naming the tenant by its former password makes the check and the change one step.
+                let key = remembered.filter(|_| facts.was_used).map_or(KeyRef::Id(id), |it| KeyRef::Hash(it.hash));
+                self.rotate(service, key).await?;
+                tracing::info!("the tenant has a new password");
+            }
+            (Decision::Create, _) => {
+                if has_others {
+                    tracing::warn!("the password gets a new, empty tenant: the existing data needs its API keys");
+                }
+                tenant = self.create(app, config).await?;
+            }
+            _ => {}
+        }
+        let mut in_cache = remembered.map_or(self.given.in_cache.filter(|_| !is_single), |it| it.in_cache);
+        if in_cache != self.given.in_cache && self.change_databases(service, tenant).await? {
+            in_cache = self.given.in_cache;
+        }
+        let now = Remembered { hash: self.hash, tenant, in_cache };
+        if Some(now) != remembered
+            && let Err(error) = now.write(&config.data_dir)
+        {
+            tracing::warn!(reason = format!("{error:#}"), "cannot note which password the node has");
+        }
+        Ok(())
+    }
+
+    /// Replaces the key of release 0.6, if the password is a tenant's in that form. Returns whether it has ever been.
+    async fn convert(&self, service: &Service) -> anyhow::Result<bool> {
+        let state = service.values().read(deadline()).await?;
+        if state.has_password()? || state.entities(0, 1)?.is_empty() {
+            return Ok(false);
+        }
+        let (password, salt, mut stretched) = (self.given.password.clone(), service.cluster_id, [0; 32]);
+        let params = scrypt::Params::new(15, 8, 3)?;
+        let stretch =
+            move || scrypt::scrypt(password.as_bytes(), salt.as_bytes(), &params, &mut stretched).map(|()| stretched);
+        let (mut stretched, mut was_used) = (blocking(&*service.env, stretch).await?, false);
+        // That release has a series of keys for each password, and takes the next one when a password returns.
+        let (key, caller) = loop {
+            stretched = Sha256::digest(stretched).into();
+            let key = format!("insi_{}", URL_SAFE_NO_PAD.encode(stretched));
+            match state.caller(&hash_api_key(&key))? {
+                Some(caller) => break (key, caller),
+                None if state.is_hash_used(&hash_api_key(&key))? => was_used = true,
+                None => return Ok(was_used),
+            }
+        };
+        drop(state);
+        // The old key stays during its grace period, on a full disk, and after a move.
+        if caller.grace_until_unix_ms.is_some()
+            || self.rotate(service, KeyRef::Hash(hash_api_key(&key))).await.is_err()
+                && service.callers.identify(&self.key).is_none()
+        {
+            self.stand_for(service, key);
+        }
+        Ok(true)
+    }
+
+    fn stand_for(&self, service: &Service, key: String) {
+        service.callers.passwords.set_own(&self.given.password, &key);
+        *self.key_in_use.lock() = key;
+    }
+
+    async fn rotate(&self, service: &Service, key: KeyRef) -> anyhow::Result<()> {
+        let change = Admin::RotateKey { key, hash: self.hash, grace_until_unix_ms: None, deletes_aliases: false };
+        service.administer(change, deadline()).await.map_err(refused)
+    }
+
+    /// Returns the tenant, which another node may have created meanwhile.
+    async fn create(&self, app: &App, config: &Config) -> anyhow::Result<Option<ApiKeyId>> {
+        let (service, usual) = (&app.service, app.new_api_key_limits);
+        let mut limits = app.limits_for_redis(LimitsPatch::with_whole_node);
+        if config.is_named("new_key_rate_per_second") {
+            limits = limits.with(Limit::RatePerSecond, usual[Limit::RatePerSecond]);
+        }
+        let is_held = (1..Limit::AutoQuotas.spec().level).contains(&config.feature_level_max);
+        let is_fixed = |quota: Limit| is_held || config.is_named(&format!("new_key_{}", quota.spec().field));
+        limits = limits.with(Limit::AutoQuotas, AutoQuotas::without(limits[Limit::AutoQuotas], is_fixed));
+        if let Some((layout, numbers)) = limits.layout().zip(self.given.in_cache) {
+            limits = with_cache(limits, Layout::new(layout.count(), numbers).context("the preset has all databases")?);
+        }
+        let id = || uuid::Builder::from_random_bytes(random_bytes(&*service.env)).into_uuid();
+        let new = Tenant {
+            label: Some(LABEL.to_owned()),
+            ..Tenant::new(ApiKeyId(id()), self.hash, TENANT.to_owned(), limits)
+        };
+        service.administer(Admin::CreateKey(new.into(), ScopeId(id())), deadline()).await.map_err(refused)?;
+        // Otherwise the leader does so within a second.
+        drop(service.fit_quotas().await);
+        tracing::info!(key_name = TENANT, "the password has a new tenant");
+        Ok(service.values().read(deadline()).await?.labelled(LABEL)?)
+    }
+
+    /// Returns whether the tenant has the databases of the variable. Without the variable, all are durable.
+    async fn change_databases(&self, service: &Service, tenant: Option<ApiKeyId>) -> anyhow::Result<bool> {
+        let caller = service
+            .callers
+            .identify(&self.key_in_use.lock())
+            .filter(|it| Some(it.caller.id) == tenant && it.caller.absence.is_none());
+        let Some(key) = caller.map(|known| KeyRef::Id(known.caller.id)) else { return Ok(false) };
+        let entity = service.entity(&key, deadline()).await.map_err(refused)?;
+        let Some(new) = layout_for(&entity, self.given.in_cache.or(Some(Numbers::default()))) else { return Ok(true) };
+        match service.vacate(&entity, new, deadline()).await {
+            Ok(Ok(epoch)) => {
+                let change = Admin::SetLimits(key, with_cache(Limits::default(), new).into(), epoch);
+                service.administer(change, deadline()).await.map_err(refused)?;
+                return Ok(true);
+            }
+            Ok(Err(Unchanged::Overtaken)) => bail!("another node is changing the databases"),
+            Ok(Err(Unchanged::NotEmpty(database, keys))) => {
+                tracing::warn!(
+                    database,
+                    keys,
+                    "a database has keys, so all keep their stores despite {CACHE_VARIABLE}"
+                );
+            }
+            Err(service::Error::DiskFull) => {}
+            Err(error) => return Err(refused(error)),
+        }
+        Ok(false)
+    }
+}
+
+/// The databases that a tenant should have, unless it has them.
+fn layout_for(entity: &Entity, in_cache: Option<Numbers>) -> Option<Layout> {
+    let old = entity.databases.layout();
+    Layout::new(old.count(), in_cache?.iter().filter(|number| *number < old.count()).collect())
+        .filter(|new| *new != old)
+}
+
+/// The same limits, with these databases. Those in the Cache evict.
+fn with_cache(limits: Limits, layout: Layout) -> Limits {
+    limits.with_layout(Some(layout)).with(Limit::CacheWhenFull, u64::from(!layout.in_cache().is_empty()))
+}
+
+fn deadline() -> Instant {
+    Instant::now() + WAIT_MAX
+}
+
+fn refused(error: service::Error) -> anyhow::Error {
+    anyhow!("the store refuses the change: {error:?}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_node_undoes_a_rotation_that_it_has_not_made() {
+        for bits in 0..3 << 6 {
+            let [is_remembered_current, was_used, has_tenant, is_single, has_password, has_had_password] =
+                [0, 1, 2, 3, 4, 5].map(|bit| bits >> bit & 1 == 1);
+            let has_changed = [None, Some(false), Some(true)][bits >> 6];
+            let decision = decide(Facts {
+                has_changed,
+                is_remembered_current,
+                was_used,
+                has_tenant,
+                is_single,
+                has_password,
+                has_had_password,
+            });
+            if has_changed == Some(false) || (was_used && !(has_changed == Some(true) && is_remembered_current)) {
+                assert_eq!(decision, Decision::Nothing, "{bits:b}");
+            } else if has_changed.is_none() && (!is_single || has_had_password) {
+                assert_ne!(decision, Decision::Replace, "{bits:b}");
+            } else if !was_used {
+                assert_eq!(decision, if has_tenant { Decision::Replace } else { Decision::Create }, "{bits:b}");
+            }
+        }
+    }
+}
