@@ -14,6 +14,7 @@ interface Limits {
     bytes_in_memory?: number;
     rate_per_second_data_limit?: number;
     cache_when_full?: string;
+    auto_quotas?: "disk" | "memory" | "both";
     connections?: number;
     patience_ms?: number;
     scripts?: boolean;
@@ -107,6 +108,7 @@ interface SlowRequest extends LoggedRequest {
   waiting_us: number;
   running_us: number;
   commit_us: number;
+  waits_us?: Record<string, number>;
 }
 
 interface Connection {
@@ -225,7 +227,7 @@ interface DifferingKeys {
 
 interface Restore {
   id: number;
-  kind: "dry_run" | "copy" | "in_place";
+  kind: "dry_run" | "copy" | "in_place" | "only_missing" | "only_missing_dry_run";
   key_uuid: string;
   new_key_uuid?: string;
   new_key?: string;
@@ -235,5 +237,6 @@ interface Restore {
   past?: { at: Point; keys: number; bytes: number; expired_keys: number };
   difference?: Record<"returning" | "changing" | "going", DifferingKeys> & { obstacle?: string };
   undo_position?: number;
+  is_resumed?: boolean;
   failure?: string;
 }

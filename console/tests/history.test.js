@@ -85,6 +85,22 @@ test("an admin finds a flush, tries the way back, restores in place, and undoes 
   assert.deepEqual(await valuesOf(shop, "cart", "motd", "late"), [null, "after", "new"]);
 });
 
+test("an admin brings back the missing keys of a prefix, and the newer ones stay", async (t) => {
+  const blog = await tenantWith("blog", "post/1", "old", "post/2", "old", "draft", "old");
+  await blog.call("redis/0", ["FLUSHDB"]);
+  await blog.call("redis/0", ["SET", "post/2", "new"]);
+  const page = await openHistory(t, blog);
+  await button(row(page, "Flush"), GO_BACK).click();
+  await button(page, "Restore missing keys").click();
+  await see(page.getByRole("dialog"), "deleted on purpose");
+  await field(page, "Prefix").fill("post/");
+  await audit(page);
+  await button(page.getByRole("dialog"), "Begin").click();
+  await see(field(page, "Came back"), "post/1");
+  await see(field(page, "With other content, left alone"), "post/2");
+  assert.deepEqual(await valuesOf(blog, "post/1", "post/2", "draft"), ["old", "new", null]);
+});
+
 test("a typed moment is refused outside the window, and otherwise restored once as a new tenant", async (t) => {
   const source = await tenantWith(MARKUP, "motd", "before");
   const page = await openHistory(t, source);

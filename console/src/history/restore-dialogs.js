@@ -68,6 +68,40 @@ export function undoRestore(client, tenant, { began, undo_position: position }, 
   );
 }
 
+/** @type {Map<string, {database: string, prefix: string}>} Each tenant's last selection, which its dry run hands on to the restore. */
+const selections = new Map();
+
+/** @type {RestoreDialog} */
+export function restoreMissing(client, tenant, { past }, onBegin) {
+  if (!past) return;
+  const [at, last] = [String(past.at.position), selections.get(tenant.id)];
+  const database = h("input", { type: "number", min: 0, max: 15, value: last?.database ?? "" });
+  const prefix = h("input", { spellcheck: "false", autocapitalize: "off", value: last?.prefix ?? "" });
+  const dryRun = h("input", { type: "checkbox" });
+  const idempotencyKey = newIdempotencyKey();
+  async function run() {
+    selections.set(tenant.id, { database: database.value, prefix: prefix.value });
+    const selection = { database: database.value ? Number(database.value) : undefined, prefix: prefix.value };
+    const json = { key_uuid: tenant.id, at, only_missing: true, dry_run: dryRun.checked, ...selection };
+    const restore = await client.json("admin/history/restore", { json, idempotencyKey });
+    dialog.close();
+    onBegin(restore);
+  }
+  const body = [
+    h(
+      "p",
+      {},
+      "Keys that existed at ",
+      instant(past.at.time),
+      " and are absent now come back, also those that were deleted on purpose. No other key changes, and the Cache stays.",
+    ),
+    field("Database", database, "Empty: all durable ones."),
+    field("Prefix", prefix, "Empty: all keys."),
+    h("label", { class: "check" }, dryRun, "Only a dry run"),
+  ];
+  const dialog = openDialog({ title: "Restore missing keys", body, action: { label: "Begin", run } });
+}
+
 /** @type {(client: Client, name: string) => Promise<boolean>} */
 const isTaken = (client, name) =>
   client.json("admin/insight/entity", { json: { key_uuid: name } }).then(

@@ -7,12 +7,18 @@ import { div, h, render } from "../ui/dom.js";
 import { keepFresh } from "../ui/tasks.js";
 import { failure } from "../ui/widgets.js";
 import { hasEnded, restoreCard } from "./restore-card.js";
-import { restoreAsNew, restoreInPlace, undoRestore } from "./restore-dialogs.js";
+import { restoreAsNew, restoreInPlace, restoreMissing, undoRestore } from "./restore-dialogs.js";
 
 const IDLE_REFRESH_MS = 5000;
 const HOUR_MS = 3_600_000;
 /** For how long after its start a job that has ended is shown. The counts of a dry run are soon out of date. */
-const SHOWN_MS = { dry_run: HOUR_MS, copy: 24 * HOUR_MS, in_place: 24 * HOUR_MS };
+const SHOWN_MS = {
+  dry_run: HOUR_MS,
+  only_missing_dry_run: HOUR_MS,
+  copy: 24 * HOUR_MS,
+  in_place: 24 * HOUR_MS,
+  only_missing: 24 * HOUR_MS,
+};
 
 /**
  * @param {Session} session
@@ -71,6 +77,7 @@ export function restoreJobs(session, tenant, signal) {
       cancel: () => cancel(restore),
       asNew: open(restoreAsNew),
       inPlace: !tenant.isDeleted && open(restoreInPlace),
+      missing: !tenant.isDeleted && open(restoreMissing),
       undo: open(undoRestore),
     };
     return restoreCard(restore, actions);

@@ -92,11 +92,13 @@ function describe(session, entity, stats, refresh) {
   const action = (label, dialog, kind) =>
     mayAdminister(session) && button(label, () => dialog(session.client, entity, refresh), { kind });
   const limits = entity.usage.max_limits;
+  /** @param {"disk" | "memory"} what */
+  const following = (what) => ([what, "both"].includes(limits.auto_quotas ?? "") ? `, follows the ${what}` : "");
   const limitsPanel = panel(
     "Limits",
     facts([
-      ["Value Store quota", bytes(limits.bytes_on_disk ?? 0)],
-      ["Cache quota", bytes(limits.bytes_in_memory ?? 0)],
+      ["Value Store quota", bytes(limits.bytes_on_disk ?? 0) + following("disk")],
+      ["Cache quota", bytes(limits.bytes_in_memory ?? 0) + following("memory")],
       ["Rate limit", `${count(limits.rate_per_second_data_limit ?? 0)} per second`],
       ["Connection limit", limits.connections ? `${count(limits.connections)} per node` : "None"],
       ["Patience", limits.patience_ms ? `${count(limits.patience_ms)} ms` : "None"],
