@@ -17,6 +17,9 @@ x-node: &node
 
 x-settings: &settings
   INSIDB_INSTANCE_SECRET: ${INSIDB_INSTANCE_SECRET:?put it into the file .env, see docs/install.md}
+  # If .env has them. See docs/password.md.
+  INSIDB_PASSWORD:
+  INSIDB_CACHE_DATABASES:
   INSIDB_PEER_ADDRESS: 0.0.0.0:8082
   INSIDB_JOIN: node1:8082,node2:8082,node3:8082
   INSIDB_FOUNDER: node1:8082

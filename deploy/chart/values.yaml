@@ -24,6 +24,12 @@ privateFrom: []
 # The Secret with the entry `instance-secret`. Empty: the release's name.
 secretName: ""
 
+password:
+  # A Secret with the entry `password`, for the tenant `default` of docs/password.md. Empty: no such tenant.
+  secretName: ""
+  # Its databases in the Cache, as in "all" or "0,1".
+  cacheDatabases: ""
+
 # The nodes size their pools and caches by the limit on memory. Kubernetes reserves as much.
 resources:
   requests: {cpu: 500m}

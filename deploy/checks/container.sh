@@ -21,9 +21,8 @@ podman start single
 eventually prints 3 state ExitCode
 
 echo "The nodes of compose.yaml form one cluster."
-export DOCKER_HOST=unix:///run/podman.sock DOCKER_CONFIG=$WORK/docker COMPOSE_FILE=deploy/compose.yaml
-podman system service --time 0 $DOCKER_HOST &
-eventually test -S /run/podman.sock
+export COMPOSE_FILE=deploy/compose.yaml INSIDB_PASSWORD=for-three-nodes
+serve_compose
 docker-compose create
 make_bridge
 docker-compose up --detach
@@ -36,15 +35,17 @@ eventually prints hello redis insidb-node1-1 insidb 6380 get greeting
 eventually sentinel_leads_to_master insidb-node1-1 node2
 prints hello env REDISCLI_AUTH="$INSIDB_API_KEY" redis-cli -p 6382 get greeting
 
-echo "The manual's services for Compose and GitHub Actions work as soon as they are healthy."
-for snippet in 1 2; do
-    block docs/install.md yaml $snippet | sed 's/^    env:/    environment:/; s|image: .*|image: insidb|' >"$WORK/compose.yaml"
-    echo 'networks: {default: {name: insidb_default, external: true}}' >>"$WORK/compose.yaml"
-    REDIS_PASSWORD=for-tests docker-compose --file "$WORK/compose.yaml" --project-name app$snippet up --detach
-    eventually podman healthcheck run app$snippet-redis-1
-    INSIDB_API_KEY=for-tests prints OK redis insidb-node2-1 app$snippet-redis-1 6379 set found yes
-    INSIDB_API_KEY=for-tests prints yes client app$snippet-redis-1 get found
-done
+echo "The password works on every node, and insic finds it."
+eventually prints '' podman exec insidb-node2-1 insic set owner tenant
+INSIDB_API_KEY=$INSIDB_PASSWORD prints tenant redis insidb-node1-1 node3 6380 get owner
+
+echo "The manual's service for GitHub Actions works as soon as it is healthy."
+block docs/password.md yaml 2 | sed 's/^    env:/    environment:/; s|image: .*|image: insidb|' >"$WORK/compose.yaml"
+echo 'networks: {default: {name: insidb_default, external: true}}' >>"$WORK/compose.yaml"
+docker-compose --file "$WORK/compose.yaml" --project-name job up --detach
+eventually podman healthcheck run job-redis-1
+INSIDB_API_KEY=for-tests prints OK redis insidb-node2-1 job-redis-1 6379 set found yes
+INSIDB_API_KEY=for-tests prints yes client job-redis-1 get found
 
 echo "What is left over from Redis is refused."
 for_redis=(env -u DOCKER_CONFIG podman run --rm --network none -e INSIDB_PASSWORD=for-tests)

@@ -52,14 +52,23 @@ has_three_voters() {
         jq -e '[.nodes[] | [.values.role, .cache.role]] | transpose | map(sort) | unique == [["leader", "voter", "voter"]]'
 }
 
-# redis CONTAINER HOST PORT ARGUMENTS…: a Redis command from this container's network, with its name server.
-redis() {
+# Lets docker-compose use Podman.
+serve_compose() {
+    export DOCKER_HOST=unix:///run/podman.sock DOCKER_CONFIG=$WORK/docker
+    podman system service --time 0 $DOCKER_HOST &
+    eventually test -S /run/podman.sock
+}
+
+# beside CONTAINER COMMAND…: a program of this machine in the container's network, with its name server.
+beside() {
     local pid resolver
     read -r pid resolver < <(podman inspect --format '{{.State.Pid}} {{.ResolvConfPath}}' "$1")
     # shellcheck disable=SC2016 # the inner shell expands them
-    REDISCLI_AUTH=$INSIDB_API_KEY nsenter --net --target "$pid" unshare --mount \
-        sh -c 'mount --bind "$0" /etc/resolv.conf && exec "$@"' "$resolver" redis-cli -h "$2" -p "${@:3}"
+    nsenter --net --target "$pid" unshare --mount sh -c 'mount --bind "$0" /etc/resolv.conf && exec "$@"' "$resolver" "${@:2}"
 }
+
+# redis CONTAINER HOST PORT ARGUMENTS…: a Redis command from this container's network.
+redis() { REDISCLI_AUTH=$INSIDB_API_KEY beside "$1" redis-cli -h "$2" -p "${@:3}"; }
 
 # sentinel_leads_to_master CONTAINER HOST: the Sentinel on this host names a master, at which a write succeeds.
 sentinel_leads_to_master() {

@@ -12,10 +12,11 @@ fails_with startProbe kubernetes-validate --strict "$WORK/misspelled.yaml"
 echo "The manifest is the chart's, which renders the same bytes each time, and refuses unknown values."
 deploy/manifest.sh | diff deploy/kubernetes.yaml -
 render() { block docs/kubernetes.md yaml 1 | helm template insidb deploy/chart --values - "$@"; }
-all='monitoring.enabled=true,image.pullPolicy=Always,podAnnotations.a=b,priorityClassName=high,privateFrom[0].ipBlock.cidr=10.0.0.0/8'
+all='password.secretName=app,password.cacheDatabases=all,monitoring.enabled=true,image.pullPolicy=Always,podAnnotations.a=b,priorityClassName=high,privateFrom[0].ipBlock.cidr=10.0.0.0/8'
 render --set "$all" >"$WORK/chart.yaml"
 render --set "$all" | cmp "$WORK/chart.yaml"
 kubernetes-validate --strict "$WORK/chart.yaml"
+grep -A 2 'name: INSIDB_PASSWORD' "$WORK/chart.yaml" | grep '{name: "app", key: password}'
 for mistake in tenants.shop.{bytes_on_disc=1GiB,bytes_on_disk=lots} storage.size=10GiB image.repository={,insidb:1} \
     settings.{log_levle=warn,resp_address=0.0.0.0:6379}; do
     name=${mistake%=*}

@@ -7,7 +7,8 @@ programs=$1 rootfs=$2 system=$2/system here=$(dirname "$0")
 
 umask 022
 mkdir "$rootfs"
-mkdir -p "$rootfs/state/insidb"
+# A new volume takes the owner of its mount point. Several nodes share the second one.
+mkdir -p "$rootfs"/state/{insidb,insidb-history}
 install -D -t "$system/usr/bin" "$programs"/{insid,insic}
 strip --strip-debug "$system"/usr/bin/*
 # Static programs need none. Since version 2.34, glibc looks up names without further modules.

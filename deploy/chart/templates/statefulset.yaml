@@ -52,6 +52,15 @@ spec:
               valueFrom:
                 fieldRef: {fieldPath: metadata.namespace}
             {{- include "insidb.secret" . | nindent 12 }}
+            {{- with (.Values.password).secretName }}
+            - name: INSIDB_PASSWORD
+              valueFrom:
+                secretKeyRef: {name: {{ quote . }}, key: password}
+            {{- end }}
+            {{- with (.Values.password).cacheDatabases }}
+            - name: INSIDB_CACHE_DATABASES
+              value: {{ quote . }}
+            {{- end }}
             - name: INSIDB_PEER_ADDRESS
               value: 0.0.0.0:8082
             - name: INSIDB_PEER_ADVERTISE
