@@ -1,6 +1,6 @@
 //! Passwords, each of which stands for one tenant's API key.
 //!
-//! 1. A slow hash [derives](derive) that key. Its salt is the same in all clusters. So a wrong guess costs one slow hash however many tenants
+//! 1. A slow hash [derives](derive()) that key. Its salt is the same in all clusters. So a wrong guess costs one slow hash however many tenants
 //!    have a password, a password works after a move or a restore, and two tenants cannot have the same one.
 //! 2. The state has only the key's hash, as for any tenant.
 //! 3. Each protocol exchanges the password for the key before all else. The node remembers the result, so that takes one fast hash from the
