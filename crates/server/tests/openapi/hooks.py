@@ -39,6 +39,9 @@ DOCUMENTED_REJECTIONS = [
     r"The secret with this hash is in use|Another API key has this label",
     # A moment has several forms, and only some restores are kept (docs/history.md).
     r"Field `(at|since)` must be a time|Give `as` or `dry_run`, not both|No restore has this id",
+    # These choose the keys of a restore of missing keys (docs/api.md).
+    r"Give `as` or `only_missing`|and `again` need `only_missing`|Field `database` must be 0 to 15",
+    r"Field `prefix` may have \d+ bytes",
 ]
 
 # These apply only if the key is in the URL ("Conditions").
