@@ -58,6 +58,27 @@ impl Debts {
     }
 }
 
+/// How much longer the tenants' work has lately held threads than it has run, mostly because it waited for a processor.
+///
+/// Debt is processor time multiplied by this, so busy tenants slow down when the node gets fewer processors than it counts on.
+/// It is one factor for the node, since the kernel preempts long polls far more than short ones.
+#[derive(Debug, Default)]
+pub(crate) struct Stretch {
+    used_ns: u64,
+    held_ns: u64,
+}
+
+impl Stretch {
+    /// Counts some work, and returns what its tenant owes for it.
+    pub(crate) fn owed_ns(&mut self, used_ns: u64, held_ns: u64) -> u64 {
+        while self.used_ns > BURST_NS {
+            (self.used_ns, self.held_ns) = (self.used_ns / 2, self.held_ns / 2);
+        }
+        (self.used_ns, self.held_ns) = (self.used_ns + used_ns, self.held_ns + held_ns);
+        used_ns * (100 * self.held_ns / self.used_ns.max(1)).max(100) / 100
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -76,5 +97,17 @@ mod tests {
             next_ns[tenant] += wait_ns.max(pause_ms * MILLISECOND);
         }
         assert!(used_ms[..3].iter().all(|ms| (47_500..52_500).contains(ms)), "{used_ms:?}");
+    }
+
+    #[test]
+    fn tenants_owe_the_same_for_the_same_processor_time_whoever_was_preempted() {
+        let (mut stretch, mut owed_ms) = (Stretch::default(), [0; 2]);
+        for _ in 0..10_000 {
+            owed_ms[0] += stretch.owed_ns(10 * MILLISECOND, 10 * MILLISECOND) / MILLISECOND;
+            owed_ms[1] += stretch.owed_ns(10 * MILLISECOND, 50 * MILLISECOND) / MILLISECOND;
+        }
+        assert!(owed_ms.iter().all(|ms| (280_000..320_000).contains(ms)), "{owed_ms:?}");
+        (0..1_000).for_each(|_| _ = stretch.owed_ns(10 * MILLISECOND, 10 * MILLISECOND));
+        assert_eq!(stretch.owed_ns(MILLISECOND, MILLISECOND), MILLISECOND);
     }
 }

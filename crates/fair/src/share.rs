@@ -16,7 +16,12 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
-use crate::{MILLISECOND, debts::Debts, lane::Lane, nanos};
+use crate::{
+    MILLISECOND,
+    debts::{Debts, Stretch},
+    lane::Lane,
+    nanos,
+};
 
 /// A tenant is alone once no other has used the node for this long.
 const ALONE_AFTER_NS: u64 = 10_000 * MILLISECOND;
@@ -63,12 +68,14 @@ struct Books {
     debts: Debts,
     /// The tenant that has settled last, and when.
     last: Option<(u64, u64)>,
+    stretch: Stretch,
 }
 
 impl Processors {
     /// The processors of a node that sees so many.
     pub fn new(visible: usize) -> Arc<Self> {
-        let books = Mutex::new(Books { debts: Debts::new(capacity_percent(visible)), last: None });
+        let (debts, stretch) = (Debts::new(capacity_percent(visible)), Stretch::default());
+        let books = Mutex::new(Books { debts, last: None, stretch });
         let (count, began) = (visible.into(), Instant::now());
         Arc::new(Self { visible, count, began, next_id: 0.into(), shared_until_ns: 0.into(), books })
     }
@@ -87,14 +94,15 @@ impl Processors {
     /// The share of a further tenant.
     pub fn share(self: &Arc<Self>) -> Share {
         let (processors, id) = (self.clone(), self.next_id.fetch_add(1, Relaxed));
-        let (used_ns, waited_ns, unsettled_ns, settle_at_ns, resume_at_ns, overdrawn_until_ns) = Default::default();
-        let (detached, attached, lanes) = Default::default();
+        let (used_ns, waited_ns, settled_ns, held_ns, settle_at_ns, resume_at_ns) = Default::default();
+        let (overdrawn_until_ns, detached, attached, lanes) = Default::default();
         Share {
             processors,
             id,
             used_ns,
             waited_ns,
-            unsettled_ns,
+            settled_ns,
+            held_ns,
             settle_at_ns,
             resume_at_ns,
             overdrawn_until_ns,
@@ -118,8 +126,9 @@ pub struct Share {
     id: u64,
     used_ns: AtomicU64,
     waited_ns: AtomicU64,
-    /// What it owes beyond its entry in the debts.
-    unsettled_ns: AtomicU64,
+    /// The part of `used_ns` that the debts know of, and how long it has held threads for the rest.
+    settled_ns: AtomicU64,
+    held_ns: AtomicU64,
     settle_at_ns: AtomicU64,
     /// When the tenant has repaid enough to run again.
     resume_at_ns: AtomicU64,
@@ -192,9 +201,9 @@ impl Share {
         self.waited_ns.fetch_add(nanos(time), Relaxed);
     }
 
-    pub(crate) fn charge_at(&self, used_ns: u64, owed_ns: u64, now_ns: u64) {
+    pub(crate) fn charge_at(&self, used_ns: u64, held_ns: u64, now_ns: u64) {
         self.used_ns.fetch_add(used_ns, Relaxed);
-        if self.unsettled_ns.fetch_add(owed_ns, Relaxed) + owed_ns >= UNSETTLED_NS_MAX
+        if self.held_ns.fetch_add(held_ns, Relaxed) + held_ns >= UNSETTLED_NS_MAX
             || now_ns >= self.settle_at_ns.load(Relaxed)
         {
             self.settle(now_ns);
@@ -208,8 +217,10 @@ impl Share {
         {
             self.processors.shared_until_ns.fetch_max(at_ns + ALONE_AFTER_NS, Relaxed);
         }
-        let unsettled_ns = self.unsettled_ns.swap(0, Relaxed);
-        let wait_ns = if self.is_alone_at(now_ns) { 0 } else { books.debts.add(self.id, unsettled_ns, now_ns) };
+        let total_ns = self.used_ns.load(Relaxed);
+        let used_ns = total_ns - self.settled_ns.swap(total_ns, Relaxed);
+        let owed_ns = books.stretch.owed_ns(used_ns, self.held_ns.swap(0, Relaxed));
+        let wait_ns = if self.is_alone_at(now_ns) { 0 } else { books.debts.add(self.id, owed_ns, now_ns) };
         let resume_at_ns = if wait_ns > 0 { now_ns + wait_ns } else { self.resume_at_ns.load(Relaxed).min(now_ns) };
         self.resume_at_ns.store(resume_at_ns, Relaxed);
         self.settle_at_ns.store(now_ns + SETTLE_INTERVAL_NS, Relaxed);

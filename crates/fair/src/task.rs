@@ -30,8 +30,7 @@ use crate::{
 /// longer.
 const SLICE_NS: u64 = MILLISECOND / 2;
 const LONE_SLICE_NS: u64 = 4 * MILLISECOND;
-/// A tenant owes the time for which it has kept a thread, also while that waited for a processor. So busy tenants slow down when
-/// the node gets fewer processors than it counts on. This bounds the effect of one long pause, as a multiple of the time used.
+/// Bounds what one long pause adds to the [`Stretch`](crate::debts::Stretch), as a multiple of the time used.
 const STRETCH_MAX: u64 = 16;
 /// The most time that a tenant is charged for what a task did before it knew its tenant, such as a TLS handshake.
 const UNBILLED_NS_MAX: u64 = 20 * MILLISECOND;
