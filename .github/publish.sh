@@ -18,7 +18,7 @@ for image in "$dir"/*.image.tar; do buildah manifest add insidb-release "contain
 buildah manifest push --all --format v2s2 insidb-release "docker://$registry/insidb:${tag#v}"
 
 work=$(mktemp -d)
-cp -rL "$(dirname "$0")/../deploy/chart" "$work"
+cp -r "$(dirname "$0")/../deploy/chart" "$work"
 sed -i "s|repository: .*|repository: $registry/insidb|" "$work/chart/values.yaml"
 helm package "$work/chart" --destination "$work"
 helm registry login --username "$GITHUB_ACTOR" --password-stdin ghcr.io <<<"$GH_TOKEN"

@@ -3,6 +3,7 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: insidb
+  labels: {app.kubernetes.io/name: "insidb", app.kubernetes.io/instance: "insidb"}
 spec:
   replicas: 3
   serviceName: insidb-peers
@@ -13,10 +14,10 @@ spec:
   updateStrategy: {type: OnDelete, rollingUpdate: null}
   minReadySeconds: 10
   selector:
-    matchLabels: {app.kubernetes.io/name: insidb}
+    matchLabels: {app.kubernetes.io/name: "insidb"}
   template:
     metadata:
-      labels: {app.kubernetes.io/name: insidb}
+      labels: {app.kubernetes.io/name: "insidb", app.kubernetes.io/instance: "insidb"}
     spec:
       automountServiceAccountToken: false
       # The services' variables would begin with INSIDB_, as settings do.
@@ -35,7 +36,7 @@ spec:
           requiredDuringSchedulingIgnoredDuringExecution:
             - topologyKey: kubernetes.io/hostname
               labelSelector:
-                matchLabels: {app.kubernetes.io/name: insidb}
+                matchLabels: {app.kubernetes.io/name: "insidb"}
       containers:
         - name: insid
           image: registry.example/insidb:0.6.0
@@ -111,24 +112,26 @@ apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
   name: insidb
+  labels: {app.kubernetes.io/name: "insidb", app.kubernetes.io/instance: "insidb"}
 spec:
   podSelector:
-    matchLabels: {app.kubernetes.io/name: insidb}
+    matchLabels: {app.kubernetes.io/name: "insidb"}
   ingress:
     - ports: [{port: 8080}, {port: 6380}, {port: 26380}]
     - ports: [{port: 8081}]
     - ports: [{port: 8082}]
       from:
         - podSelector:
-            matchLabels: {app.kubernetes.io/name: insidb}
+            matchLabels: {app.kubernetes.io/name: "insidb"}
 ---
 # For tenants: the nodes that are ready.
 apiVersion: v1
 kind: Service
 metadata:
   name: insidb
+  labels: {app.kubernetes.io/name: "insidb", app.kubernetes.io/instance: "insidb"}
 spec:
-  selector: {app.kubernetes.io/name: insidb}
+  selector: {app.kubernetes.io/name: "insidb"}
   ports:
     - {name: public, port: 8080, targetPort: public}
     - {name: redis, port: 6380, targetPort: redis}
@@ -138,11 +141,11 @@ apiVersion: v1
 kind: Service
 metadata:
   name: insidb-peers
-  labels: {app.kubernetes.io/name: insidb}
+  labels: {app.kubernetes.io/name: "insidb", app.kubernetes.io/instance: "insidb"}
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
-  selector: {app.kubernetes.io/name: insidb}
+  selector: {app.kubernetes.io/name: "insidb"}
   ports:
     - {name: private, port: 8081, targetPort: private}
     - {name: peer, port: 8082, targetPort: peer}
@@ -153,7 +156,8 @@ apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
   name: insidb
+  labels: {app.kubernetes.io/name: "insidb", app.kubernetes.io/instance: "insidb"}
 spec:
   maxUnavailable: 1
   selector:
-    matchLabels: {app.kubernetes.io/name: insidb}
+    matchLabels: {app.kubernetes.io/name: "insidb"}

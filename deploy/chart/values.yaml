@@ -1,4 +1,10 @@
-# All objects are named after the release. docs/kubernetes.md has the steps.
+# docs/kubernetes.md has the steps.
+
+# The objects are named RELEASE, or RELEASE-insidb if this chart is a dependency. Choose other names only at the installation.
+nameOverride: ""
+fullnameOverride: ""
+# Whether to keep the names and the selector of the chart 0.6.0. Empty: if the installation has them, or may have.
+legacyNames:
 
 image:
   # Without a tag, as in registry.example/insidb.
@@ -21,7 +27,7 @@ podAnnotations: {}
 # Who may reach the private port, as the `from` of a NetworkPolicy. Include your Prometheus. Empty: everybody.
 privateFrom: []
 
-# The Secret with the entry `instance-secret`. Empty: the release's name.
+# The Secret with the entry `instance-secret`. Empty: the name of the objects.
 secretName: ""
 
 password:
@@ -29,6 +35,8 @@ password:
   secretName: ""
   # Its databases in the Cache, as in "all" or "0,1".
   cacheDatabases: ""
+  # Whether its clients are those of Redis Cluster.
+  redisCluster: false
 
 # The nodes size their pools and caches by the limit on memory. Kubernetes reserves as much.
 resources:
@@ -63,8 +71,8 @@ monitoring:
   # The labels by which your Prometheus selects them.
   labels: {}
 
-# Each tenant has `secretName`, a Secret with the entry `key`, and the fields of docs/tenants.md except aliases:
-#   shop: {secretName: shop, for: redis, bytes_on_disk: 2GiB}
+# Each tenant has `secretName`, a Secret with the entry `key`, and the fields of docs/tenants.md. So has each alias:
+#   shop: {secretName: shop, for: redis, bytes_on_disk: 2GiB, aliases: {reports: {secretName: shop-reports, read: [""]}}}
 tenants: {}
 
 # Further settings of config/insid.toml, as in {log_level: warn}.

@@ -24,12 +24,18 @@ host=insidb-0.insidb-peers.default.svc
 options=(--ca /etc/insidb/tls/ca.crt --url "https://$host:8080" --admin-url "https://$host:8081")
 shop() { client insidb-0 "${options[@]}" "$@"; }
 doctor() { podman exec insidb-0 insid root-key --config /etc/insidb/insid.toml -- insic "${options[@]}" doctor; }
-upgrade() { helm upgrade --install insidb deploy/chart --values "$WORK/values.yaml" --set history.endpoint=http://10.89.0.1:9000 "$@"; }
+upgrade() { helm upgrade --install insidb "${chart:-deploy/chart}" --values "$WORK/values.yaml" --set history.endpoint=http://10.89.0.1:9000 "$@"; }
 levels() { kubectl get pods -o 'jsonpath={.items[*].spec.containers[0].env[?(@.name=="INSIDB_LOG_LEVEL")].value}'; }
 
-echo "The installation has its tenant and its Sentinels, and is fit for production."
-upgrade --set settings.log_level=info
+selector() { kubectl get statefulset "$1" -o 'jsonpath={.spec.selector.matchLabels}' | jq -r 'to_entries | map(.value) | join(" ")'; }
+
+echo "An installation of the chart 0.6.0 is upgraded in place. It has its tenant and its Sentinels, and is fit for production."
+git archive 8da595f deploy config | tar -x -C "$WORK"
+chart=$WORK/deploy/chart upgrade --set settings.log_level=info,tenants.shop.aliases=null
 shop set order paid
+upgrade --set settings.log_level=info
+prints insidb selector insidb
+INSIDB_API_KEY=$(kubectl get secret shop-reports -o 'jsonpath={.data.key}' | base64 -d) prints paid shop get order
 shop cache set session open
 prints 'insidb-?.insidb-peers.default.svc?6380' redis insidb-0 $host 26380 --tls --cacert "$WORK/ca.crt" sentinel get-master-addr-by-name mymaster
 eventually doctor
@@ -44,9 +50,17 @@ upgrade --set settings.log_level=warn,tenants=null,settings.drain_ms=0
 prints 'warn warn warn' levels
 prints open shop cache get session
 
-echo "The data outlasts an uninstallation."
+echo "No dependency gets pods that the old selector would take."
+helm create "$WORK/shop"
+cp -r deploy/chart "$WORK/shop/charts/insidb"
+nested() { helm install shop "$WORK/shop" --dry-run=server --set insidb.image.repository=insidb; }
+fails_with nameOverride nested
+
+echo "The data outlasts an uninstallation, and the next installation has a selector of its own."
 helm uninstall insidb
 eventually prints '' levels
 upgrade
 # Podman's name server may not answer just after the Job's container has left.
 eventually prints paid shop get order
+prints 'insidb insidb' selector insidb
+nested >/dev/null

@@ -71,7 +71,8 @@ def command(container: Any, pod: Any) -> list[str]:
     name, namespace = pod["metadata"]["name"], pod["metadata"]["namespace"]
     host = f"{name}.{pod['spec'].get('subdomain')}"
     network = ["--network=pods", f"--network-alias={host}", f"--network-alias={host}.{namespace}.svc"]
-    options = [f"--name={name}", "--rm", "--read-only", "--cap-drop=all", "--add-host=kubernetes.default.svc:10.89.0.1"]
+    options = [f"--name={name}", "--rm", "--read-only", "--cap-drop=all", "--add-host=kubernetes.default:10.89.0.1"]
+    options += ["--env=KUBERNETES_SERVICE_HOST=kubernetes.default", "--env=KUBERNETES_SERVICE_PORT=443"]
     settings = [*variables(container, pod), *volumes(container, pod)]
     return ["podman", "run", *options, *network, *settings, "insidb", *container.get("args", [])]
 

@@ -12,7 +12,7 @@ fails_with startProbe kubernetes-validate --strict "$WORK/misspelled.yaml"
 echo "The manifest is the chart's, which renders the same bytes each time, and refuses unknown values."
 deploy/manifest.sh | diff deploy/kubernetes.yaml -
 render() { block docs/kubernetes.md yaml 1 | helm template insidb deploy/chart --values - "$@"; }
-all='password.secretName=app,password.cacheDatabases=all,monitoring.enabled=true,image.pullPolicy=Always,podAnnotations.a=b,priorityClassName=high,privateFrom[0].ipBlock.cidr=10.0.0.0/8'
+all='password.secretName=app,password.cacheDatabases=all,password.redisCluster=true,monitoring.enabled=true,image.pullPolicy=Always,podAnnotations.a=b,priorityClassName=high,privateFrom[0].ipBlock.cidr=10.0.0.0/8'
 render --set "$all" >"$WORK/chart.yaml"
 render --set "$all" | cmp "$WORK/chart.yaml"
 kubernetes-validate --strict "$WORK/chart.yaml"
@@ -23,6 +23,21 @@ for mistake in tenants.shop.{bytes_on_disc=1GiB,bytes_on_disk=lots} storage.size
     fails_with "${name##*.}" render --set "$mistake"
 done
 fails_with 'a Secret of its own' render --set tenants.blog.secretName=shop
+fails_with 'a Secret of its own' render --set tenants.shop.aliases.worker.secretName=shop
+grep -oP '^\w+(?= = )' config/insid.toml | diff deploy/chart/settings.txt -
+# Flux leaves symbolic links out.
+prints '' find deploy/chart -type l
+
+echo "As a dependency, the chart leaves the application its name and its pods, unless it is told that it has had them."
+helm create "$WORK/shop"
+cp -r deploy/chart "$WORK/shop/charts/insidb"
+nested() {
+    helm template shop "$WORK/shop" --set insidb.enabled=true,insidb.image.repository=insidb "$@" \
+        --show-only=charts/insidb/templates/statefulset.yaml | grep -E '^(  name|    matchLabels):' | xargs
+}
+prints 'name: shop-insidb matchLabels: {app.kubernetes.io/name: insidb, app.kubernetes.io/instance: shop}' nested
+prints 'name: store matchLabels: *' nested --set insidb.fullnameOverride=store
+prints 'name: shop matchLabels: {app.kubernetes.io/name: shop}' nested --set insidb.legacyNames=true
 
 spec=$(python3 -c 'import json, sys, yaml; print(json.dumps(next(yaml.safe_load_all(sys.stdin))["spec"]))' <deploy/kubernetes.yaml)
 # A rolling update could delete a second pod while one is down. The check `rollout` shows the safe way.

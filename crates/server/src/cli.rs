@@ -40,7 +40,7 @@ pub(crate) enum Command {
 /// The arguments of `insid rollout`.
 #[derive(Debug, Args)]
 pub(crate) struct RolloutArgs {
-    /// The name of the StatefulSet, which its pods have as the label app.kubernetes.io/name
+    /// The name of the StatefulSet
     pub(crate) name: String,
     /// Fail if a pod is not back after this time
     #[arg(long, value_name = "TIME", default_value = "10m", value_parser = text::duration::parse)]

@@ -1,9 +1,61 @@
+{{- /* Whether the namespace has a StatefulSet of this name whose pods the chart 0.6.0 has selected by that name alone. */}}
+{{- define "insidb.hasLegacySet" -}}
+{{- with (lookup "apps/v1" "StatefulSet" .namespace .name).spec }}
+{{- if and (eq .serviceName (print $.name "-peers")) (eq (len .selector.matchLabels) 1) }}true{{ end }}
+{{- end }}
+{{- end }}
+
+{{- /* Whether to keep the names and the selector of the chart 0.6.0. Other names would lose the volumes, and a selector cannot change. */}}
+{{- define "insidb.isLegacy" -}}
+{{- $namespace := .Release.Namespace }}
+{{- if kindIs "bool" .Values.legacyNames }}
+{{- if .Values.legacyNames }}true{{ end }}
+{{- else if or .Values.nameOverride .Values.fullnameOverride }}
+{{- else if include "insidb.hasLegacySet" (dict "namespace" $namespace "name" .Release.Name) }}true
+{{- else if .Chart.IsRoot }}
+{{- /* `helm template` and Argo CD see no object at all, so the installation may be an old one. */}}
+{{- if not (lookup "v1" "ServiceAccount" $namespace "default") }}true{{ end }}
+{{- else }}
+{{- /* An uninstallation keeps the volumes. */}}
+{{- $claim := lookup "v1" "PersistentVolumeClaim" $namespace (print "data-" .Release.Name "-0") }}
+{{- if deepEqual ($claim.metadata).labels (dict "app.kubernetes.io/name" .Release.Name) }}true{{ end }}
+{{- end }}
+{{- end }}
+
+{{- /* On its own the chart is named after its release. As a dependency it leaves that name to the application. */}}
+{{- define "insidb.name" -}}
+{{- $isAlone := or .Chart.IsRoot (include "insidb.isLegacy" .) }}
+{{- .Values.nameOverride | default ($isAlone | empty | ternary .Chart.Name .Release.Name) }}
+{{- end }}
+
+{{- /* A StatefulSet with a longer name gets no pods. */}}
+{{- define "insidb.fullname" -}}
+{{- $isAlone := and (not .Values.nameOverride) (or .Chart.IsRoot (include "insidb.isLegacy" .)) }}
+{{- $own := include "insidb.name" . }}
+{{- $joined := print (.Release.Name | trunc (int (sub 51 (len $own))) | trimSuffix "-") "-" $own }}
+{{- .Values.fullnameOverride | default ($isAlone | empty | ternary $joined .Release.Name) }}
+{{- end }}
+
+{{- define "insidb.selector" -}}
+{{- $name := include "insidb.name" . }}
+{{- if include "insidb.isLegacy" . -}}
+{app.kubernetes.io/name: {{ quote $name }}}
+{{- else if include "insidb.hasLegacySet" (dict "namespace" .Release.Namespace "name" $name) }}
+{{- fail (printf "the StatefulSet %s is of the chart 0.6.0, and would select these pods too: set another nameOverride. If it is this release's own, remove the overrides" $name) }}
+{{- else -}}
+{app.kubernetes.io/name: {{ quote $name }}, app.kubernetes.io/instance: {{ quote .Release.Name }}}
+{{- end }}
+{{- end }}
+
 {{- define "insidb.labels" -}}
-{app.kubernetes.io/name: {{ .Release.Name }}}
+{app.kubernetes.io/name: {{ include "insidb.name" . | quote }}, app.kubernetes.io/instance: {{ quote .Release.Name }}
+{{- print ", app.kubernetes.io/version: " (.Values.image.tag | default .Chart.AppVersion | splitList "@" | first | trunc 63 | quote) }}
+{{- print ", app.kubernetes.io/managed-by: " .Release.Service ", helm.sh/chart: " .Chart.Name "-" (replace "+" "_" .Chart.Version) }}}
 {{- end }}
 
 {{- define "insidb.host" -}}
-{{ .Release.Name }}-0.{{ .Release.Name }}-peers.{{ .Release.Namespace }}.svc
+{{- $name := include "insidb.fullname" . }}
+{{- $name }}-0.{{ $name }}-peers.{{ .Release.Namespace }}.svc
 {{- end }}
 
 {{- define "insidb.pod" -}}
@@ -44,12 +96,12 @@ terminationMessagePolicy: FallbackToLogsOnError
 {{- define "insidb.secret" -}}
 - name: INSIDB_INSTANCE_SECRET
   valueFrom:
-    secretKeyRef: {name: {{ .Values.secretName | default .Release.Name }}, key: instance-secret}
+    secretKeyRef: {name: {{ .Values.secretName | default (include "insidb.fullname" .) }}, key: instance-secret}
 {{- end }}
 
 {{- define "insidb.settings" -}}
 {{- range keys .Values.settings }}
-{{- if not (contains (printf "\n%s = " .) ($.Files.Get "insid.toml")) }}{{ fail (printf "settings.%s is unknown: config/insid.toml lists the settings" .) }}{{ end }}
+{{- if not (has . ($.Files.Lines "settings.txt")) }}{{ fail (printf "settings.%s is unknown: config/insid.toml lists the settings" .) }}{{ end }}
 {{- if regexMatch "_(address|advertise)$|^(join|founder|data_dir)$" . }}{{ fail (printf "remove settings.%s, which the chart chooses" .) }}{{ end }}
 {{- end }}
 drain_ms: 5000

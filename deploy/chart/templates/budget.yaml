@@ -1,8 +1,10 @@
+{{- $name := include "insidb.fullname" . }}
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
-  name: {{ .Release.Name }}
+  name: {{ $name }}
+  labels: {{ include "insidb.labels" . }}
 spec:
   maxUnavailable: 1
   selector:
-    matchLabels: {{ include "insidb.labels" . }}
+    matchLabels: {{ include "insidb.selector" . }}

@@ -1,17 +1,19 @@
+{{- $name := include "insidb.fullname" . }}
+{{- $labels := include "insidb.labels" . | fromYaml }}
 {{- if .Values.monitoring.enabled }}
 apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
 metadata:
-  name: {{ .Release.Name }}
-  labels: {{ toJson .Values.monitoring.labels }}
+  name: {{ $name }}
+  labels: {{ merge (dict) .Values.monitoring.labels $labels | toJson }}
 spec:
   selector:
-    matchLabels: {{ include "insidb.labels" . }}
+    matchLabels: {{ include "insidb.selector" . }}
   podMetricsEndpoints:
     - port: private
       # The alerts expect one job for each cluster, with insidb in its name.
       relabelings:
-        - {action: replace, targetLabel: job, replacement: insidb/{{ .Release.Namespace }}/{{ .Release.Name }}}
+        - {action: replace, targetLabel: job, replacement: insidb/{{ .Release.Namespace }}/{{ $name }}}
       {{- with .Values.tls.secretName }}
       scheme: https
       tlsConfig:
@@ -23,15 +25,15 @@ spec:
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
 metadata:
-  name: {{ .Release.Name }}
-  labels: {{ toJson .Values.monitoring.labels }}
-spec: {{- .Files.Get "alerts.yaml" | nindent 2 }}
+  name: {{ $name }}
+  labels: {{ merge (dict) .Values.monitoring.labels $labels | toJson }}
+spec: {{- .Files.Get "alerts.yaml" | required "this copy of the chart lacks alerts.yaml" | nindent 2 }}
 ---
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: {{ .Release.Name }}-dashboard
-  labels: {grafana_dashboard: "1"}
+  name: {{ $name }}-dashboard
+  labels: {{ merge (dict "grafana_dashboard" "1") $labels | toJson }}
 data:
-  insidb.json: {{ .Files.Get "dashboard.json" | toJson }}
+  insidb.json: {{ .Files.Get "dashboard.json" | required "this copy of the chart lacks dashboard.json" | toJson }}
 {{- end }}

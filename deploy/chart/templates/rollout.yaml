@@ -1,9 +1,11 @@
-{{- $name := print .Release.Name "-rollout" }}
+{{- $name := include "insidb.fullname" . }}
+{{- $job := print $name "-rollout" }}
 {{- if .Values.rollout.enabled }}
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: {{ $name }}
+  name: {{ $job }}
+  labels: {{ include "insidb.labels" . }}
   annotations:
     helm.sh/hook: post-install,post-upgrade,post-rollback
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
@@ -14,13 +16,13 @@ spec:
   template:
     spec:
       restartPolicy: Never
-      serviceAccountName: {{ $name }}
+      serviceAccountName: {{ $job }}
       {{- include "insidb.pod" . | nindent 6 }}
       {{ empty .Values.tenants | ternary "containers" "initContainers" }}:
         - name: rollout
           {{- include "insidb.container" . | nindent 10 }}
           resources: {requests: {cpu: 10m}, limits: {memory: 128Mi}}
-          args: [rollout, {{ .Release.Name }}, --wait, {{ .Values.rollout.wait }}]
+          args: [rollout, {{ $name }}, --wait, {{ .Values.rollout.wait }}]
       {{- if .Values.tenants }}
       containers:
         - name: tenants
@@ -40,9 +42,12 @@ spec:
           projected:
             defaultMode: 0440
             sources:
-              - configMap: {name: {{ .Release.Name }}-tenants}
+              - configMap: {name: {{ $name }}-tenants}
               {{- range $tenant, $fields := .Values.tenants }}
               - secret: {name: {{ quote $fields.secretName }}, items: [{key: key, path: helm/{{ $tenant }}.key}]}
+              {{- range $alias, $own := $fields.aliases }}
+              - secret: {name: {{ quote $own.secretName }}, items: [{key: key, path: helm/{{ $tenant }}.{{ $alias }}.key}]}
+              {{- end }}
               {{- end }}
               {{- with .Values.tls.secretName }}
               - secret: {name: {{ quote . }}, items: [{key: ca.crt, path: ca.crt}]}
@@ -52,30 +57,33 @@ spec:
 apiVersion: v1
 kind: ServiceAccount
 metadata:
-  name: {{ $name }}
+  name: {{ $job }}
+  labels: {{ include "insidb.labels" . }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
-  name: {{ $name }}
+  name: {{ $job }}
+  labels: {{ include "insidb.labels" . }}
 rules:
-  - {apiGroups: [apps], resources: [statefulsets], resourceNames: [{{ .Release.Name }}], verbs: [get]}
+  - {apiGroups: [apps], resources: [statefulsets], resourceNames: [{{ $name }}], verbs: [get]}
   - {apiGroups: [""], resources: [pods], verbs: [list]}
   - apiGroups: [""]
     resources: [pods/eviction]
     resourceNames:
       {{- range until (int .Values.replicas) }}
-      - {{ $.Release.Name }}-{{ . }}
+      - {{ $name }}-{{ . }}
       {{- end }}
     verbs: [create]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata:
-  name: {{ $name }}
-roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ $name }}}
+  name: {{ $job }}
+  labels: {{ include "insidb.labels" . }}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ $job }}}
 subjects:
-  - {kind: ServiceAccount, name: {{ $name }}, namespace: {{ quote .Release.Namespace }}}
+  - {kind: ServiceAccount, name: {{ $job }}, namespace: {{ quote .Release.Namespace }}}
 {{- else if .Values.tenants }}
 {{- fail "the tenants are applied by the rollout's Job: set rollout.enabled" }}
 {{- end }}

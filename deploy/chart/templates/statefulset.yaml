@@ -1,7 +1,8 @@
+{{- $name := include "insidb.fullname" . }}
 {{- $tls := .Values.tls.secretName }}
-{{- $domain := print .Release.Name "-peers.$(POD_NAMESPACE).svc" }}
+{{- $domain := print $name "-peers.$(POD_NAMESPACE).svc" }}
 {{- /* One wildcard in a certificate covers the long names, but not the short ones. */}}
-{{- $peers := empty $tls | ternary (print .Release.Name "-peers") $domain }}
+{{- $peers := empty $tls | ternary (print $name "-peers") $domain }}
 {{- $secrets := dict }}
 {{- if $tls }}{{ $_ := set $secrets "tls" $tls }}{{ end }}
 {{- if .Values.history.bucket }}
@@ -10,10 +11,11 @@
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
-  name: {{ .Release.Name }}
+  name: {{ $name }}
+  labels: {{ include "insidb.labels" . }}
 spec:
   replicas: {{ .Values.replicas }}
-  serviceName: {{ .Release.Name }}-peers
+  serviceName: {{ $name }}-peers
   # No node is ready without a majority, so none may wait for another one's readiness.
   podManagementPolicy: Parallel
   # With Parallel, a rolling update deletes a pod even while another one is down. A rollout evicts them instead.
@@ -21,7 +23,7 @@ spec:
   updateStrategy: {type: OnDelete, rollingUpdate: null}
   minReadySeconds: 10
   selector:
-    matchLabels: {{ include "insidb.labels" . }}
+    matchLabels: {{ include "insidb.selector" . }}
   template:
     metadata:
       labels: {{ include "insidb.labels" . }}
@@ -39,7 +41,7 @@ spec:
           requiredDuringSchedulingIgnoredDuringExecution:
             - topologyKey: kubernetes.io/hostname
               labelSelector:
-                matchLabels: {{ include "insidb.labels" . }}
+                matchLabels: {{ include "insidb.selector" . }}
       {{- end }}
       containers:
         - name: insid
@@ -61,14 +63,18 @@ spec:
             - name: INSIDB_CACHE_DATABASES
               value: {{ quote . }}
             {{- end }}
+            {{- if (.Values.password).redisCluster }}
+            - name: INSIDB_REDIS_CLUSTER
+              value: "true"
+            {{- end }}
             - name: INSIDB_PEER_ADDRESS
               value: 0.0.0.0:8082
             - name: INSIDB_PEER_ADVERTISE
               value: $(POD_NAME).{{ $peers }}:8082
             - name: INSIDB_JOIN
-              value: {{ range until (int .Values.replicas) }}{{ if . }},{{ end }}{{ $.Release.Name }}-{{ . }}.{{ $peers }}:8082{{ end }}
+              value: {{ range until (int .Values.replicas) }}{{ if . }},{{ end }}{{ $name }}-{{ . }}.{{ $peers }}:8082{{ end }}
             - name: INSIDB_FOUNDER
-              value: {{ .Release.Name }}-0.{{ $peers }}:8082
+              value: {{ $name }}-0.{{ $peers }}:8082
             - name: INSIDB_RESP_ADDRESS
               value: 0.0.0.0:6380
             - name: INSIDB_SENTINEL_ADDRESS
@@ -78,8 +84,8 @@ spec:
               value: $(POD_NAME).{{ $domain }}:6380
             - name: INSIDB_SENTINEL_ADVERTISE
               value: $(POD_NAME).{{ $domain }}:26380
-            {{- range $name, $value := mergeOverwrite (include "insidb.settings" . | fromYaml) .Values.settings }}
-            - name: INSIDB_{{ upper $name }}
+            {{- range $setting, $value := mergeOverwrite (include "insidb.settings" . | fromYaml) .Values.settings }}
+            - name: INSIDB_{{ upper $setting }}
               value: {{ kindIs "float64" $value | ternary (toJson $value) (join "," $value) | quote }}
             {{- end }}
           ports:
@@ -104,13 +110,13 @@ spec:
           resources: {{- toYaml .Values.resources | nindent 12 }}
           volumeMounts:
             - {name: data, mountPath: /var/lib/insidb}
-            {{- range $name, $_ := $secrets }}
-            - {name: {{ $name }}, mountPath: /etc/insidb/{{ $name }}}
+            {{- range $volume, $_ := $secrets }}
+            - {name: {{ $volume }}, mountPath: /etc/insidb/{{ $volume }}}
             {{- end }}
       {{- with $secrets }}
       volumes:
-        {{- range $name, $secret := . }}
-        - name: {{ $name }}
+        {{- range $volume, $secret := . }}
+        - name: {{ $volume }}
           secret: {secretName: {{ quote $secret }}, defaultMode: 0440}
         {{- end }}
       {{- end }}

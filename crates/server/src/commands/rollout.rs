@@ -13,7 +13,6 @@ use tokio::time::{Instant, sleep};
 use super::Failure;
 use crate::cli::RolloutArgs;
 
-const API: &str = "https://kubernetes.default.svc";
 const ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 const INTERVAL: Duration = Duration::from_secs(1);
 const REQUEST_TIME_MAX: Duration = Duration::from_secs(10);
@@ -52,8 +51,16 @@ fn account(file: &str) -> anyhow::Result<String> {
         .context("this command must run in a pod that has a service account")
 }
 
+/// The API's server. Kubernetes promises a certificate only for the address in these variables.
+#[expect(clippy::disallowed_methods, reason = "the variables are Kubernetes', and no settings")]
+fn api_url() -> String {
+    let [host, port] = ["HOST", "PORT"].map(|part| std::env::var(format!("KUBERNETES_SERVICE_{part}")));
+    let host = host.map(|host| if host.contains(':') { format!("[{host}]") } else { host });
+    format!("https://{}:{}", host.as_deref().unwrap_or("kubernetes.default.svc"), port.as_deref().unwrap_or("443"))
+}
+
 async fn ask(client: &Client, group: &str, path: &str, body: Option<Value>) -> anyhow::Result<Value> {
-    let url = format!("{API}/{group}/v1/namespaces/{}/{path}", account("namespace")?);
+    let url = format!("{}/{group}/v1/namespaces/{}/{path}", api_url(), account("namespace")?);
     let request =
         client.request(if body.is_some() { Method::POST } else { Method::GET }, url).bearer_auth(account("token")?);
     let request =
@@ -66,8 +73,14 @@ async fn ask(client: &Client, group: &str, path: &str, body: Option<Value>) -> a
 
 /// Returns the name of the evicted pod, or `None` at the end. An error is a reason to wait.
 async fn evict_next(client: &Client, name: &str) -> anyhow::Result<Option<String>> {
-    let pods = ask(client, "api", &format!("pods?labelSelector=app.kubernetes.io/name%3D{name}"), None).await?;
-    let set = ask(client, "apis/apps", &format!("statefulsets/{name}"), None).await?;
+    let path = format!("statefulsets/{name}");
+    let selector = ask(client, "apis/apps", &path, None).await?["spec"]["selector"]["matchLabels"].take();
+    let labels = selector.as_object().into_iter().flatten();
+    let labels =
+        Vec::from_iter(labels.map(|(label, value)| format!("{label}%3D{}", value.as_str().unwrap_or_default())));
+    let pods = ask(client, "api", &format!("pods?labelSelector={}", labels.join(",")), None).await?;
+    // It must be no older than the pods.
+    let set = ask(client, "apis/apps", &path, None).await?;
     let Some(pod) = choose(&set, pods["items"].as_array().context("there is no list of pods")?)? else {
         return Ok(None);
     };
