@@ -18,6 +18,7 @@ interface Limits {
     connections?: number;
     patience_ms?: number;
     scripts?: boolean;
+    cluster?: boolean;
     max_value_size?: number;
     databases?: number;
     cache_databases?: number[];

@@ -20,6 +20,7 @@ x-settings: &settings
   # If .env has them. See docs/password.md.
   INSIDB_PASSWORD:
   INSIDB_CACHE_DATABASES:
+  INSIDB_REDIS_CLUSTER:
   INSIDB_PEER_ADDRESS: 0.0.0.0:8082
   INSIDB_JOIN: node1:8082,node2:8082,node3:8082
   INSIDB_FOUNDER: node1:8082

@@ -27,6 +27,8 @@ export interface Limits {
     patience_ms?: number;
     /** `false` if the API key may not run Lua scripts. Absent if it may. */
     scripts?: boolean;
+    /** `true` if Redis clients are shown a Redis Cluster. Absent if they are not. */
+    cluster?: boolean;
     /** The API key's own limit on values, in bytes. Absent if only the node's applies. */
     max_value_size?: number;
     /** The number of Redis databases. Absent until they are chosen: there are then two, of which 1 is in the Cache. */

@@ -103,6 +103,7 @@ function describe(session, entity, stats, refresh) {
       ["Connection limit", limits.connections ? `${count(limits.connections)} per node` : "None"],
       ["Patience", limits.patience_ms ? `${count(limits.patience_ms)} ms` : "None"],
       ["Lua scripts", limits.scripts === false ? "Turned off" : "Allowed"],
+      ["Redis mode", limits.cluster ? "Redis Cluster" : "Standalone"],
       ["Databases", describeDatabases(limits)],
       ["Largest value", limits.max_value_size ? bytes(limits.max_value_size) : "The node's limit"],
       ["When the Cache is full", WHEN_FULL[limits.cache_when_full ?? "refuse"]],

@@ -101,7 +101,7 @@ export function createTenant(client, isTaken, onChange) {
 export function editLimits(client, entity, onChange) {
   const { usage } = entity.usage;
   const unset = { connections: 0, patience_ms: 0, max_value_size: 0, databases: 2, cache_databases: [1] };
-  const before = { ...unset, scripts: true, ...entity.usage.max_limits };
+  const before = { ...unset, scripts: true, cluster: false, ...entity.usage.max_limits };
   const disk = quantityField(
     "Value Store quota",
     BYTE_UNITS,
@@ -123,6 +123,7 @@ export function editLimits(client, entity, onChange) {
   const valueSize = quantityField("Largest value", BYTE_UNITS, before.max_value_size, valueHint);
   const whenFull = select(WHEN_FULL, before.cache_when_full);
   const scripts = select({ true: "Allowed", false: "Turned off" }, String(before.scripts));
+  const cluster = select({ false: "Standalone", true: "Redis Cluster" }, String(before.cluster));
   async function run() {
     const after = {
       bytes_on_disk: disk.value(),
@@ -135,6 +136,7 @@ export function editLimits(client, entity, onChange) {
       databases: databases.valueAsNumber,
       cache_databases: (inCache.value.match(/\d+/g) ?? []).map(Number),
       scripts: scripts.value === "true",
+      cluster: cluster.value === "true",
     };
     // Unchanged limits are left out, so that another operator's change to them survives.
     const changed = Object.entries(after).filter(
@@ -165,6 +167,7 @@ export function editLimits(client, entity, onChange) {
     ),
     valueSize.element,
     field("Lua scripts", scripts, "Turn them off for a tenant that you do not trust. Many job libraries need them."),
+    field("Redis mode", cluster, "Cluster clients need Redis Cluster. They are shown one shard with all slots."),
     field(
       "When the Cache is full",
       whenFull,

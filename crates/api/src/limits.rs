@@ -58,14 +58,14 @@ macro_rules! accessors {
             #[must_use]
             pub fn get(&self, limit: Limit) -> Option<u64> {
                 match limit {
-                    $(Limit::$name => self.$($path).+.map(Number::number),)*
+                    $(Limit::$name => self.$($path).+.map(|field| limit.flipped(field.number())),)*
                 }
             }
 
             /// Sets the field of a limit to a number within its range, or removes the field.
             pub fn set(&mut self, limit: Limit, number: Option<u64>) {
                 match limit {
-                    $(Limit::$name => self.$($path).+ = number.map(Number::of),)*
+                    $(Limit::$name => self.$($path).+ = number.map(|number| Number::of(limit.flipped(number))),)*
                 }
             }
         }
@@ -106,6 +106,9 @@ limits! {
     /// The quotas that the cluster keeps as large as its disks and its memory allow. Setting such a quota ends that.
     10 AutoQuotas { auto_quotas: AutoQuotas }
         "auto_quotas", Unit::Word(&["none", "disk", "memory", "both"]), 0..=3, level 10, optional true;
+    /// Whether Redis clients are shown a Redis Cluster of one shard, as cluster clients need.
+    11 Cluster { cluster: bool }
+        "cluster", OPT_IN, 0..=1, level 10, optional true;
 }
 
 response! {
@@ -131,6 +134,8 @@ response! {
         scripts?: bool,
         /// The quotas that follow the cluster's disks and memory. Absent if none does.
         auto_quotas?: AutoQuotas,
+        /// `true` if Redis clients are shown a Redis Cluster. Absent if they are not.
+        cluster?: bool,
     }
 }
 
@@ -138,6 +143,8 @@ response! {
 pub const UNBOUNDED: RangeInclusive<u64> = 0..=i64::MAX as u64;
 /// The unit of a permission that a tenant has unless it is taken away.
 pub const SWITCH: Unit = Unit::Word(&["true", "false"]);
+/// The unit of a feature that a tenant has only on request.
+pub const OPT_IN: Unit = Unit::Word(&["false", "true"]);
 
 /// Describes a limit.
 #[derive(Clone, Debug)]
@@ -176,6 +183,11 @@ pub enum Unit {
 }
 
 impl Limit {
+    /// Converts between a field as a number and the limit's number, which is 0 for a [`SWITCH`] that is on.
+    fn flipped(self, number: u64) -> u64 {
+        if self.spec().unit == SWITCH { u64::from(number == 0) } else { number }
+    }
+
     /// Whether this number sets the limit, and does not remove it.
     #[must_use]
     pub fn is_set_by(self, number: u64) -> bool {
@@ -274,7 +286,7 @@ macro_rules! numbers {
 }
 
 numbers! {
-    bool: |field| u64::from(!field), |number| number == 0;
+    bool: |field| field.into(), |number| number != 0;
     u64: |field| field, |number| number;
     i64: |field| field.cast_unsigned(), |number| number.try_into().unwrap_or(Self::MAX);
     CacheWhenFull: |field| field as u64, |number| if number == 0 { Self::Refuse } else { Self::Evict };

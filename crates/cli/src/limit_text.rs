@@ -11,7 +11,7 @@ use text::duration;
 
 use crate::{failure::Failure, size};
 
-const FOR_HELP: &str = "Choose the limits for an application that was written for `redis` or `valkey`: 16 durable databases, values of 16MiB, and a patience of 5s";
+const FOR_HELP: &str = "Choose the limits for an application that was written for `redis` or `valkey`: 16 durable databases, values of 16MiB, and a patience of 5s. `redis-cluster` adds `--cluster true`";
 const WHOLE_HELP: &str = "Give the tenant all that the others leave, as a password's tenant has it: `--auto-quotas both`, and no rate limit to speak of";
 
 /// `--for`, `--whole-node`, and one option for each limit.
@@ -73,7 +73,13 @@ pub(crate) fn patch(number: impl Fn(Limit) -> Option<u64>) -> LimitsPatch {
 }
 
 pub(crate) fn preset(text: &str) -> Result<LimitsPatch, &'static str> {
-    matches!(text, "redis" | "valkey").then(LimitsPatch::for_redis).ok_or("it must be \"redis\"")
+    let mut limits = LimitsPatch::for_redis();
+    match text {
+        "redis" | "valkey" => {}
+        "redis-cluster" | "valkey-cluster" => limits.cluster = Some(true),
+        _ => return Err("it must be \"redis\" or \"redis-cluster\""),
+    }
+    Ok(limits)
 }
 
 pub(crate) fn parse(limit: Limit, text: &str) -> Result<u64, String> {

@@ -120,3 +120,8 @@ pub(crate) fn double(text: &[u8]) -> Option<f64> {
 pub(crate) fn is_flush_mode(args: Args<'_>) -> bool {
     matches!(args, []) || matches!(args, [mode] if is(mode, "SYNC") || is(mode, "ASYNC"))
 }
+
+/// The start of an argument, for an error that names it.
+pub(crate) fn quoted(argument: &[u8]) -> std::borrow::Cow<'_, str> {
+    String::from_utf8_lossy(&argument[..argument.len().min(128)])
+}

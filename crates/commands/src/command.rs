@@ -11,9 +11,11 @@ use crate::{
     arguments::Args,
     blocking::BlockingPop,
     channels::Publish,
+    cluster,
     connection::{Control, Local},
     database::select,
     error::{Abort, Done, Error},
+    function::{Call, Manage},
     geo, hashes, hyperloglog,
     keys::{self, deletes},
     lists, members,
@@ -94,6 +96,10 @@ pub enum Op<'a> {
     Publish(Publish<'a>),
     /// `EVAL` and its variants.
     Eval(Eval<'a>),
+    /// `FCALL` and `FCALL_RO`.
+    Call(Call<'a>),
+    /// `CLUSTER` and `ASKING`. A mistake is kept, because most tenants do not know these commands at all.
+    Cluster(Result<cluster::Op<'a>, Error>),
     /// `SELECT`. A connection remembers that it was refused.
     Select(Result<i64, Error>),
     /// `PING`, with its message.
@@ -104,6 +110,18 @@ pub enum Op<'a> {
     Control(Control<'a>),
     /// A command on the connection or its node.
     Local(Local<'a>),
+}
+
+impl Op<'_> {
+    /// Whether it runs a script or a function.
+    pub fn runs_lua(&self) -> bool {
+        matches!(self, Self::Eval(_) | Self::Call(_))
+    }
+
+    /// Whether it reports on the connection's node or its cluster, and so cannot be forwarded.
+    pub fn reports_on_node(&self) -> bool {
+        matches!(self, Self::Info(_) | Self::Cluster(Ok(cluster::Op::Report(_))))
+    }
 }
 
 /// How a command is executed outside a transaction. Blocking pops and deletes of very many keys are loops over these.
@@ -162,13 +180,16 @@ impl<'a> Command<'a> {
     }
 
     /// Refuses a script if the tenant may run none, and `FLUSHALL` unless the tenant has chosen its databases. For the others that is
-    /// an unknown command, because their applications may share them.
+    /// an unknown command, because their applications may share them. So is `CLUSTER`, unless the tenant has asked for it.
     ///
     /// # Errors
     /// The refusal.
     pub fn check_offered(&self, entity: &Entity) -> Result<(), Error> {
         match self.op {
-            Op::Eval(_) | Op::Local(Local::LoadScript(_)) => script::permit(entity),
+            Op::Eval(_) | Op::Call(_) | Op::Local(Local::LoadScript(_) | Local::Function(Manage::Load(..))) => {
+                script::permit(entity)
+            }
+            Op::Cluster(_) if !cluster::is_shown(entity) => Err(lookup::unknown(self.args)),
             _ if entity.databases.chosen.is_none() && self.spec.name == "flushall" => Err(lookup::unknown(self.args)),
             _ => Ok(()),
         }
@@ -184,7 +205,7 @@ impl<'a> Command<'a> {
         match &self.op {
             Op::String(op) if op.is_blind() => Route::Write,
             Op::Delete(_) => Route::Write,
-            Op::Eval(_) => Route::Executor,
+            Op::Eval(_) | Op::Call(_) => Route::Executor,
             _ if self.spec.writes() => Route::Executor,
             _ => Route::Read,
         }
@@ -192,13 +213,17 @@ impl<'a> Command<'a> {
 
     /// Whether the command certainly changes nothing.
     pub fn only_reads(&self) -> bool {
-        self.spec.is_readonly() || (self.route() == Route::Read && !matches!(self.op, Op::Local(_) | Op::Control(_)))
+        match self.op {
+            Op::Local(Local::Function(manage)) => !manage.changes(),
+            Op::Local(_) | Op::Control(_) => false,
+            _ => self.spec.is_readonly() || self.route() == Route::Read,
+        }
     }
 
     /// How long the command may compute.
     pub fn load(&self) -> Load {
         match &self.op {
-            Op::Eval(_) => Load::Script,
+            Op::Eval(_) | Op::Call(_) => Load::Script,
             Op::Flush | Op::FlushAll => Load::Scan,
             Op::Keys(op) if op.is_scan() => Load::Scan,
             _ => Load::Light,
@@ -249,7 +274,8 @@ impl<'a> Command<'a> {
             Op::Members(kind, op) => op.run(&key(tx)?, *kind, tx, reply)?,
             Op::Algebra(op) => op.run(tx, reply)?,
             Op::Keys(op) => op.run(tx, reply)?,
-            Op::Server(op) => op.run(tx, reply),
+            Op::Server(op) => op.run(tx, reply)?,
+            Op::Cluster(op) => self.check_offered(&tx.context.caller.entity).and(op.clone())?.run(reply)?,
             Op::Describe(op) => op.run(self.spec, reply)?,
             Op::Delete(names) => {
                 let (writes, mut count) =
@@ -278,7 +304,7 @@ impl<'a> Command<'a> {
             Op::Info(sections) => server::info::info(sections, &[], tx, reply)?,
             Op::Invalid(error) => return Err(error.clone().into()),
             // The connection turns these into other parts of a step, and scripts may not call them.
-            Op::Eval(_) | Op::Control(_) | Op::Local(_) => return Err(Error::SYNTAX.into()),
+            Op::Eval(_) | Op::Call(_) | Op::Control(_) | Op::Local(_) => return Err(Error::SYNTAX.into()),
         }
         // Some replies come from no stored data, such as that of `COMMAND`.
         tx.context.work.items(0, reply.written_bytes() / 2)

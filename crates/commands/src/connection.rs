@@ -6,6 +6,7 @@ use crate::{
     arguments::{Args, choice, integer, is, is_flush_mode},
     channels::{Kind, Topic},
     error::{Error, ErrorKind},
+    function::Manage,
     inspect::Inspect,
     options::Options,
     tracking::Tracking,
@@ -42,6 +43,22 @@ pub enum Control<'a> {
     Track(Option<Box<Tracking>>),
     /// `CLIENT CACHING`. `None` is neither yes nor no.
     Caching(Option<bool>),
+    /// `CLIENT REPLY`
+    Reply(Replying),
+}
+
+/// Which commands of a connection get a reply.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub enum Replying {
+    /// All.
+    #[default]
+    On,
+    /// None.
+    Off,
+    /// Not this one, and not the next.
+    SkipsNext,
+    /// Not this one.
+    Skips,
 }
 
 /// A command that reads or changes the connection or its node. After `MULTI` it runs when `EXEC` arrives.
@@ -73,6 +90,8 @@ pub enum Local<'a> {
     ScriptsExist(Args<'a>),
     /// `SCRIPT FLUSH`
     FlushScripts,
+    /// `FUNCTION`
+    Function(Manage<'a>),
     /// `PUBSUB`, with the arguments after the subcommand.
     Census(Topic, Args<'a>),
     /// `SLOWLOG`, `CLIENT LIST` and `CLIENT KILL`.
@@ -123,6 +142,12 @@ impl<'a> Hello<'a> {
 /// `CLIENT CACHING <YES | NO>`
 pub(crate) fn caching(args: Args<'_>) -> Control<'_> {
     Control::Caching(choice(args[2], [("YES", true), ("NO", false)]))
+}
+
+/// `CLIENT REPLY <ON | OFF | SKIP>`
+pub(crate) fn reply(args: Args<'_>) -> Result<Control<'_>, Error> {
+    let modes = [("ON", Replying::On), ("OFF", Replying::Off), ("SKIP", Replying::SkipsNext)];
+    choice(args[2], modes).map(Control::Reply).ok_or(Error::SYNTAX)
 }
 
 /// `CLIENT SETNAME name`

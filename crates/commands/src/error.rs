@@ -49,6 +49,8 @@ pub enum ErrorKind {
     InvalidObject,
     /// `HELLO` has named an unknown version of the protocol.
     NoProtocol,
+    /// A client of Redis Cluster has asked for the master, and there is none.
+    ClusterDown,
     /// `EXEC` has discarded its transaction.
     Discarded,
     /// A limit has stopped the whole transaction, which has no effect.
@@ -89,6 +91,7 @@ impl ErrorKind {
             Self::InvalidObject => "INVALIDOBJ",
             Self::NoScript => "NOSCRIPT",
             Self::NoProtocol => "NOPROTO",
+            Self::ClusterDown => "CLUSTERDOWN",
             Self::Discarded => "EXECABORT",
         }
     }

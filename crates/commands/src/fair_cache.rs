@@ -1,4 +1,4 @@
-//! A cache that the tenants of a node share, for their scripts and for their scans' cursors.
+//! A cache that the tenants of a node share, for their scripts, their libraries and their scans' cursors.
 //!
 //! A full cache evicts from the tenant that holds the most. So an application that builds a new script for each request, or that
 //! abandons its scans, loses only its own entries.
@@ -14,6 +14,17 @@ use state::ids::ScopeId;
 
 /// The estimated memory of an entry besides its value, in bytes.
 const OVERHEAD_BYTES: usize = 128;
+
+/// A value that knows its memory.
+pub(crate) trait Weighed {
+    fn bytes(&self) -> usize;
+}
+
+impl<T: AsRef<[u8]>> Weighed for T {
+    fn bytes(&self) -> usize {
+        self.as_ref().len()
+    }
+}
 
 /// Values by scope and key. A tenant can find only its own.
 pub(crate) struct FairCache<K, V> {
@@ -35,7 +46,7 @@ struct Entries<K, V> {
     bytes: usize,
 }
 
-impl<K: Copy + Eq + Hash, V: Clone + AsRef<[u8]>> FairCache<K, V> {
+impl<K: Copy + Eq + Hash, V: Clone + Weighed> FairCache<K, V> {
     pub(crate) fn new(bytes_max: usize, tenant_bytes_max: usize) -> Self {
         Self { bytes_max, tenant_bytes_max, tenants: Mutex::new(Tenants { entries: BTreeMap::new(), bytes: 0 }) }
     }
@@ -77,7 +88,7 @@ impl<K: Copy + Eq + Hash, V: Clone + AsRef<[u8]>> FairCache<K, V> {
     }
 }
 
-impl<K: Eq + Hash, V: AsRef<[u8]>> Entries<K, V> {
+impl<K: Eq + Hash, V: Weighed> Entries<K, V> {
     /// Evicts the oldest entries. One that was used gets a second chance.
     fn shrink_to(&mut self, bytes_max: usize) {
         while self.bytes > bytes_max
@@ -98,8 +109,8 @@ impl<K: Eq + Hash, V: AsRef<[u8]>> Entries<K, V> {
     }
 }
 
-fn entry_bytes(value: &impl AsRef<[u8]>) -> usize {
-    OVERHEAD_BYTES + value.as_ref().len()
+fn entry_bytes(value: &impl Weighed) -> usize {
+    OVERHEAD_BYTES + value.bytes()
 }
 
 #[cfg(test)]

@@ -18,7 +18,7 @@ use state::{
 };
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::{cursors::Cursors, error::Error, fair_cache::FairCache, source::Source};
+use crate::{cursors::Cursors, error::Error, fair_cache::FairCache, function::Libraries, source::Source};
 
 /// The node on which a command runs.
 pub trait Host: Sync {
@@ -32,6 +32,11 @@ pub trait Host: Sync {
     fn unix_offset_ms(&self, store: Store) -> Option<i64>;
     /// The state that commands keep on this node.
     fn caches(&self) -> &Caches;
+    /// A tenant's libraries, as this node's replica has them.
+    ///
+    /// # Errors
+    /// If the store is damaged.
+    fn libraries(&self, scope: ScopeId) -> Result<Libraries, Error>;
     /// Records a read of a key of the Cache, for eviction.
     fn record_access(&self, scope: ScopeId, key: &Key);
     /// Whether a watcher on any node gets the values of this key.
@@ -65,10 +70,11 @@ pub fn redis_version(level: u32) -> &'static str {
     if Feature::FieldExpiry.is_in(level) { resp::REDIS_VERSION } else { resp::FORMER_REDIS_VERSION }
 }
 
-/// The cursors, scripts and interpreters of a node, and its random numbers.
+/// The cursors, scripts, libraries and interpreters of a node, and its random numbers.
 pub struct Caches {
     pub(crate) cursors: Cursors,
     pub(crate) scripts: FairCache<Digest, Source>,
+    pub(crate) libraries: FairCache<(), Libraries>,
     pub(crate) interpreters: Interpreters,
     /// Starts at a random number, and counts the draws.
     draws: AtomicU64,
@@ -81,7 +87,8 @@ impl Caches {
         let tenant_bytes_max = TENANT_SCRIPTS_BYTES_MAX.min(work_bytes_max / 8);
         let scripts = FairCache::new((work_bytes_max / 16).max(tenant_bytes_max), tenant_bytes_max);
         let (cursors, interpreters) = (Cursors::default(), Interpreters::new(work_bytes_max / 8));
-        Self { cursors, scripts, interpreters, draws: seed.into() }
+        let libraries = FairCache::new((work_bytes_max / 32).max(2 * state::libraries::BYTES_MAX), usize::MAX);
+        Self { cursors, scripts, libraries, interpreters, draws: seed.into() }
     }
 
     /// Frees the idle interpreters.
@@ -156,6 +163,14 @@ pub struct Figures {
     pub run_id: u64,
     /// How long the node has run.
     pub uptime: Duration,
+    /// The Redis port that the node advertises, or 0.
+    pub port: u16,
+    /// The time from which a command enters the slow log, and the most entries of that.
+    pub slow_log: (Duration, usize),
+    /// Whether the node's disk is full.
+    pub is_disk_full: bool,
+    /// The processor time that it has used.
+    pub processor_time: Duration,
     /// The open connections.
     pub connected: u64,
     /// The connections that wait in a blocking pop.
@@ -166,12 +181,18 @@ pub struct Figures {
     pub rejected_connections: u64,
     /// Their traffic.
     pub traffic: Traffic,
+    /// Their commands, input bytes and output bytes in a second, lately.
+    pub rates: [f64; 3],
+    /// The channels, patterns and sharded channels that have subscribers.
+    pub channels: [usize; 3],
     /// The keys that have expired in both stores.
     pub expired_keys: u64,
     /// The keys that the Cache has evicted.
     pub evicted_keys: u64,
     /// The bytes that count against the quota of each store.
     pub used_bytes: [u64; 2],
+    /// The keys in each store.
+    pub keys: [u64; 2],
     /// The memory that its requests have reserved. The root key gets all uses of the node's memory, and its limits.
     pub memory: Vec<(String, u64)>,
     /// The databases that have keys, in order.

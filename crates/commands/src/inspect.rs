@@ -1,7 +1,7 @@
 //! Parses `SLOWLOG`, `CLIENT LIST` and `CLIENT KILL`. The connection executes them, because they ask all nodes.
 
 use crate::{
-    arguments::{Args, bounded, choice, integer, is},
+    arguments::{Args, bounded, choice, integer, is, quoted},
     error::Error,
     options::Options,
 };
@@ -98,10 +98,6 @@ fn client_type(name: &[u8]) -> Result<ClientType, Error> {
     choice(name, [("NORMAL", ClientType::Normal), ("PUBSUB", ClientType::PubSub)])
         .or(is_replication.then_some(ClientType::Replication))
         .ok_or_else(|| Error::invalid(format!("Unknown client type '{}'", quoted(name))))
-}
-
-fn quoted(argument: &[u8]) -> std::borrow::Cow<'_, str> {
-    String::from_utf8_lossy(&argument[..argument.len().min(128)])
 }
 
 /// `SLOWLOG GET [count]`

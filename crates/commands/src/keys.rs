@@ -31,6 +31,8 @@ pub enum Op<'a> {
     Type(&'a [u8]),
     Encoding(&'a [u8]),
     MemoryUsage(&'a [u8]),
+    /// A figure of `OBJECT` that is not tracked, with its neutral value. `FREQ` has none.
+    Untracked(&'a [u8], Option<i64>),
     Expire(&'a [u8], Expire),
     Persist(&'a [u8]),
     /// `TTL`, `EXPIRETIME` and their forms in milliseconds.
@@ -135,6 +137,11 @@ impl Op<'_> {
         match *self {
             Self::Type(key) => reply.simple(peek(tx, key)?.as_ref().map_or("none", Entry::type_name)),
             Self::Encoding(key) => reply.optional(get(tx, key)?.map(|entry| encoding(&entry).as_bytes())),
+            Self::Untracked(key, _) if peek(tx, key)?.is_none() => reply.null(),
+            Self::Untracked(_, neutral) => reply.integer(neutral.ok_or(Error::text(
+                "An LFU maxmemory policy is not selected, access frequency not tracked. Please note that when switching \
+                 between policies at runtime LRU and LFU data will take some time to adjust.",
+            ))?),
             // This is what counts against the quota.
             Self::MemoryUsage(key) => match peek(tx, key)? {
                 Some(entry) => reply.count(key.len() + entry.content_bytes()),

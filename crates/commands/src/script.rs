@@ -21,8 +21,8 @@ use crate::{
     work::Work,
 };
 
-/// The maximum length of a script, in bytes.
-const SCRIPT_BYTES_MAX: usize = 256 * 1024;
+/// The maximum length of a script or a library, in bytes.
+pub(crate) const SCRIPT_BYTES_MAX: usize = 256 * 1024;
 
 /// Checks that a tenant may have Lua compile or run its text.
 ///
@@ -57,11 +57,18 @@ pub enum Named<'a> {
 
 /// `<EVAL | EVAL_RO> script numkeys [key ...] [argument ...]`
 pub(crate) fn by_text(args: Args<'_>, is_readonly: bool) -> Result<Eval<'_>, Error> {
-    let keys = usize::try_from(integer(args[2])?).map_err(|_| Error::text("Number of keys can't be negative"))?;
-    if keys > args.len() - 3 {
-        return Err(Error::text("Number of keys can't be greater than number of args"));
-    }
+    let keys = key_count(integer(args[2])?, args)?;
     Ok(Eval { script: Named::Text(args[1]), args: &args[3..], keys, is_readonly })
+}
+
+/// Checks the number of keys of a call.
+pub(crate) fn key_count(keys: i64, args: Args<'_>) -> Result<usize, Error> {
+    let keys = usize::try_from(keys).map_err(|_| Error::text("Number of keys can't be negative"))?;
+    if keys > args.len() - 3 {
+        Err(Error::text("Number of keys can't be greater than number of args"))
+    } else {
+        Ok(keys)
+    }
 }
 
 /// `<EVALSHA | EVALSHA_RO> sha1 numkeys [key ...] [argument ...]`

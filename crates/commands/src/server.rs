@@ -1,4 +1,4 @@
-//! The commands that use no key: `PING`, `ECHO`, `TIME`, `ROLE`, `WAIT` and `CONFIG`. [`info`] has `INFO`.
+//! The commands that use no key: `PING`, `ECHO`, `TIME`, `ROLE`, `WAIT`, `CONFIG` and most of `MEMORY`. [`info`] has `INFO`.
 
 use resp::reply::Sink;
 use state::{
@@ -9,23 +9,31 @@ use state::{
 
 use crate::{
     arguments::{Args, integer, is},
+    cluster,
     error::Error,
     glob,
-    host::Host,
+    host::{Figures, Host},
     notifications,
     options::Options,
-    transaction::Transaction,
+    transaction::{Context, Transaction},
 };
 
 pub(crate) mod info;
 
 const NOTIFICATIONS: &str = "notify-keyspace-events";
+pub(crate) const NO_DIAGNOSIS: &str =
+    "InsiDB diagnoses memory with `insic doctor`, and INFO shows this API key's quota.\n";
+pub(crate) const NO_ALLOCATOR: &str = "Stats not supported for the current allocator";
 
 /// A command that uses no key.
 pub enum Op<'a> {
     /// A command that is accepted and changes nothing.
     Accept,
     Echo(&'a [u8]),
+    /// A fixed text for people.
+    Text(&'static str),
+    /// `MEMORY STATS`
+    Memory,
     Time,
     Role,
     /// `WAIT`. A write has its copies when it is acknowledged, so this waits for nothing.
@@ -75,10 +83,12 @@ pub(crate) fn check_wait(args: Args<'_>) -> Result<(), Error> {
 }
 
 impl Op<'_> {
-    pub(crate) fn run(&self, tx: &Transaction<'_>, reply: &mut dyn Sink) {
+    pub(crate) fn run(&self, tx: &Transaction<'_>, reply: &mut dyn Sink) -> Result<(), Error> {
         match *self {
             Self::Accept => reply.ok(),
             Self::Echo(text) => reply.bytes(text),
+            Self::Text(text) => reply.verbatim(text),
+            Self::Memory => write_memory(tx, reply)?,
             Self::Time => {
                 // This is the clock that converts absolute expiries.
                 let now_ms = tx.unix_ms();
@@ -94,12 +104,47 @@ impl Op<'_> {
                 reply.array(0);
             }
             Self::Copies => reply.count(tx.context.host.quorum(tx.database.store()) - 1),
-            Self::Settings(patterns) => write_settings(patterns, tx, reply),
+            Self::Settings(patterns) => write_settings(patterns, tx, reply)?,
         }
+        Ok(())
     }
 }
 
-fn write_settings(patterns: Args<'_>, tx: &Transaction<'_>, reply: &mut dyn Sink) {
+/// Like `INFO`, this reports the bytes that count against the quota. So they have no overhead.
+fn write_memory(tx: &Transaction<'_>, reply: &mut dyn Sink) -> Result<(), Error> {
+    let Context { host, caller, .. } = tx.context;
+    if !caller.rights.may_read(b"") {
+        return Err(Error::NOT_PERMITTED);
+    }
+    let (store, figures) = (Quotas::of(caller, host).memory as usize, host.figures(&caller.entity, false)?);
+    let (bytes, keys) = (figures.used_bytes[store], figures.keys[store]);
+    let counts = [
+        ("peak.allocated", bytes),
+        ("total.allocated", bytes),
+        ("startup.allocated", 0),
+        ("overhead.total", 0),
+        ("keys.count", keys),
+        ("keys.bytes-per-key", bytes / keys.max(1)),
+        ("dataset.bytes", bytes),
+        ("fragmentation.bytes", 0),
+    ];
+    let ratios = [("dataset.percentage", 100.0), ("peak.percentage", 100.0), ("fragmentation", 1.0)];
+    reply.map(counts.len() + ratios.len());
+    for (name, count) in counts {
+        reply.bytes(name.as_bytes());
+        reply.count(count);
+    }
+    for (name, ratio) in ratios {
+        reply.bytes(name.as_bytes());
+        reply.double(ratio);
+    }
+    Ok(())
+}
+
+fn write_settings(patterns: Args<'_>, tx: &Transaction<'_>, reply: &mut dyn Sink) -> Result<(), Error> {
+    let Figures { port, slow_log, .. } = tx.context.host.figures(&tx.context.caller.entity, false)?;
+    let [port, slow_us, slow_entries] =
+        [port.into(), slow_log.0.as_micros(), slow_log.1 as u128].map(|it| it.to_string());
     let Quotas { memory_bytes, policy, .. } = Quotas::of(tx.context.caller, tx.context.host);
     let (memory_bytes, value_bytes_max) = (memory_bytes.to_string(), tx.value_bytes_max().to_string());
     let databases = tx.databases().layout().count().to_string();
@@ -107,6 +152,12 @@ fn write_settings(patterns: Args<'_>, tx: &Transaction<'_>, reply: &mut dyn Sink
     let mut settings = vec![
         ("save", ""),
         ("appendonly", "yes"),
+        ("appendfsync", "always"),
+        ("cluster-enabled", if cluster::is_shown(&tx.context.caller.entity) { "yes" } else { "no" }),
+        ("port", &port),
+        ("timeout", "0"),
+        ("slowlog-log-slower-than", &slow_us),
+        ("slowlog-max-len", &slow_entries),
         ("databases", &databases),
         ("maxclients", &connections_max),
         ("maxmemory", &memory_bytes),
@@ -122,6 +173,7 @@ fn write_settings(patterns: Args<'_>, tx: &Transaction<'_>, reply: &mut dyn Sink
         reply.bytes(name.as_bytes());
         reply.bytes(value.as_bytes());
     }
+    Ok(())
 }
 
 /// The caller's quotas, and its eviction policy under the name that Redis uses. The root key has no quotas and reports

@@ -1,8 +1,11 @@
 //! The text of a script, and what a node has learnt from running it.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicU32, AtomicU64, Ordering::Relaxed},
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Arc,
+        atomic::{AtomicU32, AtomicU64, Ordering::Relaxed},
+    },
 };
 
 use lua::Digest;
@@ -22,6 +25,9 @@ pub struct Source {
     digest: [u8; 20],
     /// The text.
     pub text: Arc<Text>,
+    /// Whether it is to be stored as a script of `SCRIPT LOAD`.
+    #[serde(skip)]
+    pub is_loaded: bool,
 }
 
 /// The part of a [`Source`] that its calls on one node share.
@@ -43,7 +49,7 @@ pub struct Text {
 impl Source {
     /// A text with this digest.
     pub fn new(digest: Digest, text: &[u8]) -> Self {
-        Self { digest: digest.0, text: Arc::new(Text { bytes: text.into(), ..Text::default() }) }
+        Self { digest: digest.0, text: Arc::new(Text { bytes: text.into(), ..Text::default() }), is_loaded: false }
     }
 
     /// The SHA-1.
@@ -54,7 +60,15 @@ impl Source {
     /// The write that stores it for all nodes.
     pub fn to_write(&self) -> Write {
         let digest = Key::new(self.digest().to_string(), usize::MAX).expect("it is not empty");
-        Write::Script { digest, text: Value::new(self.as_ref(), usize::MAX).expect("it has no bound") }
+        let text = Value::new(self.as_ref(), usize::MAX).expect("it has no bound");
+        Write::Script { digest, text, is_loaded: self.is_loaded }
+    }
+
+    /// Adds it to the scripts that are to be stored, and returns whether it is new among them.
+    pub fn add_to(&self, scripts: &mut BTreeMap<Digest, Self>) -> bool {
+        let count = scripts.len();
+        scripts.entry(self.digest()).or_insert_with(|| self.clone()).is_loaded |= self.is_loaded;
+        scripts.len() > count
     }
 
     /// Counts a call, and returns whether to try it as a read.

@@ -147,7 +147,9 @@ impl Step {
                     counted.push(call.source.digest());
                     call.source.may_only_read()
                 }
-                Part::Command(args) => Spec::named(&args.split()).is_ok_and(|spec| !spec.writes()),
+                Part::Command(args) => {
+                    Spec::named(&args.split()).is_ok_and(|spec| !spec.writes() && spec.name != "fcall")
+                }
                 Part::Answered(reply) => !reply.is_empty(),
                 Part::Publish(..) | Part::Pop(..) | Part::Trim(..) => false,
             })
@@ -182,7 +184,7 @@ impl Step {
         let outcome = match done {
             Ok(outcome) => outcome,
             Err(Abort::Error(mut error)) if error.fails_alone() => {
-                if error.is_own_bound() && matches!(self, Self::Exec { .. } | Self::Single(Part::Script(_))) {
+                if error.is_own_bound() && self.has_several_commands() {
                     error.add_that_nothing_was_done();
                 }
                 return Ok((tx.checks()?, Err(error)));
@@ -196,6 +198,13 @@ impl Step {
         let effects = tx.finish(if has_script { Feature::Listings.level() } else { FIRST_LEVEL })?;
         tx.database = selected;
         Ok((effects, Ok(outcome)))
+    }
+
+    fn has_several_commands(&self) -> bool {
+        match self {
+            Self::Single(Part::Command(args)) => Command::parse(&args.split()).is_ok_and(|it| it.op.runs_lua()),
+            _ => matches!(self, Self::Exec { .. } | Self::Single(Part::Script(_))),
+        }
     }
 
     fn parts(&self) -> &[Part] {
@@ -226,15 +235,7 @@ impl Part {
     fn run(&self, tx: &mut Transaction<'_>, out: &mut Vec<u8>, version: Version) -> Result<Outcome, Abort> {
         let args = match self {
             Self::Command(args) | Self::Publish(args, _) | Self::Pop(args, _) | Self::Trim(args, _) => args.split(),
-            Self::Script(invocation) => {
-                let (reply, is_error) = script::run(invocation, tx, version)?;
-                if out.is_empty() {
-                    *out = reply
-                } else {
-                    out.extend_from_slice(&reply)
-                }
-                return Ok(if is_error { Outcome::Error } else { Outcome::Reply });
-            }
+            Self::Script(invocation) => return Ok(append(script::run(invocation, tx, version)?, out)),
             Self::Answered(reply) => {
                 out.extend_from_slice(reply);
                 return Ok(if reply.is_empty() { Outcome::Continue(Trimmed::default()) } else { Outcome::Reply });
@@ -243,6 +244,9 @@ impl Part {
         let command = Command::parse(&args)?;
         if let Self::Trim(_, trimmed) = self {
             return trimming::run(&command, *trimmed, command.begin(tx)?, out, version);
+        }
+        if let Op::Call(call) = command.op {
+            return Ok(append(script::call(call, command.begin(tx)?, version)?, out));
         }
         let reply = &mut Writer::new(out, version);
         match (self, &command.op) {
@@ -258,6 +262,16 @@ impl Part {
         }
         Ok(Outcome::Reply)
     }
+}
+
+/// Passes on the reply of a script, which may be an error.
+fn append((reply, is_error): (Vec<u8>, bool), out: &mut Vec<u8>) -> Outcome {
+    if out.is_empty() {
+        *out = reply
+    } else {
+        out.extend_from_slice(&reply)
+    }
+    if is_error { Outcome::Error } else { Outcome::Reply }
 }
 
 /// Runs the commands of an `EXEC`. If a watched key has changed, replies with a null array instead.

@@ -18,6 +18,7 @@ use storage::memory::MemoryEngine;
 
 use crate::{
     error::{Abort, Error},
+    function::Libraries,
     host::{Caches, Figures, Host, QueueName, Ticket, Waiter},
     views::Views,
     work::Work,
@@ -133,6 +134,10 @@ impl Host for Node {
 
     fn caches(&self) -> &Caches {
         &self.caches
+    }
+
+    fn libraries(&self, scope: ScopeId) -> Result<Libraries, Error> {
+        self.caches.libraries(scope, &self.store(Store::Values).reader())
     }
 
     fn record_access(&self, _: ScopeId, _: &Key) {}

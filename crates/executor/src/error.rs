@@ -143,7 +143,7 @@ impl Error {
                 | ErrorKind::NoProtocol
                 | ErrorKind::Discarded => Refusal::Invalid,
                 ErrorKind::Overloaded | ErrorKind::LacksMemory { .. } => Refusal::Overloaded,
-                ErrorKind::Fault => Refusal::Unavailable,
+                ErrorKind::Fault | ErrorKind::ClusterDown => Refusal::Unavailable,
                 ErrorKind::NoAuth => return None,
             },
             // An expired API key is counted where it is checked.

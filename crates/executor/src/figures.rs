@@ -50,7 +50,8 @@ impl Info {
     /// As [`commands::Host::figures`].
     pub(crate) fn figures(&self, service: &Service, tenant: &Entity, counts_expiring: bool) -> Result<Figures, Error> {
         let scope = tenant.scope;
-        let (redis, uptime) = (&service.stats.meter(scope).redis, service.env.monotonic());
+        let (meter, uptime) = (service.stats.meter(scope), service.env.monotonic());
+        let redis = &meter.redis;
         let [connected, blocked, connections] =
             [&redis.connected, &redis.blocked, &redis.connections].map(|it| it.load(Relaxed));
         let [commands, errors, hits, misses, input_bytes, output_bytes] =
@@ -62,15 +63,18 @@ impl Info {
             figures.memory.extend(node.used.into_iter().map(|(name, bytes)| (format!("used_{name}"), bytes)));
             figures.memory.extend(node.limits.into_iter().map(|(name, bytes)| (format!("limit_{name}"), bytes)));
         } else {
-            figures
-                .memory
-                .push(("used_requests".to_owned(), service.stats.meter(scope).in_flight.memory_bytes() as u64));
+            figures.memory.push(("used_requests".to_owned(), meter.in_flight.memory_bytes() as u64));
         }
         figures.rejected_connections = redis.rejected_connections.load(Relaxed);
+        (figures.processor_time, figures.is_disk_full) = (meter.share.used(), service.values().is_disk_full());
+        figures.rates = redis.rates.lock().at(uptime, [commands, input_bytes, output_bytes]);
+        figures.slow_log = (Duration::from_nanos(service.slow_ns), service::journal::ENTRIES_MAX);
+        let address = service.peer_service().presence().and_then(|presence| presence.advertised.resp);
+        figures.port = address.and_then(|address| Some(host::address::split(&address)?.1)).unwrap_or(0);
         for store in [Store::Values, Store::Cache] {
             let Some(reader) = service.local_reader(store) else { continue };
             let usage = reader.usage(scope)?;
-            figures.used_bytes[store as usize] = usage.bytes;
+            (figures.used_bytes[store as usize], figures.keys[store as usize]) = (usage.bytes, usage.keys);
             figures.expired_keys += match &reader {
                 AnyReader::Values(reader) => reader.expired_keys(scope)?,
                 AnyReader::Cache(reader) => reader.expired_keys(scope)?,

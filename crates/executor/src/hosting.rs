@@ -1,6 +1,6 @@
 //! This node as the host of commands.
 
-use commands::{Caches, ErrorKind, Figures, Host, QueueName, Ticket, Waiter, channels::Kind};
+use commands::{Caches, ErrorKind, Figures, Host, QueueName, Ticket, Waiter, channels::Kind, function::Libraries};
 use state::{
     api_keys::Entity,
     ids::{ScopeId, Store},
@@ -31,6 +31,10 @@ impl Host for Executor {
         &self.caches
     }
 
+    fn libraries(&self, scope: ScopeId) -> Result<Libraries, commands::Error> {
+        self.caches.libraries(scope, &self.service.values().local())
+    }
+
     fn record_access(&self, scope: ScopeId, key: &Key) {
         self.service.record_access(scope, key);
     }
@@ -57,7 +61,8 @@ impl Host for Executor {
 
     fn figures(&self, tenant: &Entity, counts_expiring: bool) -> Result<Figures, commands::Error> {
         let fault = |error| commands::Error { kind: ErrorKind::Fault, text: format!("{error:?}").into() };
-        self.info.figures(&self.service, tenant, counts_expiring).map_err(fault)
+        let figures = self.info.figures(&self.service, tenant, counts_expiring).map_err(fault)?;
+        Ok(Figures { channels: self.hubs.counts(tenant.scope), ..figures })
     }
 
     fn is_next(&self, queue: QueueName<'_>, waiter: Waiter, length: u64) -> bool {

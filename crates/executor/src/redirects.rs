@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 use peer::message::{Ask, Opaque, Told};
 use pubsub::{Route, Target};
 use state::{feature::Feature, ids::ScopeId};
-use timing::{OUTAGE_PAUSE, REQUEST_TIME_MAX, ROUTE_HEARTBEAT, ROUTE_LEASE};
+use timing::{OUTAGE_PAUSE, REQUEST_TIME_MAX, RETRY_PAUSE, ROUTE_HEARTBEAT, ROUTE_LEASE};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use crate::{
@@ -28,6 +28,9 @@ use crate::{
 
 const UNREACHABLE: commands::Error = commands::Error::text(
     "The client ID you want redirect to does not exist on the nodes that answer: connect that client again",
+);
+const DEAF: commands::Error = commands::Error::text(
+    "The client you want redirect to is busy: try again, or let it subscribe to __redis__:invalidate first",
 );
 
 #[derive(Default)]
@@ -44,6 +47,17 @@ impl Executor {
     /// # Errors
     /// If the target cannot get invalidations.
     pub async fn route_to(self: &Arc<Self>, scope: ScopeId, target: u64) -> Result<Option<Arc<Route>>, Error> {
+        let until = Instant::now() + REQUEST_TIME_MAX;
+        loop {
+            match self.find_target(scope, target).await {
+                // It has been summoned, and listens soon.
+                Err(Error::Command(error)) if error == DEAF && Instant::now() < until => sleep(RETRY_PAUSE).await,
+                found => return found,
+            }
+        }
+    }
+
+    async fn find_target(self: &Arc<Self>, scope: ScopeId, target: u64) -> Result<Option<Arc<Route>>, Error> {
         let (peers, values) = (self.service.peer_service(), self.service.values());
         match self.hubs.redirect(&self.service, (scope, target), &[]) {
             Target::Absent if peers.has(Feature::Redirects) => {}
@@ -161,9 +175,9 @@ impl Executor {
 }
 
 fn check(target: Target) -> Result<(), Error> {
-    Err(Error::from(commands::Error::text(match target {
-        Target::Listens | Target::MaySubscribe => return Ok(()),
-        Target::Deaf => "The client you want redirect to must subscribe to __redis__:invalidate first",
-        Target::Absent => "The client ID you want redirect to does not exist",
-    })))
+    match target {
+        Target::Listens | Target::MaySubscribe => Ok(()),
+        Target::Deaf => Err(DEAF.into()),
+        Target::Absent => Err(commands::Error::text("The client ID you want redirect to does not exist").into()),
+    }
 }

@@ -69,8 +69,8 @@ impl Executor {
             cached => cached,
         };
         let reader = self.service.values().local();
-        let flushes = reader.scripts(scope)?.flushes;
-        let Some(text) = reader.script(scope, &digest.to_string())? else {
+        let flushes = reader.scripts(scope, false)?.flushes;
+        let Some((text, _)) = reader.script(scope, &digest.to_string())? else {
             return Ok(cached
                 .filter(|source| source.text.flushes.load(Relaxed) == flushes)
                 .map_or(Found::Nothing(flushes), Found::Cached));
@@ -80,6 +80,15 @@ impl Executor {
         source.text.stored_at.store(version, Relaxed);
         self.caches.add_script(scope, &source);
         Ok(Found::Stored(source))
+    }
+
+    /// Whether `SCRIPT LOAD` must store a script among the loaded ones, which no `EVAL` pushes out.
+    ///
+    /// # Errors
+    /// If the store is damaged.
+    pub fn must_load(&self, scope: ScopeId, digest: Digest) -> Result<bool, Error> {
+        Ok(self.service.peer_service().has(Feature::LoadedScripts)
+            && !matches!(self.service.values().local().script(scope, &digest.to_string())?, Some((_, true))))
     }
 
     /// Stores scripts in commits of their own, and takes them off the list.

@@ -21,6 +21,7 @@ pub(crate) enum Message {
     /// the root key. A [`Trailer`] follows from feature level 7 on. Then come two lists with an item for each request: from level 8 on its
     /// commit time and whether it is observed, and from level 9 on whether it is patient and its reply bytes. A third
     /// list from level 9 on has its databases and new scripts. From that level on, a script that the message has called before has no text.
+    /// From level 10 on, a last list may say which of the new scripts are loaded.
     Execute(Option<ApiKeyHash>, Vec<(Request, u64)>),
     /// A question about this node's subscribers.
     Census(pubsub::Question),
@@ -72,7 +73,12 @@ pub(crate) fn encode_requests(caller: Option<ApiKeyHash>, requests: Vec<(Request
     let times = Vec::from_iter(all().map(|it| (it.commit_time, it.is_observed)));
     let memory = Vec::from_iter(all().map(|it| (it.is_patient, it.reply_bytes)));
     let databases = Vec::from_iter(all().map(|it| (it.databases.clone(), it.scripts.clone())));
-    encode(&(Message::Execute(caller, requests), trailer, times, memory, databases))
+    let loaded = Vec::from_iter(all().flat_map(|it| &it.scripts).map(|source| source.is_loaded));
+    let mut bytes = encode(&(Message::Execute(caller, requests), trailer, times, memory, databases));
+    if loaded.contains(&true) {
+        bytes.extend(encode(&loaded));
+    }
+    bytes
 }
 
 /// Calls `visit` with each call of a script but the first, and with that first one.
@@ -96,7 +102,15 @@ pub(crate) fn decode_message(bytes: &[u8]) -> Option<(Message, Option<u64>)> {
     };
     let (times, rest) = postcard::take_from_bytes::<Vec<(Duration, bool)>>(rest).unwrap_or_default();
     let (memory, rest) = postcard::take_from_bytes::<Vec<(bool, usize)>>(rest).unwrap_or_default();
-    let mut databases = postcard::from_bytes::<Vec<(Vec<Database>, Vec<Source>)>>(rest).unwrap_or_default().into_iter();
+    let (mut databases, rest) =
+        postcard::take_from_bytes::<Vec<(Vec<Database>, Vec<Source>)>>(rest).unwrap_or_default();
+    let loaded = postcard::from_bytes::<Vec<bool>>(rest).unwrap_or_default();
+    databases
+        .iter_mut()
+        .flat_map(|(_, scripts)| scripts)
+        .zip(loaded)
+        .for_each(|(it, is_loaded)| it.is_loaded = is_loaded);
+    let mut databases = databases.into_iter();
     for (at, ((request, _), progress)) in requests.iter_mut().zip(progress).enumerate() {
         (request.progress, (request.databases, request.scripts)) = (progress, databases.next().unwrap_or_default());
         (request.commit_time, request.is_observed) = times.get(at).copied().unwrap_or_default();

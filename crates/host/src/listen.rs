@@ -47,6 +47,8 @@ pub trait Protocol: Send + Sync + 'static {
 pub struct Connection {
     /// The client's address.
     pub peer: SocketAddr,
+    /// Where the client has connected to.
+    pub dialed: Dialed,
     /// Set if the connection exceeds the connection limit.
     pub surplus: Option<Surplus>,
     /// The free places under that limit. A connection that opens a second socket takes another.
@@ -55,6 +57,15 @@ pub struct Connection {
     pub times: Times,
     /// Becomes true when the server shuts down.
     pub shutdown: watch::Receiver<bool>,
+}
+
+/// This end of a connection, as far as it is known.
+#[derive(Clone, Default)]
+pub struct Dialed {
+    /// The socket's own address.
+    pub address: Option<SocketAddr>,
+    /// The host name in the client's TLS handshake.
+    pub name: Option<Box<str>>,
 }
 
 /// The free places of one listener, and of all listeners with the same [`Options`].
@@ -159,7 +170,8 @@ pub async fn serve(
         let slot = slots.take();
         let surplus = slot.is_none().then(Surplus::default);
         let (times, shutdown) = (options.times, shutdown.clone());
-        let connection = Connection { peer, surplus: surplus.clone(), slots: slots.clone(), times, shutdown };
+        let dialed = Dialed { address: socket.local_addr().ok(), name: None };
+        let connection = Connection { peer, dialed, surplus: surplus.clone(), slots: slots.clone(), times, shutdown };
         let (thread, guard) = threads.least_loaded();
         let (protocol, surplus_max, options) = (protocol.clone(), options.surplus_max, options.clone());
         let served = async move {
@@ -209,7 +221,7 @@ pub fn bound_silence(socket: &TcpStream, silence_max: Duration) -> io::Result<()
     SockRef::from(socket).set_tcp_keepalive(&keepalive)
 }
 
-async fn run(protocol: &impl Protocol, socket: TcpStream, connection: Connection, options: &Options) {
+async fn run(protocol: &impl Protocol, socket: TcpStream, mut connection: Connection, options: &Options) {
     if tune(&socket).is_err() {
         return;
     }
@@ -218,6 +230,7 @@ async fn run(protocol: &impl Protocol, socket: TcpStream, connection: Connection
         Some(tls) => {
             // Boxed, because every copy of the TLS state would enlarge the future of every connection, even a plain one.
             if let Some(stream) = Box::pin(handshake(tls, socket, options.tls_handshake_time_max)).await {
+                connection.dialed.name = stream.get_ref().1.server_name().map(Box::from);
                 protocol.serve(stream, connection).await;
             }
         }

@@ -98,7 +98,8 @@ impl Machine {
         static BYTECODE: OnceLock<Vec<u8>> = OnceLock::new();
         let (call_site, random, is_in_lua, panic) = Default::default();
         let shared = Rc::new(Shared { limits, call_site, random, is_in_lua, panic });
-        let code = BYTECODE.get().map_or(&include_bytes!("sandbox.lua")[..], |code| code);
+        let source = concat!(include_str!("sandbox.lua"), include_str!("runner.lua"));
+        let code = BYTECODE.get().map_or(source.as_bytes(), |code| code);
         // SAFETY: `shared` outlives the state. No allocation fails, a new stack has 20 slots, and the bytecode is this process's own.
         unsafe {
             let machine = Self { state: lua_newstate(allocate, Rc::as_ptr(&shared).cast_mut().cast()), shared };

@@ -3,11 +3,10 @@
 use resp::reply::{Version, Writer};
 
 use crate::{
-    Digest,
+    Script,
     arguments::c_string,
     boundary::{Slot, Stack, Value},
     failure::Result,
-    location::SCRIPT_CHUNK,
     numbers,
 };
 
@@ -64,7 +63,7 @@ impl Replier<'_> {
     }
 
     /// Writes the error with which a script has failed at `line`.
-    pub(super) fn write_failure(&mut self, error: Value<'_>, digest: Digest, line: usize) -> Result {
+    pub(super) fn write_failure(&mut self, error: Value<'_>, script: &Script<'_>, line: usize) -> Result {
         let text = match error {
             Value::Text(text) => [b"ERR ", c_string(text)].concat(),
             Value::Table(table) => self.stack.get(table, "err", |text| {
@@ -75,7 +74,9 @@ impl Replier<'_> {
             error => format!("ERR {}", error.type_name()).into(),
         };
         self.is_error = true;
-        self.line(b'-', &[text, format!(" script: {digest}, on {SCRIPT_CHUNK}:{line}.").into_bytes()].concat())
+        let name = script.function.map_or_else(|| script.digest.to_string(), str::to_owned);
+        let place = format!(" script: {name}, on {}:{line}.", self.stack.shared.call_site.chunk());
+        self.line(b'-', &[text, place.into_bytes()].concat())
     }
 
     fn bytes(&mut self, bytes: &[u8]) -> Result {

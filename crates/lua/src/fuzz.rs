@@ -164,6 +164,7 @@ fn run(interpreters: &Interpreters, code: &[u8], arg: &[u8]) -> bool {
     let script = Script {
         digest: Digest::of(code),
         code,
+        function: None,
         keys: &[b"key"],
         args: &[arg],
         random_seed: 0,

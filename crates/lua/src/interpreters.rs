@@ -2,6 +2,8 @@
 //!
 //! A tenant that has none borrows a *spare* one, from which all that its last tenant has left is collected first. The interpreter of a
 //! script that was stopped at a [limit](super::limits) is discarded.
+//!
+//! A *tenant* is a number here. Libraries have state, so callers that must not share it use different numbers.
 
 use std::{
     collections::BTreeMap,
@@ -11,7 +13,7 @@ use std::{
 use parking_lot::Mutex;
 
 use crate::{
-    Bounds, Commands, Digest, Error, Script,
+    Bounds, Commands, Digest, Error, Registered, Script,
     failure::{Failure, Result},
     interpreter::Interpreter,
 };
@@ -25,8 +27,9 @@ const IDLE_MIN: Duration = Duration::from_secs(2);
 const ADOPTION_PAUSE: Duration = Duration::from_millis(3);
 /// The most spare interpreters.
 const SPARES_MAX: usize = 8;
-/// An interpreter that uses more than this many bytes is discarded after its run.
+/// An interpreter that uses more than this many bytes is discarded after its run. Its libraries and their garbage come on top.
 const KEPT_BYTES_MAX: usize = 1 << 20;
+const LIBRARY_BYTES_MAX: usize = 7 << 20;
 
 type Outcome<T> = std::result::Result<T, Error>;
 
@@ -69,6 +72,14 @@ impl Interpreters {
     /// When the code has a syntax error, or compiling it exceeds a limit.
     pub fn compile(&self, tenant: u128, bounds: Bounds, digest: Digest, code: &[u8]) -> Outcome<()> {
         self.with(tenant, bounds, |interpreter| interpreter.compile(digest, code).map(drop))
+    }
+
+    /// Loads a library, and returns its functions. The tenant's interpreter keeps them.
+    ///
+    /// # Errors
+    /// When the code does not compile, fails, or exceeds a limit.
+    pub fn load(&self, tenant: u128, bounds: Bounds, digest: Digest, code: &[u8]) -> Outcome<Vec<Registered>> {
+        self.with(tenant, bounds, |interpreter| interpreter.keep(digest, code, true).map(|(_, functions)| functions))
     }
 
     /// Runs a script. Returns its encoded reply, and whether that is an error which the script has raised or returned.
@@ -137,7 +148,7 @@ impl Interpreters {
             });
             (kept.bytes, kept.swept_at) = (kept.bytes - ended.iter().map(|idle| idle.bytes).sum::<usize>(), Some(now));
         }
-        if bytes > KEPT_BYTES_MAX {
+        if bytes > KEPT_BYTES_MAX + LIBRARY_BYTES_MAX.min(2 * interpreter.library_bytes) {
             return;
         }
         let may_keep = is_own || kept.adopted_at.is_none_or(|at| now >= at + ADOPTION_PAUSE);
@@ -145,7 +156,9 @@ impl Interpreters {
             kept.bytes += bytes;
             kept.adopted_at = if is_own { kept.adopted_at } else { Some(now) };
             kept.by_tenant.entry(tenant).or_default().push(Idle { interpreter, bytes, since: now });
-        } else if kept.spares.len() < SPARES_MAX {
+        } else if kept.spares.len() < SPARES_MAX
+            && kept.spares.iter().map(|(_, it)| it.limits().heap_bytes()).sum::<usize>() < SPARES_MAX * KEPT_BYTES_MAX
+        {
             kept.spares.push((tenant, interpreter));
         }
     }

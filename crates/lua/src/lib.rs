@@ -1,7 +1,7 @@
 //! Runs untrusted Lua scripts in a sandbox, with the semantics of Redis 7.0.
 //!
 //! 1. [`Interpreters`] caches interpreters up to a size, and clears one before another tenant gets it. `sandbox.lua`
-//!    builds its read-only globals.
+//!    builds its read-only globals, and `runner.lua` keeps its scripts and libraries.
 //! 2. `limits` bounds a script's instructions, memory and time.
 //! 3. A script reaches data only through [`Commands`], which the caller implements.
 //! 4. The script's result, or its error, becomes a reply in the Redis protocol.
@@ -75,6 +75,8 @@ pub struct Script<'a> {
     pub digest: Digest,
     /// The source code.
     pub code: &'a [u8],
+    /// The function to call, if the code is a library.
+    pub function: Option<&'a str>,
     /// `KEYS`
     pub keys: &'a [&'a [u8]],
     /// `ARGV`
@@ -85,6 +87,16 @@ pub struct Script<'a> {
     pub reply_version: Version,
     /// The size limit of the reply.
     pub reply_bytes_max: usize,
+}
+
+/// A function that a library has registered.
+pub struct Registered {
+    /// Its name, which may be invalid.
+    pub name: Vec<u8>,
+    /// Its description.
+    pub description: Option<Vec<u8>>,
+    /// A bit for each of `no-writes`, `allow-oom`, `allow-stale`, `no-cluster` and `allow-cross-slot-keys`, from the lowest.
+    pub flags: u8,
 }
 
 /// Reads the monotonic time. A running script calls it many times in a millisecond, so the caller can pause it there.
@@ -108,7 +120,7 @@ pub struct Bounds {
 /// Why a script produced no reply.
 #[derive(Debug)]
 pub enum Error {
-    /// The code does not compile. Holds Lua's error message.
+    /// The code does not compile, or a library does not load. Holds the error message.
     Syntax(String),
     /// The script has exceeded its time limit or its instruction limit.
     TooLong,

@@ -113,6 +113,11 @@ impl Limits {
         self.began.get()
     }
 
+    /// The time since the run began.
+    pub(super) fn age(&self) -> Duration {
+        (self.bounds.get().clock)() - self.began.get()
+    }
+
     pub(super) fn heap_bytes(&self) -> usize {
         self.heap_bytes.get()
     }

@@ -6,8 +6,9 @@
 
 use std::{cell::Cell, ffi::CStr};
 
-/// The chunk names of a script and of `sandbox.lua`. Error messages show them without the first character.
+/// The chunk names of a script, a library and `sandbox.lua`. Error messages show them without the first character.
 pub(super) const SCRIPT_CHUNK: &str = "@user_script";
+pub(super) const LIBRARY_CHUNK: &str = "@user_function";
 pub(super) const SANDBOX_CHUNK: &CStr = c"=[sandbox]";
 /// How many bytes of a message are searched for a location. It may not be at the start, because `coroutine.wrap`
 /// prepends other locations.
@@ -24,7 +25,7 @@ pub(super) struct Frame<'a> {
 
 impl Frame<'_> {
     pub(super) fn is_in_script(self) -> bool {
-        self.chunk == &SCRIPT_CHUNK.as_bytes()[1..]
+        self.chunk == &SCRIPT_CHUNK.as_bytes()[1..] || self.chunk == &LIBRARY_CHUNK.as_bytes()[1..]
     }
 
     pub(super) fn is_in_sandbox(self) -> bool {
@@ -42,12 +43,18 @@ impl Frame<'_> {
 pub(super) struct CallSite {
     /// The line of the script that made the latest call.
     pub(super) line: Cell<usize>,
+    /// Whether the script is a function of a library.
+    pub(super) is_in_library: Cell<bool>,
     /// Whether a C function such as `pcall` has called into the sandbox since that call. Errors then have no location,
     /// as in Redis.
     is_in_c: Cell<bool>,
 }
 
 impl CallSite {
+    pub(super) fn chunk(&self) -> &'static str {
+        if self.is_in_library.get() { LIBRARY_CHUNK } else { SCRIPT_CHUNK }
+    }
+
     /// Records the call of a Lua function.
     pub(super) fn record(&self, caller: Frame<'_>, calls_sandbox: impl FnOnce() -> bool) {
         match caller.line {
@@ -66,7 +73,7 @@ impl CallSite {
         let start = text.windows(name.len()).take(SEARCHED_BYTES_MAX).position(|window| window == name)?;
         let length = text[start..].iter().position(|byte| *byte == b' ')?;
         let caller =
-            Frame { chunk: &SCRIPT_CHUNK.as_bytes()[1..], line: (!self.is_in_c.get()).then(|| self.line.get()) };
+            Frame { chunk: &self.chunk().as_bytes()[1..], line: (!self.is_in_c.get()).then(|| self.line.get()) };
         Some([&text[..start], &caller.location(), &text[start + length + 1..]].concat())
     }
 }

@@ -1,5 +1,5 @@
--- The globals that scripts see. This chunk runs once in each interpreter, and returns the functions that compile and run a
--- script. `host` has the functions that are written in Rust.
+-- The globals that scripts see. This file and runner.lua are one chunk, which runs once in each interpreter. `host` has the
+-- functions that are written in Rust.
 --
 -- Lua's own functions are used wherever possible. One is replaced only if it
 --
@@ -377,60 +377,23 @@ globals.cmsgpack = readonly(extend({ _NAME = "cmsgpack", _VERSION = "lua-cmsgpac
 globals.struct = readonly(host.struct)
 globals.coroutine = readonly(coroutine)
 globals.math = readonly(extend(math, host.math))
+globals.os = readonly(host.os)
 globals.redis = readonly(redis)
 globals.server = globals.redis
 globals.string = readonly(string)
 globals.table = readonly(table)
 getmetatable("").__metatable = readonly({ __index = globals.string })
 
-setmetatable(globals, {
+local strict = {
   __index = function(_, name)
     error("Script attempted to access nonexistent global variable '" .. tostring(name) .. "'", 2)
   end,
-})
+}
+setmetatable(globals, strict)
 
--- No script can reach the interpreter's own globals. They are removed as a precaution, so the functions above must use
--- only locals.
+-- No script can reach the interpreter's own globals. They are removed as a precaution, so the functions of this chunk
+-- must use only locals.
 local own_globals = _G
 for name in next, own_globals do
   own_globals[name] = nil
 end
-
--- Scripts
-
-local scripts = {}
-
--- Returns the message of a syntax error, or nil.
-local function keep(number, code, name)
-  local script, problem = compile(code, name)
-  scripts[number] = script
-  return problem
-end
-
-local function forget()
-  scripts, globals.KEYS, globals.ARGV = {}, nil, nil
-  collectgarbage()
-end
-
--- Returns the script's result and nil, or its error and its line. The line is -1 if Lua has called no handler, for lack of memory.
-local function run(number, keys, args)
-  if cjson_settings.is_changed then
-    for setting in next, cjson_settings do
-      cjson_settings[setting] = nil
-    end
-  end
-  globals.KEYS, globals.ARGV = keys, args
-  local succeeded, result = xpcall(scripts[number], host.handle_error)
-  globals.KEYS, globals.ARGV = nil, nil
-  if succeeded then return result, nil end
-  if type(result) == "table" then return result.error, result.line end
-  return nil, -1
-end
-
--- Lua 5.1 does not collect garbage when an allocation fails. So a collection starts as soon as the heap has grown by half, and
--- finishes almost at once.
-collectgarbage("setpause", 150)
-collectgarbage("setstepmul", 10000)
-collectgarbage("restart")
-
-return keep, run, forget

@@ -56,6 +56,7 @@ fn run_in(heap_bytes: usize, code: &str) -> Result<String, Error> {
     let script = Script {
         digest: Digest::of(code.as_bytes()),
         code: code.as_bytes(),
+        function: None,
         keys: &[],
         args: &[],
         random_seed: 0,
@@ -103,8 +104,20 @@ fn long_strings_that_differ_in_one_byte_do_not_collide() {
 }
 
 #[test]
+fn the_clock_of_a_script_begins_with_it() {
+    assert_eq!(
+        run("local names = {} for name in pairs(os) do names[#names + 1] = name end return names").unwrap(),
+        "*1\r\n$5\r\nclock\r\n"
+    );
+    assert_eq!(
+        run("local began = os.clock() return began >= 0 and began <= os.clock() and began < 3600").unwrap(),
+        ":1\r\n"
+    );
+}
+
+#[test]
 fn scripts_have_no_files_environments_or_finalizers() {
-    for name in ["debug", "dofile", "getfenv", "io", "loadfile", "newproxy", "os", "package", "require", "setfenv"] {
+    for name in ["debug", "dofile", "getfenv", "io", "loadfile", "newproxy", "package", "require", "setfenv"] {
         assert!(run(&format!("return {name}")).unwrap().contains("nonexistent global variable"), "{name}");
     }
 }

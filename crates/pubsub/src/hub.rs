@@ -99,6 +99,12 @@ impl Hubs {
         Ok(hub)
     }
 
+    /// The numbers of channels, patterns and sharded channels that have subscribers on this node.
+    pub fn counts(&self, scope: ScopeId) -> [usize; 3] {
+        let hub = self.find(scope);
+        [Kind::Channel, Kind::Pattern, Kind::Shard].map(|kind| hub.as_ref().map_or(0, |hub| hub.index().of(kind).len()))
+    }
+
     /// The number of subscriptions on this node that match a channel. It leaves out the patterns that are not reached
     /// within `COUNT_STEPS_MAX`.
     pub fn receivers(&self, scope: ScopeId, kind: Kind, channel: &[u8]) -> usize {

@@ -22,7 +22,10 @@ use futures_util::{
     future::{Abortable, OptionFuture},
 };
 use host::listen::{Connection, Stream, Times, close, told_to_stop};
-use resp::request::{Bounds, Next, Parser};
+use resp::{
+    reply::Version,
+    request::{Bounds, Next, Parser},
+};
 use service::{
     StreamSignal,
     admission::{
@@ -67,7 +70,7 @@ const ARG_OVERHEAD_BYTES: usize = 32;
 
 /// Serves a connection until it is closed.
 pub(super) async fn serve(redis: &Arc<Redis>, stream: Box<dyn Stream>, connection: Connection) {
-    let Connection { peer, surplus, slots, times, shutdown } = connection;
+    let Connection { peer, dialed, surplus, slots, times, shutdown } = connection;
     let (published, killed) = redis.service.open_connection(peer, "resp2");
     let session = Session::new(&redis.service, published, peer);
     let mut client = Serving {
@@ -81,7 +84,7 @@ pub(super) async fn serve(redis: &Arc<Redis>, stream: Box<dyn Stream>, connectio
         silence: Box::pin(sleep(IDLE_AFTER)),
         pipeline: Pipeline::new(redis, Transport::Socket { stream, write_stall_max: times.write_stall_max }, session),
     };
-    client.pipeline.session.seat = Seat::new(surplus);
+    (client.pipeline.session.seat, client.pipeline.session.dialed) = (Seat::new(surplus), dialed);
     redis.service.metrics.redis_connections().inc();
     let mut moved = None;
     let serving = async {
@@ -126,7 +129,9 @@ fn invalid(text: impl ToString) -> Error {
 
 /// Whether a command gets the larger bound on its size, which fits the keys of a bulk delete.
 fn takes_many_keys(parsed: &Parsed<'_>) -> bool {
-    parsed.as_ref().is_ok_and(|it| matches!(it.op, Op::Delete(_) | Op::Eval(_) | Op::Local(Local::LoadScript(_))))
+    parsed.as_ref().is_ok_and(|it| {
+        it.op.runs_lua() || matches!(it.op, Op::Delete(_) | Op::Local(Local::LoadScript(_) | Local::Function(_)))
+    })
 }
 
 /// The state of one connection.
@@ -160,7 +165,11 @@ impl Serving<'_> {
             self.pipeline.recorder.await_client(&self.pipeline.session);
             let is_open = match self.pipeline.session.subscriptions {
                 _ if has_read_ahead => true,
-                None => self.receive().await?,
+                None if self.pipeline.session.version == Version::Resp2 => self.receive().await?,
+                None => match self.receive_unless_summoned().await {
+                    Some(is_open) => is_open?,
+                    None => continue,
+                },
                 Some(_) => Box::pin(self.deliver_and_receive()).await?,
             };
             if !is_open {
@@ -389,6 +398,19 @@ impl Serving<'_> {
         self.pipeline.recorder.traffic.input_bytes += count as u64;
         self.read_bytes = if count == free_bytes { (4 * free_bytes).min(READ_BYTES_MAX) } else { self.read_bytes };
         Ok(count > 0)
+    }
+
+    /// As [`Serving::receive`], for a connection that can get invalidations without a subscription. Returns `None` once it is asked to.
+    async fn receive_unless_summoned(&mut self) -> Option<io::Result<bool>> {
+        let connection = self.pipeline.session.connection.clone();
+        tokio::select! {
+            biased;
+            () = connection.summoned() => {}
+            is_open = self.receive() => return Some(is_open),
+        }
+        // If it cannot join now, it is summoned again.
+        self.pipeline.session.is_summoned = self.pipeline.session.join_hub(self.redis).is_ok();
+        None
     }
 
     /// As [`Serving::receive`], for a subscriber: it is sent its messages until input arrives.

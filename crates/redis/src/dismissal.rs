@@ -4,9 +4,10 @@
 //! | --- | --- | --- |
 //! | all | the node stops | goes to another node |
 //! | those of a tenant with a relay | the tenant has moved | is relayed |
-//! | all if Sentinel is on, and those from a relay | the node is out of touch with the Value Store | goes to another node |
-//! | those in the Cache, if Sentinel is on | the node is out of touch with the Cache, and the master is not | goes to the master |
+//! | those that can fail over | the node is out of touch with the Value Store | goes to another node |
+//! | of these, those in the Cache | the node is out of touch with the Cache, and the master is not | goes to the master |
 //!
+//! A connection can fail over if Sentinel is on, if it comes from a relay, or if its tenant uses cluster clients.
 //! A dismissed connection answers the commands that it has, as at a shutdown.
 
 use std::{collections::HashMap, time::Duration};
@@ -57,16 +58,18 @@ impl Dismissals {
     }
 
     fn dismiss_from_cache(&self) {
-        for signals in self.0.lock().values_mut().filter(|signals| signals.cache.receiver_count() > 0) {
-            std::mem::take(&mut signals.cache).send_replace(true);
+        for (group, Signals { cache, .. }) in self.0.lock().iter_mut() {
+            if group.can_fail_over && cache.receiver_count() > 0 {
+                std::mem::take(cache).send_replace(true);
+            }
         }
     }
 }
 
 impl Redis {
     /// Whether the client of a connection can find another node.
-    pub(super) fn can_fail_over(&self, is_from_relay: bool) -> bool {
-        self.options.has_sentinel || is_from_relay
+    pub(super) fn can_fail_over(&self, entity: &Entity, is_from_relay: bool) -> bool {
+        self.options.has_sentinel || is_from_relay || commands::cluster::is_shown(entity)
     }
 
     /// A signal that becomes true when a connection of this tenant in the Value Store is dismissed.
@@ -84,7 +87,8 @@ impl Redis {
     }
 
     fn dismissal_in(&self, store: Store, entity: &Entity, is_from_relay: bool) -> watch::Receiver<bool> {
-        let group = Group { tenant: (entity.id, entity.scope), can_fail_over: self.can_fail_over(is_from_relay) };
+        let group =
+            Group { tenant: (entity.id, entity.scope), can_fail_over: self.can_fail_over(entity, is_from_relay) };
         let mut groups = self.dismissals.0.lock();
         if groups.len() == groups.capacity() {
             groups.retain(|_, signals| signals.values.receiver_count() + signals.cache.receiver_count() > 0);
@@ -114,7 +118,7 @@ impl Redis {
             } else if std::mem::replace(&mut checked_version, version) != version {
                 self.dismissals.dismiss(|group| matches!(service.relay_of(group.tenant), Some((_, Absence::Moved(_)))));
             }
-            if service.sends_clients_away(Store::Cache) && self.options.has_sentinel {
+            if service.sends_clients_away(Store::Cache) {
                 self.dismissals.dismiss_from_cache();
             }
         }

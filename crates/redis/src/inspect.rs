@@ -1,7 +1,7 @@
 //! The tenant's [activity](service::activity) in the forms of Redis: `SLOWLOG`, `CLIENT LIST`, `CLIENT KILL` and two sections of
 //! `INFO`.
 
-use std::sync::Arc;
+use std::{net::Ipv4Addr, sync::Arc};
 
 use api::activity::{Activity, CommandStats, Connection, ITEMS_MAX, SlowRequest};
 use commands::{
@@ -114,11 +114,12 @@ fn selects(filter: &Filter<'_>, connection: &Connection, own_id: u64) -> bool {
 
 /// A line of `CLIENT LIST`.
 fn line(connection: &Connection) -> String {
-    format!("{} node={} waits-for={}\n", fields(connection), connection.sender.node, connection.waits_for)
+    format!("{} node={} waits-for={}\n", fields(connection, None), connection.sender.node, connection.waits_for)
 }
 
-/// The fields that Redis has too. `CLIENT INFO` has no others, because clients parse it strictly.
-pub(super) fn fields(connection: &Connection) -> String {
+/// The fields that Redis has too. `CLIENT INFO` has no others, because clients parse it strictly. Those on buffers are
+/// neutral, and so are `laddr` and `redir` without the connection's own session.
+pub(super) fn fields(connection: &Connection, own: Option<&Session>) -> String {
     let Connection { id, sender, age_s, idle_s, database, channels, patterns, watched_keys, .. } = connection;
     let Connection { command, library, library_version, waits_for, queued_commands, .. } = connection;
     let flags = [
@@ -129,12 +130,15 @@ pub(super) fn fields(connection: &Connection) -> String {
     ];
     let flags = String::from_iter(flags.into_iter().filter_map(|(flag, is_set)| is_set.then_some(flag)));
     format!(
-        "id={id} addr={} name={} age={age_s} idle={idle_s} flags={} db={database} sub={channels} psub={patterns} multi={} \
-         watch={watched_keys} cmd={command} user=default lib-name={library} lib-ver={library_version} resp={}",
+        "id={id} addr={} laddr={} fd=-1 name={} age={age_s} idle={idle_s} flags={} db={database} sub={channels} \
+         psub={patterns} ssub=0 multi={} watch={watched_keys} qbuf=0 qbuf-free=0 argv-mem=0 multi-mem=0 rbs=0 rbp=0 obl=0 oll=0 \
+         omem=0 tot-mem=0 events=r cmd={command} user=default redir={} lib-name={library} lib-ver={library_version} resp={}",
         sender.address,
+        own.and_then(|session| session.dialed.address).unwrap_or((Ipv4Addr::UNSPECIFIED, 0).into()),
         sender.name,
         if flags.is_empty() { "N" } else { &flags },
         queued_commands.map_or(-1, u64::cast_signed),
+        own.map_or(-1, Session::redirect),
         connection.protocol.trim_start_matches("resp"),
     )
 }

@@ -17,6 +17,7 @@ use std::sync::{Arc, atomic::AtomicU64};
 
 use executor::Executor;
 use host::listen::{Connection, Protocol, Stream, Threads};
+use sentinel::Roster;
 use service::Service;
 
 pub use self::oneshot::{Collected, Commands, Reply};
@@ -36,6 +37,8 @@ mod session;
 pub struct Redis {
     service: Arc<Service>,
     executor: Arc<Executor>,
+    /// The nodes that clients can go to. Sentinel shares it.
+    pub roster: Arc<Roster>,
     options: Options,
     dismissals: dismissal::Dismissals,
     relay_targets: relay::Targets,
@@ -64,8 +67,8 @@ impl Redis {
     /// followers forward to this node, on `threads`.
     pub fn new(service: Arc<Service>, threads: Threads, options: Options) -> Arc<Self> {
         let (dismissals, relay_targets, select_warning_due_s) = Default::default();
-        let executor = Executor::new(service.clone(), threads);
-        Arc::new(Self { service, executor, options, dismissals, relay_targets, select_warning_due_s })
+        let (executor, roster) = (Executor::new(service.clone(), threads), Roster::new(service.clone()));
+        Arc::new(Self { service, executor, roster, options, dismissals, relay_targets, select_warning_due_s })
     }
 
     /// The protocol of a listener for Redis clients.

@@ -216,7 +216,12 @@ fn parse(args: Args<'_>, is_readonly: bool) -> Parsed<'_> {
     let command = Command::parse(args)?;
     let needs_connection = match command.op {
         Op::Local(
-            Local::LoadScript(_) | Local::ScriptsExist(_) | Local::FlushScripts | Local::Census(..) | Local::Inspect(_),
+            Local::LoadScript(_)
+            | Local::ScriptsExist(_)
+            | Local::FlushScripts
+            | Local::Function(_)
+            | Local::Census(..)
+            | Local::Inspect(_),
         ) => false,
         ref op => matches!(op, Op::Local(_) | Op::Control(_)),
     };

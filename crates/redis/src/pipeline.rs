@@ -30,10 +30,12 @@ use crate::{
 mod admit;
 mod control;
 mod delete;
+mod functions;
 mod gather;
 mod handshake;
 mod local;
 mod multi;
+mod mute;
 mod once;
 mod order;
 mod parts;
@@ -118,6 +120,9 @@ impl<'a> Pipeline<'a> {
                 self.recorder.record_command(&self.session, args, now);
             }
             false => self.recorder.record_call(&self.session, args),
+        }
+        if self.replies.is_muted() {
+            Box::pin(self.count_muted()).await;
         }
         now
     }
@@ -270,6 +275,7 @@ impl<'a> Pipeline<'a> {
         );
         self.refuse(&commands::Error::over(text, value_bytes_max).into());
         self.recorder.flush(&self.session);
+        self.count_muted().await;
     }
 
     /// Ends the connection after the replies so far. Later commands are skipped, and get no reply.

@@ -36,6 +36,8 @@ pub(super) struct Recorder<'a> {
     pub(super) errors: u64,
     /// Why the last error reply was a refusal, if it was one.
     pub(super) last_refusal: Option<Refusal>,
+    /// The first error that Redis would not have given, since `CLIENT REPLY OFF`.
+    pub(super) first_refusal: Option<Box<str>>,
     /// Whether a command has ended with an unknown outcome.
     pub(super) has_unknown_outcome: bool,
     /// Traffic that the tenant's meter lacks.
@@ -73,6 +75,7 @@ impl<'a> Recorder<'a> {
             service,
             commands: 0,
             errors: 0,
+            first_refusal: None,
             last_refusal: None,
             has_unknown_outcome: false,
             traffic: Traffic::default(),
@@ -103,7 +106,11 @@ impl<'a> Recorder<'a> {
         }
         self.record_unknown(session);
         let text = String::from_utf8_lossy(&reply[..reply.len().min(ERROR_BYTES_MAX)]);
-        self.failed = Some(Failed { text: text.trim_start_matches('-').trim_end().to_owned(), refusal });
+        let text = text.trim_start_matches('-').trim_end();
+        if refusal.is_some_and(|refusal| refusal != Refusal::Invalid) {
+            self.first_refusal.get_or_insert_with(|| text.into());
+        }
+        self.failed = Some(Failed { text: text.to_owned(), refusal });
     }
 
     /// Adds the traffic so far to the tenant's meter.

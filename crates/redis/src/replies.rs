@@ -1,5 +1,6 @@
 //! The replies that a connection has not sent yet.
 
+use commands::connection::Replying;
 use executor::{Error, reserve_reply};
 use resp::reply::{Version, Writer};
 use service::{Service, ledger::Reservation};
@@ -18,6 +19,8 @@ pub(super) struct Replies {
     pub(super) are_last: bool,
     /// How many of their bytes are still sent, once the connection ends without answering a command.
     cut_at: Option<usize>,
+    /// Unless this is on, none of the bytes is sent.
+    pub(super) replying: Replying,
 }
 
 impl Replies {
@@ -46,8 +49,23 @@ impl Replies {
         (self.cut_at, self.are_last) = (self.cut_at.or(Some(self.bytes.len())), true);
     }
 
+    pub(super) fn is_muted(&self) -> bool {
+        self.replying != Replying::On
+    }
+
+    /// Drops the replies that are muted, and lets later ones be sent. Returns the mode so far.
+    pub(super) fn unmute(&mut self) -> Replying {
+        if self.is_muted() {
+            self.clear();
+        }
+        std::mem::take(&mut self.replying)
+    }
+
     /// The bytes to send.
     pub(super) fn unsent(&self) -> &[u8] {
+        if self.is_muted() {
+            return &[];
+        }
         &self.bytes[..self.cut_at.unwrap_or(usize::MAX).min(self.bytes.len())]
     }
 

@@ -11,6 +11,7 @@ use std::{
 
 use commands::{Capacity, Database, Sizes, tracking::Tracking};
 use executor::{Error, Patience};
+use host::listen::Dialed;
 use pubsub::Subscriptions;
 use resp::reply::Version;
 use service::{
@@ -29,7 +30,7 @@ use tokio::{sync::watch, time::Instant};
 
 pub(super) use self::{
     tracking::NEEDS_RESP3,
-    transaction::{Queue, Watch},
+    transaction::{CHANGES_FUNCTIONS, Queue, Watch},
 };
 use crate::link::Account;
 
@@ -42,6 +43,7 @@ pub(super) struct Session {
     /// The connection as `CLIENT LIST` shows it.
     pub(super) connection: Arc<Connection>,
     pub(super) peer: SocketAddr,
+    pub(super) dialed: Dialed,
     /// The address for its rate limit.
     pub(super) client: Client,
     /// Whether the commands came with one HTTP request.
@@ -70,6 +72,8 @@ pub(super) struct Session {
     pub(super) queue: Option<Queue>,
     /// `None` while the connection has no subscription, and tracks no keys.
     pub(super) subscriptions: Option<Box<Subscriptions>>,
+    /// Whether it stays in its hub without a subscription, because a `REDIRECT` has named it.
+    pub(super) is_summoned: bool,
     pub(super) tracking: Option<Arc<Tracking>>,
     /// Set if the target of its `REDIRECT` is on another node.
     pub(super) route: Option<Arc<pubsub::Route>>,
@@ -120,6 +124,7 @@ impl Session {
         Self {
             connection,
             peer,
+            dialed: Dialed::default(),
             client: service.addresses.networks().client(peer.ip(), std::iter::empty),
             is_http: false,
             is_sent_away: false,
@@ -138,6 +143,7 @@ impl Session {
             watched: Watch::default(),
             queue: None,
             subscriptions: None,
+            is_summoned: false,
             tracking: None,
             route: None,
             caches: false,
@@ -150,9 +156,10 @@ impl Session {
     /// `RESET`. Keeps the id, the age, the addresses, the seat, the client library's name and version, and the order of its messages.
     pub(super) fn reset(&mut self, service: &Service) {
         let new = Self::new(service, self.connection.clone(), self.peer);
-        let Self { client, seat, relayed, began, dismissal, library, published, .. } = std::mem::replace(self, new);
+        let Self { client, dialed, seat, relayed, began, dismissal, library, published, .. } =
+            std::mem::replace(self, new);
         (self.client, self.seat, self.relayed, self.began) = (client, seat, relayed, began);
-        (self.dismissal, self.library, self.published) = (dismissal, library, published);
+        (self.dismissal, self.library, self.published, self.dialed) = (dismissal, library, published, dialed);
     }
 
     /// The authenticated caller.
@@ -207,7 +214,7 @@ impl Session {
 
     /// How long the connection waits for its tenant's share of the processors. No deadline applies to a subscriber's messages.
     pub(super) fn share_wait_max(&self, known: &KnownCaller) -> Duration {
-        if self.subscriptions.is_some() && self.tracking.is_none() {
+        if self.subscriptions.is_some() && self.tracking.is_none() && !self.is_summoned {
             return Duration::MAX;
         }
         timing::REQUEST_TIME_MAX.max(Duration::from_millis(known.caller.entity.limits[Limit::PatienceMs]))

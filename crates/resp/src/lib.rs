@@ -16,6 +16,7 @@ pub mod integer;
 mod line;
 pub mod reply;
 pub mod request;
+pub mod slot;
 
 /// The Redis version that InsiDB reports to clients and scripts.
 pub const REDIS_VERSION: &str = "7.4.0";

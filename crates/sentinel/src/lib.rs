@@ -5,6 +5,7 @@
 //! 3. `events` announces each change of the master to the subscribers.
 //! 4. `connection` serves a client, and `table` looks up its commands. `session` has those on its own state, and
 //!    `replies` those on the cluster.
+//! 5. `shard` shows the same master to the clients of Redis Cluster, also on a node without a Sentinel port.
 //!
 //! A Sentinel needs no password and tells only addresses. Every node serves every command, so a client that is told an outdated
 //! master still gets correct replies.
@@ -15,7 +16,8 @@ use host::listen::{Connection, Protocol, Stream};
 use service::Service;
 use tokio::time::timeout;
 
-use self::{events::Events, places::Places, roster::Roster};
+pub use self::roster::Roster;
+use self::{events::Events, places::Places};
 
 mod connection;
 mod events;
@@ -25,6 +27,7 @@ mod probe;
 mod replies;
 mod roster;
 mod session;
+mod shard;
 mod table;
 
 /// How long a stopping node waits to announce the next master.
@@ -35,22 +38,23 @@ pub struct Sentinel {
     service: Arc<Service>,
     /// The service names, which all stand for the same master.
     names: Vec<String>,
-    roster: Roster,
+    roster: Arc<Roster>,
     events: Events,
     places: Places,
 }
 
 impl Sentinel {
     /// A Sentinel for up to `connections_max` connections.
-    pub fn new(service: Arc<Service>, names: Vec<String>, connections_max: usize) -> Arc<Self> {
-        let (roster, places) = (Roster::new(service.clone()), Places::new(connections_max));
+    pub fn new(roster: Arc<Roster>, names: Vec<String>, connections_max: usize) -> Arc<Self> {
+        let (service, places) = (roster.service.clone(), Places::new(connections_max));
+        roster.start();
         Arc::new(Self { service, names, roster, events: Events::default(), places })
     }
 
-    /// Follows the cluster, and announces its changes. Never returns.
+    /// Probes the other nodes, and announces the roster's changes. Never returns.
     pub async fn run(self: Arc<Self>) {
         let Self { service, names, roster, events, .. } = &*self;
-        tokio::join!(roster.poll_others(), roster.probe_others(), events.announce(service, roster, names));
+        tokio::join!(roster.probe_others(), events.announce(service, roster, names));
     }
 
     /// Waits briefly until the master that was last announced is another node, if the cluster has one.

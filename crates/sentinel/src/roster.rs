@@ -14,7 +14,7 @@ use service::{
 };
 use state::ids::{NodeId, ScopeId, Store};
 use timing::{DOWN_AFTER, REQUEST_TIME_MAX};
-use tokio::time::{Instant, sleep};
+use tokio::{sync::SetOnce, time::Instant};
 
 use crate::{
     master::{Node, choose, pass_over},
@@ -66,9 +66,13 @@ impl View {
     }
 }
 
-pub(crate) struct Roster {
-    service: Arc<Service>,
+/// Knows which nodes serve Redis clients, and which of them is the master.
+pub struct Roster {
+    pub(crate) service: Arc<Service>,
     state: Mutex<State>,
+    /// Whether anybody needs it, and whether all members were asked since.
+    is_started: SetOnce<()>,
+    pub(crate) is_complete: SetOnce<()>,
 }
 
 #[derive(Default)]
@@ -95,12 +99,19 @@ impl Other {
 }
 
 impl Roster {
-    pub(crate) fn new(service: Arc<Service>) -> Self {
-        Self { service, state: Mutex::default() }
+    /// A roster that asks nobody until it is [started](Roster::start).
+    pub fn new(service: Arc<Service>) -> Arc<Self> {
+        Arc::new(Self { service, state: Mutex::default(), is_started: SetOnce::new(), is_complete: SetOnce::new() })
+    }
+
+    /// Lets it follow the cluster from now on.
+    pub fn start(&self) {
+        _ = self.is_started.set(());
     }
 
     /// Keeps asking the other members, and publishes the findings. Never returns.
-    pub(crate) async fn poll_others(&self) {
+    pub async fn poll_others(&self) {
+        self.is_started.wait().await;
         let (peers, values) = (self.service.peer_service(), self.service.values());
         let (mut timer, mut was_unreachable) = (self.service.timer(POLL_INTERVAL), false);
         loop {
@@ -121,6 +132,7 @@ impl Roster {
                 }
             });
             join_all(asked).await;
+            _ = self.is_complete.set(());
             let findings = self.view().findings().unwrap_or_default();
             match (mem::replace(&mut was_unreachable, findings.warning.is_some()), &findings.warning) {
                 (false, Some(warning)) => tracing::warn!("this node: {warning}"),
@@ -138,8 +150,8 @@ impl Roster {
     /// does not answer, and would log each probe.
     pub(crate) async fn probe_others(&self) {
         let (service, names) = (&self.service, Names::new(SystemLookup));
+        let mut timer = service.timer(probe::INTERVAL);
         loop {
-            let pause = sleep(probe::INTERVAL);
             let (answers, members) =
                 (service.ask_open_ports(ANSWER_TIME_MAX).await, service.values().members().members);
             let probed = members.iter().map(async |member| {
@@ -158,7 +170,7 @@ impl Roster {
                 Some(())
             });
             join_all(probed).await;
-            pause.await;
+            timer.wait(service.rest_from_peers()).await;
         }
     }
 
@@ -185,9 +197,13 @@ impl Roster {
 
     /// The cluster once its leader has answered. A client asks just after its master has died, and so waits for the next one.
     pub(crate) async fn confirmed_view(&self) -> View {
-        let deadline = Instant::now() + REQUEST_TIME_MAX;
         // A read can also fail while the leader lives, so the view decides.
-        drop(self.service.reader(Store::Values, ScopeId::NOBODY, Consistency::Linearizable, deadline).await);
+        self.reaches_leader().await;
         self.view()
+    }
+
+    pub(crate) async fn reaches_leader(&self) -> bool {
+        let deadline = Instant::now() + REQUEST_TIME_MAX;
+        self.service.reader(Store::Values, ScopeId::NOBODY, Consistency::Linearizable, deadline).await.is_ok()
     }
 }

@@ -212,7 +212,10 @@ impl Embedded {
         let (peer, slots) = ((Ipv4Addr::LOCALHOST, 0).into(), Default::default());
         self.redis
             .listener()
-            .serve(stream, Connection { peer, surplus: None, slots, times: self.times, shutdown })
+            .serve(
+                stream,
+                Connection { peer, dialed: Default::default(), surplus: None, slots, times: self.times, shutdown },
+            )
             .await;
     }
 

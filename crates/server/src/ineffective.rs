@@ -11,8 +11,14 @@ use crate::{
 /// Where the image keeps its data directory.
 pub(crate) const IMAGE_VOLUME: &str = "/var/lib/insidb";
 /// The variables that are no settings.
-const OWN: [&str; 5] =
-    [password::VARIABLE, password::FILE_VARIABLE, password::CACHE_VARIABLE, history::VARIABLE, secret::VARIABLE];
+const OWN: [&str; 6] = [
+    password::VARIABLE,
+    password::FILE_VARIABLE,
+    password::CACHE_VARIABLE,
+    password::CLUSTER_VARIABLE,
+    history::VARIABLE,
+    secret::VARIABLE,
+];
 const OF_INSIC: [&str; 4] = ["URL", "ADMIN_URL", "API_KEY", "CONFIG"];
 /// A container's runtime mounts these, or they hold no data.
 const OF_SYSTEM: [&str; 8] = ["/proc", "/sys", "/dev", "/run", "/var/run", "/etc", "/tmp", "/usr"];
@@ -21,7 +27,7 @@ const OF_SYSTEM: [&str; 8] = ["/proc", "/sys", "/dev", "/run", "/var/run", "/etc
 pub(crate) fn warnings(config: &Config, environment: &Environment) -> Vec<String> {
     let has_password = password::is_given(environment);
     let variables = environment.settings().filter_map(|(variable, name, value)| match variable {
-        password::CACHE_VARIABLE | history::VARIABLE if !has_password => {
+        password::CACHE_VARIABLE | password::CLUSTER_VARIABLE | history::VARIABLE if !has_password => {
             Some(format!("{variable} has no effect without {}", password::VARIABLE))
         }
         _ if OWN.contains(&variable)

@@ -19,6 +19,7 @@ pub(crate) mod tenant;
 pub(crate) const VARIABLE: &str = "INSIDB_PASSWORD";
 pub(crate) const FILE_VARIABLE: &str = "INSIDB_PASSWORD_FILE";
 pub(crate) const CACHE_VARIABLE: &str = "INSIDB_CACHE_DATABASES";
+pub(crate) const CLUSTER_VARIABLE: &str = "INSIDB_REDIS_CLUSTER";
 const REDIS_PORT: u16 = 6379;
 /// What a file system leaves of a disk of 1 GiB.
 const VOLUME_MIB_MIN: u64 = 900;
@@ -30,6 +31,8 @@ pub(crate) struct Given {
     pub(crate) password: String,
     /// The databases that should be in the Cache.
     in_cache: Option<Numbers>,
+    /// Whether it should be shown a Redis Cluster.
+    is_cluster: Option<bool>,
 }
 
 pub(crate) fn is_given(environment: &Environment) -> bool {
@@ -104,7 +107,16 @@ pub(crate) fn read(environment: &Environment) -> Result<Option<Given>, ConfigErr
             format!("a password has 1 to {KEY_BYTES_MAX} ASCII characters and no space, so that HTTP can carry it");
         return Err(refusal(origin, format!("{rule}. Make one with `openssl rand -hex 16`")));
     }
-    Ok(Some(Given { password, in_cache: environment.get(CACHE_VARIABLE).map(databases).transpose()? }))
+    let in_cache = environment.get(CACHE_VARIABLE).map(databases).transpose()?;
+    Ok(Some(Given { password, in_cache, is_cluster: environment.get(CLUSTER_VARIABLE).map(switch).transpose()? }))
+}
+
+fn switch(text: &str) -> Result<bool, ConfigError> {
+    match &*text.trim().to_lowercase() {
+        "true" | "yes" | "1" => Ok(true),
+        "" | "false" | "no" | "0" => Ok(false),
+        _ => Err(refusal(CLUSTER_VARIABLE, "it must be `true` or `false`")),
+    }
 }
 
 fn databases(text: &str) -> Result<Numbers, ConfigError> {

@@ -294,7 +294,7 @@ async fn serve(
         ));
     }
     let sentinel = sentinel_socket.map(|socket| {
-        let sentinel = Sentinel::new(app.service.clone(), config.sentinel_names.clone(), connections_max.tenants);
+        let sentinel = Sentinel::new(app.redis.roster.clone(), config.sentinel_names.clone(), connections_max.tenants);
         for_redis.spawn(listen::serve(socket, sentinel.listener(), public_options, stopping.clone(), requests));
         sentinel
     });
@@ -311,6 +311,8 @@ async fn serve(
     housekeeping.spawn(async move {
         tokio::join!(of_redis.dismiss_connections(), of_redis.manage_memory());
     });
+    let roster = redis.roster.clone();
+    housekeeping.spawn_on(async move { roster.poll_others().await }, &operators);
     if let Some(sentinel) = &sentinel {
         housekeeping.spawn_on(sentinel.clone().run(), &operators);
     }

@@ -125,17 +125,27 @@ impl Service {
     /// # Errors
     /// Some of them may have been removed.
     pub async fn flush_scripts(&self, scope: ScopeId, deadline: Instant) -> Result<(), Error> {
-        let before = self.values().read(deadline).await?.scripts(scope)?.next;
-        let step = Command::Cleanup(Cleanup::ForgetScripts { scope, before });
-        while let Outcome::Done(Done::Purged { done: false, .. }) = self.values().submit(step.clone(), deadline).await?
+        let reader = self.values().read(deadline).await?;
+        let (loaded, others) = (reader.scripts(scope, true)?, reader.scripts(scope, false)?);
+        drop(reader);
+        // Only feature level 10 has loaded scripts.
+        let first = (loaded.bytes > 0).then_some(Cleanup::ForgetLoadedScripts { scope, before: loaded.next });
+        for step in
+            first.into_iter().chain([Cleanup::ForgetScripts { scope, before: others.next }]).map(Command::Cleanup)
         {
+            while let Outcome::Done(Done::Purged { done: false, .. }) =
+                self.values().submit(step.clone(), deadline).await?
+            {}
         }
         self.await_in_force(deadline).await.map(drop)
     }
 
     /// Waits until every node that may serve requests has applied the change. Returns the log index that all of them
     /// have applied.
-    pub(super) async fn await_in_force(&self, deadline: Instant) -> Result<u64, Error> {
+    ///
+    /// # Errors
+    /// [`Error::OutcomeUnknown`] at the deadline.
+    pub async fn await_in_force(&self, deadline: Instant) -> Result<u64, Error> {
         while Instant::now() < deadline {
             let wait = deadline.saturating_duration_since(Instant::now());
             let wait_ms = u64::try_from(wait.as_millis()).unwrap_or(u64::MAX);

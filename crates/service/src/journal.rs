@@ -38,9 +38,10 @@ mod tests;
 
 /// The slow logs of a node share this many entries equally, and so do its lists of refusals.
 const NODE_ENTRIES: usize = 8_192;
-/// The bounds of one journal's part of them.
+/// The least part of them that one journal has.
 const ENTRIES_MIN: usize = 4;
-const ENTRIES_MAX: usize = 128;
+/// The largest part.
+pub const ENTRIES_MAX: usize = 128;
 /// Scripts can invent error codes. Those beyond this number count as `OTHER`.
 const ERROR_CODES_MAX: usize = 32;
 const ERROR_CODE_BYTES_MAX: usize = 32;

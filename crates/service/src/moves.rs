@@ -50,6 +50,8 @@ pub enum NoChunk {
     TargetLacksStreams,
     /// The tenant has a hash whose fields expire, and the target's feature level is below 9.
     TargetLacksFieldExpiry,
+    /// The tenant has libraries of functions, and the target's feature level is below 10.
+    TargetLacksFunctions,
     /// The tenant has this limit, which the target's feature level lacks.
     TargetLacks(Limit),
 }
@@ -112,6 +114,7 @@ impl Service {
             }
             Ok(match chunk.feature_level() {
                 level if level <= feature_level.max(Feature::Moves.level()) => Ok(Parcel(chunk)),
+                level if Feature::Functions.is_in(level) => Err(NoChunk::TargetLacksFunctions),
                 level if Feature::FieldExpiry.is_in(level) => Err(NoChunk::TargetLacksFieldExpiry),
                 _ => Err(NoChunk::TargetLacksStreams),
             })

@@ -226,6 +226,13 @@ pub enum Cleanup {
         /// The [number](crate::query::Scripts::next) of the first script that stays, so that a late step removes no later one.
         before: u64,
     },
+    /// The same for the loaded scripts. Needs feature level 10.
+    ForgetLoadedScripts {
+        /// The scope.
+        scope: ScopeId,
+        /// As in [`Cleanup::ForgetScripts`].
+        before: u64,
+    },
 }
 
 /// A change to the cache group's registry. Rule numbers refer to "The volatile group" in `ARCHITECTURE.md`.
@@ -323,7 +330,9 @@ impl Command {
                 | Cleanup::IndexPending { rows_max, .. },
             )
             | Self::Expire(Expire { keys_max: rows_max, .. }) => *rows_max as usize,
-            Self::Cleanup(Cleanup::ForgetScripts { .. }) => crate::bounds::PURGE_ROWS_MAX as usize,
+            Self::Cleanup(Cleanup::ForgetScripts { .. } | Cleanup::ForgetLoadedScripts { .. }) => {
+                crate::bounds::PURGE_ROWS_MAX as usize
+            }
             Self::Restore(step) if let restore::Action::Discard(rows_max) = step.action => rows_max as usize,
             other => other.writes().map_or(0, |writes| writes.writes.iter().map(rows).sum()),
         };

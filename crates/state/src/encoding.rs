@@ -120,6 +120,7 @@ enum WriteForm<'a> {
     ),
     Patch(Cow<'a, Key>, Cow<'a, Box<Patch>>, Cow<'a, Condition>, Option<Expiry>),
     Script(Cow<'a, Key>, Cow<'a, Value>),
+    LoadedScript(Cow<'a, Key>, Cow<'a, Value>),
 }
 
 /// An [`Outcome`].
@@ -191,7 +192,9 @@ impl Writes {
 fn write_level(write: &Write) -> u32 {
     let own = match write {
         Write::Patch { .. } => Feature::Patches.level(),
-        Write::Script { .. } => Feature::Scripts.level(),
+        Write::Script { is_loaded: false, .. } => Feature::Scripts.level(),
+        Write::Script { is_loaded: true, .. } => Feature::LoadedScripts.level(),
+        _ if write.key() == crate::libraries::key() => return Feature::Functions.level(),
         Write::Edit { key, edit, .. } if key.space() != Space::HOME => {
             edit.feature().level().max(Feature::Databases.level())
         }
@@ -386,7 +389,8 @@ impl Serialize for Write {
             Self::Patch { patch, condition, expiry, .. } => {
                 WriteForm::Patch(key, Borrowed(patch), Borrowed(condition), *expiry)
             }
-            Self::Script { text, .. } => WriteForm::Script(key, Borrowed(text)),
+            Self::Script { text, is_loaded: false, .. } => WriteForm::Script(key, Borrowed(text)),
+            Self::Script { text, is_loaded: true, .. } => WriteForm::LoadedScript(key, Borrowed(text)),
             Self::Rename { from, .. } => WriteForm::Rename(key, Borrowed(from)),
             Self::Publish { payload, after, .. } => WriteForm::Publish(key, Borrowed(payload), *after),
         };
@@ -429,7 +433,10 @@ impl<'de> Deserialize<'de> for Write {
             WriteForm::Patch(key, patch, condition, expiry) => {
                 Self::Patch { key: own(key), patch: own(patch), condition: own(condition), expiry }
             }
-            WriteForm::Script(digest, text) => Self::Script { digest: own(digest), text: own(text) },
+            WriteForm::Script(digest, text) => Self::Script { digest: own(digest), text: own(text), is_loaded: false },
+            WriteForm::LoadedScript(digest, text) => {
+                Self::Script { digest: own(digest), text: own(text), is_loaded: true }
+            }
             WriteForm::Rename(key, from) => Self::Rename { key: own(key), from: own(from) },
             WriteForm::Publish(channel, payload, after) => {
                 Self::Publish { channel: own(channel), payload: own(payload), after }

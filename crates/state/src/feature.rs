@@ -82,4 +82,6 @@ features! {
     10 ListGaps        "A removal in the middle of a large list leaves a gap."
     10 Passwords       "Every node takes the passwords of all tenants."
     10 OnlyMissing     "Restores of the keys that are absent."
+    10 Functions       "Libraries of functions."
+    10 LoadedScripts   "The scripts of `SCRIPT LOAD` are kept apart from those of `EVAL`."
 }

@@ -33,6 +33,7 @@ pub mod kv;
 pub mod labels;
 mod layout;
 mod legacy;
+pub mod libraries;
 pub mod limits;
 pub mod listing;
 mod member;

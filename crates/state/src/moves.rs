@@ -238,6 +238,7 @@ impl Chunk {
     pub fn feature_level(&self) -> u32 {
         let level = |item: &Item| match &item.content {
             Content::Inline(edit) | Content::Rows(edit) => Some(edit.feature().level()),
+            Content::Value(_) if item.key == *crate::libraries::key() => Some(Feature::Functions.level()),
             Content::Absent | Content::Value(_) => None,
         };
         self.items.iter().filter_map(level).fold(Feature::Moves.level(), u32::max)

@@ -17,6 +17,7 @@ use terminal::failure::{Exit, Failure};
 use terminal::output::Output;
 
 use self::{reader::send, transfer::Transfer};
+use crate::libraries;
 use crate::records::Printer;
 use crate::remote::{Address, Info, Side, TargetTls};
 use crate::retries::read;
@@ -70,6 +71,9 @@ async fn print<S: Keyspace>(
 ) -> Result<Exit, Failure> {
     let printed = async {
         let versions = send(prefix, store, &mut printer, out).await?;
+        if prefix.is_empty() && S::DATABASE == Values::DATABASE {
+            libraries::of_tenant(store, out).await?.iter().try_for_each(|text| printer.print_library(text, out))?;
+        }
         if versions.is_snapshot { Ok(None) } else { versions.warning(prefix, store).await }
     };
     if let Some(warning) = printed.await.inspect_err(|_| printer.break_off(out))? {

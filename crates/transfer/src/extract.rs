@@ -49,6 +49,11 @@ impl Extractor {
         let record = Record::new(entry.key, entry.expires_at_ms);
         let (kind, members, has_deadlines) = match entry.content {
             Content::Value(value) => return self.print(record.with_value(value), out),
+            Content::Libraries(value) => {
+                let all =
+                    state::libraries::decode(value).ok_or_else(|| io::Error::other("the libraries are damaged"))?;
+                return all.iter().try_for_each(|library| self.printer.print_library(&library.text, out));
+            }
             Content::Members { kind, members, has_deadlines, .. } => (kind, members, has_deadlines),
             Content::Deadlines(fields) => {
                 let deadline =

@@ -15,6 +15,7 @@ mod entry;
 mod export;
 mod extract;
 mod import;
+mod libraries;
 mod listing;
 mod members;
 mod records;

@@ -33,7 +33,7 @@ use self::{
 pub use self::printer::Printer;
 pub(crate) use self::{
     member::{Member, Part, Text, parse_id},
-    record::{NAMED_MAX, Record, TOLERANCE_MS, Type, key_name, unix_ms},
+    record::{NAMED_MAX, Record, TOLERANCE_MS, Type, key_name, library_name, unix_ms},
 };
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]

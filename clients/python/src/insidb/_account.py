@@ -27,6 +27,7 @@ class MaxLimits(TypedDict, total=False):
     connections: int
     patience_ms: int
     scripts: bool
+    cluster: bool
     max_value_size: int
     databases: int
     cache_databases: list[int]

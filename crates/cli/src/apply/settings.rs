@@ -3,7 +3,7 @@
 use insidb_client::{
     access::Rights,
     account::{Entity, LimitsPatch, MaxLimits},
-    limits::{AutoQuotas, Limit, SWITCH, Spec, Unit},
+    limits::{AutoQuotas, Limit, OPT_IN, SWITCH, Spec, Unit},
 };
 use state::bounds::{KEY_NAME_BYTES_MAX, RIGHTS_PREFIX_BYTES_MAX, RIGHTS_PREFIXES_MAX};
 use text::rfc3339;
@@ -88,7 +88,7 @@ impl Settings {
             let (Spec { option, unit, .. }, text) = (limit.spec(), limit_text::show(limit, self.number(limit)));
             (
                 option,
-                if matches!(unit, Unit::Bytes | Unit::Millis | Unit::Word(_)) && unit != SWITCH {
+                if matches!(unit, Unit::Bytes | Unit::Millis | Unit::Word(_)) && !matches!(unit, SWITCH | OPT_IN) {
                     quoted(&text)
                 } else {
                     text
@@ -154,6 +154,7 @@ fn read_limits(table: &mut Table<'_>) -> Result<LimitsPatch, Failure> {
         let number = match unit {
             Unit::Databases => table.list(option, |words| database_numbers(words, limits.databases.unwrap_or(2)))?,
             SWITCH => table.switch(option)?.map(|is_on| u64::from(!is_on)),
+            OPT_IN => table.switch(option)?.map(u64::from),
             _ => table.one(option, |text| limit_text::parse(limit, text))?,
         };
         limits.set(limit, number.or(limits.get(limit)));

@@ -28,6 +28,9 @@ use crate::settings::builder;
 mod finish;
 mod standing;
 
+const CLUSTER_CLIENTS: &str = "the tenant has cluster clients. A relay tells them the target's nodes, and they then connect to those directly: \
+    they must reach each node's `resp_advertise`, and accept its certificate";
+
 /// How long a step is repeated while a cluster does not answer.
 const OUTAGE_MAX: Duration = Duration::from_secs(60);
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
@@ -130,6 +133,10 @@ pub(super) async fn run(command: Command, source: Admin, session: &mut Session) 
     let carries_record = here.feature_level.min(there.feature_level) >= Some(Feature::Records.level());
     if here.has_password == Some(true) && there.feature_level < Some(Feature::Passwords.level()) && !command.abort {
         out.warn("the tenant's password works at the target only once that is upgraded. Until then its application needs an alias")?;
+    }
+    let may_be_cluster = !command.abort && here.feature_level >= Some(api::limits::Limit::Cluster.spec().level);
+    if may_be_cluster && source.account().await?.usage.max_limits.cluster == Some(true) {
+        out.warn(CLUSTER_CLIENTS)?;
     }
     let mut mover = Mover { source, target, urls, carries_record, frozen_at: None };
     if !command.abort && !carries_record {

@@ -2,7 +2,12 @@
 
 use resp::reply::Sink;
 
-use super::{Spec, lookup::lookup, spec::Access, table::COMMANDS};
+use super::{
+    Spec,
+    lookup::lookup,
+    spec::Access,
+    table::{COMMANDS, WITH_SUBCOMMANDS},
+};
 use crate::{
     arguments::{Args, is},
     error::Error,
@@ -36,7 +41,7 @@ pub(super) fn list(args: Args<'_>) -> Result<Describe<'_>, Error> {
         b"PATTERN" => Ok(Describe::List(value, |_| true)),
         b"MODULE" => Ok(Describe::List(b"*", |_| false)),
         b"ACLCAT" if is(value, "READ") => {
-            Ok(Describe::List(b"*", |it| it.is_readonly() && !it.name.starts_with("eval")))
+            Ok(Describe::List(b"*", |it| it.is_readonly() && !it.flags.contains("noscript")))
         }
         b"ACLCAT" if is(value, "WRITE") => {
             Ok(Describe::List(b"*", |it| matches!(it.access, Access::Writes | Access::Takes)))
@@ -83,10 +88,10 @@ impl Describe<'_> {
             }
             Self::Help => {
                 let parent = asked.name.split('|').next().unwrap_or_default();
-                let subcommands = COMMANDS.iter().filter_map(|it| it.name.strip_prefix(parent)?.strip_prefix('|'));
+                let subcommands = subcommands(parent);
                 reply.array(1 + subcommands.clone().count());
                 reply.simple(&format!("{} has these subcommands:", parent.to_uppercase()));
-                subcommands.for_each(|subcommand| reply.simple(&subcommand.to_uppercase()));
+                subcommands.for_each(|(subcommand, _)| reply.simple(&subcommand.to_uppercase()));
             }
             Self::Keys(args) => {
                 let keys = keys_of(args)?;
@@ -109,9 +114,14 @@ fn keys_of(args: Args<'_>) -> Result<Vec<&[u8]>, Error> {
     if is_valid { Ok(keys) } else { Err(Error::text("Invalid arguments specified for command")) }
 }
 
-/// Writes a command's `COMMAND INFO` entry: name, arity, flags and key positions. The four later fields are left empty.
+/// Writes a command's `COMMAND INFO` entry: name, arity, flags, key positions and subcommands. The other fields are left empty.
 fn describe(reply: &mut dyn Sink, command: &Spec) {
-    let (first, last, step) = command.keys.positions;
+    // Cluster clients route a sharded channel as a key.
+    let (first, last, step) = match command.name {
+        "spublish" => (1, 1, 1),
+        "ssubscribe" | "sunsubscribe" => (1, -1, 1),
+        _ => command.keys.positions,
+    };
     reply.array(10);
     reply.bytes(command.name.as_bytes());
     reply.integer(command.arity.into());
@@ -130,5 +140,13 @@ fn describe(reply: &mut dyn Sink, command: &Spec) {
     reply.set(0); // ACL categories
     reply.array(0); // command tips
     reply.array(0); // key specifications
-    reply.array(0); // subcommands
+    let subcommands = Vec::from_iter(subcommands(command.name));
+    reply.array(subcommands.len());
+    subcommands.into_iter().for_each(|(_, subcommand)| describe(reply, subcommand));
+}
+
+/// The subcommands of a command, each with its own part of the name.
+fn subcommands(parent: &str) -> impl Iterator<Item = (&'static str, &'static Spec)> + Clone {
+    let all = if WITH_SUBCOMMANDS.contains(&parent) { COMMANDS } else { &[] };
+    all.iter().filter_map(move |it| Some((it.name.strip_prefix(parent)?.strip_prefix('|')?, it)))
 }

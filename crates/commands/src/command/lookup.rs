@@ -121,6 +121,7 @@ pub(super) fn unknown(args: Args<'_>) -> Error {
         () if lower == "flushall" => {
             "(it needs an API key with chosen databases: insic limits set NAME --databases 16)"
         }
+        () if lower == "cluster" || lower == "asking" => "(cluster clients need: insic limits set NAME --cluster true)",
         () if is_left_out(args[0]) => ADVICE,
         () => "",
     };
@@ -133,7 +134,7 @@ fn not_found(name: &str, text: String) -> Error {
 
 /// Whether Redis has this command, which applications may use and InsiDB lacks.
 fn is_left_out(name: &[u8]) -> bool {
-    const NAMES: &str = "module dump restore migrate cluster asking swapdb function fcall fcall_ro";
+    const NAMES: &str = "module dump restore migrate swapdb";
     NAMES.split(' ').any(|known| known.as_bytes().eq_ignore_ascii_case(name))
 }
 

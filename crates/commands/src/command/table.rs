@@ -20,8 +20,10 @@ use crate::{
         Kind::{Channel, Pattern, Shard},
         Topic,
     },
+    cluster,
     connection::{self, Hello},
     error::Error,
+    function::{self, Manage},
     geo::{
         self,
         search::{Form, search},
@@ -51,7 +53,7 @@ use crate::{
 
 /// Commands whose second argument names a subcommand.
 pub(super) const WITH_SUBCOMMANDS: &[&str] =
-    &["client", "command", "config", "memory", "object", "pubsub", "script", "slowlog", "xgroup", "xinfo"];
+    &["client", "command", "config", "function", "memory", "object", "pubsub", "script", "slowlog", "xgroup", "xinfo"];
 
 const NONE: spec::Keys = spec::Keys::at(0, 0, 0);
 const ONE: spec::Keys = spec::Keys::at(1, 1, 1);
@@ -104,6 +106,10 @@ fn inspection(inspect: Inspect<'_>) -> Op<'_> {
     Local(connection::Local::Inspect(inspect))
 }
 
+fn manage(manage: Manage<'_>) -> Op<'_> {
+    Local(connection::Local::Function(manage))
+}
+
 fn pop(pop: BlockingPop<'_>) -> Op<'_> {
     Pop(Box::new(pop))
 }
@@ -136,6 +142,8 @@ pub(super) static COMMANDS: &[Spec] = &[
     row("select", 2, Nothing, "loading stale fast", NONE, |a| Ok(Select(integer(a[1])))),
     row("readonly", 1, Nothing, "loading stale fast", NONE, |_| Ok(Server(server::Op::Accept))),
     row("readwrite", 1, Nothing, "loading stale fast", NONE, |_| Ok(Server(server::Op::Accept))),
+    row("asking", 1, Nothing, "fast", NONE, |_| Ok(Cluster(Ok(cluster::Op::Asking)))),
+    row("cluster", -2, Nothing, "", NONE, |a| Ok(Cluster(cluster::parse(a)))),
     row("client", -2, Nothing, "", NONE, no_subcommand),
     row("client|help", 2, Nothing, "loading stale", NONE, |_| Ok(Describe(describe::Describe::Help))),
     row("client|id", 2, Nothing, CLIENT, NONE, |_| Ok(Local(connection::Local::Id))),
@@ -147,6 +155,8 @@ pub(super) static COMMANDS: &[Spec] = &[
     row("client|getredir", 2, Nothing, CLIENT, NONE, |_| Ok(Local(connection::Local::GetRedirect))),
     row("client|trackinginfo", 2, Nothing, CLIENT, NONE, |_| Ok(Local(connection::Local::TrackingInfo))),
     row("client|caching", 3, Nothing, CLIENT, NONE, |a| Ok(Control(connection::caching(a)))),
+    row("client|reply", 3, Nothing, "noscript loading stale no_multi", NONE, |a| connection::reply(a).map(Control)),
+    row("client|capa", -3, Nothing, CLIENT, NONE, |_| Ok(Server(server::Op::Accept))),
     row("client|list", -2, Node, "admin noscript loading stale", NONE, |a| Ok(inspection(Inspect::List(&a[2..])))),
     row("client|kill", -3, Node, "admin noscript loading stale", NONE, |a| Ok(inspection(inspect::kill(a)))),
     row("slowlog", -2, Nothing, "", NONE, no_subcommand),
@@ -223,8 +233,15 @@ pub(super) static COMMANDS: &[Spec] = &[
     row("object", -2, Nothing, "", NONE, no_subcommand),
     row("object|help", 2, Nothing, "loading stale", NONE, |_| Ok(Describe(describe::Describe::Help))),
     row("object|encoding", 3, Reads, "", SECOND, |a| Ok(Keys(keys::Op::Encoding(a[2])))),
+    row("object|freq", 3, Reads, "", SECOND, |a| Ok(Keys(keys::Op::Untracked(a[2], None)))),
+    row("object|idletime", 3, Reads, "", SECOND, |a| Ok(Keys(keys::Op::Untracked(a[2], Some(0))))),
+    row("object|refcount", 3, Reads, "", SECOND, |a| Ok(Keys(keys::Op::Untracked(a[2], Some(1))))),
     row("memory", -2, Nothing, "", NONE, no_subcommand),
     row("memory|help", 2, Nothing, "loading stale", NONE, |_| Ok(Describe(describe::Describe::Help))),
+    row("memory|doctor", 2, Nothing, "", NONE, |_| Ok(Server(server::Op::Text(server::NO_DIAGNOSIS)))),
+    row("memory|malloc-stats", 2, Nothing, "", NONE, |_| Ok(Server(server::Op::Text(server::NO_ALLOCATOR)))),
+    row("memory|purge", 2, Nothing, "loading", NONE, |_| Ok(Server(server::Op::Accept))),
+    row("memory|stats", 2, Node, "", NONE, |_| Ok(Server(server::Op::Memory))),
     row("memory|usage", -3, Reads, "", SECOND, |a| keys::memory_usage(a).map(Keys)),
     row("expire", -3, Writes, "fast", ONE, |a| expire(a, Seconds, "expire").map(Keys)),
     row("pexpire", -3, Writes, "fast", ONE, |a| expire(a, Millis, "pexpire").map(Keys)),
@@ -411,6 +428,15 @@ pub(super) static COMMANDS: &[Spec] = &[
     row("script|load", 3, Node, "noscript stale", NONE, |a| Ok(Local(connection::Local::LoadScript(a[2])))),
     row("script|exists", -3, Nothing, "noscript", NONE, |a| Ok(Local(connection::Local::ScriptsExist(&a[2..])))),
     row("script|flush", -2, Node, "noscript", NONE, |a| connection::flush_scripts(a).map(Local)),
+    row("fcall", -3, Indirect, SCRIPT, COUNTED_LATER, |args| Ok(Call(function::Call { args, is_readonly: false }))),
+    row("fcall_ro", -3, Reads, SCRIPT, COUNTED_LATER, |args| Ok(Call(function::Call { args, is_readonly: true }))),
+    row("function", -2, Nothing, "", NONE, no_subcommand),
+    row("function|help", 2, Nothing, "loading stale", NONE, |_| Ok(Describe(describe::Describe::Help))),
+    row("function|load", -3, Node, "write denyoom noscript", NONE, |a| function::load(a).map(manage)),
+    row("function|delete", 3, Node, "write noscript", NONE, |a| Ok(manage(Manage::Delete(a[2])))),
+    row("function|flush", -2, Node, "write noscript", NONE, |a| function::flush(a).map(manage)),
+    row("function|list", -2, Node, "noscript", NONE, |a| function::list(a).map(manage)),
+    row("function|stats", 2, Node, "noscript allow_busy", NONE, |_| Ok(manage(Manage::Stats))),
 
     row("publish", 3, Publishes, "pubsub loading stale fast", NONE,
         |a| Ok(Publish(channels::Publish { kind: Channel, channel: a[1], payload: a[2] }))),

@@ -1,8 +1,8 @@
-//! Runs a script, and its commands on the transaction of its `EVAL`.
+//! Runs a script or a function, and its commands on the transaction of its `EVAL` or `FCALL`.
 
 use std::time::Duration;
 
-use lua::{CallError, Script};
+use lua::{CallError, Digest, Script};
 use resp::reply::{Sink, Version};
 use state::bounds::VALUE_BYTES_MAX_LIMIT;
 
@@ -10,16 +10,16 @@ use crate::{
     arguments::Args,
     command::Command,
     error::{Abort, Done, Error},
+    function::{Call, code_of, owner},
     script::{Invocation, bounds, first_line, permit, refusal},
     transaction::Transaction,
 };
 
-/// Runs a script as part of a transaction. Returns its encoded reply, and whether that is an error.
-pub(super) fn run(
-    invocation: &Invocation,
-    tx: &mut Transaction<'_>,
-    version: Version,
-) -> Result<(Vec<u8>, bool), Abort> {
+/// An encoded reply, and whether it is an error.
+type Replied = Result<(Vec<u8>, bool), Abort>;
+
+/// Runs a script as part of a transaction.
+pub(super) fn run(invocation: &Invocation, tx: &mut Transaction<'_>, version: Version) -> Replied {
     // The limit may have changed since the script was queued or forwarded.
     permit(&tx.context.caller.entity)?;
     tx.check_size()?;
@@ -27,36 +27,37 @@ pub(super) fn run(
     let args = invocation.args.split();
     tx.context.work.items(args.len(), invocation.args.bytes())?;
     let (keys, args) = args.split_at_checked(invocation.keys).ok_or(Error::SYNTAX)?;
-    let (host, work, scope, database) = (tx.context.host, tx.context.work, tx.scope(), tx.database);
-    let value_bytes_max = if work.patience.is_some() { VALUE_BYTES_MAX_LIMIT } else { tx.value_bytes_max() };
-    let script = Script {
-        digest: invocation.source.digest(),
-        code,
-        keys,
-        args,
-        random_seed: host.caches().random(),
-        reply_version: version,
-        reply_bytes_max: tx.reply_bytes_max(),
-    };
-    let mut calls = Calls {
-        tx,
-        is_readonly: is_readonly || invocation.is_readonly,
-        has_written: false,
-        abort: None,
-        refusal: None,
-    };
-    let run =
-        || host.caches().interpreters.run(scope.0.as_u128(), bounds(host, work, value_bytes_max), &script, &mut calls);
-    let reply = work.in_script(run)?;
-    // The script may have selected another database.
-    calls.tx.database = database;
-    if reply.is_ok() && !calls.has_written {
+    let script = prepare((invocation.source.digest(), code), (keys, args), tx, version);
+    let (owner, mut calls) = (tx.scope().0.as_u128(), Calls::new(tx, is_readonly || invocation.is_readonly));
+    let reply = calls.run(owner, &script)?;
+    if !calls.has_written {
         invocation.source.note_read();
     }
-    reply.map_err(|error| match (error, calls.abort.or(calls.refusal.map(Abort::Error))) {
-        (lua::Error::Aborted, Some(abort)) => abort,
-        (error, _) => refusal(error).into(),
-    })
+    Ok(reply)
+}
+
+/// Runs a function as part of a transaction.
+pub(super) fn call(call: Call<'_>, tx: &mut Transaction<'_>, version: Version) -> Replied {
+    permit(&tx.context.caller.entity)?;
+    let libraries = tx.context.host.libraries(tx.scope())?;
+    let (function, library, digest) = libraries.find(call.args[1]).ok_or(Error::text("Function not found"))?;
+    let keys_and_args = call.split()?;
+    if call.is_readonly && !function.is_readonly() {
+        return Err(Error::text("Can not execute a script with write flag using *_ro command.").into());
+    }
+    let script = prepare((digest, code_of(&library.text)), keys_and_args, tx, version);
+    let owner = owner(tx.context.caller);
+    Calls::new(tx, function.is_readonly()).run(owner, &Script { function: Some(&function.name), ..script })
+}
+
+fn prepare<'a>(
+    (digest, code): (Digest, &'a [u8]),
+    (keys, args): (Args<'a>, Args<'a>),
+    tx: &Transaction<'_>,
+    reply_version: Version,
+) -> Script<'a> {
+    let (random_seed, reply_bytes_max) = (tx.context.host.caches().random(), tx.reply_bytes_max());
+    Script { digest, code, function: None, keys, args, random_seed, reply_version, reply_bytes_max }
 }
 
 /// Executes the commands that one script calls.
@@ -71,7 +72,25 @@ struct Calls<'c, 'a> {
     refusal: Option<Error>,
 }
 
-impl Calls<'_, '_> {
+impl<'c, 'a> Calls<'c, 'a> {
+    fn new(tx: &'c mut Transaction<'a>, is_readonly: bool) -> Self {
+        Self { tx, is_readonly, has_written: false, abort: None, refusal: None }
+    }
+
+    /// Runs the script in an interpreter of this owner.
+    fn run(&mut self, owner: u128, script: &Script<'_>) -> Replied {
+        let (host, work, database) = (self.tx.context.host, self.tx.context.work, self.tx.database);
+        let value_bytes_max = if work.patience.is_some() { VALUE_BYTES_MAX_LIMIT } else { self.tx.value_bytes_max() };
+        let bounds = bounds(host, work, value_bytes_max);
+        let reply = work.in_script(|| host.caches().interpreters.run(owner, bounds, script, self))?;
+        // The script may have selected another database.
+        self.tx.database = database;
+        reply.map_err(|error| match (error, self.abort.take().or(self.refusal.take().map(Abort::Error))) {
+            (lua::Error::Aborted, Some(abort)) => abort,
+            (error, _) => refusal(error).into(),
+        })
+    }
+
     fn execute(&mut self, args: Args<'_>, reply: &mut dyn Sink) -> Done {
         let command = Command::parse_in_script(args)?;
         if self.is_readonly && command.spec.writes() {

@@ -242,7 +242,7 @@ impl WriteBatch {
 
     /// Lets the next commit store a script.
     pub fn add_script(&mut self, source: &Source) {
-        if self.scripts.insert(source.digest(), source.clone()).is_none() {
+        if source.add_to(&mut self.scripts) {
             (self.count, self.bytes) = (self.count + 1, self.bytes + source.as_ref().len());
         }
     }

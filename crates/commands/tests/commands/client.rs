@@ -96,6 +96,11 @@ impl<'n> Client<'n> {
                 self.node.caches().forget_scripts(ScopeId::ROOT);
                 reply.ok();
             }
+            Op::Local(Local::Function(manage)) => {
+                if let Some(write) = manage.run((self.node, &self.node.caller, &Node::work()), reply)? {
+                    self.node.write(state::ids::Store::Values, [write].into(), Mode::Plain).result.unwrap();
+                }
+            }
             Op::Pop(_) => {
                 self.run(&Step::Single(self.part(&command)?), out)?;
                 // The wait ends at once.

@@ -49,6 +49,6 @@ fn rights_follow_from_the_keys_even_if_other_arguments_are_wrong() {
 fn only_an_unknown_name_or_a_wrong_arity_fails_to_parse() {
     let kind = |text| with(text, |command| command.err().map(|error| error.kind));
     assert_eq!([kind("NOPE"), kind("GET"), kind("SCRIPT NOPE")], [Some(ErrorKind::Invalid); 3]);
-    assert_eq!([kind("CLIENT MAINT_NOTIFICATIONS ON"), kind("CLUSTER NODES")], [Some(ErrorKind::Probe); 2]);
+    assert_eq!([kind("CLIENT MAINT_NOTIFICATIONS ON"), kind("SENTINEL MASTERS")], [Some(ErrorKind::Probe); 2]);
     assert!(with("INCRBY k x", |command| matches!(command.unwrap().op, Op::Invalid(_))));
 }

@@ -23,8 +23,8 @@ SHOWN_PER_SUBJECT = 3
 MISSING = re.compile(
     r"os(\..*)?|getfenv|setfenv|newproxy|string\.dump|__redis__err__handler|cmsgpack\._(COPYRIGHT|DESCRIPTION)"
 )
-# Constants that differ between the patch releases of Redis.
-VERSIONS = {"redis.REDIS_VERSION", "redis.REDIS_VERSION_NUM"}
+# What differs between the patch releases of Redis. The clock has other values, too.
+VERSIONS = {"redis.REDIS_VERSION", "redis.REDIS_VERSION_NUM", "os", "os.clock"}
 # Of every other function, some call must succeed. Otherwise its signature in lua_values.py is of no use.
 ALWAYS_FAILING = {"error", "coroutine.yield", "table.setn"}
 # Their results describe the heap, so only the types are compared.
@@ -71,7 +71,7 @@ class Comparison:
         )
         for name in sorted((insidb.keys() | redis.keys()) - VERSIONS):
             self.expect_equal(name, "its value", insidb.get(name), None if MISSING.fullmatch(name) else redis.get(name))
-        return sorted(name for name, (kind, _) in insidb.items() if kind == b"function")
+        return sorted(name for name, (kind, _) in insidb.items() if kind == b"function" and name not in VERSIONS)
 
     def function(self, name: str) -> None:
         random = Random(f"{self.seed} {name}")

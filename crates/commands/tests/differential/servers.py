@@ -54,11 +54,11 @@ class Server:
 
 
 @contextmanager
-def redis_socket(program: str) -> Iterator[str]:
+def redis_socket(program: str, *settings: str) -> Iterator[str]:
     """Starts a server, and yields the path of its socket."""
     with tempfile.TemporaryDirectory() as directory, socket.socket(socket.AF_UNIX) as connection:
         path = f"{directory}/socket"
-        command = [program, "--port", "0", "--unixsocket", path, "--save", "", "--dir", directory]
+        command = [program, "--port", "0", "--unixsocket", path, "--save", "", "--dir", directory, *settings]
         with subprocess.Popen(command, stdout=subprocess.DEVNULL) as process:
             try:
                 deadline = time.monotonic() + PATIENCE_SECONDS

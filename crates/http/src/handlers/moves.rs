@@ -30,6 +30,8 @@ const CHUNK_BYTES_EXTRA: usize = 3 * state::bounds::VALUE_BYTES_MAX_LIMIT;
 
 const TARGET_LACKS_STREAMS: &str = "The tenant has a stream, which needs feature level 7, and the target's level is lower. \
     Upgrade all nodes of the target, or delete the tenant's streams";
+const TARGET_LACKS_FUNCTIONS: &str = "The tenant has libraries of functions, which need feature level 10, and the target's level is \
+    lower. Upgrade all nodes of the target, or run FUNCTION FLUSH";
 const TARGET_LACKS_FIELD_EXPIRY: &str = "The tenant has a hash whose fields expire, which needs feature level 9, and the target's level is \
     lower. Upgrade all nodes of the target";
 
@@ -80,6 +82,7 @@ async fn perform(
                     return Err(Error::MoveConflict(TARGET_LACKS_FIELD_EXPIRY.into()));
                 }
                 Err(NoChunk::TargetLacksStreams) => return Err(Error::MoveConflict(TARGET_LACKS_STREAMS.into())),
+                Err(NoChunk::TargetLacksFunctions) => return Err(Error::MoveConflict(TARGET_LACKS_FUNCTIONS.into())),
                 Err(NoChunk::TargetLacks(limit)) => return Err(lacking(limit.spec())),
             }
             return Ok(false);

@@ -17,6 +17,7 @@ use state::{
     changes::Message,
     ids::{ScopeId, Store},
     kv::Key,
+    libraries,
 };
 use tokio::{
     sync::{mpsc, oneshot},
@@ -193,7 +194,7 @@ impl Relay {
             }
         };
         *revision = cursor.up_to_date().or(events.last().map(|last| last.change.revision)).unwrap_or(*revision);
-        for feed::Event { change, .. } in events {
+        for feed::Event { change, .. } in events.into_iter().filter(|it| it.change.key != *libraries::key()) {
             let (trackers, has_subscriptions) = {
                 let mut index = hub.index();
                 let trackers = index.trackers.concerned(STORES[store], change.revision, change.key.as_bytes());

@@ -23,7 +23,7 @@ pub enum Target {
     Listens,
     /// It speaks RESP2, and gets them once it has subscribed.
     MaySubscribe,
-    /// It speaks RESP3, and has no subscription.
+    /// It speaks RESP3, and has not joined its hub yet.
     Deaf,
     /// The tenant has no such connection on the node.
     Absent,
@@ -81,9 +81,12 @@ impl Hubs {
     pub fn redirect(&self, service: &Service, (scope, id): (ScopeId, u64), keys: &[Option<Key>]) -> Target {
         let meter = service.stats.meter(scope);
         let Some(mailbox) = self.find(scope).and_then(|hub| hub.index().members.get(&id).cloned()) else {
-            return match meter.connection(id).map(|connection| connection.status().protocol) {
-                Some("resp2") => Target::MaySubscribe,
-                Some(_) => Target::Deaf,
+            return match meter.connection(id) {
+                Some(connection) if connection.status().protocol == "resp2" => Target::MaySubscribe,
+                Some(connection) => {
+                    connection.summon();
+                    Target::Deaf
+                }
                 None => Target::Absent,
             };
         };

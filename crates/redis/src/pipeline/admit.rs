@@ -114,7 +114,7 @@ impl Pipeline<'_> {
         let mut wait = pin!(wait);
         tokio::select! {
             biased;
-            read = self.link.read_early(), if self.is_lone => match read {
+            read = self.link.read_early(), if self.is_lone && !self.replies.is_muted() => match read {
                 Err(error) if error.kind() == ErrorKind::ConnectionReset => return Err(self.lose_link(error)),
                 Ok(()) | Err(_) => self.is_lone = false,
             },

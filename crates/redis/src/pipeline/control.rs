@@ -7,9 +7,14 @@ use super::{Pipeline, handshake::Login};
 
 impl Pipeline<'_> {
     pub(super) async fn control(&mut self, control: Control<'_>) -> Result<(), Error> {
-        use Control::{Auth, Caching, Discard, Exec, Hello, Multi, Quit, Reset, Subscribe, Track, Unsubscribe, Watch};
+        use Control::{
+            Auth, Caching, Discard, Exec, Hello, Multi, Quit, Reply, Reset, Subscribe, Track, Unsubscribe, Watch,
+        };
         if self.session.queue.is_some()
-            && matches!(control, Auth(_) | Hello(_) | Track(_) | Caching(_) | Subscribe(..) | Unsubscribe(..))
+            && matches!(
+                control,
+                Auth(_) | Hello(_) | Track(_) | Caching(_) | Reply(_) | Subscribe(..) | Unsubscribe(..)
+            )
         {
             self.session.spoil_queue();
             return Err(commands::Error::text("Command not allowed inside a transaction").into());
@@ -24,9 +29,12 @@ impl Pipeline<'_> {
             Hello(hello) => return self.hello(hello?).await,
             Exec => return self.exec().await,
             Watch(keys) => return self.watch(keys).await,
+            Reply(mode) => return self.set_replying(mode).await,
             Subscribe(kind, names) => return self.subscribe(kind, names).await,
             Unsubscribe(kind, names) => {
+                let mode = self.replies.unmute();
                 self.unsubscribe(kind, names).await;
+                self.mute(mode).await;
                 return Ok(());
             }
             Auth(key) => match self.log_in(key?).await? {
@@ -39,6 +47,7 @@ impl Pipeline<'_> {
             Discard => self.session.discard().map(|()| "OK")?,
             Reset => {
                 self.session.reset(&self.redis.service);
+                self.replies.unmute();
                 "RESET"
             }
             Quit => {

@@ -84,7 +84,7 @@ impl Gathered {
     }
 
     pub(super) fn push_script(&mut self, source: &Source) {
-        if self.scripts.insert(source.digest(), source.clone()).is_none() {
+        if source.add_to(&mut self.scripts) {
             self.bytes += source.as_ref().len();
         }
     }

@@ -5,7 +5,7 @@ use std::{
     sync::{Arc, atomic::Ordering::Relaxed},
 };
 
-use commands::connection::Hello;
+use commands::{cluster, connection::Hello};
 use executor::{Attempt, Client, Error, Policy};
 use resp::reply::Version;
 use service::{
@@ -45,7 +45,7 @@ impl Pipeline<'_> {
         if let Some(version) = version {
             self.session.version = version;
         }
-        self.describe_server();
+        self.describe_server(cluster::mode(&self.session.caller()?.caller.entity));
         Ok(())
     }
 
@@ -92,6 +92,9 @@ impl Pipeline<'_> {
             return Ok(Login::Relayed);
         }
         self.session.dismissal = Some(self.redis.dismissal(&caller.caller.entity, self.session.relayed.is_some()));
+        if cluster::is_shown(&caller.caller.entity) {
+            self.redis.roster.start();
+        }
         // A view is valid only for the scope that has asked for it.
         self.views.clear();
         (self.gathered.scripts, self.has_all_scripts) = Default::default();
@@ -115,7 +118,7 @@ impl Pipeline<'_> {
         }
     }
 
-    fn describe_server(&mut self) {
+    fn describe_server(&mut self, mode: &str) {
         let server = commands::redis_version(self.redis.service.peer_service().level());
         let (id, version, mut reply) = (self.session.connection.id, self.session.version, self.reply());
         reply.map(7);
@@ -128,7 +131,7 @@ impl Pipeline<'_> {
         reply.bytes(b"id");
         reply.integer(i64::try_from(id).unwrap_or(i64::MAX));
         reply.bytes(b"mode");
-        reply.bytes(b"standalone");
+        reply.bytes(mode.as_bytes());
         reply.bytes(b"role");
         reply.bytes(b"master");
         reply.bytes(b"modules");

@@ -22,7 +22,7 @@ impl Pipeline<'_> {
             Local::Id => reply.count(session.connection.id),
             Local::Info => {
                 self.recorder.publish_status(session);
-                reply.verbatim(&(fields(&session.connection.describe()) + "\n"));
+                reply.verbatim(&(fields(&session.connection.describe(), Some(session)) + "\n"));
             }
             Local::GetName => reply.optional(Some(session.name.as_bytes()).filter(|name| !name.is_empty())),
             Local::SetName(name) => set(&mut session.name, name, reply),
@@ -44,6 +44,7 @@ impl Pipeline<'_> {
             }
             Local::ScriptsExist(digests) => self.scripts_exist(digests).await?,
             Local::FlushScripts => self.flush_scripts().await?,
+            Local::Function(manage) => self.function(manage).await?,
             Local::LoadScript(text) => match self.load_script(text).await? {
                 reply if self.gathered.scripts.is_empty() => self.replies.bytes.extend(reply),
                 reply => {
@@ -70,7 +71,7 @@ impl Pipeline<'_> {
 
     /// Channels and arguments are data, so a report on them needs the lease that proves the caller's rights. Returns where its reply
     /// will begin.
-    async fn prepare_report(&mut self) -> Result<usize, Error> {
+    pub(super) async fn prepare_report(&mut self) -> Result<usize, Error> {
         self.await_earlier().await?;
         let (callers, mut caller) = (&self.redis.service.callers, self.session.caller()?.clone());
         let policy = Policy { time: Time::None, ..self.policy() };

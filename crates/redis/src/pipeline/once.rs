@@ -6,12 +6,15 @@
 
 use std::mem;
 
-use commands::{Args, Command, Load, Op, Outcome, Part, Step};
+use commands::{Args, Command, Load, Op, Outcome, Part, Step, connection::Local};
 use executor::{Client, Error, Progress};
 use state::command::Once;
 
 use super::{Parsed, Pipeline, delete::fits_one_entry};
-use crate::{recorder::UNKNOWN, session::Queue};
+use crate::{
+    recorder::UNKNOWN,
+    session::{CHANGES_FUNCTIONS, Queue},
+};
 
 /// A command that is ready to be executed.
 enum Planned<'a> {
@@ -45,7 +48,7 @@ impl Pipeline<'_> {
             self.recorder.name = UNKNOWN;
             command.iter().for_each(|command| self.recorder.begin_command(&self.session, command));
             let (name, args) = (self.recorder.name, command.as_ref().map_or(&[][..], |command| command.args));
-            let error = match self.plan(command, transaction.as_mut()).await {
+            let error = match self.plan(command, transaction.as_mut(), plan.is_empty()).await {
                 Ok(planned) => {
                     load = load.max(command.as_ref().map_or(Load::Light, Command::load));
                     plan.push((name, planned));
@@ -75,10 +78,19 @@ impl Pipeline<'_> {
         done.map_err(|error| if progress.position > 0 { service::Error::OutcomeUnknown.into() } else { error })
     }
 
-    async fn plan<'c>(&mut self, command: &Parsed<'c>, transaction: Option<&mut Queue>) -> Result<Planned<'c>, Error> {
+    async fn plan<'c>(
+        &mut self,
+        command: &Parsed<'c>,
+        transaction: Option<&mut Queue>,
+        is_first: bool,
+    ) -> Result<Planned<'c>, Error> {
         let (command, is_atomic) = (command.as_ref().map_err(Clone::clone)?, transaction.is_some());
         command.check_rights(&self.session.caller()?.caller.rights)?;
         self.session.check_database(self.redis, command)?;
+        // It would take effect now, before the planned commands.
+        if matches!(command.op, Op::Local(Local::Function(manage)) if manage.changes()) && (is_atomic || !is_first) {
+            return Err(CHANGES_FUNCTIONS.into());
+        }
         if let Some(queue) = transaction {
             queue.count(
                 command,

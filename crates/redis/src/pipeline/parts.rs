@@ -26,7 +26,8 @@ impl Pipeline<'_> {
         match &command.op {
             Op::Invalid(error) => return Err(error.clone().into()),
             Op::Local(Local::LoadScript(text)) => return Box::pin(self.load_script(text)).await.map(Part::Answered),
-            Op::Local(_) | Op::Info(_) => {}
+            Op::Local(_) => {}
+            op if op.reports_on_node() => {}
             _ => return self.part(command).await,
         }
         // The command may send the buffer while it waits, so the earlier replies stand aside.

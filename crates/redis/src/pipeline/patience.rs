@@ -17,7 +17,7 @@ use timing::{OUTAGE_PAUSE, OUTAGE_TIME_MAX};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::Pipeline;
-use crate::link::CHUNK_BYTES;
+use crate::{link::CHUNK_BYTES, session::Session};
 
 /// A step on the connection itself that reserves memory.
 struct Reserving<F>(F);
@@ -161,7 +161,9 @@ impl Pipeline<'_> {
     }
 
     fn can_fail_over(&self) -> bool {
-        !self.session.is_http && self.redis.can_fail_over(self.session.relayed.is_some())
+        let Session { caller, relayed, is_http, .. } = &self.session;
+        let can = |known: &Arc<KnownCaller>| self.redis.can_fail_over(&known.caller.entity, relayed.is_some());
+        !is_http && caller.as_ref().map_or(self.redis.options.has_sentinel || relayed.is_some(), can)
     }
 
     /// Whether the connection is [dismissed](crate::dismissal), so that its client goes to another node.

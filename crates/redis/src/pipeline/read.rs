@@ -2,7 +2,7 @@
 
 use std::{cell::RefCell, time::Duration};
 
-use commands::{Abort, Command, Context, Done, Op, Transaction};
+use commands::{Abort, Command, Context, Done, Op, Transaction, cluster};
 use executor::{Attempt, Attempted, Error, Operation, deadlines};
 use resp::reply::Sink;
 use service::Consistency;
@@ -60,6 +60,16 @@ impl Pipeline<'_> {
                 return self
                     .read_with(&mut |transaction, reply| commands::info(names, &more, transaction, reply))
                     .await;
+            }
+            Op::Cluster(Ok(cluster::Op::Report(topic))) => {
+                if topic != cluster::Topic::MyId {
+                    self.settle_earlier().await;
+                    self.views.clear();
+                    Box::pin(self.redis.roster.await_master()).await;
+                    self.context.renew();
+                }
+                let shard = self.redis.roster.shard(&self.session.dialed, self.redis.options.has_tls);
+                return Ok(shard.report(topic, &mut self.reply())?);
             }
             _ if command.spec.is_rate_limited() => self.await_earlier().await?,
             _ => {}

@@ -3,13 +3,13 @@
 use std::{cell::RefCell, sync::atomic::Ordering::Relaxed};
 
 use commands::{
-    Args, ErrorKind, Host, Load,
+    Args, ErrorKind, Host, Load, Work,
     script::{Digest, Named, Source, permit},
 };
 use executor::{Attempt, Attempted, Error, Found, Operation, Patience, Policy, deadlines};
 use resp::reply::Writer;
 use service::Consistency;
-use state::ids::Store;
+use state::{api_keys::Caller, ids::Store};
 use timing::OUTAGE_TIME_MAX;
 
 use super::Pipeline;
@@ -57,34 +57,53 @@ impl Pipeline<'_> {
     }
 
     fn compile(&self, source: Source, flushes: u64) -> Result<Source, Error> {
-        let (executor, caller, held) = (&*self.redis.executor, self.session.caller()?, RefCell::default());
-        let allowance = executor.allowance(caller, &held, self.session.request_bytes);
+        source.text.flushes.store(flushes, Relaxed);
+        let compile =
+            |caller: &Caller, work: &Work<'_>| source.compile(&*self.redis.executor, caller.entity.scope, work);
+        self.with_compiler(source.is_long(), compile).map(|()| source)
+    }
+
+    /// Runs work that may compile Lua, within the bounds of a script.
+    pub(super) fn with_compiler<T>(
+        &self,
+        is_long: bool,
+        run: impl FnOnce(&Caller, &Work<'_>) -> Result<T, commands::Error>,
+    ) -> Result<T, Error> {
+        let (known, held) = (self.session.caller()?, RefCell::default());
+        let allowance = self.redis.executor.allowance(known, &held, self.session.request_bytes);
         let patience = if let Patience::Tenant(patience) = self.session.patience() { Some(patience) } else { None };
         let mut work = deadlines::work(self.context.deadline() + patience.unwrap_or_default(), None, &allowance);
         work.patience = patience;
-        source.text.flushes.store(flushes, Relaxed);
-        let compile = || source.compile(executor, caller.scope(), &work);
-        if source.is_long() { fair::apart(compile) } else { compile() }?;
-        Ok(source)
+        let run = || run(&known.caller, &work);
+        Ok(if is_long { fair::apart(run) } else { run() }?)
     }
 
     /// Waits until this node has the scripts that any node had acknowledged when the commands arrived.
     async fn await_scripts(&mut self) -> Result<(), Error> {
         if !self.has_all_scripts && self.redis.executor.shares_scripts() {
-            let (service, scope) = (&self.redis.service, self.session.caller()?.scope());
-            let policy =
-                Policy { store: Store::Values, patience: self.patience_of(&[], Load::Script), ..self.policy() };
-            let mut view =
-                |attempt: &Attempt| service.reader(Store::Values, scope, Consistency::Linearizable, attempt.deadline);
-            self.submit(&mut view, policy).await?;
+            self.await_values().await?;
             self.has_all_scripts = true;
         }
         Ok(())
     }
 
+    /// Waits until this node's replica of the Value Store has all that is acknowledged now.
+    pub(super) async fn await_values(&mut self) -> Result<(), Error> {
+        let (service, scope) = (&self.redis.service, self.session.caller()?.scope());
+        let policy = Policy { store: Store::Values, patience: self.patience_of(&[], Load::Script), ..self.policy() };
+        let mut view =
+            |attempt: &Attempt| service.reader(Store::Values, scope, Consistency::Linearizable, attempt.deadline);
+        self.submit(&mut view, policy).await.map(drop)
+    }
+
     /// The reply to `SCRIPT LOAD`. It must wait for the gathered scripts.
     pub(super) async fn load_script(&mut self, text: &[u8]) -> Result<Vec<u8>, Error> {
-        let (digest, mut reply) = (self.source(Named::Text(text)).await?.digest(), Vec::new());
+        let mut source = self.source(Named::Text(text)).await?;
+        let (digest, mut reply) = (source.digest(), Vec::new());
+        if self.redis.executor.must_load(self.session.caller()?.scope(), digest)? {
+            source.is_loaded = true;
+            self.gathered.push_script(&source);
+        }
         Writer::new(&mut reply, self.session.version).bytes(digest.to_string().as_bytes());
         Ok(reply)
     }

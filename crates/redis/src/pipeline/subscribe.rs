@@ -34,8 +34,9 @@ impl Pipeline<'_> {
         }
         self.admit().await?;
         let counts = self.submit(&mut Subscribe(kind, names), self.listening_policy()).await?;
-        let verb = &format!("{}subscribe", kind.letter());
+        let (verb, mode) = (&format!("{}subscribe", kind.letter()), self.replies.unmute());
         fair::paced(names).zip(counts).for_each(|(name, count)| self.confirm(verb, Some(name), count));
+        self.mute(mode).await;
         Ok(())
     }
 
@@ -95,12 +96,14 @@ impl Pipeline<'_> {
         }
         self.session.check_route()?;
         let Some(subscriptions) = &self.session.subscriptions else { return Ok(()) };
-        let mailbox = subscriptions.mailbox.clone();
-        tokio::select! {
+        let (mailbox, mode) = (subscriptions.mailbox.clone(), self.replies.unmute());
+        let sent = tokio::select! {
             biased;
             sent = self.send_messages(&mailbox) => sent,
             closed = mailbox.closed() => Err(closed.into()),
-        }
+        };
+        self.replies.replying = mode;
+        sent
     }
 
     async fn send_messages(&mut self, mailbox: &Mailbox) -> io::Result<()> {

@@ -63,7 +63,7 @@ impl Pipeline<'_> {
     pub(super) fn observes(&self, command: &Command<'_>) -> bool {
         let Some(tracking) = &self.session.tracking else { return false };
         let needs_footprint = match command.op {
-            Op::Eval(_) => tracking.no_loop || self.session.caches,
+            Op::Eval(_) | Op::Call(_) => tracking.no_loop || self.session.caches,
             _ => tracking.no_loop && command.route() != Route::Read,
         };
         needs_footprint && Feature::Footprints.is_in(self.redis.executor.feature_level())

@@ -55,7 +55,7 @@ impl Session {
 
     /// Leaves the hub if no subscription is left, and no key is tracked.
     pub(crate) fn tidy_subscriptions(&mut self) {
-        self.subscriptions.take_if(|subscriptions| subscriptions.count() == 0 && subscriptions.tracked.is_none());
+        self.subscriptions.take_if(|it| it.count() == 0 && it.tracked.is_none() && !self.is_summoned);
         self.subscriptions.iter().for_each(|subscriptions| subscriptions.release_notifications());
     }
 
@@ -101,7 +101,7 @@ impl Session {
     pub(crate) fn track(&self, command: &Command<'_>, is_observed: bool) -> bool {
         let tracked = self.subscriptions.as_ref().and_then(|it| it.tracked.as_ref());
         let (Some(tracked), Some(tracking)) = (tracked, &self.tracking) else { return false };
-        let reads = if matches!(command.op, Op::Eval(_)) { !is_observed } else { command.spec.is_readonly() };
+        let reads = if command.op.runs_lua() { !is_observed } else { command.spec.is_readonly() };
         // The target of a redirect would be told before the write.
         let tells_at_once = !tracking.no_loop && tracking.redirect.is_none();
         let mut has_tracked = false;

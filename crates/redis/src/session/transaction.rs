@@ -11,6 +11,11 @@ use super::Session;
 const COMMAND_OVERHEAD_BYTES: usize = 128;
 const ARG_OVERHEAD_BYTES: usize = 4;
 
+/// A change of the libraries has a commit of its own.
+pub(crate) const CHANGES_FUNCTIONS: commands::Error = commands::Error::text(
+    "FUNCTION LOAD, DELETE and FLUSH cannot be atomic with other commands: send them on their own",
+);
+
 /// The commands queued between `MULTI` and `EXEC`.
 #[derive(Default)]
 pub(crate) struct Queue {
@@ -72,16 +77,19 @@ impl Session {
 
     /// Queues a command after `MULTI`.
     pub(crate) fn enqueue(&mut self, service: &Service, command: &Command<'_>) -> Result<(), Error> {
+        if matches!(command.op, Op::Local(Local::Function(manage)) if manage.changes()) {
+            self.spoil_queue();
+            return Err(CHANGES_FUNCTIONS.into());
+        }
         let (selected, capacity) = (self.selected_by(command), self.capacity(service));
         let queue = self.queue.get_or_insert_default();
         let counted = queue.count(command, (service, capacity), self.caller.as_deref());
         counted.inspect_err(|_| queue.is_spoilt = true)?;
         queue.load = queue.load.max(command.load());
-        queue.concerns_connection |=
-            matches!(command.op, Op::Local(_) | Op::Info(_)) && !matches!(command.op, Op::Local(Local::LoadScript(_)));
+        let is_local = matches!(command.op, Op::Local(_)) || command.op.reports_on_node();
+        queue.concerns_connection |= is_local && !matches!(command.op, Op::Local(Local::LoadScript(_)));
         queue.selected = selected.or(queue.selected);
-        let needs_node =
-            matches!(command.op, Op::Invalid(_) | Op::Local(_) | Op::Info(_) | Op::Eval(_) | Op::Publish(_));
+        let needs_node = is_local || matches!(command.op, Op::Invalid(_) | Op::Eval(_) | Op::Publish(_));
         queue.commands.push((Arguments::new(command.args), needs_node || self.tracking.is_some()));
         Ok(())
     }

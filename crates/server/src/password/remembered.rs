@@ -18,6 +18,7 @@ pub(super) struct Remembered {
     /// The password's tenant, which a file of tenants may have given another label.
     pub(super) tenant: Option<ApiKeyId>,
     pub(super) in_cache: Option<Numbers>,
+    pub(super) is_cluster: Option<bool>,
 }
 
 impl Remembered {

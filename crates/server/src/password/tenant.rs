@@ -31,7 +31,7 @@ use state::{
 };
 use tokio::time::{Instant, sleep};
 
-use super::{CACHE_VARIABLE, Given, VARIABLE, remembered::Remembered};
+use super::{CACHE_VARIABLE, CLUSTER_VARIABLE, Given, VARIABLE, remembered::Remembered};
 use crate::config::Config;
 
 const LABEL: &str = "insidb-password/default";
@@ -118,7 +118,18 @@ impl Admission {
             }
             Some(caller) if !caller.has_expired(|| service.env.unix_ms()) => {
                 match layout_for(&caller.entity, self.given.in_cache) {
-                    None => return Vec::new(),
+                    None if self
+                        .given
+                        .is_cluster
+                        .is_none_or(|it| caller.entity.limits[Limit::Cluster] == u64::from(it)) =>
+                    {
+                        return Vec::new();
+                    }
+                    None => format!(
+                        "has an {CLUSTER_VARIABLE} that differs from its tenant's limit. Remove the variable, or run `insic limits set {} --cluster {}`.",
+                        caller.entity.name,
+                        self.given.is_cluster == Some(true),
+                    ),
                     Some(_) => format!(
                         "has an {CACHE_VARIABLE} that differs from its tenant's databases. A database changes its store only while it is empty: \
                      export it, run FLUSHDB, and then `insic limits set {} --cache-databases N --cache-when-full evict`.",
@@ -187,7 +198,11 @@ impl Admission {
         if in_cache != self.given.in_cache && self.change_databases(service, tenant).await? {
             in_cache = self.given.in_cache;
         }
-        let now = Remembered { hash: self.hash, tenant, in_cache };
+        let mut is_cluster = remembered.and_then(|it| it.is_cluster);
+        if is_cluster != self.given.is_cluster && self.change_mode(service, tenant).await? {
+            is_cluster = self.given.is_cluster;
+        }
+        let now = Remembered { hash: self.hash, tenant, in_cache, is_cluster };
         if Some(now) != remembered
             && let Err(error) = now.write(&config.data_dir)
         {
@@ -263,13 +278,29 @@ impl Admission {
         Ok(service.values().read(deadline()).await?.labelled(LABEL)?)
     }
 
+    /// Names the tenant, if the password is its own and it is served here.
+    fn own(&self, service: &Service, tenant: Option<ApiKeyId>) -> Option<KeyRef> {
+        let known = service.callers.identify(&self.key_in_use.lock())?;
+        (Some(known.caller.id) == tenant && known.caller.absence.is_none()).then_some(KeyRef::Id(known.caller.id))
+    }
+
+    /// Returns whether the tenant has the limit `cluster` of the variable. Without the variable, it has none.
+    async fn change_mode(&self, service: &Service, tenant: Option<ApiKeyId>) -> anyhow::Result<bool> {
+        let Some(key) = self.own(service, tenant) else { return Ok(false) };
+        let wanted = u64::from(self.given.is_cluster == Some(true));
+        if service.entity(&key, deadline()).await.map_err(refused)?.limits[Limit::Cluster] == wanted {
+            return Ok(true);
+        }
+        let change = Admin::SetLimits(key, Limits::default().with(Limit::Cluster, wanted).into(), 0);
+        match service.administer(change, deadline()).await {
+            Err(service::Error::DiskFull) => Ok(false),
+            changed => changed.map(|()| true).map_err(refused),
+        }
+    }
+
     /// Returns whether the tenant has the databases of the variable. Without the variable, all are durable.
     async fn change_databases(&self, service: &Service, tenant: Option<ApiKeyId>) -> anyhow::Result<bool> {
-        let caller = service
-            .callers
-            .identify(&self.key_in_use.lock())
-            .filter(|it| Some(it.caller.id) == tenant && it.caller.absence.is_none());
-        let Some(key) = caller.map(|known| KeyRef::Id(known.caller.id)) else { return Ok(false) };
+        let Some(key) = self.own(service, tenant) else { return Ok(false) };
         let entity = service.entity(&key, deadline()).await.map_err(refused)?;
         let Some(new) = layout_for(&entity, self.given.in_cache.or(Some(Numbers::default()))) else { return Ok(true) };
         match service.vacate(&entity, new, deadline()).await {

@@ -7,6 +7,7 @@ mod ending;
 mod fields;
 mod files;
 mod follow;
+mod libraries;
 mod limits;
 mod losses;
 mod out;
@@ -14,6 +15,7 @@ mod relay;
 mod replace;
 mod scriptless;
 mod servers;
+mod shards;
 mod sources;
 mod spreadsheet;
 

@@ -142,6 +142,18 @@ fn a_database_goes_into_the_cache_only_while_it_is_empty() {
 }
 
 #[test]
+fn a_variable_shows_the_tenant_a_redis_cluster_until_it_is_removed() {
+    let mut site = site();
+    for is_cluster in [true, false] {
+        site.kill_all();
+        site.variables = vec![("INSIDB_PASSWORD", STRONG)];
+        site.variables.extend(is_cluster.then_some(("INSIDB_REDIS_CLUSTER", "true")));
+        let replies = redis(&site.serve(".", "127.0.0.1"), &format!("AUTH {STRONG};CLUSTER KEYSLOT a"));
+        assert!(replies.starts_with(if is_cluster { "+OK :15495" } else { "+OK -ERR unknown command" }), "{replies}");
+    }
+}
+
+#[test]
 fn insic_finds_its_nodes_credentials_and_sends_them_nowhere_else() {
     let mut site = site();
     restart(&mut site, "INSIDB_PASSWORD", STRONG);
@@ -169,6 +181,7 @@ fn an_unfit_password_is_refused_before_anything_is_written() {
         ("INSIDB_PASSWORD_FILE=absent", "INSIDB_PASSWORD_FILE"),
         ("INSIDB_PASSWORD=a INSIDB_PASSWORD_FILE=b", "remove one"),
         ("INSIDB_PASSWORD='a\n'", "line end"),
+        ("INSIDB_PASSWORD=a INSIDB_REDIS_CLUSTER=maybe", "`true` or `false`"),
         ("INSIDB_PASSWORD=a INSIDB_CACHE_DATABASES=16", "0 to 15"),
         ("INSIDB_PASSWORD=a INSIDB_HISTORY=soon", "as in 7d"),
         ("INSIDB_PASSWORD=a INSIDB_PEER_ADDRESS=127.0.0.1:0 INSIDB_JOIN=127.0.0.1:1", "INSIDB_INSTANCE_SECRET"),

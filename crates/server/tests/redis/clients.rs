@@ -16,9 +16,13 @@ use std::{
 
 use insidb_oracle::History;
 use redis_rs::Commands;
+use serde_json::json;
 use tempfile::tempdir;
 
-use crate::harness::{Server, cluster::Cluster, setting, wait_for};
+use crate::{
+    applications::set_cluster_limits,
+    harness::{Server, archive::in_directory, cluster::Cluster, setting, wait_for},
+};
 
 /// How long the clients work while leaders are killed, and the time from one kill to the next.
 const FAILOVER_SECONDS: u64 = 16;
@@ -208,6 +212,48 @@ fn libraries_that_need_collections_go_on_when_the_leader_dies() {
     for Rounds { library, mut child, .. } in all {
         assert!(child.wait().unwrap().success(), "{library}");
     }
+}
+
+#[test]
+fn cluster_clients_outlive_the_only_node_that_they_were_given_and_functions_a_restore() {
+    if programs("cluster").is_empty() {
+        return;
+    }
+    let archive = tempdir().unwrap();
+    let mut cluster = crate::batches::start_with(&in_directory(archive.path()));
+    crate::batches::elect(&cluster, 0);
+    let start = |library: &'static str, key: &str, address, counted: &str| {
+        let mut command = programs("cluster").remove(usize::from(library != "redis-py"));
+        command.env("REDIS_URL", format!("redis://:{key}@{address}/0")).env("COUNTED", counted);
+        let mut rounds = Rounds::spawn(library, command);
+        rounds.await_more();
+        rounds
+    };
+    let end = |Rounds { library, mut child, .. }| assert!(child.wait().unwrap().success(), "{library}");
+    let libraries = ["redis-py", "ioredis", "node-redis", "glide", "limiter"];
+    let keys = libraries.map(|library| {
+        let key = cluster.create_key(0, library).0;
+        assert_eq!(set_cluster_limits(&cluster, &key, &json!({"cluster": true, "patience_ms": 5_000})).status, 200);
+        key
+    });
+    let mut all =
+        Vec::from_iter(libraries.iter().zip(&keys).map(|(it, key)| start(it, key, cluster.nodes[0].resp, "0")));
+    let mut cli = Command::new("redis-cli");
+    let said = cli.args(["-c", "-u", &format!("redis://default:{}@{}", keys[0], cluster.nodes[2].resp), "INCR", "n"]);
+    assert_eq!(said.output().expect("this test needs redis-cli").stdout, b"1\n");
+    cluster.kill(0);
+    all.iter_mut().for_each(Rounds::await_more);
+    all.into_iter().for_each(end);
+
+    cluster.restart(0);
+    let (at, mut redis) = (cluster.position("limiter"), cluster.redis(1, &keys[4], 0));
+    let [counted, listed] = redis.pipeline(&["GET rlflx:user", "FUNCTION LIST"]).try_into().unwrap();
+    assert!(counted.parse::<u64>().is_ok() && listed.contains("library_name"), "{counted} {listed}");
+    assert_eq!(redis.pipeline(&["FUNCTION FLUSH", "FLUSHDB"]), ["OK", "OK"]);
+    let ended = cluster.await_restore(&cluster.begin_restore(&json!({"key_uuid": "limiter", "at": at})), &[]);
+    assert_eq!(ended["stage"], "done");
+    assert_eq!(cluster.redis(2, &keys[4], 0).ask(&["FUNCTION", "LIST"]), listed);
+    end(start("limiter", &keys[4], cluster.nodes[2].resp, &counted));
 }
 
 fn choose_for_redis(cluster: &Cluster, name: &str, bytes_on_disk: i64) -> String {

@@ -20,11 +20,25 @@ fn commands_on_collections_and_bits_behave_as_in_redis() {
 
 #[test]
 fn four_databases_behave_as_in_valkey() {
+    compare_with_valkey("databases.py", &json!({"databases": 16, "cache_databases": [2]}));
+}
+
+#[test]
+fn functions_behave_as_in_valkey() {
+    compare_with_valkey("functions.py", &json!({"patience_ms": 30_000, "rate_per_second_data_limit": 1_000_000}));
+}
+
+#[test]
+fn tools_get_replies_of_the_shapes_that_valkey_has() {
+    compare_with_valkey("tools.py", &json!({"patience_ms": 30_000, "cluster": true}));
+}
+
+fn compare_with_valkey(program: &str, limits: &Value) {
     let valkey = std::env::var("INSIDB_VALKEY").unwrap_or("valkey-server".to_owned());
     if !has_version(&valkey, "v=9.") {
         return skip("valkey-server 9 is not installed, and INSIDB_VALKEY names none");
     }
-    compare("databases.py", &json!({"databases": 16, "cache_databases": [2]}), &["--valkey", &valkey]);
+    compare(program, limits, &["--valkey", &valkey]);
 }
 
 fn has_version(program: &str, wanted: &str) -> bool {

@@ -243,3 +243,19 @@ fn a_followers_client_hears_of_each_change_after_its_read_until_the_majority_is_
     cluster.others(follower).into_iter().for_each(|other| cluster.kill(other));
     assert_eq!(client.read(), None);
 }
+
+#[test]
+fn a_resp3_connection_without_a_subscription_gets_redirected_invalidations_from_any_node() {
+    let cluster = crate::batches::start();
+    for node in [0, 1] {
+        let [mut target, mut reader] = [0, node].map(|node| cluster.redis(node, &cluster.root_key, 0));
+        target.ask(&["HELLO", "3"]);
+        let redirect = ["CLIENT", "TRACKING", "ON", "REDIRECT", &target.ask(&["CLIENT", "ID"])];
+        wait_for("the redirect", || (reader.ask(&redirect) == "OK").then_some(()));
+        // Neither the end of a subscription nor muting keeps invalidations away.
+        target.pipeline(&["SUBSCRIBE news", "UNSUBSCRIBE"]);
+        target.send(b"CLIENT REPLY OFF\r\n");
+        reader.pipeline(&["GET price", "SET price 1"]);
+        assert_eq!(target.read().unwrap(), "[invalidate [price]]");
+    }
+}

@@ -53,6 +53,33 @@ fn a_pipeline_above_the_rate_keeps_its_writes_after_its_client_has_closed() {
 }
 
 #[test]
+fn commands_without_replies_keep_their_writes_above_the_rate_or_say_that_they_have_not() {
+    let (_dir, server, key, mut redis) = start(&json!({"patience_ms": 30_000}));
+    let set = |limits| assert_eq!(set_limits(&server, &key, &limits).status, 200);
+    let mut muted = Redis::login(&server, &key);
+    set(json!({"rate_per_second_data_limit": 0}));
+    for command in ["client|reply", "incr"] {
+        muted.send(if command == "incr" { &b"INCR n\r\n"[..] } else { b"CLIENT REPLY OFF\r\n" });
+        wait_for(command, || {
+            let activity = server.admin("GET", "/admin/insight/activity", "").json();
+            activity["connections"].as_array()?.iter().any(|it| it["command"] == command).then_some(())
+        });
+    }
+    reset(muted);
+    set(json!({"rate_per_second_data_limit": 50}));
+    wait_for("the lone write", || (redis.ask(&["GET", "n"]) == "1").then_some(()));
+    let batch = [&b"CLIENT REPLY OFF\r\n"[..], &b"INCR n\r\n".repeat(100), b"CLIENT REPLY ON\r\n"].concat();
+    redis.send(&batch);
+    assert_eq!([redis.read().unwrap(), redis.ask(&["GET", "n"])], ["OK", "101"]);
+
+    set(json!({"rate_per_second_data_limit": 0, "patience_ms": 0}));
+    redis.send(&batch);
+    let reply = redis.read().unwrap();
+    assert!(reply.contains("not all commands were executed") && reply.contains("rate limit"), "{reply}");
+    assert_eq!(redis.ask(&["PING"]), "PONG");
+}
+
+#[test]
 fn the_slow_log_and_the_statistics_name_the_rate_limit() {
     let (_dir, server, key, mut redis) = start(&json!({"patience_ms": 30_000, "rate_per_second_data_limit": 4}));
     wait_for("a slow command", || {

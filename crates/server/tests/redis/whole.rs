@@ -104,7 +104,7 @@ fn a_script_keeps_its_writes_only_if_it_has_handled_the_refusal() {
         ("redis.pcall('SET', 'k', ARGV[1]) redis.call('SET', 'k', ARGV[1])", TOO_LARGE, false),
         ("coroutine.wrap(function() redis.call('SET', 'k', ARGV[1]) end)()", TOO_LARGE, false),
         ("redis.call('DUMP', 'k')", "-ERR Unknown Redis command", false),
-        ("redis.call('OBJECT', 'IDLETIME', 'k')", "-ERR unknown subcommand", false),
+        ("redis.call('CLIENT', 'PAUSE', 1)", "-ERR unknown subcommand", false),
         ("redis.call('PUBSUB', 'NUMPAT')", "-ERR This Redis command is not allowed", false),
         ("redis.call('MULTI')", "-ERR This Redis command is not allowed", true),
         ("cjson.decode(string.rep('[', 1500))", "-ERR user_script:1: Found too many", true),

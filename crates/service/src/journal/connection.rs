@@ -1,14 +1,19 @@
 //! A client's connection as others see it, and the handle that closes it.
 
 use std::{
+    future::poll_fn,
     net::SocketAddr,
     sync::{
         Arc,
-        atomic::{AtomicU8, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicU8, Ordering::Relaxed},
     },
+    task::Poll,
 };
 
-use futures_util::future::{AbortHandle, AbortRegistration};
+use futures_util::{
+    future::{AbortHandle, AbortRegistration},
+    task::AtomicWaker,
+};
 use parking_lot::{Mutex, MutexGuard};
 use text::secrets::redact;
 use tokio::time::Instant;
@@ -46,6 +51,8 @@ pub struct Connection {
     waits_for: AtomicU8,
     status: Mutex<Status>,
     closer: AbortHandle,
+    is_summoned: AtomicBool,
+    summons: AtomicWaker,
 }
 
 /// The state that a connection publishes. The fields are those of [`api::activity::Connection`].
@@ -66,7 +73,22 @@ impl Connection {
         let ((closer, closed), began) = (AbortHandle::new_pair(), Instant::now());
         let status =
             Mutex::new(Status { address, protocol, command: "", active_at: began, details: Default::default() });
-        (Arc::new(Self { id, began, waits_for: AtomicU8::new(WaitsFor::Reply as u8), status, closer }), closed)
+        let (waits_for, (is_summoned, summons)) = (AtomicU8::new(WaitsFor::Reply as u8), Default::default());
+        (Arc::new(Self { id, began, waits_for, status, closer, is_summoned, summons }), closed)
+    }
+
+    /// Asks it to listen for invalidations, because another connection redirects its own to it.
+    pub fn summon(&self) {
+        self.is_summoned.store(true, Relaxed);
+        self.summons.wake();
+    }
+
+    /// Waits until it is [summoned](Connection::summon) once more.
+    pub fn summoned(&self) -> impl Future<Output = ()> {
+        poll_fn(|context| {
+            self.summons.register(context.waker());
+            if self.is_summoned.swap(false, Relaxed) { Poll::Ready(()) } else { Poll::Pending }
+        })
     }
 
     /// Publishes what it waits for.

@@ -119,6 +119,8 @@ pub struct RedisCounters {
     pub rejected_connections: AtomicU64,
     /// Their traffic, and that of Redis commands over HTTP.
     pub traffic: Traffic<AtomicU64>,
+    /// The growth of that traffic.
+    pub rates: parking_lot::Mutex<Rates>,
     /// Whether their last commands overlapped, so that it pays to collect a batch.
     pub shares_batches: AtomicBool,
     /// Until which second of the node's busy keys they may have one.
@@ -127,6 +129,25 @@ pub struct RedisCounters {
     pub trials: AtomicU64,
     /// Their patient connections queue here for the rate limit.
     pub token_queue: tokio::sync::Mutex<()>,
+}
+
+/// How much three counters have grown in a second, between two readings that are at least a second apart.
+#[derive(Debug, Default)]
+pub struct Rates {
+    last: (Duration, [u64; 3]),
+    rates: [f64; 3],
+}
+
+impl Rates {
+    /// Takes a reading, and returns the newest rates.
+    pub fn at(&mut self, uptime: Duration, counts: [u64; 3]) -> [f64; 3] {
+        let seconds = uptime.saturating_sub(self.last.0).as_secs_f64();
+        if seconds >= 1.0 {
+            self.rates = std::array::from_fn(|at| counts[at].saturating_sub(self.last.1[at]) as f64 / seconds);
+            self.last = (uptime, counts);
+        }
+        self.rates
+    }
 }
 
 impl Meter {

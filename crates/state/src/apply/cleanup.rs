@@ -13,6 +13,7 @@ use crate::{
     bounds::PURGE_BYTES_MAX,
     command::Cleanup,
     ids::{ScopeId, Store},
+    layout::scripts::Queue,
     layout::{self, Deletion, row},
     member::Kind,
     outcome::{Done, Fault, Rejection},
@@ -36,10 +37,17 @@ pub(super) fn apply<T: Transaction>(rows: &mut Rows<T>, store: Store, cleanup: &
         (&Cleanup::IndexPending { scope, id, rows_max }, Store::Values | Store::Cache) => {
             edit::index_pending(rows, layout::members::Collection { scope, id, kind: Kind::Stream }, rows_max)
         }
-        (&Cleanup::ForgetScripts { scope, before }, Store::Values) => Ok(scripts::flush(rows, scope, before)?),
+        (&Cleanup::ForgetScripts { scope, before }, Store::Values) => {
+            Ok(scripts::flush(rows, Queue { scope, is_loaded: false }, before)?)
+        }
+        (&Cleanup::ForgetLoadedScripts { scope, before }, Store::Values) => {
+            Ok(scripts::flush(rows, Queue { scope, is_loaded: true }, before)?)
+        }
         (Cleanup::Finish(scope), Store::Values) => finish(rows, *scope),
         (Cleanup::CloseScope(_), Store::Values)
-        | (Cleanup::Finish(_) | Cleanup::ForgetScripts { .. }, Store::Cache) => Err(Rejection::WrongGroup.into()),
+        | (Cleanup::Finish(_) | Cleanup::ForgetScripts { .. } | Cleanup::ForgetLoadedScripts { .. }, Store::Cache) => {
+            Err(Rejection::WrongGroup.into())
+        }
     }
 }
 

@@ -125,6 +125,7 @@ fn is_foreign(command: &Command, scope: ScopeId) -> bool {
             | Cleanup::Reap { scope, .. }
             | Cleanup::Rank { scope, .. }
             | Cleanup::ForgetScripts { scope, .. }
+            | Cleanup::ForgetLoadedScripts { scope, .. }
             | Cleanup::IndexPending { scope, .. },
         ) => *scope,
         Command::Admin(_) | Command::AdminOnce(_) | Command::RaiseLevel(_) | Command::Move(_) => scope,

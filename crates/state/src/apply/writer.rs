@@ -73,8 +73,9 @@ impl Writer {
                 .messages
                 .push((self.scope.owner(), Message { channel, payload, position, after: *after }));
             return Ok(Some(position.cast_signed()));
-        } else if let Write::Script { digest, text } = write {
-            return Ok(scripts::keep(rows, self.scope, digest.as_bytes(), text.as_bytes()).map(|()| None)?);
+        } else if let Write::Script { digest, text, is_loaded } = write {
+            let queue = crate::layout::scripts::Queue { scope: self.scope, is_loaded: *is_loaded };
+            return Ok(scripts::keep(rows, queue, digest.as_bytes(), text.as_bytes()).map(|()| None)?);
         }
         let key = write.key();
         let row = self.target(rows, key)?;

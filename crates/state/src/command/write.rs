@@ -108,6 +108,8 @@ pub enum Write {
         digest: Key,
         /// Its text.
         text: Value,
+        /// Whether `SCRIPT LOAD` has sent it, so that no script of `EVAL` pushes it out. Needs feature level 10.
+        is_loaded: bool,
     },
 }
 

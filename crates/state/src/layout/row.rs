@@ -88,6 +88,7 @@ kinds! {
     0x46 EXPIRED         Scope  Data    "[`Expired`](crate::usage::Expired)"
     0x47 DECLARATIONS    Single Cluster "[`Declarations`](crate::settings::Declarations)"
     0x48 MISSING         Scope  Data    "[`Missing`](crate::restore::missing::Missing), as long as the scope has a job"
+    0x49 LOADED_SCRIPT   Scope  Data    "as [`SCRIPT`], for the scripts of `SCRIPT LOAD`"
 }
 
 /// [`CacheStart`](super::CacheStart), under the bare tag of another kind.

@@ -1,5 +1,7 @@
 //! The rows of a tenant's scripts. They are no keys: they have no revision, and neither a restore nor a move touches them.
 //!
+//! The loaded scripts and the others are two queues, each with its own kind of row and its own bound.
+//!
 //! | rest of the key | value |
 //! | --- | --- |
 //! | | [`Scripts`] |
@@ -11,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use super::row;
 use crate::ids::ScopeId;
 
-/// The summary of a tenant's scripts.
+/// The summary of one queue.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Scripts {
     /// The number of the oldest.
@@ -24,10 +26,23 @@ pub struct Scripts {
     pub flushes: u64,
 }
 
-pub(crate) fn number_key(scope: ScopeId, number: u64) -> Vec<u8> {
-    [&row::SCRIPT.key(scope)[..], &[0], &number.to_be_bytes()].concat()
+/// One of a tenant's two queues.
+#[derive(Clone, Copy)]
+pub(crate) struct Queue {
+    pub(crate) scope: ScopeId,
+    pub(crate) is_loaded: bool,
 }
 
-pub(crate) fn text_key(scope: ScopeId, digest: &[u8]) -> Vec<u8> {
-    [&row::SCRIPT.key(scope)[..], &[1], digest].concat()
+impl Queue {
+    pub(crate) fn key(self) -> Vec<u8> {
+        if self.is_loaded { row::LOADED_SCRIPT } else { row::SCRIPT }.key(self.scope).to_vec()
+    }
+
+    pub(crate) fn number_key(self, number: u64) -> Vec<u8> {
+        [&self.key()[..], &[0], &number.to_be_bytes()].concat()
+    }
+
+    pub(crate) fn text_key(self, digest: &[u8]) -> Vec<u8> {
+        [&self.key()[..], &[1], digest].concat()
+    }
 }

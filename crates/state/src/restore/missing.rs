@@ -12,7 +12,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use super::{Difference, Job, Keys};
-use crate::{ids::ScopeId, kv::Key, moves::Item, space::Space};
+use crate::{ids::ScopeId, kv::Key, libraries, moves::Item, space::Space};
 
 /// Follows the name of a collection while it is staged.
 pub(crate) const STAGED_SUFFIX: &[u8] = b"\xffinsid-restore";
@@ -89,6 +89,9 @@ impl Missing {
 
 impl Selection {
     pub(crate) fn covers(&self, stored: &[u8]) -> bool {
+        if stored == libraries::key().stored() {
+            return *self == Self::default();
+        }
         let (space, name) = Space::split(stored);
         self.database.is_none_or(|number| number == space.and_then(Space::number).unwrap_or(0))
             && name.starts_with(&self.prefix)

@@ -13,6 +13,7 @@ use super::{
 use crate::{
     ids::{ApiKeyId, ScopeId, Store},
     layout::{self, Body, EntityRow, Head, fields, members, row},
+    libraries,
     member::{Kind, Member},
     space::Space,
 };
@@ -36,6 +37,9 @@ pub struct Entry<'a> {
 
 impl<'a> Entry<'a> {
     fn new(stored: &'a [u8], content: Content<'a>, expires_at_ms: Option<u64>) -> Self {
+        if let (true, Content::Value(value)) = (stored == libraries::key().stored(), content) {
+            return Self { key: b"", database: 0, content: Content::Libraries(value), expires_at_ms };
+        }
         let (space, key) = Space::split(stored);
         Self { key, database: space.and_then(Space::number).unwrap_or(0), content, expires_at_ms }
     }
@@ -46,6 +50,8 @@ impl<'a> Entry<'a> {
 pub enum Content<'a> {
     /// A value.
     Value(&'a [u8]),
+    /// The tenant's [encoded](libraries::decode) libraries of functions. Their entry has an empty key.
+    Libraries(&'a [u8]),
     /// A part of a collection. The parts of one key are consecutive, and a list's elements are in order.
     Members {
         /// The type.

@@ -13,8 +13,11 @@ use crate::{
 };
 
 fn load(side: &mut Side, numbers: std::ops::Range<u64>, bytes: usize) {
-    let script =
-        |number| Write::Script { digest: parse_key(&format!("{number:040}")), text: parse_value(&"x".repeat(bytes)) };
+    let script = |number| Write::Script {
+        digest: parse_key(&format!("{number:040}")),
+        text: parse_value(&"x".repeat(bytes)),
+        is_loaded: number >= 45,
+    };
     let writes = Writes::of_root(Vec::from_iter(numbers.map(script)), Mode::Plain);
     side.apply(Command::Writes(Writes { scope: side.entity().scope, api_key: KEY, ..writes }));
 }
@@ -36,17 +39,23 @@ fn scripts_are_bounded_count_against_no_quota_and_end_with_their_tenant() {
     let (scope, side) = (pair.source.entity().scope, &mut pair.source);
     side.upgrade();
     load(side, 0..3, 10);
-    let before = side.machine.reader().scripts(scope).unwrap().next;
+    let before = side.machine.reader().scripts(scope, false).unwrap().next;
     load(side, 2..5, 10);
     finish(side, &Cleanup::ForgetScripts { scope, before });
     assert_eq!(known(side), [3, 4]);
 
+    load(side, 45..48, 10);
     load(side, 10..42, SCRIPTS_BYTES_MAX as usize / 32);
-    assert_eq!(known(side), Vec::from_iter(11..42));
+    assert_eq!(known(side), Vec::from_iter((11..42).chain(45..48)), "only the loaded scripts outlast a flood");
+    finish(side, &Cleanup::ForgetLoadedScripts { scope, before: 2 });
+    assert_eq!(known(side), Vec::from_iter((11..42).chain([47])));
     assert_eq!(side.machine.reader().usage(scope).unwrap(), Default::default());
 
     side.apply(Command::Admin(Admin::DeleteKey(KeyRef::Id(KEY))));
     finish(side, &Cleanup::Purge { scope, rows_max: 9 });
     finish(side, &Cleanup::ForgetScripts { scope, before });
-    assert!(side.machine.engine().view().scan(KeyRange::prefix(&[0x45])).next().is_none());
+    finish(side, &Cleanup::ForgetLoadedScripts { scope, before });
+    for kind in [0x45, 0x49] {
+        assert!(side.machine.engine().view().scan(KeyRange::prefix(&[kind])).next().is_none());
+    }
 }

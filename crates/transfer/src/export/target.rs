@@ -102,7 +102,7 @@ impl Target {
 
     /// Checks that the server can take any key.
     pub(super) fn check(&self) -> Result<(), Failure> {
-        if self.field("cluster_enabled") == Some("1") {
+        if self.field("cluster_enabled") == Some("1") && !self.info.as_ref().is_some_and(Info::is_insidb) {
             let hint = "export into a single server, and use `redis-cli --cluster import`";
             return Err(Failure::refused("the target is a node of a Redis Cluster", hint));
         }

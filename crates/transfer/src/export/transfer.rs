@@ -13,9 +13,10 @@ use terminal::failure::{Exit, Failure};
 use terminal::output::Output;
 
 use super::{reader::send, target::Target, versions::Versions};
+use crate::libraries;
 use crate::listing::Listing;
 use crate::members::scanned;
-use crate::records::key_name;
+use crate::records::{key_name, library_name};
 use crate::remote::{Address, Info, Side, Tls};
 use crate::reply;
 use crate::routes::{Layout, empty_source, refuse_choice, refuse_same};
@@ -122,6 +123,15 @@ impl Transfer {
                 });
             }
             target.flush().await?;
+            if prefix.is_empty() && !self.dry_run && (self.all_databases || S::DATABASE == Values::DATABASE) {
+                for text in libraries::of_tenant(&routes[0].1, out).await? {
+                    if let Reply::Error(error) =
+                        target.redis.ask_all(vec![libraries::load(&text, true)]).await?.remove(0)
+                    {
+                        warnings.insert(format!("the target refuses the {}: {error}", library_name(&text)));
+                    }
+                }
+            }
             target.tally.removed = self.replace.then_some(0);
             // The source can have lost its keys meanwhile.
             let mut may_remove = self.trust_source;

@@ -195,6 +195,7 @@ impl<'a, 'i, S: Keyspace> Follower<'a, 'i, S> {
         // The source's host name may lead to the target by now.
         self.source.refuse_same().await?;
         self.source.importer.writer.is_frozen = false;
+        self.source.copy_libraries().await?;
         self.source.importer.tell("all keys are copied and compared; following the changes")?;
         // A replica's offset when the import was first ready to end, and whether the target has lacked keys since then.
         let (mut ready_at, mut has_lacked_keys) = (None, false);
@@ -242,6 +243,7 @@ impl<'a, 'i, S: Keyspace> Follower<'a, 'i, S> {
     /// Returns whether the target has kept its copy.
     async fn has_kept_keys(&mut self) -> Result<bool, Break> {
         self.source.look_around().await?;
+        self.source.copy_libraries().await?;
         if self.has_missed_deletes().await? {
             return Err(Break::Unknown("the target may have lost keys"));
         }

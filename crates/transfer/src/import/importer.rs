@@ -7,7 +7,7 @@
 use std::{collections::BTreeSet, mem, ops::Range, slice};
 
 use api::write::TTL_MS_MAX;
-use insidb_client::{Error, Keyspace, Store, Value, Values};
+use insidb_client::{Error, Keyspace, Reply, Store, Value, Values};
 use state::feature::Feature;
 use terminal::failure::{Exit, Failure};
 use terminal::output::Output;
@@ -25,10 +25,11 @@ use crate::entry::{
     Entry, Place,
     stream::{self, Rebuild},
 };
-use crate::records::{NAMED_MAX, Record, TOLERANCE_MS, Type, key_name};
+use crate::records::{NAMED_MAX, Record, TOLERANCE_MS, Type, key_name, library_name};
 use crate::{
     command::{PAGE_MEMBERS, STAGED_SUFFIX, bytes, request_bytes},
     entry::SECONDS_END,
+    libraries, retries,
 };
 
 /// A group is sent when it reaches one of these bounds. `max_value_size` may lower the bytes.
@@ -158,6 +159,13 @@ impl<'a, S: Keyspace> Importer<'a, S> {
 
     pub(super) async fn add(&mut self, place: Place, mut record: Record) -> Result<(), Failure> {
         let wrong = |cause: &str| Failure::usage(located(place, cause), "correct the line, and run the import again");
+        if let Some(text) = record.library.take() {
+            self.check_finished()?;
+            let text = text.value().ok().filter(|_| record == Record::default());
+            return self
+                .add_library(bytes(&text.ok_or_else(|| wrong("`library` must be a text, and the only field"))?))
+                .await;
+        }
         if record.vanished {
             let is_announced = self.unfinished.take().is_some_and(|(_, name)| name == record.name());
             let Some(key) = self.held.as_ref().filter(|_| is_announced).map(|held| held.entry.key.clone()) else {
@@ -221,6 +229,29 @@ impl<'a, S: Keyspace> Importer<'a, S> {
             None => self.push(entry).await?,
         }
         self.stage(false).await
+    }
+
+    /// Loads a library of functions. A refusal is only a warning, because the keys are of use without it.
+    pub(super) async fn add_library(&mut self, text: &[u8]) -> Result<(), Failure> {
+        let name = library_name(text);
+        if !self.options.prefix.is_empty() {
+            return self.warn(&format!("the {name} is not imported, because its functions would not know the prefix"));
+        }
+        if !self.options.dry_run {
+            let load = libraries::load(text, !self.options.only_missing);
+            match retries::read(vec![load], self.writer.store).await.map(|mut replies| replies.remove(0)) {
+                Ok(Reply::Error(error)) if error.starts_with("ERR Library '") && self.options.only_missing => {
+                    return Ok(());
+                }
+                Ok(Reply::Error(error)) => return self.warn(&format!("the {name} is not imported: {error}")),
+                Err(error) if error.refusal().is_some() => {
+                    return self.warn(&format!("the {name} is not imported: {error}"));
+                }
+                loaded => drop(loaded?),
+            }
+        }
+        *self.tally.libraries.get_or_insert(0) += 1;
+        Ok(())
     }
 
     /// Fails if the last record has announced another one.

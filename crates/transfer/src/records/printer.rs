@@ -14,7 +14,10 @@ use clap::{Args, ValueEnum};
 use terminal::failure::{Exit, Failure};
 use terminal::output::Output;
 
-use super::record::{Collection, NAMED_MAX, Record};
+use super::{
+    member::Text,
+    record::{Collection, NAMED_MAX, Record, library_name},
+};
 
 const COLUMNS: [&str; 6] = ["key", "value", "expires_at_ms", "key_base64", "value_base64", "collection_json"];
 /// Excel cuts a cell off after this many UTF-16 code units, and so does LibreOffice when it saves in Excel's format.
@@ -59,6 +62,13 @@ impl Printer {
         }
         self.held = Some(record.into());
         Ok(())
+    }
+
+    pub(crate) fn print_library(&mut self, text: &[u8], out: &mut Output) -> io::Result<()> {
+        if self.format == Format::Csv {
+            return out.warn(&format!("a table has no place for the {}: use --format jsonl", library_name(text)));
+        }
+        self.print(Record { library: Some(Text::new(text)), ..Record::default() }, out)
     }
 
     /// Ends the last collection, which is complete.

@@ -1,4 +1,4 @@
-//! One line of an export: a key with its value, or with members of its collection.
+//! One line of an export: a key with its value, or with members of its collection, or a library of functions.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -39,6 +39,9 @@ pub(crate) struct Record {
     /// In milliseconds since the Unix epoch; none: it never expires.
     #[serde(default, deserialize_with = "expiry", skip_serializing_if = "Option::is_none")]
     pub(crate) expires_at_ms: Option<u64>,
+    /// The text of a library of functions. Such a record has no other field.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) library: Option<Text>,
     /// Whether the key ends with a lease of etcd or a session of Consul, whose time is unknown.
     #[serde(skip)]
     pub(crate) is_leased: bool,
@@ -181,6 +184,12 @@ pub(crate) fn key_name(key: &[u8]) -> String {
     let shown = &key[..key.len().min(100)];
     let text = str::from_utf8(shown).map_or_else(|_| shown.escape_ascii().to_string(), str::to_owned);
     format!("key `{text}{}`", if shown.len() < key.len() { "…" } else { "" })
+}
+
+/// Names a library in a message, by its first line.
+pub(crate) fn library_name(text: &[u8]) -> String {
+    let line = text.split(|byte| matches!(byte, b'\r' | b'\n')).next().unwrap_or_default();
+    format!("library `{}`", line[..line.len().min(100)].escape_ascii())
 }
 
 /// Deadlines that differ by no more than this are equal. Each side's is read with the delay of a request.

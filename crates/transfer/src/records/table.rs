@@ -176,6 +176,7 @@ impl Table {
             refused(line, format!("`collection_json`: {}", super::faults::cause(&error)), hint)
         })?;
         Ok(Record {
+            library: None,
             key: cell(Column::Key).to_owned(),
             key_base64: (!key_base64.is_empty()).then(|| key_base64.to_owned()),
             value: ((base64.is_empty() && collection.is_none()) || !value.is_empty()).then(|| value.to_owned()),

@@ -14,6 +14,7 @@ const DEFAULT_PORT: u16 = 6379;
 const URL_HINT: &str = "write it as redis://[[USER:]PASSWORD@]HOST[:PORT][/DATABASE], or with rediss:// for TLS. \
     Put a password with special characters into REDISCLI_AUTH";
 
+#[derive(Clone)]
 pub(crate) struct Address {
     pub(crate) has_tls: bool,
     /// The text before `@`, split at its first colon. A single part is a password, or a user.

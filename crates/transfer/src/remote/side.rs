@@ -39,9 +39,7 @@ impl Side {
             (Self::Source, Some(Cause::WrongType)) => {
                 "a key changed its type during the import. Stop the writers, and import again"
             }
-            (Self::Source, Some(Cause::Redirected)) => {
-                "import from each primary of the cluster, while no slots are migrating"
-            }
+            (Self::Source, Some(Cause::Redirected)) => "import again when the cluster no longer moves slots",
             (Self::Target, Some(Cause::Replica)) => "name the primary in the URL",
             (Self::Target, Some(Cause::MemoryFull | Cause::Quota | Cause::TooManyMembers)) => {
                 "raise the target's maxmemory, and export again with --overwrite"

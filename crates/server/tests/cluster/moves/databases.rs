@@ -19,6 +19,8 @@ fn fill(client: &mut Client) {
     for store in ["/vs", "/cache"] {
         assert_eq!(client.post(store, json!({"key": "k", "value": store})).status, 200);
     }
+    let library = "#!lua name=kept\nredis.register_function('f', function() end)";
+    assert_eq!(client.post("/redis/0", json!(["FUNCTION", "LOAD", library])).status, 200);
     let put = |client: &mut Client| client.request_with("PUT", "/databases/5/raw?key=large", "", &vec![7; 9 << 20]);
     wait_for("a large value", || matches!(put(client).status, 200 | 201).then_some(()));
 }
@@ -27,7 +29,14 @@ fn fill(client: &mut Client) {
 fn contents(mut client: Client) -> Vec<Value> {
     let routes =
         (0..16).map(|number| format!("/databases/{number}/redis")).chain(["/redis/0".into(), "/redis/1".into()]);
-    let reads = json!([["DBSIZE"], ["GET", "k"], ["HGETALL", "h"], ["XRANGE", "x", "-", "+"], ["STRLEN", "large"]]);
+    let reads = json!([
+        ["DBSIZE"],
+        ["GET", "k"],
+        ["HGETALL", "h"],
+        ["XRANGE", "x", "-", "+"],
+        ["STRLEN", "large"],
+        ["FUNCTION", "LIST", "WITHCODE"]
+    ]);
     routes.map(|route| client.post(&format!("{route}/pipeline"), reads.clone()).json()).collect()
 }
 

@@ -52,7 +52,7 @@ fn all_databases_keep_their_numbers_and_the_import_says_what_the_tenant_lacks() 
     import(&["--replace"])
         .is(0, "3 keys imported")
         .is(0, "database 1 goes into the volatile Cache")
-        .is(0, "(`billing`)");
+        .is(0, "1 libraries of functions were loaded");
     assert_equal([&url, &tenant.url()], &[0, 1, 2, 3]);
     tenant.run(&["import", &format!("{url}/1")]).is(0, "selects 1 reaches other keys, in the volatile Cache");
     assert!(!tenant.run(&["--database", "3", "import", &format!("{url}/3")]).is(0, "").2.contains("selects"));

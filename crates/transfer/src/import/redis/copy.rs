@@ -59,9 +59,22 @@ impl<S: Keyspace> Source<'_, '_, S> {
     /// Copies each database once.
     pub(crate) async fn copy_all(&mut self) -> Result<(), Failure> {
         let options = &self.importer.options;
-        let (replaces, looks_for_others) = (options.replace, !options.only_missing && !self.survey.is_shard);
+        let (replaces, looks_for_others) = (options.replace, !options.only_missing && !self.lacks_shards());
         // An API key that may only write cannot tell.
         let has_others = replaces || (looks_for_others && self.target_has_keys().await.unwrap_or(false));
+        for shard in self.shards() {
+            self.turn_to_shard(shard).await?;
+            self.copy_shard().await?;
+        }
+        self.copy_libraries().await?;
+        // A shard that was read early may have got keys since.
+        for shard in self.shards() {
+            self.turn_to_shard(shard).await?;
+        }
+        if has_others { self.look_for_others(replaces).await } else { Ok(()) }
+    }
+
+    async fn copy_shard(&mut self) -> Result<(), Failure> {
         let (total, mut seen) = (self.total_keys(), 0);
         for route in self.routes {
             self.turn_to(route).await?;
@@ -77,15 +90,16 @@ impl<S: Keyspace> Source<'_, '_, S> {
         let tally = &mut self.importer.tally;
         if let evicted @ 1.. = self.survey.evicted.min(tally.expired + total.unwrap_or(0).saturating_sub(seen)) {
             tally.expired = tally.expired.saturating_sub(evicted);
-            tally.left_out.insert(Reason::Evicted, evicted);
+            *tally.left_out.entry(Reason::Evicted).or_default() += evicted;
         }
-        if has_others { self.look_for_others(replaces).await } else { Ok(()) }
+        Ok(())
     }
 
     /// Removes the keys that only the target has, or warns of them.
     async fn look_for_others(&mut self, replaces: bool) -> Result<(), Failure> {
         let (mut others, mut first) = (0, None);
-        for route in self.routes {
+        for (shard, route) in self.shards().flat_map(|shard| self.routes.iter().map(move |route| (shard, route))) {
+            self.turn_to_shard(shard).await?;
             self.turn_to(route).await?;
             let mut listing = self.listing();
             while let Some(keys) = self.lacked_keys(&mut listing).await? {

@@ -9,9 +9,13 @@ use resp::cause::Cause;
 use resp::glob;
 use terminal::failure::{Exit, Failure};
 
-use super::survey::Survey;
+use super::{
+    shards::{Node, have_all_slots},
+    survey::Survey,
+};
 use crate::command::{bytes, command};
 use crate::import::{importer::Importer, tally::Reason};
+use crate::libraries;
 use crate::listing::{Listing, key_of};
 use crate::members::scanned;
 use crate::records::key_name;
@@ -44,10 +48,22 @@ pub(crate) struct Origin {
     pub(crate) all_databases: bool,
 }
 
+/// A primary of a Redis Cluster, as it was when the import began.
+struct Shard {
+    address: Address,
+    node: Node,
+    /// Its survey, while another shard is being read.
+    survey: Survey,
+    was_empty: bool,
+}
+
 pub(crate) struct Source<'a, 'i, S> {
     pub(crate) origin: &'a Origin,
     pub(crate) redis: Connection,
     pub(crate) survey: Survey,
+    /// The shards, if they are several or the URL names a replica, and the position of the one that `redis` leads to.
+    shards: Vec<Shard>,
+    shard: Option<usize>,
     pub(crate) importer: &'a mut Importer<'i, S>,
     pub(crate) routes: &'i [Route<S>],
     /// The database that both sides have selected, and whether the source has that database.
@@ -94,6 +110,8 @@ impl<'a, 'i, S: Keyspace> Source<'a, 'i, S> {
             origin,
             redis,
             survey,
+            shards: Vec::new(),
+            shard: None,
             importer,
             routes,
             route,
@@ -103,13 +121,96 @@ impl<'a, 'i, S: Keyspace> Source<'a, 'i, S> {
             differences: 0,
             unfit,
         };
-        source.check_fullness()?;
-        source.look_around().await?;
-        source.refuse_same().await?;
-        if source.importer.options.replace {
-            source.refuse_empty().await?;
+        if source.survey.info.is_none() {
+            source.survey.probe(&mut source.redis).await?;
+            source.survey.check(&mut source.redis).await?;
         }
-        Ok(source)
+        source.find_shards().await?;
+        let mut has_keys = false;
+        for shard in source.shards() {
+            source.turn_to_shard(shard).await?;
+            source.check_fullness()?;
+            source.look_around().await?;
+            source.refuse_same().await?;
+            let was_empty = source.importer.options.replace && source.is_empty().await?;
+            source.shards.get_mut(shard).into_iter().for_each(|shard| shard.was_empty = was_empty);
+            has_keys |= !was_empty;
+        }
+        if !has_keys && source.target_has_keys().await? { Err(empty_source()) } else { Ok(source) }
+    }
+
+    /// Finds the primaries of a Redis Cluster. Unless all can be reached, only the node of the URL is read.
+    async fn find_shards(&mut self) -> Result<(), Failure> {
+        let listed = self.survey.primaries.clone().filter(|all| self.survey.is_shard() && have_all_slots(all));
+        let mut shards = Vec::new();
+        for node in listed.iter().flatten() {
+            if self.importer.options.follow {
+                let hint =
+                    "import without --follow while the application runs. Then stop it, and import again with --replace";
+                return Err(Failure::refused("--follow cannot follow several nodes of a Redis Cluster", hint));
+            }
+            let address = node.address(&self.origin.address);
+            let mut redis = match Connection::open(&address, &self.origin.tls).await {
+                Ok(redis) => redis,
+                Err(failure) => return self.importer.warn(&failure.to_string()),
+            };
+            let mut survey = Survey::start(&mut redis).await?;
+            if survey.info.is_none() {
+                survey.probe(&mut redis).await?;
+                survey.check(&mut redis).await?;
+            }
+            let node = survey.own_node().filter(|node| !node.is_migrating).ok_or_else(moved_slots)?.clone();
+            shards.push(Shard { address, node, survey, was_empty: false });
+        }
+        if listed.is_some() && !have_all_slots(shards.iter().map(|shard| &shard.node)) {
+            return Err(moved_slots());
+        }
+        self.shards = shards;
+        Ok(())
+    }
+
+    /// The positions of the shards. Any other server is one.
+    pub(super) fn shards(&self) -> std::ops::Range<usize> {
+        0..self.shards.len().max(1)
+    }
+
+    /// Connects to a shard anew, since a server may close an idle connection, and checks it.
+    pub(super) async fn turn_to_shard(&mut self, at: usize) -> Result<(), Failure> {
+        let Some(shard) = self.shards.get(at) else { return Ok(()) };
+        self.redis = Connection::open(&shard.address, &self.origin.tls).await?;
+        if let Some(last) = self.shard.replace(at) {
+            self.shards[last].survey = std::mem::take(&mut self.survey);
+        }
+        (self.survey, self.found_at) = (std::mem::take(&mut self.shards[at].survey), None);
+        self.check().await
+    }
+
+    fn shard(&self) -> Option<&Shard> {
+        self.shards.get(self.shard?)
+    }
+
+    /// Whether the source is a Redis Cluster of which only one node is read.
+    pub(super) fn lacks_shards(&self) -> bool {
+        self.shards.is_empty() && self.survey.is_shard()
+    }
+
+    /// Loads the source's libraries of functions.
+    pub(crate) async fn copy_libraries(&mut self) -> Result<(), Failure> {
+        if self.survey.info.is_some() && self.survey.number("number_of_libraries").unwrap_or(0) == 0 {
+            return Ok(());
+        }
+        let texts = match libraries::texts(&self.redis.ask_all(vec![libraries::list()]).await?[0]) {
+            Ok(texts) if texts.is_empty() || self.origin.pattern.is_none() => texts,
+            Ok(_) => return self.importer.warn("the source's libraries of functions are not imported with --match"),
+            // A source that refuses INFO has its own warning.
+            Err(_) if self.survey.info.is_none() => return Ok(()),
+            Err(warning) => return self.importer.warn(&warning),
+        };
+        self.importer.tally.libraries = None;
+        for text in texts {
+            self.importer.add_library(&text).await?;
+        }
+        Ok(())
     }
 
     /// Refuses to read the keys that the import writes. A copy to another prefix of the same database is allowed.
@@ -128,6 +229,16 @@ impl<'a, 'i, S: Keyspace> Source<'a, 'i, S> {
 
     /// Refuses a source without any selected key, if the target has some.
     async fn refuse_empty(&mut self) -> Result<(), Failure> {
+        let may_be_empty = self.shard().is_some_and(|shard| shard.was_empty);
+        if !may_be_empty && self.is_empty().await? && self.target_has_keys().await? {
+            Err(empty_source())
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Whether the source has no selected key, and is not trusted.
+    async fn is_empty(&mut self) -> Result<bool, Failure> {
         let mut may_go_on = self.importer.options.trust_source;
         for (database, from) in self.found_at.into_iter().chain(self.routes.iter().map(|route| (route.database, 0))) {
             self.has_database = !may_go_on && self.redis.try_select(database).await?;
@@ -137,7 +248,7 @@ impl<'a, 'i, S: Keyspace> Source<'a, 'i, S> {
             }
         }
         self.has_database = self.redis.try_select(self.route.database).await?;
-        if may_go_on || !self.target_has_keys().await? { Ok(()) } else { Err(empty_source()) }
+        Ok(!may_go_on)
     }
 
     /// Removes the copies of keys that the source lacks. Only changes that the source has announced may empty the target.
@@ -160,9 +271,9 @@ impl<'a, 'i, S: Keyspace> Source<'a, 'i, S> {
             self.check().await?;
         }
         self.judge()?;
-        let Self { origin, survey, routes, redis, .. } = self;
-        let mut warnings = Vec::from_iter(survey.libraries(redis).await?);
-        warnings.extend(survey.other_databases(origin.address.database).filter(|_| !origin.all_databases));
+        let Self { origin, survey, routes, .. } = self;
+        let mut warnings =
+            Vec::from_iter(survey.other_databases(origin.address.database).filter(|_| !origin.all_databases));
         warnings.extend(
             routes.iter().filter(|route| survey.may_have_keys(route.database)).filter_map(|it| it.warning.clone()),
         );
@@ -184,6 +295,9 @@ impl<'a, 'i, S: Keyspace> Source<'a, 'i, S> {
     /// Asks the source about itself again.
     pub(crate) async fn check(&mut self) -> Result<(), Failure> {
         let continues = self.survey.check(&mut self.redis).await?;
+        if self.shard().is_some_and(|shard| self.survey.own_node() != Some(&shard.node)) {
+            return Err(moved_slots());
+        }
         let Importer { options, writer, .. } = &mut *self.importer;
         if !continues && options.follow {
             writer.is_frozen = !options.trust_source;
@@ -201,9 +315,10 @@ impl<'a, 'i, S: Keyspace> Source<'a, 'i, S> {
 
     fn judge(&mut self) -> Result<(), Failure> {
         let (follows, removes) = (self.importer.options.follow, self.importer.tally.removed.is_some());
-        if removes && self.survey.is_shard {
+        if removes && self.lacks_shards() {
             let message = "the source is one shard of a Redis Cluster, so --replace and --follow would remove the other shards' keys";
-            let hint = "stop the writers, and import each primary without them. If this one has all slots, give the user +cluster|nodes";
+            let hint =
+                "give the user +cluster|nodes, and check that each slot has a primary that this machine can reach";
             return Err(Failure::refused(message, hint));
         }
         if removes && self.survey.is_stale() {
@@ -221,7 +336,7 @@ impl<'a, 'i, S: Keyspace> Source<'a, 'i, S> {
             let message = format!("the source has keys in database {last}, and the tenant has only {count} databases");
             return Err(Failure::refused(message, hint));
         }
-        self.survey.warnings(follows).iter().try_for_each(|warning| self.importer.warn(warning))
+        self.survey.warnings(follows, self.lacks_shards()).iter().try_for_each(|warning| self.importer.warn(warning))
     }
 
     /// Selects a database on both sides. A source may have fewer than the tenant.
@@ -282,7 +397,8 @@ impl<'a, 'i, S: Keyspace> Source<'a, 'i, S> {
 
     /// The next keys of the selected database that only the target has. `None` after the last.
     pub(crate) async fn lacked_keys(&mut self, listing: &mut Listing) -> Result<Option<Vec<Vec<u8>>>, Failure> {
-        let keys = self.listed_keys(self.route, listing).await?;
+        let mut keys = self.listed_keys(self.route, listing).await?;
+        keys.iter_mut().for_each(|keys| keys.retain(|key| self.shard().is_none_or(|shard| shard.node.owns(key))));
         let Some(keys) = keys.as_ref().filter(|_| self.has_database) else { return Ok(keys) };
         let replies = self.redis.ask_all(keys.iter().map(|key| command("EXISTS", key, &[])).collect()).await?;
         let mut lacked = Vec::new();
@@ -337,4 +453,9 @@ impl<'a, 'i, S: Keyspace> Source<'a, 'i, S> {
         }
         Ok(())
     }
+}
+
+fn moved_slots() -> Failure {
+    let message = "the source is moving slots between its nodes, or has failed over, so keys may be missing";
+    Failure::new(message, "import again when `redis-cli --cluster check` finds no open slot", Exit::Unknown)
 }

@@ -7,7 +7,10 @@ use insidb_client::Reply;
 use resp::cause::Cause;
 use terminal::failure::Failure;
 
-use super::budget::Budget;
+use super::{
+    budget::Budget,
+    shards::{Node, have_all_slots, primaries},
+};
 use crate::reply::cause;
 use crate::{
     deadlines::Expiring,
@@ -24,7 +27,8 @@ const EVICTS: &str =
     "the source has evicted keys during the import, which the target may lack too. Raise the source's maxmemory";
 const SILENT_PRIMARY: &str = "the source is a replica that has not heard from its primary for over 12 s, so keys may be missing \
     or old. Import from the primary";
-const CLUSTER: &str = "the server is a node of a Redis Cluster, and has only its own keys: import each primary";
+const CLUSTER: &str = "the server is a node of a Redis Cluster, and only its own keys are imported. For all shards, each slot needs a \
+    primary that can be reached, and the user needs +cluster|nodes";
 const STALE_REPLICA: &str = "the source is a replica that is not in sync with its primary, so keys may be missing or old. Import from the primary";
 const WRITTEN: &str = "the source server took writes during the import, which may be missing. Stop the writers, and \
     import again with --replace, or use --follow";
@@ -39,8 +43,8 @@ pub(crate) struct Survey {
     pub(super) evicted: u64,
     /// Whether it has evicted some between two checks without a write.
     pub(super) evicts_for_reads: bool,
-    /// Whether it is a node of a Redis Cluster that is not known to have all slots.
-    pub(super) is_shard: bool,
+    /// The primaries of its Redis Cluster, if it is a node of one.
+    pub(super) primaries: Option<Vec<Node>>,
     probed: Probed,
     warned: Vec<&'static str>,
 }
@@ -73,9 +77,10 @@ impl Survey {
             return Err(Side::Source.refused("INFO", &reply));
         }
         let info = Info::of(&reply);
-        let is_cluster =
-            info.as_ref().map_or(self.probed.is_cluster, |info| info.field("cluster_enabled") == Some("1"));
-        self.is_shard = is_cluster && !has_all_slots(&redis.ask(&[b"CLUSTER", b"NODES"]).await?);
+        // Each node of InsiDB has all keys, whatever it shows to cluster clients.
+        let is_node = |info: &Info| info.field("cluster_enabled") == Some("1") && !info.is_insidb();
+        let is_cluster = info.as_ref().map_or(self.probed.is_cluster, is_node);
+        self.primaries = if is_cluster { Some(primaries(&redis.ask(&[b"CLUSTER", b"NODES"]).await?)) } else { None };
         let before = std::mem::replace(&mut self.info, info);
         let (Some(before), Some(now)) = (&before, &self.info) else { return Ok(before.is_none()) };
         let both = |name| before.number(name).zip(now.number(name));
@@ -107,10 +112,10 @@ impl Survey {
     }
 
     /// The warnings that no earlier call has given.
-    pub(super) fn warnings(&mut self, expects_writes: bool) -> Vec<&'static str> {
+    pub(super) fn warnings(&mut self, expects_writes: bool, lacks_shards: bool) -> Vec<&'static str> {
         let all = [
             (self.info.is_none(), NO_INFO),
-            (self.is_shard, CLUSTER),
+            (lacks_shards, CLUSTER),
             (self.evicted > 0, EVICTS),
             (self.number("master_last_io_seconds_ago") > Some(SILENCE_SECONDS_MAX), SILENT_PRIMARY),
             (self.is_stale(), STALE_REPLICA),
@@ -120,6 +125,16 @@ impl Survey {
             Vec::from_iter(all.into_iter().filter(|(is, text)| *is && !self.warned.contains(text)).map(|it| it.1));
         self.warned.extend(&found);
         found
+    }
+
+    /// Its own line of `CLUSTER NODES`, if it is a primary.
+    pub(super) fn own_node(&self) -> Option<&Node> {
+        self.primaries.iter().flatten().find(|node| node.has_answered())
+    }
+
+    /// Whether it is a node of a Redis Cluster that is not known to have all slots.
+    pub(super) fn is_shard(&self) -> bool {
+        self.primaries.is_some() && !have_all_slots(self.own_node().filter(|node| !node.is_migrating))
     }
 
     pub(crate) fn field(&self, name: &str) -> Option<&str> {
@@ -190,30 +205,4 @@ impl Survey {
             },
         )
     }
-
-    /// Names the source's libraries of functions, if it has any and the user may list them.
-    pub(super) async fn libraries(&self, redis: &mut Connection) -> Result<Option<String>, Failure> {
-        let Some(count @ 1..) = self.number("number_of_libraries") else {
-            return Ok(None);
-        };
-        let name = |library: &Reply| match library {
-            Reply::Array(fields) if let Some(Reply::Bytes(name)) = fields.get(1) => {
-                Some(format!("`{}`", name.escape_ascii()))
-            }
-            _ => None,
-        };
-        let names = match redis.ask(&[b"FUNCTION", b"LIST"]).await? {
-            Reply::Array(libraries) => Vec::from_iter(libraries.iter().filter_map(name)).join(", "),
-            _ => count.to_string(),
-        };
-        Ok(Some(format!(
-            "the source has libraries of functions ({names}), which are not imported: InsiDB has EVAL, but no FCALL"
-        )))
-    }
-}
-
-/// Whether the reply to `CLUSTER NODES` gives all slots to the server itself. A migrating slot would follow the range.
-fn has_all_slots(reply: &Reply) -> bool {
-    let Reply::Bytes(nodes) = reply else { return false };
-    String::from_utf8_lossy(nodes).lines().any(|node| node.contains(" myself,") && node.ends_with(" 0-16383"))
 }

@@ -1,0 +1,47 @@
+//! Reads the libraries of functions of either side. They belong to no database and have no key, so only a whole copy includes them.
+
+use insidb_client::{Keyspace, Reply, Store};
+use resp::cause::Cause;
+use terminal::failure::Failure;
+use terminal::output::Output;
+
+use crate::command::Command;
+use crate::reply::{array, bytes, cause, complaint};
+use crate::retries;
+
+pub(crate) fn list() -> Command {
+    vec!["FUNCTION".into(), "LIST".into(), "WITHCODE".into()]
+}
+
+pub(crate) fn load(text: &[u8], replaces: bool) -> Command {
+    ["FUNCTION".into(), "LOAD".into()]
+        .into_iter()
+        .chain(replaces.then(|| "REPLACE".into()))
+        .chain([text.into()])
+        .collect()
+}
+
+/// The texts in the reply to [`list`]. A server without functions has none.
+///
+/// # Errors
+/// A warning, if it has refused.
+pub(crate) fn texts(reply: &Reply) -> Result<Vec<Vec<u8>>, String> {
+    let text = |library| {
+        let field = array(library)?.chunks_exact(2).find(|field| bytes(&field[0]) == Some(b"library_code"))?;
+        bytes(&field[1]).map(<[u8]>::to_vec)
+    };
+    let texts = array(reply).and_then(|all| all.iter().map(text).collect());
+    texts.or((cause(reply) == Some(Cause::UnknownCommand)).then(Vec::new)).ok_or_else(|| {
+        format!("the libraries of functions are not copied, because FUNCTION LIST is refused: {}", complaint(reply))
+    })
+}
+
+/// The tenant's libraries.
+pub(crate) async fn of_tenant<S: Keyspace>(store: &Store<S>, out: &mut Output) -> Result<Vec<Vec<u8>>, Failure> {
+    let reply = match retries::read(vec![list()], store).await {
+        // The first releases have no route for commands.
+        Err(error) if error.refusal().is_some_and(|refusal| refusal.status == 404) => return Ok(Vec::new()),
+        replies => replies?.remove(0),
+    };
+    Ok(texts(&reply).or_else(|warning| out.warn(&warning).map(|()| Vec::new()))?)
+}
