@@ -60,7 +60,9 @@ pub(crate) fn of(
                 let counts = minutes.entry((unix_ms % HOUR_MS / MINUTE_MS) as u8).or_default();
                 (counts.writes, counts.deletes) = (counts.writes + written, counts.deletes + deleted);
             }
-            if deleted > 0 && flushed == 0 {
+            if command.writes.iter().any(|write| write.is_delete() && write.key() == state::libraries::key()) {
+                events.push((command.scope, Event { keys: 1, ..event(EventKind::Delete) }));
+            } else if deleted > 0 && flushed == 0 {
                 let second = deletes.entry((command.scope, at.time_ms / 1_000)).or_insert(event(EventKind::Delete));
                 second.absorb(Event { keys: deleted, ..event(EventKind::Delete) });
             }

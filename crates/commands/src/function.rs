@@ -15,18 +15,16 @@ use state::{
     rights::Rights,
 };
 
-pub use self::libraries::Libraries;
 use crate::{
     arguments::{Args, integer, is, is_flush_mode, quoted},
     error::{Error, ErrorKind},
     glob,
     host::Host,
+    libraries::Libraries,
     options::Options,
     script::{self, SCRIPT_BYTES_MAX},
     work::Work,
 };
-
-mod libraries;
 
 const PATTERN_BYTES_MAX: usize = 256;
 

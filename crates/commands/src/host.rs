@@ -14,11 +14,12 @@ use state::{
     feature::Feature,
     ids::{ScopeId, Store},
     kv::Key,
+    query::Reader,
     space::Space,
 };
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::{cursors::Cursors, error::Error, fair_cache::FairCache, function::Libraries, source::Source};
+use crate::{cursors::Cursors, error::Error, fair_cache::FairCache, libraries::Libraries, source::Source};
 
 /// The node on which a command runs.
 pub trait Host: Sync {
@@ -81,6 +82,14 @@ pub struct Caches {
 }
 
 impl Caches {
+    /// A tenant's libraries in this view of the Value Store.
+    ///
+    /// # Errors
+    /// If the store is damaged.
+    pub fn libraries<V: storage::View>(&self, scope: ScopeId, reader: &Reader<V>) -> Result<Libraries, Error> {
+        Libraries::load(&self.libraries, scope, reader)
+    }
+
     /// Empty caches, whose size follows from the node's memory for computing. All random numbers follow from `seed`.
     pub fn new(work_bytes_max: usize, seed: u64) -> Self {
         const TENANT_SCRIPTS_BYTES_MAX: usize = 32 << 20;

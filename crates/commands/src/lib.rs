@@ -28,6 +28,7 @@ pub use self::{
     error::{Abort, Done, Error, ErrorKind},
     host::{Caches, DatabaseFigures, Figures, Host, QueueName, Ticket, Waiter, redis_version},
     keys::deletes,
+    libraries::Libraries,
     portion::Trimmed,
     seen::Seen,
     server::info::info,
@@ -57,6 +58,7 @@ mod host;
 mod hyperloglog;
 pub mod inspect;
 mod keys;
+mod libraries;
 mod lists;
 mod members;
 pub mod notifications;

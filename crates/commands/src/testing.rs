@@ -18,8 +18,8 @@ use storage::memory::MemoryEngine;
 
 use crate::{
     error::{Abort, Error},
-    function::Libraries,
     host::{Caches, Figures, Host, QueueName, Ticket, Waiter},
+    libraries::Libraries,
     views::Views,
     work::Work,
 };

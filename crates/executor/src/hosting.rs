@@ -1,6 +1,6 @@
 //! This node as the host of commands.
 
-use commands::{Caches, ErrorKind, Figures, Host, QueueName, Ticket, Waiter, channels::Kind, function::Libraries};
+use commands::{Caches, ErrorKind, Figures, Host, Libraries, QueueName, Ticket, Waiter, channels::Kind};
 use state::{
     api_keys::Entity,
     ids::{ScopeId, Store},

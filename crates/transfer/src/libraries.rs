@@ -2,12 +2,32 @@
 
 use insidb_client::{Keyspace, Reply, Store};
 use resp::cause::Cause;
+use serde::Serialize;
 use terminal::failure::Failure;
 use terminal::output::Output;
 
 use crate::command::Command;
 use crate::reply::{array, bytes, cause, complaint};
 use crate::retries;
+
+/// What a copy has done with the libraries.
+#[derive(Default, Serialize)]
+pub(crate) struct Tally {
+    pub(crate) loaded: u64,
+    pub(crate) refused: u64,
+}
+
+impl Tally {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.loaded + self.refused == 0
+    }
+
+    /// Its parts of the last line.
+    pub(crate) fn parts(&self, verb: &str) -> impl Iterator<Item = String> {
+        let counts = [(self.loaded, "loaded"), (self.refused, "refused")].into_iter().filter(|(count, _)| *count > 0);
+        counts.map(move |(count, what)| format!("{count} libraries of functions {verb} {what}"))
+    }
+}
 
 pub(crate) fn list() -> Command {
     vec!["FUNCTION".into(), "LIST".into(), "WITHCODE".into()]

@@ -134,7 +134,8 @@ pub(super) async fn run(command: Command, source: Admin, session: &mut Session) 
     if here.has_password == Some(true) && there.feature_level < Some(Feature::Passwords.level()) && !command.abort {
         out.warn("the tenant's password works at the target only once that is upgraded. Until then its application needs an alias")?;
     }
-    let may_be_cluster = !command.abort && here.feature_level >= Some(api::limits::Limit::Cluster.spec().level);
+    let is_to_come = !command.abort && here.state.is_none();
+    let may_be_cluster = is_to_come && here.feature_level >= Some(api::limits::Limit::Cluster.spec().level);
     if may_be_cluster && source.account().await?.usage.max_limits.cluster == Some(true) {
         out.warn(CLUSTER_CLIENTS)?;
     }

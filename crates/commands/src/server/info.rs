@@ -13,8 +13,8 @@ use crate::{
     arguments::{Args, is},
     cluster,
     error::Done,
-    function::Libraries,
     host::{DatabaseFigures, Figures, redis_version},
+    libraries::Libraries,
     transaction::{Context, Transaction},
 };
 

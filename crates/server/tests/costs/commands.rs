@@ -30,7 +30,7 @@ const FORMS: &str = "\
     K BY * GET * GET #; K DESC STORE to; to | #; GETKEYS MGET | k#; K * f V; K * | # #; K MAXLEN 1; K 9999999999999; STREAMS K 0; \
     GROUP g c STREAMS K 0; K g | #; K g - + N; K g d 0 | #; K g d 0 - COUNT N; DESTROY K g; STREAM K FULL COUNT 0; \
     K 9999999999 FIELDS M | #; K FIELDS M | #; K FIELDS M | # #; M | k# #; K 2; K | 1 1 #; K 0 0 99999 km; K N 99999 km; \
-    K FROMLONLAT 0 0 BYRADIUS 99999 km; to K FROMLONLAT 0 0 BYRADIUS 99999 km";
+    K FROMLONLAT 0 0 BYRADIUS 99999 km; to K FROMLONLAT 0 0 BYRADIUS 99999 km; KEYSLOT V; LIST WITHCODE; fn 0 | #";
 
 struct Sizes {
     members: usize,
@@ -126,6 +126,8 @@ fn accepted_forms(node: &mut Node, name: &str) -> Vec<(&'static str, usize)> {
 fn check_commands(part: usize) {
     let (mut node, large) =
         (Node::start(), Sizes { members: setting("INSIDB_COSTS_MEMBERS", 30_000) as usize, value_bytes: 1 << 20 });
+    let library = "#!lua name=l\nredis.register_function{function_name='fn', callback=function(_, a) return a end, flags={'no-writes'}}";
+    node.redis("setup", &[&["FUNCTION", "LOAD", library]]);
     let list = node.redis("setup", &[&["COMMAND", "LIST"]]);
     let names: Vec<_> =
         list.lines().filter(|line| line.starts_with(char::is_alphabetic) && !line.contains('|')).collect();

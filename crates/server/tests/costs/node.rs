@@ -60,7 +60,7 @@ impl Node {
         // Only a tenant that has chosen its databases has FLUSHALL.
         let (path, body) = (
             format!("{BASE}/admin/limits/set"),
-            json!({"api_key": key, "limits": {"databases": 3, "cache_databases": [1, 2]}}),
+            json!({"api_key": key, "limits": {"databases": 3, "cache_databases": [1, 2], "cluster": true}}),
         );
         let (status, _) =
             self.with_key(&embed::root_key(SECRET), |node| node.http("setup", "POST", &path, body.to_string()));

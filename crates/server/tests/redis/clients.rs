@@ -250,6 +250,7 @@ fn cluster_clients_outlive_the_only_node_that_they_were_given_and_functions_a_re
     let [counted, listed] = redis.pipeline(&["GET rlflx:user", "FUNCTION LIST"]).try_into().unwrap();
     assert!(counted.parse::<u64>().is_ok() && listed.contains("library_name"), "{counted} {listed}");
     assert_eq!(redis.pipeline(&["FUNCTION FLUSH", "FLUSHDB"]), ["OK", "OK"]);
+    wait_for("an event", || cluster.history("limiter")["events"].to_string().contains("\"delete\"").then_some(()));
     let ended = cluster.await_restore(&cluster.begin_restore(&json!({"key_uuid": "limiter", "at": at})), &[]);
     assert_eq!(ended["stage"], "done");
     assert_eq!(cluster.redis(2, &keys[4], 0).ask(&["FUNCTION", "LIST"]), listed);

@@ -59,7 +59,7 @@ fn every_help_that_an_error_advises_exists() {
             advised += 1;
         }
     }
-    assert_eq!(advised, 10);
+    assert_eq!(advised, 11);
     // valkey-cli sends the first before --bigkeys.
     assert_eq!(redis.pipeline(&["READONLY", "READWRITE"]), ["OK", "OK"]);
 }

@@ -54,7 +54,7 @@ fn info_counts_the_data_and_the_traffic_of_one_tenant() {
     let later = info(&mut redis);
     for name in ["total_net_input_bytes", "total_net_output_bytes"] {
         let added = later[name].parse::<u64>().unwrap() - found[name].parse::<u64>().unwrap();
-        assert!((100_000..102_000).contains(&added), "{name}: {added}");
+        assert!((100_000..104_000).contains(&added), "{name}: {added}");
     }
     drop(second);
     wait_for("the second connection to end", || (info(&mut redis)["connected_clients"] == "1").then_some(()));

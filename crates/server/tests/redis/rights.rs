@@ -103,7 +103,7 @@ const REDIS_CHANNELS: &str = "subscribe, psubscribe, unsubscribe, punsubscribe, 
 /// These touch no key by themselves.
 const REDIS_OTHERS: &str = "auth, hello, reset, quit, ping, echo, select, client, command, info, config, time, eval, \
     evalsha, eval_ro, evalsha_ro, script, multi, exec, discard, unwatch, readonly, readwrite, role, slowlog, wait, \
-    waitaof";
+    waitaof, asking, cluster, fcall, fcall_ro, function";
 /// It exists only for a tenant that has chosen its databases.
 const FLUSHALL: &str = "flushall";
 

@@ -13,6 +13,7 @@ use terminal::progress::Progress;
 
 use super::reader::{Sink, failed};
 use crate::entry::{Entry, stream::Rebuild};
+use crate::libraries;
 use crate::records::{Member, NAMED_MAX, Part, Record, Type, key_name};
 use crate::remote::{Address, Connection, Info, Side, Tls};
 use crate::reply::number;
@@ -57,6 +58,8 @@ pub(super) struct Tally {
     /// With `--replace`: the keys that were removed, or that a dry run would remove.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) removed: Option<u64>,
+    #[serde(skip_serializing_if = "libraries::Tally::is_empty")]
+    pub(super) libraries: libraries::Tally,
     #[serde(skip)]
     is_dry_run: bool,
 }
@@ -155,8 +158,9 @@ impl Target {
         let mut line =
             format!("{} keys {}", tally.keys, if tally.is_dry_run { "would be exported" } else { "exported" });
         line.extend(counts.iter().filter(|(count, _)| *count > 0).map(|(count, what)| format!("; {count} {what}")));
+        line.extend(tally.libraries.parts("were").map(|part| format!("; {part}")));
         out.json_or_line(&tally, &line)?;
-        Ok(if tally.left_out + tally.evicted == 0 && tally.lasting_fields.is_none() {
+        Ok(if tally.left_out + tally.evicted + tally.libraries.refused == 0 && tally.lasting_fields.is_none() {
             Exit::Done
         } else {
             Exit::Negative

@@ -129,6 +129,9 @@ impl Transfer {
                         target.redis.ask_all(vec![libraries::load(&text, true)]).await?.remove(0)
                     {
                         warnings.insert(format!("the target refuses the {}: {error}", library_name(&text)));
+                        target.tally.libraries.refused += 1;
+                    } else {
+                        target.tally.libraries.loaded += 1;
                     }
                 }
             }

@@ -142,7 +142,8 @@ pub(super) async fn run<S: Keyspace>(source: Source<'_, '_, S>, until_quiet: Opt
     let tally = &mut importer.tally;
     tally.left_out.clear();
     unfit.values().for_each(|reason| *tally.left_out.entry(*reason).or_default() += 1);
-    tally.equal = Some(is_equal && unfit.is_empty() && !tally.altered.contains_key(&Alteration::FieldExpiries));
+    let is_whole = unfit.is_empty() && tally.libraries.refused == 0;
+    tally.equal = Some(is_equal && is_whole && !tally.altered.contains_key(&Alteration::FieldExpiries));
     Ok(())
 }
 

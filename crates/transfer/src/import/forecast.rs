@@ -125,6 +125,12 @@ impl DryRun {
         Ok(were_set)
     }
 
+    /// Accounts for a request that adds at most these bytes.
+    pub(super) fn grow(&mut self, bytes: u64) {
+        self.usage_bytes += bytes;
+        self.end_request(self.usage_bytes - bytes);
+    }
+
     fn end_request(&mut self, start_bytes: u64) {
         if self.usage_bytes > start_bytes {
             self.grown_bytes = self.grown_bytes.max(self.usage_bytes);

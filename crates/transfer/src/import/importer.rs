@@ -231,27 +231,27 @@ impl<'a, S: Keyspace> Importer<'a, S> {
         self.stage(false).await
     }
 
-    /// Loads a library of functions. A refusal is only a warning, because the keys are of use without it.
+    /// Loads a library of functions. After a refusal the import goes on, because the keys are of use without it.
     pub(super) async fn add_library(&mut self, text: &[u8]) -> Result<(), Failure> {
         let name = library_name(text);
         if !self.options.prefix.is_empty() {
             return self.warn(&format!("the {name} is not imported, because its functions would not know the prefix"));
         }
-        if !self.options.dry_run {
-            let load = libraries::load(text, !self.options.only_missing);
-            match retries::read(vec![load], self.writer.store).await.map(|mut replies| replies.remove(0)) {
-                Ok(Reply::Error(error)) if error.starts_with("ERR Library '") && self.options.only_missing => {
-                    return Ok(());
-                }
-                Ok(Reply::Error(error)) => return self.warn(&format!("the {name} is not imported: {error}")),
-                Err(error) if error.refusal().is_some() => {
-                    return self.warn(&format!("the {name} is not imported: {error}"));
-                }
-                loaded => drop(loaded?),
-            }
+        if self.options.dry_run {
+            let dry_run = self.take_dry_run().await?;
+            self.dry_run.insert(dry_run).grow(if S::DATABASE == Values::DATABASE { text.len() as u64 } else { 0 });
+            self.tally.libraries.loaded += 1;
+            return Ok(());
         }
-        *self.tally.libraries.get_or_insert(0) += 1;
-        Ok(())
+        let load = libraries::load(text, !self.options.only_missing);
+        let refusal = match retries::read(vec![load], self.writer.store).await.map(|mut replies| replies.remove(0)) {
+            Ok(Reply::Error(error)) if error.starts_with("ERR Library '") && self.options.only_missing => return Ok(()),
+            Ok(Reply::Error(error)) => error,
+            Err(error) if error.refusal().is_some() => error.to_string(),
+            loaded => return Ok(loaded.map(|_| self.tally.libraries.loaded += 1)?),
+        };
+        self.tally.libraries.refused += 1;
+        self.warn(&format!("the {name} is not imported: {refusal}"))
     }
 
     /// Fails if the last record has announced another one.

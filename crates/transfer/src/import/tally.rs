@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 
 use super::forecast::Forecast;
-use crate::records::TOLERANCE_MS;
+use crate::{libraries, records::TOLERANCE_MS};
 
 #[derive(Default, Serialize)]
 pub(super) struct Tally {
@@ -22,9 +22,8 @@ pub(super) struct Tally {
     pub(super) left_out: BTreeMap<Reason, u64>,
     /// The number of keys that may differ from the source's, for each cause.
     pub(super) altered: BTreeMap<Alteration, u64>,
-    /// The libraries of functions that were loaded, if there were any.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) libraries: Option<u64>,
+    #[serde(skip_serializing_if = "libraries::Tally::is_empty")]
+    pub(super) libraries: libraries::Tally,
     /// With `--replace` or `--follow`: the keys that were removed, or that a dry run would remove.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) removed: Option<u64>,
@@ -117,7 +116,7 @@ impl Tally {
         }];
         let verb = if self.forecast.is_some() { "would be" } else { "were" };
         parts.extend(self.overwritten.filter(|count| *count > 0).map(|count| format!("{count} {verb} overwritten")));
-        parts.extend(self.libraries.map(|count| format!("{count} libraries of functions {verb} loaded")));
+        parts.extend(self.libraries.parts(verb));
         parts.extend(self.removed.map(|count| format!("{count} that the source lacks {verb} removed")));
         parts.extend((*expired > 0).then(|| format!("{expired} have expired and were left out")));
         parts.extend((*existing > 0).then(|| format!("{existing} exist and were left alone")));

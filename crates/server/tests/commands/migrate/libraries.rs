@@ -38,5 +38,13 @@ fn a_whole_copy_has_the_libraries_and_any_other_says_that_it_has_not() {
     tenant.import(&exported, &[]).is_quiet("1 libraries");
     assert_eq!(tenant.ask(json!(["FCALL", "price", "0"])), 7);
     tenant.import(r#"{"library": "no Lua"}"#, &[]).is(0, "is not imported: ERR Missing library metadata");
+    redis.pipeline(&["FUNCTION FLUSH", "SET k v"]);
+    redis.ask(&["FUNCTION", "LOAD", &LIBRARY.replace("billing", "rival")]);
+    tenant.run(&["import", &url, "--follow", "--replace", "--until-quiet", "1s"]).is(1, "the sides differ");
+    tenant.run(&["export", "--to", &url, "--overwrite"]).is(1, "1 libraries of functions were refused");
+    tenant.limit(json!({"bytes_on_disk": 1_000}));
+    tenant
+        .import(json!({"library": format!("{LIBRARY} --{}", "x".repeat(2_000))}).to_string(), &["--dry-run"])
+        .is(1, "does not suffice");
     tenant.import(r#"{"library": "", "key": "k"}"#, &[]).is(2, "the only field");
 }

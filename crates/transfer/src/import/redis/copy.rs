@@ -62,11 +62,11 @@ impl<S: Keyspace> Source<'_, '_, S> {
         let (replaces, looks_for_others) = (options.replace, !options.only_missing && !self.lacks_shards());
         // An API key that may only write cannot tell.
         let has_others = replaces || (looks_for_others && self.target_has_keys().await.unwrap_or(false));
+        self.copy_libraries().await?;
         for shard in self.shards() {
             self.turn_to_shard(shard).await?;
             self.copy_shard().await?;
         }
-        self.copy_libraries().await?;
         // A shard that was read early may have got keys since.
         for shard in self.shards() {
             self.turn_to_shard(shard).await?;

@@ -206,7 +206,7 @@ impl<'a, 'i, S: Keyspace> Source<'a, 'i, S> {
             Err(_) if self.survey.info.is_none() => return Ok(()),
             Err(warning) => return self.importer.warn(&warning),
         };
-        self.importer.tally.libraries = None;
+        self.importer.tally.libraries = libraries::Tally::default();
         for text in texts {
             self.importer.add_library(&text).await?;
         }

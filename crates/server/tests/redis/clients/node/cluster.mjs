@@ -51,7 +51,8 @@ const libraries = {
   },
 
   async "node-redis"() {
-    const client = createCluster({ rootNodes: [{ socket: { host, port } }], defaults: { password } });
+    // Without `useReplicas` it forgets the other nodes.
+    const client = createCluster({ rootNodes: [{ socket: { host, port } }], defaults: { password }, useReplicas: true });
     await client.on("error", report).connect();
     let hasHeard = false;
     await client.sSubscribe("news", () => (hasHeard = true));

@@ -14,8 +14,7 @@ use storage::View;
 
 use crate::{
     error::{Error, ErrorKind},
-    fair_cache::Weighed,
-    host::Caches,
+    fair_cache::{FairCache, Weighed},
 };
 
 const FUNCTIONS_MAX: usize = 5_000;
@@ -36,15 +35,16 @@ struct Parsed {
     functions: HashMap<Vec<u8>, (usize, usize)>,
 }
 
-impl Caches {
-    /// A tenant's libraries in this view of the Value Store.
-    ///
-    /// # Errors
-    /// If the store is damaged.
-    pub fn libraries<V: View>(&self, scope: ScopeId, reader: &Reader<V>) -> Result<Libraries, Error> {
+impl Libraries {
+    /// A tenant's libraries in this view of the Value Store. They are parsed only if `cache` lacks them.
+    pub(crate) fn load<V: View>(
+        cache: &FairCache<(), Self>,
+        scope: ScopeId,
+        reader: &Reader<V>,
+    ) -> Result<Libraries, Error> {
         let Some(stored) = reader.peek(scope, libraries::key())? else { return Ok(Libraries::default()) };
         let revision = Some(stored.revision());
-        if let Some(kept) = self.libraries.get(scope, ()).filter(|kept| kept.0.revision == revision) {
+        if let Some(kept) = cache.get(scope, ()).filter(|kept| kept.0.revision == revision) {
             return Ok(kept);
         }
         let stored = reader.load_value(scope, stored)?;
@@ -52,12 +52,10 @@ impl Caches {
         let functions = index(&Vec::from_iter(&all))?;
         let all = all.into_iter().map(|library| (Digest::of(&library.text), library)).collect();
         let parsed = Libraries(Arc::new(Parsed { revision, bytes: stored.value().len(), all, functions }));
-        self.libraries.remember(scope, (), parsed.clone());
+        cache.remember(scope, (), parsed.clone());
         Ok(parsed)
     }
-}
 
-impl Libraries {
     /// The libraries, in the order in which they were loaded.
     pub fn all(&self) -> impl ExactSizeIterator<Item = &Library> {
         self.0.all.iter().map(|(_, library)| library)
@@ -80,7 +78,7 @@ impl Libraries {
     }
 
     /// The write that puts others in their place, if they are still the present ones. `None` if there are none, before or after.
-    pub(super) fn replace_by(&self, new: &[&Library]) -> Result<Option<Write>, Error> {
+    pub(crate) fn replace_by(&self, new: &[&Library]) -> Result<Option<Write>, Error> {
         let (key, condition) =
             (libraries::key().clone(), self.0.revision.map_or(Condition::Absent, Condition::RevisionIs));
         if new.is_empty() {
