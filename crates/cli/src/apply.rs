@@ -54,6 +54,11 @@ pub(crate) async fn run(command: Command, session: &mut Session) -> Result<Exit,
     let options = Options { secrets: command.secrets.as_deref(), prunes: command.prune, is_dry: command.dry_run };
     let plan = Plan::make(&admin, &file, &survey, options).await?;
     plan.print(out)?;
+    for tenant in &plan.reinstated {
+        out.warn(&format!(
+            "the plan lifts the suspension of `{tenant}`. To keep it, put its `expires_at` into the file"
+        ))?;
+    }
     if !check::run(&admin, &file, &plan).await? {
         out.warn("a node of an earlier release cannot check the plan, so it may still refuse a step")?;
     }

@@ -197,7 +197,7 @@ pub(crate) async fn run(command: Command, session: &mut Session) -> Result<Exit,
     let Session { stdin, out, .. } = session;
     match command {
         Command::Create { name, expires_at, limits, once } => {
-            let has_expired = expires_at.as_deref().is_some_and(is_past);
+            let has_expired = expires_at.as_deref().is_some_and(crate::expiry::is_past);
             let patch = Some(limits.patch()?).filter(|patch| *patch != Default::default());
             if let Some(patch) = &patch {
                 admin.require_limits(patch).await?;
@@ -271,11 +271,6 @@ pub(crate) async fn run(command: Command, session: &mut Session) -> Result<Exit,
         }
     }
     Ok(Exit::Done)
-}
-
-/// Whether an RFC 3339 time has passed, by this machine's clock. The node validates the text.
-fn is_past(time: &str) -> bool {
-    time.parse::<jiff::Timestamp>().is_ok_and(|time| time <= jiff::Timestamp::now())
 }
 
 /// Warns of eviction that no Redis client gets. The limits are set, so limits that cannot be read are no failure.

@@ -19,6 +19,7 @@ mod confirm;
 mod container;
 mod doctor;
 mod entries;
+mod expiry;
 mod input;
 mod keys;
 mod limit_text;

@@ -23,7 +23,7 @@ use super::{
     settings::{self, Fields, Settings, differences},
     survey::Survey,
 };
-use crate::{failure::Failure, output::Output, size};
+use crate::{expiry::is_past, failure::Failure, output::Output, size};
 
 #[derive(Serialize)]
 pub(super) struct Plan {
@@ -31,6 +31,9 @@ pub(super) struct Plan {
     /// The labels that have come with a move, and match the file. Setting them again lets a later run prune their tenants.
     #[serde(skip)]
     pub(super) arrivals: Vec<SetLabel>,
+    /// The tenants whose expired API keys would work again.
+    #[serde(skip)]
+    pub(super) reinstated: Vec<String>,
 }
 
 /// All that happens to one tenant or alias.
@@ -115,8 +118,8 @@ impl Plan {
         options: Options<'_>,
     ) -> Result<Self, Failure> {
         let labels = &admin.labels().await?;
-        let (steps, deletions, arrivals) = Default::default();
-        let mut planner = Planner { admin, file, survey, labels, options, steps, deletions, arrivals };
+        let (steps, deletions, arrivals, reinstated) = Default::default();
+        let mut planner = Planner { admin, file, survey, labels, options, steps, deletions, arrivals, reinstated };
         let matched = planner.match_entries()?;
         let taken: HashSet<_> = matched.iter().flatten().map(|entity| &entity.key_uuid).collect();
         let others = Vec::from_iter(survey.entities.iter().filter(|entity| !taken.contains(&entity.key_uuid)));
@@ -128,7 +131,7 @@ impl Plan {
         }
         others.into_iter().for_each(|entity| planner.prune(entity));
         planner.steps.append(&mut planner.deletions);
-        Ok(Self { steps: planner.steps, arrivals: planner.arrivals })
+        Ok(Self { steps: planner.steps, arrivals: planner.arrivals, reinstated: planner.reinstated })
     }
 
     pub(super) fn changes(&self) -> usize {
@@ -162,6 +165,7 @@ struct Planner<'a> {
     /// These follow all other steps, so that a run that breaks off has destroyed nothing.
     deletions: Vec<Step>,
     arrivals: Vec<SetLabel>,
+    reinstated: Vec<String>,
 }
 
 impl<'a> Planner<'a> {
@@ -251,6 +255,9 @@ impl<'a> Planner<'a> {
         changes
             .extend((wanted.limits != present.limits).then(|| Change::Limits(id.clone(), wanted.patch_for(&present))));
         changes.extend((wanted.rights != present.rights).then(|| Change::Rights(id.clone(), wanted.rights)));
+        let [is_suspended, stays] =
+            [&present.expires_at, &wanted.expires_at].map(|it| it.as_deref().is_some_and(is_past));
+        self.reinstated.extend((is_suspended && !stays).then(|| entry.key.clone()));
         changes
             .extend((wanted.expires_at != present.expires_at).then(|| Change::Expiry(id.clone(), wanted.expires_at)));
         if !changes.is_empty() {

@@ -147,6 +147,15 @@ fn runs_at_once_on_three_nodes_make_no_doubles_and_each_secret_is_kept_once() {
 }
 
 #[test]
+fn a_plan_that_lifts_a_suspension_warns() {
+    let site = Site::start(1);
+    site.apply("[tenants.shop]", &[]).is(0, APPLIED);
+    site.run(&["keys", "expiry", "shop", "2020-01-01T00:00:00Z"]).is(0, "");
+    site.apply("[tenants.shop]", &["--dry-run"]).is(0, "lifts the suspension of `shop`");
+    site.apply("[tenants.shop]\nexpires_at = 2020-01-01T00:00:00Z", &[]).is(0, MATCHES);
+}
+
+#[test]
 fn a_run_that_is_killed_loses_no_secret() {
     let site = Site::start(1);
     let entries = String::from_iter((0..40).map(|number| format!("[tenants.t{number}]\n")));
