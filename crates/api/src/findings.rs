@@ -186,6 +186,21 @@ findings! {
     NoUndo "no_undo" Unfit
         "A flush cannot be undone."
         "Enlarge the volume, or set `backup_every`, and `backup_bucket` or `backup_directory`."
+    DataInMemory "data_in_memory" Unfit
+        "A reboot or a power cut loses every acknowledged write."
+        "Stop the node, move its data directory to a disk, and set `data_dir`."
+    DestinationUnusable "destination_unusable" Unfit
+        "The node can store no backup, and no history."
+        "Mend the destination, or the credentials in `backup_credentials_file`."
+    IdentityUnfit "identity_unfit" Unfit
+        "No backup can be restored with this identity."
+        "Add the recipient's key to `backup_identity_file`, or the output of `age-keygen -y` for that file to `backup_recipients`."
+    ArchiveUnrestored "archive_unrestored" Warning
+        "If that cluster is lost, its data is missing here."
+        "Stop the nodes, move their data directories away, and run `insid restore` with `--cluster`. If you need none of its data, move its files away."
+    KeyExpiring "key_expiring" Warning
+        "Whoever uses it is refused from then on."
+        "Run `insic keys expiry` for a tenant, or `insic operators create` for an operator."
 }
 
 impl Finding {

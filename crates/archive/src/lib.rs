@@ -5,6 +5,7 @@
 //! 3. `retention` deletes what no second of the window needs. A history that nobody has configured is also `yielding` to the store.
 //! 4. The `restorer` builds one tenant's `past` from these files, and copies it back through the log.
 //! 5. The `inventory` compares the destination with what the state remembers of it. The other tasks and the status go by its result.
+//! 6. The `trial` tells the doctor whether the destination and the identity work.
 //!
 //! Each node runs all of these tasks, and they work where the Value Store's leader is. No write waits for them.
 
@@ -31,6 +32,7 @@ mod retention;
 mod retry;
 mod schedule;
 mod source;
+mod trial;
 mod undo;
 mod upload;
 mod versioning;
@@ -47,6 +49,7 @@ pub use self::{
     directory::Directory,
     keeper::{Keeper, Settings, read_identities},
     source::Remote,
+    trial::try_destination,
     versioning::Versioning,
 };
 

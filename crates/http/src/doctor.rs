@@ -61,6 +61,7 @@ pub(crate) async fn examine(
         found.extend(settings::find(&status.cluster, checkups, &declared));
         found.extend(settings::late_hold(checkups, status.feature_level));
         found.extend(tenants?.judge(health, declared.capacity()));
+        found.iter_mut().for_each(|it| it.remedy = app.settings.reword(&it.remedy));
         found.sort_by_key(|it| (it.level, it.severity != SERIOUS));
         Ok(found)
     }

@@ -77,7 +77,8 @@ async fn own_checkup(app: &App) -> Checkup {
     );
     let failure = app.backups.failure.lock().clone().filter(|_| app.service.values().status().is_leader);
     findings.extend(failure.map(|reason| (Finding::BackupFailed, format!("cannot store a backup: {reason}"))));
-    let findings = findings.into_iter().map(|(finding, text)| finding.saying(text)).collect();
+    let tried = app.backups.findings.lock().clone();
+    let findings = findings.into_iter().map(|(finding, text)| finding.saying(text)).chain(tried).collect();
     Checkup {
         node: app.service.values().member().node.to_string(),
         agreed,

@@ -62,6 +62,9 @@ pub trait Settings: Send + Sync {
     /// What is probably wrong with the settings, although the node runs with them.
     fn warnings(&self) -> Vec<String>;
 
+    /// The advice, with each setting named as this node's operator sets it.
+    fn reword(&self, advice: &str) -> String;
+
     /// Examines the settings in force, and the files that they name. It may block.
     fn examine(&self) -> Examined;
 }

@@ -11,7 +11,7 @@ use std::{
             net::SocketAddr,
         },
     },
-    path::PathBuf,
+    path::{Path, PathBuf},
     sync::LazyLock,
     task::Poll,
     time::{Duration, Instant},
@@ -105,6 +105,12 @@ pub fn has_dual_stack_sockets() -> bool {
 pub fn mount_points() -> Vec<PathBuf> {
     let mounts = fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
     mounts.lines().filter_map(|line| Some(line.split(' ').nth(4)?.replace("\\040", " ").into())).collect()
+}
+
+/// Whether the file system that holds `dir` is a tmpfs or a ramfs.
+pub fn is_in_memory(dir: &Path) -> bool {
+    const MAGIC_NUMBERS: [u32; 2] = [0x0102_1994, 0x8584_58f6];
+    rustix::fs::statfs(dir).is_ok_and(|system| MAGIC_NUMBERS.contains(&(system.f_type as u32)))
 }
 
 /// Raises the limit on open files as far as the system allows.

@@ -101,6 +101,12 @@ pub fn mount_points() -> Vec<std::path::PathBuf> {
     Vec::new()
 }
 
+/// POSIX does not tell the kind of a file system.
+#[cfg(not(target_os = "linux"))]
+pub fn is_in_memory(_: &std::path::Path) -> bool {
+    false
+}
+
 /// POSIX has no quick call for this.
 #[cfg(not(target_os = "linux"))]
 pub fn resident_bytes() -> Option<usize> {

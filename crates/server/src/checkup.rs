@@ -8,18 +8,27 @@ use std::{
 
 use api::findings::Finding;
 
-use crate::{certificates::Certificates, config::Config, secret::InstanceSecret};
+use crate::{
+    certificates::Certificates,
+    config::{Config, ENVIRONMENT_PREFIX},
+    secret::InstanceSecret,
+};
 
 /// What is known from the node's start.
 pub(crate) struct Checkup {
     has_short_secret: bool,
+    is_in_memory: bool,
     /// A directory on another disk is not examined again, because a network's disk may hang.
     shares_disk: AtomicBool,
 }
 
 impl Checkup {
     pub(crate) fn new(config: &Config, secret: &InstanceSecret) -> Self {
-        Self { has_short_secret: secret.is_short(), shares_disk: shares_disk(config).into() }
+        Self {
+            has_short_secret: secret.is_short(),
+            is_in_memory: platform::is_in_memory(&config.data_dir),
+            shares_disk: shares_disk(config).into(),
+        }
     }
 
     /// Each text is the end of a sentence about the node.
@@ -33,6 +42,7 @@ impl Checkup {
                 "still accepts the previous instance secret.",
             ),
             (self.shares_disk.load(Relaxed), Finding::BackupsOnDataDisk, "keeps its backups on the disk of its data."),
+            (self.is_in_memory, Finding::DataInMemory, "has its data directory on a file system in memory."),
         ];
         let facts =
             facts.into_iter().filter(|(applies, ..)| *applies).map(|(_, finding, text)| (finding, text.to_owned()));
@@ -81,4 +91,29 @@ pub(crate) fn memory(config: &Config) -> Option<(Finding, String)> {
     (peak > present).then(|| {
         (Finding::LimitsBeyondMemory, format!("has {present} MiB of memory, and its limits allow {peak} MiB."))
     })
+}
+
+/// Replaces each setting between backticks by its variable, because a container has no file to edit.
+pub(crate) fn with_variables(advice: &str) -> String {
+    let parts = advice.split('`').enumerate().map(|(at, part)| {
+        let (name, value) =
+            part.split_once(" = ").map_or((part, String::new()), |(name, value)| (name, format!("={value}")));
+        if at % 2 == 1 && Config::NAMES.contains(&name) {
+            format!("{ENVIRONMENT_PREFIX}{}{}", name.to_uppercase(), value.replace('"', ""))
+        } else {
+            part.to_owned()
+        }
+    });
+    Vec::from_iter(parts).join("`")
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn advice_for_a_container_names_the_variables() {
+        assert_eq!(
+            super::with_variables(r#"Set `memory = "auto"` or `backup_every`, not `insic doctor`memory"#),
+            "Set `INSIDB_MEMORY=auto` or `INSIDB_BACKUP_EVERY`, not `insic doctor`memory"
+        );
+    }
 }

@@ -14,7 +14,7 @@ pub(crate) struct Cli {
     pub(crate) command: Command,
 }
 
-/// The subcommands. Doc comments on variants and fields are the text of `--help` and of `docs/insid.md`.
+/// The subcommands. Doc comments on variants and fields are the text of `--help`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
     /// Run a node or a local cluster for development, without any setup

@@ -84,6 +84,10 @@ impl Settings for Reloader {
         self.warnings.clone()
     }
 
+    fn reword(&self, advice: &str) -> String {
+        if self.in_force.lock().is_in_image() { crate::checkup::with_variables(advice) } else { advice.to_owned() }
+    }
+
     fn examine(&self) -> Examined {
         let config = self.in_force.lock().clone();
         let mut findings = self.checkup.findings(&config, &self.certificates);

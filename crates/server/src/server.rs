@@ -319,6 +319,7 @@ async fn serve(
     let keeper = schedule.map(|settings| archive::Keeper::new(settings, &node, app.backups.clone()));
     if let Some(keeper) = &keeper {
         operators.spawn(archive::run(keeper.clone()));
+        operators.spawn(archive::try_destination(keeper.clone()));
     }
     manager.started("waiting for its cluster");
     let ready = async {

@@ -9,6 +9,7 @@
 
 use std::{convert::Infallible, io, path::PathBuf, sync::Arc, time::Duration};
 
+use api::operating::Attention;
 use backup::{Head, Origin, Recipients, Writer};
 use bytes::Bytes;
 use consensus::env::{Env, block_on};
@@ -62,6 +63,8 @@ pub struct Backups {
     pub counted: BackupMetrics,
     /// Why this node's last scheduled backup has failed.
     pub failure: Mutex<Option<String>>,
+    /// What its last trial of the destination has found. Each message is the end of a sentence about the node.
+    pub findings: Mutex<Vec<Attention>>,
     /// How this node fares with the archive.
     pub health: Mutex<Health>,
     /// What this node has last found at its destination.

@@ -227,6 +227,14 @@ fn transport_hint(error: &Error) -> Option<&'static str> {
         Error::Unreachable { reason, .. } => (
             reason,
             &[
+                (
+                    "certificate expired",
+                    "renew the node's certificate, which it loads by itself, or correct this machine's clock",
+                ),
+                (
+                    "certificate not valid yet",
+                    "correct the clock of this machine, or of the one that has issued the certificate",
+                ),
                 ("certificate", "the URL's host must match the node's certificate. For a private CA, pass --ca FILE"),
                 ("InvalidContentType", "does the node speak HTTPS? Try the URL with http://"),
                 ("too many connections", "nothing was done; try again shortly"),

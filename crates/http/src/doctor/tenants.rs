@@ -11,7 +11,7 @@ use service::{
 };
 use state::{
     Fault,
-    api_keys::Entity,
+    api_keys::{Entity, Operator},
     bounds::VALUE_BYTES_MAX_LIMIT,
     ids::Store,
     kv::{Page, PageStart},
@@ -30,6 +30,8 @@ use crate::{
 const NEAR_PERCENT: u64 = 90;
 /// A shorter wait is an ordinary burst.
 const WAIT_MIN_S: u64 = 5;
+/// How long before its expiry an API key is named.
+const NOTICE: Duration = Duration::from_secs(14 * 86_400);
 /// The most tenants that one kind of finding names.
 const NAMED_MAX: usize = 10;
 /// The refusals that an operator can end.
@@ -70,7 +72,8 @@ fn pass(service: &Service, recent: &Report) -> Result<Survey, Fault> {
         (service.values().local(), service.cache().map(|it| it.group.local()), Survey::default());
     let [mut near, mut refused, mut slowed, mut queues, mut beyond, mut large] = [const { Vec::new() }; 6];
     let capacity = service.capacity().unwrap_or_default();
-    for tenant @ Entity { name, scope, limits, .. } in &values.entities(0, u32::MAX)? {
+    let tenants = values.entities(0, u32::MAX)?;
+    for tenant @ Entity { name, scope, limits, .. } in &tenants {
         let (quotas, on_disk) = (limits.quotas(), values.usage(*scope)?.bytes);
         let cached = cache.as_ref().map(|cache| cache.usage(*scope)).transpose()?.map_or(0, |usage| usage.bytes);
         let kept = if limits.evicts() { 0 } else { cached };
@@ -126,6 +129,7 @@ fn pass(service: &Service, recent: &Report) -> Result<Survey, Fault> {
         (Finding::QueueInCache, queues),
         (Finding::QuotasBeyondCache, beyond),
         (Finding::ValuesBeyondMemory, large),
+        (Finding::KeyExpiring, expiring(&tenants, &values.operators()?, service.env.unix_ms())),
     ] {
         if let further @ 1.. = messages.drain(NAMED_MAX.min(messages.len())..).count() {
             messages.push(format!("There are {further} more such tenants."));
@@ -133,6 +137,17 @@ fn pass(service: &Service, recent: &Report) -> Result<Survey, Fault> {
         survey.findings.extend(messages.into_iter().map(|message| finding.saying(message)));
     }
     Ok(survey)
+}
+
+fn expiring(tenants: &[Entity], operators: &[Operator], now_ms: u64) -> Vec<String> {
+    let of_tenants = tenants.iter().map(|it| ("tenant", &it.name, it.expires_at_unix_ms));
+    let all = of_tenants.chain(operators.iter().map(|it| ("operator", &it.name, it.expires_at_unix_ms)));
+    all.filter_map(|(kind, name, ends_ms)| {
+        let left = Duration::from_millis(ends_ms?.checked_sub(now_ms)?);
+        let hours = left.as_secs().div_ceil(3_600);
+        (left < NOTICE).then(|| format!("The API key of {kind} `{name}` expires within {hours} h."))
+    })
+    .collect()
 }
 
 /// The long waits. Elections and moves have findings of their own.

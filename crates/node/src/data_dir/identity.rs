@@ -130,6 +130,11 @@ pub fn is_recovered(cluster_id: &Uuid) -> bool {
     cluster_id.get_version() == Some(uuid::Version::Custom)
 }
 
+/// Whether the cluster began without data, and not from a restore or a recovery.
+pub fn is_founded_empty(cluster_id: &Uuid) -> bool {
+    cluster_id.get_version() == Some(uuid::Version::Random)
+}
+
 /// Ends the id of a cluster with the safeguards of new clusters. A node learns the id before anything else, and each backup has it.
 const SAFEGUARDED: u32 = 0x5afe_5afe;
 

@@ -100,6 +100,7 @@ pub(crate) fn app(
     };
     let backups = Arc::new(Backups {
         failure: Default::default(),
+        findings: Default::default(),
         env: env.clone(),
         turn: Arc::new(Semaphore::new(1)),
         time_max: Duration::from_millis(config.backup_time_max_ms),

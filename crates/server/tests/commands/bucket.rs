@@ -177,7 +177,7 @@ fn a_virtual_host_address_names_the_bucket_in_the_host() {
     let _server = start(home.path(), &format!("http://s3.localhost:{}/", bucket.port), &settings);
     let name = first(home.path(), STORED, "name");
     let contents = bucket.contents();
-    assert_eq!(contents.urls[0], format!("backups.s3.localhost:{}/db/{name}", bucket.port));
+    assert!(contents.urls.contains(&format!("backups.s3.localhost:{}/db/{name}", bucket.port)), "{:?}", contents.urls);
 }
 
 #[test]

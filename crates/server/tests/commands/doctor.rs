@@ -5,12 +5,13 @@ use std::{fs, net::TcpListener};
 use serde_json::{Value, json};
 
 use crate::{
-    harness::{cluster::Cluster, wait_for},
+    harness::{cluster::Cluster, skip, wait_for},
+    minio::{Minio, SECRET, write_credentials},
     site::Site,
 };
 
 /// These depend on the machine that runs the test.
-const OF_THE_MACHINE: &str = "disk_low,slow_syncs,long_round_trips";
+const OF_THE_MACHINE: &str = "disk_low,slow_syncs,long_round_trips,data_in_memory";
 const OPENSSL: &str = r#"issue() {
   name=$1 days=$2; shift 2
   openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=$name -keyout $name.key -out $name.crt -days $days "$@"
@@ -160,6 +161,65 @@ fn an_old_backup_is_found_until_the_destination_works() {
     node.expect(true, &["backup_old", "backup_failed", "Not a directory"]);
     node.run("rm share");
     node.expect(false, &["backup_old", "backup_failed"]);
+}
+
+#[test]
+fn an_identity_that_opens_no_backup_is_found_until_it_has_the_key() {
+    let mut node = Node::start("");
+    if node.try_run("age-keygen -o identity && age-keygen -o lost").0 != Some(0) {
+        return skip("age-keygen is not installed");
+    }
+    node.restart(&format!(
+        "backup_every = '1d'; backup_directory = 'backups'; backup_identity_file = 'identity'; backup_recipients = ['{}']",
+        node.run("age-keygen -y lost").trim()
+    ));
+    node.expect(true, &["identity_unfit (serious)"]);
+    node.run("cat lost >> identity");
+    node.expect(false, &["identity_unfit"]);
+}
+
+#[test]
+fn an_empty_cluster_is_told_of_the_backups_of_a_lost_one() {
+    let settings = "backup_every = '1d'; backup_directory = 'backups'";
+    let mut node = Node::start(settings);
+    node.expect(false, &["backups_missing", "archive_unrestored"]);
+    node.site.kill_all();
+    node.run("rm -r data");
+    node.restart(settings);
+    node.expect(true, &["archive_unrestored (serious)"]);
+    node.run("rm backups/insidb-*");
+    node.expect(false, &["archive_unrestored"]);
+}
+
+#[test]
+fn a_wrong_password_of_the_bucket_is_found_while_no_backup_is_due() {
+    let mut node = Node::start("");
+    let Some(minio) = Minio::start(&node.site.path(".")) else { return };
+    minio.put("backups", &[]);
+    let credentials = write_credentials(&node.site.path("."), "");
+    let settings = format!(
+        "backup_every = '365d'; backup_bucket = 's3://backups'; backup_endpoint = '{}'; backup_credentials_file = {credentials:?}",
+        minio.url
+    );
+    node.restart(&settings);
+    node.expect(false, &["backups_missing", "destination_unusable"]);
+    node.run(&format!("sed -i 's|{SECRET}|mistyped|' credentials"));
+    node.restart(&settings);
+    node.expect(true, &["destination_unusable (serious)", "SignatureDoesNotMatch"]);
+    write_credentials(&node.site.path("."), "");
+    node.expect(false, &["destination_unusable"]);
+}
+
+#[test]
+fn data_in_memory_and_keys_that_expire_soon_are_named() {
+    let (mut node, memory) = (Node::start(""), tempfile::tempdir_in("/dev/shm").unwrap());
+    node.site.kill_all();
+    node.run(&format!("mv data {0} && ln -s {0}/data data", memory.path().display()));
+    node.restart("");
+    node.run("soon=$(date -u -d '2 days' +%FT%TZ); insic keys create shop --expires-at $soon; insic operators create ada --role admin --expires-at $soon");
+    node.expect(true, &["data_in_memory (serious)", "tenant `shop` expires within 48 h", "operator `ada` expires"]);
+    node.run("insic keys expiry shop never; insic operators delete ada");
+    node.expect(false, &["key_expiring"]);
 }
 
 #[test]
