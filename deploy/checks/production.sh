@@ -17,7 +17,7 @@ for n in 1 2 3; do
     nsenter --net --target "$(init_of db$n)" sh -c "ip address add 10.90.0.$n/24 dev eth0 && ip link set eth0 up"
 done
 deploy/debian/build.sh "$PROGRAMS" 0.0.1 "$WORK/insidb.deb"
-cp deploy/monitoring/alerts.yaml "$WORK"
+cp deploy/chart/alerts.yaml "$WORK"
 cd "$WORK" || exit
 
 step() { eval "$(block "$page" bash "$1" | sed 's|https://s3.example|http://10.90.0.254:9000|')"; }
@@ -57,11 +57,10 @@ eventually step 4
 echo "The bucket and the working directory replace all disks, also if the restore is repeated."
 eventually prints '*Restored 1 key*' eval 'step 5 2>&1'
 for n in 1 2 3; do ssh db$n 'systemctl stop insid && rm -r /var/lib/insidb'; done
-ssh db1 'mkdir /var/lib/insidb'
-fails_with 'File exists' step 7
-ssh db1 'apt-get purge -y insidb; rm -r /var/lib/insidb'
+# What a new volume and two broken copies leave.
+ssh db1 'mkdir -p /var/lib/insidb/lost+found /var/lib/insidb/partial/data && touch /var/lib/insidb/insid.toml'
 prints '*Restored 1 key*' step 7
-fails_with 'File exists' step 7
+fails_with 'Directory not empty' step 7
 prints '' sed -n '/has failed$/p' <(step 2)
 eventually prints paid redis db3 6379 get order
 eventually step 4
