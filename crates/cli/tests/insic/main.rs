@@ -11,7 +11,6 @@ mod failures;
 mod keeper;
 mod mistakes;
 mod operators;
-mod reference;
 mod settings;
 mod stores;
 mod top;

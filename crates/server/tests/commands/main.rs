@@ -4,6 +4,7 @@
 #![allow(clippy::unwrap_used)]
 #![allow(clippy::disallowed_methods, reason = "tests have real threads, and settings of their own")]
 
+mod advice;
 mod apply;
 mod backup;
 mod bucket;
@@ -24,7 +25,6 @@ mod mock_bucket;
 mod moto;
 mod password;
 mod recipes;
-mod reference;
 mod reload;
 mod rest;
 mod restore;

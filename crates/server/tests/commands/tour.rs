@@ -18,7 +18,7 @@ use std::{
 
 /// The pages, the fewest steps each must have, and what its reader has started before the first step.
 const PAGES: [(&str, usize, &str); 6] = [
-    ("README.md", 1, DEV_NODE),
+    ("README.md", 2, PASSWORD_NODE),
     ("docs/tour.md", 21, ""),
     ("docs/recipes.md", 12, DEV_NODE),
     ("docs/access.md", 4, DEV_NODE),
@@ -40,6 +40,11 @@ AT=$(insic keys history shop | awk '/flush/ { print $NF }')
 "#;
 const DEV_NODE: &str = "insid dev --resp 127.0.0.1:6380 >insid.out 2>insid.log & \
     until curl -sfo ready http://127.0.0.1:8081/readyz; do sleep 0.1; done\n";
+const PASSWORD_NODE: &str = r#"INSIDB_PASSWORD=open-sesame insid dev --resp 127.0.0.1:6380 >insid.out 2>insid.log &
+until insic --admin-url http://127.0.0.1:8081 --key "$(cat insidb-data/root.key)" keys history default | grep -q '^restorable'; do
+    sleep 0.1
+done >started 2>&1
+"#;
 /// The ports that the pages use. The test replaces them with ports below the ephemeral range, so that no other test
 /// takes one between the check and its use. They are consecutive, as for a multi-node cluster: a pair and a peer port
 /// for each of three nodes.
