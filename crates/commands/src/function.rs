@@ -3,7 +3,7 @@
 //! 1. `FUNCTION LOAD` runs a library once, to learn its functions. It stores them and its text in the tenant's
 //!    [key of libraries](state::libraries), on condition that nobody has changed that meanwhile.
 //! 2. `FCALL` names only the function. The node that executes it finds the library in its own replica, and runs it as a
-//!    [script](crate::script). So a change is acknowledged only when every node with a lease has applied it.
+//!    [script]. So a change is acknowledged only when every node with a lease has applied it.
 //! 3. An interpreter keeps a library and its local variables. It serves only callers with the same rights.
 
 use lua::{Digest, Registered};

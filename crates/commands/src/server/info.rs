@@ -141,6 +141,7 @@ fn memory(Report { context, figures, libraries, quotas }: &Report<'_>, lines: &m
     lines.size("maxmemory", quotas.memory_bytes);
     lines.add("maxmemory_policy", quotas.policy);
     lines.fixed("used_memory_overhead:0 used_memory_startup:0 used_memory_lua:0 used_memory_lua_human:0B");
+    lines.fixed("used_memory_peak_perc:100.00% used_memory_dataset_perc:100.00%");
     lines.fixed("mem_fragmentation_ratio:1.00 mem_fragmentation_bytes:0");
     lines.add("insidb_max_value_size", context.caller.entity.value_bytes_max_at(context.host.value_bytes_max()));
     figures.memory.iter().for_each(|(name, bytes)| lines.count(&format!("insidb_memory_{name}"), bytes));

@@ -29,7 +29,6 @@ OMITTED = {
             mem_not_counted_for_evict *cluster_* evicted_clients client_*_disconnections unexpected_error_replies""",
         "Raft replicates, and `insic cluster status` shows that": "*repl* master_failover_state slave_*",
         "Programs take it for an exact count of writes, which InsiDB does not keep": "rdb_changes_since_last_save",
-        "A ratio of two figures that are equal here": "*_perc",
         "Not counted; CLIENT LIST shows the state of each connection": """
             tracking_* pubsub_clients watching_clients clients_in_timeout_table total_watched_keys total_blocking_keys*
             expired_fields""",

@@ -1,10 +1,11 @@
-"""Writes through the cluster client of redis-py, which knows one address, until its standard input ends. See README.md."""
+"""Writes through redis-py's cluster client, which knows one address, until its input ends. See README.md."""
 
 import itertools
 import os
 import sys
 import threading
 import time
+from collections.abc import Callable
 
 from redis import RedisCluster
 from redis.exceptions import RedisClusterException, RedisError
@@ -18,10 +19,11 @@ def main() -> None:
     client = RedisCluster.from_url(os.environ["REDIS_URL"])
     # The client finds the key of a subcommand in the reply to COMMAND.
     client.xgroup_create("events", "workers", mkstream=True)
-    subscriber = client.pubsub()  # type: ignore[no-untyped-call]
+    subscriber = client.pubsub()
     subscriber.ssubscribe("news")
     deadline = time.monotonic() + PATIENCE_SECONDS
-    while (subscriber.get_sharded_message(timeout=0.1) or {}).get("type") != "smessage":
+    receive: Callable[..., dict[str, object] | None] = subscriber.get_sharded_message
+    while (receive(timeout=0.1) or {}).get("type") != "smessage":
         assert time.monotonic() < deadline, "no sharded message has arrived"
         client.spublish("news", "hello")
     subscriber.close()
