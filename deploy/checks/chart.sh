@@ -24,14 +24,15 @@ host=insidb-0.insidb-peers.default.svc
 options=(--ca /etc/insidb/tls/ca.crt --url "https://$host:8080" --admin-url "https://$host:8081")
 shop() { client insidb-0 "${options[@]}" "$@"; }
 doctor() { podman exec insidb-0 insid root-key --config /etc/insidb/insid.toml -- insic "${options[@]}" doctor; }
-upgrade() { helm upgrade --install insidb "${chart:-deploy/chart}" --values "$WORK/values.yaml" --set history.endpoint=http://10.89.0.1:9000 "$@"; }
+upgrade() { helm upgrade --install insidb "${chart:-deploy/chart}" --values "$WORK/${values:-values}.yaml" --set history.endpoint=http://10.89.0.1:9000 "$@"; }
 levels() { kubectl get pods -o 'jsonpath={.items[*].spec.containers[0].env[?(@.name=="INSIDB_LOG_LEVEL")].value}'; }
 
 selector() { kubectl get statefulset "$1" -o 'jsonpath={.spec.selector.matchLabels}' | jq -r 'to_entries | map(.value) | join(" ")'; }
 
 echo "An installation of the chart 0.6.0 is upgraded in place. It has its tenant and its Sentinels, and is fit for production."
 git archive 8da595f deploy config | tar -x -C "$WORK"
-chart=$WORK/deploy/chart upgrade --set settings.log_level=info,tenants.shop.aliases=null
+grep -v aliases "$WORK/values.yaml" >"$WORK/former.yaml"
+chart=$WORK/deploy/chart values=former upgrade --set settings.log_level=info
 shop set order paid
 upgrade --set settings.log_level=info
 prints insidb selector insidb
