@@ -7,7 +7,7 @@ use state::{
 };
 
 /// The version of a key when it was read. Any write or new expiry changes it. An absent key that is created and deleted
-/// again has the same version as before.
+/// again has the same version as before, so `WATCH` also follows it in the feed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Seen {
     /// The revision at which it was last written; 0 if it did not exist.
@@ -16,6 +16,9 @@ pub struct Seen {
 }
 
 impl Seen {
+    /// A version that no key has.
+    pub(crate) const NEVER: Self = Self { revision: u64::MAX, expires_at_ms: None };
+
     pub(crate) fn of(stored: Option<&Stored>) -> Self {
         Self { revision: stored.map_or(0, Stored::revision), expires_at_ms: stored.and_then(expires_at_ms) }
     }

@@ -83,7 +83,26 @@ impl Watched {
 
     /// The memory that watching `key` takes.
     pub fn bytes(key: &[u8]) -> usize {
-        2 * size_of::<Self>() + key.len()
+        // An absent key has two more copies in the feed.
+        5 * size_of::<Self>() + 3 * key.len()
+    }
+
+    /// Whether the key was absent.
+    pub fn is_absent(&self) -> bool {
+        !self.seen.existed()
+    }
+
+    /// Makes `EXEC` find the key changed.
+    pub fn mark_changed(&mut self) {
+        self.seen = Seen::NEVER;
+    }
+
+    /// Checks that the transaction has a view of the key's store.
+    ///
+    /// # Errors
+    /// If it needs one.
+    pub fn require_view(&self, tx: &Transaction<'_>) -> Result<(), Abort> {
+        tx.context.views.reader(self.database.store()).map(drop)
     }
 
     /// The key.
@@ -305,5 +324,19 @@ fn exec(
         }
         tx.check_reply_bytes(out.len() - start)?;
     }
+    tx.has_taken |= is_claim(parts);
     Ok(Outcome::Reply)
+}
+
+/// Whether these are the commands with which Celery records a job as unacknowledged, after a separate pop. A refusal would lose the job.
+fn is_claim(parts: &[Part]) -> bool {
+    let [index, job] = parts else { return false };
+    matches!(
+        (&index.arguments()[..], &job.arguments()[..]),
+        ([zadd, _, _, member], [hset, hash, field, _])
+            if zadd.eq_ignore_ascii_case(b"zadd")
+                && hset.eq_ignore_ascii_case(b"hset")
+                && member == field
+                && hash.windows(7).any(|part| part == b"unacked")
+    )
 }

@@ -98,7 +98,7 @@ pub struct Transaction<'a> {
     pub(crate) counts_lookups: bool,
     /// Whether the current command delivers or removes members, and whether such a command has changed any.
     pub(crate) is_taking: bool,
-    has_taken: bool,
+    pub(crate) has_taken: bool,
     /// The keys that a delete has found absent.
     absent_keys: usize,
     /// The rows of each store.

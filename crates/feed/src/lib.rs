@@ -6,6 +6,7 @@
 //! 3. Changes go into their scope's [`History`], which is bounded in bytes. A watcher is only a [`Cursor`] into it, so a
 //!    slow one holds no memory and slows no writer. Once the history has dropped its next change, it must start again.
 //! 4. Messages go into the [`Inbox`] of their scope, if it has one on this node. They have no history.
+//! 5. An [`AbsentKey`] has its scope recorded too, and keeps only whether the key has appeared.
 
 use std::{
     collections::BTreeMap,
@@ -27,7 +28,9 @@ use tokio::{
     time::{Instant, sleep},
 };
 
+use self::absent::AbsentKeys;
 pub use self::{
+    absent::AbsentKey,
     cursor::{Cursor, Event, Reset, Selection},
     history::History,
     inbox::Inbox,
@@ -35,6 +38,7 @@ pub use self::{
     waiters::Filter,
 };
 
+mod absent;
 mod cursor;
 mod history;
 mod inbox;
@@ -58,6 +62,7 @@ pub struct Feed {
     histories: RwLock<BTreeMap<ScopeId, Arc<History>>>,
     /// Whether `histories` has an entry.
     is_any_watched: AtomicBool,
+    absent: AbsentKeys,
     /// The bytes of all histories.
     bytes: AtomicUsize,
     bytes_max: AtomicUsize,
@@ -203,9 +208,10 @@ impl Feed {
 impl Applying<'_> {
     /// Tells which scopes the transaction must record; `None` if there is none.
     pub fn is_watched(&self) -> Option<IsWatched> {
-        self.0.is_any_watched.load(SeqCst).then(|| {
+        (self.0.is_any_watched.load(SeqCst) || self.0.absent.is_any()).then(|| {
             let feed = self.0.clone();
-            Arc::new(move |scope| feed.histories.read().contains_key(&scope)) as IsWatched
+            Arc::new(move |scope| feed.histories.read().contains_key(&scope) || feed.absent.has_scope(scope))
+                as IsWatched
         })
     }
 
@@ -213,6 +219,7 @@ impl Applying<'_> {
     pub fn publish(self, Recorded { mut changes, messages, resets }: Recorded, position: u64) {
         let feed = self.0;
         if !changes.is_empty() {
+            feed.absent.note(&changes);
             let histories = feed.histories.read();
             // The sort is stable, and costs one pass if there is one scope.
             changes.sort_by_key(|(scope, _)| *scope);
@@ -253,6 +260,7 @@ impl Applying<'_> {
             let revision = feed.revision(revision(*scope)?);
             feed.resize(history, |history| history.skip_to(revision));
         }
+        feed.absent.miss();
         feed.inboxes.lock().values().flatten().filter_map(Weak::upgrade).for_each(|inbox| inbox.miss());
         feed.position.store(position, SeqCst);
         Ok(())

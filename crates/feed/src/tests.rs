@@ -12,7 +12,7 @@ use std::{
 
 use proptest::{collection::vec, prelude::*, sample::select};
 use state::{
-    changes::{Change, Effect, Message, Recorded},
+    changes::{Change, Effect, Message, Recorded, Removal},
     ids::ScopeId,
     kv::{Key, Value},
 };
@@ -24,7 +24,7 @@ use tokio::{
 use uuid::Uuid;
 
 use super::{
-    Applying, Cursor, Event, FEED_BYTES_MAX, Feed, Filter, History, Reset, SCOPE_BYTES_MAX, WATCHED_TIME,
+    AbsentKey, Applying, Cursor, Event, FEED_BYTES_MAX, Feed, Filter, History, Reset, SCOPE_BYTES_MAX, WATCHED_TIME,
     history::bytes_of,
 };
 
@@ -365,4 +365,32 @@ fn an_inbox_has_the_messages_of_its_scope_until_it_misses_one() {
     assert_eq!([read.peek(), unread.peek(), other.peek()], [Ok(None), Err(Reset), Ok(None)]);
     feed.applying().skip_to(30, |_| Ok(0)).unwrap();
     assert_eq!((read.peek(), feed.position()), (Err(Reset), 30));
+}
+
+#[test]
+fn an_absent_key_is_followed_until_it_appears_or_its_last_reader_leaves() {
+    let feed = Feed::new(0, 0);
+    let follow = |key| AbsentKey::follow(feed.clone(), SCOPE, Key::new(key, 64).unwrap());
+    let publish = |scope, effect: Option<Effect>| {
+        let [change] = batch(0, &["a"], &value(1)).try_into().unwrap();
+        let changes = vec![(scope, Change { effect: effect.unwrap_or(change.effect.clone()), ..change })];
+        feed.applying().publish(Recorded { changes, ..Recorded::default() }, 1);
+    };
+    let is_recorded = |scope| feed.applying().is_watched().is_some_and(|is_watched| is_watched(scope));
+    let (first, second, other) = (follow("a"), follow("a"), follow("b"));
+    drop(first);
+    publish(scope(7), None);
+    publish(SCOPE, Some(Effect::Delete(Removal::Expired)));
+    assert!(is_recorded(SCOPE) && !is_recorded(scope(7)) && !second.has_appeared(&feed));
+    publish(SCOPE, None);
+    let later = follow("a");
+    assert_eq!([&second, &other, &later].map(|key| key.has_appeared(&feed)), [true, false, false]);
+    drop((second, other));
+    assert!(is_recorded(SCOPE) && later.has_appeared(&Feed::new(0, 0)));
+    drop(later);
+    assert!(feed.applying().is_watched().is_none());
+
+    let skipped = follow("a");
+    feed.applying().skip_to(9, |_| Ok(9)).unwrap();
+    assert!(skipped.has_appeared(&feed) && feed.applying().is_watched().is_none());
 }

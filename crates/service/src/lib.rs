@@ -69,6 +69,7 @@ mod write;
 pub(crate) use access_counts::AccessedKeys;
 pub use class::Class;
 pub use error::Error;
+pub use feed::AbsentKey;
 pub use kept_view::KeptView;
 pub use messages::Messages;
 pub use moves::{Bookmark, NoChunk};

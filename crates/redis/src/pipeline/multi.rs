@@ -4,6 +4,7 @@ use std::{collections::BTreeMap, mem};
 
 use commands::{Args, Command, ErrorKind, Outcome, Part, Step, Watched};
 use executor::Error;
+use service::AbsentKey;
 
 use super::Pipeline;
 use crate::session::{Queue, Watch};
@@ -45,19 +46,46 @@ impl Pipeline<'_> {
         let mut new = BTreeMap::new();
         new.extend(fair::paced(&watched).map(|key| (key.place(), key)));
         fair::paced(&self.session.watched.keys).for_each(|old| _ = new.remove(&old.place()));
-        let mut new = Vec::from_iter(fair::paced(new.into_values()).cloned());
-        self.session.watched.keys.append(&mut new);
+        let new = Vec::from_iter(fair::paced(new.into_values()).cloned());
+        let scope = self.session.caller()?.scope();
+        let Watch { keys, absent, .. } = &mut self.session.watched;
+        for watched in fair::paced(new) {
+            let (_, store, key) = watched.place();
+            // A change that the feed misses meanwhile is concurrent with this command, and counts as earlier.
+            if let Some(feed) = watched.is_absent().then(|| self.redis.service.feed(store)).flatten() {
+                absent.push((keys.len(), AbsentKey::follow(feed, scope, key.clone())));
+            }
+            keys.push(watched);
+        }
         Ok(())
+    }
+
+    /// Returns the watched keys for `EXEC`. A key that was absent and has appeared since is marked, because it may be absent again.
+    async fn check_absent(&mut self, Watch { mut keys, absent, .. }: Watch) -> Result<Vec<Watched>, Error> {
+        if absent.is_empty() {
+            return Ok(keys);
+        }
+        // A linearizable view means that this node's feed has every acknowledged write.
+        self.await_earlier().await?;
+        self.read_with(&mut |transaction, _| absent.iter().try_for_each(|(at, _)| keys[*at].require_view(transaction)))
+            .await?;
+        for (at, key) in fair::paced(absent) {
+            if self.redis.service.feed(keys[at].place().1).is_none_or(|feed| key.has_appeared(&feed)) {
+                keys[at].mark_changed();
+            }
+        }
+        Ok(keys)
     }
 
     pub(super) async fn exec(&mut self) -> Result<(), Error> {
         let mut queue = self.session.queue.take().ok_or(commands::Error::text("EXEC without MULTI"))?;
-        let Watch { keys: watched, held: _held } = mem::take(&mut self.session.watched);
+        let mut watched = mem::take(&mut self.session.watched);
+        let _held = mem::take(&mut watched.held);
         if queue.is_spoilt {
             let text = "Transaction discarded because of previous errors.";
             return Err(commands::Error::new(ErrorKind::Discarded, text).into());
         }
-        let is_watching = !watched.is_empty();
+        let is_watching = !watched.keys.is_empty();
         if let Err(error) = self.gather_exec(&mut queue, watched).await {
             self.settle().await;
             self.gathered.scripts.clear();
@@ -66,8 +94,9 @@ impl Pipeline<'_> {
         Ok(())
     }
 
-    async fn gather_exec(&mut self, queue: &mut Queue, watched: Vec<Watched>) -> Result<(), Error> {
+    async fn gather_exec(&mut self, queue: &mut Queue, watched: Watch) -> Result<(), Error> {
         self.admit().await?;
+        let watched = self.check_absent(watched).await?;
         let keeps_database = queue.selected.is_none_or(|last| last == self.session.database);
         if keeps_database && !queue.concerns_connection && !queue.is_observed {
             let parts = self.parts(queue).await?;

@@ -50,6 +50,8 @@ struct Size {
 #[derive(Default)]
 pub(crate) struct Watch {
     pub(crate) keys: Vec<Watched>,
+    /// The keys that were absent, each with its position in `keys`.
+    pub(crate) absent: Vec<(usize, service::AbsentKey)>,
     pub(crate) held: Held,
 }
 

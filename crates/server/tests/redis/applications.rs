@@ -151,6 +151,9 @@ fn at_a_full_quota_only_consumers_go_on_and_only_within_the_grace() {
     assert!(redis.pipeline(&["XREADGROUP GROUP g c COUNT 50 STREAMS jobs >"])[0].starts_with("[[jobs"));
     assert!(used() > QUOTA && redis.ask(&["XADD", "jobs", "*", "job", "1"]).starts_with("-OOM"));
     assert_eq!(server.client(&key).post("/vs", json!({"key": "k", "value": "v"})).status, 400);
+    let mut record =
+        |hash| redis.pipeline(&["MULTI", "ZADD index 1 tag", &format!("HSET {hash} tag job"), "EXEC"]).remove(3);
+    assert!(record("scheduled").starts_with("-OOM") && record("app:unacked") == "[1 1]");
     let mut take_and_store = |bytes: &str| {
         redis
             .eval("redis.call('SET', 'active', string.rep('x', ARGV[1])) return redis.call('LPOP', 'l')", &["0", bytes])
@@ -176,4 +179,30 @@ fn sharded_channels_are_apart_and_wait_tells_the_copies() {
     assert_eq!(replies, ["OK", "[1 1]", "1", "[0 0]"]);
     let replies = redis.pipeline(&["HSET h f v", "HSCAN h 0 NOVALUES", "EVAL \"return server.call('HLEN', 'h')\" 0"]);
     assert_eq!(replies, ["1", "[0 [f]]", "1"]);
+}
+
+#[test]
+fn a_watch_notices_a_key_that_is_created_and_deleted_again_on_any_node() {
+    let cluster = batches::start();
+    let (key, _) = cluster.create_key(0, "tenant");
+    let changes = [
+        (&["SET k 1", "DEL k"], "nil"),
+        (&["RPUSH k 1", "LPOP k"], "nil"),
+        (&["SET k 1", "FLUSHDB"], "nil"),
+        (&["SET k 1", "RENAME k other"], "nil"),
+        (&["SET other 1", "DEL k other"], "[PONG]"),
+    ];
+    for (database, node) in (0..2).flat_map(|database| (0..3).map(move |node| (database, node))) {
+        for (commands, reply) in changes {
+            batches::undisturbed(|| {
+                let [mut watcher, mut other] = [node, (node + 1) % 3].map(|node| cluster.redis(node, &key, database));
+                batches::ask(&mut watcher, &["DEL k", "WATCH k"])?;
+                batches::ask(&mut other, commands)?;
+                assert_eq!(batches::ask(&mut watcher, &["MULTI", "PING", "EXEC"])?[2], reply, "{commands:?}");
+                let own = [&["WATCH k"][..], commands, &["MULTI", "PING", "EXEC"]].concat();
+                assert_eq!(batches::ask(&mut watcher, &own)?[5], reply, "{own:?}");
+                Ok(())
+            });
+        }
+    }
 }

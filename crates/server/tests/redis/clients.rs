@@ -308,6 +308,16 @@ fn celery_keeps_its_jobs_in_database_1_through_a_restart_of_all_nodes() {
     assert!(child.wait().unwrap().success());
 }
 
+#[test]
+fn celery_loses_no_job_at_a_full_quota() {
+    if programs("full_quota").is_empty() {
+        return;
+    }
+    let cluster = crate::batches::start();
+    let status = celery("full_quota", &cluster, &choose_for_redis(&cluster, "celery", 200_000)).status();
+    assert!(status.unwrap().success());
+}
+
 /// Such a job is too large for a receipt, so only the attempt that has popped it can deliver it.
 #[test]
 fn celery_loses_no_large_job_while_the_followers_stall() {
