@@ -26,7 +26,7 @@ use crate::{apply::state_machine::Machine, log::LocalLog, types::TypeConfig};
 
 /// While a snapshot is being sent, the log keeps at most this many times the normal tail.
 const TAILS_MAX: u64 = 16;
-/// A member may always lag by this many bytes before its replication stream is cut, however short the tail is.
+/// A member may always lag by this many bytes, after a snapshot or in its replication stream, however short the tail is.
 const LAG_BYTES_MIN: u64 = 16 << 20;
 /// How long to wait for openraft to register a checkpoint. It does so between two entries.
 const REGISTER_WAIT_MAX: Duration = Duration::from_secs(2);
@@ -39,14 +39,13 @@ impl<E: Engine> CheckpointSource<E> {
         raft: &Raft<TypeConfig, Machine<E>>,
         is_disk_full: bool,
     ) -> Result<Option<u64>, storage::Error> {
-        let tail_bytes = if is_disk_full { 0 } else { self.log.tail_bytes() };
         let durable = self.shared.reader_of(self.engine.checkpointed());
         let archived = match (self.pins.unarchived_bytes_max(), self.shared.reader().history().map_err(unreadable)?) {
             (0, _) | (_, None) => u64::MAX,
             (bytes_max, Some(history)) => history.archived().max(self.log.tail_start(bytes_max).saturating_sub(1)),
         };
         match durable.applied().map_err(unreadable)?.position {
-            Some(position) => Ok(purge(raft, self, position.index, (tail_bytes, archived)).await),
+            Some(position) => Ok(purge(raft, self, position.index, (is_disk_full, archived)).await),
             None => Ok(None),
         }
     }
@@ -71,27 +70,28 @@ async fn register<E: Engine>(raft: &Raft<TypeConfig, Machine<E>>, checkpointed: 
     raft.wait(Some(REGISTER_WAIT_MAX)).metrics(known, "openraft to know of the checkpoint").await.ok().map(drop)
 }
 
-/// Purges the log up to the checkpoint at index `checkpointed`, except for a tail of `tail_bytes`, the pinned entries and those after
-/// `archived`. Then cuts the replication streams of members that lag too far.
+/// Purges the log up to the checkpoint at index `checkpointed`, except for the entries after `archived` and, unless the disk is full,
+/// the tail and the pinned entries. Then cuts the replication streams of members that lag too far.
 async fn purge<E: Engine>(
     raft: &Raft<TypeConfig, Machine<E>>,
     source: &CheckpointSource<E>,
     checkpointed: u64,
-    (tail_bytes, archived): (u64, u64),
+    (is_disk_full, archived): (bool, u64),
 ) -> Option<u64> {
     let log = &*source.log;
+    let tail_bytes = if is_disk_full { 0 } else { log.tail_bytes() };
+    let lag_bytes = lag_bytes(tail_bytes, source.lag_bytes_max);
     register(raft, checkpointed).await?;
     let is_alone = raft.metrics().borrow_watched().membership_config.membership().nodes().count() <= 1;
     let upto = if is_alone {
         checkpointed
     } else {
-        purgeable(log, (tail_bytes, source.lag_bytes_max), source.pins.lowest(Instant::now()), checkpointed)?
+        let pinned = source.pins.lowest(Instant::now()).filter(|_| !is_disk_full);
+        purgeable(log, (tail_bytes, lag_bytes), pinned, checkpointed)?
     };
     let upto = upto.min(archived);
     raft.trigger().purge_log(upto).await.ok()?;
-    let bound = log
-        .tail_start(tail_bytes.saturating_mul(TAILS_MAX).max(LAG_BYTES_MIN).min(source.lag_bytes_max))
-        .min(checkpointed);
+    let bound = log.tail_start(lag_bytes).min(checkpointed);
     let laggards = laggards(&raft.metrics().borrow_watched(), bound);
     for member in laggards {
         tracing::warn!(%member, "too far behind: it takes a snapshot instead of the log");
@@ -100,20 +100,22 @@ async fn purge<E: Engine>(
     Some(upto)
 }
 
+/// How much of the log is kept for a member that is catching up.
+fn lag_bytes(tail_bytes: u64, bytes_max: u64) -> u64 {
+    tail_bytes.saturating_mul(TAILS_MAX).max(LAG_BYTES_MIN).min(bytes_max)
+}
+
 /// The last index that may be purged when a checkpoint holds all entries up to `checkpointed`.
 fn purgeable(
     log: &dyn LocalLog,
-    (tail_bytes, bytes_max): (u64, u64),
+    (tail_bytes, lag_bytes): (u64, u64),
     pinned: Option<u64>,
     checkpointed: u64,
 ) -> Option<u64> {
     let before = |bytes: u64| log.tail_start(bytes).checked_sub(1).map(|upto| upto.min(checkpointed));
     let tail = before(tail_bytes)?;
     match pinned {
-        Some(pinned) if pinned < tail => {
-            let wider = before(tail_bytes.saturating_mul(TAILS_MAX).min(bytes_max));
-            Some(wider.map_or(pinned, |wider| wider.max(pinned)))
-        }
+        Some(pinned) if pinned < tail => Some(before(lag_bytes).map_or(pinned, |wider| wider.max(pinned))),
         Some(_) | None => Some(tail),
     }
 }
@@ -167,7 +169,12 @@ mod tests {
     fn what_follows_a_snapshot_on_its_way_stays_within_the_wider_bound() {
         assert_eq!(purgeable(&Bytes, (10, u64::MAX), Some(900), 995), Some(900));
         assert_eq!(purgeable(&Bytes, (10, u64::MAX), Some(995), 995), Some(989));
-        assert_eq!(purgeable(&Bytes, (10, u64::MAX), Some(100), 995), Some(1_000 - 10 * TAILS_MAX - 1));
-        assert_eq!(purgeable(&Bytes, (10, u64::MAX), Some(100), 500), Some(500));
+        assert_eq!(purgeable(&Bytes, (10, 160), Some(100), 995), Some(839));
+        assert_eq!(purgeable(&Bytes, (10, 160), Some(100), 500), Some(500));
+    }
+
+    #[test]
+    fn a_log_without_a_tail_keeps_what_follows_a_snapshot() {
+        assert_eq!(purgeable(&Bytes, (0, lag_bytes(0, u64::MAX)), Some(100), 995), Some(100));
     }
 }
