@@ -52,6 +52,9 @@ for_redis=(env -u DOCKER_CONFIG podman run --rm --network none -e INSIDB_PASSWOR
 fails_with 'a new volume at /var/lib/insidb' "${for_redis[@]}" -v redis:/data insidb
 fails_with "remove the container's command" "${for_redis[@]}" insidb redis-server --appendonly yes
 
+echo "An error at the start names the variable."
+fails_with INSIDB_PUBLIC_TLS_CERTIFICATE "${for_redis[@]}" -e INSIDB_PUBLIC_TLS_KEY=/tls.key insidb
+
 echo "The founder loses its volume, and joins again."
 docker-compose rm --stop --force node1
 podman volume rm insidb_node1

@@ -93,13 +93,15 @@ pub(crate) fn memory(config: &Config) -> Option<(Finding, String)> {
     })
 }
 
-/// Replaces each setting between backticks by its variable, because a container has no file to edit.
+/// Replaces each setting between backticks by its variable, because a container has no file to edit. A text that names a file of
+/// settings stays as it is, and so does a setting whose variable it names.
 pub(crate) fn with_variables(advice: &str) -> String {
     let parts = advice.split('`').enumerate().map(|(at, part)| {
         let (name, value) =
             part.split_once(" = ").map_or((part, String::new()), |(name, value)| (name, format!("={value}")));
-        if at % 2 == 1 && Config::NAMES.contains(&name) {
-            format!("{ENVIRONMENT_PREFIX}{}{}", name.to_uppercase(), value.replace('"', ""))
+        let variable = format!("{ENVIRONMENT_PREFIX}{}", name.to_uppercase());
+        if at % 2 == 1 && Config::NAMES.contains(&name) && !advice.contains(&variable) && !advice.contains(".toml") {
+            variable + &value.replace('"', "")
         } else {
             part.to_owned()
         }
@@ -115,5 +117,8 @@ mod tests {
             super::with_variables(r#"Set `memory = "auto"` or `backup_every`, not `insic doctor`memory"#),
             "Set `INSIDB_MEMORY=auto` or `INSIDB_BACKUP_EVERY`, not `insic doctor`memory"
         );
+        for text in ["INSIDB_MEMORY: `memory`: too little", "insid.toml:3: `memory`: too little"] {
+            assert_eq!(super::with_variables(text), text);
+        }
     }
 }

@@ -23,11 +23,9 @@ const OF_INSIC: [&str; 4] = ["URL", "ADMIN_URL", "API_KEY", "CONFIG"];
 /// A container's runtime mounts these, or they hold no data.
 const OF_SYSTEM: [&str; 8] = ["/proc", "/sys", "/dev", "/run", "/var/run", "/etc", "/tmp", "/usr"];
 
-impl Config {
-    /// Whether the node runs in a container of the image.
-    pub(crate) fn is_in_image(&self) -> bool {
-        self.data_dir.parent() == Some(IMAGE_VOLUME.as_ref())
-    }
+/// Whether this process runs in a container of the image. A host can have the same paths, but it has a shell.
+pub(crate) fn is_in_image() -> bool {
+    !Path::new("/bin/sh").exists() && Path::new(IMAGE_VOLUME).is_dir()
 }
 
 /// One sentence for each. None has a variable's value, which may be a secret.
@@ -45,7 +43,7 @@ pub(crate) fn warnings(config: &Config, environment: &Environment) -> Vec<String
         }
         _ => Some(format!("{variable} is no setting, and has no effect; the nearest is {}", nearest(variable))),
     });
-    let mounts = config.is_in_image().then(platform::mount_points);
+    let mounts = (is_in_image() && config.data_dir.starts_with(IMAGE_VOLUME)).then(platform::mount_points);
     let volumes = unused_mounts(mounts.unwrap_or_default(), &used_paths(config, environment));
     let volumes = volumes.into_iter().filter(|path| path.is_dir()).map(|path| {
         format!(

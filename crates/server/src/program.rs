@@ -16,8 +16,10 @@ pub fn main() -> ExitCode {
     match parse().and_then(run) {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => {
+            let line = failure.line();
+            let line = if crate::ineffective::is_in_image() { crate::checkup::with_variables(&line) } else { line };
             // If standard error is closed, the exit code still reports the failure.
-            drop(writeln!(std::io::stderr(), "insid: {}", failure.line()));
+            drop(writeln!(std::io::stderr(), "insid: {line}"));
             ExitCode::from(failure.exit_code())
         }
     }

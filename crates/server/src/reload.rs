@@ -85,7 +85,7 @@ impl Settings for Reloader {
     }
 
     fn reword(&self, advice: &str) -> String {
-        if self.in_force.lock().is_in_image() { crate::checkup::with_variables(advice) } else { advice.to_owned() }
+        if crate::ineffective::is_in_image() { crate::checkup::with_variables(advice) } else { advice.to_owned() }
     }
 
     fn examine(&self) -> Examined {

@@ -68,7 +68,8 @@ fn prepare_for_password(config: &Config, environment: &Environment) -> Result<()
     let (dir, is_new) = (&config.data_dir, !DataDir::exists(&config.data_dir));
     // The image has neither directory, so one that exists is mounted.
     if is_new
-        && dir.parent() == Some(IMAGE_VOLUME.as_ref())
+        && ineffective::is_in_image()
+        && dir.starts_with(IMAGE_VOLUME)
         && let Some(unused) = ["/data", "/bitnami"].into_iter().find(|it| Path::new(it).is_dir())
     {
         return Err(Failure::Usage(format!(
