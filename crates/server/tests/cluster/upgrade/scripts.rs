@@ -7,6 +7,8 @@ use crate::harness::{cluster::Cluster, redis::Redis, wait_for};
 const INCREMENT: &str = r#"EVAL "local n = (redis.call('GET', 'n') or 0) + 1 redis.call('SET', 'n', n) return n" 0"#;
 /// The acknowledged increments that each client waits for.
 const EACH: usize = 20;
+/// The feature level from which all nodes know a loaded script.
+const SHARED_SCRIPTS_LEVEL: u64 = 9;
 
 /// Checks in both stores that every node's scripts succeed, and that no increment is lost or applied twice.
 pub(super) fn count_at_all_nodes(cluster: &Cluster) {
@@ -24,6 +26,31 @@ pub(super) fn count_at_all_nodes(cluster: &Cluster) {
         for mut redis in [0, 1, 2].map(connect) {
             let total: usize = wait_for("the counter", || redis.ask(&["GET", "n"]).parse().ok());
             assert!((counts.len()..=counts.len() + unknown).contains(&total), "{total} after {replies:?}");
+        }
+    }
+}
+
+/// A script that is loaded at one node runs at the next. A library is refused until all nodes are upgraded, and then runs there too.
+pub(super) fn load_at_all_nodes(cluster: &Cluster, is_upgraded: bool) {
+    const LIBRARY: &str = "#!lua name=seven\nredis.register_function('seven', function() return 7 end)";
+    let (key, _) = cluster.create_key(0, "loading");
+    for node in 0..3 {
+        let [mut here, mut next] = [node, (node + 1) % 3].map(|node| cluster.redis(node, &key, 0));
+        let served = |redis: &mut Redis, command: &[&str]| {
+            wait_for(command[0], || Some(redis.ask(command)).filter(|reply| !reply.starts_with("-MASTERDOWN")))
+        };
+        let script = format!("return {node}");
+        let digest = served(&mut here, &["SCRIPT", "LOAD", &script]);
+        assert_eq!(served(&mut here, &["EVALSHA", &digest, "0"]), node.to_string());
+        if super::feature_level(cluster) >= SHARED_SCRIPTS_LEVEL {
+            assert_eq!(served(&mut next, &["EVALSHA", &digest, "0"]), node.to_string());
+        }
+        let loaded = served(&mut here, &["FUNCTION", "LOAD", "REPLACE", LIBRARY]);
+        let called = served(&mut next, &["FCALL", "seven", "0"]);
+        if is_upgraded {
+            assert_eq!([loaded, called], ["seven", "7"]);
+        } else {
+            assert!(loaded.starts_with("-ERR") && called.starts_with("-ERR"), "{loaded}, {called}");
         }
     }
 }
