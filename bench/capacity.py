@@ -17,7 +17,7 @@ from resp import NUMBER, Failed, Target
 from tenants import MIB, encode, exchange
 
 BUDGET_MIB, PASSWORD, CACHE = 512, "the-password-of-the-bench-alone", 1
-PAGE, PIPELINE, ROUNDS_MAX, CONNECTIONS = "p" * 20_000, 100, 30, 8_000
+PAGE, PIPELINE, ROUNDS_MAX, CONNECTIONS, DURABLE_KEYS = "p" * 20_000, 100, 30, 8_000, 10_000_000
 SIZES_KIB, FIELDS = (256, 512, 1_024, 2_048, 4_096, 8_192, 16_000), (10_000, 20_000, 50_000, 100_000)
 needs = ()
 
@@ -26,7 +26,7 @@ Measure = Callable[[Target], Iterator[int]]
 
 
 def estimate(arguments: Any) -> float:
-    return 40 * len(arguments.operations or ROWS)
+    return 60 * len(arguments.operations or ROWS)
 
 
 def read(client: Redis) -> Any:
@@ -54,11 +54,15 @@ def connect(target: Target, database: int = 0) -> Redis:
     return client
 
 
-def fill(client: Redis, round_keys: int, prefix: str, *arguments: str) -> int:
-    """Sets new keys in a scattered order, until the server evicts about as many as it gains. Returns the number of keys."""
+def sets(prefix: str, *arguments: str) -> Iterator[bytes]:
+    """SETs of new keys, in a scattered order."""
     parts = encode("SET", prefix + NUMBER, *arguments).split(NUMBER.encode())
-    commands = ((b"%012d" % (number * 1_236_067_977 % 2_000_000_000)).join(parts) for number in itertools.count())
-    held = int(ask(client, "DBSIZE"))
+    return ((b"%012d" % (number * 1_236_067_977 % 2_000_000_000)).join(parts) for number in itertools.count())
+
+
+def fill(client: Redis, round_keys: int, prefix: str, *arguments: str) -> int:
+    """Sets new keys until the server evicts about as many as it gains. Returns the number of keys."""
+    commands, held = sets(prefix, *arguments), int(ask(client, "DBSIZE"))
     for _ in range(ROUNDS_MAX):
         for _ in range(round_keys // PIPELINE):
             exchange(client.socket, b"".join(itertools.islice(commands, PIPELINE)))
@@ -70,6 +74,14 @@ def fill(client: Redis, round_keys: int, prefix: str, *arguments: str) -> int:
 
 def small_keys(target: Target, options: tuple[str, ...] = ()) -> Iterator[int]:
     yield fill(connect(target, CACHE), 300_000, "session:", "v" * 100, *options)
+
+
+def durable_keys(target: Target) -> Iterator[int]:
+    client, commands = connect(target), sets("session:", "v" * 100)
+    for _ in range(DURABLE_KEYS // (PIPELINE * 100)):
+        for _ in range(100):
+            exchange(client.socket, b"".join(itertools.islice(commands, PIPELINE)))
+        yield int(ask(client, "DBSIZE"))
 
 
 def pages(target: Target) -> Iterator[int]:
@@ -115,6 +127,7 @@ def connections(target: Target) -> Iterator[int]:
 ROWS: dict[str, tuple[str, float, Measure]] = {
     "keys": ("cached keys of 100 bytes", 0.7, small_keys),
     "expiring": ("cached keys of 100 bytes with a deadline", 0.7, partial(small_keys, options=("EX", "3600"))),
+    "durable": ("durable keys of 100 bytes", 1, durable_keys),
     "pages": ("cached pages of 20 kB after small keys", 0.5, pages),
     "value": ("KiB of a value", 1, value),
     "job": ("KiB of a job through scripts", 1, job),
@@ -150,7 +163,7 @@ def run(context: Any) -> list[Table]:
     _, files_max = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (files_max, files_max))
     rival, rows = Rival.find(context), []
-    settings = "--requirepass", PASSWORD, "--maxmemory", f"{BUDGET_MIB * 3 // 4}mb", "--maxmemory-policy", "allkeys-lru"
+    settings = "--requirepass", PASSWORD, "--maxmemory", f"{BUDGET_MIB * 3 // 4}mb"
     for name in dict.fromkeys(names):
         what, least, measure = ROWS[name]
         if context.deadline.is_past(0):
@@ -159,7 +172,8 @@ def run(context: Any) -> list[Table]:
         with contextlib.ExitStack() as stack:
             ours, peak = reach(context, f"InsiDB, {what}", measure, start_node(stack, context))
         with contextlib.ExitStack() as stack:
-            theirs, their_peak = reach(context, f"{rival.name}, {what}", measure, rival.start(stack, context, name, *settings))
+            policy = ("--appendonly", "yes") if name == "durable" else ("--maxmemory-policy", "allkeys-lru")
+            theirs, their_peak = reach(context, f"{rival.name}, {what}", measure, rival.start(stack, context, name, *settings, *policy))
         ratio = ours / theirs if theirs else 0
         rows.append({"what": what, "ours": ours, "peak": peak, "theirs": theirs, "their_peak": their_peak, "ratio": ratio, "least": least})
         if ratio < least:
