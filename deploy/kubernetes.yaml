@@ -39,7 +39,7 @@ spec:
                 matchLabels: {app.kubernetes.io/name: "insidb"}
       containers:
         - name: insid
-          image: registry.example/insidb:0.6.0
+          image: registry.example/insidb:0.7.0
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true

@@ -56,4 +56,4 @@ pub use outcome::Fault;
 
 /// The release's version, as `MAJOR.MINOR.PATCH`. The programs report it, and the packages take it from this line
 /// (`deploy/version.sh`). The crates' own version changes only when their interfaces break.
-pub const VERSION: &str = "0.6.0";
+pub const VERSION: &str = "0.7.0";
