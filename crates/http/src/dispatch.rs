@@ -54,9 +54,9 @@ impl Router {
 
     pub(crate) async fn answer(&self, admission: Admission<'_>, mut request: Request<Body>) -> Response {
         if let (true, Ok(origin)) = (self.app.service.callers.takes_passwords(), &admission)
-            && Box::pin(self.exchange_password(origin, request.headers_mut())).await == Some(false)
+            && let Some(unverified) = Box::pin(self.exchange_password(origin, request.headers_mut())).await
         {
-            request.extensions_mut().insert(layers::Unverified);
+            request.extensions_mut().insert(unverified);
         }
 
         // Boxed, so that an idle connection does not hold the memory of a request's future.
@@ -64,19 +64,21 @@ impl Router {
         Box::pin(layers::answer(&self.app, self.listener, found, admission, request)).await
     }
 
-    /// Puts the API key in the place of the password, so that no secret is ever derived from that. Returns whether the node could tell, if it has looked.
-    async fn exchange_password(&self, origin: &Origin, headers: &mut HeaderMap) -> Option<bool> {
+    /// Puts the API key in the place of the password, so that no secret is ever derived from that. Returns the reason if the node cannot tell.
+    async fn exchange_password(&self, origin: &Origin, headers: &mut HeaderMap) -> Option<layers::Unverified> {
         let client = {
             let networks = self.app.service.addresses.networks();
             Some(layers::client_of(&networks, origin, headers)).filter(|client| networks.admit(*client).is_ok())?
         };
         let key = match self.app.service.exchange(presented(headers).ok()?, client).await {
-            Presented::Other => return Some(true),
-            Presented::Unverified => return Some(false),
+            Presented::Other => return None,
+            Presented::Unverified => return Some(layers::Unverified::Overloaded),
+            Presented::Pending => return Some(layers::Unverified::Pending),
             Presented::Password(key) => HeaderValue::try_from(format!("Bearer {key}")).ok()?,
             Presented::Refused => HeaderValue::from_static("Bearer -"),
         };
-        headers.insert(AUTHORIZATION, key).map(|_| true)
+        headers.insert(AUTHORIZATION, key);
+        None
     }
 
     /// Whether a request may go on although its connection is beyond the limit: it is a health check or a metrics scrape, or

@@ -214,14 +214,20 @@ pub(crate) fn client_of(networks: &Networks, origin: &Origin, headers: &HeaderMa
     networks.client(origin.peer, || headers.get_all("x-forwarded-for").iter().map(HeaderValue::as_bytes))
 }
 
-/// Marks a request whose API key may be a password that the node could not check in time.
+/// Marks a request whose API key may be a password that the node cannot check now.
 #[derive(Clone)]
-pub(crate) struct Unverified;
+pub(crate) enum Unverified {
+    Overloaded,
+    Pending,
+}
 
 fn refuse_key(app: &App, (listener, parts): (Listener, &Parts), client: Client, error: service::Error) -> Error {
-    if parts.extensions.get::<Unverified>().is_some() {
-        return service::Error::Overloaded.into();
-    } else if !matches!(error, service::Error::Unauthorized) || listener != Listener::Public {
+    match parts.extensions.get() {
+        Some(Unverified::Overloaded) => return service::Error::Overloaded.into(),
+        Some(Unverified::Pending) => return service::Error::NoLeader.into(),
+        None => {}
+    }
+    if !matches!(error, service::Error::Unauthorized) || listener != Listener::Public {
         return error.into();
     }
     app.service.log_invalid_key(client, "http");

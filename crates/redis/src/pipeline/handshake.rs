@@ -58,6 +58,7 @@ impl Pipeline<'_> {
             Presented::Password(key) => key,
             Presented::Refused => "",
             Presented::Unverified => return Err(service::Error::Overloaded.into()),
+            Presented::Pending => return Err(service::Error::NoLeader.into()),
         };
         let found = match self.authenticate(key).await {
             Ok(caller) => Ok((caller, None)),

@@ -11,7 +11,7 @@ use state::{
 
 const FILE: &str = "password.json";
 
-#[derive(Clone, Copy, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
 pub(super) struct Remembered {
     /// The hash of the password's API key.
     pub(super) hash: ApiKeyHash,
@@ -19,6 +19,9 @@ pub(super) struct Remembered {
     pub(super) tenant: Option<ApiKeyId>,
     pub(super) in_cache: Option<Numbers>,
     pub(super) is_cluster: Option<bool>,
+    /// The hashes of the passwords that this node has replaced while they worked. Any other former one may have been revoked.
+    #[serde(default)]
+    pub(super) retired: Vec<ApiKeyHash>,
 }
 
 impl Remembered {

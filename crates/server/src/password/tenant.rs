@@ -56,6 +56,8 @@ struct Facts {
     is_remembered_current: bool,
     /// Whether the variable's password has ever been a secret in this cluster.
     was_used: bool,
+    /// Whether this node has replaced that password while it worked.
+    is_retired: bool,
     has_tenant: bool,
     is_single: bool,
     /// Whether any tenant has a password, and whether any has had one, other than in the form of release 0.6.
@@ -74,8 +76,9 @@ enum Decision {
 fn decide(facts: Facts) -> Decision {
     let (acts, action) = match (facts.has_changed, facts.has_tenant) {
         (Some(false), _) => return Decision::Nothing,
-        // A former password returns only in the place of the one that this node knows. A stale node knows an older one.
-        (Some(true), true) => (!facts.was_used || facts.is_remembered_current, Decision::Replace),
+        // A former password returns only if nobody has revoked it, and only in the place of the one that this node knows. A stale node
+        // knows an older one.
+        (Some(true), true) => (!facts.was_used || (facts.is_retired && facts.is_remembered_current), Decision::Replace),
         (None, true) => (!facts.was_used && facts.is_single && !facts.has_had_password, Decision::Replace),
         // The cluster's password may belong to a tenant that has lost its label.
         (None, false) => (!facts.was_used && (facts.is_single || !facts.has_password), Decision::Create),
@@ -150,6 +153,8 @@ impl Admission {
             service.await_level(Feature::Passwords.level(), deadline()).await.map_err(refused)?;
         }
         let remembered = Remembered::read(&config.data_dir)?;
+        let remembered = remembered.as_ref();
+        let mut retired = remembered.map_or(Vec::new(), |it| it.retired.clone());
         let was_used_before = self.convert(service).await?;
         let state = service.values().read(deadline()).await?;
         let holder = state.caller(&hash_api_key(&self.key_in_use.lock()))?.map(|caller| caller.entity.id);
@@ -165,6 +170,7 @@ impl Admission {
             has_changed: remembered.map(|it| it.hash != self.hash),
             is_remembered_current: current.is_some_and(|it| Some(it.id) == tenant && it.grace_until_unix_ms.is_none()),
             was_used: was_used_before || state.is_hash_used(&self.hash)?,
+            is_retired: retired.contains(&self.hash),
             has_tenant: tenant.is_some(),
             is_single,
             has_password: state.has_password()?,
@@ -184,6 +190,7 @@ impl Admission {
                 // Naming the tenant by its former password makes the check and the change one step.
                 let key = remembered.filter(|_| facts.was_used).map_or(KeyRef::Id(id), |it| KeyRef::Hash(it.hash));
                 self.rotate(service, key).await?;
+                retired.extend(remembered.filter(|_| facts.is_remembered_current).map(|it| it.hash));
                 tracing::info!("the tenant has a new password");
             }
             (Decision::Create, _) => {
@@ -202,8 +209,9 @@ impl Admission {
         if is_cluster != self.given.is_cluster && self.change_mode(service, tenant).await? {
             is_cluster = self.given.is_cluster;
         }
-        let now = Remembered { hash: self.hash, tenant, in_cache, is_cluster };
-        if Some(now) != remembered
+        retired.retain(|hash| *hash != self.hash);
+        let now = Remembered { hash: self.hash, tenant, in_cache, is_cluster, retired };
+        if Some(&now) != remembered
             && let Err(error) = now.write(&config.data_dir)
         {
             tracing::warn!(reason = format!("{error:#}"), "cannot note which password the node has");
@@ -350,20 +358,23 @@ mod tests {
 
     #[test]
     fn no_node_undoes_a_rotation_that_it_has_not_made() {
-        for bits in 0..3 << 6 {
-            let [is_remembered_current, was_used, has_tenant, is_single, has_password, has_had_password] =
-                [0, 1, 2, 3, 4, 5].map(|bit| bits >> bit & 1 == 1);
-            let has_changed = [None, Some(false), Some(true)][bits >> 6];
+        for bits in 0..3 << 7 {
+            let [is_remembered_current, was_used, is_retired, has_tenant, is_single, has_password, has_had_password] =
+                [0, 1, 2, 3, 4, 5, 6].map(|bit| bits >> bit & 1 == 1);
+            let has_changed = [None, Some(false), Some(true)][bits >> 7];
             let decision = decide(Facts {
                 has_changed,
                 is_remembered_current,
                 was_used,
+                is_retired,
                 has_tenant,
                 is_single,
                 has_password,
                 has_had_password,
             });
-            if has_changed == Some(false) || (was_used && !(has_changed == Some(true) && is_remembered_current)) {
+            if has_changed == Some(false)
+                || (was_used && !(has_changed == Some(true) && is_remembered_current && is_retired))
+            {
                 assert_eq!(decision, Decision::Nothing, "{bits:b}");
             } else if has_changed.is_none() && (!is_single || has_had_password) {
                 assert_ne!(decision, Decision::Replace, "{bits:b}");

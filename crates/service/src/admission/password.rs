@@ -55,8 +55,10 @@ pub enum Presented {
     Password(Arc<str>),
     /// Something that must not be tried as an API key.
     Refused,
-    /// The node cannot tell yet, and the client should try again.
+    /// The node had no time for the slow hash, and the client should try again.
     Unverified,
+    /// This node's own password, which it can give to the tenant only once it has a leader.
+    Pending,
 }
 
 /// The password in this node's environment.
@@ -156,7 +158,7 @@ impl Service {
         if callers.identify(&key).is_some() {
             return Presented::Password(key);
         } else if passwords.own.get().is_some_and(|own| own.text_hash == hash && own.is_pending.load(Relaxed)) {
-            return Presented::Unverified;
+            return Presented::Pending;
         }
         // It may have become an API key since its first try.
         if callers.identify(presented).is_none() {
