@@ -3,7 +3,7 @@
 //! Data commands get the password, and never the root key. The others get the root key. Neither goes to any URL but the node's own.
 
 use std::{
-    path::Path,
+    path::{Path, PathBuf},
     process::{Command, Stdio},
 };
 
@@ -23,6 +23,8 @@ struct Node {
     admin_url: String,
     root_key: String,
     password: Option<String>,
+    /// Those of the public and the private listener.
+    certificates: [Option<PathBuf>; 2],
 }
 
 /// The same settings with the node's key and listeners, if they name no other listener.
@@ -37,16 +39,24 @@ pub(crate) fn complete(settings: &Profile, listener: Listener) -> Option<Profile
     let mut insid = Command::new(std::env::current_exe().ok()?.with_file_name("insid"));
     let printed =
         insid.args(["root-key", "--for-insic", "--config", &config]).stdin(Stdio::null()).output().ok()?.stdout;
-    let Node { url, admin_url, root_key, password } = serde_json::from_slice(&printed).ok()?;
+    let Node { url, admin_url, root_key, password, certificates: [public, private] } =
+        serde_json::from_slice(&printed).ok()?;
+    // The image's own URLs begin with `http://`, also if the listeners have TLS.
     let is_only = |given: &[String], own: &str| {
-        given.iter().all(|url| url.trim_end_matches('/').replace("//localhost:", "//127.0.0.1:") == own)
+        let own = [own.to_owned(), own.replace("https://", "http://")];
+        given.iter().all(|url| own.contains(&url.trim_end_matches('/').replace("//localhost:", "//127.0.0.1:")))
     };
     if !is_only(&settings.url, &url) || !is_only(&settings.admin_url, &admin_url) {
         return None;
     }
-    let key = match listener {
-        Listener::Public => password?,
-        Listener::Private => root_key,
+    let (key, certificate) = match listener {
+        Listener::Public => (password?, public),
+        Listener::Private => (root_key, private),
     };
-    Some(Profile { url: vec![url], admin_url: vec![admin_url], key: Some(key), ca: settings.ca.clone() })
+    Some(Profile {
+        url: vec![url],
+        admin_url: vec![admin_url],
+        key: Some(key),
+        ca: settings.ca.clone().or(certificate),
+    })
 }

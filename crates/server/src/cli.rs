@@ -63,7 +63,7 @@ pub(crate) struct DevArgs {
     #[arg(long, value_name = "ADDR", value_parser = address)]
     pub(crate) private: Option<SocketAddr>,
     /// The address for Redis clients. Port 0 picks a free port. Each further node adds 1 to the port [default:
-    /// 127.0.0.1:6380 if it is free; none with several nodes]
+    /// 127.0.0.1:6380 if it is free; port 6379 with INSIDB_PASSWORD; none with several nodes]
     #[arg(long, value_name = "ADDR", value_parser = address)]
     pub(crate) resp: Option<SocketAddr>,
     /// Answer as a Redis Sentinel at this address, such as 127.0.0.1:26380. Ports are assigned as for --resp [default: no

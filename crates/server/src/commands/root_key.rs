@@ -47,5 +47,7 @@ fn for_insic(config: &Config, environment: &Environment, root_key: &str) -> Resu
         noted.map_or((config.public_address, config.private_address), |it: ListenAddresses| (it.public, it.private));
     let (url, admin_url) = (url(public, &config.public_tls_certificate), url(private, &config.private_tls_certificate));
     let password = password::read(environment)?.map(|given| given.password);
-    Ok(json!({"url": url, "admin_url": admin_url, "root_key": root_key, "password": password}).to_string())
+    let certificates = [&config.public_tls_certificate, &config.private_tls_certificate];
+    let certificates = certificates.map(|path| path.as_ref().and_then(|path| path.to_str()));
+    Ok(json!({"url": url, "admin_url": admin_url, "root_key": root_key, "password": password, "certificates": certificates}).to_string())
 }

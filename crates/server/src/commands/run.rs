@@ -30,7 +30,12 @@ pub(crate) fn run(arguments: &RunArgs, environment: &Environment) -> Result<(), 
     if password.is_some() {
         prepare_for_password(&config, environment)?;
     }
-    let secret = instance_secret(&config, &arguments.config, environment)?;
+    let secret = instance_secret(&config, &arguments.config, environment).inspect_err(|_| {
+        // A mistyped variable may be the cause.
+        for warning in ineffective::warnings(&config, environment) {
+            drop(writeln!(std::io::stderr(), "insid: warning: {warning}"));
+        }
+    })?;
     let secret = secret.with_previous(config.instance_secret_previous_file.as_deref())?;
     let schedule = backups::settings(&config)?;
     let certificates = Certificates::read(&config)?;

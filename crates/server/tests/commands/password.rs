@@ -63,6 +63,17 @@ fn a_password_changes_and_returns_and_the_data_stays() {
 }
 
 #[test]
+fn a_revoked_password_does_not_return_with_an_older_environment() {
+    let mut site = site();
+    restart(&mut site, "INSIDB_PASSWORD", "leaked");
+    site.run("INSIDB_CONFIG=insid.toml insic keys rotate default --grace 0s");
+    for variable in [STRONG, "leaked", "leaked", STRONG] {
+        let at = restart(&mut site, "INSIDB_PASSWORD", variable);
+        assert!(is_wrong(&at, "leaked") && !is_wrong(&at, STRONG), "{variable}");
+    }
+}
+
+#[test]
 fn a_password_is_neither_stored_nor_shown_and_guesses_are_throttled() {
     let mut site = site();
     let at = restart(&mut site, "INSIDB_PASSWORD", STRONG);
@@ -169,6 +180,29 @@ fn insic_finds_its_nodes_credentials_and_sends_them_nowhere_else() {
     site.variables =
         vec![("INSIDB_INSTANCE_SECRET", "0123456789abcdef0123456789abcdef0123"), ("INSIDB_CONFIG", "insid.toml")];
     assert_eq!(site.try_run("insic get owner").0, Some(2), "it has fallen back to the root key");
+}
+
+#[test]
+fn insic_finds_its_node_behind_tls_despite_the_urls_of_the_image() {
+    let mut site = site();
+    let pair = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
+    fs::write(site.path("tls.crt"), pair.cert.pem()).unwrap();
+    fs::write(site.path("tls.key"), pair.signing_key.serialize_pem()).unwrap();
+    let tls = ["public", "private"].map(|it| format!("\n{it}_tls_certificate = 'tls.crt'\n{it}_tls_key = 'tls.key'"));
+    fs::write(site.path("insid.toml"), site.text("insid.toml") + &tls.concat()).unwrap();
+    let at = restart(&mut site, "INSIDB_PASSWORD", STRONG);
+    let urls = format!(
+        "export INSIDB_CONFIG=insid.toml INSIDB_URL=http://{} INSIDB_ADMIN_URL=http://{}",
+        at["public"], at["private"]
+    );
+    assert_eq!(site.run(&format!("{urls}; insic set owner tenant; insic get owner")), "tenant");
+    assert!(site.run(&format!("{urls}; insic keys list")).contains("default"));
+}
+
+#[test]
+fn a_mistyped_variable_is_named_before_the_missing_secret() {
+    let (code, said) = site().try_run("INSIDB_PASWORD=secret insid run --config insid.toml");
+    assert!(code == Some(2) && said.contains("the nearest is INSIDB_PASSWORD"), "{said}");
 }
 
 #[test]
