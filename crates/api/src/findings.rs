@@ -98,13 +98,13 @@ findings! {
         "Set `backup_every`, and `backup_bucket` or `backup_directory`, on every node. If they are set, wait for the first backup."
     BackupFailed "backup_failed" Warning
         "The newest backup gets older."
-        "Mend the destination or its credentials. The node tries again by itself."
+        "Give the destination space, or mend it or its credentials. The node tries again by itself."
     BackupOld "backup_old" Error
         "A restore loses more than you have planned for."
         "Mend the destination. The leader's log says what fails."
     BackupsOnDataDisk "backups_on_data_disk" Unfit
         "One failed disk takes both."
-        "Set `backup_bucket`, or put `backup_directory` on another machine's disk."
+        "Set `backup_every`, and either `backup_bucket` or a `backup_directory` on another machine's disk."
     ArchiveFailing "archive_failing" Error
         "The newest writes cannot be restored."
         "Mend the destination, which all nodes must share."
@@ -119,7 +119,7 @@ findings! {
         "Finish the upgrade, and run `insic keys restore` again."
     NoTls "no_tls" Unfit
         "Whoever sees the network can read API keys and data."
-        "Set `public_tls_certificate`, `private_tls_certificate` and `peer_tls_certificate`, each with its key."
+        "Set `public_tls_certificate` and `public_tls_key` for the public and the Redis listener, and `private_tls_certificate` and `private_tls_key` for the private one. Only a cluster needs `peer_tls_certificate`, `peer_tls_key` and `peer_tls_ca`."
     CertificateExpiring "certificate_expiring" Warning
         "Clients or peers refuse it from then on."
         "Replace the certificate's files. The node loads them by itself."
@@ -158,7 +158,7 @@ findings! {
         "Set `memory = \"auto\"`, and restart the node."
     TenantNearQuota "tenant_near_quota" Warning
         "Its writes will be refused."
-        "Raise the quota with `insic limits set`, or have the tenant delete keys."
+        "Raise the quota with `insic limits set`, or have the tenant delete keys. A quota that follows the disk needs a larger volume."
     TenantRefused "tenant_refused" Warning
         "Its application gets errors."
         "Raise the limit with `insic limits set`, or `memory` for node_full and overloaded. `insic activity` shows the requests."
