@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Fills the quota with Celery jobs, and keeps it full while a worker takes them. Fails unless each accepted job has run once."""
+"""Keeps the quota full of Celery jobs while a worker takes them. Fails unless each accepted job has run once."""
 
 import os
 import signal
