@@ -83,8 +83,12 @@ impl Watched {
 
     /// The memory that watching `key` takes.
     pub fn bytes(key: &[u8]) -> usize {
-        // An absent key has two more copies in the feed.
-        5 * size_of::<Self>() + 3 * key.len()
+        2 * size_of::<Self>() + key.len()
+    }
+
+    /// The further memory of an absent key, which has two copies in the feed.
+    pub fn feed_bytes(&self) -> usize {
+        if self.is_absent() { 3 * size_of::<Self>() + 2 * self.key().len() } else { 0 }
     }
 
     /// Whether the key was absent.

@@ -32,13 +32,12 @@ impl Pipeline<'_> {
             let text = format!("too many keys: a connection watches fewer than {keys_max}");
             return Err(commands::Error::invalid(text).into());
         }
-        let all = self.session.watched.keys.iter().map(Watched::key).chain(keys.iter().copied());
-        let (bytes, scope) = (all.map(Watched::bytes).sum(), self.session.scope_in_flight().cloned());
-        self.session.watched.held.resize(&self.redis.service.in_flight.body_bytes, scope.as_ref(), bytes)?;
+        let earlier = self.session.watched.keys.iter().map(|old| Watched::bytes(old.key()) + old.feed_bytes());
+        let bytes = earlier.chain(keys.iter().copied().map(Watched::bytes)).sum();
+        self.hold_watched(bytes)?;
         let mut watched = Vec::new();
-        self.read_with(&mut |transaction, reply| {
+        self.read_with(&mut |transaction, _| {
             watched = keys.iter().map(|key| Watched::new(key, transaction)).collect::<Result<_, _>>()?;
-            reply.ok();
             Ok(())
         })
         .await?;
@@ -47,6 +46,7 @@ impl Pipeline<'_> {
         new.extend(fair::paced(&watched).map(|key| (key.place(), key)));
         fair::paced(&self.session.watched.keys).for_each(|old| _ = new.remove(&old.place()));
         let new = Vec::from_iter(fair::paced(new.into_values()).cloned());
+        self.hold_watched(bytes + new.iter().map(Watched::feed_bytes).sum::<usize>())?;
         let scope = self.session.caller()?.scope();
         let Watch { keys, absent, .. } = &mut self.session.watched;
         for watched in fair::paced(new) {
@@ -57,7 +57,13 @@ impl Pipeline<'_> {
             }
             keys.push(watched);
         }
+        self.reply().simple("OK");
         Ok(())
+    }
+
+    fn hold_watched(&mut self, bytes: usize) -> Result<(), Error> {
+        let scope = self.session.scope_in_flight().cloned();
+        Ok(self.session.watched.held.resize(&self.redis.service.in_flight.body_bytes, scope.as_ref(), bytes)?)
     }
 
     /// Returns the watched keys for `EXEC`. A key that was absent and has appeared since is marked, because it may be absent again.

@@ -84,6 +84,13 @@ fn what_idle_connections_keep_counts_against_their_tenants_share() {
         drop(open);
         wait_for("the memory to be released", || (held_bytes() == 0).then_some(()));
     }
+    // Only an absent key has copies in the feed.
+    let mut redis = Redis::login(&server, &careless);
+    for (command, copies) in [(&["DEL", &long][..], 3), (&["SET", &long, "v"], 1)] {
+        redis.ask(command);
+        assert_eq!([redis.ask(&["UNWATCH"]), redis.ask(&["WATCH", &long])], ["OK", "OK"]);
+        wait_for("the key's copies to be counted", || (held_bytes() / long.len() == copies).then_some(()));
+    }
 }
 
 #[test]
