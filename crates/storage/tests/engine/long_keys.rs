@@ -144,6 +144,25 @@ fn tombstones_around_long_keys_hide_none() {
     assert!(view.scan(KeyRange::prefix(b"")).map(|row| row.unwrap().0.len()).eq([BYTES]));
 }
 
+/// Checkpoints, and so all writes, wait for a step of compaction that lasts.
+#[test]
+fn compaction_does_not_read_a_long_key_again_for_each_short_key_behind_it() {
+    const BYTES: usize = 1 << 20;
+    let disk = FaultyDisk::new();
+    let engine = DiskEngine::open(Arc::new(disk.clone()), Path::new("/store"), Options { cache_bytes: BYTES }).unwrap();
+    let long_rows = [1, 3].map(|byte| (vec![byte; BYTES], vec![0; BYTES])).to_vec();
+    let short_rows = Vec::from_iter((0..2_000).map(|number| (format!("\x02{number}").into_bytes(), Vec::new())));
+    for rows in [long_rows, short_rows] {
+        let mut transaction = engine.begin();
+        rows.iter().for_each(|(key, value)| transaction.put(key, value));
+        transaction.commit().unwrap();
+        engine.checkpoint().unwrap();
+        let before = disk.operations();
+        while engine.compact(&mut |_| true).unwrap() {}
+        assert!(disk.operations() - before < 200, "{} operations for {} rows", disk.operations() - before, rows.len());
+    }
+}
+
 /// The rows fill more bottom runs than one step of compaction writes. The second round's keys lie between those of the first.
 #[test]
 fn every_key_is_found_at_the_shortened_borders_of_runs() {

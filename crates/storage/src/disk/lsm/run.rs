@@ -182,6 +182,9 @@ impl Run {
         if let Some(block) = self.block_in_memory(address) {
             return Ok(Poll::Ready(block));
         }
+        if matches!(wait, Wait::UpTo(bytes) if address.bytes > bytes) {
+            return Ok(Poll::Pending);
+        }
         let Poll::Ready(bytes) = read(&*self.file, &self.path, address, wait)? else { return Ok(Poll::Pending) };
         let block = parse(bytes, &self.path)?;
         self.cache.offer(self.block_id(address), admission, &block);
@@ -202,6 +205,8 @@ impl Run {
 pub(super) enum Wait {
     Yes,
     No,
+    /// As `Yes`, but a block above this size is not read, and stays pending.
+    UpTo(u32),
 }
 
 /// Unwraps the result of a read with [`Wait::Yes`], which is never pending.
@@ -219,7 +224,7 @@ fn read(file: &dyn File, path: &Path, address: Address, wait: Wait) -> Result<Po
 
 fn read_into(buffer: &mut [u8], file: &dyn File, path: &Path, address: Address, wait: Wait) -> Result<Poll<()>> {
     let read = match wait {
-        Wait::Yes => file.read_exact_at(buffer, address.offset).map(Poll::Ready),
+        Wait::Yes | Wait::UpTo(_) => file.read_exact_at(buffer, address.offset).map(Poll::Ready),
         Wait::No => file.poll_read_exact_at(buffer, address.offset),
     };
     if read.map_err(unreadable(path))?.is_pending() {

@@ -6,14 +6,14 @@
 //!
 //! The estimate is kept in memory only. Merges of older runs do not change it, because they keep the visible rows.
 
-use std::sync::Arc;
+use std::{sync::Arc, task::Poll};
 
 use crate::{
     disk::lsm::{
         Levels,
-        block::Payload,
+        block::{LONG_BYTES, Payload},
         filter::KeyHash,
-        run::{Run, RunCursor, Wait, waited},
+        run::{Run, RunCursor, Wait},
     },
     disk::pace::Pace,
     engine::Result,
@@ -60,8 +60,10 @@ fn of_run(run: &Run, older: &[Arc<Run>], levels: &Levels, pace: &mut Pace<'_>) -
 
 /// Returns the size of the row for `key` in the first of `runs` that has one, or 0.
 fn former_bytes<'a>(key: &[u8], runs: impl Iterator<Item = &'a Arc<Run>>) -> Result<u64> {
+    // A far longer block holds a long key, and hardly this one. All absent keys between two long keys lead to such a block.
+    let wait = Wait::UpTo((LONG_BYTES + 2 * key.len()).try_into().unwrap_or(u32::MAX));
     for run in runs {
-        if let Some(bytes) = waited(run.get(key, Wait::Yes, |payload| row_bytes(key, payload))?) {
+        if let Poll::Ready(Some(bytes)) = run.get(key, wait, |payload| row_bytes(key, payload))? {
             return Ok(bytes);
         }
     }
