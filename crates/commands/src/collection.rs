@@ -22,6 +22,8 @@ mod sample;
 pub(crate) const INTEGERS_MAX: usize = 512;
 /// A sorted set copies a name into its rows by name, score and rank in one step. For a long name, that memory is reserved first.
 const SORTED_NAME_COPIES: usize = 5;
+/// The same in other collections.
+const NAME_COPIES: usize = 3;
 const LONG_NAME_BYTES: usize = 64 << 10;
 /// A scan holds a member as it is stored, and as it is returned.
 const SCAN_COPIES: usize = 2;
@@ -95,8 +97,10 @@ impl<'a> Collection<'a> {
     }
 
     fn change(&mut self, name: &[u8], value: Option<&[u8]>) -> Result<bool, Abort> {
-        if name.len() > LONG_NAME_BYTES && value.is_some() && self.kind() == Kind::SortedSet {
-            self.work.expect_growth(SORTED_NAME_COPIES * name.len())?;
+        match value.filter(|_| name.len() > LONG_NAME_BYTES) {
+            Some(_) if self.kind() == Kind::SortedSet => self.work.expect_growth(SORTED_NAME_COPIES * name.len())?,
+            Some(value) => self.work.expect_bytes(NAME_COPIES * name.len() + value.len())?,
+            None => {}
         }
         self.count_change(name.len() + value.map_or(0, <[u8]>::len))?;
         let is_hidden = self.moment.map_or(Ok(false), |moment| self.has_expired(moment, name))?;

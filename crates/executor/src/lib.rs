@@ -148,8 +148,8 @@ impl Executor {
         move |next_bytes| {
             let allocated = meter.bytes();
             let bytes = held_bytes.saturating_add_signed(allocated) + next_bytes;
-            let spare_bytes =
-                if next_bytes == 0 { 0 } else { allocated.max(0).cast_unsigned().saturating_sub(next_bytes) };
+            let allocated = allocated.max(0).cast_unsigned();
+            let spare_bytes = if next_bytes == 0 { 0 } else { allocated.saturating_sub(next_bytes) };
             if let Err(service::Error::Unauthorized) =
                 self.service.callers.renew_with(&mut caller.clone(), KeyExpiry::Checked)
             {
@@ -157,7 +157,13 @@ impl Executor {
             }
             let (pool, scope) = (&self.service.in_flight.work_bytes, caller.scope_in_flight());
             let resize = |bytes| held.borrow_mut().resize(pool, scope, bytes);
-            let Err(exhausted) = resize(bytes + spare_bytes).or_else(|_| resize(bytes)) else { return Ok(()) };
+            let reserved = match &self.service.in_flight.budget {
+                Some(budget) if !budget.has_room_to_copy(next_bytes, allocated) => {
+                    Err(service::Error::Exhausted(Resource::Memory))
+                }
+                _ => resize(bytes + spare_bytes).or_else(|_| resize(bytes)),
+            };
+            let Err(exhausted) = reserved else { return Ok(()) };
             let (kind, error) = match pool.check_fit(scope, request_bytes + bytes) {
                 Ok(()) => (
                     ErrorKind::LacksMemory {
