@@ -17,7 +17,8 @@ DOCS = ("*.md", "docs/*", "LICENSE")
 # These concern only a check that names them, or whose crates have a symbolic link to them.
 OPTIONAL = (
     *(".ci/*", ".github/*", "bench/*", "clients/*", "console/*", "deploy/*", "fuzz/*", "mutations/*", "tools/*"),
-    *(".dockerignore", "Dockerfile", "clippy.toml", "deny.toml", "justfile", "openapi.json", "rustfmt.toml", "test.sh"),
+    *(".dockerignore", ".gitignore", "Dockerfile", "clippy.toml", "deny.toml", "justfile", "openapi.json"),
+    *("rustfmt.toml", "test.sh"),
     *("testing/core.sh", "testing/link-macos.sh", "testing/repeats.txt", "testing/smoke*.sh", "testing/upgrade.sh"),
 )
 SYMBOLIC_LINK = "120000"
