@@ -42,7 +42,7 @@ pub(super) fn entry(name: &str, secret: u8) -> String {
 }
 
 /// A tenant has the whole node only where an admin has given it that. `password.rs` tests that limit.
-fn carried() -> impl Iterator<Item = &'static Limit> {
+pub(super) fn carried() -> impl Iterator<Item = &'static Limit> {
     Limit::ALL.iter().filter(|limit| **limit != Limit::AutoQuotas)
 }
 

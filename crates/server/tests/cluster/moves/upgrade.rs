@@ -4,10 +4,7 @@ use std::path::Path;
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde_json::{Value, json};
-use state::{
-    limits::Limit,
-    tenant::{Alias, Tenant},
-};
+use state::tenant::{Alias, Tenant};
 
 use super::{
     Fault, Pair, SOURCE, TARGET, large_sorted_set,
@@ -103,26 +100,27 @@ fn a_move_with_the_release_before_names_what_it_cannot_carry_of_a_record() {
     let mut pair = start();
     let level = pair.clusters[TARGET].root(0).get("/ping").json()["feature_level"].as_u64().unwrap() as u32;
     let back = ["keys", "move", "shop", "--to", "source"];
-    let record = pair.create_odd(SOURCE, u32::MAX);
+    pair.create_odd(SOURCE, u32::MAX);
+    pair.is_refused(&secret(1));
+    // The releases before level 8 have no labels, and cannot take this tenant's databases.
+    if level < 8 {
+        return;
+    }
+    for limit in super::record::carried().filter(|limit| limit.spec().level > level) {
+        assert!(pair.carry("shop", &[], None).1.contains(&format!("has the limit `{}`", limit.spec().field)));
+        let mut limits = api::account::LimitsPatch::default();
+        limits.set(*limit, Some(0));
+        pair.clusters[SOURCE].ask_admin("/admin/limits/set", &json!({"key_uuid": "shop", "limits": limits}));
+    }
     // From level 9 on, a move carries the whole record.
     if level >= 9 {
+        let record = pair.record(SOURCE, "shop");
         assert!(!pair.succeed("shop", &[]).contains("warning"));
         assert_eq!(pair.record(TARGET, "shop"), record);
         pair.insic_at(SOURCE, &["keys", "delete", "shop", "--if-moved"], 0);
         pair.insic_at(TARGET, &back, 0);
         assert_eq!(pair.record(SOURCE, "shop"), record);
         return;
-    }
-    pair.is_refused(&secret(1));
-    // The releases before level 8 have no labels, and cannot take this tenant's databases.
-    if level < 8 {
-        return;
-    }
-    for limit in Limit::ALL.iter().filter(|limit| limit.spec().level > level) {
-        assert!(pair.carry("shop", &[], None).1.contains(&format!("has the limit `{}`", limit.spec().field)));
-        let mut limits = api::account::LimitsPatch::default();
-        limits.set(*limit, Some(0));
-        pair.clusters[SOURCE].ask_admin("/admin/limits/set", &json!({"key_uuid": "shop", "limits": limits}));
     }
     assert!(pair.succeed("shop", &[]).contains("cannot carry the tenant's label"));
     assert_eq!(pair.record(TARGET, "shop"), carried(pair.record(SOURCE, "shop")));
