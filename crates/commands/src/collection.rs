@@ -22,7 +22,7 @@ mod sample;
 pub(crate) const INTEGERS_MAX: usize = 512;
 /// A sorted set copies a name into its rows by name, score and rank in one step. For a long name, that memory is reserved first.
 const SORTED_NAME_COPIES: usize = 5;
-/// The same in other collections.
+/// Other collections copy a long name twice. A third copy is reserved as a margin for the commit.
 const NAME_COPIES: usize = 3;
 const LONG_NAME_BYTES: usize = 64 << 10;
 /// A scan holds a member as it is stored, and as it is returned.

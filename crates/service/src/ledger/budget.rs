@@ -183,10 +183,10 @@ impl Budget {
         self.decide(self.admits(claim, Some(turns)))
     }
 
-    /// Whether a running command that has allocated so much may go on to copy `next_bytes`, which it may do twice before it asks again.
-    /// Its reservation does not show that while the resident memory exceeds all reservations, as during a checkpoint of long keys.
+    /// Whether a running command has room for two copies of `next_bytes`, less what it has allocated already.
+    /// A reservation alone misses this when the resident memory exceeds all reservations, as during a checkpoint of long keys.
     pub fn has_room_to_copy(&self, next_bytes: usize, allocated_bytes: usize) -> bool {
-        // The commit of the largest command demands as much.
+        // The cap is about what the commit of the largest command needs anyway.
         let coming_bytes = (2 * next_bytes).min(self.sizes.request_bytes / 8 * 7).saturating_sub(allocated_bytes);
         coming_bytes <= QUIET_BYTES || self.decide(self.sample() + coming_bytes <= self.sizes.lone_bytes())
     }

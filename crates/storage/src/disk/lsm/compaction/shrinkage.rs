@@ -60,7 +60,7 @@ fn of_run(run: &Run, older: &[Arc<Run>], levels: &Levels, pace: &mut Pace<'_>) -
 
 /// Returns the size of the row for `key` in the first of `runs` that has one, or 0.
 fn former_bytes<'a>(key: &[u8], runs: impl Iterator<Item = &'a Arc<Run>>) -> Result<u64> {
-    // A far longer block holds a long key, and hardly this one. All absent keys between two long keys lead to such a block.
+    // Skip blocks that are far longer than the key. Otherwise each absent key between two long keys would read one of them.
     let wait = Wait::UpTo((LONG_BYTES + 2 * key.len()).try_into().unwrap_or(u32::MAX));
     for run in runs {
         if let Poll::Ready(Some(bytes)) = run.get(key, wait, |payload| row_bytes(key, payload))? {
