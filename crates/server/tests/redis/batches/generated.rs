@@ -59,7 +59,7 @@ const COMMANDS: &[&str] = &[
     r#"EVAL "redis.call('DEL', KEYS[1]) return redis.error_reply('ERR after a write')" 1 @"#,
     r#"EVAL "return redis.call('TTL', KEYS[1]) > 0" 1 @"#,
     r#"EVAL "return redis.call('GET', KEYS[1])" 1 @"#,
-    // It outgrows its first heap, so its write is undone and made again.
+    // Its heap grows after its write, which must take effect once.
     r#"EVAL "return {redis.call('APPEND', KEYS[1], '%'), #string.rep('x', 3e6)}" 1 @"#,
     r#"EVAL "local keys = redis.call('KEYS', '*') table.sort(keys) redis.call('SET', KEYS[1], #keys) return keys" 1 @"#,
     EVALSHA,
