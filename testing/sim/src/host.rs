@@ -248,6 +248,11 @@ impl Host {
         self.process.as_ref().is_some_and(|process| process.has_served.load(Ordering::Relaxed))
     }
 
+    /// Whether the process runs on a replaced disk, and has not served yet.
+    pub(crate) fn is_joining(&self) -> bool {
+        self.wipes > 0 && self.is_up() && !self.has_served()
+    }
+
     /// The last reason why the process was not ready.
     pub(crate) fn missing(&self) -> String {
         let process = self.process.as_ref();

@@ -256,6 +256,10 @@ impl World {
                 self.hosts[place].end(&self.net, torn);
                 self.hosts[place].change_address(&self.net, keep_names);
                 self.later(20, 1_000, End::Start(place));
+            } else if self.hosts[place].is_joining() {
+                // Like the newcomer, it may have no membership yet, and so needs a new `join` list.
+                self.hosts[place].end(&self.net, None);
+                self.later(20, 1_000, End::Start(place));
             }
         }
         self.reconfigure_newcomer();
