@@ -6,7 +6,7 @@ use std::{
     sync::Arc,
 };
 
-use openraft::impls::leader_id_std;
+use openraft::{EntryPayload, impls::leader_id_std};
 use serde::{Deserialize, Serialize};
 use state::{
     command::Batch,
@@ -117,6 +117,12 @@ pub type Membership = openraft::Membership<MemberId, Peer>;
 pub type SnapshotMeta = openraft::alias::SnapshotMetaOf<TypeConfig>;
 /// The leader's part of an entry's id: its term.
 pub type CommittedLeaderId = openraft::alias::CommittedLeaderIdOf<TypeConfig>;
+
+/// The commands of an entry that has any.
+pub(crate) fn batch(entry: &Entry) -> Option<&Batch> {
+    let EntryPayload::Normal(proposal) = &entry.payload else { return None };
+    Some(&proposal.0)
+}
 
 /// openraft's id of an entry as a position in the log. Its leader id is only the term.
 pub(crate) fn position(log_id: &LogId) -> Position {

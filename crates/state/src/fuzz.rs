@@ -19,7 +19,11 @@ use std::{
 };
 
 use self::mutate::Mutator;
-pub use self::{command::COMMAND, layout::LAYOUT, snapshot::SNAPSHOT};
+pub use self::{
+    command::{COMMAND, check_growth},
+    layout::LAYOUT,
+    snapshot::SNAPSHOT,
+};
 
 /// One harness.
 #[derive(Clone, Copy, Debug)]

@@ -14,9 +14,9 @@ use state::apply::Shared;
 use storage::{Engine, Prefetched};
 
 use crate::{
-    apply::state_machine::{Machine, PREFETCH_BYTES_MAX, batch},
+    apply::state_machine::{Machine, PREFETCH_BYTES_MAX},
     env::{self, Env},
-    types::{Entry, TypeConfig},
+    types::{Entry, TypeConfig, batch},
 };
 
 /// The most entries in one piece, which is a few thousand commands under load. The log's read limit also bounds a

@@ -19,7 +19,7 @@ use state::{
     Fault,
     applied::Applied,
     apply::{Applying, Payload, Shared, StateMachine},
-    command::{Batch, Command},
+    command::Command,
     ids::{ScopeId, Store},
     outcome::Outcome,
 };
@@ -43,7 +43,7 @@ use crate::{
     long_entry::{LONG_COST_BYTES, LongEntry, scope_if_long},
     scheduler::Scheduler,
     stall::Stall,
-    types::{Entry, LogId, Reply, SnapshotMeta, StoredMembership, TypeConfig, position},
+    types::{Entry, LogId, Reply, SnapshotMeta, StoredMembership, TypeConfig, batch, position},
 };
 
 /// A transaction takes no further entry once it has this many commands. Their proposers get no outcome until it
@@ -260,12 +260,6 @@ fn apply_entry<E: Engine>(transaction: &mut Applying<'_, E>, entry: &Entry) -> R
     }
 }
 
-/// The commands of an entry that has any.
-pub(super) fn batch(entry: &Entry) -> Option<&Batch> {
-    let EntryPayload::Normal(proposal) = &entry.payload else { return None };
-    Some(&proposal.0)
-}
-
 /// A snapshot of these rows. With `pins`, the log after it is kept.
 fn own_snapshot(transfer: Arc<Transfer>, store: Store, pins: Option<&LogPins>) -> io::Result<Snapshot> {
     let (last_log_id, last_membership) =
@@ -423,7 +417,7 @@ pub(crate) mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_tenant_is_charged_for_the_bytes_that_it_has_replicated() {
-        use state::command::{Mode, Write, Writes};
+        use state::command::{Batch, Mode, Write, Writes};
         let (mut machine, (charge, charged)) = (machine(MemoryEngine::new()), std::sync::mpsc::channel());
         machine.charge.get_or_init(|| Box::new(move |scope, time| charge.send((scope, time.as_millis())).unwrap()));
         let write = Write::bump(state::kv::Key::new(vec![1; 1 << 20], 1 << 20).unwrap(), 1);

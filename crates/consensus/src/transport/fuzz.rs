@@ -1,7 +1,7 @@
 //! The fuzz target for the messages between members. See `state::fuzz`.
 //!
-//! Any input, decoded as any kind of message, must either be refused or encode back to the same message in no more
-//! bytes. Trailing bytes must be refused.
+//! Any input, decoded as any kind of message, must either be refused or encode back to the same message, and hardly
+//! grow by it. Trailing bytes must be refused.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use openraft::raft::{AppendEntriesRequest, VoteRequest, VoteResponse};
 use serde::{Serialize, de::DeserializeOwned};
 use state::{
     command::{Batch, Command, Condition, Mode, Write, Writes},
-    fuzz::Target,
+    fuzz::{Target, check_growth},
     ids::Position,
     kv::{Key, Value},
 };
@@ -24,19 +24,28 @@ use crate::types::{self, Entry, MemberId, Proposal, SnapshotMeta, Vote};
 pub(crate) const MESSAGE: Target = Target { name: "message", check, seeds };
 
 fn check(input: &[u8]) {
-    check_as::<Question>(input);
-    check_as::<Answer>(input);
-    check_as::<Opening>(input);
-    check_as::<Append>(input);
-    check_as::<Appended>(input);
-    check_as::<SnapshotFrame>(input);
-    check_as::<SnapshotAnswer>(input);
+    check_as(input, |question| match question {
+        Question::Propose(forwarded) => forwarded.commands,
+        Question::Append(append) => appended_commands(append),
+        _ => Vec::new(),
+    });
+    check_as(input, appended_commands);
+    check_as::<Answer>(input, |_| Vec::new());
+    check_as::<Opening>(input, |_| Vec::new());
+    check_as::<Appended>(input, |_| Vec::new());
+    check_as::<SnapshotFrame>(input, |_| Vec::new());
+    check_as::<SnapshotAnswer>(input, |_| Vec::new());
 }
 
-fn check_as<M: Serialize + DeserializeOwned>(input: &[u8]) {
+fn appended_commands(append: Append) -> Vec<Command> {
+    let entries = AppendEntriesRequest::from(append.request).entries;
+    entries.iter().filter_map(types::batch).flat_map(|batch| batch.commands.clone()).collect()
+}
+
+fn check_as<M: Serialize + DeserializeOwned>(input: &[u8], commands: fn(M) -> Vec<Command>) {
     let Ok(message) = decode::<M>(input) else { return };
     let encoded = encode(&message);
-    assert!(encoded.len() <= input.len(), "the encoding is longer than what was decoded");
+    check_growth(&commands(message), input.len(), encoded.len());
     let again = decode::<M>(&encoded).unwrap_or_else(|refusal| panic!("what was encoded is refused: {}", refusal.0));
     assert_eq!(encode(&again), encoded, "a message is another one when it is read again");
     let followed = [input, &[0]].concat();

@@ -36,19 +36,26 @@ pub const COMMAND: Target = Target { name: "command", check, seeds };
 
 fn check(input: &[u8]) {
     let Ok((batch, rest)) = postcard::take_from_bytes::<Batch>(input) else { return };
-    let taken = input.len() - rest.len();
     let encoded = encode(&batch);
-    // An earlier form spells out absent limits, and a record is repeated in its handover.
-    let has_forms = batch
-        .commands
-        .iter()
-        .any(|it| matches!(it, Command::Admin(_) | Command::AdminOnce(_) | Command::Move(_) | Command::Restore(_)));
-    assert!(encoded.len() <= if has_forms { 2 * taken } else { taken }, "the encoding has grown");
+    check_growth(&batch.commands, input.len() - rest.len(), encoded.len());
     let again: Batch = postcard::from_bytes(&encoded).expect("what was encoded is decoded");
     assert_eq!(again, batch);
     for store in [Store::Values, Store::Cache] {
         apply(store, &batch);
     }
+}
+
+/// Checks the size of an input with these `commands` against that of its new encoding.
+///
+/// # Panics
+/// If it has grown. It may double with any admin, move or restore command: these may be encoded in an earlier release's
+/// form, which spells out absent limits, and repeats a record in its handover.
+pub fn check_growth(commands: &[Command], input_bytes: usize, encoded_bytes: usize) {
+    let has_forms = commands
+        .iter()
+        .any(|it| matches!(it, Command::Admin(_) | Command::AdminOnce(_) | Command::Move(_) | Command::Restore(_)));
+    let bytes_max = if has_forms { 2 * input_bytes } else { input_bytes };
+    assert!(encoded_bytes <= bytes_max, "the encoding has grown from {input_bytes} to {encoded_bytes} bytes");
 }
 
 /// Applies the batch twice, so that the second run meets the state that the first left.

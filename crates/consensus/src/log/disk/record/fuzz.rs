@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use state::{
     command::{Command, Condition, Mode, Write, Writes},
-    fuzz::Target,
+    fuzz::{Target, check_growth},
     ids::{ApiKeyId, ScopeId},
     kv::{Key, Value},
 };
@@ -53,7 +53,9 @@ fn check_body(input: &[u8]) {
     let Ok(Some((record, end))) = parse(&frame, 0, seed(1), OFFSET) else { return };
     assert_eq!(end, frame.len());
     let again = framed(|out| put_record(out, &record), OFFSET);
-    assert!(again.len() <= frame.len(), "the encoding is longer than what was decoded");
+    let entry = if let Record::Entry(position, payload) = &record { payload.decode(*position).ok() } else { None };
+    let batch = entry.as_ref().and_then(types::batch);
+    check_growth(batch.map_or(&[], |batch| &batch.commands), frame.len(), again.len());
     match (&record, parse(&again, 0, seed(1), OFFSET)) {
         (Record::Entry(position, payload), Ok(Some((Record::Entry(same, reread), _)))) => {
             assert_eq!(*position, same);
