@@ -1,9 +1,6 @@
 //! Tests how segments are created, kept as spares and reused.
 
-use std::{
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::sync::Arc;
 
 use consensus::log::{
     LocalLog as _,
@@ -48,32 +45,70 @@ fn purged_segments_are_used_again_and_bring_nothing_back() {
     });
 }
 
+/// The log retires segments before it acknowledges a batch, so this count needs no wait. Their files go later.
+#[track_caller]
+fn assert_keeps_segments(log: &DiskLog, count: usize) {
+    let shown = format!("{log:?}");
+    assert!(shown.contains(&format!("segments: {count},")), "{shown} should keep {count} segments");
+}
+
+/// Damages the last batch, which then looks like a torn one.
+fn tear_last_batch(disk: &FaultyDisk) {
+    let active = segments(disk).into_iter().rfind(|path| used(&content(disk, path)) > 0).unwrap();
+    let end = used(&content(disk, &active));
+    overwrite(disk, &active, end - 100, &[0xFF; 100]);
+}
+
 #[test]
 fn segments_are_kept_until_a_durable_mark_covers_their_purge() {
+    for has_earlier_purge in [false, true] {
+        logs::runtime().block_on(async {
+            let disk = FaultyDisk::new();
+            let (session, mut log) = session_log(&disk);
+            append_many(&mut log, &mut 0, 11).await;
+            if has_earlier_purge {
+                // The mark that covers it is in the batch of the later purge.
+                log.purge(logs::log_id(1, 0)).await.unwrap();
+            }
+            append_many(&mut log, &mut 11, 1).await;
+            log.purge(logs::log_id(1, 11)).await.unwrap();
+            logs::append(&mut log, vec![logs::entry(1, 12, 10)]).await.unwrap();
+            assert_keeps_segments(&log, 3);
+            session.crash(None);
+            let _ = log.close();
+
+            tear_last_batch(&disk);
+            let mut log = logs::open(&disk).unwrap();
+            assert!(entries(&mut log).await.len() >= 11);
+        });
+    }
+}
+
+#[test]
+fn segments_are_kept_for_entries_whose_truncation_is_only_queued() {
     logs::runtime().block_on(async {
         let disk = FaultyDisk::new();
         let (session, mut log) = session_log(&disk);
-        for index in 0..12 {
-            logs::append(&mut log, vec![logs::entry(1, index, 12_000)]).await.unwrap();
-        }
-        log.purge(logs::log_id(1, 11)).await.unwrap();
-        logs::append(&mut log, vec![logs::entry(1, 12, 10)]).await.unwrap();
-        // A log that retired the segments too early would do so within this time.
-        let oldest = segments(&disk)[0].clone();
-        let watched = Instant::now();
-        while watched.elapsed() < Duration::from_millis(50) {
-            assert_eq!(segments(&disk)[0], oldest);
-            tokio::time::sleep(Duration::from_millis(1)).await;
-        }
+        append_many(&mut log, &mut 0, 11).await;
+        let second = segments(&disk)[1].clone();
+        log.purge(logs::log_id(1, 6)).await.unwrap();
+        log.save_vote(&logs::vote(1)).await.unwrap();
+
+        // All that the purge has left is truncated, while the mark that covers the purge is being synced.
+        session.hold_syncs();
+        let synced = logs::start_append(&mut log, vec![logs::entry(1, 11, 10)]).await.unwrap();
+        eventually("the sync thread has taken the batch", || !log.stalled_for().is_zero()).await;
+        log.truncate_after(Some(logs::log_id(1, 6))).await.unwrap();
+        session.release_syncs();
+        synced.await.unwrap().unwrap();
+        assert_keeps_segments(&log, 2);
+        eventually("the purged segment is gone", || segments(&disk)[0] == second).await;
         session.crash(None);
         let _ = log.close();
 
-        // The batch with the purge is damaged, and looks like a torn one.
-        let active = segments(&disk).into_iter().rfind(|path| used(&content(&disk, path)) > 0).unwrap();
-        let end = used(&content(&disk, &active));
-        overwrite(&disk, &active, end - 100, &[0xFF; 100]);
         let mut log = logs::open(&disk).unwrap();
-        assert!(entries(&mut log).await.len() >= 11);
+        let indexes: Vec<_> = entries(&mut log).await.iter().map(|entry| entry.log_id.index).collect();
+        assert_eq!(indexes, [7, 8, 9, 10, 11]);
     });
 }
 
@@ -128,7 +163,8 @@ fn a_purge_leaves_as_many_spares_as_it_brought_until_the_space_is_needed() {
         let mut log = DiskLog::open(Setup { env, ..logs::setup(disk.clone(), &logs::dir()) }).unwrap();
         let spares = || disk.list(&logs::dir()).unwrap().iter().filter(|name| name.ends_with(".spare")).count();
         let mut index = 0;
-        append_many(&mut log, &mut index, 50).await;
+        // Ten segments for the purge to free, and the active one.
+        append_many(&mut log, &mut index, 55).await;
         log.purge(logs::log_id(1, index - 1)).await.unwrap();
         // The next two batches make the purge durable, and cover it with a sync mark.
         append_many(&mut log, &mut index, 2).await;

@@ -160,7 +160,8 @@ impl RaftLogStorage<TypeConfig> for DiskLog {
         self.queue_lazily(|live| {
             live.span.purge(position(&upto));
             live.cache.purge(upto.index);
-            live.queue.ops.push_back(Op::Purge(position(&upto)));
+            let keep = live.oldest_needed_segment();
+            live.queue.ops.push_back(Op::Purge { upto: position(&upto), keep });
         })
     }
 }

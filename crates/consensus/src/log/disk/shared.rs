@@ -39,8 +39,8 @@ pub(super) enum Op {
     Vote(StoredVote, oneshot::Sender<io::Result<()>>),
     /// The removal of all entries after this one.
     Truncate(Option<Position>),
-    /// The removal of all entries up to this one.
-    Purge(Position),
+    /// The removal of all entries up to `upto`. After it and the operations before it, no segment older than `keep` is needed.
+    Purge { upto: Position, keep: u64 },
     /// Records that everything up to this entry is committed, even if the log lacks the entry. The sender is notified
     /// once the record is durable.
     Committed(Position, oneshot::Sender<io::Result<()>>),
@@ -57,7 +57,7 @@ impl Op {
                 // The requester may have stopped waiting.
                 let _ = done.send(Err(error));
             }
-            Self::Truncate(_) | Self::Purge(_) => {}
+            Self::Truncate(_) | Self::Purge { .. } => {}
         }
     }
 }
@@ -139,6 +139,14 @@ impl Live {
             Some(failure) => Err(failure),
             None if self.closing => Err(closed()),
             None => Ok(()),
+        }
+    }
+
+    /// The number of the oldest segment that holds an entry, or may get one.
+    pub(super) fn oldest_needed_segment(&self) -> u64 {
+        match self.span.front().map(|slot| slot.state) {
+            Some(EntryState::Written(location)) => location.segment,
+            Some(EntryState::Queued(_)) | None => *self.segments.keys().next_back().expect("a log has a segment"),
         }
     }
 

@@ -56,8 +56,8 @@ pub(super) struct Writer {
     marked: LogOffset,
     /// Whether there are durable records that no durable sync mark covers.
     unmarked: bool,
-    /// The position of the newest durable purge, until the segments below it are retired.
-    purge: Option<LogOffset>,
+    /// The position of the newest durable purge and the oldest segment that it keeps, until the older ones are retired.
+    purge: Option<(LogOffset, u64)>,
     /// The log's metadata after the last record in `buffer`.
     state: State,
     buffer: Vec<u8>,
@@ -69,7 +69,8 @@ pub(super) struct Writer {
 struct Batch {
     mark: Option<LogOffset>,
     records: usize,
-    purges: bool,
+    /// The oldest segment that the batch's last purge keeps, if it has one.
+    keep: Option<u64>,
     /// The batch's share of [`Live::queued_bytes`].
     queued_bytes: u64,
     /// The index, ticket and future location of each entry.
@@ -105,6 +106,7 @@ impl Writer {
         state: State,
     ) -> Self {
         let synced = LogOffset { segment: active.seq, offset };
+        let keep = shared.live().oldest_needed_segment();
         Self {
             shared,
             env,
@@ -116,7 +118,7 @@ impl Writer {
             marked: LogOffset::default(),
             unmarked: offset > 0,
             // The previous process may have stopped before it retired all purged segments.
-            purge: state.purged.map(|_| synced),
+            purge: state.purged.map(|_| (synced, keep)),
             state,
             buffer: Vec::new(),
             batch: Batch::default(),
@@ -214,10 +216,10 @@ impl Writer {
                 self.state.last = last;
                 Ok(())
             }
-            Op::Purge(upto) => {
+            Op::Purge { upto, keep } => {
                 self.push(|out| record::put_purged(out, upto))?;
                 self.state.purge(upto);
-                self.batch.purges = true;
+                self.batch.keep = Some(keep);
                 Ok(())
             }
         }
@@ -398,8 +400,8 @@ impl Writer {
         if !retired.is_empty() {
             shared.files.retire(retired);
         }
-        if batch.purges {
-            self.purge = Some(self.synced);
+        if let Some(keep) = batch.keep {
+            self.purge = Some((self.synced, keep));
         }
         for waiting in batch.waiting {
             waiting.tell(Ok(()));
@@ -408,16 +410,10 @@ impl Writer {
     }
 
     /// Removes and returns the fully purged segments, once a durable sync mark covers the purge.
+    ///
+    /// The entries in memory cannot tell which those are: they reflect later purges and truncations, which a crash may undo.
     fn retire(&mut self, live: &mut Live) -> Vec<Arc<Segment>> {
-        // Also wait if a newer purge is still queued: it has moved the first entry in memory, but is not durable.
-        if self.purge.is_none_or(|purge| purge > self.marked) || live.span.purged() != self.state.purged {
-            return Vec::new();
-        }
-        self.purge = None;
-        let keep = match live.span.front().map(|slot| slot.state) {
-            Some(EntryState::Written(location)) => location.segment,
-            Some(EntryState::Queued(_)) | None => self.active.seq,
-        };
+        let Some((_, keep)) = self.purge.take_if(|(purge, _)| *purge <= self.marked) else { return Vec::new() };
         let kept = live.segments.split_off(&keep);
         std::mem::replace(&mut live.segments, kept).into_values().collect()
     }
