@@ -44,12 +44,8 @@ impl Secret {
     pub(super) fn known_hash(&self) -> Result<Option<String>, Failure> {
         match self {
             Self::Hash(hash) => Ok(Some(hash.clone())),
-            Self::File(path) if path.exists() => match read(path) {
-                // Another run has discarded it.
-                Err(_) if !path.exists() => Ok(None),
-                key => Ok(Some(hash(&key?))),
-            },
-            Self::File(_) | Self::Missing => Ok(None),
+            Self::File(path) => Ok(read(path)?.map(|key| hash(&key))),
+            Self::Missing => Ok(None),
         }
     }
 
@@ -109,15 +105,16 @@ pub(super) struct SecretFile {
 impl SecretFile {
     /// Writes a new secret. If the file exists, its secret is taken instead: a run that broke off has left it, or one that runs now.
     pub(super) fn open(path: PathBuf) -> Result<Self, Failure> {
-        let new = generate();
-        // The directory of an existing secret may be read-only.
-        let created = if path.is_file() { Err(io::ErrorKind::AlreadyExists.into()) } else { create(&path, &new) };
-        let (key, is_new) = match created {
-            Ok(()) => (new, true),
-            Err(error) if error.kind() == io::ErrorKind::AlreadyExists && path.is_file() => (read(&path)?, false),
-            Err(error) => return Err(unwritable(&path, &error)),
-        };
-        Ok(Self { path, hash: hash(&key), is_new })
+        // Another run may write the file, and discard it again, at any moment.
+        loop {
+            if let Some(key) = read(&path)? {
+                return Ok(Self { path, hash: hash(&key), is_new: false });
+            }
+            let key = generate();
+            if create(&path, &key).map_err(|error| unwritable(&path, &error))? {
+                return Ok(Self { path, hash: hash(&key), is_new: true });
+            }
+        }
     }
 
     /// Removes the file of a secret that the cluster has not taken.
@@ -131,20 +128,29 @@ fn unwritable(path: &Path, error: &io::Error) -> Failure {
     Failure::usage(format!("cannot write {}: {error}", path.display()), "")
 }
 
-fn create(path: &Path, key: &str) -> io::Result<()> {
+/// Returns false if another run has been faster.
+fn create(path: &Path, key: &str) -> io::Result<bool> {
     let dir = path.parent().expect("the path ends in a file's name");
     DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
     let mut file = tempfile::NamedTempFile::new_in(dir)?;
     writeln!(file, "{key}")?;
     file.as_file().sync_all()?;
-    file.persist_noclobber(path)?;
-    fs::File::open(dir)?.sync_all()
+    match file.persist_noclobber(path).map_err(io::Error::from) {
+        Ok(_) => fs::File::open(dir)?.sync_all().map(|()| true),
+        // A broken link is an error: it stays in the way, and cannot be read.
+        Err(error) if error.kind() == io::ErrorKind::AlreadyExists && !path.is_symlink() => Ok(false),
+        Err(error) => Err(error),
+    }
 }
 
-/// The secret in a file.
-fn read(path: &Path) -> Result<String, Failure> {
-    let text =
-        text::file::read(path).map_err(|error| Failure::usage(format!("{}: {error}", path.display()), MOVE_AWAY))?;
+/// The secret in a file, or `None` if there is no file.
+fn read(path: &Path) -> Result<Option<String>, Failure> {
+    let text = match path.exists().then(|| text::file::read(path)) {
+        None => return Ok(None),
+        // Another run has just discarded it.
+        Some(Err(text::file::Error::Read(error))) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+        Some(read) => read.map_err(|error| Failure::usage(format!("{}: {error}", path.display()), MOVE_AWAY))?,
+    };
     let random = text.trim().strip_prefix(PREFIX).and_then(|random| URL_SAFE_NO_PAD.decode(random).ok());
     if random.is_none_or(|random| random.len() != RANDOM_BYTES) {
         return Err(Failure::usage(
@@ -152,7 +158,7 @@ fn read(path: &Path) -> Result<String, Failure> {
             MOVE_AWAY,
         ));
     }
-    Ok(text.trim().to_owned())
+    Ok(Some(text.trim().to_owned()))
 }
 
 fn generate() -> String {
@@ -163,4 +169,28 @@ fn generate() -> String {
 
 fn hash(key: &str) -> String {
     hex::encode(Sha256::digest(key))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::thread;
+
+    use super::*;
+
+    #[test]
+    fn a_file_that_another_run_discards_is_made_anew() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("shop.key");
+        let run = || (0..25).for_each(|_| SecretFile::open(path.clone()).and_then(SecretFile::discard).unwrap());
+        thread::scope(|scope| (0..8).for_each(|_| drop(scope.spawn(run))));
+        assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0);
+    }
+
+    #[test]
+    fn a_broken_link_is_refused() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("shop.key");
+        std::os::unix::fs::symlink("nowhere", &path).unwrap();
+        assert!(SecretFile::open(path).is_err_and(|failure| failure.to_string().contains("cannot write")));
+    }
 }
