@@ -100,18 +100,12 @@ async fn a_connection_that_dies_while_it_is_opened_is_replaced() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_snapshot_goes_on_when_its_connection_has_died_without_a_word() {
     let mut cluster = Cluster::start(3).await;
-    let leader = cluster.leader().await;
-    let large = "x".repeat(100_000);
-    for n in 0..100 {
-        cluster.member(leader).submit(set(&format!("k{n}"), &large), soon()).await.unwrap();
-    }
-    cluster.member(leader).checkpoint().await.unwrap();
+    cluster.fill_and_purge().await;
     cluster.hub.set_stream_rate(Some(5_000_000));
     let before = cluster.hub.stream_bytes();
-    let newcomer = cluster.add(4).await;
+    cluster.add(4).await;
     eventually("a part of the snapshot", || async { cluster.hub.stream_bytes() > before + 4_000_000 }).await;
     cluster.hub.freeze_streams();
-    await_applied(&cluster, newcomer, cluster.member(leader).status().last_index).await;
     cluster.await_equal_states().await;
     let sent = cluster.hub.stream_bytes() - before;
     assert!(sent < 13_000_000, "a resumed transfer of 10 MB took {sent} bytes");

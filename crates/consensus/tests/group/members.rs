@@ -118,8 +118,16 @@ impl Cluster {
         id
     }
 
-    pub fn hash(&self, id: u64) -> StateHash {
-        self.member(id).local().applied().unwrap().state_hash
+    /// Writes 10 MB and purges every log. Only a newcomer then needs a snapshot, and any leader sends it the same one.
+    pub async fn fill_and_purge(&self) {
+        let (leader, large) = (self.leader().await, "x".repeat(100_000));
+        for n in 0..100 {
+            self.member(leader).submit(set(&format!("k{n}"), &large), soon()).await.unwrap();
+        }
+        self.await_equal_states().await;
+        for group in self.groups.values() {
+            group.checkpoint().await.unwrap();
+        }
     }
 
     /// Waits until every member has applied the leader's whole log and reports that in its status. Then asserts that

@@ -213,14 +213,9 @@ async fn a_member_that_was_away_for_long_disturbs_nobody_when_it_returns() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_that_lost_everything_behind_a_purged_log_gets_a_snapshot() {
     let mut cluster = Cluster::start(3).await;
+    cluster.fill_and_purge().await;
     let leader = cluster.leader().await;
-    let lost = [A, B, C].into_iter().find(|id| *id != leader).unwrap();
-    let large = "x".repeat(100_000);
-    for n in 0..100 {
-        cluster.member(leader).submit(set(&format!("k{n}"), &large), soon()).await.unwrap();
-    }
-    cluster.stop(lost).await;
-    cluster.member(leader).checkpoint().await.unwrap();
+    cluster.stop([A, B, C].into_iter().find(|id| *id != leader).unwrap()).await;
     let before = cluster.hub.stream_bytes();
     let newcomer = cluster.add(4).await;
     // Interrupt the transfer twice. It must resume where it stopped.
@@ -236,12 +231,8 @@ async fn a_member_that_lost_everything_behind_a_purged_log_gets_a_snapshot() {
     for n in 0..50 {
         cluster.member(leader).submit(bump("n"), soon()).await.unwrap_or_else(|error| panic!("{n}: {error}"));
     }
-    members::eventually("the newcomer to have caught up", || async {
-        let target = cluster.member(leader).status().applied_index;
-        cluster.member(newcomer).status().applied_index >= target
-    })
-    .await;
-    assert_eq!(cluster.hash(newcomer), cluster.hash(leader));
+    cluster.await_equal_states().await;
+    assert_eq!(cluster.member(newcomer).installs(), 1);
     let arrived = cluster.hub.stream_bytes() - before;
     assert!(arrived < 14_000_000, "a resumed transfer of 10 MB took {arrived} bytes");
 }
