@@ -153,7 +153,7 @@ test("a key with markup in its name is created, rotated, revoked, reinstated and
   const second = await secret(page);
   await confirm(page, "Done");
   assert.deepEqual([await statusOf(first), await statusOf(second)], [401, 200]);
-  await page.getByText(second).waitFor({ state: "detached" });
+  await page.getByText(second).first().waitFor({ state: "detached" });
 
   await button(page, "Revoke").click();
   assert.equal(await statusOf(second), 200);

@@ -182,8 +182,9 @@ fn a_client_below_its_limit_is_not_refused_at_another_node() {
         };
         (burst(0, 25) && burst(1, 12) && burst(2, 12)).then_some(()).ok_or("a request was refused".to_owned())
     };
-    // Nodes that have just joined have no tokens yet.
+    // Nodes that have just joined have no tokens yet. With their shares, their buckets fill in a second.
     wait_for("the first shares", || round().ok());
+    ask_all(&tenant(&cluster, "meanwhile", 100), 10, s(1));
     // Requests wait briefly for an exchange of rate shares, which a pause of the machine can delay.
     undisturbed(round);
 }

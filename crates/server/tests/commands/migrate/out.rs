@@ -61,6 +61,10 @@ fn a_target_that_cannot_take_the_keys_is_refused_with_the_cause() {
     assert_eq!(redis.ask(&["DBSIZE"]), "0");
     redis.pipeline(&["CONFIG SET maxmemory 3mb"]);
     export(&[]).is(3, "raise the target's maxmemory").is(3, "keys were exported before the error");
+    // The target may still be reading the commands that follow the refused one.
+    wait_for("the end of the export's connection", || {
+        redis.ask(&["INFO", "clients"]).contains("connected_clients:1\r").then_some(())
+    });
     redis.pipeline(&["FLUSHALL", "CONFIG SET maxmemory-policy allkeys-random"]);
     export(&[]).is(1, "would evict keys");
     assert!(redis.ask(&["INFO", "stats"]).contains("evicted_keys:0"));
