@@ -52,8 +52,9 @@ ENTRY_TASKS = (
     "openraft::core::raft_core::RaftCore<C,NF,LS,SM>::do_main::{{closure}}::{{closure}}",
     "openraft::core::sm::worker::Worker<C,SM>::worker_loop::{{closure}}::{{closure}}",
 )
-# The machine's speed decides how often a poll outlasts its slice, so the change of thread is not counted.
-END_OF_SLICE = "fair::task::Running::end_slice"
+# Not counted in a task, because the machine's speed decides how often they run: the change of thread when a poll outlasts its slice,
+# and what a connection looks up once, in its first second of silence.
+DEPENDING_ON_SPEED = ("fair::task::Running::end_slice", "service::streams::<impl service::Service>::signal_for")
 
 
 def main():
@@ -150,7 +151,8 @@ def count(insid, scratch):
             continue
         if function not in costs[phase]:
             sys.exit(f"{function} was not called in the phase {phase}, or has another name: look after PATHS")
-        found[path] = round(costs[phase][function] - (costs[phase].get(END_OF_SLICE, 0) if function == TASK else 0))
+        uncounted = sum(costs[phase].get(name, 0) for name in DEPENDING_ON_SPEED) if function == TASK else 0
+        found[path] = round(costs[phase][function] - uncounted)
     return found | {"cache entry": round(sum(costs["cache entry"][task] for task in ENTRY_TASKS))}
 
 
