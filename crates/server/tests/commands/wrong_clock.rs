@@ -36,6 +36,11 @@ impl WrongClock {
         Self { library, switch, seconds_ahead: seconds_ahead.to_string() }
     }
 
+    /// A clock that shows this time now, so that a test does not depend on today's date.
+    pub(crate) fn showing(dir: &Path, unix_s: i64) -> Self {
+        Self::new(dir, unix_s - unix_ms() / 1000)
+    }
+
     /// The variables that give a process this clock.
     pub(crate) fn environment(&self) -> [(&str, &str); 3] {
         [

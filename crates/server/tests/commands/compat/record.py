@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Runs every kind of write through a cluster of a release, and stores what later versions are tested against.
 
-Needs root, age, and a release with feature level 9 or later. Run write.py first: it makes the folder. README.md describes
+Needs root, age, and a release with feature level 10 or later. Run write.py first: it makes the folder. README.md describes
 the files.
 """
 
@@ -17,6 +17,7 @@ from typing import Any
 
 import record_applications
 import record_collections
+import record_functions
 import record_history
 import record_moves
 import record_password
@@ -337,9 +338,10 @@ def record(cluster: Cluster, other: Cluster, folder: Path) -> None:
     requests, later = run(cluster, other)
     declared, later_declared = record_tenants.run(cluster, secrets)
     patient, later_patient = record_applications.run(cluster)
+    called, later_called = record_functions.run(cluster)
     restored, later_restored, moments = record_history.run(cluster)
-    later += later_declared + later_patient + later_restored
-    exchanges = [exchange(cluster, request) for request in requests + declared + patient + restored]
+    later += later_declared + later_patient + later_called + later_restored
+    exchanges = [exchange(cluster, request) for request in requests + declared + patient + called + restored]
     brief = cluster.tenant("brief")
     cluster.expect(200, Request(brief, "/vs", {"key": "brief", "value": "v", "ttl_ms": BRIEF_TTL_MS}))
     # The backup follows at once, so it usually finds the rows of these collections and keys before they are reaped.

@@ -11,7 +11,6 @@ use std::{
     net::SocketAddr,
     path::{Path, PathBuf},
     process::Command,
-    time::{SystemTime, UNIX_EPOCH},
 };
 
 use serde::Deserialize;
@@ -77,8 +76,7 @@ impl Recording {
 
     /// A wall clock that shows [`DOWNTIME_S`] after the stop, so that the test does not depend on today's date.
     fn clock(&self, dir: &Path) -> WrongClock {
-        let now = i64::try_from(SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs()).unwrap();
-        WrongClock::new(dir, self.stopped_unix_s.saturating_add_unsigned(DOWNTIME_S) - now)
+        WrongClock::showing(dir, self.stopped_unix_s.saturating_add_unsigned(DOWNTIME_S))
     }
 
     /// The node with these listeners answers as the release did.
