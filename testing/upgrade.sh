@@ -6,7 +6,7 @@
 #
 # INSIDB_UPGRADE_FROM names the commit of another release, from 944e4c7 on.
 set -euo pipefail
-release_before=${INSIDB_UPGRADE_FROM:-8da595f}
+release_before=${INSIDB_UPGRADE_FROM:-54c0f2a}
 
 fail() {
     echo "upgrade.sh: $1" >&2

@@ -245,9 +245,9 @@ mod tests {
     fn a_later_format_is_refused_with_both_numbers() {
         let dir = tempfile::tempdir().unwrap();
         fresh(dir.path()).unwrap();
-        std::fs::write(dir.path().join(IDENTITY), br#"{"format":15,"something":"new"}"#).unwrap();
+        std::fs::write(dir.path().join(IDENTITY), br#"{"format":16,"something":"new"}"#).unwrap();
         let refusal = DataDir::open(dir.path()).unwrap_err().to_string();
-        assert!(refusal.contains("has format 15; this program reads formats 2 to 14"), "{refusal}");
+        assert!(refusal.contains("has format 16; this program reads formats 2 to 15"), "{refusal}");
     }
 
     #[test]
@@ -262,7 +262,7 @@ mod tests {
         assert_eq!(serde_json::from_slice::<FormatOnly>(&json).unwrap().format, FORMAT_DURING_UPGRADE);
         assert_eq!(DataDir::open(dir.path()).unwrap().identity(), identity);
         for (level, format) in
-            [(5, 9), (6, 10), (7, 11), (8, 12), (9, 13), (state::feature::FEATURE_LEVEL, FORMAT), (5, FORMAT)]
+            [(5, 9), (6, 10), (7, 11), (8, 12), (9, 13), (10, 14), (state::feature::FEATURE_LEVEL, FORMAT), (5, FORMAT)]
         {
             DataDir::open(dir.path()).unwrap().format().raise(level).unwrap();
             assert_eq!(DataDir::open(dir.path()).unwrap().identity(), Identity { format, ..former });

@@ -159,7 +159,7 @@ settings! {
     /// The host, or the peer address, of the node that should lead both stores while it is healthy. Choose the one next to your
     /// applications. Empty: any node.
     Agreed preferred_leader: String = String::new();
-    /// Holds the feature level and all formats, so that an upgrade can be taken back: 9 for the release before, or 8. 0: no hold.
+    /// Holds the feature level and all formats, so that an upgrade can be taken back: 10 for the release before, or 9 or 8. 0: no hold.
     Agreed feature_level_max: u32 = 0;
     /// Whether a cluster that this node founds has the values of `insid init` as its defaults for resp_strict_select and
     /// cache_overhead_bytes_max, on all its nodes. It has no effect on an existing cluster.

@@ -6,7 +6,7 @@
 /// The level of a new state: the commands of the first release.
 pub const FIRST_LEVEL: u32 = 1;
 /// The highest level that this release supports.
-pub const FEATURE_LEVEL: u32 = 10;
+pub const FEATURE_LEVEL: u32 = 11;
 
 macro_rules! features {
     ($($level:literal $name:ident $meaning:literal)*) => {
@@ -84,4 +84,7 @@ features! {
     10 OnlyMissing     "Restores of the keys that are absent."
     10 Functions       "Libraries of functions."
     10 LoadedScripts   "The scripts of `SCRIPT LOAD` are kept apart from those of `EVAL`."
+    11 Credentials     "Every revoked secret is remembered, tenants are suspended, and passwords have random salts."
+    11 PeerEncryption  "Nodes refuse peers that send plain text."
+    11 SteadyDeadlines "A key that a transaction writes in its last millisecond keeps its expiry."
 }

@@ -6,8 +6,8 @@ use std::path::PathBuf;
 use parking_lot::Mutex;
 
 use super::identity::{
-    FORMAT, FORMAT_WITH_COLLECTIONS, FORMAT_WITH_HISTORY, FORMAT_WITH_RECEIPTS, FORMAT_WITH_RECORDS,
-    FORMAT_WITH_RIGHTS, Identity,
+    FORMAT, FORMAT_WITH_COLLECTIONS, FORMAT_WITH_FUNCTIONS, FORMAT_WITH_HISTORY, FORMAT_WITH_RECEIPTS,
+    FORMAT_WITH_RECORDS, FORMAT_WITH_RIGHTS, Identity,
 };
 
 /// The format of an open data directory.
@@ -23,6 +23,7 @@ fn format_of(level: u32) -> u32 {
         7 => FORMAT_WITH_RECEIPTS,
         8 => FORMAT_WITH_HISTORY,
         9 => FORMAT_WITH_RECORDS,
+        10 => FORMAT_WITH_FUNCTIONS,
         _ => FORMAT,
     }
 }

@@ -13,9 +13,11 @@ use state::ids::NodeId;
 use uuid::Uuid;
 
 /// The data directory format of this release. Format 5 introduced sorted runs, 6 expiring keys, 7 idempotency records,
-/// 9 rights of API keys, and 10 to 14 are those of feature levels 6 to 10. Formats 4 and 8 are skipped: one
+/// 9 rights of API keys, and 10 to 15 are those of feature levels 6 to 11. Formats 4 and 8 are skipped: one
 /// flipped bit would turn those digits into [`HANDOVER_UNDER_WAY`].
-pub(crate) const FORMAT: u32 = 14;
+pub(crate) const FORMAT: u32 = 15;
+/// The format of a cluster with feature level 10.
+pub(crate) const FORMAT_WITH_FUNCTIONS: u32 = 14;
 /// The format of a cluster with feature level 9.
 pub(crate) const FORMAT_WITH_RECORDS: u32 = 13;
 /// The format of a cluster with feature level 8.

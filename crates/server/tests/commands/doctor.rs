@@ -64,7 +64,7 @@ impl Node {
 #[test]
 fn secrets_backups_memory_and_a_held_upgrade_are_found_until_they_are_mended() {
     let (mut node, other_disk) = (Node::start("feature_level_max = 8"), tempfile::tempdir_in("/dev/shm").unwrap());
-    node.expect(true, &["backups_missing (serious)", "single_voter (serious)", "feature level 8 of 10"]);
+    node.expect(true, &["backups_missing (serious)", "single_voter (serious)", "feature level 8 of 11"]);
     assert!(node.try_run("insic redis HSETEX h EX 9 FIELDS 1 f v").1.contains("feature_level_max"));
     assert!(node.site.text("data/node.json").contains("\"format\": 12"));
 
@@ -81,7 +81,7 @@ fn secrets_backups_memory_and_a_held_upgrade_are_found_until_they_are_mended() {
     ];
     node.expect(true, &planted);
     node.restart("feature_level_max = 9");
-    node.expect(true, &["feature level 9 of 10"]);
+    node.expect(true, &["feature level 9 of 11"]);
     assert!(node.site.text("data/node.json").contains("\"format\": 13"));
     node.run("chmod o-r secret; openssl rand -base64 32 > secret");
     let mended = format!("memory = 'auto'; backup_every = '1d'; backup_directory = {:?}", other_disk.path());

@@ -287,13 +287,13 @@ fn directories_keep_their_format_until_the_last_node_is_upgraded() {
         assert_eq!(formats(&cluster), during_upgrade, "{release}");
         cluster.spawn(2);
         wait_for("the new level", || (change(&cluster).status == 200).then_some(()));
-        assert_eq!(formats(&cluster), [14; 3], "{release}");
+        assert_eq!(formats(&cluster), [15; 3], "{release}");
     }
-    for (release, format) in [("656d023", 11), ("d26d81f", 12), ("8da595f", 13)] {
+    for (release, format) in [("656d023", 11), ("d26d81f", 12), ("8da595f", 13), ("54c0f2a", 14)] {
         let (mut cluster, _) = partly_upgraded(release);
         assert_eq!(until_served(|| cluster.root(0).post("/vs", json!({"key": "k", "value": "v"}))).status, 200);
         assert_eq!(formats(&cluster), [format; 3]);
         cluster.spawn(2);
-        wait_for("the new format", || (formats(&cluster) == [14; 3]).then_some(()));
+        wait_for("the new format", || (formats(&cluster) == [15; 3]).then_some(()));
     }
 }
