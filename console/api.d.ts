@@ -31,6 +31,7 @@ interface Entity {
   aliases: string[];
   expires_at: string | null;
   usage: Limits;
+  suspension?: { own_expires_at: string | null };
   move_state?: "leaving" | "frozen" | "moved" | "arriving";
 }
 

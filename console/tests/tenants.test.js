@@ -155,11 +155,15 @@ test("a key with markup in its name is created, rotated, revoked, reinstated and
   assert.deepEqual([await statusOf(first), await statusOf(second)], [401, 200]);
   await page.getByText(second).first().waitFor({ state: "detached" });
 
+  await button(page, "Change expiry").click();
+  await field(page, "Expiry").fill("2099-01-02T03:04");
+  await confirm(page, "Save");
   await button(page, "Revoke").click();
   assert.equal(await statusOf(second), 200);
   await confirm(page, "Revoke key");
   assert.equal(await statusOf(second), 401);
   await button(page, "Reinstate").click();
+  assert.match(await field(page, "Expiry").inputValue(), /^2099-01-02T03:04/);
   await confirm(page, "Reinstate key");
   assert.equal(await statusOf(second), 200);
 

@@ -23,7 +23,7 @@ INSIDB_API_KEY=$(kubectl get secret shop -o 'jsonpath={.data.key}' | base64 -d)
 host=insidb-0.insidb-peers.default.svc
 options=(--ca /etc/insidb/tls/ca.crt --url "https://$host:8080" --admin-url "https://$host:8081")
 shop() { client insidb-0 "${options[@]}" "$@"; }
-doctor() { podman exec insidb-0 insid root-key --config /etc/insidb/insid.toml -- insic "${options[@]}" doctor; }
+operator() { podman exec insidb-0 insid root-key --config /etc/insidb/insid.toml -- insic "${options[@]}" "$@"; }
 upgrade() { helm upgrade --install insidb "${chart:-deploy/chart}" --values "$WORK/${values:-values}.yaml" --set history.endpoint=http://10.89.0.1:9000 "$@"; }
 levels() { kubectl get pods -o 'jsonpath={.items[*].spec.containers[0].env[?(@.name=="INSIDB_LOG_LEVEL")].value}'; }
 
@@ -39,7 +39,17 @@ prints insidb selector insidb
 INSIDB_API_KEY=$(kubectl get secret shop-reports -o 'jsonpath={.data.key}' | base64 -d) prints paid shop get order
 shop cache set session open
 prints 'insidb-?.insidb-peers.default.svc?6380' redis insidb-0 $host 26380 --tls --cacert "$WORK/ca.crt" sentinel get-master-addr-by-name mymaster
-eventually doctor
+eventually operator doctor
+
+echo "An upgrade gives a tenant its changed Secret, and lifts no suspension."
+operator keys suspend shop
+leaked=$INSIDB_API_KEY INSIDB_API_KEY=$(operator keys secret --json | jq -r .key)
+kubectl create secret generic shop --from-literal=key="$INSIDB_API_KEY" --dry-run=client -o yaml | kubectl replace -f -
+upgrade --set settings.log_level=info
+fails_with 'API key' shop get order
+operator keys resume shop
+eventually prints paid shop get order
+INSIDB_API_KEY=$leaked fails_with 'API key' shop get order
 
 echo "A pod that does not come back fails the upgrade, and the others stay."
 fails_with insidb-rollout upgrade --set settings.log_level=error,settings.memory=1MiB,rollout.wait=30s

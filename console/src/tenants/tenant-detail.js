@@ -120,7 +120,7 @@ function describe(session, entity, stats, refresh) {
     div(
       "actions slot",
       isExpired(entity)
-        ? action("Reinstate", changeExpiry)
+        ? [entity.suspension && action("Rotate", rotateKey), action("Reinstate", changeExpiry)]
         : [action("Rotate", rotateKey), action("Change expiry", changeExpiry), action("Revoke", revokeKey, "danger")],
       action("Delete", deleteTenant, "danger"),
     ),

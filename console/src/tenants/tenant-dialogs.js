@@ -25,7 +25,8 @@ export const WHEN_FULL = { refuse: "Refuse writes", evict: "Evict old keys" };
 export const isExpired = ({ expires_at: at }) => at !== null && Date.parse(at) <= Date.now();
 
 /** @param {Entity} entity */
-export const isRevoked = ({ expires_at: at }) => at !== null && Date.parse(at) === Date.parse(REVOKED_AT);
+export const isRevoked = ({ expires_at: at, suspension }) =>
+  suspension !== undefined || (at !== null && Date.parse(at) === Date.parse(REVOKED_AT));
 
 /** @type {(client: Client, path: string, json: object) => Promise<Response>} */
 const change = (client, path, json) => client.send(`admin/${path}`, { json, idempotencyKey: newIdempotencyKey() });
@@ -180,7 +181,8 @@ export function editLimits(client, entity, onChange) {
 /** @type {TenantDialog} */
 export function rotateKey(client, entity, onChange) {
   const idempotencyKey = newIdempotencyKey();
-  const grace = select({ 0: "Now", 3600000: "In 1 hour", 86400000: "In 1 day", 604800000: "In 7 days" }, "3600000");
+  const periods = { 0: "Now", 3600000: "In 1 hour", 86400000: "In 1 day", 604800000: "In 7 days" };
+  const grace = entity.suspension ? select({ 0: "Now" }, "0") : select(periods, "3600000");
   const aliases = h("input", { type: "checkbox" });
   async function run() {
     const json = { key_uuid: entity.key_uuid, grace_ms: Number(grace.value), delete_aliases: aliases.checked };
@@ -201,8 +203,8 @@ export function rotateKey(client, entity, onChange) {
       nameOf(entity),
       " gets a new secret, and keeps its data and limits. A secret from before an earlier rotation stops working now.",
     ),
-    field("The old key stops working", grace),
-    h("label", { class: "check" }, aliases, "Delete all aliases too. Do this if the key has leaked."),
+    field("The old key stops working", grace, "Stopping it now also deletes the aliases that the tenant has made."),
+    h("label", { class: "check" }, aliases, "Delete all aliases too."),
   ];
   const dialog = openDialog({ title: "Rotate this API key?", body, action: { label: "Rotate key", run } });
 }
@@ -210,7 +212,8 @@ export function rotateKey(client, entity, onChange) {
 /** @type {TenantDialog} */
 export function changeExpiry(client, entity, onChange) {
   const wasExpired = isExpired(entity);
-  const expiry = expiryField(wasExpired ? null : entity.expires_at);
+  const own = entity.suspension ? entity.suspension.own_expires_at : entity.expires_at;
+  const expiry = expiryField(isExpired({ ...entity, expires_at: own }) ? null : own);
   async function run() {
     await change(client, "api/expiry", { key_uuid: entity.key_uuid, expires_at: expiry.value() });
     onChange();
@@ -223,7 +226,7 @@ export function changeExpiry(client, entity, onChange) {
       {},
       "The secret and aliases of ",
       nameOf(entity),
-      " will work again. If they have leaked, rotate the key right afterwards.",
+      " will work again. If they have leaked, rotate the key first.",
     );
   const action = { label: wasExpired ? "Reinstate key" : "Save", run };
   openDialog({

@@ -90,6 +90,19 @@ request! {
     }
 }
 request! {
+    /// The access that an entry in a file of tenants gives. It tells an entry that was widened from an API key that was narrowed by hand.
+    #[serde(deny_unknown_fields)]
+    Grant {
+        /// When the API key stops being valid, as RFC 3339.
+        expires_at?: String,
+        /// Its rights.
+        #[serde(deserialize_with = "crate::request::object")]
+        rights: Rights,
+        /// Whether it may run Lua scripts.
+        scripts: bool,
+    }
+}
+request! {
     /// Gives an API key a new secret.
     #[serde(deny_unknown_fields)]
     Rotate {
@@ -100,7 +113,8 @@ request! {
         /// How long the current secret stays valid, in milliseconds: 0 to [`GRACE_MS_MAX`]. The default is
         /// [`GRACE_MS_DEFAULT`].
         grace_ms?: u64,
-        /// Whether to delete all of the key's aliases at once.
+        /// Whether to delete all of the key's aliases at once. Without a grace period, those that the tenant has made itself are
+        /// always deleted.
         #[serde(default)]
         delete_aliases: bool,
     }
@@ -113,7 +127,7 @@ request! {
         key?: String,
         /// The key's public id, or its name.
         key_uuid?: String,
-        /// The new expiry, as RFC 3339; `null` for never. The field is required.
+        /// The new expiry, as RFC 3339; `null` for never. The field is required. A time in the past suspends the API key.
         #[serde(deserialize_with = "Option::deserialize")]
         expires_at: Option<String>,
     }
@@ -181,6 +195,10 @@ answer! {
         rights: Rights,
         /// The rights of its aliases, oldest first.
         aliases: Vec<AliasRights>,
+    } added {
+        /// For an operator: what the API key's entry in a file of tenants granted when it was last applied.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        grant: Option<Grant>,
     }
 }
 answer! {
@@ -194,6 +212,17 @@ answer! {
         former_expires_at: Option<String>,
         /// The public ids of the aliases that stay valid.
         aliases: Vec<String>,
+    } added {
+        /// The public ids of the aliases that were deleted.
+        #[serde(skip_serializing_if = "Vec::is_empty")]
+        deleted_aliases: Vec<String>,
+    }
+}
+answer! {
+    /// The suspension of an API key, whose `expires_at` is in the past meanwhile.
+    Suspension {
+        /// The expiry that it had before, as RFC 3339; `null` for never.
+        own_expires_at: Option<String>,
     }
 }
 answer! {

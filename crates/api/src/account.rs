@@ -59,6 +59,9 @@ answer! {
         /// The label with which it has moved here, until one is set. `insic apply` does not prune such a tenant.
         #[serde(skip_serializing_if = "Option::is_none")]
         carried_label: Option<String>,
+        /// Its suspension, if an admin has set its expiry to the past.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        suspension: Option<crate::access::Suspension>,
     }
 }
 

@@ -5,7 +5,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    access::Rights,
+    access::{Grant, Rights},
     account::{LimitsPatch, MaxLimits},
     macros::{answer, request, response},
 };
@@ -40,6 +40,10 @@ request! {
         label: String,
         /// Its new name.
         key_name: String,
+        /// The SHA-256 of a secret that replaces its present one without a grace period, unless it has had that secret. Needs feature level 11.
+        secret_sha256?: String,
+        /// What its entry in the file grants, to be remembered. It changes no access. Needs feature level 11.
+        grant?: Grant,
     }
 }
 request! {
@@ -54,6 +58,9 @@ request! {
         secret_sha256?: String,
         /// The public id of an alias that gets this name, and keeps its secret. Needs feature level 9.
         alias_uuid?: String,
+        /// Whether `secret_sha256` replaces the secret of an alias that has the name, unless the tenant has had it. Needs feature level 11.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        replace_secret: bool,
         /// Its rights.
         #[serde(deserialize_with = "crate::request::object")]
         rights: Rights,
@@ -89,6 +96,8 @@ response! {
     Prechecked {
         /// Whether the secret is in use, or was declared before.
         is_secret_used: bool,
+        /// The public id of the API key that has or has had the secret, itself or in an alias, if that is known.
+        key_uuid?: String,
         /// The public id of the alias that has the secret.
         alias_uuid?: String,
     }

@@ -19,6 +19,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use insidb_client::{Admin, ApiKey, Code, Error, labels::Declared};
+use state::feature::Feature;
 
 use self::file::File;
 use self::plan::{Action, Change, Options, Plan, Step};
@@ -42,6 +43,9 @@ pub(crate) struct Command {
     /// Delete the tenants and aliases that bear this file's label and are no longer in it. Needs a terminal or --yes
     #[arg(long)]
     prune: bool,
+    /// Lift this entry's suspension, and give it the rights that were taken by hand. May be repeated
+    #[arg(long, value_name = "NAME")]
+    reinstate: Vec<String>,
     #[command(flatten)]
     confirmation: Confirmation,
 }
@@ -51,14 +55,14 @@ pub(crate) async fn run(command: Command, session: &mut Session) -> Result<Exit,
     let (admin, out) = (session.settings.client(&mut session.stdin)?.admin(), &mut session.out);
     admin.require_upgraded().await?;
     let survey = Survey::take(&admin, |entity| file.claims(entity)).await?;
-    let options = Options { secrets: command.secrets.as_deref(), prunes: command.prune, is_dry: command.dry_run };
+    let options = Options {
+        secrets: command.secrets.as_deref(),
+        prunes: command.prune,
+        reinstated: &command.reinstate,
+        is_dry: command.dry_run,
+    };
     let plan = Plan::make(&admin, &file, &survey, options).await?;
     plan.print(out)?;
-    for tenant in &plan.reinstated {
-        out.warn(&format!(
-            "the plan lifts the suspension of `{tenant}`. To keep it, put its `expires_at` into the file"
-        ))?;
-    }
     if !check::run(&admin, &file, &plan).await? {
         out.warn("a node of an earlier release cannot check the plan, so it may still refuse a step")?;
     }
@@ -83,6 +87,14 @@ pub(crate) async fn run(command: Command, session: &mut Session) -> Result<Exit,
     for label in plan.arrivals.iter().filter(|_| !command.dry_run) {
         admin.set_label(label).await?;
         out.remark(&format!("`{}` has moved here, and now belongs to this file.", label.label))?;
+    }
+    if !command.dry_run
+        && !plan.grants.is_empty()
+        && admin.cluster_status().await?.feature_level >= Feature::Credentials.level()
+    {
+        for grant in &plan.grants {
+            unless_gone(admin.set_label(grant).await)?;
+        }
     }
     Ok(Exit::Done)
 }
@@ -130,6 +142,14 @@ impl Run<'_> {
                     self.create(step, secret, send).await?;
                 }
                 Change::Label(label) => admin.set_label(&label).await?,
+                Change::Secret(mut label, secret) => {
+                    label.secret_sha256 = secret.known_hash()?;
+                    admin.set_label(&label).await?;
+                }
+                Change::AliasSecret(mut alias, secret) => {
+                    (alias.secret_sha256, alias.replace_secret) = (secret.known_hash()?, true);
+                    admin.declare_alias(&alias).await?;
+                }
                 Change::Limits(id, limits) => admin.set_all_limits(ApiKey::Uuid(id), limits).await?,
                 Change::Rights(id, rights) => admin.set_rights(ApiKey::Uuid(id), rights).await?,
                 Change::Expiry(id, at) => admin.set_key_expiry(ApiKey::Uuid(id), at).await?,
@@ -157,7 +177,7 @@ impl Run<'_> {
         let declared = match send(hash).await {
             Ok(declared) => declared,
             Err(error) => {
-                let Some(file) = file.filter(|file| file.is_new) else { return Err(secret.explain(error.into())) };
+                let Some(file) = file.filter(SecretFile::is_new) else { return Err(secret.explain(error.into())) };
                 // The refusal may be that of a retry, after an attempt that has succeeded.
                 if matches!(error.refusal().map(|refusal| refusal.status), Some(400 | 403 | 404 | 409))
                     && let Ok(Some(found)) = survey::look_up(self.admin, file.hash.clone()).await

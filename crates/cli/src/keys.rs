@@ -14,6 +14,7 @@ use insidb_client::{
     moves::{Move, MoveState},
     response,
 };
+use state::revocation::SUSPENDED_AT_UNIX_MS;
 use text::duration;
 use tokio::time::timeout;
 
@@ -61,10 +62,10 @@ pub(crate) enum Command {
     Rotate {
         #[command(flatten)]
         which: Which,
-        /// How long the old secret keeps working; 0s revokes it at once
+        /// How long the old secret keeps working; 0s revokes it at once, with the aliases that the tenant has made
         #[arg(long, value_name = "TIME", default_value = "1h", value_parser = duration::parse)]
         grace: Duration,
-        /// Also delete its aliases. Use this after a leak, because the secret could create aliases
+        /// Delete all its aliases, also those of `insic apply`
         #[arg(long)]
         delete_aliases: bool,
         #[command(flatten)]
@@ -78,6 +79,18 @@ pub(crate) enum Command {
         /// The new expiry in RFC 3339, such as 2030-12-31T00:00:00Z, or `never`
         #[arg(value_name = "TIME|never")]
         expires_at: String,
+    },
+
+    /// Refuse an API key and its aliases until `keys resume`. It keeps its data and its own expiry, and can be rotated
+    Suspend {
+        #[command(flatten)]
+        which: Which,
+    },
+
+    /// End the suspension of an API key, which gets its own expiry again
+    Resume {
+        #[command(flatten)]
+        which: Which,
     },
 
     /// Show the rights of an API key and its aliases. With options, replace the key's rights
@@ -240,6 +253,11 @@ pub(crate) async fn run(command: Command, session: &mut Session) -> Result<Exit,
             admin.set_key_expiry(which.resolve(stdin)?, expires_at).await?;
             out.ok()?;
         }
+        Command::Suspend { which } => {
+            admin.set_key_expiry(which.resolve(stdin)?, Some(text::rfc3339::format(SUSPENDED_AT_UNIX_MS))).await?;
+            out.ok()?;
+        }
+        Command::Resume { which } => resume(&admin, which.resolve(stdin)?, out).await?,
         Command::Rights { which, restriction, all } => {
             let key = which.resolve(stdin)?;
             if let Some(rights) = restriction.rights(out)?.or(all.then(access::Rights::all)) {
@@ -271,6 +289,23 @@ pub(crate) async fn run(command: Command, session: &mut Session) -> Result<Exit,
         }
     }
     Ok(Exit::Done)
+}
+
+async fn resume(admin: &Admin, key: ApiKey, out: &mut Output) -> Result<(), Failure> {
+    let entity = admin.account(key).await?;
+    let expires_at = entity.suspension.as_ref().map_or(&entity.expires_at, |it| &it.own_expires_at);
+    if let Some(at) = expires_at.as_deref().filter(|at| crate::expiry::is_past(at)) {
+        let hint = format!("give it a new expiry with `insic keys expiry {} TIME|never`", entity.key_uuid);
+        return Err(Failure::new(
+            format!("the API key's own expiry is {at}; nothing was changed"),
+            &hint,
+            Exit::Negative,
+        ));
+    }
+    if let Some(suspension) = entity.suspension {
+        admin.set_key_expiry(ApiKey::Uuid(entity.key_uuid), suspension.own_expires_at).await?;
+    }
+    Ok(out.ok()?)
 }
 
 /// Warns of eviction that no Redis client gets. The limits are set, so limits that cannot be read are no failure.
@@ -379,6 +414,9 @@ fn print_rotated(rotated: &access::Rotated, out: &mut Output) -> Result<(), Fail
     out.line(&rotated.key)?;
     let former = rotated.former_expires_at.as_ref().map_or("has ended".to_owned(), |at| format!("works until {at}"));
     out.remark(&format!("The key is shown this once: keep it now. The former one {former}."))?;
+    if !rotated.deleted_aliases.is_empty() {
+        out.remark(&format!("These aliases have ended with it: {}", rotated.deleted_aliases.join(", ")))?;
+    }
     if !rotated.aliases.is_empty() {
         out.remark(&format!("These aliases stay valid: {}", rotated.aliases.join(", ")))?;
     }
@@ -403,6 +441,9 @@ fn print_list(entities: &[account::Entity], out: &mut Output) -> Result<(), Fail
     let rows = rows.collect();
     out.table(["NAME", "UUID", "DISK", "MEMORY", "RATE/S", "EXPIRES"], rows)?;
     for entity in entities {
+        if entity.suspension.is_some() {
+            out.remark(&format!("{} ({}) is suspended", entity.key_name, entity.key_uuid))?;
+        }
         if let Some(state) = entity.move_state {
             out.remark(&format!("{} ({}) {}", entity.key_name, entity.key_uuid, describe_move(state)))?;
         }
@@ -424,6 +465,10 @@ fn print_one(entity: &account::Entity, out: &mut Output) -> Result<(), Failure> 
     out.line(&format!("scope    {}", entity.data_scope_uuid))?;
     out.line(&format!("aliases  {aliases}"))?;
     out.line(&format!("expires  {}", entity.expires_at.as_deref().unwrap_or("never")))?;
+    if let Some(suspension) = &entity.suspension {
+        let own = suspension.own_expires_at.as_deref().unwrap_or("never");
+        out.line(&format!("status   suspended; `insic keys resume` gives it its own expiry again: {own}"))?;
+    }
     out.line(&format!("disk     {}", of(usage.bytes_on_disk, max_limits.bytes_on_disk, out)))?;
     out.line(&format!("memory   {}", of(usage.bytes_in_memory, max_limits.bytes_in_memory, out)))?;
     out.line(&format!("rate/s   {}", limit(max_limits.rate_per_second_data_limit, |rate| rate.to_string())))?;

@@ -14,6 +14,7 @@ use state::{
     command::{Admin, KeyRef},
     ids::ApiKeyId,
     query::Reader,
+    revocation::EndedAliases,
 };
 use storage::View;
 
@@ -93,12 +94,25 @@ impl Audit {
             Admin::FenceDatabases(key, numbers) => (id_of(key), Some(format!("{numbers:?}"))),
             // Prefixes are parts of stored keys, which no log holds.
             Admin::SetRights(key, _) => (id_of(key), None),
-            Admin::RotateKey { key, hash, deletes_aliases, .. } => {
+            Admin::RotateKey { key, hash, ended_aliases, .. } => {
                 // A retried rotation may identify the key by the old secret, which the first attempt has revoked. Fall
                 // back to the new one.
                 let id = id_of(key).or_else(|| id_of(&KeyRef::Hash(*hash)));
-                (id, Some(format!("delete_aliases: {deletes_aliases}")))
+                let deletes = match ended_aliases {
+                    EndedAliases::None => "false",
+                    EndedAliases::Undeclared => "those that the tenant has made",
+                    EndedAliases::All => "true",
+                };
+                (id, Some(format!("delete_aliases: {deletes}")))
             }
+            Admin::RotateAlias { owner, alias, .. } => {
+                (Some(alias.to_string()), Some(format!("secret of an alias of {owner}")))
+            }
+            Admin::Suspend(key, at_unix_ms) => {
+                (id_of(key), Some(format!("expires_at: {}", timestamp::format(*at_unix_ms))))
+            }
+            Admin::NoteGrant(id, _) => (Some(id.to_string()), Some("its entry in a file".to_owned())),
+            Admin::DrawSalt(_) | Admin::SaltPassword { .. } => (None, None),
             Admin::SetExpiry(key, at_unix_ms) => {
                 let expires_at = at_unix_ms.map_or_else(|| "never".to_owned(), timestamp::format);
                 (id_of(key), Some(format!("expires_at: {expires_at}")))

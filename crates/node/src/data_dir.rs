@@ -42,7 +42,7 @@ const BOOTSTRAP: &str = "bootstrap";
 const JOINING: &str = "joining";
 pub(super) const TIME: &str = "time";
 const LOG: &str = "log";
-const STORE: &str = "store";
+pub(super) const STORE: &str = "store";
 /// The entries that `insid init`, `restore` and `recover` write into a data directory.
 pub const WRITTEN_OFFLINE: [&str; 6] = [LOG, STORE, TIME, LOCK, BOOTSTRAP, IDENTITY];
 

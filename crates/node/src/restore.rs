@@ -22,16 +22,16 @@ use consensus::{
 use host::files::sync_dir;
 use state::{
     applied::Totals,
-    apply::StateMachine,
+    apply::{KeptRevocations, StateMachine},
     feature::FEATURE_LEVEL,
     history::{Moment, Point},
-    ids::{NodeId, Store},
+    ids::{NodeId, ScopeId, Store},
 };
-use storage::{disk::DiskEngine, fs::OsDisk};
+use storage::{MemoryEngine, disk::DiskEngine, fs::OsDisk};
 
 use super::{
     data_dir::{
-        TIME,
+        STORE, TIME,
         identity::{FORMAT, Identity, recovered_cluster_id, refounded_cluster_id},
         restore_target::{ReadDataDir, RestoreTarget},
     },
@@ -43,9 +43,31 @@ use crate::data_dir::identity::{has_safeguards, with_safeguards};
 pub enum Origin<'a> {
     /// One backup.
     Backup(Box<dyn Read + 'a>),
-    /// An archive, at this moment or else at its end. The function gives the wall clock minus the group's time at a state.
-    Archive(Box<Archive<'a>>, Option<Moment>, &'a dyn Fn(Point) -> i64),
+    /// An archive, at an earlier moment or else at its end. The function gives the wall clock minus the group's time at a state.
+    Archive(Box<Archive<'a>>, Option<Earlier<'a>>, &'a dyn Fn(Point) -> i64),
 }
+
+/// A moment before the archive's end. What was revoked after it stays revoked.
+pub struct Earlier<'a> {
+    /// The moment.
+    pub at: Moment,
+    /// The same archive, from which its last state is built.
+    pub rest: Box<Archive<'a>>,
+    /// Whether to go on if a gap hides the last state.
+    pub accepts_gap: bool,
+}
+
+/// The archive's last state cannot be built, so its revocations are not known.
+#[derive(Debug)]
+pub struct Gap(pub backup::archive::Error);
+
+impl std::fmt::Display for Gap {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(formatter, "the archive does not show which API keys were revoked later: {}", self.0)
+    }
+}
+
+impl std::error::Error for Gap {}
 
 /// The result of a restore.
 pub struct Restored {
@@ -59,6 +81,8 @@ pub struct Restored {
     pub identity: Identity,
     /// The failures of the archive's files that were not needed.
     pub passed: Vec<backup::archive::Error>,
+    /// What was revoked after the chosen moment.
+    pub kept: KeptRevocations,
 }
 
 /// Restores the backup into the directory at `path`.
@@ -81,16 +105,31 @@ async fn fill(source: Origin<'_>, path: &Path, is_of_first_node: bool) -> anyhow
     let env: Arc<dyn Env> = Arc::new(System::new());
     let cluster_id = if is_of_first_node { refounded_cluster_id(&*env) } else { recovered_cluster_id(&*env) };
 
-    let options = storage::disk::Options { cache_bytes: PAGE_CACHE_BYTES };
-    let engine = DiskEngine::open(Arc::new(OsDisk), &path.join("store"), options)?;
-    let mut machine = StateMachine::open(Arc::new(engine), Store::Values)?;
-    let (head, passed) = match source {
-        Origin::Backup(file) => (install(&mut machine, file)?, Vec::new()),
-        Origin::Archive(archive, at, offset_ms) => {
-            let revision_max = archive.revision_max()?;
+    let store = path.join(STORE);
+    let (mut machine, head, passed, kept) = match source {
+        Origin::Backup(file) => {
+            let mut machine = open(&store)?;
+            let head = install(&mut machine, file)?;
+            (machine, head, Vec::new(), KeptRevocations::default())
+        }
+        Origin::Archive(archive, earlier, offset_ms) => {
+            let (revision_max, at) = (archive.revision_max()?, earlier.as_ref().map(|it| it.at));
+            // The last state comes first and is removed again, so that the disk never holds both.
+            let last = earlier
+                .map(|it| Ok::<_, anyhow::Error>((last_credentials(*it.rest, &store)?, it.accepts_gap)))
+                .transpose()?;
+            let mut machine = open(&store)?;
             let Built { head, passed } = archive.build(&mut machine, &Wanted { at, only: None, watch: &|_| Ok(()) })?;
+            let kept = match last {
+                Some(((_, Some(gap)), accepts_gap)) if !accepts_gap || gap.0.may_pass() => return Err(gap.into()),
+                Some(((last, _), _)) if last.applied().point().index > machine.applied().point().index => {
+                    machine.keep_revocations(&last.reader())?
+                }
+                _ => KeptRevocations::default(),
+            };
             machine.skip_revisions(revision_max)?;
-            (Head { unix_offset_ms: offset_ms(machine.applied().point()), ..head }, passed)
+            let unix_offset_ms = offset_ms(machine.applied().point());
+            (machine, Head { unix_offset_ms, ..head }, passed, kept)
         }
     };
     let cluster_id = with_safeguards(cluster_id, head.cluster_id.parse().is_ok_and(|id| has_safeguards(&id)));
@@ -106,7 +145,28 @@ async fn fill(source: Origin<'_>, path: &Path, is_of_first_node: bool) -> anyhow
     recover::begin_log(&mut log, member(identity), position).await.context("beginning the log")?;
     log.close().context("closing the log")?;
     sync_dir(path)?;
-    Ok(Restored { head, point, totals, identity, passed })
+    Ok(Restored { head, point, totals, identity, passed, kept })
+}
+
+fn open(store: &Path) -> anyhow::Result<StateMachine<DiskEngine>> {
+    let engine = DiskEngine::open(Arc::new(OsDisk), store, storage::disk::Options { cache_bytes: PAGE_CACHE_BYTES })?;
+    Ok(StateMachine::open(Arc::new(engine), Store::Values)?)
+}
+
+/// Builds the archive's last state in `scratch`, and returns it without any tenant's data. After a gap, it is the last state before that.
+fn last_credentials(archive: Archive<'_>, scratch: &Path) -> anyhow::Result<(StateMachine<MemoryEngine>, Option<Gap>)> {
+    let (mut whole, mut last) = (open(scratch)?, StateMachine::open(Arc::new(MemoryEngine::new()), Store::Values)?);
+    let gap = match archive.build(&mut whole, &Wanted { at: None, only: None, watch: &|_| Ok(()) }) {
+        Err(error @ backup::archive::Error::State(_)) => return Err(error.into()),
+        built => built.err().map(Gap),
+    };
+    if whole.applied().position.is_some() {
+        let nobody = ScopeId(uuid::Uuid::max());
+        last.install_only(nobody, whole.reader().export().map(|frame| frame.map_err(std::io::Error::other)))?;
+    }
+    drop(whole);
+    std::fs::remove_dir_all(scratch)?;
+    Ok((last, gap))
 }
 
 fn install(machine: &mut StateMachine<DiskEngine>, file: impl Read) -> anyhow::Result<Head> {
@@ -130,7 +190,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_backup_of_a_higher_feature_level_is_refused() {
-        let mut machine = StateMachine::open(Arc::new(storage::MemoryEngine::new()), Store::Values).unwrap();
+        let mut machine = StateMachine::open(Arc::new(MemoryEngine::new()), Store::Values).unwrap();
         let (level, membership) = (FEATURE_LEVEL + 1, Position { term: 1, index: 1 });
         let raise = Batch { time_unix_ms: 1, commands: vec![Command::RaiseLevel(RaiseLevel { level, membership })] };
         let mut applying = machine.begin();

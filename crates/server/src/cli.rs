@@ -224,6 +224,9 @@ pub(crate) struct RestoreArgs {
     /// [default: the last archived write]
     #[arg(long, value_name = "TIME|POSITION", value_parser = moment)]
     pub(crate) at: Option<text::moment::Moment>,
+    /// With --at: restore even if a gap in the archive hides which API keys were revoked after that moment
+    #[arg(long, requires = "at")]
+    pub(crate) accept_gap: bool,
     /// With an archive that holds several clusters: the id of one, or its start
     #[arg(long, value_name = "ID")]
     pub(crate) cluster: Option<String>,

@@ -13,7 +13,7 @@ use state::databases::{DATABASES_MAX, Numbers};
 use crate::config::{Config, ConfigError, Environment, Memory};
 
 pub(crate) mod history;
-mod remembered;
+pub(crate) mod remembered;
 pub(crate) mod tenant;
 
 pub(crate) const VARIABLE: &str = "INSIDB_PASSWORD";

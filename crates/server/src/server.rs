@@ -186,6 +186,7 @@ async fn serve(
             () = signals.next() => return stopped_while_starting(),
         }
     }
+    password::remembered::note_restore(&config.data_dir)?;
     config.follow_cluster();
     reloader.follow_cluster();
     let attention = |reason| needs_attention(&config, reason);
@@ -257,7 +258,7 @@ async fn serve(
 
     let mut housekeeping = JoinSet::new();
     if let Some(given) = password {
-        let admission = Admission::begin(&app.service, given).await;
+        let admission = Admission::begin(&app.service, given, &config).await?;
         let (examined, service) = (admission.clone(), Arc::downgrade(&app.service));
         reloader
             .of_password
@@ -266,7 +267,7 @@ async fn serve(
         if has_peers {
             // Its listeners must serve while it waits for the other nodes.
             let (app, config) = (app.clone(), config.clone());
-            housekeeping.spawn_on(async move { drop(admission.settle(&app, &config).await) }, &operators);
+            housekeeping.spawn_on(async move { drop(admission.settle_among_peers(&app, &config).await) }, &operators);
         } else {
             tokio::select! {
                 settled = async { node.await_serving().await?; admission.settle(&app, &config).await } => settled?,

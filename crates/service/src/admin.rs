@@ -17,9 +17,11 @@ use std::time::Duration;
 use peer::message::{Ask, Told};
 use state::{
     command::{Admin, AdminOnce, Cleanup, Command, Fence, KeyRef, Once, Seed},
+    feature::Feature,
     ids::{ScopeId, Store},
     limits::Limit,
     outcome::{Done, Outcome},
+    revocation::EndedAliases,
 };
 use tokio::time::Instant;
 
@@ -45,6 +47,7 @@ impl Takes {
         match admin {
             Admin::CreateKey(..) | Admin::SetLabel { .. } | Admin::CreateAlias(..) => Self::Nothing,
             Admin::CreateOperator(..) | Admin::DeleteOperator(_) => Self::Nothing,
+            Admin::NoteGrant(..) | Admin::DrawSalt(_) | Admin::SaltPassword { .. } => Self::Nothing,
             Admin::SetLimits(_, limits, _) | Admin::FitQuotas(_, limits)
                 if limits.iter().all(|(limit, _)| matches!(limit, Limit::BytesOnDisk | Limit::RatePerSecond)) =>
             {
@@ -53,9 +56,10 @@ impl Takes {
             Admin::SetLimits(key, ..)
             | Admin::SetRights(key, _)
             | Admin::SetExpiry(key, _)
+            | Admin::Suspend(key, _)
             | Admin::FenceDatabases(key, _) => Self::Part(key.clone()),
             Admin::DeclareAlias(alias) | Admin::RenameAlias(_, alias) => Self::Part(KeyRef::Id(alias.owner)),
-            Admin::FitQuotas(id, _) => Self::Part(KeyRef::Id(*id)),
+            Admin::FitQuotas(id, _) | Admin::RotateAlias { owner: id, .. } => Self::Part(KeyRef::Id(*id)),
             Admin::RotateKey { hash, .. } => Self::Part(KeyRef::Hash(*hash)),
             Admin::DeleteAlias { .. } => Self::Alias,
             Admin::DeleteKey(_) => Self::Scope,
@@ -88,6 +92,20 @@ impl Service {
         // the fence.
         self.enforce(Takes::of(&change(first.unwrap_or(seed))), &done, deadline).await?;
         Ok(first)
+    }
+
+    /// The aliases that end with a secret that may have leaked: those that the tenant has made itself. Below feature level 11, a
+    /// rotation can only end all or none.
+    pub async fn aliases_of_leak(&self, key: &KeyRef, deadline: Instant) -> Result<EndedAliases, Error> {
+        let state = self.values().read(deadline).await?;
+        let aliases = state.entity(key)?.map(|entity| entity.aliases).unwrap_or_default();
+        let has_declared =
+            aliases.iter().try_fold(false, |found, id| state.is_declared_alias(*id).map(|it| found || it))?;
+        Ok(match (state.applied()?.has(Feature::Credentials), has_declared) {
+            (true, _) => EndedAliases::Undeclared,
+            (false, false) => EndedAliases::All,
+            (false, true) => EndedAliases::None,
+        })
     }
 
     /// Commits the change in the `values` group (step 1 in the module's documentation).

@@ -13,8 +13,9 @@ use state::{
     feature::Feature,
     ids::{ApiKeyId, ScopeId, Slot, Store},
     limits::Limit,
-    moves::{Move, MoveId, Parcel, Progress, Residence},
+    moves::{Chunk, Move, MoveId, Parcel, Progress, Residence},
     outcome::{Done, Outcome, Rejection},
+    salts::Salt,
     tenant::carried,
 };
 use tokio::time::Instant;
@@ -33,9 +34,16 @@ pub struct Bookmark {
     pub move_id: MoveId,
     /// The progress after the last chunk that the target has stored.
     pub progress: Progress,
-    /// The target's feature level. It comes last, because release 944e4c7 omits it as a target and ignores it as a source.
+    /// The target's feature level. Release 944e4c7 omits it as a target and ignores it as a source.
     #[serde(deserialize_with = "level_or_sixth")]
     pub feature_level: u32,
+    /// The salt of the target's passwords. Earlier releases omit and ignore it likewise.
+    #[serde(deserialize_with = "salt_or_none")]
+    pub salt: Option<Salt>,
+}
+
+fn salt_or_none<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Salt>, D::Error> {
+    Option::deserialize(deserializer).or(Ok(None))
 }
 
 fn level_or_sixth<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u32, D::Error> {
@@ -54,6 +62,8 @@ pub enum NoChunk {
     TargetLacksFunctions,
     /// The tenant has this limit, which the target's feature level lacks.
     TargetLacks(Limit),
+    /// This node has not seen the tenant's password, and so cannot give it the target's salt.
+    UnseenPassword,
 }
 
 impl Service {
@@ -72,7 +82,7 @@ impl Service {
     pub async fn read_chunk(
         &self,
         key: ApiKeyId,
-        Bookmark { move_id, progress, feature_level }: Bookmark,
+        Bookmark { move_id, progress, feature_level, salt }: Bookmark,
         freezes: bool,
         deadline: Instant,
     ) -> Result<Result<Parcel, NoChunk>, Error> {
@@ -107,7 +117,7 @@ impl Service {
         }
         let changes = progress.revision.map(|revision| history.changes_after(revision, CHUNK_CHANGES_MAX));
         let Some(changes) = changes.unwrap_or(Some(Vec::new())) else { return Ok(Err(NoChunk::FellBehind)) };
-        let pack = move || {
+        let pack = move || -> Result<_, Error> {
             let mut chunk = reader.chunk((&entity, move_id), progress, &changes, (CHUNK_BYTES, now_ms))?;
             if let Some(cache_revision) = cache_revision.filter(|_| chunk.is_current) {
                 chunk.handover = Some(reader.handover(&entity, cache_revision, feature_level)?);
@@ -119,7 +129,13 @@ impl Service {
                 _ => Err(NoChunk::TargetLacksStreams),
             })
         };
-        consensus::env::blocking(&*self.env, pack).await
+        let mut packed = consensus::env::blocking(&*self.env, pack).await?;
+        if let Ok(Parcel(Chunk { handover: Some(handover), .. })) = &mut packed
+            && !self.salt_for_target(&mut handover.identity.0, salt).await?
+        {
+            return Ok(Err(NoChunk::UnseenPassword));
+        }
+        Ok(packed)
     }
 
     /// Stops serving the tenant on all nodes. Returns its last revision in the Cache.

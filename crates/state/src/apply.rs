@@ -29,6 +29,7 @@ mod patch;
 mod precheck;
 mod producers;
 mod reap;
+mod rebuild;
 mod receipts;
 mod receive;
 mod recover;
@@ -36,6 +37,7 @@ mod registry;
 mod requests;
 mod restore;
 mod scripts;
+mod secrets;
 mod spare;
 mod tenant;
 mod writer;
@@ -45,8 +47,11 @@ use std::sync::{Arc, atomic::Ordering};
 
 use storage::{Engine, KeyRange, Prefetched, Read};
 
-pub use self::past::{Content, Entry};
 use self::{data::OpenScope, derived::Derived};
+pub use self::{
+    past::{Content, Entry},
+    rebuild::KeptRevocations,
+};
 use crate::{
     applied::{Applied, Membership},
     changes::{IsWatched, Message, Recorded},

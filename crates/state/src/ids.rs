@@ -132,6 +132,13 @@ impl ApiKeyHash {
     /// lookup tells whether a cluster has any.
     pub const OF_PASSWORD: [u8; 8] = [0x70, 0x77, 0xd4, 0x1b, 0x8e, 0x25, 0xc9, 0x63];
 
+    /// A hash for a tenant that is to have no secret. Nobody can find a text that has it.
+    pub fn of_no_secret(ApiKeyId(id): ApiKeyId) -> Self {
+        let mut hash = [0; 32];
+        hash[16..].copy_from_slice(id.as_bytes());
+        Self(hash)
+    }
+
     /// Whether it is the hash of a password.
     pub fn is_of_password(&self) -> bool {
         self.0.starts_with(&Self::OF_PASSWORD)

@@ -35,6 +35,11 @@ pub(crate) type IdKey = [u8; SCOPE_PREFIX_BYTES];
 
 const SCOPE_PREFIX_BYTES: usize = 17;
 
+/// Extracts the hash of a secret that follows the tag of a row key.
+pub(crate) fn row_hash(row_key: &[u8]) -> Result<crate::ids::ApiKeyHash, Fault> {
+    Ok(crate::ids::ApiKeyHash(*row_key.last_chunk().ok_or_else(|| damaged("a secret's row", "its key is too short"))?))
+}
+
 /// Extracts the 16-byte id that follows the tag of a row key.
 pub(crate) fn row_id(row_key: &[u8]) -> Result<uuid::Uuid, Fault> {
     let id = row_key.get(1..SCOPE_PREFIX_BYTES).ok_or_else(|| damaged("a row's key", "it is too short"))?;

@@ -162,7 +162,7 @@ pub(crate) struct Place {
 
 /// A tenant as the target knows it until the handover: enough to recognize its secrets. It is encoded as every release reads it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Identity(pub(crate) Box<Tenant>);
+pub struct Identity(pub Box<Tenant>);
 
 /// A chunk on its way between two clusters, with the whole record of its handover.
 pub struct Parcel(pub Chunk);
@@ -194,7 +194,7 @@ pub struct Handover {
     /// The scope's revision in the source's Cache.
     pub cache_revision: u64,
     /// The whole record. A step or a [`Parcel`] encodes the rest of it after the chunk.
-    pub(crate) identity: Identity,
+    pub identity: Identity,
     /// The keys and bytes that the copy must have.
     pub(crate) usage: (u64, u64),
 }

@@ -41,8 +41,20 @@ impl Rights {
         }
     }
 
+    /// Whether these rights allow all that `other` does.
+    pub fn covers(&self, other: &Self) -> bool {
+        match other {
+            Self::All => self.may_write(b""),
+            Self::Prefixes { read, write } => {
+                read.iter().all(|it| self.may_read(it.as_bytes()))
+                    && write.iter().all(|it| self.may_write(it.as_bytes()))
+            }
+        }
+    }
+
     /// The intersection of both rights.
-    pub(crate) fn within(&self, outer: &Self) -> Self {
+    #[must_use]
+    pub fn within(&self, outer: &Self) -> Self {
         match (self, outer) {
             (Self::All, rights) | (rights, Self::All) => rights.clone(),
             (Self::Prefixes { read, write }, Self::Prefixes { read: outer_read, write: outer_write }) => {
@@ -81,6 +93,8 @@ mod tests {
             let (both, key) = (alias.within(&owner), key.as_bytes());
             prop_assert_eq!(both.may_read(key), alias.may_read(key) && owner.may_read(key));
             prop_assert_eq!(both.may_write(key), alias.may_write(key) && owner.may_write(key));
+            prop_assert!(alias.covers(&both) && owner.covers(&both));
+            prop_assert_eq!(both.covers(&alias), owner.covers(&alias));
         }
     }
 }

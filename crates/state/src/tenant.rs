@@ -9,6 +9,7 @@
 //! | a move | the label, if the target has given it away, or still has a label for this tenant | Labels are unique in a cluster. |
 //! | a move, and a restore as a new tenant | the limit `auto_quotas` | The tenant would take what other tenants are using. It keeps its present quotas. |
 //! | a move that involves an earlier release | see [`Tenant::for_target`] | That release cannot decode more. |
+//! | a rebuild at an earlier moment | what was [revoked](crate::revocation) since | |
 //! | a restore in place | all: the present record stays | A revoked secret must stay revoked. |
 //! | a restore as a new tenant | all but the limits: see [`Tenant::for_copy`] | |
 //! | the file of tenants | secrets after the first, and aliases without a name | The file holds no secret, and finds aliases by name. |
@@ -21,7 +22,9 @@ use crate::{
     feature::Feature,
     ids::{ApiKeyHash, ApiKeyId},
     limits::{Limit, Limits},
+    revocation::{Grant, Suspension},
     rights::Rights,
+    salts::Salt,
 };
 
 /// An entity key with all that belongs to it, except its data.
@@ -49,6 +52,20 @@ pub struct Tenant {
     pub aliases: Vec<Alias>,
     /// Its [spent](crate::labels) secrets, and those of its aliases.
     pub spent: Vec<ApiKeyHash>,
+    /// The part that feature level 11 has added. A move puts it after the record.
+    #[serde(skip)]
+    pub standing: Standing,
+}
+
+/// What keeps a tenant's [revocations](crate::revocation) in force.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Standing {
+    /// Its suspension.
+    pub suspension: Option<Suspension>,
+    /// The grant of its entry in a file.
+    pub grant: Option<Grant>,
+    /// The salts that its spent passwords may have.
+    pub salts: Vec<Salt>,
 }
 
 /// A further secret of a tenant.
@@ -69,9 +86,35 @@ pub struct Alias {
 impl Tenant {
     /// A new tenant that has all rights, and never expires.
     pub fn new(id: ApiKeyId, hash: ApiKeyHash, name: String, limits: Limits) -> Self {
-        let (label, expires_at_unix_ms, created_at_unix_ms, rights, former, aliases, spent) = Default::default();
+        let (label, expires_at_unix_ms, created_at_unix_ms, rights, former, aliases, spent, standing) =
+            Default::default();
         let limits = Limits::default().changed_by(limits);
-        Self { id, hash, name, label, expires_at_unix_ms, created_at_unix_ms, limits, rights, former, aliases, spent }
+        Self {
+            id,
+            hash,
+            name,
+            label,
+            expires_at_unix_ms,
+            created_at_unix_ms,
+            limits,
+            rights,
+            former,
+            aliases,
+            spent,
+            standing,
+        }
+    }
+
+    /// The hashes of its secrets and of its aliases' secrets.
+    pub fn secrets(&self) -> impl Iterator<Item = ApiKeyHash> + '_ {
+        [self.hash].into_iter().chain(self.former.map(|(hash, _)| hash)).chain(self.aliases.iter().map(|it| it.hash))
+    }
+
+    /// Gives a password another hash.
+    pub fn rehash(&mut self, from: ApiKeyHash, to: ApiKeyHash) {
+        let hashes =
+            [&mut self.hash].into_iter().chain(self.former.as_mut().map(|(hash, _)| hash)).chain(&mut self.spent);
+        hashes.filter(|hash| **hash == from).for_each(|hash| *hash = to);
     }
 
     /// The part that a move to a cluster of this feature level carries. `insic` sets a missing limit on connections afterwards, and
@@ -79,6 +122,9 @@ impl Tenant {
     #[must_use]
     pub fn for_target(mut self, level: u32) -> Self {
         self.limits = self.limits.with(Limit::AutoQuotas, None);
+        if !Feature::Credentials.is_in(level) {
+            self.standing = Standing::default();
+        }
         if !Feature::Records.is_in(level) {
             (self.label, self.spent, self.limits) = (None, Vec::new(), carried(self.limits, level));
             self.aliases.iter_mut().for_each(|alias| alias.is_declared = false);
@@ -99,6 +145,7 @@ impl Tenant {
             former: _,
             aliases: _,
             spent: _,
+            standing: _,
             // The admin who gets the new secret must be able to read all of the copy.
             expires_at_unix_ms: _,
             rights: _,

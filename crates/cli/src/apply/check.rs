@@ -86,6 +86,10 @@ impl<'a> Checker<'a> {
             Change::Alias(alias) if alias.alias_uuid.is_some() => {
                 self.admin.require_level(Feature::AliasRenames.level()).await?;
             }
+            Change::Secret(_, secret) | Change::AliasSecret(_, secret) => {
+                self.admin.require_level(Feature::Credentials.level()).await?;
+                self.check_new(step, request, secret).await?;
+            }
             Change::DeleteAlias(_) => self.has_deleted = true,
             // Reading the file and planning have checked these.
             Change::Label(_) | Change::Rights(..) | Change::Expiry(..) | Change::Alias(_) | Change::Delete { .. } => {}

@@ -1,5 +1,6 @@
 //! Compares a file with a cluster, and lists the steps from one to the other.
 
+mod access;
 mod aliases;
 
 use std::{
@@ -23,7 +24,7 @@ use super::{
     settings::{self, Fields, Settings, differences},
     survey::Survey,
 };
-use crate::{expiry::is_past, failure::Failure, output::Output, size};
+use crate::{failure::Failure, output::Output, size};
 
 #[derive(Serialize)]
 pub(super) struct Plan {
@@ -31,9 +32,9 @@ pub(super) struct Plan {
     /// The labels that have come with a move, and match the file. Setting them again lets a later run prune their tenants.
     #[serde(skip)]
     pub(super) arrivals: Vec<SetLabel>,
-    /// The tenants whose expired API keys would work again.
+    /// The labels with the grants that the cluster does not remember yet. They change no access.
     #[serde(skip)]
-    pub(super) reinstated: Vec<String>,
+    pub(super) grants: Vec<SetLabel>,
 }
 
 /// All that happens to one tenant or alias.
@@ -63,6 +64,8 @@ pub(super) enum Action {
 pub(super) enum Change {
     Create(DeclareKey, Secret),
     Label(SetLabel),
+    /// Replaces the secret of the tenant that has this label.
+    Secret(SetLabel, Secret),
     Limits(String, LimitsPatch),
     Rights(String, Rights),
     Expiry(String, Option<String>),
@@ -73,6 +76,7 @@ pub(super) enum Change {
     /// The UUID of its tenant is empty if the plan creates that too.
     CreateAlias(DeclareAlias, Secret),
     Alias(DeclareAlias),
+    AliasSecret(DeclareAlias, Secret),
     DeleteAlias(String),
 }
 
@@ -80,6 +84,8 @@ pub(super) enum Change {
 pub(super) struct Options<'a> {
     pub(super) secrets: Option<&'a Path>,
     pub(super) prunes: bool,
+    /// The entries that may give back what was taken by hand.
+    pub(super) reinstated: &'a [String],
     pub(super) is_dry: bool,
 }
 
@@ -118,8 +124,15 @@ impl Plan {
         options: Options<'_>,
     ) -> Result<Self, Failure> {
         let labels = &admin.labels().await?;
-        let (steps, deletions, arrivals, reinstated) = Default::default();
-        let mut planner = Planner { admin, file, survey, labels, options, steps, deletions, arrivals, reinstated };
+        if let Some(word) = options.reinstated.iter().find(|word| file.entries.iter().all(|entry| entry.key != **word))
+        {
+            return Err(Failure::usage(
+                format!("--reinstate: the file has no entry `{word}`"),
+                "give the NAME of [tenants.NAME]",
+            ));
+        }
+        let (steps, deletions, arrivals, grants) = Default::default();
+        let mut planner = Planner { admin, file, survey, labels, options, steps, deletions, arrivals, grants };
         let matched = planner.match_entries()?;
         let taken: HashSet<_> = matched.iter().flatten().map(|entity| &entity.key_uuid).collect();
         let others = Vec::from_iter(survey.entities.iter().filter(|entity| !taken.contains(&entity.key_uuid)));
@@ -131,7 +144,7 @@ impl Plan {
         }
         others.into_iter().for_each(|entity| planner.prune(entity));
         planner.steps.append(&mut planner.deletions);
-        Ok(Self { steps: planner.steps, arrivals: planner.arrivals, reinstated: planner.reinstated })
+        Ok(Self { steps: planner.steps, arrivals: planner.arrivals, grants: planner.grants })
     }
 
     pub(super) fn changes(&self) -> usize {
@@ -165,7 +178,7 @@ struct Planner<'a> {
     /// These follow all other steps, so that a run that breaks off has destroyed nothing.
     deletions: Vec<Step>,
     arrivals: Vec<SetLabel>,
-    reinstated: Vec<String>,
+    grants: Vec<SetLabel>,
 }
 
 impl<'a> Planner<'a> {
@@ -235,6 +248,12 @@ impl<'a> Planner<'a> {
         let (id, label, rights) = (&entity.key_uuid, self.file.label(entry), &self.survey.rights[&entity.key_uuid]);
         let present = Settings::of(entity, &rights.rights);
         let wanted = entry.settings.completed(&self.labels.default_limits).with_auto_quotas_of(&present);
+        let (grant, in_file) = (access::grant(&wanted), wanted.fields());
+        let is_reinstated = self.options.reinstated.contains(&entry.key);
+        let wanted = if is_reinstated { wanted } else { access::restrained(&wanted, &present, rights.grant.as_ref()) };
+        let kept = differences(in_file, wanted.fields())
+            .map(|(name, kept, asked)| format!("{name} = {kept} stays (the file has {asked})"));
+        let mut kept = Vec::from_iter(kept);
         let (mut details, mut changes) = (changed(present.fields(), wanted.fields()), Vec::new());
         let former = entity.label.as_ref().or(entity.carried_label.as_ref());
         let action = match former {
@@ -247,21 +266,34 @@ impl<'a> Planner<'a> {
         }
         let mut set = SetLabel::default();
         (set.key_uuid, set.label, set.key_name) = (id.clone(), label, wanted.name.clone());
+        if rights.grant.as_ref() != Some(&grant) {
+            let mut noted = set.clone();
+            noted.grant = Some(grant);
+            self.grants.push(noted);
+        }
         if action != Action::Change || wanted.name != present.name {
-            changes.push(Change::Label(set));
+            changes.push(Change::Label(set.clone()));
         } else if entity.carried_label.is_some() {
-            self.arrivals.push(set);
+            self.arrivals.push(set.clone());
+        }
+        // The secret comes before all that may widen its access.
+        if let Some(secret) = self.new_secret(entry, None, id).await? {
+            details.push(
+                "its secret is new: the present one ends now, with the aliases that the tenant has made".to_owned(),
+            );
+            changes.push(Change::Secret(set, secret));
         }
         changes
             .extend((wanted.limits != present.limits).then(|| Change::Limits(id.clone(), wanted.patch_for(&present))));
         changes.extend((wanted.rights != present.rights).then(|| Change::Rights(id.clone(), wanted.rights)));
-        let [is_suspended, stays] =
-            [&present.expires_at, &wanted.expires_at].map(|it| it.as_deref().is_some_and(is_past));
-        self.reinstated.extend((is_suspended && !stays).then(|| entry.key.clone()));
         changes
             .extend((wanted.expires_at != present.expires_at).then(|| Change::Expiry(id.clone(), wanted.expires_at)));
         if !changes.is_empty() {
             self.push(action, &entry.key, Some(entry.line), details, changes);
+        }
+        if !kept.is_empty() {
+            kept.push(format!("that may have been set by hand; --reinstate {} undoes it", entry.key));
+            self.push(Action::Skip, &entry.key, Some(entry.line), kept, Vec::new());
         }
         self.aliases(entry, id, &rights.aliases).await
     }

@@ -49,6 +49,16 @@ impl Secret {
         }
     }
 
+    /// As [`Secret::known_hash`], but `None` for a file that another run has just made, and may still discard.
+    pub(super) fn lasting_hash(&self) -> Result<Option<String>, Failure> {
+        let Self::File(path) = self else { return self.known_hash() };
+        match fs::File::open(path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+            Ok(file) if matches!(file.try_lock_shared(), Err(fs::TryLockError::WouldBlock)) => Ok(None),
+            _ => self.known_hash(),
+        }
+    }
+
     /// Checks that a new file can be written, and leaves nothing behind.
     pub(super) fn check_writable(&self) -> Result<(), Failure> {
         let Self::File(path) = self else { return Ok(()) };
@@ -99,7 +109,8 @@ pub(super) fn parse_hash(text: &str) -> Result<String, &'static str> {
 pub(super) struct SecretFile {
     path: PathBuf,
     pub(super) hash: String,
-    pub(super) is_new: bool,
+    /// The file, if this run has made it. It is locked until the cluster has taken its secret, or it is discarded.
+    new: Option<fs::File>,
 }
 
 impl SecretFile {
@@ -108,18 +119,22 @@ impl SecretFile {
         // Another run may write the file, and discard it again, at any moment.
         loop {
             if let Some(key) = read(&path)? {
-                return Ok(Self { path, hash: hash(&key), is_new: false });
+                return Ok(Self { path, hash: hash(&key), new: None });
             }
             let key = generate();
-            if create(&path, &key).map_err(|error| unwritable(&path, &error))? {
-                return Ok(Self { path, hash: hash(&key), is_new: true });
+            if let new @ Some(_) = create(&path, &key).map_err(|error| unwritable(&path, &error))? {
+                return Ok(Self { path, hash: hash(&key), new });
             }
         }
     }
 
+    pub(super) fn is_new(&self) -> bool {
+        self.new.is_some()
+    }
+
     /// Removes the file of a secret that the cluster has not taken.
     pub(super) fn discard(self) -> Result<(), Failure> {
-        let removed = if self.is_new { fs::remove_file(&self.path) } else { Ok(()) };
+        let removed = if self.is_new() { fs::remove_file(&self.path) } else { Ok(()) };
         removed.map_err(|error| Failure::usage(format!("cannot remove {}: {error}", self.path.display()), ""))
     }
 }
@@ -128,17 +143,18 @@ fn unwritable(path: &Path, error: &io::Error) -> Failure {
     Failure::usage(format!("cannot write {}: {error}", path.display()), "")
 }
 
-/// Returns false if another run has been faster.
-fn create(path: &Path, key: &str) -> io::Result<bool> {
+/// Returns the locked file, or `None` if another run has been faster.
+fn create(path: &Path, key: &str) -> io::Result<Option<fs::File>> {
     let dir = path.parent().expect("the path ends in a file's name");
     DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
     let mut file = tempfile::NamedTempFile::new_in(dir)?;
     writeln!(file, "{key}")?;
     file.as_file().sync_all()?;
+    file.as_file().lock()?;
     match file.persist_noclobber(path).map_err(io::Error::from) {
-        Ok(_) => fs::File::open(dir)?.sync_all().map(|()| true),
+        Ok(file) => fs::File::open(dir)?.sync_all().map(|()| Some(file)),
         // A broken link is an error: it stays in the way, and cannot be read.
-        Err(error) if error.kind() == io::ErrorKind::AlreadyExists && !path.is_symlink() => Ok(false),
+        Err(error) if error.kind() == io::ErrorKind::AlreadyExists && !path.is_symlink() => Ok(None),
         Err(error) => Err(error),
     }
 }
@@ -184,6 +200,17 @@ mod tests {
         let run = || (0..25).for_each(|_| SecretFile::open(path.clone()).and_then(SecretFile::discard).unwrap());
         thread::scope(|scope| (0..8).for_each(|_| drop(scope.spawn(run))));
         assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0);
+    }
+
+    #[test]
+    fn a_new_file_replaces_no_secret_while_its_run_may_discard_it() {
+        let dir = tempfile::tempdir().unwrap();
+        let (file, secret) =
+            (SecretFile::open(dir.path().join("shop.key")).unwrap(), Secret::File(dir.path().join("shop.key")));
+        assert_eq!(secret.lasting_hash().unwrap(), None);
+        let hash = file.hash.clone();
+        drop(file);
+        assert_eq!(secret.lasting_hash().unwrap(), Some(hash));
     }
 
     #[test]

@@ -245,6 +245,12 @@ impl Mover {
             );
             return Err(stopped(message, "raise it on the target's nodes", Exit::Refused));
         }
+        let there = self.target.step(MoveStep::Expect, |step| step.identity = here.identity).await?;
+        if here.has_password != Some(true) {
+            return Ok(there);
+        }
+        // The bookmark has the target's salt, under which the target must know the password.
+        let here = self.source.step(MoveStep::Status, |step| step.bookmark = there.bookmark).await?;
         Ok(self.target.step(MoveStep::Expect, |step| step.identity = here.identity).await?)
     }
 

@@ -1,7 +1,7 @@
 //! API keys, for operators.
 
 use api::{
-    access::{GRACE_MS_DEFAULT, GRACE_MS_MAX, Rotate, Rotated, SetExpiry},
+    access::{GRACE_MS_DEFAULT, GRACE_MS_MAX, Rotate, Rotated, SetExpiry, Suspension},
     account::{self, Entities, MaxLimits, OneEntity},
     moves::MoveState,
     request, response,
@@ -12,8 +12,10 @@ use state::{
     api_keys::Entity,
     bounds,
     command::{Admin, KeyRef},
+    feature::Feature,
     ids::ApiKeyId,
     moves::Residence,
+    revocation::EndedAliases,
 };
 use tokio::time::Instant;
 use uuid::Uuid;
@@ -66,28 +68,40 @@ pub(crate) async fn admin_rotate(mut call: KnownCall<'_>) -> Result<Response, Er
     let key = key.ok_or(Error::Forbidden("The root key changes with the instance secret"))?;
     // An unknown key is left for the state machine to refuse: a retried request may identify the key by a secret that
     // its first attempt revoked.
-    let before = app.service.values().read(deadline).await.map_err(service::Error::from)?.entity(&key)?;
-    let expires_at_unix_ms = before.as_ref().and_then(|entity| entity.expires_at_unix_ms);
+    let state = app.service.values().read(deadline).await.map_err(service::Error::from)?;
+    let before = state.entity(&key)?;
+    let is_suspended = before.as_ref().map(|entity| state.suspension(entity.id)).transpose()?.flatten().is_some();
+    drop(state);
+    let expires_at_unix_ms = before.as_ref().and_then(|entity| entity.expires_at_unix_ms).filter(|_| !is_suspended);
     if let Some(at) = expires_at_unix_ms.filter(|at| *at <= app.service.env.unix_ms()).map(timestamp::format) {
         return Err(Error::invalid(format!(
             "The API key expired at {at}, and a new secret would not work. Change the expiry first, with `insic keys expiry` or POST /admin/api/expiry"
         )));
     }
+    // Nobody uses the secret of a suspended key, and it must not return with the key.
+    let grace_ms = if is_suspended { 0 } else { grace_ms };
+    let ended_aliases = match (body.delete_aliases, grace_ms) {
+        (true, _) => EndedAliases::All,
+        (false, 0) => app.service.aliases_of_leak(&key, deadline).await?,
+        (false, _) => EndedAliases::None,
+    };
     let grace_until = |unix_ms: u64| (grace_ms > 0).then_some(unix_ms + grace_ms);
     let issued = issue(&mut call, &body, |new| Admin::RotateKey {
         key: key.clone(),
         hash: new.hash,
         grace_until_unix_ms: grace_until(new.unix_ms),
-        deletes_aliases: body.delete_aliases,
+        ended_aliases,
     });
     let issued = issued.await?;
     // Read the key again: the old secret may have created an alias just before the rotation.
     let after = app.service.values().local().entity(&KeyRef::Hash(issued.hash))?;
-    let entity = after.or(before).ok_or(service::Error::OutcomeUnknown)?;
+    let entity = after.as_ref().or(before.as_ref()).ok_or(service::Error::OutcomeUnknown)?;
     let aliases = entity.aliases.iter().map(ToString::to_string).collect();
     let former_end = grace_until(issued.unix_ms).map(|until| until.min(entity.expires_at_unix_ms.unwrap_or(until)));
-    let rotated =
+    let mut rotated =
         Rotated::new(issued.secret.clone(), entity.id.to_string(), former_end.map(timestamp::format), aliases);
+    let deleted = before.iter().flat_map(|before| &before.aliases).filter(|id| !entity.aliases.contains(id));
+    rotated.deleted_aliases = deleted.map(ToString::to_string).collect();
     Ok(issued.respond(&rotated))
 }
 
@@ -97,7 +111,13 @@ pub(crate) async fn admin_expiry(mut call: KnownCall<'_>) -> Result<Response, Er
     let expires_at_unix_ms = expires_at.as_deref().map(timestamp::parse).transpose()?;
     let which = subject(call.call.app, call.call.deadline(), key, key_uuid, KEY_NAMES).await?;
     let which = which.ok_or(Error::Forbidden("The root key never expires"))?;
-    call.administer(Admin::SetExpiry(which, expires_at_unix_ms)).await?;
+    let change = match expires_at_unix_ms.filter(|at| *at <= call.call.app.service.env.unix_ms()) {
+        Some(past) if Feature::Credentials.is_in(call.call.app.service.peer_service().level()) => {
+            Admin::Suspend(which, past)
+        }
+        _ => Admin::SetExpiry(which, expires_at_unix_ms),
+    };
+    call.administer(change).await?;
     Ok(Response::new(Body::empty()))
 }
 
@@ -194,6 +214,8 @@ fn describe(both: &BothStores, entity: Entity) -> Result<account::Entity, Error>
     let (label, carried) = (both.values.label(entity.id)?, both.values.carried(entity.id)?);
     described.carried_label = carried.and(label.clone());
     described.label = label.filter(|_| carried != Some(state::labels::Carried::Brought));
+    let suspension = both.values.suspension(entity.id)?;
+    described.suspension = suspension.map(|it| Suspension::new(it.own_expiry_unix_ms.map(timestamp::format)));
     described.move_state = both.values.residence(entity.scope)?.as_ref().map(state_of);
     Ok(described)
 }

@@ -1,5 +1,6 @@
 //! Declaring API keys and aliases, for `insic apply`. [`state::labels`] has the rules.
 
+use api::access;
 use api::labels::{DeclareAlias, DeclareKey, Declared, Labels, Precheck, Prechecked, SetLabel, WhichAlias};
 use axum::{body::Body, response::Response};
 use consensus::env::random_bytes;
@@ -7,9 +8,11 @@ use service::admission::callers::hash_api_key;
 use state::{
     command::{Admin, KeyRef},
     databases::Layout,
+    feature::Feature,
     ids::{ApiKeyHash, ApiKeyId, ScopeId},
     labels::{DeclaredAlias, LABEL_BYTES_MAX},
     outcome::Rejection,
+    revocation::{EndedAliases, Grant},
     tenant::Tenant,
 };
 use tokio::time::Instant;
@@ -63,6 +66,7 @@ pub(crate) async fn precheck(mut call: KnownCall<'_>) -> Result<Response, Error>
         (None, _) => label.is_some() || alias_name.is_some(),
     };
     answer.is_secret_used = state.is_hash_used(&hash)?;
+    answer.key_uuid = state.tenant_of(&hash)?.map(|id| id.to_string());
     answer.alias_uuid = state.caller(&hash)?.filter(|caller| caller.is_alias).map(|caller| caller.id.to_string());
     if is_new && answer.is_secret_used { Err(Error::invalid(SPENT)) } else { Ok(json(&answer)) }
 }
@@ -93,23 +97,51 @@ pub(crate) async fn declare_key(mut call: KnownCall<'_>) -> Result<Response, Err
 
 /// `POST /admin/api/label`.
 pub(crate) async fn set(mut call: KnownCall<'_>) -> Result<Response, Error> {
-    let SetLabel { key_uuid, label, key_name, .. } = call.call.json().await?;
+    let SetLabel { key_uuid, label, key_name, secret_sha256, grant, .. } = call.call.json().await?;
     check_label(&label)?;
     check_name("key_name", &key_name)?;
-    let key = tenant(call.call.app, call.call.deadline(), key_uuid).await?;
-    administer(&mut call, Admin::SetLabel { key, label, name: key_name }).await?;
+    let (app, deadline) = (call.call.app, call.call.deadline());
+    let (hash, grant) =
+        (secret_sha256.map(|hash| parse_hash(app, &hash)).transpose()?, grant.map(parse_grant).transpose()?);
+    let key = tenant(app, deadline, key_uuid).await?;
+    if hash.is_some() || grant.is_some() {
+        app.service.await_level(Feature::Credentials.level(), deadline).await?;
+    }
+    let id = app.service.entity(&key, deadline).await?.id;
+    let hash = new_to(app, deadline, id, hash).await?;
+    administer(&mut call, Admin::SetLabel { key: key.clone(), label, name: key_name }).await?;
+    if let Some(grant) = grant {
+        app.service.administer(Admin::NoteGrant(id, grant.into()), deadline).await?;
+    }
+    if let Some(hash) = hash {
+        let rotation =
+            Admin::RotateKey { key, hash, grace_until_unix_ms: None, ended_aliases: EndedAliases::Undeclared };
+        administer(&mut call, rotation).await?;
+    }
     Ok(Response::new(Body::empty()))
 }
 
 /// `POST /admin/alias/declare`.
 pub(crate) async fn declare_alias(mut call: KnownCall<'_>) -> Result<Response, Error> {
-    let DeclareAlias { key_uuid, name, secret_sha256, alias_uuid, rights, .. } = call.call.json().await?;
+    let DeclareAlias { key_uuid, name, secret_sha256, alias_uuid, rights, replace_secret, .. } =
+        call.call.json().await?;
     check_alias_name(&name)?;
     let (app, rights) = (call.call.app, rights::parse(rights)?);
     let hash = secret_sha256.map(|hash| parse_hash(app, &hash)).transpose()?;
     let key = tenant(call.call.app, call.call.deadline(), key_uuid).await?;
     let owner = app.service.entity(&key, call.call.deadline()).await?.id;
     let new = hash.map(|hash| (ApiKeyId(random_id(app)), hash));
+    if replace_secret {
+        let hash = hash.ok_or_else(|| Error::invalid("Field `replace_secret` needs `secret_sha256`"))?;
+        let entity = app.service.entity(&key, call.call.deadline()).await?;
+        let named = app.service.values().local().alias_named(&entity, &name)?;
+        // The secret comes first, so that the one before never gets wider rights.
+        if let Some(alias) = named
+            && let Some(hash) = new_to(app, call.call.deadline(), owner, Some(hash)).await?
+        {
+            administer(&mut call, Admin::RotateAlias { owner, alias, hash }).await?;
+        }
+    }
     let alias = Box::new(DeclaredAlias { owner, name: name.clone(), rights, new });
     match alias_uuid.as_deref().map(id_or_hash) {
         None => administer(&mut call, Admin::DeclareAlias(alias)).await?,
@@ -129,6 +161,27 @@ pub(crate) async fn delete_alias(mut call: KnownCall<'_>) -> Result<Response, Er
     drop(state);
     call.administer(Admin::DeleteAlias { owner, alias }).await?;
     Ok(Response::new(Body::empty()))
+}
+
+/// The hash, unless the tenant or one of its aliases has or has had it. Refuses any other hash that was used.
+async fn new_to(
+    app: &App,
+    deadline: Instant,
+    id: ApiKeyId,
+    hash: Option<ApiKeyHash>,
+) -> Result<Option<ApiKeyHash>, Error> {
+    let Some(hash) = hash else { return Ok(None) };
+    let state = app.service.values().read(deadline).await.map_err(service::Error::from)?;
+    match (state.is_hash_used(&hash)?, state.tenant_of(&hash)?) {
+        (false, _) => Ok(Some(hash)),
+        (true, Some(holder)) if holder == id => Ok(None),
+        (true, _) => Err(Error::invalid(SPENT)),
+    }
+}
+
+fn parse_grant(grant: access::Grant) -> Result<Grant, Error> {
+    let expires_at_unix_ms = grant.expires_at.as_deref().map(timestamp::parse).transpose()?;
+    Ok(Grant { expires_at_unix_ms, rights: rights::parse(grant.rights)?, has_scripts: grant.scripts })
 }
 
 async fn administer(call: &mut KnownCall<'_>, admin: Admin) -> Result<(), Error> {

@@ -35,6 +35,11 @@ const TARGET_LACKS_FUNCTIONS: &str = "The tenant has libraries of functions, whi
 const TARGET_LACKS_FIELD_EXPIRY: &str = "The tenant has a hash whose fields expire, which needs feature level 9, and the target's level is \
     lower. Upgrade all nodes of the target";
 
+const UNSEEN_PASSWORD: &str = "This node has not seen the tenant's password since it started, and so cannot give it the target's salt. \
+    Log in with the password at this node once, or give the tenant an API key with `insic keys rotate`";
+const SECRET_TAKEN: &str = "This cluster has the API key already, or one of its aliases, or another tenant here has its password. \
+    Or this cluster has revoked one of its secrets: then run `insic keys rotate --grace 0s --delete-aliases` at the source";
+
 pub(crate) async fn step(mut call: KnownCall<'_>) -> Result<Response, Error> {
     let (app, service) = (call.call.app, &*call.call.app.service);
     let bounds = BodyBounds { bytes_max: app.body_bounds.bytes_max + CHUNK_BYTES_EXTRA, ..app.body_bounds };
@@ -52,7 +57,7 @@ pub(crate) async fn step(mut call: KnownCall<'_>) -> Result<Response, Error> {
     call.renew_caller()?;
     let mut status = MoveStatus::default();
     let has_handover = perform(app, key, &request, &mut status, deadline).await?;
-    describe(service, key, request.step, &mut status, deadline).await?;
+    describe(service, key, &request, &mut status, deadline).await?;
     // A chunk that does not continue the copy is ignored.
     status.has_taken_over |= has_handover && status.key_uuid.is_some() && status.state != Some(MoveState::Arriving);
     Ok(json(&status))
@@ -83,6 +88,7 @@ async fn perform(
                 }
                 Err(NoChunk::TargetLacksStreams) => return Err(Error::MoveConflict(TARGET_LACKS_STREAMS.into())),
                 Err(NoChunk::TargetLacksFunctions) => return Err(Error::MoveConflict(TARGET_LACKS_FUNCTIONS.into())),
+                Err(NoChunk::UnseenPassword) => return Err(Error::MoveConflict(UNSEEN_PASSWORD.into())),
                 Err(NoChunk::TargetLacks(limit)) => return Err(lacking(limit.spec())),
             }
             return Ok(false);
@@ -91,11 +97,16 @@ async fn perform(
             let parcel = request.parcel.as_ref().and_then(|text| Parcel::decode(&BASE64.decode(text).ok()?));
             let parcel = parcel.filter(|parcel| parcel.0.key == key).ok_or_else(|| not_issued("parcel"))?;
             let has_handover = parcel.0.handover.is_some();
-            service.write_chunk(parcel, deadline).await?;
+            service.write_chunk(parcel, deadline).await.map_err(explained)?;
             return Ok(has_handover);
         }
         MoveStep::Expect => {
             let identity = decode("identity", &request.identity, |identity: &Identity| identity.id() == key)?;
+            if service.is_password_taken(&identity.0) {
+                return Err(Error::MoveConflict(SECRET_TAKEN.into()));
+            } else if identity.0.hash.is_of_password() {
+                service.salt(deadline).await?;
+            }
             Move::Expect(identity, ScopeId(uuid::Builder::from_random_bytes(random_bytes(&*service.env)).into_uuid()))
         }
         MoveStep::Cancel | MoveStep::Discard => {
@@ -118,15 +129,16 @@ async fn perform(
     };
     match service.step_move(step, deadline).await {
         Err(service::Error::Refused { rejection: Rejection::TookOver, .. }) => status.has_taken_over = true,
-        Err(service::Error::Refused { rejection: Rejection::IdInUse, .. }) => {
-            return Err(Error::MoveConflict(
-                "This cluster has the API key already, or one of its aliases, or another tenant here has its password"
-                    .into(),
-            ));
-        }
-        done => done?,
+        done => done.map_err(explained)?,
     }
     Ok(false)
+}
+
+fn explained(error: service::Error) -> Error {
+    match error {
+        service::Error::Refused { rejection: Rejection::IdInUse, .. } => Error::MoveConflict(SECRET_TAKEN.into()),
+        error => error.into(),
+    }
 }
 
 /// The relay that the request describes, once its URLs have answered.
@@ -156,7 +168,7 @@ async fn probed_relay(app: &App, key: ApiKeyId, request: &Request, deadline: Ins
 async fn describe(
     service: &Service,
     key: ApiKeyId,
-    step: MoveStep,
+    request: &Request,
     status: &mut MoveStatus,
     deadline: Instant,
 ) -> Result<(), Error> {
@@ -166,8 +178,14 @@ async fn describe(
     let feature_level = *status.feature_level.insert(reader.applied()?.feature_level);
     let Some(entity) = reader.entity(&KeyRef::Id(key))? else { return Ok(()) };
     (status.key_uuid, status.keys) = (Some(key.to_string()), reader.usage(entity.scope)?.keys);
-    if step == MoveStep::Status {
-        let tenant = fair::apart(|| reader.tenant(&entity))?;
+    if request.step == MoveStep::Status {
+        let mut tenant = fair::apart(|| reader.tenant(&entity))?;
+        if request.bookmark.is_some() {
+            let Bookmark { salt, .. } = decode("bookmark", &request.bookmark, |_| true)?;
+            if !service.salt_for_target(&mut tenant, salt).await? {
+                return Err(Error::MoveConflict(UNSEEN_PASSWORD.into()));
+            }
+        }
         status.has_password = tenant.hash.is_of_password().then_some(true);
         status.identity = Some(encode(&Identity::from(tenant)));
         status.last_takeover = reader.last_takeover(key)?;
@@ -180,8 +198,8 @@ async fn describe(
     let mut move_id = residence.departure();
     if let Residence::Arriving(arrival) = residence {
         move_id = arrival.index.map(|index| MoveId { cluster: service.cluster_id, index });
-        status.bookmark =
-            move_id.map(|move_id| encode(&Bookmark { move_id, progress: arrival.progress, feature_level }));
+        let (progress, salt) = (arrival.progress, reader.salts()?.own);
+        status.bookmark = move_id.map(|move_id| encode(&Bookmark { move_id, progress, feature_level, salt }));
     }
     status.move_id = move_id.map(|MoveId { cluster, index }| format!("{cluster}:{index}"));
     Ok(())

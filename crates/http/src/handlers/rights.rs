@@ -1,7 +1,7 @@
 //! The rights of API keys and aliases.
 
 use api::{
-    access::{self, AliasRights, KeyRights, SetRights},
+    access::{self, AliasRights, Grant, KeyRights, SetRights},
     request::WhichKey,
 };
 use axum::{body::Body, response::Response};
@@ -13,12 +13,12 @@ use state::{
 };
 
 use super::api_keys::{KEY_NAMES, subject};
-use crate::{App, KnownCall, error::Error, response::json::json};
+use crate::{App, KnownCall, error::Error, response::json::json, timestamp};
 
 /// `GET /rights`. An alias sees only its own rights, not those of other aliases.
 pub(crate) fn own(call: &KnownCall<'_>) -> Result<Response, Error> {
     let caller = &call.known.caller;
-    respond(call.call.app, caller.rights.clone(), if caller.is_alias { &[] } else { &caller.entity.aliases })
+    Ok(json(&list(call.call.app, caller.rights.clone(), if caller.is_alias { &[] } else { &caller.entity.aliases })?))
 }
 
 /// `POST /admin/rights/get`.
@@ -26,10 +26,17 @@ pub(crate) async fn admin_get(mut call: KnownCall<'_>) -> Result<Response, Error
     let WhichKey { key, key_uuid } = call.call.json().await?;
     let (app, deadline) = (call.call.app, call.call.deadline());
     let Some(which) = subject(app, deadline, key, key_uuid, KEY_NAMES).await? else {
-        return respond(app, Rights::All, &[]);
+        return Ok(json(&list(app, Rights::All, &[])?));
     };
     let entity = app.service.entity(&which, deadline).await?;
-    respond(app, entity.rights, &entity.aliases)
+    let mut answer = list(app, entity.rights, &entity.aliases)?;
+    answer.grant = app.service.values().local().grant(entity.id)?.map(|stored| {
+        let mut grant = Grant::default();
+        grant.expires_at = stored.expires_at_unix_ms.map(timestamp::format);
+        (grant.rights, grant.scripts) = (describe(stored.rights), stored.has_scripts);
+        grant
+    });
+    Ok(json(&answer))
 }
 
 /// `POST /admin/rights/set`.
@@ -57,14 +64,14 @@ pub(super) fn parse(rights: access::Rights) -> Result<Rights, Error> {
     Ok(Rights::new(rights.read, rights.write))
 }
 
-fn respond(app: &App, rights: Rights, aliases: &[ApiKeyId]) -> Result<Response, Error> {
+fn list(app: &App, rights: Rights, aliases: &[ApiKeyId]) -> Result<KeyRights, Error> {
     let state = app.service.values().local();
     let aliases = aliases.iter().map(|id| {
         let mut alias = AliasRights::new(id.to_string(), describe(state.rights(*id)?));
         (alias.name, alias.is_declared) = (state.alias_name(*id)?, state.is_declared_alias(*id)?);
         Ok(alias)
     });
-    Ok(json(&KeyRights::new(describe(rights), aliases.collect::<Result<_, Error>>()?)))
+    Ok(KeyRights::new(describe(rights), aliases.collect::<Result<_, Error>>()?))
 }
 
 fn describe(rights: Rights) -> access::Rights {

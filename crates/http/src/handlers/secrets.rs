@@ -98,6 +98,8 @@ pub(super) async fn issue(
         audit.note_replay(&change(&first), &state);
     }
     let is_valid = match state.caller(&first.hash)? {
+        // The new secret of a suspended key works once the suspension ends.
+        Some(caller) if caller.grace_until_unix_ms.is_none() && state.suspension(caller.id)?.is_some() => true,
         Some(caller) => !caller.has_expired(|| app.service.env.unix_ms()),
         None => state.operator(&first.hash)?.is_some(),
     };

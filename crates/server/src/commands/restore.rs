@@ -16,9 +16,12 @@ use backup::{
 use consensus::env::{Env, System};
 use node::{
     data_dir::{DataDir, identity::is_recovered, restore_target::ReadDataDir},
-    restore::{Origin, Restored, restore as make},
+    restore::{Earlier, Gap, Origin, Restored, restore as make},
 };
-use state::history::{Moment, Point};
+use state::{
+    apply::KeptRevocations,
+    history::{Moment, Point},
+};
 use text::moment;
 use tokio::runtime::Builder;
 
@@ -112,8 +115,11 @@ fn from_archive(source: &dyn Source, identities: &Identities, arguments: &Restor
     let clusters = files::clusters(source).with_context(|| format!("{}: cannot read it", arguments.file.display()))?;
     let cluster = files::choose(&clusters, arguments.cluster.as_deref());
     let cluster = cluster.map_err(|problem| Failure::Usage(format!("{} {problem}", arguments.file.display())))?;
-    let archive = Archive::open(Files::new(source, identities, cluster), Choice::Line(arguments.line));
-    let archive = archive.context("the archive cannot be used")?;
+    let open = || {
+        Archive::open(Files::new(source, identities, cluster), Choice::Line(arguments.line))
+            .context("the archive cannot be used")
+    };
+    let archive = open()?;
     let clock = archive.clock().context("the archive cannot be used")?;
     let at = arguments.at.map(|at| match at {
         moment::Moment::Position(index) => Moment::Index(index),
@@ -134,10 +140,19 @@ fn from_archive(source: &dyn Source, identities: &Identities, arguments: &Restor
         notes
             .push("A rollback may have abandoned this history: a later one overlaps it, and cannot be read".to_owned());
     }
-    let restored = write(Origin::Archive(archive.into(), at, &offset_ms), dir).map_err(|failure| {
+    let earlier = at
+        .map(|at| open().map(|rest| Earlier { at, rest: rest.into(), accepts_gap: arguments.accept_gap }))
+        .transpose()?;
+    let restored = write(Origin::Archive(archive.into(), earlier, &offset_ms), dir).map_err(|failure| {
         let Failure::Other(error) = failure else { return failure };
-        let advice = match error.downcast_ref::<files::Error>() {
+        let gap = error.downcast_ref::<Gap>().map(|Gap(cause)| cause);
+        let advice = match gap.or(error.downcast_ref::<files::Error>()) {
             Some(cause) if cause.may_pass() => "The archive may be whole: run the same command again".to_owned(),
+            Some(_) if gap.is_some() => {
+                "API keys that were revoked after that gap would work again. To restore all the same, add --accept-gap, and \
+                 then revoke them again"
+                    .to_owned()
+            }
             Some(cause) if let Some(point) = cause.nearest() => {
                 format!("To restore {}, give --at {}", name(point), point.index)
             }
@@ -151,8 +166,18 @@ fn from_archive(source: &dyn Source, identities: &Identities, arguments: &Restor
             .iter()
             .map(|error| format!("A file was passed over, which does not change the result: {error}")),
     );
+    notes.extend(describe(&restored.kept));
     let as_of = name(restored.point);
     Ok((restored, as_of, notes))
+}
+
+fn describe(KeptRevocations { narrowed, returned, operators }: &KeptRevocations) -> impl Iterator<Item = String> {
+    let notes = [
+        ("These tenants keep the secrets, suspensions and narrower rights that they got after that moment", narrowed),
+        ("These tenants were deleted or have moved away since. They are suspended until `insic keys resume`", returned),
+        ("These operators were deleted since, and stay deleted", operators),
+    ];
+    notes.into_iter().filter(|(_, names)| !names.is_empty()).map(|(text, names)| format!("{text}: {names:?}"))
 }
 
 fn write(origin: Origin<'_>, dir: &Path) -> Result<Restored, Failure> {

@@ -3,6 +3,8 @@
 use std::{fs, io::ErrorKind, path::Path};
 
 use anyhow::Context;
+use host::files::write_durably;
+use node::data_dir::DataDir;
 use serde::{Deserialize, Serialize};
 use state::{
     databases::Numbers,
@@ -10,6 +12,20 @@ use state::{
 };
 
 const FILE: &str = "password.json";
+/// Exists from the first start of a restored node until that has acted on a password.
+const RESTORED: &str = "password.restored";
+
+/// Marks a directory that a restore has just made. Call it before the node starts.
+pub(crate) fn note_restore(data_dir: &Path) -> anyhow::Result<()> {
+    if DataDir::is_freshly_restored(data_dir) && !data_dir.join(FILE).exists() {
+        write_durably(data_dir, RESTORED, b"the first password that this node is given replaces that of its backup\n")?;
+    }
+    Ok(())
+}
+
+pub(super) fn is_restored(data_dir: &Path) -> bool {
+    data_dir.join(RESTORED).exists()
+}
 
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
 pub(super) struct Remembered {
@@ -37,6 +53,10 @@ impl Remembered {
     }
 
     pub(super) fn write(&self, data_dir: &Path) -> anyhow::Result<()> {
-        host::files::write_durably(data_dir, FILE, &serde_json::to_vec(self)?)
+        write_durably(data_dir, FILE, &serde_json::to_vec(self)?)?;
+        if is_restored(data_dir) {
+            fs::remove_file(data_dir.join(RESTORED))?;
+        }
+        Ok(())
     }
 }

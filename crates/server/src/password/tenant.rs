@@ -4,7 +4,10 @@
 //! node acts only on a variable that differs from the one that it [remembers](Remembered), and [`decide`] keeps it from undoing a rotation.
 
 use std::{
-    sync::{Arc, atomic::Ordering::Relaxed},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
     time::Duration,
 };
 
@@ -27,24 +30,31 @@ use state::{
     feature::Feature,
     ids::{ApiKeyHash, ApiKeyId, ScopeId},
     limits::{AutoQuotas, Limit, Limits},
+    moves::Residence,
+    revocation::EndedAliases,
     tenant::Tenant,
 };
 use tokio::time::{Instant, sleep};
 
-use super::{CACHE_VARIABLE, CLUSTER_VARIABLE, Given, VARIABLE, remembered::Remembered};
+use super::{
+    CACHE_VARIABLE, CLUSTER_VARIABLE, Given, VARIABLE,
+    remembered::{self, Remembered},
+};
 use crate::config::Config;
 
 const LABEL: &str = "insidb-password/default";
 const WAIT_MAX: Duration = Duration::from_secs(60);
+const SALT_WAIT_MAX: Duration = Duration::from_secs(2);
 const RETRY: Duration = Duration::from_millis(500);
 
 /// The password of a running node.
 pub(crate) struct Admission {
     given: Given,
-    key: String,
-    hash: ApiKeyHash,
-    /// The key that the password stands for. It is `key` unless it is still one of release 0.6, or the password is an API key.
-    key_in_use: parking_lot::Mutex<String>,
+    /// The hash of its unsalted key.
+    unsalted: ApiKeyHash,
+    is_restored: bool,
+    /// Whether it stands for a key that is not derived from it: it is still one of release 0.6, or it is an API key.
+    is_foreign: AtomicBool,
 }
 
 /// What a node knows when it decides.
@@ -60,6 +70,8 @@ struct Facts {
     is_retired: bool,
     has_tenant: bool,
     is_single: bool,
+    /// Whether the node has yet to act on a password since it was restored.
+    is_restored: bool,
     /// Whether any tenant has a password, and whether any has had one, other than in the form of release 0.6.
     has_password: bool,
     has_had_password: bool,
@@ -70,6 +82,8 @@ enum Decision {
     Nothing,
     Create,
     Replace,
+    /// The tenant's password ends, and it gets no other.
+    Revoke,
 }
 
 /// What to do with a password that does not work.
@@ -79,6 +93,7 @@ fn decide(facts: Facts) -> Decision {
         // A former password returns only if nobody has revoked it, and only in the place of the one that this node knows. A stale node
         // knows an older one.
         (Some(true), true) => (!facts.was_used || (facts.is_retired && facts.is_remembered_current), Decision::Replace),
+        (None, true) if facts.is_restored => (true, if facts.was_used { Decision::Revoke } else { Decision::Replace }),
         (None, true) => (!facts.was_used && facts.is_single && !facts.has_had_password, Decision::Replace),
         // The cluster's password may belong to a tenant that has lost its label.
         (None, false) => (!facts.was_used && (facts.is_single || !facts.has_password), Decision::Create),
@@ -89,11 +104,30 @@ fn decide(facts: Facts) -> Decision {
 
 impl Admission {
     /// Hashes the password. Until [`Admission::settle`] has ended, its clients are told to try again.
-    pub(crate) async fn begin(service: &Service, given: Given) -> Arc<Self> {
-        let password = given.password.clone();
+    pub(crate) async fn begin(service: &Service, given: Given, config: &Config) -> anyhow::Result<Arc<Self>> {
+        let (password, is_restored) = (given.password.clone(), remembered::is_restored(&config.data_dir));
         let key = blocking(&*service.env, move || derive(&password)).await;
-        service.callers.passwords.set_own(&given.password, &key);
-        Arc::new(Self { given, hash: hash_api_key(&key), key_in_use: key.clone().into(), key })
+        service.callers.passwords.set_own(&given.password, &key, is_restored);
+        let salt = service.values().local().salts()?.own;
+        if let Some(salt) = salt {
+            service.own_key_under(salt).await;
+        }
+        Ok(Arc::new(Self { given, unsalted: hash_api_key(&key), is_restored, is_foreign: false.into() }))
+    }
+
+    /// As [`Admission::settle`], and again at the end of an upgrade, so that the node remembers no unsalted hash.
+    pub(crate) async fn settle_among_peers(&self, app: &App, config: &Config) -> anyhow::Result<()> {
+        let has_salts = || Feature::Credentials.is_in(app.service.peer_service().level());
+        self.settle(app, config).await?;
+        if Remembered::read(&config.data_dir)?.is_some_and(|it| it.hash == self.unsalted)
+            && !self.is_foreign.load(Relaxed)
+        {
+            while !has_salts() {
+                sleep(RETRY).await;
+            }
+            self.settle(app, config).await?;
+        }
+        Ok(())
     }
 
     /// Acts on the variables. A node with peers tries until it succeeds, because other nodes may do the same, or may still be upgraded.
@@ -114,7 +148,7 @@ impl Admission {
 
     /// The variables that have no effect now. Each text is the end of a sentence about the node.
     pub(crate) fn findings(&self, service: &Service) -> Vec<(Finding, String)> {
-        let caller = service.callers.identify(&self.key_in_use.lock());
+        let caller = service.own_caller();
         let text = match caller.as_ref().map(|known| &known.caller) {
             _ if service.callers.passwords.own.get().is_some_and(|own| own.is_pending.load(Relaxed)) => {
                 format!("could not set its {VARIABLE} yet; its log says why.")
@@ -155,49 +189,69 @@ impl Admission {
         let remembered = Remembered::read(&config.data_dir)?;
         let remembered = remembered.as_ref();
         let mut retired = remembered.map_or(Vec::new(), |it| it.retired.clone());
-        let was_used_before = self.convert(service).await?;
+        let hashes = self.hashes(service).await?;
+        let hash = hashes[0];
+        let was_used_before = self.convert(service, hash).await?;
         let state = service.values().read(deadline()).await?;
-        let holder = state.caller(&hash_api_key(&self.key_in_use.lock()))?.map(|caller| caller.entity.id);
-        let mut tenant = None;
-        for id in [remembered.and_then(|it| it.tenant), holder, state.labelled(LABEL)?].into_iter().flatten() {
-            tenant = tenant.or(state.entity(&KeyRef::Id(id))?.map(|entity| entity.id));
+        let holder = service.own_caller().map(|known| known.caller.entity.id);
+        let is_restored = self.is_restored && remembered.is_none();
+        // A file of tenants may have given the backup's tenant another label.
+        let only = if let (true, &[only]) = (is_restored, &*state.with_passwords()?) { Some(only) } else { None };
+        let mut found = None;
+        for id in [remembered.and_then(|it| it.tenant), holder, state.labelled(LABEL)?, only].into_iter().flatten() {
+            found = found.or(state.entity(&KeyRef::Id(id))?);
         }
+        let mut tenant = found.as_ref().map(|entity| entity.id);
         if is_single && tenant.is_none() && state.labelled(LABEL)?.is_some() {
             bail!("its tenant has moved away: remove the variable");
         }
         let current = remembered.map(|it| state.caller(&it.hash)).transpose()?.flatten();
+        let residence = found.map(|entity| state.residence(entity.scope)).transpose()?.flatten();
         let facts = Facts {
-            has_changed: remembered.map(|it| it.hash != self.hash),
+            has_changed: remembered.map(|it| !hashes.contains(&it.hash)),
             is_remembered_current: current.is_some_and(|it| Some(it.id) == tenant && it.grace_until_unix_ms.is_none()),
-            was_used: was_used_before || state.is_hash_used(&self.hash)?,
-            is_retired: retired.contains(&self.hash),
+            was_used: hashes
+                .iter()
+                .try_fold(was_used_before, |used, hash| state.is_hash_used(hash).map(|it| used || it))?,
+            is_retired: retired.iter().any(|hash| hashes.contains(hash)),
             has_tenant: tenant.is_some(),
             is_single,
+            is_restored: is_restored && residence.and_then(Residence::absence).is_none(),
             has_password: state.has_password()?,
             has_had_password: state.has_had_password()?,
         };
         let has_others = !state.entities(0, 1)?.is_empty();
+        let present = tenant.map(|id| state.secret_hash(id)).transpose()?.flatten();
         let password = &self.given.password;
         let is_api_key =
             holder.is_none() && (service.callers.is_root(password) || state.is_hash_used(&hash_api_key(password))?);
         drop(state);
         if is_api_key {
             tracing::warn!("{VARIABLE} is an API key, or has been one. It keeps that meaning, and no password changes");
-            self.stand_for(service, password.clone());
+            self.stand_for(service, password);
         }
         match (if holder.is_some() || is_api_key { Decision::Nothing } else { decide(facts) }, tenant) {
             (Decision::Replace, Some(id)) => {
                 // Naming the tenant by its former password makes the check and the change one step.
                 let key = remembered.filter(|_| facts.was_used).map_or(KeyRef::Id(id), |it| KeyRef::Hash(it.hash));
-                self.rotate(service, key).await?;
+                let deleted_aliases = replace(service, key, hash).await?;
                 retired.extend(remembered.filter(|_| facts.is_remembered_current).map(|it| it.hash));
-                tracing::info!("the tenant has a new password");
+                tracing::info!(deleted_aliases, "the tenant has a new password");
+            }
+            (Decision::Revoke, Some(id)) if present.is_some_and(|it| it.is_of_password()) => {
+                let nobody = ApiKeyId(uuid::Builder::from_random_bytes(random_bytes(&*service.env)).into_uuid());
+                let deleted_aliases = replace(service, KeyRef::Id(id), ApiKeyHash::of_no_secret(nobody)).await?;
+                tracing::error!(
+                    deleted_aliases,
+                    "the backup knows this node's {VARIABLE} as revoked, and a restored node does not take the backup's password. \
+                     So neither works: set a password that was never used"
+                );
             }
             (Decision::Create, _) => {
                 if has_others {
                     tracing::warn!("the password gets a new, empty tenant: the existing data needs its API keys");
                 }
-                tenant = self.create(app, config).await?;
+                tenant = self.create(app, config, hash).await?;
             }
             _ => {}
         }
@@ -209,8 +263,8 @@ impl Admission {
         if is_cluster != self.given.is_cluster && self.change_mode(service, tenant).await? {
             is_cluster = self.given.is_cluster;
         }
-        retired.retain(|hash| *hash != self.hash);
-        let now = Remembered { hash: self.hash, tenant, in_cache, is_cluster, retired };
+        retired.retain(|hash| !hashes.contains(hash));
+        let now = Remembered { hash, tenant, in_cache, is_cluster, retired };
         if Some(&now) != remembered
             && let Err(error) = now.write(&config.data_dir)
         {
@@ -219,8 +273,32 @@ impl Admission {
         Ok(())
     }
 
+    /// All hashes that the password can have in this cluster. The first is the one that it gets.
+    async fn hashes(&self, service: &Service) -> anyhow::Result<Vec<ApiKeyHash>> {
+        let (mut salts, mut hashes) = (service.values().read(deadline()).await?.salts()?, Vec::new());
+        // A node must start on a disk that is full.
+        let works = service.own_caller().is_some();
+        salts.own = match service.salt(if works { Instant::now() + SALT_WAIT_MAX } else { deadline() }).await {
+            Err(error) if works || matches!(error, service::Error::DiskFull) => None,
+            salt => salt.map_err(refused)?,
+        };
+        for salt in salts.iter() {
+            hashes.extend(service.own_key_under(salt).await.map(|key| hash_api_key(&key)));
+            // The other salts only tell whether a password that does not work was revoked.
+            if service.own_caller().is_some() {
+                break;
+            }
+        }
+        if salts.own.is_some() {
+            // After a failure the node tries again in the background.
+            drop(service.salt_passwords().await);
+        }
+        hashes.insert(if salts.own.is_some() { hashes.len() } else { 0 }, self.unsalted);
+        Ok(hashes)
+    }
+
     /// Replaces the key of release 0.6, if the password is a tenant's in that form. Returns whether it has ever been.
-    async fn convert(&self, service: &Service) -> anyhow::Result<bool> {
+    async fn convert(&self, service: &Service, hash: ApiKeyHash) -> anyhow::Result<bool> {
         let state = service.values().read(deadline()).await?;
         if state.has_password()? || state.entities(0, 1)?.is_empty() {
             return Ok(false);
@@ -242,27 +320,23 @@ impl Admission {
         };
         drop(state);
         // The old key stays during its grace period, on a full disk, and after a move.
+        let (old, ended_aliases) = (KeyRef::Hash(hash_api_key(&key)), EndedAliases::None);
+        let rotation = Admin::RotateKey { key: old, hash, grace_until_unix_ms: None, ended_aliases };
         if caller.grace_until_unix_ms.is_some()
-            || self.rotate(service, KeyRef::Hash(hash_api_key(&key))).await.is_err()
-                && service.callers.identify(&self.key).is_none()
+            || service.administer(rotation, deadline()).await.is_err() && service.own_caller().is_none()
         {
-            self.stand_for(service, key);
+            self.stand_for(service, &key);
         }
         Ok(true)
     }
 
-    fn stand_for(&self, service: &Service, key: String) {
-        service.callers.passwords.set_own(&self.given.password, &key);
-        *self.key_in_use.lock() = key;
-    }
-
-    async fn rotate(&self, service: &Service, key: KeyRef) -> anyhow::Result<()> {
-        let change = Admin::RotateKey { key, hash: self.hash, grace_until_unix_ms: None, deletes_aliases: false };
-        service.administer(change, deadline()).await.map_err(refused)
+    fn stand_for(&self, service: &Service, key: &str) {
+        service.callers.passwords.set_own(&self.given.password, key, self.is_restored);
+        self.is_foreign.store(true, Relaxed);
     }
 
     /// Returns the tenant, which another node may have created meanwhile.
-    async fn create(&self, app: &App, config: &Config) -> anyhow::Result<Option<ApiKeyId>> {
+    async fn create(&self, app: &App, config: &Config, hash: ApiKeyHash) -> anyhow::Result<Option<ApiKeyId>> {
         let (service, usual) = (&app.service, app.new_api_key_limits);
         let mut limits = app.limits_for_redis(LimitsPatch::with_whole_node);
         if config.is_named("new_key_rate_per_second") {
@@ -275,10 +349,8 @@ impl Admission {
             limits = with_cache(limits, Layout::new(layout.count(), numbers).context("the preset has all databases")?);
         }
         let id = || uuid::Builder::from_random_bytes(random_bytes(&*service.env)).into_uuid();
-        let new = Tenant {
-            label: Some(LABEL.to_owned()),
-            ..Tenant::new(ApiKeyId(id()), self.hash, TENANT.to_owned(), limits)
-        };
+        let new =
+            Tenant { label: Some(LABEL.to_owned()), ..Tenant::new(ApiKeyId(id()), hash, TENANT.to_owned(), limits) };
         service.administer(Admin::CreateKey(new.into(), ScopeId(id())), deadline()).await.map_err(refused)?;
         // Otherwise the leader does so within a second.
         drop(service.fit_quotas().await);
@@ -286,15 +358,9 @@ impl Admission {
         Ok(service.values().read(deadline()).await?.labelled(LABEL)?)
     }
 
-    /// Names the tenant, if the password is its own and it is served here.
-    fn own(&self, service: &Service, tenant: Option<ApiKeyId>) -> Option<KeyRef> {
-        let known = service.callers.identify(&self.key_in_use.lock())?;
-        (Some(known.caller.id) == tenant && known.caller.absence.is_none()).then_some(KeyRef::Id(known.caller.id))
-    }
-
     /// Returns whether the tenant has the limit `cluster` of the variable. Without the variable, it has none.
     async fn change_mode(&self, service: &Service, tenant: Option<ApiKeyId>) -> anyhow::Result<bool> {
-        let Some(key) = self.own(service, tenant) else { return Ok(false) };
+        let Some(key) = own(service, tenant) else { return Ok(false) };
         let wanted = u64::from(self.given.is_cluster == Some(true));
         if service.entity(&key, deadline()).await.map_err(refused)?.limits[Limit::Cluster] == wanted {
             return Ok(true);
@@ -308,7 +374,7 @@ impl Admission {
 
     /// Returns whether the tenant has the databases of the variable. Without the variable, all are durable.
     async fn change_databases(&self, service: &Service, tenant: Option<ApiKeyId>) -> anyhow::Result<bool> {
-        let Some(key) = self.own(service, tenant) else { return Ok(false) };
+        let Some(key) = own(service, tenant) else { return Ok(false) };
         let entity = service.entity(&key, deadline()).await.map_err(refused)?;
         let Some(new) = layout_for(&entity, self.given.in_cache.or(Some(Numbers::default()))) else { return Ok(true) };
         match service.vacate(&entity, new, deadline()).await {
@@ -330,6 +396,22 @@ impl Admission {
         }
         Ok(false)
     }
+}
+
+/// Replaces a tenant's secret, which may have leaked. Returns how many of its aliases have ended with it.
+async fn replace(service: &Service, key: KeyRef, hash: ApiKeyHash) -> anyhow::Result<usize> {
+    let before = service.entity(&key, deadline()).await.map_err(refused)?;
+    let ended_aliases = service.aliases_of_leak(&key, deadline()).await.map_err(refused)?;
+    let rotation = Admin::RotateKey { key, hash, grace_until_unix_ms: None, ended_aliases };
+    service.administer(rotation, deadline()).await.map_err(refused)?;
+    let after = service.entity(&KeyRef::Id(before.id), deadline()).await.map_err(refused)?;
+    Ok(before.aliases.iter().filter(|alias| !after.aliases.contains(alias)).count())
+}
+
+/// Names the tenant, if the node's password is its own and it is served here.
+fn own(service: &Service, tenant: Option<ApiKeyId>) -> Option<KeyRef> {
+    let known = service.own_caller()?;
+    (Some(known.caller.id) == tenant && known.caller.absence.is_none()).then_some(KeyRef::Id(known.caller.id))
 }
 
 /// The databases that a tenant should have, unless it has them.
@@ -358,12 +440,8 @@ mod tests {
 
     #[test]
     fn no_node_undoes_a_rotation_that_it_has_not_made() {
-        for bits in 0..3 << 7 {
-            let [is_remembered_current, was_used, is_retired, has_tenant, is_single, has_password, has_had_password] =
-                [0, 1, 2, 3, 4, 5, 6].map(|bit| bits >> bit & 1 == 1);
-            let has_changed = [None, Some(false), Some(true)][bits >> 7];
-            let decision = decide(Facts {
-                has_changed,
+        for bits in 0..3 << 8 {
+            let [
                 is_remembered_current,
                 was_used,
                 is_retired,
@@ -371,8 +449,23 @@ mod tests {
                 is_single,
                 has_password,
                 has_had_password,
+                is_restored,
+            ] = [0, 1, 2, 3, 4, 5, 6, 7].map(|bit| bits >> bit & 1 == 1);
+            let has_changed = [None, Some(false), Some(true)][bits >> 8];
+            let decision = decide(Facts {
+                has_changed,
+                is_remembered_current,
+                was_used,
+                is_retired,
+                has_tenant,
+                is_single,
+                is_restored,
+                has_password,
+                has_had_password,
             });
-            if has_changed == Some(false)
+            if is_restored && has_changed.is_none() && has_tenant {
+                assert_eq!(decision, if was_used { Decision::Revoke } else { Decision::Replace }, "{bits:b}");
+            } else if has_changed == Some(false)
                 || (was_used && !(has_changed == Some(true) && is_remembered_current && is_retired))
             {
                 assert_eq!(decision, Decision::Nothing, "{bits:b}");

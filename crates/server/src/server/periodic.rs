@@ -22,7 +22,8 @@ pub(crate) async fn run_periodic_tasks(service: Arc<Service>, processors: usize)
         streams,
         service.keep_quotas_fitted(),
         observe_processors(&service, processors),
-        sample_and_sweep(&service)
+        sample_and_sweep(&service),
+        service.keep_passwords_salted()
     );
 }
 

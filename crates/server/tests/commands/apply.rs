@@ -1,6 +1,7 @@
 //! `insic apply` and its file, and the metrics for billing, against real nodes.
 
 mod checks;
+mod revoked;
 
 use std::{
     fs,
@@ -144,15 +145,6 @@ fn runs_at_once_on_three_nodes_make_no_doubles_and_each_secret_is_kept_once() {
         let kept = Vec::from_iter(paths.iter().filter(|path| site.1.path().join(path).exists()));
         assert_eq!(Vec::from_iter(kept.iter().map(|path| site.set(&site.secret(path), "k"))), [200], "{file}");
     }
-}
-
-#[test]
-fn a_plan_that_lifts_a_suspension_warns() {
-    let site = Site::start(1);
-    site.apply("[tenants.shop]", &[]).is(0, APPLIED);
-    site.run(&["keys", "expiry", "shop", "2020-01-01T00:00:00Z"]).is(0, "");
-    site.apply("[tenants.shop]", &["--dry-run"]).is(0, "lifts the suspension of `shop`");
-    site.apply("[tenants.shop]\nexpires_at = 2020-01-01T00:00:00Z", &[]).is(0, MATCHES);
 }
 
 #[test]

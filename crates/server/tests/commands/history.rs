@@ -7,6 +7,7 @@ mod destination;
 mod kills;
 mod losses;
 mod missing;
+mod revoked;
 mod rollback;
 mod secrecy;
 mod tenant;

@@ -1,5 +1,7 @@
 //! A node with `INSIDB_PASSWORD`. `deploy/checks/life.sh` follows the manual on the image.
 
+mod revoked;
+
 use std::{
     fs,
     io::{Read, Write},

@@ -83,7 +83,9 @@ fn an_expired_key_is_not_rotated_and_works_again_with_a_new_expiry() {
 
     assert_eq!(expire(json!("2020-01-01T00:00:00Z")), 200);
     assert_eq!([&key, &alias].map(|key| read(&server, key)), [401; 2]);
-    let (status, said) = admin(&server, "/admin/api/rotate", json!({"key": key}));
+    let (_, expired) =
+        admin(&server, "/admin/api/create", json!({"key_name": "old", "expires_at": "2020-01-01T00:00:00Z"}));
+    let (status, said) = admin(&server, "/admin/api/rotate", json!({"key": expired["key"]}));
     assert!(status == 400 && said.to_string().contains(EXPIRY), "{status} {said}");
     for (body, status, named) in [
         (json!({"key": key}), 400, "`expires_at` is missing"),

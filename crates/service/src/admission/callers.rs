@@ -331,7 +331,7 @@ impl Callers {
         self.refuse_unserved(known, expiry)
     }
 
-    fn control_version(&self) -> u64 {
+    pub(super) fn control_version(&self) -> u64 {
         self.values.control_version() + self.bound_changes.load(Acquire)
     }
 
@@ -389,12 +389,15 @@ impl Callers {
     fn look_up(&self, hash: ApiKeyHash, control_version: u64) -> Result<Arc<KnownCaller>, Error> {
         let state = self.values.local();
         let (kind, bucket, meter, mut caller) = if let Some(caller) = state.caller(&hash)? {
+            if hash.is_of_password() {
+                self.passwords.note_holder(hash, caller.id);
+            }
             (Kind::Tenant, Some(self.rates.bucket(caller.entity.scope)), self.stats.meter(caller.entity.scope), caller)
         } else if let Some(operator) = state.operator(&hash)? {
             (Kind::Operator(operator.role), None, Arc::default(), operator_caller(operator))
         } else {
             self.known.pin().remove(&hash);
-            return Err(Error::Unauthorized);
+            return self.find(self.passwords.salted_since(&hash, &state)?.ok_or(Error::Unauthorized)?);
         };
         let (limits, value_bytes_max) = (&mut caller.entity.limits, self.value_bytes_max.load(Relaxed));
         if limits[Limit::MaxValueSize] > value_bytes_max {

@@ -9,17 +9,22 @@ use storage::Transaction;
 
 use super::{
     accounts::Opened,
-    history, labels, operators, restore,
-    tenant::{self, credential, databases_of, find_any_entity, find_entity, forget_alias, forget_former_secret},
+    history, labels, operators, restore, secrets,
+    tenant::{
+        self, credential, databases_of, find_any_entity, find_entity, forget_alias, revoke_alias, revoke_former_secret,
+    },
 };
 use crate::{
     command::{Admin, KeyRef},
     databases::{Databases, Layout, Numbers},
+    feature::Feature,
     ids::{ApiKeyHash, ApiKeyId, ScopeId, Store},
     layout::{self, AliasRow, Credential, Deletion, EntityRow, FenceRow, FormerSecret, Labelled, row},
+    limits::Limit,
     moves::Residence,
     outcome::{Done, Rejection},
     query::moves::residence,
+    revocation::{EndedAliases, Grant, Revoked},
     rows::{Abort, Rows},
     tenant::{Alias, Tenant},
     usage::Account,
@@ -50,15 +55,21 @@ pub(super) fn apply<T: Transaction>(
         Admin::CreateAlias(owner, alias) => create_alias(rows, owner, alias)?,
         Admin::DeleteAlias { owner, alias } => return delete_alias(rows, *owner, alias),
         Admin::SetRights(key, rights) => tenant::set_rights(rows, find_entity(rows, key)?.0, rights)?,
-        Admin::RotateKey { key, hash, grace_until_unix_ms, deletes_aliases } => {
-            rotate_key(rows, key, *hash, *grace_until_unix_ms, *deletes_aliases)?;
+        Admin::RotateKey { key, hash, grace_until_unix_ms, ended_aliases } => {
+            rotate_key(rows, key, *hash, *grace_until_unix_ms, *ended_aliases)?;
         }
+        Admin::RotateAlias { owner, alias, hash } => rotate_alias(rows, *owner, *alias, *hash)?,
         Admin::CreateOperator(hash, operator) => operators::create(rows, hash, operator)?,
         Admin::DeleteOperator(name) => operators::delete(rows, name)?,
         Admin::SetExpiry(key, expires_at_unix_ms) => {
             let (id, entity) = find_entity(rows, key)?;
             rows.store(&row::ENTITY.key(id), &EntityRow { expires_at_unix_ms: *expires_at_unix_ms, ..entity })?;
+            rows.discard(&row::SUSPENSION.key(id))?;
         }
+        Admin::Suspend(key, at_unix_ms) => tenant::suspend(rows, find_entity(rows, key)?, *at_unix_ms)?,
+        Admin::NoteGrant(id, grant) => rows.store(&row::GRANT.key(find_entity(rows, &KeyRef::Id(*id))?.0), &**grant)?,
+        Admin::DrawSalt(salt) => secrets::draw_salt(rows, *salt)?,
+        Admin::SaltPassword { from, to } => secrets::salt_password(rows, from, *to)?,
     }
     Ok(Done::Accepted)
 }
@@ -72,7 +83,13 @@ fn create_key<T: Transaction>(rows: &mut Rows<T>, new: &Tenant, scope: ScopeId, 
     }
     let savepoint = rows.savepoint();
     open_scope(rows, scope)?;
-    let stored = tenant::store(rows, Tenant { created_at_unix_ms: now_ms, ..new.clone() }, scope);
+    let mut new = Tenant { created_at_unix_ms: now_ms, ..new.clone() };
+    new.standing.grant = (new.label.is_some() && rows.has(Feature::Credentials)).then(|| Grant {
+        expires_at_unix_ms: new.expires_at_unix_ms,
+        rights: new.rights.clone(),
+        has_scripts: new.limits[Limit::Scripts] == 0,
+    });
+    let stored = tenant::store(rows, &new, scope);
     stored.map(drop).inspect_err(|_| rows.rollback(savepoint))
 }
 
@@ -108,7 +125,12 @@ pub(super) fn delete_key<T: Transaction>(rows: &mut Rows<T>, key: &KeyRef) -> Re
         // The target of the move may be about to serve the API key, which the deletion would not prevent.
         Some(Residence::Frozen(_)) => return Err(Rejection::NotServed.into()),
         Some(Residence::Moved(..) | Residence::Arriving(_)) => {}
-        Some(Residence::Leaving(_)) | None => labels::forget(rows, id)?,
+        Some(Residence::Leaving(_)) | None => {
+            labels::forget(rows, id)?;
+            revoke_former_secret(rows, id)?;
+            secrets::revoke(rows, id, &entity.hash, Revoked::WithTenant)?;
+            entity.aliases.iter().try_for_each(|alias| revoke_alias(rows, *alias, Revoked::WithTenant))?;
+        }
     }
     tenant::forget(rows, id)?;
     history::note_deleted(rows, id, &entity)?;
@@ -128,24 +150,48 @@ fn rotate_key<T: Transaction>(
     key: &KeyRef,
     hash: ApiKeyHash,
     grace_until_unix_ms: Option<u64>,
-    deletes_aliases: bool,
+    ended_aliases: EndedAliases,
 ) -> Result<(), Abort> {
-    let (id, mut entity) = find_entity(rows, key)?;
-    tenant::add_secret(rows, &hash, Credential { id, alias_of: None })?;
+    let (id, entity) = find_entity(rows, key)?;
+    secrets::add(rows, &hash, Credential { id, alias_of: None })?;
     if rows.contains(&row::LABEL.key(id))? {
-        tenant::spend(rows, id, &hash)?;
+        secrets::spend(rows, id, &hash)?;
     }
-    forget_former_secret(rows, id)?;
+    revoke_former_secret(rows, id)?;
     match grace_until_unix_ms {
         Some(until_unix_ms) => {
             rows.store(&row::FORMER_SECRET.key(id), &FormerSecret { hash: entity.hash, until_unix_ms })?
         }
-        None => rows.discard(&row::CREDENTIAL.key(&entity.hash))?,
+        // A node may bring this password back, if its variable does.
+        None if hash.is_of_password() && entity.hash.is_of_password() => secrets::retire(rows, id, &entity.hash)?,
+        None => secrets::revoke(rows, id, &entity.hash, Revoked::Alone)?,
     }
-    if deletes_aliases {
-        entity.aliases.drain(..).try_for_each(|alias| forget_alias(rows, alias))?;
+    let mut aliases = Vec::new();
+    for &alias in &entity.aliases {
+        let stays = match ended_aliases {
+            EndedAliases::None => true,
+            EndedAliases::Undeclared => rows.contains(&row::DECLARED_ALIAS.key(alias))?,
+            EndedAliases::All => false,
+        };
+        if stays { aliases.push(alias) } else { revoke_alias(rows, alias, Revoked::Alone)? }
     }
-    Ok(rows.store(&row::ENTITY.key(id), &EntityRow { hash, ..entity })?)
+    Ok(rows.store(&row::ENTITY.key(id), &EntityRow { hash, aliases, ..entity })?)
+}
+
+fn rotate_alias<T: Transaction>(
+    rows: &mut Rows<T>,
+    owner: ApiKeyId,
+    id: ApiKeyId,
+    hash: ApiKeyHash,
+) -> Result<(), Abort> {
+    find_entity(rows, &KeyRef::Id(owner))?;
+    let alias =
+        rows.load::<AliasRow>(&row::ALIAS.key(id))?.filter(|it| it.owner == owner).ok_or(Rejection::NoSuchKey)?;
+    labels::check_unspent(rows, &hash)?;
+    secrets::add(rows, &hash, Credential { id, alias_of: Some(owner) })?;
+    secrets::spend(rows, owner, &hash)?;
+    secrets::revoke(rows, owner, &alias.hash, Revoked::Alone)?;
+    Ok(rows.store(&row::ALIAS.key(id), &AliasRow { hash, owner })?)
 }
 
 /// Refuses a layout if another change has come between its proposer's steps.
@@ -174,7 +220,11 @@ fn delete_alias<T: Transaction>(rows: &mut Rows<T>, owner: ApiKeyId, alias: &Key
     if alias.owner != owner {
         return Err(Rejection::NotItsAlias.into());
     }
-    forget_alias(rows, id)?;
+    if rows.contains(&row::DECLARED_ALIAS.key(id))? {
+        revoke_alias(rows, id, Revoked::Alone)?;
+    } else {
+        forget_alias(rows, id)?;
+    }
     entity.aliases.retain(|listed| *listed != id);
     rows.store(&row::ENTITY.key(owner), &entity)?;
     Ok(Done::KeyDeleted { scope: entity.scope })

@@ -2,7 +2,7 @@
 
 use storage::Transaction;
 
-use super::tenant;
+use super::{secrets, tenant};
 use crate::{
     command::KeyRef,
     ids::{ApiKeyHash, ApiKeyId},
@@ -40,7 +40,7 @@ pub(super) fn declare_alias<T: Transaction>(rows: &mut Rows<T>, alias: &Declared
         }
     };
     if let Some(AliasRow { hash, .. }) = rows.load(&row::ALIAS.key(id))? {
-        tenant::spend(rows, *owner, &hash)?;
+        secrets::spend(rows, *owner, &hash)?;
     }
     rows.store(&row::DECLARED_ALIAS.key(id), &Flag)?;
     Ok(tenant::set_rights(rows, id, rights)?)

@@ -4,7 +4,7 @@
 
 use storage::{Read, Transaction};
 
-use super::{accounts::Opened, admin, history, receive, restore, tenant};
+use super::{accounts::Opened, admin, history, receive, restore, secrets, tenant};
 use crate::{
     applied::Applied,
     command::KeyRef,
@@ -85,7 +85,7 @@ fn expect<T: Transaction>(rows: &mut Rows<T>, identity: &Identity, scope: ScopeI
         admin::delete_key(rows, &KeyRef::Id(identity.id()))?;
     }
     admin::open_scope(rows, scope)?;
-    tenant::store(rows, (*identity.0).clone(), scope)?;
+    tenant::store(rows, &identity.0, scope)?;
     Ok(set_residence(rows, scope, Some(Residence::Arriving(Arrival { index: Some(index), ..Arrival::default() })))?)
 }
 
@@ -104,7 +104,7 @@ fn receive<T: Transaction>(rows: &mut Rows<T>, chunk: &Chunk, index: u64, now_ms
         return Err(Rejection::CopyDiffers.into());
     }
     tenant::forget(rows, chunk.key)?;
-    let is_brought = tenant::store(rows, (*handover.identity.0).clone(), scope)?;
+    let is_brought = tenant::store(rows, &handover.identity.0, scope)?;
     let carried = row::CARRIED_LABEL.key(chunk.key);
     if rows.has(Feature::Records) && rows.contains(&row::LABEL.key(chunk.key))? && !rows.contains(&carried)? {
         rows.store(&carried, &if is_brought { Carried::Brought } else { Carried::Regained })?;
@@ -117,8 +117,7 @@ fn receive<T: Transaction>(rows: &mut Rows<T>, chunk: &Chunk, index: u64, now_ms
 /// Replays the only part of another tenant's chunk that can refuse a later declaration: its spent secrets.
 pub(super) fn skip<T: Transaction>(rows: &mut Rows<T>, chunk: &Chunk) -> Result<(), Fault> {
     let is_running = arrival(rows, chunk.key)?.is_some_and(|(_, arrival)| arrival.index == Some(chunk.move_id.index));
-    let mut spent = chunk.handover.iter().filter(|_| is_running).flat_map(|handover| &handover.identity.0.spent);
-    spent.try_for_each(|hash| tenant::spend(rows, chunk.key, hash))
+    chunk.handover.iter().filter(|_| is_running).try_for_each(|handover| secrets::inherit(rows, &handover.identity.0))
 }
 
 fn cancel<T: Transaction>(rows: &mut Rows<T>, key: ApiKeyId, index: u64, deletes: bool) -> Result<(), Abort> {

@@ -2,28 +2,28 @@
 
 use storage::Transaction;
 
-use super::accounts::Opened;
+use super::{accounts::Opened, secrets};
 use crate::{
     bounds::ALIASES_MAX,
     command::KeyRef,
     databases::{Databases, Numbers},
-    feature::Feature,
     ids::{ApiKeyHash, ApiKeyId, ScopeId},
     layout::{
-        self, AliasName, AliasRow, Credential, EntityRow, Flag, FormerSecret, Label, Labelled, LimitRow, SpentBy,
-        labelled_key, row,
+        self, AliasName, AliasRow, Credential, EntityRow, Flag, FormerSecret, Label, Labelled, LimitRow, labelled_key,
+        row,
     },
     limits::{AutoQuotas, Limit, Limits},
     moves::Residence,
     outcome::{Fault, Rejection},
     query::moves::residence,
+    revocation::{Revoked, Suspension},
     rights::Rights,
     rows::{Abort, Rows},
     tenant::{Alias, Tenant},
 };
 
 /// Stores a record for an existing account. Returns whether the tenant has got its label. The caller rolls a refusal back.
-pub(super) fn store<T: Transaction>(rows: &mut Rows<T>, tenant: Tenant, scope: ScopeId) -> Result<bool, Abort> {
+pub(super) fn store<T: Transaction>(rows: &mut Rows<T>, tenant: &Tenant, scope: ScopeId) -> Result<bool, Abort> {
     let Tenant {
         id,
         hash,
@@ -35,20 +35,23 @@ pub(super) fn store<T: Transaction>(rows: &mut Rows<T>, tenant: Tenant, scope: S
         rights,
         former,
         aliases,
-        spent,
-    } = tenant;
+        spent: _,
+        standing,
+    } = tenant.clone();
     let mut entity = EntityRow { scope, hash, name, expires_at_unix_ms, created_at_unix_ms, aliases: Vec::new() };
     check_unused(rows, id)?;
-    add_secret(rows, &hash, Credential { id, alias_of: None })?;
+    secrets::add(rows, &hash, Credential { id, alias_of: None })?;
     rows.store(&row::ENTITY.key(id), &entity)?;
     set_rights(rows, id, &rights)?;
     set_limits(rows, (id, scope), limits)?;
     if let Some((hash, until_unix_ms)) = former {
-        add_secret(rows, &hash, Credential { id, alias_of: None })?;
+        secrets::add(rows, &hash, Credential { id, alias_of: None })?;
         rows.store(&row::FORMER_SECRET.key(id), &FormerSecret { hash, until_unix_ms })?;
     }
     aliases.into_iter().try_for_each(|alias| add_alias(rows, (id, &mut entity), alias))?;
-    spent.iter().try_for_each(|hash| spend(rows, id, hash))?;
+    secrets::inherit(rows, tenant)?;
+    rows.set(&row::SUSPENSION.key(id), standing.suspension)?;
+    rows.set(&row::GRANT.key(id), standing.grant)?;
     let Some(label) = label else { return Ok(false) };
     let is_free = !rows.contains(&row::LABEL.key(id))? && !rows.contains(&labelled_key(&label))?;
     if is_free {
@@ -62,7 +65,9 @@ pub(super) fn forget<T: Transaction>(rows: &mut Rows<T>, id: ApiKeyId) -> Result
     let (_, entity) = find_any_entity(rows, &KeyRef::Id(id))?;
     entity.aliases.iter().try_for_each(|alias| forget_alias(rows, *alias))?;
     rows.discard(&row::CREDENTIAL.key(&entity.hash))?;
-    forget_former_secret(rows, id)?;
+    if let Some(former) = rows.load::<FormerSecret>(&row::FORMER_SECRET.key(id))? {
+        rows.discard(&row::CREDENTIAL.key(&former.hash))?;
+    }
     Ok(row::of_api_key(id).try_for_each(|key| rows.discard(&key))?)
 }
 
@@ -110,19 +115,13 @@ pub(super) fn add_alias<T: Transaction>(
         return Err(Rejection::TooManyAliases.into());
     }
     check_unused(rows, id)?;
-    add_secret(rows, &hash, Credential { id, alias_of: Some(owner) })?;
+    secrets::add(rows, &hash, Credential { id, alias_of: Some(owner) })?;
     entity.aliases.push(id);
     rows.store(&row::ENTITY.key(owner), entity)?;
     rows.store(&row::ALIAS.key(id), &AliasRow { hash, owner })?;
     rows.set(&row::ALIAS_NAME.key(id), name.map(AliasName))?;
     rows.set(&row::DECLARED_ALIAS.key(id), is_declared.then_some(Flag))?;
     Ok(set_rights(rows, id, &rights)?)
-}
-
-/// Refuses a secret that is in use.
-pub(super) fn add_secret<T: Transaction>(rows: &mut Rows<T>, hash: &ApiKeyHash, of: Credential) -> Result<(), Abort> {
-    let key = row::CREDENTIAL.key(hash);
-    if rows.contains(&key)? { Err(Rejection::IdInUse.into()) } else { Ok(rows.store(&key, &of)?) }
 }
 
 /// Gives an entity key without a label a free one, which spends its secret.
@@ -133,14 +132,7 @@ pub(super) fn add_label<T: Transaction>(
 ) -> Result<(), Fault> {
     rows.store(&row::LABEL.key(id), &Label(label.to_owned()))?;
     rows.store(&labelled_key(label), &Labelled(id))?;
-    spend(rows, id, hash)
-}
-
-/// Notes a spent secret. If two tenants have brought it, it is no longer known whose it is.
-pub(super) fn spend<T: Transaction>(rows: &mut Rows<T>, tenant: ApiKeyId, hash: &ApiKeyHash) -> Result<(), Fault> {
-    let (key, own) = (row::SPENT.key(hash), SpentBy(tenant));
-    let is_known = rows.has(Feature::Records) && rows.get(&key)?.is_none_or(|row| *row == layout::encode(&own));
-    if is_known { rows.store(&key, &own) } else { rows.store(&key, &Flag) }
+    secrets::spend(rows, id, hash)
 }
 
 fn check_unused<T: Transaction>(rows: &Rows<T>, id: ApiKeyId) -> Result<(), Abort> {
@@ -148,12 +140,32 @@ fn check_unused<T: Transaction>(rows: &Rows<T>, id: ApiKeyId) -> Result<(), Abor
     if is_used { Err(Rejection::IdInUse.into()) } else { Ok(()) }
 }
 
-pub(super) fn forget_former_secret<T: Transaction>(rows: &mut Rows<T>, id: ApiKeyId) -> Result<(), Fault> {
+/// Gives an entity key this expiry in the past. A suspension that is repeated keeps the expiry from before the first.
+pub(super) fn suspend<T: Transaction>(
+    rows: &mut Rows<T>,
+    (id, entity): (ApiKeyId, EntityRow),
+    at_unix_ms: u64,
+) -> Result<(), Fault> {
+    if !rows.contains(&row::SUSPENSION.key(id))? {
+        rows.store(&row::SUSPENSION.key(id), &Suspension { own_expiry_unix_ms: entity.expires_at_unix_ms })?;
+    }
+    rows.store(&row::ENTITY.key(id), &EntityRow { expires_at_unix_ms: Some(at_unix_ms), ..entity })
+}
+
+pub(super) fn revoke_former_secret<T: Transaction>(rows: &mut Rows<T>, id: ApiKeyId) -> Result<(), Fault> {
     if let Some(former) = rows.load::<FormerSecret>(&row::FORMER_SECRET.key(id))? {
-        rows.discard(&row::CREDENTIAL.key(&former.hash))?;
+        secrets::revoke(rows, id, &former.hash, Revoked::Alone)?;
         rows.discard(&row::FORMER_SECRET.key(id))?;
     }
     Ok(())
+}
+
+/// As [`forget_alias`], for good.
+pub(super) fn revoke_alias<T: Transaction>(rows: &mut Rows<T>, id: ApiKeyId, why: Revoked) -> Result<(), Fault> {
+    if let Some(AliasRow { hash, owner }) = rows.load(&row::ALIAS.key(id))? {
+        secrets::revoke(rows, owner, &hash, why)?;
+    }
+    forget_alias(rows, id)
 }
 
 /// Removes an alias's rows. The caller must also remove the alias from its owner's list.

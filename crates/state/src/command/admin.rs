@@ -9,7 +9,9 @@ use crate::{
     ids::{ApiKeyHash, ApiKeyId, ScopeId},
     labels::DeclaredAlias,
     limits::Limits,
+    revocation::{EndedAliases, Grant},
     rights::Rights,
+    salts::Salt,
     tenant::{Alias, Tenant},
 };
 
@@ -54,14 +56,14 @@ pub enum Admin {
         /// The end of the current secret's grace period, in milliseconds since the Unix epoch. `None` revokes it
         /// immediately.
         grace_until_unix_ms: Option<u64>,
-        /// Whether all aliases are deleted too.
-        deletes_aliases: bool,
+        /// The aliases that are deleted too.
+        ended_aliases: EndedAliases,
     },
     /// Creates an operator, given the hash of its secret.
     CreateOperator(ApiKeyHash, Operator),
     /// Deletes the operator with this name.
     DeleteOperator(String),
-    /// Sets when an entity key expires, in wall-clock milliseconds since the Unix epoch. `None` means never.
+    /// Sets when an entity key expires, in wall-clock milliseconds since the Unix epoch. `None` means never. Ends a suspension.
     SetExpiry(KeyRef, Option<u64>),
     /// Closes these [databases](crate::databases) for a change, and opens all others.
     FenceDatabases(KeyRef, Numbers),
@@ -80,6 +82,28 @@ pub enum Admin {
     RenameAlias(ApiKeyId, Box<DeclaredAlias>),
     /// Changes those of the given quotas that [follow the nodes](crate::limits::Limit::AutoQuotas). So it never undoes an admin's change.
     FitQuotas(ApiKeyId, Box<Limits>),
+    /// Gives an entity key this expiry, which has passed, and remembers its own.
+    Suspend(KeyRef, u64),
+    /// Remembers what the tenant's entry in a file grants.
+    NoteGrant(ApiKeyId, Box<Grant>),
+    /// Gives an alias a new secret, and revokes its present one.
+    RotateAlias {
+        /// The entity key.
+        owner: ApiKeyId,
+        /// The alias.
+        alias: ApiKeyId,
+        /// The hash of the new secret.
+        hash: ApiKeyHash,
+    },
+    /// Gives the cluster its salt, unless it has one.
+    DrawSalt(Salt),
+    /// Replaces the hash of a password that has no salt. It leaves no trace of that hash, and revokes nothing.
+    SaltPassword {
+        /// Its hash without a salt.
+        from: ApiKeyHash,
+        /// Its hash under the cluster's salt.
+        to: ApiKeyHash,
+    },
 }
 
 /// A change that issues a secret, with the idempotency key of its request. Needs feature level 6.

@@ -24,7 +24,9 @@ use crate::{
     listing::{Listing, Range},
     member::{Edit, Kind, position},
     moves::{Move, MoveId},
+    revocation::{EndedAliases, Grant},
     rights::Rights,
+    salts::Salt,
     space::Space,
     tenant::{Alias, Tenant},
 };
@@ -144,12 +146,28 @@ fn seeds() -> Vec<Vec<u8>> {
     let every = Limit::ALL.iter().fold(limits, |all, limit| all.with(*limit, 1));
     let whole = Tenant { label: Some("l".to_owned()), limits: every, aliases: vec![granted.clone()], ..tenant };
     let access = [
-        Admin::RotateKey { key: KeyRef::Id(entity), hash: secret, grace_until_unix_ms: Some(9), deletes_aliases: true },
+        Admin::RotateKey {
+            key: KeyRef::Id(entity),
+            hash: secret,
+            grace_until_unix_ms: Some(9),
+            ended_aliases: EndedAliases::All,
+        },
         Admin::CreateAlias(KeyRef::Hash(secret), Alias { name: None, ..granted.clone() }.into()),
         Admin::CreateAlias(KeyRef::Hash(secret), granted.clone().into()),
         Admin::SetLabel { key: KeyRef::Id(entity), label: "l".to_owned(), name: "n".to_owned() },
         Admin::DeclareAlias(declared("d")),
         Admin::RenameAlias(alias, declared("e")),
+        Admin::RotateAlias { owner: entity, alias, hash: ApiKeyHash([8; 32]) },
+        Admin::NoteGrant(entity, Grant { expires_at_unix_ms: None, rights: rights.clone(), has_scripts: true }.into()),
+        Admin::Suspend(KeyRef::Id(entity), 1),
+        Admin::DrawSalt(Salt([9; 16])),
+        Admin::SaltPassword { from: secret, to: ApiKeyHash([9; 32]) },
+        Admin::RotateKey {
+            key: KeyRef::Id(entity),
+            hash: secret,
+            grace_until_unix_ms: None,
+            ended_aliases: EndedAliases::Undeclared,
+        },
         Admin::SetRights(KeyRef::Id(entity), rights),
         Admin::CreateOperator(hash, operator),
         Admin::DeleteOperator("o".to_owned()),

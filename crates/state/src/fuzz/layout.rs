@@ -41,6 +41,8 @@ fn check(input: &[u8]) {
     record::<RequestList>(input);
     record::<RequestCursor>(input);
     record::<layout::SpentBy>(input);
+    record::<crate::revocation::Grant>(input);
+    record::<crate::salts::Salts>(input);
     record::<layout::LimitRow>(input);
     record::<layout::LastReceipt>(input);
     record::<crate::moves::Relay>(input);

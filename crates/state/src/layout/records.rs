@@ -206,6 +206,10 @@ pub(crate) struct Labelled(pub(crate) ApiKeyId);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct SpentBy(pub(crate) ApiKeyId);
 
+/// The hash that a tenant's password got when it was salted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Salted(pub(crate) ApiKeyHash);
+
 /// A row that says all by its key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Flag;
@@ -251,6 +255,11 @@ records! {
     RequestCursor => "the cursor of a scope's requests",
     crate::limits::Limits => "the later limits of an API key",
     SpentBy => "a spent secret",
+    crate::revocation::Revoked => "a revoked secret",
+    crate::revocation::Suspension => "a suspension",
+    crate::revocation::Grant => "the grant of a tenant's entry",
+    crate::salts::Salts => "the salts of passwords",
+    Salted => "a salted password",
     super::spaces::SpaceUsage => "the usage of a scope's databases",
     super::members::Unreaped => "a removed collection",
     super::members::MemberCounts => "the count of a scope's members",

@@ -89,6 +89,11 @@ kinds! {
     0x47 DECLARATIONS    Single Cluster "[`Declarations`](crate::settings::Declarations)"
     0x48 MISSING         Scope  Data    "[`Missing`](crate::restore::missing::Missing), as long as the scope has a job"
     0x49 LOADED_SCRIPT   Scope  Data    "as [`SCRIPT`], for the scripts of `SCRIPT LOAD`"
+    0x4a REVOKED         Hash   Tenant  "[`Revoked`](crate::revocation::Revoked)"
+    0x4b SUSPENSION      Id     ApiKey  "[`Suspension`](crate::revocation::Suspension), while it lasts"
+    0x4c GRANT           Id     ApiKey  "[`Grant`](crate::revocation::Grant), once a file was applied"
+    0x4d SALTS           Single Cluster "[`Salts`](crate::salts::Salts)"
+    0x4e SALTED          Id     ApiKey  "[`Salted`](super::Salted), if its password has had no salt"
 }
 
 /// [`CacheStart`](super::CacheStart), under the bare tag of another kind.

@@ -11,7 +11,9 @@ use crate::{
     ids::{ApiKeyHash, ApiKeyId, ScopeId},
     labels::DeclaredAlias,
     limits::{Limit, Limits, Quotas},
+    revocation::{EndedAliases, Grant},
     rights::Rights,
+    salts::Salt,
     tenant::{Alias, Tenant},
 };
 
@@ -48,6 +50,12 @@ enum Form {
     Limits(KeyRef, Box<Limits>, u64),
     Alias(KeyRef, Box<Alias>),
     FitQuotas(ApiKeyId, Box<Limits>),
+    RotateLeakedKey { key: KeyRef, hash: ApiKeyHash, grace_until_unix_ms: Option<u64> },
+    Suspend(KeyRef, u64),
+    NoteGrant(ApiKeyId, Box<Grant>),
+    RotateAlias { owner: ApiKeyId, alias: ApiKeyId, hash: ApiKeyHash },
+    DrawSalt(Salt),
+    SaltPassword { from: ApiKeyHash, to: ApiKeyHash },
 }
 
 encoded_as!(Admin, Form);
@@ -70,6 +78,9 @@ impl Admin {
             Form::Limits(_, limits, _) => Feature::Records.level().max(limits.level()),
             Form::FitQuotas(..) => Limit::AutoQuotas.spec().level,
             Form::Alias(..) => Feature::Records.level(),
+            Form::RotateLeakedKey { .. } | Form::RotateAlias { .. } => Feature::Credentials.level(),
+            Form::Suspend(..) | Form::NoteGrant(..) => Feature::Credentials.level(),
+            Form::DrawSalt(_) | Form::SaltPassword { .. } => Feature::Credentials.level(),
         }
     }
 }
@@ -83,8 +94,11 @@ impl From<&Admin> for Form {
             Admin::DeleteKey(key) => Self::DeleteKey(key),
             Admin::DeleteAlias { owner, alias } => Self::DeleteAlias { owner, alias },
             Admin::SetRights(key, rights) => Self::SetRights(key, rights),
-            Admin::RotateKey { key, hash, grace_until_unix_ms, deletes_aliases } => {
-                Self::RotateKey { key, hash, grace_until_unix_ms, deletes_aliases }
+            Admin::RotateKey { key, hash, grace_until_unix_ms, ended_aliases: EndedAliases::Undeclared } => {
+                Self::RotateLeakedKey { key, hash, grace_until_unix_ms }
+            }
+            Admin::RotateKey { key, hash, grace_until_unix_ms, ended_aliases } => {
+                Self::RotateKey { key, hash, grace_until_unix_ms, deletes_aliases: ended_aliases == EndedAliases::All }
             }
             Admin::CreateOperator(hash, operator) => Self::CreateOperator(hash, operator),
             Admin::DeleteOperator(name) => Self::DeleteOperator(name),
@@ -94,6 +108,11 @@ impl From<&Admin> for Form {
             Admin::DeclareAlias(alias) => Self::DeclareAlias(alias),
             Admin::RenameAlias(id, alias) => Self::RenameAlias(id, alias),
             Admin::FitQuotas(id, quotas) => Self::FitQuotas(id, quotas),
+            Admin::Suspend(key, at) => Self::Suspend(key, at),
+            Admin::NoteGrant(id, grant) => Self::NoteGrant(id, grant),
+            Admin::RotateAlias { owner, alias, hash } => Self::RotateAlias { owner, alias, hash },
+            Admin::DrawSalt(salt) => Self::DrawSalt(salt),
+            Admin::SaltPassword { from, to } => Self::SaltPassword { from, to },
         }
     }
 }
@@ -161,7 +180,11 @@ impl From<Form> for Admin {
             Form::DeleteAlias { owner, alias } => Self::DeleteAlias { owner, alias },
             Form::SetRights(key, rights) => Self::SetRights(key, rights),
             Form::RotateKey { key, hash, grace_until_unix_ms, deletes_aliases } => {
-                Self::RotateKey { key, hash, grace_until_unix_ms, deletes_aliases }
+                let ended_aliases = if deletes_aliases { EndedAliases::All } else { EndedAliases::None };
+                Self::RotateKey { key, hash, grace_until_unix_ms, ended_aliases }
+            }
+            Form::RotateLeakedKey { key, hash, grace_until_unix_ms } => {
+                Self::RotateKey { key, hash, grace_until_unix_ms, ended_aliases: EndedAliases::Undeclared }
             }
             Form::CreateOperator(hash, operator) => Self::CreateOperator(hash, operator),
             Form::DeleteOperator(name) => Self::DeleteOperator(name),
@@ -171,6 +194,11 @@ impl From<Form> for Admin {
             Form::DeclareAlias(alias) => Self::DeclareAlias(alias),
             Form::RenameAlias(id, alias) => Self::RenameAlias(id, alias),
             Form::FitQuotas(id, quotas) => Self::FitQuotas(id, quotas),
+            Form::Suspend(key, at) => Self::Suspend(key, at),
+            Form::NoteGrant(id, grant) => Self::NoteGrant(id, grant),
+            Form::RotateAlias { owner, alias, hash } => Self::RotateAlias { owner, alias, hash },
+            Form::DrawSalt(salt) => Self::DrawSalt(salt),
+            Form::SaltPassword { from, to } => Self::SaltPassword { from, to },
         }
     }
 }

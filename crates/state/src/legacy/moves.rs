@@ -4,7 +4,7 @@
 
 use std::borrow::Cow;
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use super::{Allowances, Basics};
 use crate::{
@@ -13,7 +13,7 @@ use crate::{
     limits::Limits,
     moves::{Chunk, Identity, Move, MoveId, Parcel, Relay},
     rights::Rights,
-    tenant::{Alias, Tenant},
+    tenant::{Alias, Standing, Tenant},
 };
 
 #[derive(Serialize, Deserialize)]
@@ -68,6 +68,7 @@ enum Form<'a> {
     Admit(ApiKeyId, ApiKeyHash),
     TakeOver(Cow<'a, Chunk>, Allowances),
     Record(Cow<'a, Chunk>, Box<Tenant>),
+    Standing(Cow<'a, Chunk>, Box<Tenant>, Standing),
 }
 
 encoded_as!(Move, Form<'_>);
@@ -76,6 +77,7 @@ impl Move {
     /// The feature level that the cluster needs for this step.
     pub fn feature_level(&self) -> u32 {
         match Form::from(self) {
+            Form::Standing(_, tenant, _) => Feature::Credentials.level().max(tenant.limits.level()),
             Form::Record(_, tenant) => Feature::Records.level().max(tenant.limits.level()),
             Form::TakeOver(..) => Feature::Databases.level(),
             Form::Relay(..) | Form::Admit(..) => Feature::Relays.level(),
@@ -89,9 +91,10 @@ impl<'a> From<&'a Move> for Form<'a> {
     fn from(step: &'a Move) -> Self {
         match step {
             Move::Receive(chunk) => match rest_of(chunk) {
-                (_, Some(record)) => Self::Record(Cow::Borrowed(chunk), record),
-                (more, None) if more == Allowances::default() => Self::Receive(Cow::Borrowed(chunk)),
-                (more, None) => Self::TakeOver(Cow::Borrowed(chunk), more),
+                (_, Some(record), Some(standing)) => Self::Standing(Cow::Borrowed(chunk), record, standing),
+                (_, Some(record), None) => Self::Record(Cow::Borrowed(chunk), record),
+                (more, None, _) if more == Allowances::default() => Self::Receive(Cow::Borrowed(chunk)),
+                (more, None, _) => Self::TakeOver(Cow::Borrowed(chunk), more),
             },
             Move::Expect(identity, scope) => Self::Expect(identity.clone(), *scope),
             Move::Leave(key, id) => Self::Leave(*key, *id),
@@ -110,8 +113,13 @@ impl From<Form<'_>> for Move {
     fn from(form: Form<'_>) -> Self {
         match form {
             Form::Receive(chunk) => Self::Receive(chunk.into_owned()),
-            Form::TakeOver(chunk, more) => Self::Receive(completed(chunk.into_owned(), (more, None))),
-            Form::Record(chunk, it) => Self::Receive(completed(chunk.into_owned(), (Allowances::default(), Some(it)))),
+            Form::TakeOver(chunk, more) => Self::Receive(completed(chunk.into_owned(), (more, None, None))),
+            Form::Record(chunk, it) => {
+                Self::Receive(completed(chunk.into_owned(), (Allowances::default(), Some(it), None)))
+            }
+            Form::Standing(chunk, it, standing) => {
+                Self::Receive(completed(chunk.into_owned(), (Allowances::default(), Some(it), Some(standing))))
+            }
             Form::Expect(identity, scope) => Self::Expect(identity, scope),
             Form::Leave(key, id) => Self::Leave(key, id),
             Form::Freeze(key, id) => Self::Freeze(key, id),
@@ -134,27 +142,32 @@ impl Parcel {
     /// Reads the parcel of a source of any release.
     pub fn decode(bytes: &[u8]) -> Option<Self> {
         let (chunk, bytes) = postcard::take_from_bytes(bytes).ok()?;
-        let (more, bytes) =
-            if bytes.is_empty() { Default::default() } else { postcard::take_from_bytes(bytes).ok()? };
-        let record = if bytes.is_empty() { None } else { postcard::from_bytes(bytes).ok()? };
-        Some(Self(completed(chunk, (more, record))))
+        let (more, bytes) = part(bytes)?;
+        let (record, bytes) = part(bytes)?;
+        Some(Self(completed(chunk, (more, record, part(bytes)?.0))))
     }
 }
 
-/// The parts after a chunk: the limits of level 8, and the whole record if those do not complete it.
-type Rest = (Allowances, Option<Box<Tenant>>);
+/// The next part after a chunk, and the bytes after it. An earlier release sends fewer parts.
+fn part<T: Default + DeserializeOwned>(bytes: &[u8]) -> Option<(T, &[u8])> {
+    if bytes.is_empty() { Some(Default::default()) } else { postcard::take_from_bytes(bytes).ok() }
+}
+
+/// The parts after a chunk: the limits of level 8, the whole record if those do not complete it, and its standing if it has any.
+type Rest = (Allowances, Option<Box<Tenant>>, Option<Standing>);
 
 fn rest_of(chunk: &Chunk) -> Rest {
     let Some(Identity(tenant)) = chunk.handover.as_ref().map(|it| &it.identity) else { return Rest::default() };
     let (more, Identity(mut earlier)) = (Allowances::of(&tenant.limits), (**tenant).clone().into());
     earlier.limits = earlier.limits.changed_by(more.onto(Limits::default()));
-    (more, (earlier != *tenant).then(|| tenant.clone()))
+    let standing = Some(tenant.standing.clone()).filter(|it| *it != Standing::default());
+    (more, (earlier != *tenant).then(|| tenant.clone()), standing)
 }
 
-fn completed(mut chunk: Chunk, (more, record): Rest) -> Chunk {
+fn completed(mut chunk: Chunk, (more, record, standing): Rest) -> Chunk {
     if let Some(Identity(tenant)) = chunk.handover.as_mut().map(|it| &mut it.identity) {
         match record {
-            Some(record) => *tenant = record,
+            Some(record) => **tenant = Tenant { standing: standing.unwrap_or_default(), ..*record },
             None => tenant.limits = tenant.limits.changed_by(more.onto(Limits::default())),
         }
     }

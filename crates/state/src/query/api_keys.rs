@@ -1,5 +1,7 @@
 //! Reading API keys, aliases and operators.
 
+use std::collections::BTreeSet;
+
 use storage::{KeyRange, View};
 
 use super::Reader;
@@ -12,8 +14,10 @@ use crate::{
     limits::{Limit, Limits},
     moves::Residence,
     outcome::Fault,
+    revocation::Suspension,
     rights::Rights,
-    tenant::{Alias, Tenant},
+    salts::Salts,
+    tenant::{Alias, Standing, Tenant},
 };
 
 impl<V: View> Reader<V> {
@@ -109,9 +113,36 @@ impl<V: View> Reader<V> {
         Ok(self.has_password()? || self.has_password_row(row::SPENT.prefix())?)
     }
 
+    /// The tenants that have a password.
+    pub fn with_passwords(&self) -> Result<Vec<ApiKeyId>, Fault> {
+        let range = KeyRange::prefix(&[&row::CREDENTIAL.prefix()[..], &ApiKeyHash::OF_PASSWORD].concat());
+        let ids = BTreeSet::from_iter(layout::all::<Credential>(&self.view, range)?.into_iter().map(|(_, it)| it.id));
+        Ok(Vec::from_iter(ids))
+    }
+
     fn has_password_row(&self, tag: [u8; 1]) -> Result<bool, Fault> {
         let range = KeyRange::prefix(&[&tag[..], &ApiKeyHash::OF_PASSWORD].concat());
         Ok(self.view.keys(range, 0).next().transpose()?.is_some())
+    }
+
+    /// The salts of passwords.
+    pub fn salts(&self) -> Result<Salts, Fault> {
+        Ok(self.load(&row::SALTS.key())?.unwrap_or_default())
+    }
+
+    /// The hash that a tenant's password got when it was salted.
+    pub fn salted(&self, id: ApiKeyId) -> Result<Option<ApiKeyHash>, Fault> {
+        Ok(self.load(&row::SALTED.key(id))?.map(|layout::Salted(hash)| hash))
+    }
+
+    /// The hash of an entity key's secret.
+    pub fn secret_hash(&self, id: ApiKeyId) -> Result<Option<ApiKeyHash>, Fault> {
+        Ok(self.load::<EntityRow>(&row::ENTITY.key(id))?.map(|entity| entity.hash))
+    }
+
+    /// The suspension of an entity key.
+    pub fn suspension(&self, id: ApiKeyId) -> Result<Option<Suspension>, Fault> {
+        self.load(&row::SUSPENSION.key(id))
     }
 
     /// The tenants with a quota that follows the nodes, unless they are moving. Reads a row of each tenant with a recent limit.
@@ -186,6 +217,8 @@ impl<V: View> Reader<V> {
         let EntityRow { hash, .. } = self.load(&row::ENTITY.key(id))?.ok_or(Fault::Unbalanced { scope })?;
         let former = self.load(&row::FORMER_SECRET.key(id))?.map(|it: FormerSecret| (it.hash, it.until_unix_ms));
         let spent = self.spent(id, label.is_some() || aliases.iter().any(|alias| alias.is_declared))?;
+        let has_had_password = spent.iter().any(ApiKeyHash::is_of_password);
+        let salts = Vec::from_iter(self.salts()?.iter().filter(|_| has_had_password));
         Ok(Tenant {
             id,
             hash,
@@ -198,6 +231,7 @@ impl<V: View> Reader<V> {
             former,
             aliases,
             spent,
+            standing: Standing { suspension: self.suspension(id)?, grant: self.grant(id)?, salts },
         })
     }
 }

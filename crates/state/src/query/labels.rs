@@ -8,6 +8,7 @@ use crate::{
     labels::Carried,
     layout::{self, Credential, Flag, Label, Labelled, SpentBy, labelled_key, row},
     outcome::Fault,
+    revocation::Grant,
 };
 
 impl<V: View> Reader<V> {
@@ -39,6 +40,20 @@ impl<V: View> Reader<V> {
         Ok(has(&row::SPENT.key(hash))? || has(&row::CREDENTIAL.key(hash))? || has(&row::OPERATOR.key(hash))?)
     }
 
+    /// The tenant that has or has had a secret, if that is known.
+    pub fn tenant_of(&self, hash: &ApiKeyHash) -> Result<Option<ApiKeyId>, Fault> {
+        if let Some(Credential { id, alias_of }) = self.load(&row::CREDENTIAL.key(hash))? {
+            return Ok(Some(alias_of.unwrap_or(id)));
+        }
+        let row = self.view().get(&row::SPENT.key(hash))?.filter(|row| **row != layout::encode(&Flag));
+        Ok(row.map(|row| layout::decode(&row)).transpose()?.map(|SpentBy(id)| id))
+    }
+
+    /// What the tenant's entry in a file granted when it was last applied.
+    pub fn grant(&self, id: ApiKeyId) -> Result<Option<Grant>, Fault> {
+        self.load(&row::GRANT.key(id))
+    }
+
     /// The spent secrets of a tenant. A secret whose tenant is not known, and that no other tenant uses, may have been that of any
     /// tenant that `is_declared`.
     pub(super) fn spent(&self, id: ApiKeyId, is_declared: bool) -> Result<Vec<ApiKeyHash>, Fault> {
@@ -46,7 +61,7 @@ impl<V: View> Reader<V> {
         let is_own = |it: Credential| it.alias_of.unwrap_or(it.id) == id;
         for row in self.view().scan(row::SPENT.all()) {
             let (key, row) = row?;
-            let hash = ApiKeyHash(*key.last_chunk().ok_or_else(|| layout::damaged("a spent secret", "it is short"))?);
+            let hash = layout::row_hash(&key)?;
             if *row == own || (*row == unknown && self.load(&row::CREDENTIAL.key(&hash))?.map_or(is_declared, is_own)) {
                 spent.push(hash);
             }

@@ -18,6 +18,7 @@ use state::{
     labels::DeclaredAlias,
     limits::{Limit, Limits},
     listing::{Budget, Listed, Listing, Range},
+    revocation::EndedAliases,
     space::Space,
     tenant::{Alias, Tenant},
 };
@@ -369,7 +370,7 @@ impl<H: Host> Runner<H> {
                 key: key_ref(first),
                 hash: hash(positional(args)?),
                 grace_until_unix_ms: args.take_key("until").map(str::parse).transpose()?,
-                deletes_aliases: args.take_key("aliases").is_some(),
+                ended_aliases: args.take_key("aliases").map_or(EndedAliases::None, |_| EndedAliases::All),
             },
             "set-expiry" => Admin::SetExpiry(key_ref(first), args.take_key("expires").map(str::parse).transpose()?),
             "delete-key" => Admin::DeleteKey(key_ref(first)),

@@ -49,7 +49,13 @@ impl Planner<'_> {
                 let holder = self.holder(entry, alias).await?.filter(|uuid| *uuid != old.alias_uuid);
                 former = present.iter().find(|it| Some(&it.alias_uuid) == holder.as_ref());
             }
+            let secret = if namesake.is_some() { self.new_secret(entry, Some(alias), id).await? } else { None };
             let (action, details, change) = match (namesake, former) {
+                (Some(old), None) if let Some(secret) = secret => {
+                    let note = "its secret is new: the present one ends now".to_owned();
+                    let action = if old.is_declared { Action::Change } else { Action::Adopt };
+                    (action, [changes_of(old), vec![note]].concat(), Change::AliasSecret(declared, secret))
+                }
                 (None, None) => {
                     let mut details = settings::lines(rights_fields(&Rights::all()), fields.clone());
                     let secret = self.secret(entry, Some(alias), &mut details)?;

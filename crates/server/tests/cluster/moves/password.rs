@@ -5,7 +5,7 @@ use tempfile::tempdir;
 
 use super::{Pair, SOURCE, TARGET};
 use crate::{
-    harness::{archive::in_directory, books::until_served, cluster::Cluster, wait_for},
+    harness::{archive::in_directory, books::until_served, cluster::Cluster, redis::Redis, wait_for},
     repeated_moves::{back_up, restored},
 };
 
@@ -86,4 +86,48 @@ fn a_password_goes_with_its_tenant_and_never_leads_to_two() {
     assert_eq!(working(&pair.clusters[TARGET], 0), [0]);
     assert!(limits(&pair.clusters[TARGET], PASSWORDS[0])["auto_quotas"].is_null(), "a guest has the whole target");
     assert_eq!(working(&restored(&back_up(&pair, TARGET, dir.path().join("backup"))), 0), [0]);
+}
+
+#[test]
+fn a_password_gets_the_targets_salt_and_a_revoked_one_stays_revoked_there() {
+    let mut pair = Pair::of([start(1, PASSWORDS[0], ""), Cluster::start(1)]);
+    pair.insic_at(SOURCE, &["keys", "rotate", "default", "--grace", "0s"], 0);
+    restart(&mut pair.clusters[SOURCE], 0, PASSWORDS[1]);
+    assert_eq!(working(&pair.clusters[SOURCE], 0), [1]);
+    let before = pair.record(SOURCE, "default").hash;
+    pair.succeed("default", &["--prepare"]);
+    assert_eq!(pair.clusters[TARGET].client(0, PASSWORDS[1]).get("/limits").status, 503, "clients pass over it");
+    pair.succeed("default", &[]);
+    assert_ne!(pair.record(TARGET, "default").hash, before);
+
+    // A node that has not seen the password cannot salt it for the next cluster.
+    pair.insic_at(SOURCE, &["keys", "delete", "default", "--if-moved"], 0);
+    restart(&mut pair.clusters[TARGET], 0, PASSWORDS[0]);
+    assert_eq!(until_served(|| pair.clusters[TARGET].client(0, PASSWORDS[0]).get("/limits")).status, 401);
+    let back = ["--profile", "target", "keys", "move", "default", "--to", "source"];
+    let (exit, printed) = pair.run(&back, None);
+    assert!(exit != Some(0) && printed.contains("Log in with the password"), "{printed}");
+    assert_eq!(working(&pair.clusters[TARGET], 0), [1]);
+    assert_eq!(pair.run(&back, None).0, Some(0));
+    assert_eq!(working(&pair.clusters[SOURCE], 0), [1]);
+}
+
+#[test]
+fn the_end_of_an_upgrade_salts_the_password_under_its_open_connections() {
+    let mut cluster = start(3, PASSWORDS[0], "feature_level_max = 10");
+    cluster.replace_settings("");
+    for node in [1, 2] {
+        restart(&mut cluster, node, PASSWORDS[0]);
+        assert_eq!(working(&cluster, node), [0]);
+    }
+    let mut open = [1, 2].map(|node| Redis::login_at(cluster.nodes[node].resp, PASSWORDS[0]));
+    let remembered = |cluster: &Cluster| std::fs::read(cluster.nodes[1].dir.join("password.json")).unwrap();
+    let unsalted = remembered(&cluster);
+    restart(&mut cluster, 0, PASSWORDS[0]);
+    wait_for("the salt", || (remembered(&cluster) != unsalted).then_some(()));
+    assert_eq!(open.each_mut().map(|redis| redis.ask(&["GET", "k"])), ["v"; 2]);
+
+    restart(&mut cluster, 0, PASSWORDS[1]);
+    wait_for("the rotation", || (working(&cluster, 0) == [1]).then_some(()));
+    assert!(open.iter_mut().all(|redis| redis.ask(&["GET", "k"]).starts_with("-NOAUTH")));
 }

@@ -13,7 +13,7 @@ use state::{
     ids::Store,
     limits::{Limits, Quotas},
     rights::Rights,
-    tenant::{Alias, Tenant},
+    tenant::{Alias, Standing, Tenant},
 };
 use storage::MemoryEngine;
 use tempfile::tempdir;
@@ -68,6 +68,7 @@ fn assert_odd(tenant: &Tenant) {
         former,
         aliases,
         spent,
+        standing: _,
     } = tenant;
     assert!(name == "shop" && label.is_some() && expires_at_unix_ms.is_some() && *created_at_unix_ms > 0);
     assert!(*rights != Rights::All && former.is_some_and(|former| former.0 != *hash));
@@ -146,7 +147,10 @@ fn a_move_and_a_backup_carry_the_whole_record_and_no_file_revives_a_secret() {
     let file = pair.listed(TARGET);
     assert!(pair.apply(TARGET, &file, 0).contains("The cluster matches the file"));
     assert!(pair.apply(TARGET, &(file + &entry("shop.aliases.leaked", REVOKED)), 2).contains("was used before"));
-    assert_eq!(pair.record(TARGET, "shop"), record);
+    // The run has noted what the file grants.
+    let applied = pair.record(TARGET, "shop");
+    let record = Tenant { standing: Standing { grant: applied.standing.grant.clone(), ..record.standing }, ..record };
+    assert_eq!(applied, record);
 
     pair.insic_at(SOURCE, &["keys", "delete", "shop", "--if-moved"], 0);
     pair.insic_at(TARGET, &["keys", "move", "shop", "--to", "source"], 0);
@@ -163,9 +167,12 @@ fn a_file_creates_and_changes_all_but_secrets_and_unnamed_aliases() {
     for action in ["create  shop", "change  shop"] {
         assert!(pair.apply(TARGET, &file, 0).contains(action));
         let new = pair.record(TARGET, "shop");
-        let Tenant { id, hash, created_at_unix_ms, spent, .. } = new.clone();
+        let Tenant { id, hash, created_at_unix_ms, spent, standing, .. } = new.clone();
         let aliases = vec![Alias { id: new.aliases[0].id, ..record.aliases[0].clone() }];
-        assert_eq!(new, Tenant { id, hash, created_at_unix_ms, spent, former: None, aliases, ..record.clone() });
+        assert_eq!(
+            new,
+            Tenant { id, hash, created_at_unix_ms, spent, standing, former: None, aliases, ..record.clone() }
+        );
         pair.apply(TARGET, "[tenants.blog]\n[tenants.shop]\n[tenants.shop.aliases.worker]\n", 0);
         assert_eq!(pair.record(TARGET, "shop").limits.with_layout(None), pair.record(TARGET, "blog").limits);
     }
@@ -197,4 +204,23 @@ fn a_restore_in_place_keeps_the_record_and_a_copy_gets_all_limits() {
         assert_eq!(pair.clusters[TARGET].ask_admin("/admin/api/declare", &key).status, status);
     }
     pair.clusters[TARGET].restore(&json!({"key_uuid": "late", "at": pair.clusters[TARGET].position("late")}));
+}
+
+#[test]
+fn a_move_carries_a_suspension_and_brings_back_no_secret_that_the_target_has_revoked() {
+    let (mut pair, home) = (Pair::start(1), tempdir().unwrap());
+    let file = entry("shop", FIRST) + "expires_at = 2099-01-01T00:00:00Z";
+    pair.apply(SOURCE, &file, 0);
+    pair.insic_at(SOURCE, &["keys", "suspend", "shop"], 0);
+    let stale = back_up(&pair, SOURCE, home.path().join("backup"));
+    pair.succeed("shop", &[]);
+    assert!(pair.apply(TARGET, &file, 0).contains("--reinstate shop"));
+    pair.insic_at(TARGET, &["keys", "rotate", "shop"], 0);
+    pair.insic_at(TARGET, &["keys", "resume", "shop"], 0);
+    assert_eq!(pair.record(TARGET, "shop").expires_at_unix_ms, text::rfc3339::parse("2099-01-01T00:00:00Z"));
+
+    pair.insic_at(TARGET, &["keys", "delete", "shop"], 0);
+    let [_, target] = pair.clusters;
+    let (exit, printed) = Pair::of([restored(&stale), target]).carry("shop", &[], None);
+    assert!(exit != Some(0) && printed.contains("has revoked one of its secrets"), "{printed}");
 }
