@@ -13,7 +13,7 @@
 // Proving that the futures are `Send` descends through the service into the types of Raft.
 #![recursion_limit = "256"]
 
-use std::sync::{Arc, atomic::AtomicU64};
+use std::sync::Arc;
 
 use executor::Executor;
 use host::listen::{Connection, Protocol, Stream, Threads};
@@ -42,15 +42,11 @@ pub struct Redis {
     options: Options,
     dismissals: dismissal::Dismissals,
     relay_targets: relay::Targets,
-    /// When the log may warn of a refused `SELECT` again, in seconds of the node's uptime.
-    select_warning_due_s: AtomicU64,
 }
 
 /// The settings of the Redis port.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Options {
-    /// Whether a connection whose `SELECT` was refused may use no database.
-    pub has_strict_select: bool,
     /// Whether the port uses TLS.
     pub has_tls: bool,
     /// Whether clients can ask a Sentinel for another node.
@@ -66,9 +62,9 @@ impl Redis {
     /// Creates the Redis front end for the node's stores. Until it is dropped, it also executes the commands that
     /// followers forward to this node, on `threads`.
     pub fn new(service: Arc<Service>, threads: Threads, options: Options) -> Arc<Self> {
-        let (dismissals, relay_targets, select_warning_due_s) = Default::default();
+        let (dismissals, relay_targets) = Default::default();
         let (executor, roster) = (Executor::new(service.clone(), threads), Roster::new(service.clone()));
-        Arc::new(Self { service, executor, roster, options, dismissals, relay_targets, select_warning_due_s })
+        Arc::new(Self { service, executor, roster, options, dismissals, relay_targets })
     }
 
     /// The protocol of a listener for Redis clients.

@@ -148,9 +148,7 @@ impl<'a> Pipeline<'a> {
                 .and_then(|caller| redis.executor.check_caller(caller))
                 .inspect_err(|_| session.note_refusal(command))?;
             let is_permitted = command.check_rights(&session.caller()?.caller.rights);
-            is_permitted
-                .and_then(|()| session.check_database(redis, command))
-                .inspect_err(|_| session.spoil_queue())?;
+            is_permitted.and_then(|()| session.check_database(command)).inspect_err(|_| session.spoil_queue())?;
         }
         if session.subscriptions.is_some() {
             if session.restrict(command, replies.writer(session.version))? {

@@ -28,8 +28,10 @@ pub(crate) use setting::{
     ADDRESS, BucketAddressing, Bytes, LogFormat, Memory, OnFollowerWrite, Raw, TimeOfDay, address,
 };
 
-/// The settings in which [`Config::recommended`] differs from the defaults.
-const SAFEGUARDS: [&str; 2] = ["resp_strict_select", "cache_overhead_bytes_max"];
+/// The setting in which [`Config::recommended`] differs from the defaults.
+const SAFEGUARD: &str = "cache_overhead_bytes_max";
+/// Former settings, which the configurations of earlier releases have. They are accepted, and choose nothing.
+pub(crate) const RETIRED: [&str; 1] = ["resp_strict_select"];
 
 /// Whether the nodes of a cluster may differ in a setting.
 #[derive(PartialEq)]
@@ -73,7 +75,7 @@ macro_rules! settings {
         impl Config {
     /// The settings of a new node. They differ from the defaults where those keep existing configurations working.
     pub(crate) fn recommended() -> Self {
-        Self { resp_strict_select: true, cache_overhead_bytes_max: Bytes(1 << 30), ..Self::default() }
+        Self { cache_overhead_bytes_max: Bytes(1 << 30), ..Self::default() }
     }
 
             /// Every setting's name.
@@ -115,9 +117,6 @@ settings! {
     Own resp_address: Option<SocketAddr> = None;
     /// Whether a node with INSIDB_PASSWORD takes IPv6 too, if this file's public_address is 0.0.0.0 and the host has IPv6.
     Own ipv6_with_password: bool = false;
-    /// Whether a Redis connection whose SELECT was refused may use no database until a SELECT succeeds. Otherwise it
-    /// goes on in the database that it had, and only FLUSHDB is refused. `insid init` and `insid dev` turn it on.
-    Agreed resp_strict_select: bool = false;
     /// The host:port at which clients reach resp_address, which Sentinels tell them. Set it behind NAT, in a container,
     /// or if resp_address is a wildcard. Empty: the same as resp_address.
     Own resp_advertise: String = String::new();
@@ -161,7 +160,7 @@ settings! {
     Agreed preferred_leader: String = String::new();
     /// Holds the feature level and all formats, so that an upgrade can be taken back: 10 for the release before, or 9 or 8. 0: no hold.
     Agreed feature_level_max: u32 = 0;
-    /// Whether a cluster that this node founds has the values of `insid init` as its defaults for resp_strict_select and
+    /// Whether a cluster that this node founds has the value of `insid init` as its default for
     /// cache_overhead_bytes_max, on all its nodes. It has no effect on an existing cluster.
     Own safeguards: bool = false;
     /// PEM files for mutual TLS between the nodes: this node's certificate, its key, and the authority that signed all
@@ -349,9 +348,7 @@ impl Config {
 
     /// The same for a node's file, which must not name the settings that follow from others.
     pub(crate) fn to_file(&self) -> String {
-        self.format(|name| {
-            self.is_sized(name) || (self.safeguards && SAFEGUARDS.contains(&name) && !self.is_named(name))
-        })
+        self.format(|name| self.is_sized(name) || (self.safeguards && name == SAFEGUARD && !self.is_named(name)))
     }
 
     fn format(&self, is_derived: impl Fn(&str) -> bool) -> String {
@@ -374,11 +371,9 @@ impl Config {
         }
     }
 
-    /// Takes the recommended values, unless the settings are named or sized.
+    /// Takes the recommended value, unless the setting is named or sized.
     pub(crate) fn add_safeguards(&mut self) {
-        let [select, overhead] = SAFEGUARDS.map(|name| !self.is_named(name) && !self.is_sized(name));
-        self.resp_strict_select |= select;
-        if overhead {
+        if !self.is_named(SAFEGUARD) && !self.is_sized(SAFEGUARD) {
             self.cache_overhead_bytes_max = Self::recommended().cache_overhead_bytes_max;
         }
     }
@@ -391,6 +386,7 @@ impl Config {
             Some(Err(expected)) => {
                 Err(ConfigError { origin: origin(), message: format!("`{name}` must be {expected}") })
             }
+            None if RETIRED.contains(&name) => Ok(()),
             None => Err(ConfigError { origin: origin(), message: unknown(name) }),
         }
     }

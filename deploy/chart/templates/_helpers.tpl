@@ -100,7 +100,8 @@ terminationMessagePolicy: FallbackToLogsOnError
 {{- end }}
 
 {{- define "insidb.settings" -}}
-{{- range keys .Values.settings }}
+{{- /* The nodes accept resp_strict_select, a former setting. */}}
+{{- range without (keys .Values.settings) "resp_strict_select" }}
 {{- if not (has . ($.Files.Lines "settings.txt")) }}{{ fail (printf "settings.%s is unknown: config/insid.toml lists the settings" .) }}{{ end }}
 {{- if regexMatch "_(address|advertise)$|^(join|founder|data_dir)$" . }}{{ fail (printf "remove settings.%s, which the chart chooses" .) }}{{ end }}
 {{- end }}

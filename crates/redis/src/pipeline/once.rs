@@ -86,7 +86,7 @@ impl Pipeline<'_> {
     ) -> Result<Planned<'c>, Error> {
         let (command, is_atomic) = (command.as_ref().map_err(Clone::clone)?, transaction.is_some());
         command.check_rights(&self.session.caller()?.caller.rights)?;
-        self.session.check_database(self.redis, command)?;
+        self.session.check_database(command)?;
         // It would take effect now, before the planned commands.
         if matches!(command.op, Op::Local(Local::Function(manage)) if manage.changes()) && (is_atomic || !is_first) {
             return Err(CHANGES_FUNCTIONS.into());

@@ -3,8 +3,6 @@
 //! A URL that ends in `/2` is common, because Redis has 16 databases, and a tenant may have two. ioredis and phpredis go on after the refusal, and
 //! their commands would reach the data of the application that uses database 0.
 
-use std::sync::atomic::Ordering::Relaxed;
-
 use commands::{Command, Error, Op};
 use state::{
     databases::{Database, Missing},
@@ -12,10 +10,6 @@ use state::{
 };
 
 use super::Session;
-use crate::Redis;
-
-/// The least time between two warnings of a node, in seconds.
-const WARNING_INTERVAL_S: u64 = 60;
 
 const NO_DATABASE: Error = Error::text(
     "SELECT was refused on this connection, so this command could reach the wrong database; nothing was done. Use \
@@ -26,22 +20,20 @@ const NOT_OVER_HTTP: Error =
 
 impl Session {
     /// Notes the result of a `SELECT`, and refuses a command whose database is not the one that its client means.
-    pub(crate) fn check_database(&mut self, redis: &Redis, command: &Command<'_>) -> Result<(), Error> {
-        match (&command.op, redis.options.has_strict_select) {
-            (Op::Select(_), _) if self.is_http => {
+    pub(crate) fn check_database(&mut self, command: &Command<'_>) -> Result<(), Error> {
+        match command.op {
+            Op::Select(_) if self.is_http => {
                 self.note_refusal(command);
                 return Err(NOT_OVER_HTTP);
             }
             // A queued `SELECT` may be discarded.
-            (Op::Select(_), _) if self.selected_by(command).is_some() => {
+            Op::Select(_) if self.selected_by(command).is_some() => {
                 self.lacks_database &= self.queue.is_some();
                 self.has_used_cache |= self.database.store() == Store::Cache;
             }
-            (Op::Select(_), _) => self.lacks_database = true,
-            _ if !command.spec.uses_database() => {}
-            _ if !self.lacks_database => {}
-            (Op::Flush | Op::FlushAll, _) | (_, true) => return Err(NO_DATABASE),
-            (_, false) => self.warn_of_wrong_database(redis),
+            Op::Select(_) => self.lacks_database = true,
+            _ if self.lacks_database && command.spec.uses_database() => return Err(NO_DATABASE),
+            _ => {}
         }
         let Some(known) = &self.caller else { return Ok(()) };
         command.check_offered(&known.caller.entity)?;
@@ -71,20 +63,6 @@ impl Session {
     pub(crate) fn note_refusal(&mut self, command: &Command<'_>) {
         if matches!(command.op, Op::Select(_)) {
             self.lacks_database |= self.selected_by(command) != Some(self.database);
-        }
-    }
-
-    fn warn_of_wrong_database(&self, redis: &Redis) {
-        let (due_s, now_s) = (&redis.select_warning_due_s, redis.service.env.monotonic().as_secs());
-        let postpone = |due_s| (due_s <= now_s).then_some(now_s + WARNING_INTERVAL_S);
-        if let Some(known) = &self.caller
-            && due_s.fetch_update(Relaxed, Relaxed, postpone).is_ok()
-        {
-            tracing::warn!(
-                key_uuid = %known.caller.entity.id,
-                key_name = ?known.caller.entity.name,
-                "a Redis client goes on in another database after a refused SELECT: correct its URL, and set resp_strict_select"
-            );
         }
     }
 }

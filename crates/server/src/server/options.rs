@@ -60,11 +60,7 @@ pub(crate) fn listen_options(config: &Config, connections_max: usize, tls: Optio
 
 /// Builds the options of the Redis port.
 pub(crate) fn redis_options(config: &Config) -> redis::Options {
-    redis::Options {
-        has_strict_select: config.resp_strict_select,
-        has_tls: config.public_tls_certificate.is_some(),
-        has_sentinel: config.sentinel_address.is_some(),
-    }
+    redis::Options { has_tls: config.public_tls_certificate.is_some(), has_sentinel: config.sentinel_address.is_some() }
 }
 
 /// The addresses at which clients reach these listeners.

@@ -301,11 +301,10 @@ fn only_a_cluster_that_was_founded_with_the_safeguards_has_them_on_its_later_nod
         let later = cluster.reserve();
         cluster.restart(later);
         for node in [0, later] {
-            assert_eq!(
-                cluster.redis(node, &cluster.root_key, 0).pipeline(&["SELECT 2", "GET k"])[1]
-                    .contains("SELECT was refused"),
-                is_new
-            );
+            let config = cluster.config(node);
+            let (_, shown, _) = crate::configuration::output(&["check-config", config.to_str().unwrap()], &[]);
+            let line = format!("\ncache_overhead_bytes_max = {}\n", u64::from(is_new) << 30);
+            assert!(shown.contains(&line), "{shown}");
         }
         cluster.await_finding(later, "settings_differ", false);
     }

@@ -5,7 +5,7 @@ use tempfile::tempdir;
 
 use crate::{
     client::Redis,
-    harness::{Server, wait_for},
+    harness::{Server, cluster::Cluster},
 };
 
 const NO_DATABASE: &str = "-ERR SELECT was refused on this connection";
@@ -28,14 +28,18 @@ fn data_commands_are_refused_until_a_select_succeeds() {
 }
 
 #[test]
-fn without_the_setting_only_a_flush_is_refused_and_the_log_warns() {
-    let (dir, logs) = (tempdir().unwrap(), tempdir().unwrap());
-    let log = logs.path().join("log");
-    let server = Server::start_with_log(dir.path(), &log, &[("INSIDB_RESP_STRICT_SELECT", "false")]);
-    let replies =
-        Redis::login(&server, &server.create_key("tenant")).pipeline(&["SELECT 2", "SET k v", "FLUSHDB", "GET k"]);
-    assert!(replies[1] == "OK" && replies[2].starts_with(NO_DATABASE) && replies[3] == "v", "{replies:?}");
-    wait_for("the warning", || std::fs::read_to_string(&log).unwrap().contains("refused SELECT").then_some(()));
+fn no_configuration_lets_such_a_client_reach_database_0() {
+    for (settings, variable) in [("", None), ("resp_strict_select = false", Some("false"))] {
+        let mut cluster = Cluster::start_with(1, settings);
+        if let Some(value) = variable {
+            cluster.environment.push(("INSIDB_RESP_STRICT_SELECT".to_owned(), value.to_owned()));
+            cluster.stop(0);
+            cluster.restart(0);
+        }
+        let commands = ["SET k v", "SELECT 2", "DEL k", "SELECT 0", "GET k"];
+        let replies = cluster.redis(0, &cluster.root_key, 0).pipeline(&commands);
+        assert!(replies[2].starts_with(NO_DATABASE) && replies[4] == "v", "{settings}: {replies:?}");
+    }
 }
 
 #[test]

@@ -81,7 +81,7 @@ fn other_bounds_undo_too_and_the_errors_of_redis_do_not() {
         (&["LPUSH", "text", "x"], "WRONGTYPE", true),
     ] {
         if command[0] == "SELECT" {
-            // In a transaction, `resp_strict_select` refuses the later commands.
+            // In a transaction, the later commands are refused.
             redis.eval("redis.call('SET', 'earlier', 1) redis.call(unpack(ARGV))", &[&["0"], command].concat());
             assert_eq!(redis.ask(&["DEL", "earlier"]) == "1", is_kept, "{command:?}");
             continue;

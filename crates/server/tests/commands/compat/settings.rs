@@ -32,7 +32,9 @@ fn settings_are_taken_from_a_file_and_from_the_environment() {
         let file = node.join("stored.toml");
         std::fs::write(&file, &text).unwrap();
         let shown = check(&file, &[]);
-        assert!(settings(&text).iter().all(|setting| settings(&shown).contains(setting)), "{text}\n{shown}");
+        // The one former setting is only accepted.
+        let is_taken = |setting: &(&str, &str)| setting.0 == "resp_strict_select" || settings(&shown).contains(setting);
+        assert!(settings(&text).iter().all(is_taken), "{text}\n{shown}");
 
         let unquoted = |value: &str| value.trim_matches('"').to_owned();
         let variable = |(name, value): &(&str, &str)| (format!("INSIDB_{}", name.to_uppercase()), unquoted(value));
