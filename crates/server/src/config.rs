@@ -391,13 +391,10 @@ impl Config {
         }
     }
 
-    /// Overrides settings with `INSIDB_…` variables. An unknown variable gets only a [warning](crate::ineffective), since it may be meant for
-    /// another program, unless it looks like a misspelled setting.
+    /// Overrides settings with `INSIDB_…` variables. It leaves the unknown ones to [`crate::variables`].
     pub(crate) fn apply_environment(&mut self, environment: &Environment) -> Result<(), ConfigError> {
         for (variable, name, value) in environment.settings() {
-            let known = Self::NAMES.contains(&name.as_str());
-            let is_typo = || Self::NAMES.iter().any(|known| strsim::osa_distance(known, &name) <= 2);
-            if known || is_typo() {
+            if Self::NAMES.contains(&name.as_str()) {
                 self.apply(&name, &Raw::Text(value), || variable.to_owned())?;
             }
         }
@@ -475,14 +472,6 @@ mod tests {
             .unwrap();
         assert_eq!((config.scans_max, config.connections_max, config.log_level.as_str()), (6, 5, "warn"));
         assert_eq!(config.data_dir, Config::default().data_dir);
-    }
-
-    #[test]
-    fn a_variable_that_is_nearly_a_setting_is_an_error() {
-        let mut config = Config::default();
-        let error = config.apply_environment(&environment(&[("INSIDB_SCAN_MAX", "4")])).unwrap_err();
-        assert_eq!(error.to_string(), "INSIDB_SCAN_MAX: there is no setting `scan_max`; the nearest is `scans_max`");
-        config.apply_environment(&environment(&[("INSIDB_URL", "x"), ("INSIDB_INSTANCE_SECRET", "y")])).unwrap();
     }
 
     #[test]

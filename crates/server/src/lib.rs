@@ -26,6 +26,7 @@ mod reload;
 mod secret;
 mod server;
 mod telemetry;
+mod variables;
 
 pub use peer;
 

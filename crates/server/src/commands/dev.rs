@@ -21,6 +21,7 @@ use crate::{
     ineffective, password,
     secret::{self, InstanceSecret},
     server::{self, Start, addresses::ListenAddresses, notify::ServiceManager},
+    variables,
 };
 
 /// The default address for Redis clients.
@@ -51,6 +52,7 @@ pub(crate) fn dev(arguments: &DevArgs, environment: &Environment) -> Result<(), 
     config.resp_address = resp.or(is_free.then_some(RESP));
     config.sentinel_address = arguments.sentinel.or(config.sentinel_address);
     history::turn_on(&mut config, arguments.history, arguments.data_dir.join(history::OWN_DIRECTORY));
+    variables::check(&config, environment)?;
     config.settle(environment, &flags)?;
     if arguments.nodes > 1 {
         return dev_cluster::run(arguments, &config, environment);

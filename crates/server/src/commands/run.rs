@@ -15,6 +15,7 @@ use crate::{
     password,
     secret::{self, InstanceSecret},
     server::{self, Start, attention::needs_attention, notify::ServiceManager},
+    variables,
 };
 
 /// Runs the node until a signal stops it.
@@ -31,7 +32,7 @@ pub(crate) fn run(arguments: &RunArgs, environment: &Environment) -> Result<(), 
         prepare_for_password(&config, environment)?;
     }
     let secret = instance_secret(&config, &arguments.config, environment).inspect_err(|_| {
-        // A mistyped variable may be the cause.
+        // An unknown variable may be the cause.
         for warning in ineffective::warnings(&config, environment) {
             drop(writeln!(std::io::stderr(), "insid: warning: {warning}"));
         }
@@ -142,6 +143,7 @@ pub(crate) fn effective(path: &Path, environment: &Environment, flags: &Flags<'_
     let mut config = file::read(path)?;
     config.apply_environment(environment)?;
     config.apply_flags(flags)?;
+    variables::check(&config, environment)?;
     let is_flagged = flags.iter().any(|(_, name, value)| *name == "public_address" && value.is_some());
     if password::is_given(environment) {
         password::add_defaults(&mut config, is_flagged || environment.variable_of("public_address").is_some());

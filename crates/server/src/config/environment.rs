@@ -18,7 +18,7 @@ const NOTIFY_SOCKET: &str = "NOTIFY_SOCKET";
 pub(crate) struct Environment(Vec<(String, String)>);
 
 impl Environment {
-    /// Captures the process's `INSIDB_…` variables, `RUST_LOG` and `NOTIFY_SOCKET`.
+    /// Captures the process's `INSIDB_…` variables, those with a typo in that prefix, `RUST_LOG` and `NOTIFY_SOCKET`.
     ///
     /// # Errors
     /// When a value is not UTF-8.
@@ -28,10 +28,10 @@ impl Environment {
 
     pub(super) fn new(variables: impl IntoIterator<Item = (OsString, OsString)>) -> Result<Self, ConfigError> {
         let named = variables.into_iter().filter_map(|(name, value)| Some((name.into_string().ok()?, value)));
-        let own =
-            named.filter(|(name, _)| name.starts_with(ENVIRONMENT_PREFIX) || name == RUST_LOG || name == NOTIFY_SOCKET);
+        let own = named.filter(|(name, _)| is_near_prefix(name) || name == RUST_LOG || name == NOTIFY_SOCKET);
         let texts = own.map(|(name, value)| match value.into_string() {
             Ok(value) => Ok((name, value)),
+            Err(_) if is_near_prefix(&name) && !name.starts_with(ENVIRONMENT_PREFIX) => Ok((name, String::new())),
             Err(_) => Err(ConfigError { origin: name, message: "its value is not UTF-8 text".to_owned() }),
         });
         texts.collect::<Result<_, _>>().map(Self)
@@ -47,8 +47,13 @@ impl Environment {
         self.get(NOTIFY_SOCKET).filter(|socket| !socket.is_empty()).map(str::to_owned)
     }
 
+    /// All variables whose prefix is `INSIDB_` or nearly so, each with its value.
+    pub(crate) fn near_prefix(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.0.iter().filter(|(variable, _)| is_near_prefix(variable)).map(|(variable, value)| (&**variable, &**value))
+    }
+
     /// All `INSIDB_…` variables, each as its name, the setting that it would set, and its value.
-    pub(crate) fn settings(&self) -> impl Iterator<Item = (&str, String, &str)> {
+    pub(super) fn settings(&self) -> impl Iterator<Item = (&str, String, &str)> {
         self.0.iter().filter_map(|(variable, value)| {
             let name = variable.strip_prefix(ENVIRONMENT_PREFIX)?.to_lowercase();
             Some((variable.as_str(), name, value.as_str()))
@@ -67,6 +72,12 @@ impl Environment {
         }
         self.settings().find(|(_, name, _)| name == setting).map(|(variable, ..)| variable)
     }
+}
+
+/// Whether the first word is that of [`ENVIRONMENT_PREFIX`], in any case and with at most one typo.
+fn is_near_prefix(variable: &str) -> bool {
+    let first = variable.split_inclusive('_').next().unwrap_or(variable);
+    strsim::osa_distance(&first.to_uppercase(), ENVIRONMENT_PREFIX) <= 1
 }
 
 #[cfg(test)]

@@ -27,12 +27,21 @@ pub(crate) fn is_in_use(config: &Config) -> bool {
     !config.is_named("backup_directory") && config.backup_directory == Some(directory(config))
 }
 
+/// Whether the variable asks for a history.
+pub(crate) fn is_asked_for(environment: &Environment) -> bool {
+    environment.get(VARIABLE).map(str::trim).is_some_and(|text| !text.is_empty() && !is_off(text))
+}
+
+fn is_off(text: &str) -> bool {
+    ["off", "0", "none", "no", "false"].contains(&&*text.to_lowercase())
+}
+
 /// The window that the variable or the default asks for.
 fn window(config: &Config, environment: &Environment) -> Result<Option<Duration>, ConfigError> {
     let is_default = directory(config).is_dir() || !DataDir::exists(&config.data_dir);
     match environment.get(VARIABLE).map(str::trim).filter(|text| !text.is_empty()) {
         None => Ok((is_default && config.peer_address.is_none()).then_some(DAY)),
-        Some(text) if ["off", "0", "none", "no", "false"].contains(&&*text.to_lowercase()) => Ok(None),
+        Some(text) if is_off(text) => Ok(None),
         Some(text) => match text::duration::parse(text) {
             Ok(window) if (Duration::from_secs(1)..=366 * DAY).contains(&window) => Ok(Some(window)),
             _ => Err(refusal(VARIABLE, "it must be `off`, or a time from 1s to 366d, as in 7d")),

@@ -50,6 +50,70 @@ fn a_configuration_is_checked_and_shown() {
 }
 
 #[test]
+fn a_misspelled_variable_stops_the_start_and_names_the_nearest() {
+    let dir = tempfile::tempdir().unwrap();
+    let (path, data_dir) = (dir.path().join("insid.toml"), dir.path().join("data"));
+    std::fs::write(&path, "data_dir = 'data'\npublic_address = '127.0.0.1:0'\nprivate_address = '127.0.0.1:0'")
+        .unwrap();
+    let (path, secret) = (path.to_str().unwrap(), ("INSIDB_INSTANCE_SECRET", "hush"));
+    for (variable, right) in [
+        ("INSIDB_BACKUP_RECIPIENT", "INSIDB_BACKUP_RECIPIENTS"),
+        ("INSIDB_BACKUP_AGE_RECIPIENTS", "INSIDB_BACKUP_RECIPIENTS"),
+        ("INSIDB_BACKUPS_IDENTITY", "INSIDB_BACKUP_IDENTITY_FILE"),
+        ("INSIDB_BACKUP_ENCRYPTION", "INSIDB_BACKUP_"),
+        ("INSIDB_RECIPIENTS", "INSIDB_BACKUP_RECIPIENTS"),
+        ("INSID_BACKUP_RECIPIENTS", "INSIDB_BACKUP_RECIPIENTS"),
+        ("insidb_backup_recipients", "INSIDB_BACKUP_RECIPIENTS"),
+        ("INSIDB_PEER_TLS_CERT", "INSIDB_PEER_TLS_"),
+        ("INSIDB_PERMITTED_NETWORKS", "INSIDB_PERMITTED_IPS"),
+        ("INSIDB_MAXMEMORY", "INSIDB_MEMORY"),
+        ("INSIDB_SCAN_MAX", "INSIDB_SCANS_MAX"),
+        ("INSIDB_CACHE_DATABASE", "INSIDB_CACHE_DATABASES"),
+        ("INSIDB_HISTORY", "INSIDB_BACKUP_HISTORY"),
+    ] {
+        let (code, _, said) = output(&["check-config", path], &[secret, (variable, "7d")]);
+        assert!(code == Some(2) && said.starts_with(&format!("insid: {variable}: ")), "{variable}: {said}");
+        assert!(said.contains(&format!(" {right}")) && !said.contains("7d"), "{said}");
+    }
+    let dev = ["dev", "--data-dir", data_dir.to_str().unwrap(), "--public", "127.0.0.1:0", "--private", "127.0.0.1:0"];
+    for command in [&["run", "--stop-with-stdin", "--config", path][..], &dev] {
+        let (code, _, said) = output(command, &[secret, ("INSIDB_BACKUP_AGE_RECIPIENTS", "age1")]);
+        assert!(code == Some(2) && said.contains("INSIDB_BACKUP_RECIPIENTS") && !data_dir.exists(), "{said}");
+    }
+}
+
+#[test]
+fn the_variables_of_other_programs_do_not_stop_the_start() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("insid.toml");
+    std::fs::write(&path, "").unwrap();
+    let warnings = |variables: &[(&str, &str)]| {
+        let all = [variables, &[("INSIDB_INSTANCE_SECRET", "hush")]].concat();
+        let (code, _, said) = output(&["check-config", path.to_str().unwrap()], &all);
+        assert_eq!(code, Some(0), "{said}");
+        said.lines().filter(|line| line.contains("has no effect")).count()
+    };
+    for service in ["INSIDB", "INSIDB_BACKUP", "INSIDB_PEERS"] {
+        let injected = [
+            ("SERVICE_HOST", "10.0.0.1"),
+            ("SERVICE_PORT", "6380"),
+            ("SERVICE_PORT_REDIS", "6380"),
+            ("PORT", "tcp://10.0.0.1:6380"),
+            ("PORT_6380_TCP_ADDR", "10.0.0.1"),
+            ("NAME", "/web/insidb"),
+            ("ENV_INSIDB_PASSWORD", "x"),
+        ];
+        let injected = injected.map(|(name, value)| (format!("{service}_{name}"), value));
+        assert_eq!(warnings(&injected.each_ref().map(|(name, value)| (&**name, *value))), 0);
+    }
+    let of_insic = ["INSIDB_URL", "INSIDB_ADMIN_URL", "INSIDB_API_KEY", "INSIDB_CONFIG", "INSIDB_WATCH_KEY"];
+    assert_eq!(warnings(&of_insic.map(|name| (name, "x"))), 0);
+    assert_eq!(warnings(&[("INSIDE_EMACS", "t"), ("INSIDB_RESP_STRICT_SELECT", "true")]), 0);
+    let of_scripts = ["INSIDB_VERSION", "INSIDB_HOST", "INSIDB_ROOT_KEY", "INSIDB_TEST_REDIS", "INSIDB_SKIP_LOG"];
+    assert_eq!(warnings(&of_scripts.map(|name| (name, "x"))), of_scripts.len());
+}
+
+#[test]
 fn the_root_key_is_printed_from_file_or_environment() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("insid.toml");

@@ -145,13 +145,13 @@ fn a_database_goes_into_the_cache_only_while_it_is_empty() {
     ] {
         site.kill_all();
         site.variables =
-            vec![("INSIDB_PASSWORD", STRONG), ("INSIDB_CACHE_DATABASES", in_cache), ("INSIDB_HISTORIE", "")];
+            vec![("INSIDB_PASSWORD", STRONG), ("INSIDB_CACHE_DATABASES", in_cache), ("INSIDB_EVICTION", "")];
         let at = site.serve(".", "127.0.0.1");
         assert_eq!(redis(&at, &format!("AUTH {STRONG};{commands}")), format!("+OK {replies} +OK "));
         // The log is buffered. Warnings about variables come before the line "listening".
         let log = wait_for("the log", || Some(site.text("..log")).filter(|log| log.contains(r#""listening""#)));
         assert!(log.contains("differs from its tenant's databases") == is_ignored, "{log}");
-        assert!(log.contains("the nearest is INSIDB_HISTORY") && !log.contains("redis connection"), "{log}");
+        assert!(log.contains("INSIDB_EVICTION is no setting") && !log.contains("redis connection"), "{log}");
     }
 }
 
