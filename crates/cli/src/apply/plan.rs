@@ -212,7 +212,7 @@ impl<'a> Planner<'a> {
             return Ok(());
         }
         self.check_new(entry, others)?;
-        let (wanted, plain) = (entry.settings.completed(defaults), Settings::new(&entry.key, defaults));
+        let (wanted, plain) = (entry.settings.completed(defaults, defaults), Settings::new(&entry.key, defaults));
         let mut details = settings::lines(plain.fields(), wanted.fields());
         let secret = self.secret(entry, None, &mut details)?;
         let mut key = DeclareKey::default();
@@ -247,7 +247,10 @@ impl<'a> Planner<'a> {
         }
         let (id, label, rights) = (&entity.key_uuid, self.file.label(entry), &self.survey.rights[&entity.key_uuid]);
         let present = Settings::of(entity, &rights.rights);
-        let wanted = entry.settings.completed(&self.labels.default_limits).with_auto_quotas_of(&present);
+        let wanted = entry
+            .settings
+            .completed(&self.labels.default_limits, &entity.usage.max_limits)
+            .with_auto_quotas_of(&present);
         let (grant, in_file) = (access::grant(&wanted), wanted.fields());
         let is_reinstated = self.options.reinstated.contains(&entry.key);
         let wanted = if is_reinstated { wanted } else { access::restrained(&wanted, &present, rights.grant.as_ref()) };

@@ -44,12 +44,12 @@ impl Settings {
         Self { name: name.to_owned(), expires_at: None, rights: Rights::all(), limits: all_limits(defaults) }
     }
 
-    /// The same settings, with the default for each absent limit.
-    pub(super) fn completed(&self, defaults: &MaxLimits) -> Self {
+    /// The same settings, with the default for each absent limit. Databases keep the stores that they have in `present`.
+    pub(super) fn completed(&self, defaults: &MaxLimits, present: &MaxLimits) -> Self {
         let (given, plain) = (self.limits, all_limits(defaults));
         let mut limits = limit_text::patch(|limit| given.get(limit).or(plain.get(limit)));
         let count = limits.databases;
-        let left = defaults.layout().1.iter().filter(|number| Some(i64::from(*number)) < count);
+        let left = present.layout().1.iter().filter(|number| Some(i64::from(*number)) < count);
         let auto =
             given.get(Limit::AutoQuotas).map(|auto| AutoQuotas::without(auto, |quota| given.get(quota).is_some()));
         limits.set(Limit::AutoQuotas, auto.or(Some(0)));
