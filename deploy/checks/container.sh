@@ -50,6 +50,7 @@ INSIDB_API_KEY=for-tests prints yes client job-redis-1 get found
 echo "What is left over from Redis is refused."
 for_redis=(env -u DOCKER_CONFIG podman run --rm --network none -e INSIDB_PASSWORD=for-tests)
 fails_with 'a new volume at /var/lib/insidb' "${for_redis[@]}" -v redis:/data insidb
+fails_with 'a new volume at /var/lib/insidb' "${for_redis[@]}" -v redis:/var/lib/redis insidb
 fails_with "remove the container's command" "${for_redis[@]}" insidb redis-server --appendonly yes
 
 echo "An error at the start names the variable."

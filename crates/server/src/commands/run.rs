@@ -18,6 +18,9 @@ use crate::{
     variables,
 };
 
+/// Where the images and packages of Redis and Valkey keep their data.
+const REDIS_VOLUMES: [&str; 4] = ["/data", "/bitnami", "/var/lib/redis", "/var/lib/valkey"];
+
 /// Runs the node until a signal stops it.
 pub(crate) fn run(arguments: &RunArgs, environment: &Environment) -> Result<(), Failure> {
     let flags = [
@@ -72,11 +75,11 @@ pub(crate) fn run(arguments: &RunArgs, environment: &Environment) -> Result<(), 
 /// Refuses a container that still has Redis's volume, and makes the instance secret unless one is given.
 fn prepare_for_password(config: &Config, environment: &Environment) -> Result<(), Failure> {
     let (dir, is_new) = (&config.data_dir, !DataDir::exists(&config.data_dir));
-    // The image has neither directory, so one that exists is mounted.
+    // The image has none of these directories, so one that exists is mounted.
     if is_new
         && ineffective::is_in_image()
         && dir.starts_with(IMAGE_VOLUME)
-        && let Some(unused) = ["/data", "/bitnami"].into_iter().find(|it| Path::new(it).is_dir())
+        && let Some(unused) = REDIS_VOLUMES.into_iter().find(|it| Path::new(it).is_dir())
     {
         return Err(Failure::Usage(format!(
             "the volume at {unused} would not keep the data: replace it with a new volume at {IMAGE_VOLUME}"
