@@ -14,7 +14,9 @@ BUILT = pathlib.Path(os.environ.get("INSIDB_BENCH_BIN_DIR") or
 # What in this environment is about this program, or about clients, and no setting of a node.
 NO_SETTINGS = ("INSIDB_BENCH_BIN_DIR", "INSIDB_BENCH_VALKEY", "INSIDB_BENCH_KVROCKS", "INSIDB_URL", "INSIDB_ADMIN_URL", "INSIDB_API_KEY",
                "INSIDB_INSTANCE_SECRET")
-ENVIRONMENT = {name: value for name, value in os.environ.items() if name not in NO_SETTINGS} | {"INSIDB_LOG_LEVEL": "warn"}
+# The suites reach the Cache by SELECT 1.
+SETTINGS = {"INSIDB_LOG_LEVEL": "warn", "INSIDB_NEW_KEY_CACHE_DATABASES": "1"}
+ENVIRONMENT = {name: value for name, value in os.environ.items() if name not in NO_SETTINGS} | SETTINGS
 
 # How to get what is not there.
 INSTALL = {"cc": "Debian's package gcc", "node": "Debian's package nodejs",

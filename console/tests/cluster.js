@@ -76,7 +76,8 @@ export async function startCluster(nodeCount = 1, settings = {}, moreFlags = [])
   const ports = ["--public", "--private", "--resp"].flatMap((flag) => [flag, "127.0.0.1:0"]);
   const flags = ["--nodes", String(nodeCount), "--data-dir", dir, "--log-level", "warn", ...ports];
   const child = spawn(INSID, ["dev", ...flags, ...moreFlags], {
-    env: { ...process.env, ...settings },
+    // Most tests use a tenant whose two databases are the two stores.
+    env: { ...process.env, INSIDB_NEW_KEY_CACHE_DATABASES: "1", ...settings },
     stdio: ["ignore", "pipe", "pipe"],
   });
   await once(child, "spawn").catch((cause) => {

@@ -31,7 +31,7 @@ export interface Limits {
     cluster?: boolean;
     /** The API key's own limit on values, in bytes. Absent if only the node's applies. */
     max_value_size?: number;
-    /** The number of Redis databases. Absent until they are chosen: there are then two, of which 1 is in the Cache. */
+    /** The number of Redis databases. If it is absent, there are two, of which 1 is in the Cache. */
     databases?: number;
     /** The databases that are in the Cache. */
     cache_databases?: number[];

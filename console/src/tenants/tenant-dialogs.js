@@ -91,7 +91,7 @@ export function createTenant(client, isTaken, onChange) {
     field(
       "Used for",
       purpose,
-      "For Redis, it gets 16 durable databases, values of 16 MiB, and 5 seconds of patience in a failover. Otherwise it has two databases, and database 1 is the volatile Cache.",
+      "For Redis, it gets 16 durable databases, values of 16 MiB, and 5 seconds of patience in a failover. Otherwise it has two databases.",
     ),
     expiry.element,
   ];

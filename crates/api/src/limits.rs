@@ -112,7 +112,7 @@ limits! {
 }
 
 response! {
-    /// Limits; all absent for the root key, which has none.
+    /// Limits. The root key has none but its databases.
     #[derive(Copy)]
     MaxLimits {
         /// Quotas and rate.
@@ -126,9 +126,9 @@ response! {
         patience_ms?: u64,
         /// The API key's own limit on values, in bytes. Absent if only the node's applies.
         max_value_size?: u64,
-        /// The number of Redis databases. Absent until they are chosen: there are then two, of which 1 is in the Cache.
+        /// The number of Redis databases. If it is absent, there are two, of which 1 is in the Cache.
         databases?: u64,
-        /// The databases that are in the Cache. Absent until they are chosen.
+        /// The databases that are in the Cache. Absent if `databases` is.
         cache_databases?: DatabaseNumbers,
         /// `false` if the API key may not run Lua scripts. Absent if it may.
         scripts?: bool,

@@ -27,7 +27,7 @@ crate::macros::objects! {
         bytes_in_memory: u64,
     }
 
-    /// Limits; all absent for the root key, which has none.
+    /// Limits. The root key has none but its databases.
     #[derive(Copy, Default)]
     MaxLimits {
         /// Quota in the Value Store, in bytes.

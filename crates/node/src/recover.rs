@@ -30,7 +30,7 @@ use super::data_dir::{
     handover::{ELSEWHERE, Handover},
     identity::Identity,
 };
-use crate::data_dir::identity::{has_safeguards, recovered_cluster_id, with_safeguards};
+use crate::data_dir::identity::{Founding, recovered_cluster_id};
 
 /// Bytes of the store file that are cached in memory.
 pub(super) const PAGE_CACHE_BYTES: usize = 64 << 20;
@@ -101,9 +101,8 @@ impl Recovery {
         let successor = match self.handover.successor {
             Some(successor) => successor,
             None => {
-                let has_them = has_safeguards(&self.handover.data_dir.identity().cluster_id);
-                self.handover
-                    .begin(with_safeguards(recovered_cluster_id(&*self.env), has_them), NodeId(self.env.random_u64()))?
+                let founding = Founding::of(self.handover.data_dir.identity().cluster_id);
+                self.handover.begin(founding.mark(recovered_cluster_id(&*self.env)), NodeId(self.env.random_u64()))?
             }
         };
         self.hand_over(successor)

@@ -37,7 +37,7 @@ use super::{
     },
     recover::{PAGE_CACHE_BYTES, member, open_log},
 };
-use crate::data_dir::identity::{has_safeguards, with_safeguards};
+use crate::data_dir::identity::Founding;
 
 /// Where the state comes from.
 pub enum Origin<'a> {
@@ -132,7 +132,7 @@ async fn fill(source: Origin<'_>, path: &Path, is_of_first_node: bool) -> anyhow
             (machine, Head { unix_offset_ms, ..head }, passed, kept)
         }
     };
-    let cluster_id = with_safeguards(cluster_id, head.cluster_id.parse().is_ok_and(|id| has_safeguards(&id)));
+    let cluster_id = head.cluster_id.parse().map(Founding::of).unwrap_or_default().mark(cluster_id);
     let identity = Identity { format: FORMAT, cluster_id, node_id: NodeId(env.random_u64()) };
     let (point, level) = (machine.applied().point(), machine.applied().feature_level);
     anyhow::ensure!(level <= FEATURE_LEVEL, "restore this backup with InsiDB {} or later", head.version);

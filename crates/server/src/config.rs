@@ -9,8 +9,11 @@
 use std::{collections::BTreeSet, net::SocketAddr, path::PathBuf, time::Duration};
 
 use ipnet::IpNet;
-use node::data_dir::{DataDir, identity::has_safeguards};
-use state::bounds::{self, defaults};
+use node::data_dir::{DataDir, identity::Founding};
+use state::{
+    bounds::{self, defaults},
+    databases::Numbers,
+};
 use uuid::Uuid;
 
 mod advertised;
@@ -290,6 +293,9 @@ settings! {
     Agreed new_key_bytes_on_disk: Bytes<u64> = Bytes(defaults::BYTES_ON_DISK);
     /// The Cache quota of a new API key, in bytes of keys and values.
     Agreed new_key_bytes_in_memory: Bytes<u64> = Bytes(defaults::BYTES_IN_MEMORY);
+    /// Which of a new API key's two Redis databases are in the volatile Cache: [1] or [0, 1]. Empty: both are durable. It also
+    /// applies to the root key, whose keys in a database that changes its store are hidden until you change it back.
+    Agreed new_key_cache_databases: Numbers = Numbers::default();
 
     /// The rate limit for each client address, in Value Store requests per second. 0: no limit.
     Agreed address_rate_values: u32 = 0;
@@ -366,7 +372,7 @@ impl Config {
     /// Takes the defaults of the data directory's cluster, if that has the safeguards.
     pub(crate) fn follow_cluster(&mut self) {
         // The node's start reports a damaged directory.
-        if DataDir::cluster_id(&self.data_dir).is_ok_and(|id| id.as_ref().is_some_and(has_safeguards)) {
+        if DataDir::cluster_id(&self.data_dir).is_ok_and(|id| id.is_some_and(|id| Founding::of(id).has_safeguards)) {
             self.add_safeguards();
         }
     }

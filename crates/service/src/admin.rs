@@ -85,7 +85,9 @@ impl Service {
         change: impl Fn(Seed) -> Admin,
         deadline: Instant,
     ) -> Result<Option<Seed>, Error> {
-        let command = Command::AdminOnce(Box::new(AdminOnce { once, seed, admin: change(seed) }));
+        let admin = change(seed);
+        self.await_level(admin.feature_level(), deadline).await?;
+        let command = Command::AdminOnce(Box::new(AdminOnce { once, seed, admin }));
         let done = self.commit_admin(command, deadline).await?;
         let first = if let Done::Repeated(first) = done { Some(first) } else { None };
         // The first request may have ended before every node enforced its change, so a replay repeats the barrier and

@@ -103,6 +103,8 @@ pub struct Options {
     pub env: Arc<dyn Env>,
     /// The accepted forms of the root key; at least one.
     pub root_keys: Vec<String>,
+    /// The databases of the root key, as in a tenant's record.
+    pub root_layout: Option<state::databases::Layout>,
     /// The rules for clients' addresses.
     pub addresses: AddressRules,
     /// The bounds of all requests together.
@@ -161,12 +163,22 @@ pub struct Service {
 impl Service {
     /// The service of a running node.
     pub fn new(node: &Node, options: Options) -> Self {
-        let Options { env, root_keys, addresses, in_flight, bounds, metrics, processors, on_follower, slow_time } =
-            options;
+        let Options {
+            env,
+            root_keys,
+            root_layout,
+            addresses,
+            in_flight,
+            bounds,
+            metrics,
+            processors,
+            on_follower,
+            slow_time,
+        } = options;
         let stats = Arc::new(Stats::new(env.boottime(), env.unix_ms()).with_processors(processors));
         stats.charge_applying(node.values());
         Self {
-            callers: Callers::new(env.clone(), &root_keys, node, stats.clone()),
+            callers: Callers::new(env.clone(), &root_keys, root_layout, node, stats.clone()),
             stats,
             slow_ns: slow_time.as_nanos().try_into().unwrap_or(u64::MAX),
             next_connection_id: (1 + (env.random_u64() >> 24)).into(),

@@ -28,7 +28,7 @@ pub struct Numbers(pub(crate) u16);
 /// A tenant's databases, as its API key shows them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Databases {
-    /// The layout that an admin has chosen.
+    /// The layout that the tenant was created with, or that an admin has chosen.
     pub chosen: Option<Layout>,
     /// The numbers that are closed for a change.
     pub closed: Numbers,
@@ -74,7 +74,7 @@ impl FromIterator<u8> for Numbers {
 }
 
 impl Default for Layout {
-    /// Database 0 in the Value Store, and database 1 in the Cache.
+    /// The layout of a tenant whose record has none: database 0 in the Value Store, and database 1 in the Cache.
     fn default() -> Self {
         Self { count: 2, in_cache: Numbers(1 << 1) }
     }

@@ -198,6 +198,7 @@ impl Cluster {
         if self.program == crate::insid() {
             command.envs(crate::BUDGET.into_iter().take_while(|(variable, _)| !is_set(variable)));
         }
+        command.envs([crate::CACHE_AT_1].into_iter().filter(|(variable, _)| !is_set(variable)));
         command.envs(self.environment.iter().cloned()).envs(self.nodes[number].environment.iter().cloned());
         if let Some(names) = &self.names {
             names.serve(&mut command);

@@ -121,7 +121,7 @@ impl Server {
         let addresses = [public, private, resp].map(|address| address.to_string());
         let mut program = Command::new(insid());
         program.arg("dev").arg("--data-dir").arg(dir).args(["--public", &addresses[0], "--private", &addresses[1]]);
-        program.args(["--resp", &addresses[2]]);
+        program.args(["--resp", &addresses[2]]).envs([CACHE_AT_1]);
         let mut child = piped(program);
         let mut said = BufReader::new(child.stdout.take().unwrap()).lines();
         let is_ready = said.any(|line| line.unwrap().contains("InsiDB is ready"));
@@ -248,6 +248,11 @@ pub fn insid() -> PathBuf {
 /// The budget of a node whose test sets none, which an empty `memory` turns off. New tenants keep the quota that they have without it.
 const BUDGET: [(&str, &str); 2] = [("INSIDB_MEMORY", "512MiB"), ("INSIDB_NEW_KEY_BYTES_IN_MEMORY", "250MiB")];
 
+/// Most tests reach the Cache by `SELECT 1`, so their nodes have this variable unless they are given [`DURABLE`].
+pub const CACHE_AT_1: (&str, &str) = ("INSIDB_NEW_KEY_CACHE_DATABASES", "1");
+/// The default of that setting.
+pub const DURABLE: (&str, &str) = (CACHE_AT_1.0, "");
+
 fn spawn_by(mut program: Command, dir: &Path, args: &[&str], env: &[(&str, &str)]) -> Child {
     program
         .arg("dev")
@@ -256,6 +261,7 @@ fn spawn_by(mut program: Command, dir: &Path, args: &[&str], env: &[(&str, &str)
         .args(["--public", "127.0.0.1:0", "--private", "127.0.0.1:0", "--resp", "127.0.0.1:0"])
         .args(args)
         .envs(BUDGET)
+        .envs([CACHE_AT_1])
         .envs(env.iter().copied());
     piped(program)
 }

@@ -34,6 +34,8 @@ const MS_NS: u64 = 1_000_000;
 const LOOK: Duration = Duration::from_millis(5);
 /// The instance secret of all nodes.
 pub(crate) const SECRET: &str = "a simulated cluster's secret, of no use anywhere else";
+/// The settings of every node. Redis clients reach the Cache by `SELECT 1`.
+const ALWAYS: &str = "peer_address = '127.0.0.1:1'\nlog_level = 'off'\nnew_key_cache_databases = [1]\n";
 /// Small thresholds, so that checkpoints, backpressure, snapshots and log segment rotation all happen within a run.
 const SMALL: &str = "checkpoint_bytes = 65536\ncheckpoint_interval_ms = 1500\n\
     values_dirty_bytes_max = 1048576\n\
@@ -178,8 +180,7 @@ impl Host {
         let has_served = Arc::<AtomicBool>::default();
         let (stop, stopped) = oneshot::channel();
         let (dir, rest) = (self.data_dir(), &self.settings);
-        let settings =
-            format!("data_dir = {dir:?}\npeer_address = \"127.0.0.1:1\"\njoin = {join:?}\nlog_level = \"off\"\n{rest}");
+        let settings = format!("data_dir = {dir:?}\njoin = {join:?}\n{ALWAYS}{rest}");
         let world = World {
             disk: Arc::new(life.clone()),
             env: Arc::new(threads.clone()),

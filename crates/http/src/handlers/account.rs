@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use api::{
     access::{self, GrantAlias, GrantedAlias},
-    account::{Limits, MaxLimits, Ping},
+    account::{Limits, Ping},
     request, response,
 };
 use axum::response::Response;
@@ -19,7 +19,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::{
     api_keys::id_or_hash,
-    limits::max_limits,
+    limits::shown,
     operators::check_name,
     rights,
     secrets::{Issued, issue},
@@ -34,9 +34,7 @@ pub(crate) async fn limits(call: KnownCall<'_>) -> Result<Response, Error> {
     let both = call.call.app.service.both(Some(call.known.scope()), call.call.deadline()).await?;
     let hidden = response::Usage { bytes_on_disk: 0, bytes_in_memory: 0 };
     let usage = if call.sees_figures() { both.usage(call.known.scope())? } else { hidden };
-    let entity = &call.known.caller.entity;
-    let max_limits = if call.known.is_root() { MaxLimits::default() } else { max_limits(&entity.limits) };
-    Ok(json(&Limits::new(usage, max_limits)))
+    Ok(json(&Limits::new(usage, shown(&call.known.caller.entity))))
 }
 
 /// `GET /ping`.

@@ -2,7 +2,7 @@
 
 use api::{
     access::{GRACE_MS_DEFAULT, GRACE_MS_MAX, Rotate, Rotated, SetExpiry, Suspension},
-    account::{self, Entities, MaxLimits, OneEntity},
+    account::{self, Entities, OneEntity},
     moves::MoveState,
     request, response,
 };
@@ -20,7 +20,7 @@ use state::{
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use super::{limits::max_limits, secrets::issue};
+use super::{limits::shown, secrets::issue};
 use crate::{App, KnownCall, error::Error, response::json::json, timestamp};
 
 /// The body fields that identify an API key on each route, for error messages.
@@ -196,13 +196,11 @@ pub(super) fn described(
     if let Some(which) = subject {
         return describe(both, both.values.entity(&which)?.ok_or(service::Error::ApiKeyNotFound)?);
     }
-    let mut root = describe(both, call.call.app.service.callers.root().caller.entity.clone())?;
-    root.usage.max_limits = MaxLimits::default();
-    Ok(root)
+    describe(both, call.call.app.service.callers.root().caller.entity.clone())
 }
 
 fn describe(both: &BothStores, entity: Entity) -> Result<account::Entity, Error> {
-    let usage = account::Limits::new(both.usage(entity.scope)?, max_limits(&entity.limits));
+    let usage = account::Limits::new(both.usage(entity.scope)?, shown(&entity));
     let mut described = account::Entity::new(
         entity.name,
         entity.id.to_string(),

@@ -7,7 +7,6 @@ use consensus::env::random_bytes;
 use service::admission::callers::hash_api_key;
 use state::{
     command::{Admin, KeyRef},
-    databases::Layout,
     feature::Feature,
     ids::{ApiKeyHash, ApiKeyId, ScopeId},
     labels::{DeclaredAlias, LABEL_BYTES_MAX},
@@ -53,7 +52,7 @@ pub(crate) async fn precheck(mut call: KnownCall<'_>) -> Result<Response, Error>
         }
         id = Some(entity.id);
     } else {
-        limits::layout(&given, Layout::default())?;
+        limits::layout(&given, app.new_api_key_limits.layout().unwrap_or_default())?;
     }
     let mut answer = Prechecked::default();
     let Some(hash) = hash else { return Ok(json(&answer)) };
@@ -76,9 +75,10 @@ pub(crate) async fn declare_key(mut call: KnownCall<'_>) -> Result<Response, Err
     let body: DeclareKey = call.call.json_nested().await?;
     check_label(&body.label)?;
     check_name("key_name", &body.key_name)?;
-    let (app, given) = (call.call.app, &body.limits);
+    let (app, given, usual) = (call.call.app, &body.limits, call.call.app.new_api_key_limits.layout());
     let limits = app.new_api_key_limits.changed_by(limits::parse(given)?);
-    let layout = limits::names_databases(given).then(|| limits::layout(given, Layout::default())).transpose()?;
+    let layout =
+        limits::names_databases(given).then(|| limits::layout(given, usual.unwrap_or_default())).transpose()?.or(usual);
     let (id, hash) = (ApiKeyId(random_id(app)), parse_hash(app, &body.secret_sha256)?);
     let new = Box::new(Tenant {
         label: Some(body.label.clone()),

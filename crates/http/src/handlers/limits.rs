@@ -8,9 +8,11 @@ use api::{
 use axum::{body::Body, response::Response};
 use service::databases::Unchanged;
 use state::{
+    api_keys::Entity,
     command::{Admin, KeyRef},
     databases::Layout,
     feature::Feature,
+    ids::ApiKeyId,
     limits::{AutoQuotas, Limit, Limits},
     outcome::Rejection,
 };
@@ -93,6 +95,16 @@ pub(crate) async fn admin_get(mut call: KnownCall<'_>) -> Result<Response, Error
     let subject = subject(call.call.app, call.call.deadline(), which.key, which.key_uuid, API_KEY_NAMES).await?;
     let both = call.call.app.service.both(None, call.call.deadline()).await?;
     Ok(json(&described(&call, &both, subject)?.usage))
+}
+
+/// The limits that an API key shows. The root key has none but its databases.
+pub(super) fn shown(entity: &Entity) -> MaxLimits {
+    if entity.id != ApiKeyId::ROOT {
+        return max_limits(&entity.limits);
+    }
+    let mut shown = MaxLimits::default();
+    Limits::default().with_layout(entity.databases.chosen).iter().for_each(|(limit, it)| shown.set(limit, Some(it)));
+    shown
 }
 
 pub(crate) fn max_limits(limits: &Limits) -> MaxLimits {

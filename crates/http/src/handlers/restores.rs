@@ -69,7 +69,8 @@ pub(crate) async fn begin(mut call: KnownCall<'_>) -> Result<Response, Error> {
     if let Some(problem) = &app.backups.health.lock().read_problem {
         return Err(Error::RestoreRefused(format!("This node cannot read the archive: {problem}")));
     }
-    let limits = app.new_api_key_limits;
+    // A copy gets the databases of its original, also if that has never chosen any.
+    let limits = app.new_api_key_limits.with_layout(None);
     let issued = match &request.r#as {
         None => None,
         Some(name) => Some(issue(&mut call, &request, |new| new.creation(name, limits, None)).await?),

@@ -137,15 +137,34 @@ pub fn is_founded_empty(cluster_id: &Uuid) -> bool {
     cluster_id.get_version() == Some(uuid::Version::Random)
 }
 
-/// Ends the id of a cluster with the safeguards of new clusters. A node learns the id before anything else, and each backup has it.
-const SAFEGUARDED: u32 = 0x5afe_5afe;
-
-/// Whether the cluster was founded with the setting `safeguards`, or comes from one that was.
-pub fn has_safeguards(cluster_id: &Uuid) -> bool {
-    cluster_id.as_u128() as u32 == SAFEGUARDED
+/// The defaults that a cluster keeps from its founding, also through a restore or a recovery.
+///
+/// They are the last 32 bits of its id, because a node learns the id before anything else, and each backup has it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Founding {
+    /// Whether it was founded with the setting `safeguards`.
+    pub has_safeguards: bool,
+    /// Whether database 1 of the root key is durable. Clusters of 0.7.0 and earlier have it in the Cache.
+    pub has_durable_root: bool,
 }
 
-/// Marks a new id, if its cluster is to have the safeguards.
-pub fn with_safeguards(cluster_id: Uuid, has_them: bool) -> Uuid {
-    if has_them { Uuid::from_u128((cluster_id.as_u128() >> 32 << 32) | u128::from(SAFEGUARDED)) } else { cluster_id }
+impl Founding {
+    /// A format. The id of a cluster with neither default ends at random.
+    const MARKS: [(u32, Self); 3] = [
+        (0x5afe_5afe, Self { has_safeguards: true, has_durable_root: false }),
+        (0x5afe_d15c, Self { has_safeguards: true, has_durable_root: true }),
+        (0xd15c_d15c, Self { has_safeguards: false, has_durable_root: true }),
+    ];
+
+    /// The defaults of the cluster with this id.
+    pub fn of(cluster_id: Uuid) -> Self {
+        let found = Self::MARKS.into_iter().find(|(mark, _)| *mark == cluster_id.as_u128() as u32);
+        found.map_or_else(Self::default, |(_, founding)| founding)
+    }
+
+    /// Marks a new id with these defaults.
+    pub fn mark(self, cluster_id: Uuid) -> Uuid {
+        let found = Self::MARKS.into_iter().find(|(_, founding)| *founding == self);
+        found.map_or(cluster_id, |(mark, _)| Uuid::from_u128((cluster_id.as_u128() >> 32 << 32) | u128::from(mark)))
+    }
 }

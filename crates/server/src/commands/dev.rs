@@ -27,8 +27,8 @@ use crate::{
 /// The default address for Redis clients.
 const RESP: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 6380);
 
-const WITHOUT_PASSWORD: &str = "Database 1 of the root key is the volatile Cache. For an application that was written for Redis, make an API key with\n\
-    sixteen durable databases: `insic keys create NAME --for redis`.\n\n";
+const WITHOUT_PASSWORD: &str = "For an application that was written for Redis, make an API key with sixteen databases and large values:\n\
+    `insic keys create NAME --for redis`.\n\n";
 const WITH_PASSWORD: &str = "Your password logs in to the tenant `default`, which has sixteen durable databases. The root key has data of its own.\n\n";
 
 /// Runs the node or cluster until a signal stops it.

@@ -7,6 +7,7 @@ use std::{
 };
 
 use ipnet::IpNet;
+use state::databases::{Layout, Numbers};
 use toml::de::DeValue;
 use uuid::Uuid;
 
@@ -306,6 +307,30 @@ fn items(text: &str) -> impl Iterator<Item = &str> {
     let inner = text.trim().strip_prefix('[').and_then(|text| text.strip_suffix(']'));
     let items = inner.unwrap_or(text).split(',').map(|item| item.trim().trim_matches('"'));
     items.filter(|item| !item.is_empty())
+}
+
+impl Setting for Numbers {
+    const EXPECTED: &'static str = "a list of the databases 0 and 1, as in [1] or [0, 1], or empty";
+
+    fn from_text(text: &str) -> Option<Self> {
+        items(text).filter(|item| *item != "none").map(|item| database(item.parse().ok()?)).collect()
+    }
+
+    fn from_toml(value: &DeValue<'_>) -> Option<Self> {
+        match value.as_array() {
+            Some(numbers) => numbers.iter().map(|item| database(u32::from_toml(item.get_ref())?)).collect(),
+            None => value.as_str().and_then(Self::from_text),
+        }
+    }
+
+    fn to_toml(&self) -> String {
+        format!("{:?}", Vec::from_iter(self.iter()))
+    }
+}
+
+/// The number of a database that every new API key has.
+fn database(number: u32) -> Option<u8> {
+    number.try_into().ok().filter(|number| *number < Layout::default().count())
 }
 
 impl Setting for Vec<IpNet> {

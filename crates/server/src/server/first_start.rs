@@ -15,7 +15,7 @@ use consensus::{
 };
 use futures_util::{FutureExt, future::BoxFuture, stream::BoxStream};
 use node::{
-    data_dir::{DataDir, Role, identity::with_safeguards},
+    data_dir::{DataDir, Role, identity::Founding},
     members::join::find_cluster,
 };
 use peer::{
@@ -38,7 +38,8 @@ pub(crate) fn joiner_marker(data_dir: &Path) -> PathBuf {
 /// Makes the data directory of the first node of a new cluster.
 pub(crate) fn create_data_dir(path: &Path, has_safeguards: bool, env: &dyn Env) -> anyhow::Result<()> {
     let cluster_id = uuid::Builder::from_random_bytes(random_bytes(env)).into_uuid();
-    DataDir::create(path, with_safeguards(cluster_id, has_safeguards), NodeId(env.random_u64()), Role::Founder)
+    let cluster_id = Founding { has_safeguards, has_durable_root: true }.mark(cluster_id);
+    DataDir::create(path, cluster_id, NodeId(env.random_u64()), Role::Founder)
 }
 
 /// Creates the data directory of a node that joins a cluster. It asks the peers for the cluster's id until one reports

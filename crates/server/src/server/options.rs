@@ -12,7 +12,7 @@ use http::{
     App,
     request::{body::BodyBounds, id::RequestIds},
 };
-use node::{Node, options::PeerSide};
+use node::{Node, data_dir::identity::Founding, options::PeerSide};
 use peer::message::Advertised;
 use service::{
     Bounds, Service,
@@ -21,7 +21,11 @@ use service::{
     ledger::{Budget, InFlight, Pool, Resource},
     metrics::Metrics,
 };
-use state::{feature::FEATURE_LEVEL, limits::Quotas};
+use state::{
+    databases::Layout,
+    feature::FEATURE_LEVEL,
+    limits::{Limits, Quotas},
+};
 use storage::fs::OsDisk;
 use tokio::sync::Semaphore;
 
@@ -133,6 +137,7 @@ pub(crate) fn app(
     let options = service::Options {
         env: env.clone(),
         root_keys: secret.root_keys(),
+        root_layout: root_layout(config, Founding::of(node.cluster_id())),
         addresses: AddressRules::new(reloader.networks(), rates),
         in_flight,
         bounds: Bounds {
@@ -156,12 +161,12 @@ pub(crate) fn app(
         redis: redis::Redis::new(service.clone(), threads, redis_options(config)),
         service,
         body_bounds: body,
-        new_api_key_limits: Quotas {
+        new_api_key_limits: Limits::from(Quotas {
             bytes_on_disk: config.new_key_bytes_on_disk.0,
             bytes_in_memory: config.new_key_bytes_in_memory.0,
             rate_per_second: config.new_key_rate_per_second,
-        }
-        .into(),
+        })
+        .with_layout(new_key_layout(config)),
         watches_max: config.watches_max,
         cors_origins: reloader.cors_origins(),
         has_public_console: config.public_console,
@@ -175,6 +180,17 @@ pub(crate) fn app(
     });
     app.service.peer_service().report_with(Arc::<App>::downgrade(&app));
     app
+}
+
+/// The databases of a new API key. `None` stands for those of a key that has never chosen any, with database 1 in the Cache.
+fn new_key_layout(config: &Config) -> Option<Layout> {
+    let unchosen = Layout::default();
+    Layout::new(unchosen.count(), config.new_key_cache_databases).filter(|layout| *layout != unchosen)
+}
+
+/// The databases of the root key, which has no record. An upgrade must not change them, or its nodes would disagree.
+fn root_layout(config: &Config, founding: Founding) -> Option<Layout> {
+    new_key_layout(config).filter(|layout| founding.has_durable_root || !layout.in_cache().is_empty())
 }
 
 /// Builds the options of the node.

@@ -129,6 +129,25 @@ write = ["jobs/"]
 }
 
 #[test]
+fn a_new_tenant_is_durable_and_an_existing_one_keeps_its_stores() {
+    let mut site = Site::start(1);
+    let old = "[tenants.old]\n";
+    site.apply(old, &[]).is(0, APPLIED);
+    site.0.add_settings("new_key_cache_databases = []");
+    site.0.stop(0);
+    site.0.restart(0);
+    site.apply(old, &[]).is(0, MATCHES);
+    let all = "[tenants.old]\n[tenants.new]\n[tenants.more]\ndatabases = 4\n[tenants.cache]\ncache_databases = [1]\n";
+    site.apply(all, &[]).is(0, APPLIED);
+    site.apply(all, &[]).is(0, MATCHES);
+    site.run(&["keys", "create", "plain"]).is(0, "");
+    site.run(&["keys", "create", "wide", "--databases", "4"]).is(0, "");
+    let in_cache = ["old", "cache", "new", "more", "plain", "wide"]
+        .map(|name| site.json(&["keys", "show", name])["usage"]["max_limits"]["cache_databases"].take());
+    assert_eq!(json!(in_cache), json!([null, [1], [], [], [], []]));
+}
+
+#[test]
 fn runs_at_once_on_three_nodes_make_no_doubles_and_each_secret_is_kept_once() {
     let site = Site::start(3);
     let entries = (0..12).map(|number| format!("[tenants.t{number}]\n[tenants.t{number}.aliases.a]\n"));

@@ -225,7 +225,7 @@ fn data_in_memory_and_keys_that_expire_soon_are_named() {
 #[test]
 fn quotas_and_volatile_queues_are_found_until_they_are_mended() {
     let node = Node::start("memory = '512MiB'");
-    node.run("insic keys create large --bytes-on-disk 9000000GiB; insic keys create shop --bytes-on-disk 10 --bytes-in-memory 1GiB | grep -o 'insi_.*' > key");
+    node.run("insic keys create large --bytes-on-disk 9000000GiB; insic keys create shop --cache-databases 1 --bytes-on-disk 10 --bytes-in-memory 1GiB | grep -o 'insi_.*' > key");
     node.run("export INSIDB_API_KEY=$(cat key); insic set k 12345678; insic cache set queue-length 1");
     let planted =
         ["quotas_beyond_disk", "quotas_beyond_cache", "`shop` uses 9 of its 10 bytes", "job queue in database 1"];

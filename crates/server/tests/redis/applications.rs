@@ -6,7 +6,7 @@ use tempfile::{TempDir, tempdir};
 use crate::{
     batches,
     client::{Redis, meanwhile},
-    harness::{Answer, Server, cluster::Cluster, wait_for},
+    harness::{Answer, Client, DURABLE, Server, cluster::Cluster, wait_for},
 };
 
 const MIB: usize = 1 << 20;
@@ -53,6 +53,48 @@ fn the_routes_of_the_stores_keep_their_meaning_and_only_the_cache_is_volatile() 
     assert_eq!(redis.pipeline(&["FLUSHALL", "SELECT 1", "DBSIZE"]), ["OK", "OK", "0"]);
     assert_eq!(server.client(&key).get("/vs?key=k").json()["data"], "/vs");
     assert!(Redis::login(&server, &server.create_key("other")).ask(&["FLUSHALL"]).starts_with("-ERR unknown command"));
+}
+
+#[test]
+fn the_databases_of_a_new_tenant_and_of_the_root_key_are_durable_unless_the_setting_names_them() {
+    for (setting, kept) in [(DURABLE.1, ["0", "1"]), ("1", ["0", "nil"]), ("0,1", ["nil", "nil"])] {
+        let (dir, variables) = (tempdir().unwrap(), [(DURABLE.0, setting)]);
+        let server = Server::start_with(dir.path(), &[], &variables);
+        let once = Client::connect(server.private).key(&server.root_key).request_with(
+            "POST",
+            "/admin/api/create",
+            "Idempotency-Key: first\r\n",
+            br#"{"key_name": "once"}"#,
+        );
+        let keys = [once.json()["key"].as_str().unwrap().to_owned(), server.create_key("app"), server.root_key.clone()];
+        for key in &keys {
+            assert_eq!(Redis::login(&server, key).pipeline(&["SET k 0", "SELECT 1", "SET k 1"]), ["OK"; 3]);
+            let mut http = server.client(key);
+            assert_eq!(http.post("/redis/1", json!(["SET", "cached", "v"])).status, 200);
+            assert_eq!(http.get("/cache?key=cached").json()["data"], "v");
+            assert_eq!(http.get("/cache?key=k").status, if kept[1] == "nil" { 200 } else { 404 });
+            let shown = http.get("/limits").json()["max_limits"]["cache_databases"].take();
+            assert_eq!(shown == json!([]), setting.is_empty(), "{shown}");
+        }
+        server.kill();
+        let server = Server::start_with(dir.path(), &[], &variables);
+        for key in &keys {
+            let replies = Redis::login(&server, key).pipeline(&["GET k", "SELECT 1", "GET k"]);
+            assert_eq!([&replies[0], &replies[2]], kept, "{setting}");
+            assert_eq!(server.client(key).get("/cache?key=cached").status, 404);
+        }
+    }
+}
+
+#[test]
+fn the_root_key_of_an_earlier_releases_cluster_keeps_database_1_in_the_cache() {
+    let dir = tempdir().unwrap();
+    server::embed::create_data_dir(dir.path(), uuid::Uuid::from_u128(7), 1, true).unwrap();
+    let server = Server::start_with(dir.path(), &[], &[DURABLE]);
+    for (key, status) in [(server.root_key.clone(), 200), (server.create_key("new"), 404)] {
+        assert_eq!(Redis::login(&server, &key).pipeline(&["SELECT 1", "SET k v"]), ["OK"; 2]);
+        assert_eq!(server.client(&key).get("/cache?key=k").status, status);
+    }
 }
 
 #[test]

@@ -37,6 +37,7 @@ use rustc_hash::FxBuildHasher;
 use sha2::{Digest, Sha256};
 use state::{
     api_keys::{Caller, Entity, Operator, Role},
+    databases::Layout,
     ids::{ApiKeyHash, ScopeId},
     limits::Limit,
     moves::Absence,
@@ -213,10 +214,17 @@ pub struct Callers {
 
 impl Callers {
     /// Starts with an empty cache. Each of `root_keys` is accepted as the root key, and there must be at least one.
-    pub fn new(env: Arc<dyn Env>, root_keys: &[String], node: &Node, stats: Arc<Stats>) -> Self {
+    pub fn new(
+        env: Arc<dyn Env>,
+        root_keys: &[String],
+        root_layout: Option<Layout>,
+        node: &Node,
+        stats: Arc<Stats>,
+    ) -> Self {
         let root_hashes: Vec<_> = root_keys.iter().map(|key| hash_api_key(key)).collect();
         let hash = root_hashes[0];
-        let root = KnownCaller::root(hash, &stats);
+        let mut root = KnownCaller::root(hash, &stats);
+        root.caller.entity.databases.chosen = root_layout;
         Self {
             env,
             root_hashes,

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use tempfile::tempdir;
 
 use super::{Pair, SOURCE, TARGET};
-use crate::harness::{Client, Server, insid, wait_for};
+use crate::harness::{Client, DURABLE, Server, cluster::Cluster, insid, wait_for};
 
 const IN_CACHE: [usize; 2] = [0, 7];
 
@@ -93,4 +93,25 @@ fn sixteen_databases_survive_an_export_a_move_and_a_backup() {
     assert_eq!(durable(&contents(server.client(&key))), durable(&before));
     assert_eq!(limits(server.client(&key)), limits_before);
     assert_eq!(limits(server.client(&plain)).get("databases"), None);
+}
+
+#[test]
+fn database_1_keeps_its_store_through_a_move_and_a_restore_to_a_cluster_with_another_default() {
+    let (mut pair, home) = (Pair::start(1), tempdir().unwrap());
+    pair.replace_target(Cluster::start_with(1, "new_key_cache_databases = []"));
+    let (old, new) = (pair.clusters[SOURCE].create_key(0, "old").0, pair.clusters[TARGET].create_key(0, "new").0);
+    pair.succeed("old", &[]);
+
+    let (backup, restored) = (home.path().join("backup"), home.path().join("restored"));
+    let direct = pair.clusters[TARGET].nodes[0].private;
+    pair.insic(&format!("--profile target --admin-url http://{direct} backup {}", backup.display()));
+    assert!(
+        Command::new(insid()).arg("restore").arg(&backup).arg("--data-dir").arg(&restored).status().unwrap().success()
+    );
+    let server = Server::start_with(&restored, &[], &[DURABLE]);
+    for (key, is_in_cache) in [(&old, true), (&new, false), (&server.root_key, false)] {
+        let mut client = server.client(key);
+        assert_eq!(client.post("/databases/1", json!({"key": "k", "value": "v"})).status, 200);
+        assert_eq!(client.get("/cache?key=k").status == 200, is_in_cache);
+    }
 }

@@ -239,3 +239,16 @@ fn the_time_of_day_follows_a_clock_that_jumps_ahead_and_stands_still_after_one_t
         }
     }
 }
+
+#[test]
+fn a_copy_has_the_databases_of_its_original_and_not_those_of_a_new_tenant() {
+    let (mut cluster, key, _archive) = super::start(1, "");
+    super::set(&cluster, &key, "v");
+    let at = cluster.position("shop");
+    cluster.add_settings("new_key_cache_databases = []");
+    cluster.stop(0);
+    cluster.restart(0);
+    let copy = cluster.copy_of("shop", &at);
+    assert_eq!(cluster.redis(0, &copy, 1).ask(&["SET", "cached", "v"]), "OK");
+    assert_eq!(cluster.client(0, &copy).get("/cache?key=cached").status, 200);
+}

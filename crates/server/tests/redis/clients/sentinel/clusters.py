@@ -72,8 +72,8 @@ def initialize(insid: Path, directory: Path, arguments: list[str], drain_ms: int
     subprocess.check_output([insid, "init", "--nodes=3", "--data-dir", directory, *ports, *arguments])
     files, nodes = sorted(directory.glob("node*/insid.toml")), []
     for file in files:
-        text = re.sub(r"(?m)^drain_ms =.*", "", file.read_text())
-        file.write_text(f"drain_ms = {drain_ms}\n{text}")
+        text = re.sub(r"(?m)^(drain_ms|new_key_cache_databases) =.*", "", file.read_text())
+        file.write_text(f"drain_ms = {drain_ms}\nnew_key_cache_databases = [1]\n{text}")
         node = Node([[insid, "run", "--config", file]], file.parent.with_suffix(".log"), tomllib.loads(text))
         for name in ("resp", "sentinel", "public", "private", "peer"):
             setattr(node, name, int(node.settings[f"{name}_address"].partition(":")[2] or 0))
