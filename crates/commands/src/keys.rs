@@ -227,12 +227,11 @@ fn set_pairs(
     }
     let pairs = pairs.iter().map(|[key, value]| Ok((tx.key(key)?, tx.value(*value)?)));
     for (key, value) in pairs.collect::<Result<Vec<_>, Error>>()? {
-        let expires_at_ms = match expiry {
-            Expiry::Never => None,
-            Expiry::Kept => tx.peek(&key)?.and_then(|old| old.expires_at_ms),
-            Expiry::At(time) => Some(time.at_ms(tx)?),
-        };
-        tx.put(key, value, expires_at_ms)?;
+        match expiry {
+            Expiry::Never => tx.put(key, value, None)?,
+            Expiry::Kept => tx.peek(&key).and_then(|old| tx.put(key, value, old.and_then(|old| old.expires_at_ms)))?,
+            Expiry::At(time) => tx.put_until(key, value, time.at_ms(tx)?)?,
+        }
     }
     Ok(true)
 }

@@ -121,8 +121,8 @@ impl Op<'_> {
             Self::GetAndExpire(ref expiry) => {
                 let entry = tx.get_string(&key)?;
                 match entry.as_ref().map(|entry| Ok::<_, Error>((entry.expires_at_ms, expiry.clone()?))).transpose()? {
-                    Some((_, Expiry::At(time))) => tx.expire(&key, Some(time.at_ms(tx)?))?,
-                    Some((Some(_), Expiry::Never)) => tx.expire(&key, None)?,
+                    Some((_, Expiry::At(time))) => tx.expire(&key, time.at_ms(tx)?)?,
+                    Some((Some(_), Expiry::Never)) => tx.set_expiry(&key, None)?,
                     Some((None, Expiry::Never) | (_, Expiry::Kept)) | None => {}
                 }
                 reply.optional(entry.as_ref().map(Entry::value));

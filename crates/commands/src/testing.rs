@@ -1,7 +1,10 @@
 //! A node for tests: both stores as state machines in memory, without a log.
 
 use std::{
-    sync::{Arc, Mutex, MutexGuard},
+    sync::{
+        Arc, Mutex, MutexGuard, OnceLock,
+        atomic::{AtomicU64, Ordering},
+    },
     time::{Duration, Instant},
 };
 
@@ -36,6 +39,8 @@ pub struct Node {
     stores: [Mutex<StateMachine<MemoryEngine>>; 2],
     caches: Caches,
     began: Instant,
+    /// The Unix time in milliseconds, from the first [tick](Node::tick) on.
+    stopped_ms: OnceLock<AtomicU64>,
 }
 
 impl Node {
@@ -50,6 +55,7 @@ impl Node {
             stores,
             caches: Caches::new(1 << 28, seed),
             began: Instant::now(),
+            stopped_ms: OnceLock::new(),
         };
         node.append(Store::Cache, Payload::Membership(&[]));
         let raise = RaiseLevel { level: FEATURE_LEVEL, membership: Position { term: 1, index: 1 } };
@@ -60,6 +66,12 @@ impl Node {
     /// The bounds of a transaction that has all the time it needs.
     pub fn work() -> Work<'static> {
         Work::new(Instant::now, Instant::now() + Duration::from_secs(3_600), Some(Duration::ZERO), &|_| Ok(()))
+    }
+
+    /// Moves the clock a millisecond forward, and keeps it there.
+    pub fn tick(&self) {
+        let now_ms = self.unix_ms();
+        self.stopped_ms.get_or_init(|| now_ms.into()).fetch_add(1, Ordering::Relaxed);
     }
 
     /// Takes the views that an aborted command needs.
@@ -125,7 +137,10 @@ impl Host for Node {
     }
 
     fn unix_ms(&self) -> u64 {
-        START_MS + self.began.elapsed().as_millis() as u64
+        match self.stopped_ms.get() {
+            Some(stopped_ms) => stopped_ms.load(Ordering::Relaxed),
+            None => START_MS + self.began.elapsed().as_millis() as u64,
+        }
     }
 
     fn unix_offset_ms(&self, _: Store) -> Option<i64> {

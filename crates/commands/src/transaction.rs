@@ -306,11 +306,14 @@ impl<'a> Transaction<'a> {
         }
     }
 
-    /// Sets the key without reading it. An expiry in the past deletes the key.
+    /// Sets the key without reading it, with a deadline that a command names. If that is not in the future, the key is deleted.
+    pub(crate) fn put_until(&mut self, key: Key, value: Value, at_ms: u64) -> Done {
+        if at_ms <= self.now_ms()? { self.delete(&key).map(drop) } else { self.put(key, value, Some(at_ms)) }
+    }
+
+    /// Sets the key without reading it, with no expiry or with that of a key that was read. A key that the transaction has found
+    /// alive stays so, also in the millisecond of its deadline. Only the commit can find that it has expired.
     pub(crate) fn put(&mut self, key: Key, value: Value, expires_at_ms: Option<u64>) -> Done {
-        if self.has_passed(expires_at_ms)? {
-            return self.delete(&key).map(drop);
-        }
         self.context.work.item(key.as_bytes().len() + value.as_bytes().len())?;
         self.count_added(key.as_bytes().len() + value.as_bytes().len());
         let entry = Some(Entry { content: Content::Value(value), expires_at_ms });
@@ -339,11 +342,13 @@ impl<'a> Transaction<'a> {
         }
     }
 
-    /// Gives the key another expiry, or none, if it exists. An expiry in the past deletes the key.
-    pub(crate) fn expire(&mut self, key: &Key, expires_at_ms: Option<u64>) -> Done {
-        if self.has_passed(expires_at_ms)? {
-            return self.delete(key).map(drop);
-        }
+    /// Gives the key, if it exists, a deadline that a command names. If that is not in the future, the key is deleted.
+    pub(crate) fn expire(&mut self, key: &Key, at_ms: u64) -> Done {
+        if at_ms <= self.now_ms()? { self.delete(key).map(drop) } else { self.set_expiry(key, Some(at_ms)) }
+    }
+
+    /// Gives the key, if it exists, no expiry or that of a key that was read, as [`Transaction::put`] does.
+    pub(crate) fn set_expiry(&mut self, key: &Key, expires_at_ms: Option<u64>) -> Done {
         self.peek(key)?;
         if let Some(row) = self.rows().get_mut(key)
             && let Some(entry) = &mut row.entry
@@ -394,12 +399,5 @@ impl<'a> Transaction<'a> {
             self.context.work.delete(key_bytes)?;
         }
         Ok(())
-    }
-
-    fn has_passed(&self, expires_at_ms: Option<u64>) -> Result<bool, Abort> {
-        match expires_at_ms {
-            Some(at_ms) => Ok(at_ms <= self.now_ms()?),
-            None => Ok(false),
-        }
     }
 }

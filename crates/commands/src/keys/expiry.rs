@@ -53,7 +53,7 @@ impl Expire {
         let at_ms = self.time.at_ms(tx)?;
         let is_set = tx.peek(key)?.is_some_and(|entry| self.allows(entry.expires_at_ms, at_ms));
         if is_set {
-            tx.expire(key, Some(at_ms))?;
+            tx.expire(key, at_ms)?;
         }
         Ok(is_set)
     }
@@ -72,7 +72,7 @@ impl Expire {
 pub(super) fn persist(key: &Key, tx: &mut Transaction<'_>) -> Result<bool, Abort> {
     let expires = tx.peek(key)?.is_some_and(|entry| entry.expires_at_ms.is_some());
     if expires {
-        tx.expire(key, None)?;
+        tx.set_expiry(key, None)?;
     }
     Ok(expires)
 }

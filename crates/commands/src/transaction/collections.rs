@@ -144,7 +144,7 @@ impl<'a> Transaction<'a> {
             return self.delete(key).map(drop);
         }
         self.store(key, collection, event)?;
-        self.expire(key, expires_at_ms)
+        self.set_expiry(key, expires_at_ms)
     }
 
     /// Whether a rename leaves the content where it is. Beyond a bound, a transaction copies long values, and is limited by that.

@@ -47,12 +47,12 @@ impl Transaction<'_> {
                 if !holds(&condition, old.as_ref()) {
                     return Ok(None);
                 }
-                let expires_at_ms = match expiry {
-                    None => None,
-                    Some(Expiry::Kept) => old.and_then(|old| old.expires_at_ms),
-                    Some(Expiry::After(ttl_ms)) => Some(self.now_ms()?.saturating_add(ttl_ms)),
-                };
-                self.put(key, value, expires_at_ms).map(|()| Some(1))
+                match expiry {
+                    None => self.put(key, value, None)?,
+                    Some(Expiry::Kept) => self.put(key, value, old.and_then(|old| old.expires_at_ms))?,
+                    Some(Expiry::After(ttl_ms)) => self.put_until(key, value, self.now_ms()?.saturating_add(ttl_ms))?,
+                }
+                Ok(Some(1))
             }
             Write::Delete { key, condition: Condition::Always } => Ok(Some(self.delete(&key)?.into())),
             Write::Add { key, delta, counter: Counter::Signed } => {

@@ -50,8 +50,12 @@ impl<'n> Client<'n> {
         }
     }
 
-    /// The encoded reply to a command.
+    /// The encoded reply to a command. `TICK` [moves the clock](Node::tick).
     pub(crate) fn send(&mut self, args: Args<'_>) -> Vec<u8> {
+        if args == [b"TICK"] {
+            self.node.tick();
+            return b"+OK\r\n".to_vec();
+        }
         let mut out = Vec::new();
         self.node.remove_expired(self.database.store());
         if let Err(error) = self.execute(args, &mut out) {

@@ -36,14 +36,12 @@ fn commands_on_collections_and_bits_behave_as_in_redis() {
 
 #[test]
 fn commands_on_streams_ranks_and_several_keys_behave_as_in_valkey() {
-    #[expect(clippy::disallowed_methods, reason = "it names a program for the test")]
-    let valkey = std::env::var("INSIDB_VALKEY").unwrap_or("valkey-server".to_owned());
-    if !has_version(&valkey, "v=9.") {
-        return skip("valkey-server 9 is not installed, and INSIDB_VALKEY names none");
-    }
-    let [calls, seed] =
-        [setting("INSIDB_COMMAND_CALLS", 200), setting("INSIDB_COMMAND_SEED", 1)].map(|it| it.to_string());
-    serve("differential/commands.py", &["--valkey", &valkey, "--calls", &calls, "--seed", &seed], true);
+    compare_with_valkey("commands.py", setting("INSIDB_COMMAND_CALLS", 200));
+}
+
+#[test]
+fn every_command_finds_a_key_and_a_field_alive_at_its_deadline_and_gone_after_it() {
+    compare_with_valkey("deadlines.py", setting("INSIDB_COMMAND_CALLS", 200).div_ceil(100));
 }
 
 #[test]
@@ -60,6 +58,16 @@ fn compare(program: &str, calls: u64, seed: u64) {
         return skip("redis-server 7.0 is not installed");
     }
     serve(&format!("differential/{program}"), &["--calls", &calls.to_string(), "--seed", &seed.to_string()], true);
+}
+
+fn compare_with_valkey(program: &str, calls: u64) {
+    #[expect(clippy::disallowed_methods, reason = "it names a program for the test")]
+    let valkey = std::env::var("INSIDB_VALKEY").unwrap_or("valkey-server".to_owned());
+    if !has_version(&valkey, "v=9.") {
+        return skip("valkey-server 9 is not installed, and INSIDB_VALKEY names none");
+    }
+    let [calls, seed] = [calls, setting("INSIDB_COMMAND_SEED", 1)].map(|it| it.to_string());
+    serve(&format!("differential/{program}"), &["--valkey", &valkey, "--calls", &calls, "--seed", &seed], true);
 }
 
 /// Answers the requests of a program, which must end with success.

@@ -188,11 +188,11 @@ class Ids:
         return word.replace("old", "{}-{}".format(*self.random.choice(self.made[-25:])))
 
 
-def generate(random: Random, choices: list[str], ids: Ids) -> list[str]:
+def generate(random: Random, choices: list[str], ids: Ids, wrong_share: float = WRONG_SHARE) -> list[str]:
     form = re.sub(r"\[(.*?)\]", lambda part: part[1] * (random.random() < 0.4), random.choice(choices))
     kinds = [random.choice(word.split("|")) for word in form.split()]
     words = [ids.fill(random.choice(WORDS.get(kind, [kind]))) for kind in kinds]
-    if random.random() > WRONG_SHARE or kinds[1] == "lex" and words[0] == "ZADD":
+    if random.random() >= wrong_share or kinds[1] == "lex" and words[0] == "ZADD":
         return words
     # Valkey looks a centre up before it checks the other arguments. Unlike Redis 7.0, it checks the range of an absent string.
     if ("MEMBER" in form and "spot" in kinds) or (words[0] == "BITCOUNT" and choices in FAMILIES):

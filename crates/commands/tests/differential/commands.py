@@ -29,8 +29,8 @@ CONTENTS = {
     b"+stream": ["XRANGE", "-", "+"],
 }
 VARYING = {"idle", "inactive", "seen-time", "active-time", "radix-tree-keys", "radix-tree-nodes"}
-# The deadlines of fields are compared in these units.
-TIME_UNITS = {"HTTL": 10**4, "HPTTL": 10**7, "HEXPIRETIME": 10**4, "HPEXPIRETIME": 10**7}
+# The deadlines of keys and fields are compared in these units.
+TIME_UNITS = {"TTL": 10**4, "PTTL": 10**7, "EXPIRETIME": 10**4, "PEXPIRETIME": 10**7}
 SCRIPT = "return redis.pcall(unpack(ARGV))"
 FRACTION = re.compile(rb"-?\d+(\.\d+(e[-+]?\d+)?|e[-+]?\d+)")
 
@@ -67,9 +67,9 @@ def comparable(words: list[str], reply: Reply) -> object:
         reply = without_times(reply)
     if words[0].startswith(("GEOSEARCH", "GEORADIUS")) and reply[2] and not {"ASC", "DESC"} & set(words):
         return reply[0] if "ANY" in words else unordered(reply, 1)
-    if (unit := TIME_UNITS.get(words[0])) and reply[2]:
+    if (unit := TIME_UNITS.get(words[0].removeprefix("H"))) and (reply[2] or reply[0][:1] == b":"):
         # The servers' clocks may differ. So a time counts only in the form in which it was given.
-        times = [number if (number := int(it[0][1:])) < 0 else round(number / unit) for it in reply[2]]
+        times = [number if (number := int(it[0][1:])) < 0 else round(number / unit) for it in reply[2] or [reply]]
         return [it if it < 100 or it >= 400_000 else "converted" for it in times]
     # Valkey has taken the name Redis out of its errors.
     reply = (reply[0].replace(b"calling Redis command", b"calling command").replace(b"Unknown Redis", b"Unknown"), *reply[1:])
@@ -141,14 +141,17 @@ class Comparison:
         for words, one, other in zip(commands, ours[2], theirs[2], strict=False):
             self.expect_equal(("EXEC", words), comparable(words, one), comparable(words, other))
 
+    def in_script(self, words: list[str]) -> None:
+        ours, theirs = self.ask("EVAL", SCRIPT, "0", *words)
+        self.expect_equal(("EVAL", words), comparable(words, ours), comparable(words, theirs))
+
     def step(self, forms: list[str], ids: Ids) -> None:
         commands = [generate(self.random, forms, ids) for _ in range(self.random.choice([1, 1, 1, 1, 2, 8]))]
         exact = [words for words in commands if words[0] not in {*RANDOM, *SCANS}]
         if len(exact) > 1:
             self.together(exact)
         elif exact and self.random.random() < 0.1 and not exact[0][0].startswith("B"):
-            ours, theirs = self.ask("EVAL", SCRIPT, "0", *exact[0])
-            self.expect_equal(("EVAL", exact[0]), comparable(exact[0], ours), comparable(exact[0], theirs))
+            self.in_script(exact[0])
         else:
             self.alone(commands[0])
             # Valkey finds no key in a PFMERGE without sources.
@@ -173,7 +176,10 @@ class Comparison:
         for _ in range(ROUND_COMMANDS):
             self.step(forms, ids)
         self.alone(["DBSIZE"])
-        for key in KEYS:
+        self.contents(KEYS, has_deadlines=forms in FAMILIES)
+
+    def contents(self, keys: list[str], has_deadlines: bool) -> None:
+        for key in keys:
             ours, theirs = self.ask("TYPE", key)
             self.expect_equal(("TYPE", key), ours, theirs)
             name, *options = CONTENTS.get(theirs[0], ["GET"])
@@ -181,7 +187,7 @@ class Comparison:
                 self.exchange_sketches(key)
             else:
                 self.alone([name, key, *options])
-            if name == "HGETALL" and forms in FAMILIES:
+            if name == "HGETALL" and has_deadlines:
                 self.alone(["HTTL", key, "FIELDS", str(len(WORDS["m"])), *WORDS["m"]])
             if name == "XRANGE":
                 self.alone(["XINFO", "STREAM", key, "FULL", "COUNT", "0"])

@@ -43,6 +43,23 @@ fn a_counter_that_many_scripts_increment_counts_exactly() {
     }
 }
 
+/// `differential/deadlines.py` of the crate `commands` puts every command at a deadline. Here that is left to the node's clock.
+#[test]
+fn a_counter_that_a_script_writes_twice_in_its_last_millisecond_keeps_its_expiry() {
+    let dir = tempdir().unwrap();
+    let server = Server::start(dir.path());
+    let mut redis = Redis::login(&server, &server.create_key("tenant"));
+    let limiter = "redis.call('SET', KEYS[1], 0, 'PX', 2, 'NX') redis.call('INCR', KEYS[1]) redis.call('DECR', KEYS[1])
+        return redis.call('PTTL', KEYS[1])";
+    for database in ["0", "1"] {
+        assert_eq!(redis.ask(&["SELECT", database]), "OK");
+        for _ in 0..300 {
+            assert_ne!(redis.eval(limiter, &["1", "calls"]), "-1");
+        }
+        wait_for("the counter to expire", || (redis.ask(&["EXISTS", "calls"]) == "0").then_some(()));
+    }
+}
+
 #[test]
 fn a_lock_is_held_by_one() {
     let dir = tempdir().unwrap();
