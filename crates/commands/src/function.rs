@@ -5,6 +5,7 @@
 //! 2. `FCALL` names only the function. The node that executes it finds the library in its own replica, and runs it as a
 //!    [script]. So a change is acknowledged only when every node with a lease has applied it.
 //! 3. An interpreter keeps a library and its local variables. It serves only callers with the same rights.
+//! 4. It keeps the library under the revision of that key. So each change begins all libraries anew, on every node.
 
 use lua::{Digest, Registered};
 use resp::reply::Sink;
@@ -102,19 +103,25 @@ impl Manage<'_> {
     }
 
     /// Writes the reply, and returns the write that must be committed before it is sent. If the write's condition fails, the
-    /// command must run again. A load may take as long as a script.
+    /// command must run again, as one that `has_lost` to another change. A load may take as long as a script.
     ///
     /// # Errors
     /// If the command is refused.
     pub fn run(
         self,
         (host, caller, work): (&dyn Host, &Caller, &Work<'_>),
+        has_lost: bool,
         reply: &mut dyn Sink,
     ) -> Result<Option<Write>, Error> {
         if self.changes() && caller.rights != Rights::All {
             return Err(Error::new(
                 ErrorKind::NotPermitted,
                 "only an API key with full rights can change the functions",
+            ));
+        } else if matches!(self, Self::List(_, true)) && !caller.rights.may_read(b"") {
+            return Err(Error::new(
+                ErrorKind::NotPermitted,
+                "only an API key that may read all keys can read the source of functions: leave out WITHCODE",
             ));
         }
         let present = host.libraries(caller.entity.scope)?;
@@ -125,7 +132,9 @@ impl Manage<'_> {
                 reply.bytes(name.as_bytes());
                 match present.all().find(|library| library.name == name) {
                     Some(_) if !replaces => return Err(Error::invalid(format!("Library '{name}' already exists"))),
-                    Some(old) if old.text == text => return Ok(None),
+                    // The other change has begun the library anew. So many workers that start together need few commits.
+                    Some(old) if old.text == text && has_lost => return Ok(None),
+                    Some(old) if old.text == text => return present.replace_by(&Vec::from_iter(present.all())),
                     Some(_) | None => {}
                 }
                 let new = Library { functions: register(text, (host, caller, work))?, name, text: text.to_vec() };

@@ -30,6 +30,7 @@ struct Parsed {
     /// The revision of their key, if it exists, and its size.
     revision: Option<u64>,
     bytes: usize,
+    /// Each with the digest of its text and that revision, under which interpreters keep it and its variables.
     all: Vec<(Digest, Library)>,
     /// The positions of each function's library and of itself, by its name in lower case.
     functions: HashMap<Vec<u8>, (usize, usize)>,
@@ -50,7 +51,8 @@ impl Libraries {
         let stored = reader.load_value(scope, stored)?;
         let all = libraries::decode(stored.value()).ok_or(Error::new(ErrorKind::Fault, "libraries are damaged"))?;
         let functions = index(&Vec::from_iter(&all))?;
-        let all = all.into_iter().map(|library| (Digest::of(&library.text), library)).collect();
+        let digest = |library: &Library| Digest::of(&[&stored.revision().to_le_bytes(), &library.text[..]].concat());
+        let all = all.into_iter().map(|library| (digest(&library), library)).collect();
         let parsed = Libraries(Arc::new(Parsed { revision, bytes: stored.value().len(), all, functions }));
         cache.remember(scope, (), parsed.clone());
         Ok(parsed)
@@ -70,7 +72,7 @@ impl Libraries {
         self.0.bytes
     }
 
-    /// A function, its library, and the digest of that.
+    /// A function, its library, and the digest under which interpreters keep that.
     pub(crate) fn find(&self, name: &[u8]) -> Option<(&Function, &Library, Digest)> {
         let (library, function) = *self.0.functions.get(&name.to_ascii_lowercase())?;
         let (digest, library) = &self.0.all[library];

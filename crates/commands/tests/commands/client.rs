@@ -101,7 +101,7 @@ impl<'n> Client<'n> {
                 reply.ok();
             }
             Op::Local(Local::Function(manage)) => {
-                if let Some(write) = manage.run((self.node, &self.node.caller, &Node::work()), reply)? {
+                if let Some(write) = manage.run((self.node, &self.node.caller, &Node::work()), false, reply)? {
                     self.node.write(state::ids::Store::Values, [write].into(), Mode::Plain).result.unwrap();
                 }
             }

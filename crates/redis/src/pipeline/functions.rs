@@ -28,12 +28,13 @@ impl Operation<Pipeline<'_>> for InForce {
 impl Pipeline<'_> {
     pub(super) async fn function(&mut self, manage: Manage<'_>) -> Result<(), Error> {
         self.await_earlier().await?;
+        let mut has_lost = false;
         let reply = loop {
             self.await_values().await?;
             // The caller is checked after the view was taken, as for a read.
             self.prepare_report().await?;
-            match self.with_memory(|it| it.decide(manage)).await? {
-                (_, Some(write)) if !self.commit(write.clone()).await? => {}
+            match self.with_memory(|it| it.decide(manage, has_lost)).await? {
+                (_, Some(write)) if !self.commit(write.clone()).await? => has_lost = true,
                 (reply, _) => break reply,
             }
         };
@@ -48,11 +49,11 @@ impl Pipeline<'_> {
     }
 
     /// The reply, and the write that it needs.
-    fn decide(&self, manage: Manage<'_>) -> Result<(Vec<u8>, Option<Write>), Error> {
+    fn decide(&self, manage: Manage<'_>, has_lost: bool) -> Result<(Vec<u8>, Option<Write>), Error> {
         self.with_compiler(true, |caller, work| {
             let mut reply = Vec::new();
-            let write = manage
-                .run((&*self.redis.executor, caller, work), &mut Writer::new(&mut reply, self.session.version))?;
+            let mut writer = Writer::new(&mut reply, self.session.version);
+            let write = manage.run((&*self.redis.executor, caller, work), has_lost, &mut writer)?;
             Ok((reply, write))
         })
     }

@@ -50,6 +50,64 @@ fn every_node_runs_the_newest_library_and_no_concurrent_load_is_lost() {
 }
 
 #[test]
+fn a_library_that_is_loaded_again_begins_anew_on_every_node() {
+    let (cluster, key) = start_three();
+    let mut all = [0, 1, 2].map(|node| cluster.redis(node, &key, 0));
+    let text = "#!lua name=count\nlocal calls = 0\nredis.register_function{function_name = 'count', \
+        flags = {'no-writes'}, callback = function() calls = calls + 1 return calls end}";
+    let count = |redis: &mut Redis| redis.ask(&["FCALL_RO", "count", "0"]);
+    let removals = [None, None, Some("FUNCTION DELETE count"), Some("FUNCTION FLUSH")];
+    for (round, removal) in removals.into_iter().enumerate() {
+        if let Some(removal) = removal {
+            assert_eq!(all[0].pipeline(&[removal]), ["OK"]);
+        }
+        assert_eq!(all[round % 3].ask(&["FUNCTION", "LOAD", "REPLACE", text]), "count");
+        for redis in &mut all {
+            assert_eq!(count(redis), "1", "round {round}");
+            wait_for("a kept variable", || (count(redis) != "1").then_some(()));
+        }
+    }
+    // A load that loses to another one ends without a commit of its own, and must begin the library anew all the same.
+    scope(|threads| {
+        for redis in &mut all {
+            threads.spawn(move || assert_eq!(redis.ask(&["FUNCTION", "LOAD", "REPLACE", text]), "count"));
+        }
+    });
+    assert_eq!(all.each_mut().map(count), ["1"; 3]);
+}
+
+#[test]
+fn only_a_reader_of_all_keys_sees_the_source_of_functions() {
+    let (_dir, server, key, mut redis) = applications::start(&json!({"databases": 16}));
+    let alias = |rights| server.client(&key).post("/alias/grant", rights).json()["alias"].as_str().unwrap().to_owned();
+    // The key of the libraries begins with this prefix.
+    let (narrow, wide) = (alias(json!({"write": ["f"]})), alias(json!({"read": [""]})));
+    assert_eq!(load(&mut redis, "charge", "local token = 'hidden'"), "charge");
+    assert!(Redis::login(&server, &wide).ask(&["FUNCTION", "LIST", "WITHCODE"]).contains("hidden"));
+
+    let mut redis = Redis::login(&server, &narrow);
+    assert!(redis.ask(&["FUNCTION", "LIST", "WITHCODE"]).starts_with("-NOPERM"));
+    assert!(redis.ask(&["FUNCTION", "LIST"]).contains("charge"));
+    let replies = redis.pipeline(&[
+        "FUNCTION LIST",
+        "FUNCTION STATS",
+        "SLOWLOG GET",
+        "GET \"function libraries\"",
+        "EVAL return(redis.call('FUNCTION','LIST','WITHCODE')) 0",
+        "MULTI",
+        "FUNCTION LIST WITHCODE",
+        "EXEC",
+    ]);
+    assert!(!replies.concat().contains("hidden"), "{replies:?}");
+    let mut http = server.client(&narrow);
+    assert_eq!(http.post("/redis/0", json!(["FUNCTION", "LIST", "WITHCODE"])).status, 403);
+    for route in ["/vs/iterate", "/databases/0/iterate"] {
+        let page = http.post(route, json!({"prefix": "f", "entries": true, "types": "all"}));
+        assert_eq!(page.json()["entries"], json!([]), "{route}");
+    }
+}
+
+#[test]
 fn no_flood_of_evals_pushes_out_a_script_that_a_follower_has_loaded() {
     let (cluster, key) = start_three();
     let [follower, other] = cluster.others(cluster.leader())[..] else { unreachable!("there are three nodes") };
@@ -81,18 +139,13 @@ fn libraries_are_bounded_data_that_no_command_on_keys_sees() {
     wait_for("a kept library", || (redis.ask(&["FCALL", "a", "0"]) != "1").then_some(()));
 
     let usage = || server.client(&key).get("/limits").json()["usage"]["bytes_on_disk"].as_u64().unwrap();
-    let revision = || {
-        let set = server.client(&key).post("/vs", json!({"key": "k", "value": ""}));
-        set.header("X-InsiDB-Revision").unwrap().parse::<u64>().unwrap()
-    };
-    let before = revision();
-    assert_eq!(load(&mut redis, "a", &large), "a");
-    assert_eq!(revision(), before + 1, "the same text was committed again");
+    assert_eq!(redis.ask(&["SET", "k", ""]), "OK");
     assert_eq!(subscriber.read().unwrap(), "[pmessage __keyspace@* __keyspace@0__:k set]");
     assert_eq!(redis.pipeline(&["KEYS *", "FLUSHALL", "DBSIZE", "RANDOMKEY"]), ["[k]", "OK", "0", "nil"]);
     assert!((1_000_000..1 << 20).contains(&usage()), "{}", usage());
     assert_eq!(set_limits(&server, &key, &json!({"bytes_on_disk": usage()})).status, 200);
     assert!(load(&mut redis, "e", "").starts_with("-OOM"));
+    assert_eq!(load(&mut redis, "a", &large), "a");
 
     server.kill();
     let server = crate::harness::Server::start(dir.path());
