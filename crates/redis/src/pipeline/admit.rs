@@ -6,12 +6,12 @@ use consensus::env::boottime_ns;
 use executor::{Attempt, Attempted, Client, Error, Operation, Patience, Policy, Time};
 use fair::Wait;
 use service::ledger::{Reservation, Resource};
-use timing::{ADMISSION_TIME_MAX, RETRY_PAUSE};
+use timing::{ADMISSION_TIME_MAX, OUTAGE_TIME_MAX, RETRY_PAUSE};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::Pipeline;
 
-/// Waits for both while the pipeline has time for that. Only a patient command waits longer.
+/// Waits for both while the pipeline has time for that. Only a patient or muted command waits longer.
 struct Admission;
 
 impl Operation<Pipeline<'_>> for Admission {
@@ -51,6 +51,8 @@ impl Pipeline<'_> {
         self.check_goes_on()?;
         match self.session.patience() {
             Patience::Tenant(patience) if !self.session.is_http => Box::pin(self.admit_patiently(patience)).await,
+            // The client would not hear of a refusal, and has no reply to time out on.
+            _ if self.replies.is_muted() => Box::pin(self.admit_patiently(OUTAGE_TIME_MAX)).await,
             _ => Box::pin(self.await_admission()).await,
         }
     }

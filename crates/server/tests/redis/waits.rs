@@ -69,10 +69,12 @@ fn commands_without_replies_keep_their_writes_above_the_rate_or_say_that_they_ha
     set(json!({"rate_per_second_data_limit": 50}));
     wait_for("the lone write", || (redis.ask(&["GET", "n"]) == "1").then_some(()));
     let batch = [&b"CLIENT REPLY OFF\r\n"[..], &b"INCR n\r\n".repeat(100), b"CLIENT REPLY ON\r\n"].concat();
+    set(json!({"patience_ms": 0}));
     redis.send(&batch);
-    assert_eq!([redis.read().unwrap(), redis.ask(&["GET", "n"])], ["OK", "101"]);
+    assert_eq!(redis.read().unwrap(), "OK");
+    wait_for("a token for the read", || (redis.ask(&["GET", "n"]) == "101").then_some(()));
 
-    set(json!({"rate_per_second_data_limit": 0, "patience_ms": 0}));
+    set(json!({"rate_per_second_data_limit": 0}));
     redis.send(&batch);
     let reply = redis.read().unwrap();
     assert!(reply.contains("not all commands were executed") && reply.contains("rate limit"), "{reply}");
