@@ -1,11 +1,13 @@
 import enum
+import inspect
 import pickle
+from collections.abc import Callable
 from typing import Any
 
 import pytest
 from servers import wait_for
 
-from insidb import Batch
+from insidb import AsyncInsiDB, Batch, InsiDB
 
 HOUR = 3_600_000
 MIB = 1 << 20
@@ -142,6 +144,34 @@ def test_wrong_input_changes_nothing(db, fails):
     with pytest.raises(ValueError, match="idempotency_key"):
         db.values.bump("a", idempotency_key="a\nb")
     assert list(db.values.keys()) == []
+
+
+def test_a_misspelled_option_is_refused_with_the_nearest_name(db: Any) -> None:
+    db.values.set("a", "1")
+    calls: list[tuple[Callable[[], object], str]] = [
+        (lambda: db.values.delete("a", ifValue="2"), "if_value"),
+        (lambda: db.values.set("a", "2", ttl=5), "ttl_ms"),
+        (lambda: db.values.transaction([["DEL", "a"]], idempotencyKey="1"), "idempotency_key"),
+        (lambda: db.values.lock("a", wait=0), "wait_ms"),
+        (lambda: list(db.values.keys(delimeter="/")), "delimiter"),
+        (lambda: Batch().delete("a", **{"if_revison": 7}), "if_revision"),
+        (lambda: InsiDB(**{"timeout": 5}), "timeout_ms"),
+        (lambda: AsyncInsiDB(**{"cafile": "ca.pem"}), "ca_file"),
+    ]
+    for call, name in calls:
+        with pytest.raises(TypeError, match=f"Did you mean '{name}'"):
+            call()
+    with pytest.raises(TypeError, match="dry_run"):
+        db.values.clear("a", dry_run=True)
+    assert db.values.get("a") == "1"
+    assert inspect.iscoroutinefunction(AsyncInsiDB.stats)
+
+
+def test_commands_with_the_same_idempotency_key_are_executed_once(db: Any) -> None:
+    for _ in range(2):
+        assert db.values.pipeline([["INCR", "n"]], idempotency_key="payment 1") == [1]
+        assert db.values.transaction([["INCR", "n"]], idempotency_key="payment 2") == [2]
+    assert db.values.get("n") == "2"
 
 
 def test_ping_limits_and_stats(db):

@@ -75,18 +75,16 @@ FAILED = httpx.Response(400, json={"code": "command_failed", "detail": "ERR"})
 
 @pytest.mark.parametrize("form", ["pipeline", "transaction"])
 @pytest.mark.parametrize(
-    ("answers", "has_key", "code"),
+    ("answers", "code"),
     [
-        ([None, OVERLOADED, PUSHED], [True, True, True], None),
-        ([KEY_REFUSED, OVERLOADED, PUSHED], [True, False, False], None),
-        ([None, KEY_REFUSED], [True, True], "outcome_unknown"),
-        ([KEY_REFUSED, None], [True, False], "outcome_unknown"),
-        ([KEY_REFUSED, KEY_REFUSED], [True, False], "invalid_parameter"),
-        ([FAILED], [True], "command_failed"),
+        ([None, OVERLOADED, PUSHED], None),
+        ([None, KEY_REFUSED], "outcome_unknown"),
+        ([KEY_REFUSED], "invalid_parameter"),
+        ([FAILED], "command_failed"),
     ],
 )
-def test_commands_keep_their_idempotency_key_unless_the_cluster_refuses_it(
-    connect: Any, fails: Any, form: str, answers: list[httpx.Response | None], has_key: list[bool], code: str | None
+def test_commands_keep_their_idempotency_key_in_every_try(
+    connect: Any, fails: Any, form: str, answers: list[httpx.Response | None], code: str | None
 ) -> None:
     keys: list[str | None] = []
 
@@ -100,7 +98,7 @@ def test_commands_keep_their_idempotency_key_unless_the_cluster_refuses_it(
             fails(code, execute, PUSH)
         else:
             assert execute(PUSH) == [1]
-    assert keys == [keys[0] if has else None for has in has_key]
+    assert keys == [keys[0]] * len(answers)
     assert keys[0]
 
 

@@ -7,13 +7,54 @@ export function invalid(message: string): InsiDBError {
   return new InsiDBError("invalid_argument", message);
 }
 
-/** Rejects an unknown option, so that a misspelt condition or expiry is not dropped unnoticed. */
+/** The options that would take a value of another type for its opposite, or for none. */
+const TYPES: Record<string, string> = {
+  exact: "boolean",
+  idempotencyKey: "string",
+  ifRevision: "number",
+  keepTtl: "boolean",
+  snapshot: "boolean",
+  stale: "boolean",
+  values: "boolean",
+};
+
+/** Rejects an option that the call would not honour, so that a misspelt condition or expiry is not dropped unnoticed. */
 export function checkOptions(options: unknown, known: readonly string[]): void {
-  if (typeof options !== "object" || options === null) {
-    throw invalid(`The options must be an object with any of: ${known.join(", ")}`);
+  const list = known.join(", ");
+  if (!isRecord(options, known)) throw invalid(`The options must be an object with any of: ${list}`);
+  for (const [name, value] of Object.entries(options)) {
+    if (!known.includes(name)) {
+      const meant = nearest(name, known);
+      throw invalid(
+        `There is no option "${name}".${meant ? ` Did you mean "${meant}"?` : ""} The options are: ${list}`,
+      );
+    }
+    const type = TYPES[name];
+    if (type && value !== undefined && typeof value !== type) throw invalid(`${name} must be a ${type}`);
   }
-  const unknown = Object.keys(options).find((name) => !known.includes(name));
-  if (unknown !== undefined) throw invalid(`There is no option "${unknown}". The options are: ${known.join(", ")}`);
+}
+
+/** Rejects options for a method that has none. JavaScript would drop them. */
+export function checkNoOptions(method: string, rest: readonly unknown[]): void {
+  if (rest.some((argument) => isRecord(argument, []))) throw invalid(`${method} takes no options`);
+}
+
+/** Whether all options are the object's own fields. Those of a Map or a prototype would be lost in a copy. */
+function isRecord(options: unknown, known: readonly string[]): options is object {
+  if (Object.prototype.toString.call(options) !== "[object Object]") return false;
+  return known.every((name) => Object.hasOwn(options as object, name) || !(name in (options as object)));
+}
+
+/** The known name that shares the largest part of its pairs of letters with `name`, if that is half or more. */
+function nearest(name: string, known: readonly string[]): string | undefined {
+  const pairs = (word: string) => {
+    const letters = ` ${word.toLowerCase().replace(/[_-]/g, "")} `;
+    return Array.from(letters.slice(1), (_, at) => letters.slice(at, at + 2));
+  };
+  const given = pairs(name);
+  const likeness = (other: string) =>
+    (2 * pairs(other).filter((pair) => given.includes(pair)).length) / (pairs(other).length + given.length);
+  return known.filter((other) => likeness(other) >= 0.5).sort((one, other) => likeness(other) - likeness(one))[0];
 }
 
 /** Rejects anything but a number from `min` up. */

@@ -1,4 +1,4 @@
-import { invalid } from "./arguments.js";
+import { checkNoOptions, invalid } from "./arguments.js";
 import { Store, ValueStore } from "./store.js";
 import { Transport, type ClientOptions } from "./transport.js";
 
@@ -95,7 +95,8 @@ export class InsiDB {
   }
 
   /** The database that Redis clients select by this number. */
-  database(number: number): Store {
+  database(number: number, ...none: []): Store {
+    checkNoOptions("database", none);
     if (!Number.isInteger(number) || number < 0 || number > 15) {
       throw invalid("A database number must be an integer from 0 to 15");
     }
@@ -103,17 +104,20 @@ export class InsiDB {
   }
 
   /** Checks the connection and the API key. */
-  ping(): Promise<Ping> {
+  async ping(...none: []): Promise<Ping> {
+    checkNoOptions("ping", none);
     return this.#get("/ping", "entity");
   }
 
   /** The API key's usage, quotas and rate limit. */
-  limits(): Promise<Limits> {
+  async limits(...none: []): Promise<Limits> {
+    checkNoOptions("limits", none);
     return this.#get("/limits", "usage");
   }
 
   /** The API key's requests, refusals and latency in the last 1 to 60 minutes. */
-  stats(minutes = 60): Promise<Stats> {
+  async stats(minutes = 60, ...none: []): Promise<Stats> {
+    checkNoOptions("stats", none);
     return this.#get(`/stats?minutes=${encodeURIComponent(minutes)}`, "total");
   }
 

@@ -5,6 +5,7 @@ export { InsiDBError } from "./error.js";
 export type { Lock, LockOptions } from "./lock.js";
 export type { Mirror, MirrorEntry } from "./mirror.js";
 export type {
+  Idempotency,
   KeyInfo,
   Listing,
   ListOptions,

@@ -5,7 +5,7 @@
 // 3. A waiter watches the key. The watch begins with a snapshot, so it also shows a release just after the failed
 //    setnx.
 
-import { checkAtLeast, checkOptions } from "./arguments.js";
+import { checkAtLeast, checkNoOptions, checkOptions } from "./arguments.js";
 import { hasCode, InsiDBError, nullOn } from "./error.js";
 import type { Store } from "./store.js";
 import { onAbort, schedule, sleep } from "./time.js";
@@ -86,7 +86,8 @@ export class Lock {
    * Releases the lock. Returns false if it was already lost or released. After an error, the lock ends with its time to
    * live.
    */
-  release(): Promise<boolean> {
+  async release(...none: []): Promise<boolean> {
+    checkNoOptions("release", none);
     this.#end();
     return wasMine(this.#claim.store.delete(this.key, { ifValue: this.#token }));
   }

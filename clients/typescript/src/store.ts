@@ -1,6 +1,6 @@
 // The data operations of the two stores. Keys travel in the body, because a key may be longer than a URL.
 
-import { checkOptions, checkText, invalid } from "./arguments.js";
+import { checkNoOptions, checkOptions, checkText, invalid } from "./arguments.js";
 import { type Command, decodeResult, encodeCommands, type Reply, type WireResult } from "./commands.js";
 import { hasCode, InsiDBError, nullOn } from "./error.js";
 import { acquire, type Lock, type LockOptions } from "./lock.js";
@@ -27,6 +27,11 @@ export interface ScanOptions extends ReadOptions {
 export interface ListOptions extends ScanOptions {
   /** Groups the keys that have this delimiter after the prefix into folders. */
   delimiter?: string;
+}
+
+export interface Idempotency {
+  /** Calls with the same key are applied once within ten minutes, and get the same result. Default: a random key. */
+  idempotencyKey?: string;
 }
 
 export interface KeyInfo extends Omit<Entry, "value"> {
@@ -132,11 +137,15 @@ export class Store {
   }
 
   /** Applies 1 to 1,000 writes atomically. If one fails, the error has its index in `failedWrite`. */
-  async batch(writes: readonly Write[]): Promise<WriteResult[]> {
+  async batch(writes: readonly Write[], options: Idempotency = {}): Promise<WriteResult[]> {
     if (!Array.isArray(writes)) throw invalid("writes must be an array");
+    checkOptions(options, ["idempotencyKey"]);
     const body = { writes: writes.map((write: Write) => ({ ...encodeWrite(write), op: write.op })) };
     const call = { method: "POST", path: `${this.#path}/batch`, body, isWrite: true, field: "results" } as const;
-    const answer = await this.#transport.send<{ results: { revision?: number; data?: string }[] }>(call);
+    const answer = await this.#transport.send<{ results: { revision?: number; data?: string }[] }>({
+      ...call,
+      ...options,
+    });
     return answer.body.results.map(({ data, ...result }) =>
       data === undefined ? result : { ...result, sum: BigInt(data) },
     );
@@ -146,13 +155,13 @@ export class Store {
    * Executes Redis commands in order, and returns one reply for each. A retry executes no command twice, but returns an
    * error in place of a reply that was too large for the cluster to keep.
    */
-  pipeline(commands: readonly Command[]): Promise<Reply[]> {
-    return this.#execute("pipeline", commands);
+  pipeline(commands: readonly Command[], options: Idempotency = {}): Promise<Reply[]> {
+    return this.#execute("pipeline", commands, options);
   }
 
   /** As `pipeline`, but the commands are one transaction. Fails with `command_failed` if that fails as a whole. */
-  transaction(commands: readonly Command[]): Promise<Reply[]> {
-    return this.#execute("multi-exec", commands);
+  transaction(commands: readonly Command[], options: Idempotency = {}): Promise<Reply[]> {
+    return this.#execute("multi-exec", commands, options);
   }
 
   /** Yields the keys with `prefix` in byte order. Each page is a consistent snapshot. */
@@ -178,13 +187,13 @@ export class Store {
    * Deletes the keys with `prefix`, except those that are written meanwhile. It works in steps, so after an error some
    * keys may be deleted. Returns the number of deleted keys, which omits a step whose response was lost.
    */
-  async clear(prefix: string): Promise<number> {
+  async clear(prefix: string, ...none: []): Promise<number> {
     checkText("prefix", prefix);
+    checkNoOptions("clear", none);
     let step: { deleted: number; done: boolean; up_to_revision: number } | undefined;
     let deleted = 0;
     do {
-      // The server ignores an idempotency key here. A step is retried like a read, and deletes only keys that the clear
-      // covers.
+      // A repeated step deletes only keys that the clear covers, so it is retried like a read.
       step = await this.#read<NonNullable<typeof step>>(
         "/clear",
         { prefix, up_to_revision: step?.up_to_revision },
@@ -206,7 +215,7 @@ export class Store {
     return Mirror.follow(await this.watch(prefix, { ...options, snapshot: true }));
   }
 
-  protected write<T>(write: Write, options: object, bounds: Bounds = {}): Promise<Answer<T>> {
+  protected write<T>(write: Write, options: object, sending: Bounds & Idempotency = {}): Promise<Answer<T>> {
     const { op } = write;
     checkOptions(options, FIELDS[op].options);
     const call = {
@@ -215,20 +224,16 @@ export class Store {
       body: encodeWrite({ ...options, ...write }),
       field: op === "bump" ? "data" : undefined,
     } as const;
-    return this.#transport.send<T>({ ...call, ...bounds, isWrite: true });
+    return this.#transport.send<T>({ ...call, ...sending, isWrite: true });
   }
 
-  async #execute(form: string, commands: readonly Command[]): Promise<Reply[]> {
+  async #execute(form: string, commands: readonly Command[], options: Idempotency): Promise<Reply[]> {
+    checkOptions(options, ["idempotencyKey"]);
     const base = { "/vs": "/redis/0", "/cache": "/redis/1" }[this.#path] ?? `${this.#path}/redis`;
     const [path, body] = [`${base}/${form}`, encodeCommands(commands)];
     if (body.length === 0) return [];
     const call = { method: "POST", path, body, isWrite: true, hasCommands: true, field: "length" } as const;
-    const answer = await this.#transport.send<WireResult[]>(call).catch((error: unknown) => {
-      // An older cluster refuses the key. After a try that may have been applied, the code is `outcome_unknown` instead.
-      if (!hasCode(error, "invalid_parameter") || error.status !== 400) throw error;
-      return this.#transport.send<WireResult[]>({ ...call, omitsKey: true });
-    });
-    return answer.body.map(decodeResult);
+    return (await this.#transport.send<WireResult[]>({ ...call, ...options })).body.map(decodeResult);
   }
 
   async #read<T>(route: string, body: object, field: string, { stale }: ReadOptions = {}): Promise<T> {
@@ -265,8 +270,14 @@ export class ValueStore extends Store {
    * Adds `by` to the 64-bit integer in `key`, and returns the sum. A missing key counts as 0, and a negative sum is
    * stored as 0. `ttlMs` applies only if the bump creates the key.
    */
-  async bump(key: string, by: number | bigint = 1, options: Pick<Expiry, "ttlMs"> & Condition = {}): Promise<bigint> {
-    return BigInt((await this.write<{ data: string }>({ op: "bump", key, by }, options)).body.data);
+  async bump(
+    key: string,
+    by: number | bigint = 1,
+    options: Pick<Expiry, "ttlMs"> & Condition & Idempotency = {},
+  ): Promise<bigint> {
+    checkOptions(options, [...FIELDS.bump.options, "idempotencyKey"]);
+    const { idempotencyKey, ...fields } = options;
+    return BigInt((await this.write<{ data: string }>({ op: "bump", key, by }, fields, { idempotencyKey })).body.data);
   }
 
   /** Takes the lock `key` as soon as nobody holds it. Fails with `lock_held` if that takes longer than `waitMs`. */

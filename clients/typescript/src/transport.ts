@@ -6,6 +6,7 @@
 //    unknown.
 
 import { checkAtLeast, checkOptions, invalid, toJson } from "./arguments.js";
+import { markLargeIntegers } from "./commands.js";
 import { InsiDBError } from "./error.js";
 import { broken, parseObject, refused, unexpected } from "./failure.js";
 import { Failures, Referral } from "./failures.js";
@@ -39,8 +40,8 @@ export interface Call extends Bounds {
   path: string;
   body?: object;
   isWrite?: boolean;
-  /** Marks a write without an idempotency key, which is not repeated after an unknown outcome. */
-  omitsKey?: boolean;
+  /** The caller's own idempotency key of a write. */
+  idempotencyKey?: string;
   /** Asks for the replies to Redis commands in base64. */
   hasCommands?: boolean;
   /** A field that the response must have. Without it, the response must have a revision. */
@@ -88,7 +89,7 @@ export class Transport {
   async send<T>(call: Call): Promise<Answer<T>> {
     const headers: Record<string, string> = call.body ? { "content-type": "application/json" } : {};
     if (call.hasCommands) headers["upstash-encoding"] = "base64";
-    if (call.isWrite && !call.omitsKey) headers["idempotency-key"] = randomToken();
+    if (call.isWrite) headers["idempotency-key"] = idempotencyKey(call.idempotencyKey);
     const request = { method: call.method, headers, body: call.body && toJson(call.body) };
     const first = this.preferred;
     let unknown: InsiDBError | undefined;
@@ -105,7 +106,6 @@ export class Transport {
         if (thrown.status !== undefined && thrown.status >= 400 && thrown.status < 500) this.preferred = index;
         failures.record(this.node(index), thrown);
         if (thrown.code === "outcome_unknown") unknown ??= thrown;
-        if (unknown && call.omitsKey) throw unknown;
         // Within a round, prefer one node's refusal to another's silence, because it has a reason and a time to wait.
         const error: InsiDBError = thrown.code === "unreachable" ? (inRound ?? thrown) : thrown;
         const pause = pauseMs(error, tried, this.nodes.length, this.triesMax);
@@ -162,7 +162,7 @@ export class Transport {
     try {
       const response = await this.open(node, call.path, { ...request, signal: abort.signal }, call.isWrite);
       const text = await response.text().catch((error: unknown) => Promise.reject(broken(node, error, call.isWrite)));
-      const body = parseObject(text);
+      const body = parseObject(call.hasCommands ? markLargeIntegers(text) : text);
       const revision = response.headers.get("x-insidb-revision");
       const isExpected = call.field === undefined ? revision !== null : body !== undefined && call.field in body;
       if (!isExpected) throw unexpected(node, response.status, call.isWrite);
@@ -171,6 +171,12 @@ export class Transport {
       cancel();
     }
   }
+}
+
+/** Checks an idempotency key. `fetch` would trim its spaces, or fail as if the connection had broken. */
+function idempotencyKey(key = randomToken()): string {
+  if (/^[ -~]+$/.test(key) && key === key.trim()) return key;
+  throw invalid("idempotencyKey must be printable ASCII, without spaces around it");
 }
 
 /**

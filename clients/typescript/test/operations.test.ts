@@ -263,7 +263,13 @@ test("wrong input is refused, and changes nothing", async () => {
     [() => values.set("k", wrong({ a: 1 })), "invalid_argument", /JSON.stringify/],
     [() => values.set("k", wrong(undefined)), "invalid_argument", /value must be/],
     [() => values.set("k", "\uD83D"), "invalid_argument", /surrogate/],
-    [() => values.set("k", "x", wrong({ ttl: 5 })), "invalid_argument", /"ttl".*ttlMs/],
+    [() => values.set("k", "x", wrong({ ttl: 5 })), "invalid_argument", /"ttl". Did you mean "ttlMs"/],
+    [() => values.set("k", "x", wrong(new Map([["ttlMs", 5]]))), "invalid_argument", /options must be an object/],
+    [() => values.delete("k", wrong(Object.create({ ifValue: "v" }))), "invalid_argument", /must be an object/],
+    [() => values.delete("k", { ifRevision: wrong(null) }), "invalid_argument", /ifRevision must be a number/],
+    [() => values.get("k", { stale: wrong("false") }), "invalid_argument", /stale must be a boolean/],
+    [() => values.transaction([["DEL", "k"]], { idempotencyKey: "a\nb" }), "invalid_argument", /printable ASCII/],
+    [() => values.transaction([["DEL", "k"]], { idempotencyKey: wrong(null) }), "invalid_argument", /a string/],
     [() => values.set("k", "x", wrong(5)), "invalid_argument", /options must be an object/],
     [() => values.setnx("k", "x", wrong({ ifValue: "v" })), "invalid_argument", /ifValue/],
     [() => values.delete("k", { ifValue: wrong(null) }), "invalid_argument", /ifValue must be/],
@@ -271,7 +277,7 @@ test("wrong input is refused, and changes nothing", async () => {
     [() => values.bump("k", 0.5), "invalid_argument", /integer/],
     [() => values.bump("k", 2 ** 53), "invalid_argument", /bigint/],
     [() => values.batch([wrong({ op: "put", key: "k" })]), "invalid_argument", /op must be/],
-    [() => values.batch([wrong({ op: "delete", key: "k", if_value: "x" })]), "invalid_argument", /ifValue/],
+    [() => values.batch([wrong({ op: "delete", key: "k", if_value: "x" })]), "invalid_argument", /mean "ifValue"/],
     [() => values.clear(wrong(undefined)), "invalid_argument", /prefix/],
     [() => values.watch("p".repeat(70_000)), "invalid_argument", /too long/],
     [() => values.lock("l", { waitMs: NaN }), "invalid_argument", /waitMs/],
@@ -287,6 +293,57 @@ test("wrong input is refused, and changes nothing", async () => {
   const entry = await values.entry("k");
   assert(entry?.ttlMs);
   assert.equal(entry.revision, before?.revision);
+});
+
+test("every method refuses an option that it would not honour", async () => {
+  const db = new InsiDB(cluster.first.url, (await cluster.tenant()).key);
+  const lock = await db.values.lock("lock");
+  const deletion = [["DEL", "k"]];
+  // The arguments before the options. A new method needs an entry.
+  const methods: Record<string, unknown[]> = {
+    ...{ get: ["k"], getBytes: ["k"], entry: ["k"], getMany: [["k"]], keys: ["k"], entries: ["k"], list: ["k"] },
+    ...{ set: ["k", "1"], setnx: ["k", "1"], cas: ["k", "1", "2"], delete: ["k"], touch: ["k", 1], bump: ["k", 1] },
+    ...{ batch: [[{ op: "delete", key: "k" }]], pipeline: [deletion], transaction: [deletion], clear: ["k"] },
+    ...{ watch: ["k"], mirror: ["k"], lock: ["k"], release: [], database: [0], ping: [], limits: [], stats: [1] },
+  };
+  for (const target of [db, db.values, db.cache, lock]) {
+    for (const name of Object.getOwnPropertyNames(Object.getPrototypeOf(target))) {
+      if (["constructor", "write", "isHeld", "signal"].includes(name)) continue;
+      const call = async () => {
+        const method = Reflect.get(target, name) as (...args: unknown[]) => Partial<AsyncIterator<unknown>>;
+        const result = method.call(target, ...(methods[name] ?? assert.fail(name)), { dryRun: true });
+        return await (result.next?.() ?? result);
+      };
+      await assert.rejects(call, { code: "invalid_argument", message: /no option/ }, name);
+    }
+  }
+  assert.equal(await lock.release(), true);
+  assert.throws(() => new InsiDB(cluster.first.url, "key", { timeout: 5 } as never), { message: /mean "timeoutMs"/ });
+  await assert.rejects(db.values.batch([], { idempotency_key: "1" } as never), { message: /mean "idempotencyKey"/ });
+});
+
+test("calls with the same idempotency key are applied once", async () => {
+  const { values } = new InsiDB(cluster.first.url, (await cluster.tenant()).key);
+  for (let delivery = 0; delivery < 2; delivery++) {
+    assert.equal(await values.bump("n", 1, { idempotencyKey: "payment 1" }), 1n);
+    assert.equal((await values.batch([{ op: "bump", key: "n" }], { idempotencyKey: "payment 2" }))[0]?.sum, 2n);
+    assert.deepEqual(await values.pipeline([["INCR", "n"]], { idempotencyKey: "payment 3" }), [3]);
+    assert.deepEqual(await values.transaction([["INCR", "n"]], { idempotencyKey: "payment 4" }), [4]);
+  }
+  assert.equal(await values.get("n"), "4");
+});
+
+test("an integer reply is never rounded", async () => {
+  const { values } = new InsiDB(cluster.first.url, (await cluster.tenant()).key);
+  const [safe, unsafe] = [Number.MAX_SAFE_INTEGER, 2n ** 53n + 1n];
+  const sums = await values.pipeline([
+    ["INCRBY", "n", safe],
+    ["INCRBY", "n", 2],
+    ["DECRBY", "m", unsafe],
+    ["BITFIELD", "bits", "INCRBY", "i64", 0, unsafe],
+    ["EVAL", `return redis.error_reply('ERR "${unsafe}')`, 0],
+  ]);
+  assert.deepEqual(sums, [safe, unsafe, -unsafe, [unsafe], new InsiDBError("command_failed", `ERR "${unsafe}`)]);
 });
 
 test("a wrong URL or API key is refused without being shown", () => {

@@ -52,22 +52,14 @@ test("the outcome stays unknown if the retry is refused", async (t) => {
   assert.equal(tries, 2);
 });
 
-test("commands keep their idempotency key unless the cluster refuses it", async (t) => {
-  const cases: [answers: string[], hasKey: boolean[], code?: string][] = [
-    [
-      ["lost", "overloaded"],
-      [true, true, true],
-    ],
-    [
-      ["invalid_parameter", "overloaded"],
-      [true, false, false],
-    ],
-    [["lost", "invalid_parameter"], [true, true], "outcome_unknown"],
-    [["invalid_parameter", "lost"], [true, false], "outcome_unknown"],
-    [["invalid_parameter", "invalid_parameter"], [true, false], "invalid_parameter"],
-    [["command_failed"], [true], "command_failed"],
+test("commands keep their idempotency key in every try", async (t) => {
+  const cases: [answers: string[], code?: string][] = [
+    [["lost", "overloaded"]],
+    [["lost", "invalid_parameter"], "outcome_unknown"],
+    [["invalid_parameter"], "invalid_parameter"],
+    [["command_failed"], "command_failed"],
   ];
-  for (const [answers, hasKey, code] of cases) {
+  for (const [answers, code] of cases) {
     const keys: unknown[] = [];
     const url = await serve(t, (request, response) => {
       const answer = answers[keys.length];
@@ -80,10 +72,7 @@ test("commands keep their idempotency key unless the cluster refuses it", async 
     if (code) await assert.rejects(call, { code });
     else assert.deepEqual(await call, [1]);
     assert(keys[0]);
-    assert.deepEqual(
-      keys,
-      hasKey.map((has) => (has ? keys[0] : undefined)),
-    );
+    assert.deepEqual(keys, Array(answers.length + (code ? 0 : 1)).fill(keys[0]));
   }
 });
 

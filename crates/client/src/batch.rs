@@ -18,6 +18,8 @@ use std::time::Duration;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Batch {
     writes: Vec<BatchWrite>,
+    /// Whether a touch has a time to live among its options, so that the batch is refused.
+    pub(crate) has_misplaced_ttl: bool,
 }
 
 /// The result of one write of a batch.
@@ -77,7 +79,8 @@ impl Batch {
 
     /// Sets the time to live of a key, which must exist. `None` removes the expiry.
     #[must_use]
-    pub fn touch(self, key: &str, ttl: Option<Duration>, options: WriteOptions) -> Self {
+    pub fn touch(mut self, key: &str, ttl: Option<Duration>, options: WriteOptions) -> Self {
+        self.has_misplaced_ttl |= options.has_ttl();
         let mut write = options.applied_to(named(Op::Touch, key));
         write.ttl_ms = Some(ttl.map(whole_ms));
         self.write(write)
@@ -105,7 +108,7 @@ impl Batch {
 
 impl FromIterator<BatchWrite> for Batch {
     fn from_iter<I: IntoIterator<Item = BatchWrite>>(writes: I) -> Self {
-        Self { writes: writes.into_iter().collect() }
+        Self { writes: writes.into_iter().collect(), ..Self::default() }
     }
 }
 

@@ -70,7 +70,7 @@ impl WriteOptions {
         Self::default()
     }
 
-    /// Sets the time to live: 1 ms to ten years. A bump applies it only if it creates the key.
+    /// Sets the time to live: 1 ms to ten years. A bump applies it only if it creates the key, and a touch refuses it.
     #[must_use]
     pub fn ttl(self, ttl: Duration) -> Self {
         Self { ttl: Some(ttl), ..self }
@@ -92,6 +92,11 @@ impl WriteOptions {
     #[must_use]
     pub fn if_value(self, value: impl Into<Value>) -> Self {
         Self { if_value: Some(value.into()), ..self }
+    }
+
+    /// Whether they have a time to live. A touch would have two then, and its request has a field for only one.
+    pub(crate) fn has_ttl(&self) -> bool {
+        self.ttl.is_some()
     }
 
     /// Writes the options into the fields of a write.

@@ -12,7 +12,7 @@ use serde::{Serialize, de::DeserializeOwned};
 
 use crate::answer::{Answer, number};
 use crate::batch::{Batch, Outcome, Unmet, named};
-use crate::call::Effect;
+use crate::call::{Call, Effect, Listener};
 use crate::client::{refused, unreadable};
 use crate::entry::Entry;
 use crate::error::Error;
@@ -82,6 +82,9 @@ impl<S: Keyspace> Store<S> {
     /// # Errors
     /// See [`Error`].
     pub async fn touch(&self, key: &str, ttl: Option<Duration>, options: WriteOptions) -> Result<Answer<bool>, Error> {
+        if options.has_ttl() {
+            return Err(misplaced_ttl());
+        }
         let mut write = options.applied_to(named(Op::Touch, key));
         write.ttl_ms = Some(ttl.map(whole_ms));
         self.write_with(Method::POST, path::TOUCH, write).await
@@ -183,6 +186,9 @@ impl<S: Keyspace> Store<S> {
     /// # Errors
     /// See [`Error`]. If one write is at fault, the refusal's text names it, counting from 1.
     pub async fn batch(&self, batch: &Batch) -> Result<Answer<Result<Vec<Outcome>, Unmet>>, Error> {
+        if batch.has_misplaced_ttl {
+            return Err(misplaced_ttl());
+        }
         let call = self.write_call(Method::POST, path::BATCH, &batch.body());
         let mut headers = HeaderMap::new();
         let success = match self.client().write_noting(call, true, &mut headers).await {
@@ -218,10 +224,12 @@ impl<S: Keyspace> Store<S> {
         let mut body = Clear::default();
         body.prefix = Some(prefix.to_owned());
         let mut deleted = 0;
+        self.client().require_features().await?;
         loop {
             // A step is sent as a read, so it is retried without an idempotency key. A repeat deletes only keys that
-            // the clear covers.
-            let step: Answer<Cleared> = self.ask(path::CLEAR, &body).await?;
+            // the clear covers. It is never stale.
+            let call = Call::new(Listener::Public, Effect::Read, Method::POST, &self.path(path::CLEAR)).json(&body);
+            let step: Answer<Cleared> = self.client().answer(&call).await?;
             deleted += step.value.deleted;
             if step.value.done {
                 return Ok(deleted);
@@ -261,6 +269,12 @@ impl Store<Values> {
             result => Ok(read_sum(result?)?.map(Some)),
         }
     }
+}
+
+/// The refusal of a touch whose options have a time to live. Nothing is sent.
+fn misplaced_ttl() -> Error {
+    let detail = "A touch takes no `WriteOptions::ttl`. Pass the time to live as its argument `ttl`";
+    refused(400, detail.to_owned(), Answer::new((), &HeaderMap::new()))
 }
 
 fn not_insidbs() -> Error {

@@ -5,12 +5,14 @@ from collections.abc import Callable, Sequence
 from typing import Any, ClassVar, Self, cast
 
 from ._account import Limits, Ping, Stats
+from ._options import suggests_options
 from ._runtime import Asyncio, Runtime
 from ._store import AsyncStore, AsyncValueStore
 from ._text import text_of
 from ._transport import Call, Transport
 
 
+@suggests_options
 class AsyncInsiDB:
     """A client for asyncio, with the arguments of `InsiDB`. The tasks of one event loop can share it."""
 

@@ -6,6 +6,7 @@ from typing import Self
 
 from ._data import Entry, Event
 from ._error import InsiDBError
+from ._options import suggests_options
 from ._runtime import Runtime
 from ._watch import AsyncWatch
 
@@ -27,6 +28,7 @@ class View(Mapping[str, Entry]):
         return len(self._entries)
 
 
+@suggests_options
 class AsyncMirror:
     """A local map that always equals the store at one revision. During an outage it keeps its last state.
 

@@ -11,8 +11,9 @@ from ._error import InsiDBError
 from ._lock import AsyncLock, acquire
 from ._mirror import AsyncMirror
 from ._opening import opening
+from ._options import suggests_options
 from ._text import text_of
-from ._transport import Call, Transport
+from ._transport import Call, Transport, checked_key
 from ._watch import AsyncWatch
 from ._writes import Batch, Value, body, revision
 
@@ -22,6 +23,7 @@ _PAGE_KEYS = 1000
 _COMMANDS_PATHS = {"/vs": "/redis/0", "/cache": "/redis/1"}
 
 
+@suggests_options
 class AsyncStore:
     """A store. A write whose `if_revision` or `if_value` does not hold raises `revision_differs` or `value_differs`."""
 
@@ -120,17 +122,17 @@ class AsyncStore:
         path = f"{self._path}/batch"
         return await self._transport.write("POST", path, fields, parse, idempotency_key=idempotency_key)
 
-    async def pipeline(self, commands: Iterable[Command]) -> list[Reply]:
+    async def pipeline(self, commands: Iterable[Command], *, idempotency_key: str | None = None) -> list[Reply]:
         """Executes Redis commands in order. Returns the reply of each, or its `InsiDBError`.
 
         Bytes in a reply are `str` if they are UTF-8. A retry executes no command twice, but returns an error in place
         of a reply that was too large for the cluster to keep.
         """
-        return await self._execute("pipeline", commands)
+        return await self._execute("pipeline", commands, idempotency_key)
 
-    async def transaction(self, commands: Iterable[Command]) -> list[Reply]:
+    async def transaction(self, commands: Iterable[Command], *, idempotency_key: str | None = None) -> list[Reply]:
         """As `pipeline`, but the commands are one transaction. Raises `command_failed` if that fails as a whole."""
-        return await self._execute("multi-exec", commands)
+        return await self._execute("multi-exec", commands, idempotency_key)
 
     async def keys(
         self, prefix: str = "", *, after: str | None = None, delimiter: str | None = None, stale: bool = False
@@ -201,11 +203,12 @@ class AsyncStore:
                 return
             fields["after"] = after
 
-    async def _execute(self, form: str, commands: Iterable[Command]) -> list[Reply]:
+    async def _execute(self, form: str, commands: Iterable[Command], idempotency_key: str | None) -> list[Reply]:
         path = _COMMANDS_PATHS.get(self._path, f"{self._path}/redis") + f"/{form}"
         if not (encoded := encode_commands(commands)):
             return []
-        return await self._transport.execute(path, encoded, lambda answer: [read_result(one) for one in answer.json()])
+        call = Call("POST", path, encoded, idempotency_key=checked_key(idempotency_key), has_commands=True)
+        return await self._transport.call(call, lambda answer: [read_result(one) for one in answer.json()])
 
     async def _read(self, route: str, fields: dict[str, Any], parse: Callable[[Any], T], stale: bool = False) -> T:
         call = Call("POST", self._path + route, fields, {"consistency": "stale"} if stale else {})
@@ -215,6 +218,7 @@ class AsyncStore:
         return await self._transport.write(method, self._path + route, fields, revision)
 
 
+@suggests_options
 class AsyncValueStore(AsyncStore):
     """The durable store, which also has counters and locks."""
 

@@ -9,6 +9,7 @@ from ._client import AsyncInsiDB
 from ._data import Event
 from ._lock import AsyncLock
 from ._mirror import AsyncMirror, View
+from ._options import suggests_options
 from ._runtime import Threads, finish
 from ._store import AsyncStore, AsyncValueStore
 from ._watch import AsyncWatch
@@ -140,6 +141,7 @@ class _OnThreads(AsyncInsiDB):
     _runtime = Threads
 
 
+@suggests_options
 class InsiDB(_Context[AsyncInsiDB]):
     """A blocking client. Threads can share it, but a forked process needs its own.
 

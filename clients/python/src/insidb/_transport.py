@@ -6,7 +6,7 @@ import ssl
 import uuid
 import weakref
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from typing import Any, Protocol, TypeVar
 
 import httpx
@@ -38,12 +38,19 @@ class Call:
     idempotency_key: str | None = None
     is_stream: bool = False
     timeout_seconds: float | None = None
-    # Redis commands are writes, even without an idempotency key.
     has_commands: bool = False
 
     @property
     def is_write(self) -> bool:
-        return self.has_commands or self.idempotency_key is not None
+        return self.idempotency_key is not None
+
+
+def checked_key(idempotency_key: str | None) -> str:
+    """The caller's idempotency key, or a random one."""
+    key = uuid.uuid4().hex if idempotency_key is None else idempotency_key
+    if not (key and key.isascii() and key.isprintable() and key == key.strip()):
+        raise ValueError("idempotency_key must be printable ASCII, without spaces around it")
+    return key
 
 
 class _Stream(Protocol):
@@ -104,9 +111,7 @@ class Transport:
         timeout_seconds: float | None = None,
     ) -> T:
         """Sends a write. All its tries have one idempotency key, so the cluster applies it at most once."""
-        key = uuid.uuid4().hex if idempotency_key is None else idempotency_key
-        if not (key and key.isascii() and key.isprintable() and key == key.strip()):
-            raise ValueError("idempotency_key must be printable ASCII, without spaces around it")
+        key = checked_key(idempotency_key)
         if not self._has_write_level:
             ping = Call("GET", "/ping", timeout_seconds=timeout_seconds)
             level = await self.call(ping, lambda answer: int(answer.json().get("feature_level", 1)))
@@ -115,17 +120,6 @@ class Transport:
                 raise InsiDBError("upgrade_unfinished", message, is_retry_safe=True)
             self._has_write_level = True
         return await self.call(Call(method, path, body, idempotency_key=key, timeout_seconds=timeout_seconds), parse)
-
-    async def execute(self, path: str, commands: list[Any], parse: Callable[[httpx.Response], T]) -> T:
-        """Sends Redis commands with an idempotency key, or without one to an older cluster that refuses it."""
-        call = Call("POST", path, commands, has_commands=True)
-        try:
-            return await self.call(replace(call, idempotency_key=uuid.uuid4().hex), parse)
-        except InsiDBError as error:
-            # After a try that may have been applied, the code is `outcome_unknown` instead.
-            if (error.status, error.code) != (400, "invalid_parameter"):
-                raise
-        return await self.call(call, parse)
 
     async def _send(self, call: Call) -> httpx.Response:
         first, tried, failures = self.preferred, 0, Failures()
@@ -143,7 +137,7 @@ class Transport:
             if error.code == "outcome_unknown":
                 unknown = unknown or error
             pause = _retry.pause(error, tried, len(self.urls), self.tries_max)
-            if pause is None or (unknown and call.idempotency_key is None):
+            if pause is None:
                 # If a retry is refused, the earlier try may still be applied.
                 raise unknown or failures.explain(error)
             said = None if pause else error

@@ -5,6 +5,7 @@ from typing import Any, Self
 
 import httpx
 
+from ._options import suggests_options
 from ._text import text_of
 
 Value = str | bytes
@@ -23,6 +24,7 @@ def body(key: str, values: dict[str, Value], *, if_value: Value | None = None, *
     return fields
 
 
+@suggests_options
 class Batch:
     """Writes that a store's `batch` applies in order, all or none. Each method is the store's method of that name."""
 

@@ -148,6 +148,18 @@ async fn options_and_bytes_travel_as_fields() {
 }
 
 #[tokio::test]
+async fn no_option_is_dropped_or_sent_where_it_has_no_effect() {
+    let server = Server::of_this_release([Reply::json(200, r#"{"deleted":0,"done":true,"up_to_revision":1}"#)]);
+    let values = client(&server).values();
+    let hour = || WriteOptions::new().ttl(Duration::from_secs(3600));
+    let alone = values.touch("k", None, hour()).await.unwrap_err();
+    assert!(alone.to_string().contains("argument `ttl`"), "{alone}");
+    assert_eq!(values.batch(&Batch::new().touch("k", None, hour())).await.unwrap_err(), alone);
+    assert_eq!(values.stale().clear("k").await.unwrap(), 0);
+    assert_eq!(Vec::from_iter(server.requests().iter().map(|it| it.line())), ["POST /db/api/v1/vs/clear"]);
+}
+
+#[tokio::test]
 async fn a_batch_says_which_condition_does_not_hold() {
     let done = r#"{"revision":7,"results":[{"revision":6},{"data":"5","revision":7},{}]}"#;
     let unmet = Reply::problem(409, "revision_differs").with("x-insidb-failed-write", 2);
