@@ -50,6 +50,7 @@ storage:
 
 tls:
   # A Secret with tls.crt, tls.key and ca.crt, for clients and peers. Choose at the installation whether there is one.
+  # Empty: clients have no TLS, and the nodes encrypt their own traffic by the instance secret.
   secretName: ""
 
 history:

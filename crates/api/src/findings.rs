@@ -119,7 +119,7 @@ findings! {
         "Finish the upgrade, and run `insic keys restore` again."
     NoTls "no_tls" Unfit
         "Whoever sees the network can read API keys and data."
-        "Set `public_tls_certificate` and `public_tls_key` for the public and the Redis listener, and `private_tls_certificate` and `private_tls_key` for the private one. Only a cluster needs `peer_tls_certificate`, `peer_tls_key` and `peer_tls_ca`."
+        "Set `public_tls_certificate` and `public_tls_key` for the public and the Redis listener, and `private_tls_certificate` and `private_tls_key` for the private one."
     CertificateExpiring "certificate_expiring" Warning
         "Clients or peers refuse it from then on."
         "Replace the certificate's files. The node loads them by itself."

@@ -28,7 +28,7 @@ use std::{
 
 use anyhow::{Context, bail, ensure};
 use host::files::{LOCK, create_private_dir, lock, sync_dir, write_durably};
-use peer::{fence::Accepted, starts::Starts};
+use peer::{Plaintext, fence::Accepted, starts::Starts};
 use state::ids::NodeId;
 use uuid::Uuid;
 
@@ -137,8 +137,9 @@ impl DataDir {
         self.identity
     }
 
-    pub(crate) fn format(&self) -> Format {
-        Format { dir: self.path.clone(), identity: self.identity.into() }
+    /// The directory's format, which controls `plaintext` from now on.
+    pub(crate) fn format(&self, plaintext: Plaintext) -> Format {
+        Format::new(self.path.clone(), self.identity, plaintext)
     }
 
     /// Whether no node has started on it yet.
@@ -264,7 +265,9 @@ mod tests {
         for (level, format) in
             [(5, 9), (6, 10), (7, 11), (8, 12), (9, 13), (10, 14), (state::feature::FEATURE_LEVEL, FORMAT), (5, FORMAT)]
         {
-            DataDir::open(dir.path()).unwrap().format().raise(level).unwrap();
+            let plaintext = Plaintext::default();
+            DataDir::open(dir.path()).unwrap().format(plaintext.clone()).raise(level).unwrap();
+            assert_eq!(plaintext.is_allowed(), format < 15);
             assert_eq!(DataDir::open(dir.path()).unwrap().identity(), Identity { format, ..former });
         }
     }

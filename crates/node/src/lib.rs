@@ -107,9 +107,10 @@ impl Node {
         let scratch = Scratch::new(options.disk.clone(), &options.data_dir, options.buffer_bytes / 2);
         let volume = Arc::new(volume::Volume::new(options.disk.clone(), options.data_dir.clone()));
         scratch.clear().context("cannot remove the scratch files of an interrupted restore")?;
-        let (format, is_new) = (data_dir.format(), data_dir.is_new());
+        let (format, is_new) = (data_dir.format(options.peer.tls.plaintext()), data_dir.is_new());
         let (cluster, log, starts) = start::open(&options, &data_dir).await?;
-        if is_new {
+        // A node that could not join without `feature_level_max` still has an empty log when it gets the setting.
+        if is_new || !cluster.values.is_founded().await? {
             format.begin_at(options.level_max.max(feature_level::current(&cluster)))?;
         }
         let has_founded = start::found_or_join(&cluster, &log, &data_dir, &options.peer.join).await?;

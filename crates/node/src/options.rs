@@ -19,8 +19,8 @@ pub struct PeerSide {
     pub join: Vec<String>,
     /// The cluster's token.
     pub token: Token,
-    /// Mutual TLS, when configured.
-    pub tls: Option<PeerTls>,
+    /// The certificates for mutual TLS.
+    pub tls: PeerTls,
 }
 
 /// The options for starting a node.

@@ -39,12 +39,13 @@ use tonic::{
 use super::{
     bounds::{MESSAGE_BYTES_MAX, WINDOW_BYTES},
     chunks::{self, JOINS_CHUNKS},
+    connector::{Connector, Mismatch},
     generated::{Payload, peer_client::PeerClient},
     head::{self, Head, REFUSED},
     message::{Ask, Told},
     names::{Names, Resolver},
     network::{PeerOptions, Way},
-    tls::PeerTls,
+    tls::{self, PeerTls},
 };
 
 /// The timeout for connecting to a resolved address.
@@ -80,7 +81,7 @@ struct Connections {
     address: String,
     /// The socket addresses that the name resolved to when the connections were created.
     sockets: Vec<SocketAddr>,
-    /// The TLS certificates with which the connections were created.
+    /// The operator's certificates with which the connections were created.
     identity: Option<Weak<Identity>>,
     small: PeerClient<Channel>,
     large: PeerClient<Channel>,
@@ -143,7 +144,7 @@ impl Channels {
         if let Some(connections) = self.cached_connections(address) {
             return Ok(connections);
         }
-        let identity = self.options.tls.as_ref().map(PeerTls::present);
+        let identity = self.options.tls.present();
         let endpoint = self.endpoint(address)?;
         let sockets = self.names.resolve(address).await.map_err(|error| WireError::Unreachable(error.to_string()))?;
         let now = Instant::now();
@@ -239,7 +240,7 @@ impl Channels {
         let unusable = |error: tonic::transport::Error| {
             WireError::Unreachable(format!("{address} cannot be used as a peer's address: {error}"))
         };
-        let scheme = if self.options.tls.is_some() { "https" } else { "http" };
+        let scheme = if matches!(self.options.tls, PeerTls::Given(_)) { "https" } else { "http" };
         let endpoint = Endpoint::from_shared(format!("{scheme}://{address}"))
             .map_err(unusable)?
             .initial_stream_window_size(WINDOW_BYTES)
@@ -247,8 +248,9 @@ impl Channels {
             .http2_keep_alive_interval(KEEP_ALIVE)
             .keep_alive_timeout(KEEP_ALIVE);
         match &self.options.tls {
-            Some(tls) => endpoint.tls_config(tls.client()).map_err(unusable),
-            None => Ok(endpoint),
+            PeerTls::Given(given) => endpoint.tls_config(tls::client_config(&given.identity())).map_err(unusable),
+            // The connector performs the handshake.
+            PeerTls::Derived(_) => Ok(endpoint),
         }
     }
 
@@ -260,7 +262,13 @@ impl Channels {
         // Set the timeout on the connector. The endpoint's timeout would include the DNS lookup, and its error would
         // not prove that nothing was sent.
         connector.set_connect_timeout(Some(CONNECT_TIME_MAX));
-        PeerClient::new(endpoint.connect_with_connector_lazy(connector))
+        let channel = match &self.options.tls {
+            PeerTls::Given(_) => endpoint.connect_with_connector_lazy(connector),
+            PeerTls::Derived(tls) => {
+                endpoint.connect_with_connector_lazy(Connector { tcp: connector, tls: tls.clone() })
+            }
+        };
+        PeerClient::new(channel)
             .max_decoding_message_size(MESSAGE_BYTES_MAX)
             .max_encoding_message_size(MESSAGE_BYTES_MAX)
     }
@@ -273,10 +281,11 @@ fn wire_error(status: &Status) -> WireError {
     }
     let mut cause = status.source();
     while let Some(error) = cause {
-        if error.is::<ConnectError>() {
-            return WireError::Unreachable(format!("cannot connect: {error}"));
+        match error.downcast_ref() {
+            Some(ConnectError(why)) if why.is::<Mismatch>() => return WireError::Refused(why.to_string()),
+            Some(_) => return WireError::Unreachable(format!("cannot connect: {error}")),
+            None => cause = error.source(),
         }
-        cause = error.source();
     }
     WireError::Broken(status.message().to_owned())
 }

@@ -11,6 +11,7 @@
 
 use std::{
     collections::{BTreeMap, HashMap},
+    future::poll_fn,
     io,
     net::{IpAddr, Ipv6Addr},
     pin::Pin,
@@ -89,6 +90,16 @@ impl LimitedStream {
             }
         };
         Self { stream, slot, state: ConnectionState::Unauthenticated(verdict.boxed()), on_refusal }
+    }
+
+    /// Waits for the first byte, and leaves it unread. Returns `None` if the client hangs up first.
+    pub(super) async fn peek(&mut self) -> io::Result<Option<u8>> {
+        let mut first = [0];
+        let peeked = poll_fn(|cx| {
+            self.admit(cx)?;
+            self.stream.poll_peek(cx, &mut ReadBuf::new(&mut first))
+        });
+        Ok((peeked.await? > 0).then_some(first[0]))
     }
 
     /// Fails if the connection was evicted or did not authenticate in time.

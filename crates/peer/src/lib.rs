@@ -1,4 +1,4 @@
-//! Communication among the nodes of a cluster, over gRPC on a separate listener.
+//! Communication among the nodes of a cluster, over gRPC with mutual TLS on a separate listener.
 //!
 //! 1. Every call and stream carries the cluster's token, the cluster's id, the protocol version and the sender. The
 //!    listener checks them before it reads the body.
@@ -9,6 +9,7 @@
 mod bounds;
 mod chunks;
 mod client;
+mod connector;
 pub mod fence;
 mod grpc;
 #[rustfmt::skip]
@@ -33,5 +34,5 @@ pub use self::{
     incoming::CONNECTIONS_MAX,
     network::{Inbound, Network, PeerOptions, Sender, ServeOptions, Way},
     peers::Peers,
-    tls::PeerTls,
+    tls::{DerivedTls, OTHER_SECRET, PeerTls, Plaintext, SENDS_PLAINTEXT},
 };

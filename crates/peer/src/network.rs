@@ -31,8 +31,8 @@ pub struct PeerOptions {
     pub cluster_id: Arc<OnceLock<Uuid>>,
     /// The cluster's token.
     pub token: Token,
-    /// Mutual TLS, when configured.
-    pub tls: Option<PeerTls>,
+    /// The certificates for mutual TLS.
+    pub tls: PeerTls,
 }
 
 /// The credentials against which the listener checks incoming calls.
@@ -41,8 +41,8 @@ pub struct ServeOptions {
     pub token: Token,
     /// The node's cluster, once it has one.
     pub cluster_id: Arc<OnceLock<Uuid>>,
-    /// Mutual TLS, when configured.
-    pub tls: Option<PeerTls>,
+    /// The certificates for mutual TLS.
+    pub tls: PeerTls,
     /// Gets the callers that fail these checks.
     pub turned_away: Arc<TurnedAway>,
 }

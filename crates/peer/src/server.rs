@@ -22,7 +22,7 @@ use tonic::{
     service::interceptor::InterceptedService,
     transport::{
         Server,
-        server::{Connected, TcpIncoming, TlsConnectInfo},
+        server::{Connected, TcpIncoming},
     },
 };
 use uuid::Uuid;
@@ -35,12 +35,16 @@ use super::{
         peer_server::{Peer, PeerServer},
     },
     head::{self, Head, REFUSED, Token},
-    incoming::{CONNECTIONS_MAX, OnRefusal, Slot, bounded},
+    incoming::{CONNECTIONS_MAX, LimitedStream, OnRefusal, Slot, bounded},
     message::Ask,
     network::{Inbound, Sender, ServeOptions},
+    tls::{OTHER_SECRET, PeerTls, SENDS_PLAINTEXT, stream::PeerStream},
     turned_away::{Caller, Stage, TurnedAway},
 };
 
+/// The first byte of a connection with TLS, and of one with plain HTTP/2.
+const TLS_HANDSHAKE: u8 = 0x16;
+const HTTP2_PREFACE: u8 = b'P';
 /// The most concurrent calls and streams on one connection.
 const STREAMS_MAX: u32 = 4_096;
 /// The idle time after which a peer is pinged, and the timeout of that ping.
@@ -72,42 +76,25 @@ pub(super) async fn serve(
         .http2_keepalive_interval(Some(KEEP_ALIVE))
         .http2_keepalive_timeout(Some(KEEP_ALIVE));
     let ServeOptions { token, cluster_id, tls, turned_away } = options;
-    let authenticator =
-        Arc::new(Authenticator { token, cluster_id, logged: Mutex::default(), turned_away: turned_away.clone() });
+    let authenticator = Arc::new(Authenticator { token, cluster_id, logged: Mutex::default(), turned_away });
     let stopped: Stopped = async move { drop(stopping.wait_for(|stop| *stop).await) }.boxed().shared();
     let peer = PeerServer::new(GrpcService { inbound, stopped: stopped.clone() })
         .max_decoding_message_size(MESSAGE_BYTES_MAX)
         .max_encoding_message_size(MESSAGE_BYTES_MAX);
-    let logger = authenticator.clone();
+    let (logger, gate) = (authenticator.clone(), authenticator.clone());
     let service = InterceptedService::new(peer, move |request| authenticator.check(request));
     let on_refusal: OnRefusal = Arc::new(move |from, reason| logger.log(from, reason));
     let incoming = bounded(TcpIncoming::from(listener).with_nodelay(Some(true)), on_refusal);
-    let router = server.add_service(service);
-    let serving = match tls {
-        None => router.serve_with_incoming_shutdown(incoming, stopped.clone()).boxed(),
-        // tonic's own TLS cannot reload certificates, so the handshake happens here. Evicting an unauthenticated
-        // connection also aborts its handshake.
-        Some(tls) => {
-            let handshakes = incoming.map(move |limited| {
-                let handshake = limited.map(|limited| (limited.connect_info().address, tls.0.accept(limited)));
-                let turned_away = turned_away.clone();
-                async move {
-                    let (from, handshake) = handshake?;
-                    // A health check that only connects ends with another kind of error.
-                    handshake.await.inspect_err(|error| {
-                        if error.kind() == io::ErrorKind::InvalidData {
-                            let caller = Caller { address: from.to_string(), node: None, stage: Stage::Tls };
-                            turned_away.note(caller, &error.to_string());
-                        }
-                    })
-                }
-            });
-            let secured = handshakes.buffer_unordered(2 * CONNECTIONS_MAX).filter(|secured| {
-                ready(secured.as_ref().inspect_err(|error| tracing::debug!(%error, "TLS handshake failed")).is_ok())
-            });
-            router.serve_with_incoming_shutdown(secured, stopped.clone()).boxed()
-        }
-    };
+    // tonic's own TLS cannot reload certificates, so the handshake happens here. Evicting an unauthenticated
+    // connection also aborts its handshake.
+    let handshakes = incoming.map(move |limited| {
+        let (tls, authenticator) = (tls.clone(), gate.clone());
+        async move { authenticator.handshake(&tls, limited?).await }
+    });
+    let secured = handshakes.buffer_unordered(2 * CONNECTIONS_MAX).filter(|secured| {
+        ready(secured.as_ref().inspect_err(|error| tracing::debug!(%error, "TLS handshake failed")).is_ok())
+    });
+    let serving = server.add_service(service).serve_with_incoming_shutdown(secured, stopped.clone()).boxed();
     tokio::select! {
         served = serving => served.context("the peers' listener has failed"),
         () = stopped.then(|()| tokio::time::sleep(STOP_WAIT_MAX)) => Ok(()),
@@ -117,7 +104,7 @@ pub(super) async fn serve(
 /// The recently logged refusals of one address: the reason and the time of each.
 type Logged = Vec<(String, Instant)>;
 
-/// Checks each call's token and head before its body is read.
+/// Checks each connection's certificate, and each call's token and head before its body is read.
 struct Authenticator {
     token: Token,
     cluster_id: Arc<OnceLock<Uuid>>,
@@ -126,10 +113,39 @@ struct Authenticator {
 }
 
 impl Authenticator {
+    /// Performs the listener's side of the TLS handshake, unless the caller begins with plain HTTP/2 and may do so.
+    async fn handshake(&self, tls: &PeerTls, mut limited: LimitedStream) -> io::Result<PeerStream<LimitedStream>> {
+        let from = limited.connect_info().address;
+        let refuse = |stage, reason: &str| {
+            self.turned_away.note(Caller { address: from.to_string(), node: None, stage }, reason);
+            self.log(from, reason);
+            io::Error::other(reason)
+        };
+        // A health check that only connects ends with another kind of error.
+        let is_refusal = |error: &io::Error| error.kind() == io::ErrorKind::InvalidData;
+        let accepted = match tls {
+            PeerTls::Given(given) => {
+                let accepted = given.accept(limited).await;
+                accepted
+                    .map_err(|error| if is_refusal(&error) { refuse(Stage::Tls, &error.to_string()) } else { error })
+            }
+            PeerTls::Derived(derived) => match limited.peek().await? {
+                Some(TLS_HANDSHAKE) => {
+                    let accepted = derived.acceptor.accept(limited).await;
+                    accepted.map_err(|error| if is_refusal(&error) { refuse(Stage::Head, OTHER_SECRET) } else { error })
+                }
+                Some(HTTP2_PREFACE) if derived.plaintext.is_allowed() => {
+                    return Ok(PeerStream::Plain(limited, derived.plaintext.clone()));
+                }
+                Some(HTTP2_PREFACE) => Err(refuse(Stage::Tls, SENDS_PLAINTEXT)),
+                Some(_) | None => Err(io::Error::other("the client is no node")),
+            },
+        };
+        accepted.map(PeerStream::tls)
+    }
+
     fn check(&self, mut request: Request<()>) -> Result<Request<()>, Status> {
-        let secured = || request.extensions().get::<TlsConnectInfo<Slot>>().map(TlsConnectInfo::get_ref);
-        let slot =
-            request.extensions().get::<Slot>().or_else(secured).expect("every connection that comes in is placed");
+        let slot = request.extensions().get::<Slot>().expect("every connection that comes in is placed");
         let read = head::read(request.metadata(), &self.token, self.cluster_id.get().copied());
         if let Err(reason) = &read {
             let node = head::claimed(request.metadata()).ok().map(|head| head.node);

@@ -19,6 +19,7 @@ use futures_util::{
     future::{BoxFuture, ready},
     stream::{self, BoxStream},
 };
+use host::tls::{acceptor::Acceptor, identity};
 use state::ids::NodeId;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -26,13 +27,22 @@ use tokio::{
     sync::watch,
     task::JoinHandle,
 };
+use tonic::{
+    Request, Response, Status, Streaming,
+    transport::{Server, server::TcpIncoming},
+};
 use uuid::Uuid;
 
 use super::{
-    Grpc, Inbound, Network as _, PeerOptions, PeerTls, Peers, Sender, ServeOptions,
+    DerivedTls, Grpc, Inbound, Network as _, OTHER_SECRET, PeerOptions, PeerTls, Peers, Sender, ServeOptions,
+    generated::{
+        Payload,
+        peer_server::{Peer, PeerServer},
+    },
     head::Token,
     message::{Ask, Identity, Told},
     names::{Names, tests::manual_names},
+    tls::derived::NODE_NAME,
 };
 
 const CLUSTER: Uuid = Uuid::from_u128(7);
@@ -91,6 +101,11 @@ fn cell(cluster: Option<Uuid>) -> Arc<OnceLock<Uuid>> {
     cell
 }
 
+/// The certificates of the secret with this number. Nodes and peers that are given no TLS have those of secret 1.
+fn derived(secret: u8, previous: Option<u8>) -> PeerTls {
+    PeerTls::Derived(DerivedTls::new(&[secret; 32], previous.map(|previous| [previous; 32]).as_ref()).unwrap())
+}
+
 async fn start_at(address: &str, tls: Option<PeerTls>) -> Node {
     start_of(CLUSTER, address, tls).await
 }
@@ -104,7 +119,7 @@ async fn start_of(cluster: Uuid, address: &str, tls: Option<PeerTls>) -> Node {
     let options = ServeOptions {
         token: Token::new(b"secret"),
         cluster_id: cell(Some(cluster)),
-        tls,
+        tls: tls.unwrap_or_else(|| derived(1, None)),
         turned_away: Arc::default(),
     };
     let serving = tokio::spawn(Grpc::new(Some(listener)).serve(options, echo, stopping));
@@ -120,7 +135,7 @@ fn peers(token: &[u8], cluster: Option<Uuid>, tls: Option<PeerTls>) -> Peers {
 }
 
 fn peers_over(network: Grpc, token: &[u8], cluster: Option<Uuid>, tls: Option<PeerTls>) -> Peers {
-    let cluster_id = cell(cluster);
+    let (cluster_id, tls) = (cell(cluster), tls.unwrap_or_else(|| derived(1, None)));
     let options = PeerOptions { node: NodeId(1), process: Some(5), cluster_id, token: Token::new(token), tls };
     Peers::new(network.way(options), Arc::default())
 }
@@ -436,7 +451,8 @@ fn certificates() -> (PeerTls, PeerTls) {
             std::fs::write(dir.path().join(name), pem).unwrap();
             dir.path().join(name)
         });
-        PeerTls::read(&certificate, &key, &ca).unwrap()
+        let files = identity::Files { certificate: &certificate, key: &key, ca: Some(&ca) };
+        PeerTls::Given(Acceptor::new(identity::Identity::read(files, None).unwrap()))
     };
     (make(), make())
 }
@@ -447,10 +463,80 @@ async fn with_tls_both_ends_must_have_the_clusters_certificates() {
     let node = start_at("127.0.0.1:0", Some(ours.clone())).await;
     let inside = peers(b"secret", Some(CLUSTER), Some(ours));
     assert_eq!(call(&inside, &node, b"abc").await.unwrap().as_ref(), b"cba");
-    for outside in [own(), peers(b"secret", Some(CLUSTER), Some(others))] {
-        let refused = call(&outside, &node, b"abc").await;
-        assert!(matches!(refused, Err(WireError::Unreachable(_) | WireError::Broken(_))), "{refused:?}");
+    let refused = call(&peers(b"secret", Some(CLUSTER), Some(others)), &node, b"abc").await;
+    assert!(matches!(refused, Err(WireError::Unreachable(_) | WireError::Broken(_))), "{refused:?}");
+    // The instance secret does not replace them, in either direction.
+    assert_eq!(call(&own(), &node, b"abc").await, Err(WireError::Refused(OTHER_SECRET.to_owned())));
+    assert!(matches!(call(&inside, &start().await, b"abc").await, Err(WireError::Unreachable(_))));
+}
+
+#[tokio::test]
+async fn nodes_connect_if_they_share_a_secret_be_it_the_previous_one() {
+    let secrets = [(1, None), (2, Some(1)), (2, None), (3, Some(2)), (1, Some(2))];
+    for (own, previous) in secrets {
+        let node = start_at("127.0.0.1:0", Some(derived(own, previous))).await;
+        for (other, its_previous) in secrets {
+            let shares = [Some(own), previous].into_iter().flatten().any(|it| it == other || Some(it) == its_previous);
+            let expected = if shares { Ok("cba".into()) } else { Err(WireError::Refused(OTHER_SECRET.to_owned())) };
+            let caller = peers(b"secret", Some(CLUSTER), Some(derived(other, its_previous)));
+            assert_eq!(call(&caller, &node, b"abc").await, expected, "{other} {its_previous:?} to {own} {previous:?}");
+        }
     }
+}
+
+#[tokio::test]
+async fn the_listener_needs_a_clients_certificate_and_shows_its_own_only_to_peers() {
+    let node = start().await;
+    let PeerTls::Derived(tls) = derived(1, None) else { unreachable!() };
+    let connect = async |change: fn(&mut rustls::ClientConfig)| {
+        let mut config = rustls::ClientConfig::clone(tls.connector.config());
+        change(&mut config);
+        let (name, socket) = (NODE_NAME.try_into().unwrap(), TcpStream::connect(node.address).await.unwrap());
+        tokio_rustls::TlsConnector::from(Arc::new(config)).connect(name, socket).await
+    };
+    assert!(connect(|_| ()).await.unwrap().read_u8().await.is_ok(), "HTTP/2 begins");
+    assert!(connect(|config| config.alpn_protocols.clear()).await.is_err());
+    let with_foreign_key = connect(|config| {
+        let PeerTls::Derived(other) = derived(2, None) else { unreachable!() };
+        config.client_auth_cert_resolver = other.connector.config().client_auth_cert_resolver.clone();
+    });
+    assert!(with_foreign_key.await.unwrap().read_u8().await.is_err());
+}
+
+/// A listener as in 0.7.0: tonic without TLS. It echoes calls.
+struct Earlier;
+
+#[tonic::async_trait]
+impl Peer for Earlier {
+    type GroupStreamStream = Streaming<Payload>;
+
+    async fn group(&self, request: Request<Payload>) -> Result<Response<Payload>, Status> {
+        Ok(Response::new(request.into_inner()))
+    }
+
+    async fn group_stream(&self, request: Request<Streaming<Payload>>) -> Result<Response<Streaming<Payload>>, Status> {
+        Ok(Response::new(request.into_inner()))
+    }
+
+    async fn node(&self, request: Request<Payload>) -> Result<Response<Payload>, Status> {
+        self.group(request).await
+    }
+}
+
+#[tokio::test]
+async fn a_peer_without_tls_is_called_only_while_plain_text_is_allowed() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap().to_string();
+    tokio::spawn(Server::builder().serve_with_incoming(PeerServer::new(Earlier), TcpIncoming::from(listener)));
+    let tls = derived(1, None);
+    let peers = peers(b"secret", Some(CLUSTER), Some(tls.clone()));
+    let ask = async || peers.call(&address, route(), Bytes::from_static(b"abc"), WAIT).await;
+    let refused = ask().await;
+    assert!(matches!(&refused, Err(WireError::Refused(why)) if why.contains("feature_level_max")), "{refused:?}");
+    tls.plaintext().set_allowed(true);
+    assert_eq!(ask().await.unwrap().as_ref(), b"abc");
+    tls.plaintext().set_allowed(false);
+    assert!(ask().await.is_err(), "the open connection is still used");
 }
 
 #[tokio::test]
@@ -480,9 +566,11 @@ async fn crowd(node: &Node, begin: &[u8]) -> Vec<TcpStream> {
 
 #[tokio::test]
 async fn a_silent_crowd_keeps_no_peer_out_and_ends_no_connection_of_one() {
-    let (ours, _) = certificates();
+    let ((ours, _), lenient) = (certificates(), derived(1, None));
+    lenient.plaintext().set_allowed(true);
     // An incomplete TLS record, and the start of the HTTP/2 preface.
-    for (tls, begin) in [(Some(ours), &b"\x16\x03\x01\x02"[..]), (None, b"PRI"), (None, b"")] {
+    for (tls, begin) in [(Some(ours), &b"\x16\x03\x01\x02"[..]), (Some(lenient), b"PRI"), (None, b"\x16"), (None, b"")]
+    {
         let node = start_at("127.0.0.1:0", tls.clone()).await;
         let before = peers(b"secret", Some(CLUSTER), tls.clone());
         let stream = before.stream(&node.address.to_string(), route(), stream::pending().boxed()).await.unwrap();

@@ -34,7 +34,7 @@ pub struct Caller {
 pub enum Stage {
     /// The TLS handshake.
     Tls,
-    /// The token, the protocol version or the cluster id.
+    /// The instance secret, the protocol version or the cluster id.
     Head,
     /// The leader's decision on its request to join.
     Join,

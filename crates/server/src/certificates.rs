@@ -11,7 +11,6 @@ use std::{path::PathBuf, sync::Arc};
 use anyhow::Context;
 use api::findings::Finding;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use peer::PeerTls;
 
 use crate::config::{Config, ConfigError};
 use host::tls::{
@@ -30,8 +29,8 @@ pub(crate) struct Certificates {
     pub(crate) public: Option<Acceptor>,
     /// The certificate of the private listener.
     pub(crate) private: Option<Acceptor>,
-    /// The certificates for mutual TLS between the nodes.
-    pub(crate) peers: Option<PeerTls>,
+    /// The operator's certificates for mutual TLS between the nodes.
+    pub(crate) peers: Option<Acceptor>,
     /// The public certificate when the node started.
     first: Option<Arc<Identity>>,
 }
@@ -43,7 +42,7 @@ impl Certificates {
     /// The first setting whose files cannot be used, and why.
     pub(crate) fn read(config: &Config) -> Result<Self, ConfigError> {
         let [public, private, peers] = identities(config)?.map(|identity| identity.map(Acceptor::new));
-        Ok(Self { first: public.as_ref().map(Acceptor::identity), public, private, peers: peers.map(PeerTls) })
+        Ok(Self { first: public.as_ref().map(Acceptor::identity), public, private, peers })
     }
 
     /// Checks the files that the settings name.
@@ -126,7 +125,7 @@ impl Certificates {
     }
 
     fn acceptors(&self) -> impl Iterator<Item = (&'static str, Option<&Acceptor>)> {
-        LISTENERS.into_iter().zip([self.public.as_ref(), self.private.as_ref(), self.peers.as_ref().map(|tls| &tls.0)])
+        LISTENERS.into_iter().zip([self.public.as_ref(), self.private.as_ref(), self.peers.as_ref()])
     }
 }
 

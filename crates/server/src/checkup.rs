@@ -77,7 +77,6 @@ fn plain_listeners(config: &Config) -> Option<(Finding, String)> {
         ("public_address", Some(config.public_address), &config.public_tls_certificate),
         ("resp_address", config.resp_address, &config.public_tls_certificate),
         ("private_address", Some(config.private_address), &config.private_tls_certificate),
-        ("peer_address", config.peer_address, &config.peer_tls_certificate),
     ];
     let plain = listeners
         .into_iter()

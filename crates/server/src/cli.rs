@@ -159,7 +159,8 @@ pub(crate) struct InitArgs {
     /// With --node: the port for connections between the nodes [default: 8082]
     #[arg(long, value_name = "PORT", requires = "node", conflicts_with = "nodes")]
     pub(crate) peer_port: Option<u16>,
-    /// With several nodes: create a certificate authority and a certificate for each node, and use mutual TLS between them
+    /// With several nodes: create a certificate authority and a certificate for each node, in place of those that
+    /// the nodes derive from the instance secret
     #[arg(long)]
     pub(crate) peer_tls: bool,
     /// Create a self-signed certificate for these host names and IP addresses, and use TLS on the HTTP and Redis ports

@@ -167,7 +167,7 @@ settings! {
     /// cache_overhead_bytes_max, on all its nodes. It has no effect on an existing cluster.
     Own safeguards: bool = false;
     /// PEM files for mutual TLS between the nodes: this node's certificate, its key, and the authority that signed all
-    /// nodes' certificates. All empty: no encryption, which is safe only on a private network.
+    /// nodes' certificates. All empty: the nodes derive their certificates from the instance secret.
     Own peer_tls_certificate: Option<PathBuf> = None;
     /// See peer_tls_certificate.
     Own peer_tls_key: Option<PathBuf> = None;

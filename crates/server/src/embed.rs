@@ -147,7 +147,7 @@ impl Embedded {
         let secret = InstanceSecret::new(secret, "the secret")?;
         let metrics = Metrics::new(env.clone(), Counter::default());
         let token = secret.peer_token(DataDir::cluster_id(&config.data_dir)?);
-        let side = PeerSide { network, address, join: config.join.clone(), token, tls: None };
+        let side = PeerSide { network, address, join: config.join.clone(), token, tls: secret.peer_tls(None)? };
         let public_url = format!("http://{}", side.address);
         let here = Handle::current();
         let runtimes = Runtimes { values: here.clone(), cache: here.clone(), rest: here };

@@ -1,5 +1,5 @@
-//! The instance secret, and the two things derived from it: the root key, and the token with which nodes authenticate
-//! to each other.
+//! The instance secret, and the things derived from it: the root key, and the token and the TLS key with which nodes
+//! authenticate to each other.
 
 use std::path::Path;
 
@@ -8,9 +8,9 @@ use base64::{
     engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD},
 };
 use consensus::env::{Env, random_bytes};
-use host::files::write_durably;
+use host::{files::write_durably, tls::acceptor::Acceptor};
 use node::data_dir::identity::is_recovered;
-use peer::head::Token;
+use peer::{DerivedTls, PeerTls, head::Token};
 use sha2::{Digest, Sha256};
 use text::file::BYTE_ORDER_MARK;
 use uuid::Uuid;
@@ -144,6 +144,23 @@ impl InstanceSecret {
             Some(previous) => previous.own_token(cluster_id).changing_to(own),
             None => own,
         }
+    }
+
+    /// The certificates for TLS between the nodes: those that the operator has `given`, or else derived ones.
+    ///
+    /// # Errors
+    /// As [`DerivedTls::new`].
+    pub(crate) fn peer_tls(&self, given: Option<Acceptor>) -> anyhow::Result<PeerTls> {
+        let previous = self.previous.as_deref().map(Self::tls_seed);
+        match given {
+            Some(given) => Ok(PeerTls::Given(given)),
+            None => DerivedTls::new(&self.tls_seed(), previous.as_ref()).map(PeerTls::Derived),
+        }
+    }
+
+    /// The seed has a label of its own. It must not follow from the token, which releases up to 0.7.0 send in plain text.
+    fn tls_seed(&self) -> [u8; 32] {
+        Sha256::new_with_prefix(b"insidb peer tls v1\0").chain_update(self.text.as_bytes()).finalize().into()
     }
 
     fn own_token(&self, cluster_id: Option<Uuid>) -> Token {

@@ -179,10 +179,11 @@ async fn serve(
     }
     let cluster_id = DataDir::cluster_id(&config.data_dir).map_err(|reason| needs_attention(&config, reason))?;
     let token = secret.peer_token(cluster_id.or(config.cluster_id));
+    let tls = secret.peer_tls(certificates.peers)?;
     if !DataDir::exists(&config.data_dir) {
         manager.started("looking for its cluster");
         tokio::select! {
-            made = create_joining_data_dir(&config, &token, certificates.peers.clone(), &*env) => made?,
+            made = create_joining_data_dir(&config, &token, tls.clone(), &*env) => made?,
             () = signals.next() => return stopped_while_starting(),
         }
     }
@@ -236,7 +237,7 @@ async fn serve(
         address: advertised.unwrap_or_default(),
         join: config.join.clone(),
         token,
-        tls: certificates.peers,
+        tls,
     };
     let options = node_options(&config, env.clone(), &metrics, of_node, side, public_url(&config, addresses.public));
     let node = tokio::select! {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use api::{findings::Finding, operating::Attention, response::Cluster};
 use peer::{
+    SENDS_PLAINTEXT,
     head::OTHER_CLUSTER,
     turned_away::{Caller, Stage},
 };
@@ -23,8 +24,11 @@ pub(super) fn warnings(cluster: &Cluster, cluster_id: &str, reports: &[TurnedAwa
             let is_second = cluster.nodes.len() == 1 && reason.contains(OTHER_CLUSTER);
             let advice = match (stage, is_member) {
                 _ if is_second => "If the caller has your data, this node has founded a second cluster".to_owned(),
+                (Stage::Tls, _) if reason == SENDS_PLAINTEXT => "Install this release there".to_owned(),
                 (Stage::Tls, _) => "Give it peer TLS with this cluster's CA, as `insid init --from` does".to_owned(),
                 (Stage::Head, true) => "Give it the instance secret of the other nodes".to_owned(),
+                // It has not named itself, so it may be a member with data.
+                (Stage::Head, false) if node.is_none() => "Configure it like the other nodes".to_owned(),
                 (Stage::Head, false) => format!(
                     "To let it join, start it with this cluster's instance secret, `cluster_id = \"{cluster_id}\"` and a new data \
                      directory"

@@ -1,9 +1,14 @@
 //! Raises the data directory's format version. This is the last step of an upgrade: afterwards the previous release
 //! refuses the directory.
+//!
+//! The format also decides whether the node may talk to peers in plain text. Unlike the feature level, it is known before the first
+//! connection, and the leader raises it on every member before the level. A new directory begins with this release's format.
 
 use std::path::PathBuf;
 
 use parking_lot::Mutex;
+use peer::Plaintext;
+use state::feature::Feature;
 
 use super::identity::{
     FORMAT, FORMAT_WITH_COLLECTIONS, FORMAT_WITH_FUNCTIONS, FORMAT_WITH_HISTORY, FORMAT_WITH_RECEIPTS,
@@ -12,8 +17,9 @@ use super::identity::{
 
 /// The format of an open data directory.
 pub(crate) struct Format {
-    pub(super) dir: PathBuf,
-    pub(super) identity: Mutex<Identity>,
+    dir: PathBuf,
+    identity: Mutex<Identity>,
+    plaintext: Plaintext,
 }
 
 fn format_of(level: u32) -> u32 {
@@ -28,13 +34,23 @@ fn format_of(level: u32) -> u32 {
     }
 }
 
+fn allows_plaintext(format: u32) -> bool {
+    format < format_of(Feature::PeerEncryption.level())
+}
+
 impl Format {
+    pub(super) fn new(dir: PathBuf, identity: Identity, plaintext: Plaintext) -> Self {
+        plaintext.set_allowed(allows_plaintext(identity.format));
+        Self { dir, identity: identity.into(), plaintext }
+    }
+
     /// Lowers the format of a new directory to that of a held level, so that it can go back to the earlier release with the others.
     pub(crate) fn begin_at(&self, level: u32) -> anyhow::Result<()> {
         let mut identity = self.identity.lock();
         if identity.format > format_of(level) {
             identity.format = format_of(level);
             identity.write(&self.dir)?;
+            self.plaintext.set_allowed(allows_plaintext(identity.format));
         }
         Ok(())
     }
@@ -46,6 +62,7 @@ impl Format {
         if identity.format < format {
             Identity { format, ..*identity }.write(&self.dir)?;
             identity.format = format;
+            self.plaintext.set_allowed(allows_plaintext(format));
             tracing::info!(format, "all nodes are upgraded: earlier releases refuse this data directory now");
         }
         Ok(())

@@ -132,8 +132,7 @@ pub async fn find_cluster(peers: &Peers, join: &[String], may_found: bool) -> Op
         }
         if Instant::now() >= next_log_at {
             next_log_at = Instant::now() + timing::WAIT_LOG_INTERVAL;
-            let check = "if those nodes run, this node needs the same instance secret and the same use of peer TLS";
-            tracing::info!(?reasons, check, "no node of a cluster answers yet; this one waits");
+            tracing::info!(?reasons, "no node of a cluster answers yet; this one waits");
         }
         sleep(timing::JOIN_PAUSE).await;
     }

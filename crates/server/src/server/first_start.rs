@@ -23,7 +23,7 @@ use peer::{
     head::Token,
     message::{Ask, Identity, Told},
 };
-use state::ids::NodeId;
+use state::{feature::Feature, ids::NodeId};
 use tokio::sync::watch;
 
 use super::{addresses::bind, attention::needs_attention};
@@ -47,9 +47,11 @@ pub(crate) fn create_data_dir(path: &Path, has_safeguards: bool, env: &dyn Env) 
 pub(crate) async fn create_joining_data_dir(
     config: &Config,
     token: &Token,
-    tls: Option<PeerTls>,
+    tls: PeerTls,
     env: &dyn Env,
 ) -> anyhow::Result<()> {
+    // Nothing proves that a plain answer comes from the cluster, so only the operator can allow it.
+    tls.plaintext().set_allowed((1..Feature::PeerEncryption.level()).contains(&config.feature_level_max));
     let node = NodeId(env.random_u64());
     // If `cluster_id` is set, requests carry it, and nodes of any other cluster refuse them.
     let cluster_id = Arc::new(config.cluster_id.map_or_else(OnceLock::new, OnceLock::from));

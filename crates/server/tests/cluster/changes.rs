@@ -23,9 +23,9 @@ fn a_stranger_is_refused_and_both_sides_say_why() {
     let stranger = cluster.reserve();
     cluster.configure(stranger);
     cluster.spawn_with_secret(stranger, "some-other-cluster's-secret");
-    logs(&cluster, 0, "a peer is refused", "token");
-    logs(&cluster, stranger, "the peer refuses this node's messages", "token");
-    assert!(is_named(&cluster, "the cluster's token is wrong").contains("`cluster_id = \""));
+    logs(&cluster, 0, "a peer is refused", "the same instance secret");
+    logs(&cluster, stranger, "the peer refuses this node's messages", "the same instance secret");
+    assert!(is_named(&cluster, "the TLS handshake fails").contains("Configure it like the other nodes"));
     assert!(!cluster.is_ready(stranger));
     cluster.kill(stranger);
     // A node with the same secret but the data directory of another cluster, whose other nodes are down and cannot

@@ -5,6 +5,7 @@
 
 mod changes;
 mod elections;
+mod encryption;
 mod expiry;
 mod failover;
 mod identities;

@@ -288,6 +288,35 @@ fn a_held_upgrade_is_taken_back_under_traffic_with_its_archive_and_a_rebuilt_nod
     check_books(&cluster, &key);
 }
 
+#[test]
+#[ignore = "needs the insid of any earlier release, in EARLIER_INSID: run `just upgrade`"]
+fn an_empty_node_joins_plain_peers_only_with_a_held_level_and_an_upgraded_cluster_refuses_them() {
+    let mut cluster = Cluster::plan(3).earlier(&Earlier.program()).start();
+    let start_empty = |cluster: &mut Cluster, release: Release, (logger, reason): (usize, &str)| {
+        assert_eq!(cluster.stop(2), Some(0));
+        cluster.wipe(2);
+        cluster.program = release.program();
+        cluster.configure(2);
+        cluster.spawn(2);
+        wait_for(reason, || cluster.log_text(logger).contains(reason).then_some(()));
+        assert!(!cluster.nodes[2].dir.exists(), "it has found the cluster");
+        cluster.kill(2);
+        cluster.program = This.program();
+    };
+    start_empty(&mut cluster, This, (2, "set `feature_level_max`"));
+    cluster.replace_settings(&format!("feature_level_max = {}", feature_level(&cluster).max(HELD_LEVEL_MIN)));
+    cluster.restart(2);
+    cluster.await_whole();
+    cluster.replace_settings("");
+    for node in 0..3 {
+        assert_eq!(cluster.stop(node), Some(0));
+        cluster.restart(node);
+        cluster.await_whole();
+    }
+    wait_for("the level of this release", || (feature_level(&cluster) == LEVEL).then_some(()));
+    start_empty(&mut cluster, Earlier, (0, peer::SENDS_PLAINTEXT));
+}
+
 /// Three nodes under traffic, which begin with the earlier release. Node 0 must be upgraded first.
 struct Upgrade {
     cluster: Cluster,
