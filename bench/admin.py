@@ -59,9 +59,10 @@ def set_limits(private: str, root: str, key: str, limits: dict) -> None:
         raise SystemExit(f"{limits} was answered {status}: {text!r}")
 
 
-def metrics(private):
-    """The node's metrics: values by name and labels, as they are written."""
-    with urllib.request.urlopen(f"http://{private}/metrics", timeout=10) as answer:
+def metrics(private: str, root: str | None = None) -> dict[str, float]:
+    """The node's metrics: values by name and labels, as they are written. Those of tenants need the root key."""
+    scrape = urllib.request.Request(f"http://{private}/metrics", headers={"Authorization": root} if root else {})
+    with urllib.request.urlopen(scrape, timeout=10) as answer:
         lines = answer.read().decode().splitlines()
     return {name: float(value) for name, value in (line.rsplit(" ", 1) for line in lines if line and not line.startswith("#"))}
 

@@ -72,7 +72,7 @@ class InitCluster(Cluster):
         """Each node shares its own processors, so the times are the leader's. Sums would count a write once for each replica."""
         answer = self.ask("insight/stats?limit=1000", is_complete=lambda answer: answer["nodes_answered"] == NODES)
         tenants = {tenant["key_name"]: tenant for tenant in answer["tenants"]}
-        for name, seconds in admin.metrics(leader.private).items():
+        for name, seconds in admin.metrics(leader.private, self.root).items():
             if found := re.fullmatch(r'insidb_tenant_(processor|waiting)_seconds_total{.*key_name="(.*)"}', name):
                 tenants.setdefault(found[2], {})[f"{found[1]}_us"] = seconds * 1e6
         return tenants

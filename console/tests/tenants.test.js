@@ -78,9 +78,9 @@ test("a connection limit and patience are set and removed, and are sent only whe
   await confirm(page, "Save");
   await see(fact(page, "Lua scripts"), "Turned off");
 
-  // Under another name, this node ignores the limit as one of an earlier release does.
-  const rename = (route) => route.continue({ postData: route.request().postData().replace("patience_ms", "unknown") });
-  await page.route("**/limits/set*", rename);
+  // A node of an earlier release answers so for a limit that it does not know.
+  const headers = { "X-InsiDB-Ignored-Fields": "limits.unknown" };
+  await page.route("**/limits/set*", (route) => route.fulfill({ headers }));
   await button(page, "Edit limits").click();
   await field(page, "Patience").fill("5000");
   await button(page, "Save").click();

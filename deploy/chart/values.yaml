@@ -71,6 +71,8 @@ monitoring:
   enabled: false
   # The labels by which your Prometheus selects them.
   labels: {}
+  # A Secret whose entry `key` is an observer's key. Only with it does Prometheus get the metrics of single tenants.
+  secretName: ""
 
 # Each tenant has `secretName`, a Secret with the entry `key`, and the fields of docs/tenants.md. So has each alias:
 #   shop: {secretName: shop, for: redis, bytes_on_disk: 2GiB, aliases: {reports: {secretName: shop-reports, read: [""]}}}

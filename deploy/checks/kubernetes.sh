@@ -12,7 +12,7 @@ fails_with startProbe kubernetes-validate --strict "$WORK/misspelled.yaml"
 echo "The manifest is the chart's, which renders the same bytes each time, and refuses unknown values."
 deploy/manifest.sh | diff deploy/kubernetes.yaml -
 render() { block docs/kubernetes.md yaml 1 | helm template insidb deploy/chart --values - "$@"; }
-all='password.secretName=app,password.cacheDatabases=all,password.redisCluster=true,monitoring.enabled=true,image.pullPolicy=Always,podAnnotations.a=b,priorityClassName=high,privateFrom[0].ipBlock.cidr=10.0.0.0/8'
+all='password.secretName=app,password.cacheDatabases=all,password.redisCluster=true,monitoring.enabled=true,monitoring.secretName=observer,image.pullPolicy=Always,podAnnotations.a=b,priorityClassName=high,privateFrom[0].ipBlock.cidr=10.0.0.0/8'
 render --set "$all" >"$WORK/chart.yaml"
 render --set "$all" | cmp "$WORK/chart.yaml"
 kubernetes-validate --strict "$WORK/chart.yaml"

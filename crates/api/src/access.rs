@@ -1,5 +1,4 @@
-//! The bodies for access control: rights, key rotation and operators. These requests refuse unknown fields, so that a
-//! misspelled restriction is not silently dropped.
+//! The bodies for access control: rights, key rotation and operators.
 
 use serde::{Deserialize, Serialize};
 
@@ -12,7 +11,7 @@ pub const GRACE_MS_MAX: u64 = 365 * 86_400_000;
 
 request! {
     /// Which keys of its scope an API key may use, in both stores. The empty prefix covers all keys. The default allows nothing.
-    #[serde(default, deny_unknown_fields)]
+    #[serde(default)]
     Rights {
         /// Prefixes of the keys that it may read.
         read: Vec<String>,
@@ -64,7 +63,6 @@ pub enum Role {
 
 request! {
     /// Creates an alias with the given [`Rights`].
-    #[serde(deny_unknown_fields)]
     GrantAlias {
         /// A name that no other alias of the API key has, of 1 to 64 bytes. Needs feature level 6.
         name?: String,
@@ -78,7 +76,6 @@ request! {
 }
 request! {
     /// Changes an API key's rights.
-    #[serde(deny_unknown_fields)]
     SetRights {
         /// The API key's secret.
         key?: String,
@@ -91,7 +88,6 @@ request! {
 }
 request! {
     /// The access that an entry in a file of tenants gives. It tells an entry that was widened from an API key that was narrowed by hand.
-    #[serde(deny_unknown_fields)]
     Grant {
         /// When the API key stops being valid, as RFC 3339.
         expires_at?: String,
@@ -104,7 +100,6 @@ request! {
 }
 request! {
     /// Gives an API key a new secret.
-    #[serde(deny_unknown_fields)]
     Rotate {
         /// The API key's secret.
         key?: String,
@@ -121,7 +116,6 @@ request! {
 }
 request! {
     /// Changes when an API key expires.
-    #[serde(deny_unknown_fields)]
     SetExpiry {
         /// The API key's secret.
         key?: String,
@@ -134,7 +128,6 @@ request! {
 }
 request! {
     /// Creates an operator's key.
-    #[serde(deny_unknown_fields)]
     CreateOperator {
         /// A name that no other operator has.
         name: String,
@@ -146,7 +139,6 @@ request! {
 }
 request! {
     /// Names an operator.
-    #[serde(deny_unknown_fields)]
     WhichOperator {
         /// The operator's name.
         name: String,

@@ -1,4 +1,4 @@
-//! The bodies with which `insic apply` keeps tenants as a file has them. They need feature level 8, and refuse unknown fields.
+//! The bodies with which `insic apply` keeps tenants as a file has them. They need feature level 8.
 //!
 //! A *label* is a unique text that an admin gives a tenant. Each of these requests may be repeated.
 
@@ -12,7 +12,6 @@ use crate::{
 
 request! {
     /// Creates an API key with a label, unless one has that label.
-    #[serde(deny_unknown_fields)]
     DeclareKey {
         /// Its label, of 1 to 160 bytes.
         label: String,
@@ -32,7 +31,6 @@ request! {
 }
 request! {
     /// Gives an API key a label and a name.
-    #[serde(deny_unknown_fields)]
     SetLabel {
         /// The key's public id, or its present name.
         key_uuid: String,
@@ -48,7 +46,6 @@ request! {
 }
 request! {
     /// Creates a named alias, or changes the rights of the alias that has the name.
-    #[serde(deny_unknown_fields)]
     DeclareAlias {
         /// The public id or the name of its API key.
         key_uuid: String,
@@ -68,7 +65,6 @@ request! {
 }
 request! {
     /// Names an alias of any API key.
-    #[serde(deny_unknown_fields)]
     WhichAlias {
         /// The alias's public id or secret.
         alias: String,
@@ -76,7 +72,6 @@ request! {
 }
 request! {
     /// Checks a step of a plan. It is refused as that step would be, and changes nothing.
-    #[serde(deny_unknown_fields)]
     Precheck {
         /// The public id or the name of the API key, if it exists.
         key_uuid?: String,

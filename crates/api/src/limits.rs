@@ -27,7 +27,15 @@ macro_rules! limits {
         request! {
             /// New limits. An absent field leaves its limit unchanged.
             #[derive(Copy)]
-            LimitsPatch { $(#[doc = $help] $field?: $type,)* }
+            LimitsPatch {
+                $(#[doc = $help] $field?: $type,)*
+                /// The predecessor's clients send this limit on events. It has no effect, since InsiDB has no events.
+                events_emitted?: i64,
+                /// As `events_emitted`.
+                subscribers?: i64,
+                /// As `events_emitted`.
+                rate_per_second_event_limit?: i64,
+            }
         }
 
         impl Limit {

@@ -12,19 +12,23 @@ macro_rules! response {
     ($($object:tt)*) => { crate::macros::objects! { responses; #[derive(Default)] #[non_exhaustive] $($object)* } };
 }
 
-/// Bodies whose fields are fixed. An optional field of a request may be absent, but not `null`.
+/// Bodies whose fields are fixed. A request refuses unknown fields, and its optional fields may be absent, but not `null`.
 macro_rules! objects {
     (requests; $($all:tt)*) => {
-        crate::macros::objects! { derive(Default), serde(default, deserialize_with = "crate::request::present"); $($all)* }
+        crate::macros::objects! {
+            derive(Default), serde(deny_unknown_fields), serde(default, deserialize_with = "crate::request::present");
+            $($all)*
+        }
     };
-    (responses; $($all:tt)*) => { crate::macros::objects! { derive(), serde(default); $($all)* } };
+    (responses; $($all:tt)*) => { crate::macros::objects! { derive(), serde(), serde(default); $($all)* } };
     (
-        $derive:meta, $if_optional:meta;
+        $derive:meta, $unknown_fields:meta, $if_optional:meta;
         $($(#[$doc:meta])* $name:ident { $($(#[$field_doc:meta])* $field:ident $(?: $optional:ty)? $(: $type:ty)?,)* })*
     ) => {$(
         #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
         #[$derive]
         #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+        #[$unknown_fields]
         $(#[$doc])*
         pub struct $name {$(
             $(#[$field_doc])*

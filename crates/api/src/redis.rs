@@ -8,7 +8,7 @@ pub const COMMANDS_MAX: usize = 10_000;
 /// The name of a command, or one of its arguments.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-#[serde(untagged)]
+#[serde(untagged, deny_unknown_fields)]
 #[non_exhaustive]
 pub enum Argument {
     /// Text.
@@ -40,6 +40,11 @@ pub enum Reply {
     Integer(i64),
     /// A string. With `Upstash-Encoding: base64` it is in base64, unless the whole reply is `OK`.
     Text(String),
+    /// A string that is not UTF-8, without `Upstash-Encoding: base64`.
+    Bytes {
+        /// The bytes in base64 (RFC 4648, section 4).
+        base64: String,
+    },
     /// An array.
     Array(Vec<Reply>),
     /// An error inside a script's reply.

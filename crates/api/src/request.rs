@@ -1,5 +1,4 @@
-//! Request bodies. Unknown fields are ignored; a required field that is missing, and a known field that is null or of
-//! another type, are refused.
+//! Request bodies. A field that is unknown, given twice, null or of another type is refused, and so is a missing required one.
 
 use std::{fmt, marker::PhantomData};
 

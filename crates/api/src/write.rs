@@ -65,11 +65,11 @@ body! {
         ttl_ms?: u64,
         /// As in [`Set`].
         keep_ttl?: bool,
-        /// Not allowed with cas. The field exists so that the server refuses it instead of ignoring it.
+        /// Not allowed with cas.
         if_revision?: u64,
-        /// Not allowed with cas. The field exists so that the server refuses it instead of ignoring it.
+        /// Not allowed with cas.
         if_value?: String,
-        /// Not allowed with cas. The field exists so that the server refuses it instead of ignoring it.
+        /// Not allowed with cas.
         if_value_base64?: String,
     }
 }
@@ -110,7 +110,6 @@ body! {
 
 request! {
     /// The body of touch, which changes a key's expiry and keeps its value.
-    #[serde(deny_unknown_fields)]
     Touch {
         /// The key.
         key?: String,
@@ -153,7 +152,6 @@ pub enum Op {
 
 request! {
     /// One write of a [`Batch`]: an operation, with the same fields as its own route has.
-    #[serde(deny_unknown_fields)]
     #[allow(missing_docs, reason = "named as in the single operations")]
     BatchWrite {
         op?: Op,
@@ -176,7 +174,6 @@ request! {
 
 request! {
     /// Writes to one store that are applied atomically: all or none.
-    #[serde(deny_unknown_fields)]
     Batch {
         /// The writes, in the order in which they are applied: 1 to [`KEYS_MAX`].
         writes?: Vec<BatchWrite>,
@@ -185,7 +182,6 @@ request! {
 
 request! {
     /// The body of clear, which deletes the keys with a prefix in bounded steps.
-    #[serde(deny_unknown_fields)]
     Clear {
         /// The prefix of the keys to delete. It must not be empty.
         prefix?: String,

@@ -424,7 +424,7 @@ impl Admin {
         self.client.send(&get(path::LIVEZ).probe()).await.map(drop)
     }
 
-    /// The node's metrics, in Prometheus's text format. Needs no key.
+    /// The node's metrics, in Prometheus's text format. Only an operator's key gets those of tenants.
     ///
     /// # Errors
     /// See [`Error`].

@@ -22,7 +22,6 @@ use super::app::App;
 use crate::{
     audit::Audit,
     error::Error,
-    long_texts,
     origin::Origin,
     request::{
         body::{BodyBounds, Payload},
@@ -94,31 +93,7 @@ impl<'a> Call<'a> {
     /// # Errors
     /// See [`Payload::read`] and [`json::parse`].
     pub(crate) async fn json<T: DeserializeOwned>(&mut self) -> Result<T, Error> {
-        let text = self.text().await?;
-        self.parse(text)
-    }
-
-    /// The body's text as JSON.
-    ///
-    /// # Errors
-    /// See [`json::parse`].
-    pub(crate) fn parse<T: DeserializeOwned>(&mut self, text: String) -> Result<T, Error> {
-        let (body, ignored) = long_texts::work(text.len(), || json::parse(&text))?;
-        if !ignored.is_empty() {
-            self.payload.note_ignored(ignored);
-        }
-        Ok(body)
-    }
-
-    /// As [`Call::json`], but also reports ignored fields of nested objects.
-    ///
-    /// # Errors
-    /// As [`Call::json`].
-    pub(crate) async fn json_nested<T: DeserializeOwned>(&mut self) -> Result<T, Error> {
-        let text = self.text().await?;
-        let (body, ignored) = long_texts::work(text.len(), || json::parse_nested(&text))?;
-        self.payload.note_ignored(ignored);
-        Ok(body)
+        json::parse(&self.text().await?)
     }
 
     /// Parses the body as JSON. An empty body gives `T::default()`.
@@ -127,7 +102,7 @@ impl<'a> Call<'a> {
     /// As [`Call::json`].
     pub(crate) async fn json_or_default<T: DeserializeOwned + Default>(&mut self) -> Result<T, Error> {
         let text = self.text().await?;
-        if text.is_empty() { Ok(T::default()) } else { self.parse(text) }
+        if text.is_empty() { Ok(T::default()) } else { json::parse(&text) }
     }
 
     /// The deadline for the store operation, counted from now. Call this after the whole request has arrived.

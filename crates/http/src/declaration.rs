@@ -1,4 +1,4 @@
-//! The declaration of a route. Routing, admission, the check of URL parameters, the audit log and `openapi.json` all
+//! The declaration of a route. Routing, admission, the checks of a request, the audit log and `openapi.json` all
 //! read it. The declarations themselves are in [`routes`](crate::routes).
 
 #![cfg_attr(not(test), allow(dead_code, reason = "only the test that writes openapi.json reads the descriptions"))]
@@ -14,7 +14,7 @@ use service::Class;
 use state::ids::Store;
 
 pub(crate) use self::{description::*, handler::*};
-use crate::{audit::Audited, listener::Listener, request::parameters::Unknown};
+use crate::{audit::Audited, error::Error, listener::Listener};
 
 /// The permission that a route requires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,9 +56,12 @@ pub(crate) struct Route {
     pub(crate) is_probe: bool,
     pub(crate) needs_lease: bool,
     pub(crate) is_brief: bool,
-    /// The names of all URL parameters that the handler reads, including those that it refuses.
+    /// Whether a request may change something. It is then refused for anything that the route would not honour.
+    pub(crate) changes: bool,
+    pub(crate) allows_foreign_parameters: bool,
+    instead_of_fields: &'static str,
     pub(crate) query_names: Vec<&'static str>,
-    pub(crate) unknown_parameters: Unknown,
+    pub(crate) header_names: Vec<&'static str>,
     pub(crate) tail: &'static [Parameter],
     pub(crate) query: &'static [Parameter],
     pub(crate) headers: &'static [Parameter],
@@ -76,7 +79,7 @@ impl Route {
             Permission::Observer => (&[Listener::Private], Audited::IfDenied),
             Permission::Admin | Permission::Root => (&[Listener::Private], Audited::Always),
         };
-        let path = path.into();
+        let (path, changes) = (path.into(), method != Method::GET && permission != Permission::Observer);
         Self {
             name: intern(format!("{method} {path}")),
             endpoints: vec![Endpoint { method, path, is_legacy: false }],
@@ -89,8 +92,11 @@ impl Route {
             is_probe: false,
             needs_lease: true,
             is_brief: false,
+            changes,
+            allows_foreign_parameters: !changes,
+            instead_of_fields: "Send it without a body",
             query_names: Vec::new(),
-            unknown_parameters: Unknown::Ignore,
+            header_names: Vec::new(),
             tail: &[],
             query: &[],
             headers: &[],
@@ -164,23 +170,33 @@ impl Route {
 
     /// Sets the URL parameters. Put `key` first, which keeps their check on its fast path.
     pub(crate) fn query(self, query: &'static [Parameter]) -> Self {
-        Self { query, ..self }.undocumented_query(query)
-    }
-
-    /// Adds URL parameters that `openapi.json` leaves out, such as those that the handler reads only to refuse them.
-    pub(crate) fn undocumented_query(mut self, query: &[Parameter]) -> Self {
-        self.query_names.extend(query.iter().map(|parameter| parameter.name));
-        self
-    }
-
-    /// Sets the response to an unknown URL parameter. By default the parameter is ignored.
-    pub(crate) fn unknown_parameters(self, unknown_parameters: Unknown) -> Self {
-        Self { unknown_parameters, ..self }
+        Self { query, query_names: query.iter().map(|parameter| parameter.name).collect(), ..self }
     }
 
     /// Sets the request headers that the handler reads.
     pub(crate) fn headers(self, headers: &'static [Parameter]) -> Self {
-        Self { headers, ..self }
+        Self { headers, header_names: headers.iter().map(|header| header.name).collect(), ..self }
+    }
+
+    /// Marks a tenant's POST that changes nothing.
+    pub(crate) fn read_only(self) -> Self {
+        Self { changes: false, allows_foreign_parameters: true, ..self }
+    }
+
+    /// Refuses every unknown URL parameter of a read, as that of a change.
+    pub(crate) fn strict(self) -> Self {
+        Self { allows_foreign_parameters: false, ..self }
+    }
+
+    /// For a route without a body: says where the fields go that clients may try here.
+    pub(crate) fn instead_of_fields(self, instead_of_fields: &'static str) -> Self {
+        Self { instead_of_fields, ..self }
+    }
+
+    /// Words the refusal of a field, for a route without a body.
+    pub(crate) fn refuse_fields(&self, error: Error) -> Error {
+        let Error::Invalid(_) = error else { return error };
+        Error::invalid(format!("This route takes no fields. {}", self.instead_of_fields))
     }
 
     /// Sets the route's text, body and responses in `openapi.json`.

@@ -8,7 +8,8 @@
 //! 4. The API key must be valid and authorized (401, 403). Its tenant must be within its share of the slots and
 //!    connections (503), waits for its share of the processors, and on a data route must be within its rate limit (429).
 //!    Up to here, the body is not read and no Raft group is contacted.
-//! 5. The names of the URL parameters are checked (400), and the handler runs. A panic in it becomes a 500.
+//! 5. The route must take the URL's parameters, and for a change also its conditional headers and its body (400). Then the
+//!    handler runs. A panic in it becomes a 500.
 //! 6. A small unread rest of the body is drained, the common headers are added, and the request is logged and counted.
 //!
 //! A request that the connection has refused gets only its id and step 6, so its response has the usual headers and log
@@ -58,14 +59,12 @@ use crate::{
     layers::request_log::RequestEvent,
     origin::Origin,
     path::Path,
-    request::{authorization::presented, body::Payload, id::RequestId, parameters},
+    request::{authorization::presented, body::Payload, headers, id::RequestId, parameters},
     routes::{Listener, standard_method, unknown},
 };
 
 static REQUEST_ID: HeaderName = HeaderName::from_static(header::REQUEST_ID);
 static CACHE_GENERATION: HeaderName = HeaderName::from_static(header::CACHE_GENERATION);
-
-static IGNORED_FIELDS: HeaderName = HeaderName::from_static(header::IGNORED_FIELDS);
 
 /// A request's connection, or the reason why the connection refuses the request.
 pub(crate) type Admission<'a> = Result<&'a Origin, ConnectionRefusal>;
@@ -107,9 +106,6 @@ pub(crate) async fn answer(
     if !payload.settle().await {
         response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
     }
-    if let Some(ignored) = payload.ignored() {
-        response.headers_mut().insert(IGNORED_FIELDS.clone(), ignored.header());
-    }
     app.cors_origins.add_headers(listener, &parts.headers, response.headers_mut());
     finish(app, class, &id, &parts.method, &mut response);
     event.record(&payload, &response);
@@ -141,7 +137,7 @@ async fn admit_and_operate<'a>(
                 let preflight = app.cors_origins.preflight(listener, parts);
                 return preflight.unwrap_or_else(|| Err(no_row(listener, Some(path), parts)));
             };
-            return Ok(serve(app).await.unwrap_or_else(|_| monitoring::unavailable()));
+            return Ok(serve(app, &parts.headers).await.unwrap_or_else(|_| monitoring::unavailable()));
         }
         Some(path) if path.is_probe() => None,
         Some(path) if path.is_private() => Some(Reservation::new(&app.service.in_flight.operator_slots, None)),
@@ -166,7 +162,7 @@ async fn admit_and_operate<'a>(
         return redirect.ok_or_else(|| no_row(listener, path, parts));
     };
     if let Some(serve) = route.handler.as_open() {
-        return serve(app).await;
+        return serve(app, &parts.headers).await;
     }
     event.audit = Audit::begin(route.audited, listener, client);
     let key = presented(&parts.headers)?;
@@ -196,7 +192,13 @@ async fn admit_and_operate<'a>(
         }
     }
     if let Some(query) = parts.uri.query() {
-        parameters::check(query, &route.query_names, route.unknown_parameters, payload)?;
+        parameters::check(query, &route.query_names, route.allows_foreign_parameters)?;
+    }
+    if route.changes {
+        headers::check(&parts.headers, &route.header_names)?;
+        if route.description.body.is_none() && payload.is_pending() {
+            Box::pin(payload.read_nothing(app.body_bounds)).await.map_err(|error| route.refuse_fields(error))?;
+        }
     }
     let call = Call {
         app,

@@ -3,7 +3,7 @@
 /// The size from which a text is long. It takes about 0.1 ms to process, several times the cost of changing threads.
 const LONG_BYTES: usize = 128 * 1024;
 /// The memory of a parsed value and of a parsed object, besides their text.
-pub(crate) const VALUE_BYTES: usize = 128;
+const VALUE_BYTES: usize = 128;
 const OBJECT_BYTES: usize = 2_048;
 
 /// Whether a text of this length is long.

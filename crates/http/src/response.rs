@@ -1,4 +1,4 @@
-//! Builds successful responses: a value, a page of keys or entries, or a struct as JSON.
+//! Builds successful responses: a value, a page of keys or entries, the replies of Redis commands, or a struct as JSON.
 
 pub(crate) use crate::typed::typed;
 
@@ -7,6 +7,7 @@ pub(crate) mod events;
 pub(crate) mod json;
 pub(crate) mod key_page;
 pub(crate) mod long_json;
+pub(crate) mod replies;
 pub(crate) mod value;
 
 /// The response extension that marks a body which may never end.

@@ -63,7 +63,7 @@ pub(crate) fn rows() -> impl Iterator<Item = Row> {
 /// Builds the rows of the console on one listener: its files, and the API below its path.
 pub(crate) fn console_rows(listener: Listener) -> Vec<Row> {
     let files = console::paths().map(|(number, path)| {
-        let handler = Handler::open(move |_| Box::pin(async move { Ok(console::file(number)) }));
+        let handler = Handler::open(move |_, _| Box::pin(async move { Ok(console::file(number)) }));
         Route::new(Method::GET, path, Permission::Open, handler)
     });
     let api = rows_below(console::API_BASE, routes()).into_iter();

@@ -20,7 +20,10 @@ use host::listen::{Connection, Protocol, Stream, Threads};
 use sentinel::Roster;
 use service::Service;
 
-pub use self::oneshot::{Collected, Commands, Reply};
+pub use self::{
+    link::Collected,
+    oneshot::{Commands, Executed},
+};
 
 mod connection;
 mod dismissal;

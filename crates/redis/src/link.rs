@@ -11,20 +11,22 @@ use std::{future::pending, io, time::Duration};
 
 use futures_util::FutureExt;
 use host::listen::Stream;
-use service::ledger::{Reservation, SMALL_ANSWER_BYTES};
 use timing::{OUTAGE_PAUSE, REQUEST_TIME_MAX};
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
     time::{Instant, sleep, sleep_until, timeout_at},
 };
 
+pub use self::collected::Collected;
 use self::early::EarlyInput;
-pub(super) use self::early::{Account, CHUNK_BYTES};
+pub(super) use self::{
+    collected::FULL,
+    early::{Account, CHUNK_BYTES},
+};
 
+mod collected;
 mod early;
 
-/// The most bytes of all replies to one HTTP request.
-pub(super) const COLLECTED_BYTES_MAX: usize = 64 << 20;
 /// The most bytes of one write to a socket, between two checkpoints.
 const WRITE_BYTES_MAX: usize = 256 * 1024;
 /// How long a write waits for the client to read, before the node reads instead.
@@ -52,13 +54,18 @@ pub(super) struct Link {
 pub(super) enum Transport {
     /// A Redis connection, whose client may go without reading or sending any byte for `write_stall_max` while a reply waits.
     Socket { stream: Box<dyn Stream>, write_stall_max: Duration },
-    /// The replies so far to the commands of an HTTP request, and their reservation.
-    Collected(Vec<u8>, Reservation),
+    /// The replies so far to the commands of an HTTP request.
+    Collected(Box<Collected>),
 }
 
 impl Link {
     pub(super) fn new(transport: Transport) -> Self {
         Self { transport, early: EarlyInput::default(), is_flooded: false, is_slowed: false, error: None }
+    }
+
+    /// Whether the replies to an HTTP request leave no room for those of further commands.
+    pub(super) fn is_full(&self) -> bool {
+        matches!(&self.transport, Transport::Collected(replies) if replies.is_full())
     }
 
     /// Reads further commands while one waits. Only so does the node learn that the client has gone,
@@ -83,7 +90,10 @@ impl Link {
         let (stream, stall_max) = match &mut self.transport {
             Transport::Socket { .. } if bytes.is_empty() || self.is_flooded => return Ok(0),
             Transport::Socket { stream, write_stall_max } => (stream, *write_stall_max),
-            Transport::Collected(replies, reserved) => return collect(replies, reserved, bytes).map(|()| bytes.len()),
+            Transport::Collected(replies) => {
+                replies.add(bytes);
+                return Ok(bytes.len());
+            }
         };
         let mut rest = bytes;
         loop {
@@ -186,24 +196,4 @@ async fn read_until_flooded(
     }
     sleep_until(active_at + stall_max).await;
     Err(io::Error::new(io::ErrorKind::TimedOut, "the client does not read its replies"))
-}
-
-/// Adds replies to those of an HTTP request. If their memory cannot be reserved they are kept all the same, because their commands have
-/// run, and the error stops the later commands.
-fn collect(replies: &mut Vec<u8>, reserved: &mut Reservation, bytes: &[u8]) -> io::Result<()> {
-    let free_bytes = COLLECTED_BYTES_MAX - replies.len();
-    let taken = &bytes[..bytes.len().min(free_bytes)];
-    let is_reserved = replies.len() + taken.len() <= SMALL_ANSWER_BYTES || reserved.add(taken.len()).is_ok();
-    if replies.len() > WRITE_BYTES_MAX && replies.len() + taken.len() > replies.capacity() {
-        fair::apart(|| fair::grow(replies, (replies.len() + taken.len()).max(2 * replies.capacity())));
-    }
-    for piece in taken.chunks(WRITE_BYTES_MAX) {
-        replies.extend_from_slice(piece);
-        fair::checkpoint();
-    }
-    match () {
-        () if bytes.len() > free_bytes => Err(io::ErrorKind::StorageFull.into()),
-        () if !is_reserved => Err(io::ErrorKind::OutOfMemory.into()),
-        () => Ok(()),
-    }
 }

@@ -1,7 +1,7 @@
 //! Executes commands that arrive without a connection, as they do over HTTP.
 //!
 //! They pass through a pipeline like a client's, so rights, rates, bounds and statistics are the same. Replies reach this
-//! node encoded, because the executor may run on another. They are decoded here, and errors keep their type.
+//! node encoded, because the executor may run on another, and the caller gets them so.
 
 use std::{net::Ipv4Addr, sync::Arc};
 
@@ -9,7 +9,6 @@ use commands::{Args, Command, Database, Op, connection::Local};
 use executor::Error;
 use futures_util::future::BoxFuture;
 use node::rate_limit::Limited;
-use resp::answer::{Answer, Parser};
 use service::{
     admission::{addresses::Client, callers::KnownCaller},
     ledger::{Held, Reservation},
@@ -19,15 +18,10 @@ use state::{command::Once, feature::Feature, limits::Limit};
 
 use crate::{
     Redis,
-    link::{COLLECTED_BYTES_MAX, Transport},
+    link::{Collected, Transport},
     pipeline::{Parsed, Pipeline},
     session::Session,
 };
-
-const CUT_OFF: &str = "ERR the replies are over 64 MiB, and this command may have been executed: send fewer at once";
-const NO_MEMORY: &str = "ERR this API key has used its share of answer_bytes_in_flight_max, and this command may have been \
-                         executed: ask for less at a time";
-const TOO_DEEP: &str = "ERR the command was executed, but its reply is nested too deeply for HTTP";
 
 /// Commands of an authenticated caller that has no connection.
 pub struct Commands {
@@ -49,45 +43,25 @@ pub struct Commands {
     pub once: Option<Once>,
 }
 
-/// The replies to [`Commands`].
-pub struct Collected {
-    encoded: Vec<u8>,
-    count: usize,
-    _reserved: Reservation,
-    /// Whether a command may have changed something. Its reply must then not be dropped for a brief lack of memory.
-    pub may_have_written: bool,
-    /// At least the number of their strings, numbers and arrays.
-    pub elements: usize,
+/// The result of [`Commands`].
+pub struct Executed {
+    /// One reply for each command. A transaction has one: that of `EXEC`, or the first error that prevents it.
+    pub replies: Collected,
     /// Set if a command has an unknown outcome, or if the last error was a refusal for the rate limit or for rights. An
     /// error inside a transaction or a script is no such refusal.
     pub refusal: Option<service::Error>,
 }
 
-/// The reply to a Redis command, with the types of RESP2.
-#[derive(Debug, PartialEq, Eq)]
-pub enum Reply {
-    /// No value.
-    Null,
-    /// An integer.
-    Integer(i64),
-    /// A string or a status.
-    Bytes(Vec<u8>),
-    /// Several replies.
-    Array(Vec<Self>),
-    /// An error, which begins with its code.
-    Error(String),
-}
-
 impl Redis {
-    /// Executes the commands. Those whose replies would exceed 64 MiB get an error, and may or may not have been executed.
+    /// Executes the commands. Once their replies exceed 64 MiB, the later ones get an error and are not executed.
     ///
     /// # Errors
     /// Only with an idempotency key: why the request has ended early, and should be repeated.
-    pub fn execute(&self, commands: Commands) -> BoxFuture<'_, Result<Collected, service::Error>> {
+    pub fn execute(&self, commands: Commands) -> BoxFuture<'_, Result<Executed, service::Error>> {
         Box::pin(self.collect_replies(commands))
     }
 
-    async fn collect_replies(&self, commands: Commands) -> Result<Collected, service::Error> {
+    async fn collect_replies(&self, commands: Commands) -> Result<Executed, service::Error> {
         let Commands { caller, client, database, commands, held, is_atomic, is_readonly, once } = commands;
         let per_second = caller.caller.entity.limits[Limit::RatePerSecond];
         let rate_limited = || over_rate_limit(per_second, if is_atomic { commands.len() } else { 1 });
@@ -96,7 +70,7 @@ impl Redis {
         (session.caller, session.database, session.request_bytes) = (Some(caller), database, held.bytes());
         (session.client, session.is_http) = (client, true);
         let reserved = Reservation::new(&self.service.in_flight.answer_bytes, session.scope_in_flight().cloned());
-        let mut pipeline = Pipeline::new(self, Transport::Collected(Vec::new(), reserved), session);
+        let mut pipeline = Pipeline::new(self, Transport::Collected(Collected::new(reserved).into()), session);
         pipeline.recorder.traffic.input_bytes = commands.iter().flatten().flatten().map(|arg| arg.len() as u64).sum();
 
         let args: Vec<_> = commands
@@ -110,48 +84,33 @@ impl Redis {
                 Err(mistake) => Err(commands::Error::invalid((*mistake).clone())),
             })
             .collect();
-        let may_have_written = !given.iter().flatten().all(Command::only_reads);
-        match once.filter(|_| may_have_written) {
+        let may_write = !given.iter().flatten().all(Command::only_reads);
+        match once.filter(|_| may_write) {
             Some(once) => {
                 self.service.await_level(Feature::Receipts.level(), pipeline.context.deadline()).await?;
-                match pipeline.execute_once(given, is_atomic, once).await {
-                    // The replies are cut off, and a repeat would get no further.
-                    _ if pipeline.replies.are_last => {}
-                    Ok(()) => {}
-                    Err(error) => {
-                        pipeline.recorder.publish_traffic(&pipeline.session);
-                        return Err(match error {
-                            Error::Service(error) => error,
-                            Error::RateLimited => rate_limited(),
-                            Error::NoAuth => service::Error::Unauthorized,
-                            _ => service::Error::Overloaded,
-                        });
-                    }
+                if let Err(error) = pipeline.execute_once(given, is_atomic, once).await {
+                    pipeline.recorder.publish_traffic(&pipeline.session);
+                    return Err(match error {
+                        Error::Service(error) => error,
+                        Error::RateLimited => rate_limited(),
+                        Error::NoAuth => service::Error::Unauthorized,
+                        _ => service::Error::Overloaded,
+                    });
                 }
             }
             None if is_atomic => pipeline.execute_atomic(&given).await,
             None => pipeline.execute_each(&given).await,
         }
         pipeline.settle().await;
-        // Sending fails only if the replies are cut off, which each missing reply says.
-        drop(pipeline.send().await);
+        pipeline.collect().await;
         let refusal = match pipeline.recorder.last_refusal {
             _ if pipeline.recorder.has_unknown_outcome => Some(service::Error::OutcomeUnknown),
             Some(Refusal::RateLimited) => Some(rate_limited()),
             Some(Refusal::Forbidden) => Some(service::Error::NotPermitted),
             Some(_) | None => None,
         };
-        let Transport::Collected(encoded, reserved) = pipeline.link.transport else {
-            unreachable!("it was made above")
-        };
-        let count = if is_atomic { 1 } else { commands.len() };
-        // Each element of a reply ends with a line break. Counting those in strings too only reserves more.
-        let elements = encoded
-            .chunks(1 << 16)
-            .inspect(|_| _ = fair::checkpoint())
-            .map(|piece| memchr::memchr_iter(b'\r', piece).count())
-            .sum();
-        Ok(Collected { encoded, count, _reserved: reserved, may_have_written, elements, refusal })
+        let Transport::Collected(replies) = pipeline.link.transport else { unreachable!("it was made above") };
+        Ok(Executed { replies: *replies, refusal })
     }
 }
 
@@ -161,11 +120,13 @@ impl Pipeline<'_> {
             self.execute_given(command).await;
             if self.has_replies_due(fair::checkpoint()) {
                 self.settle().await;
-                if let Err(error) = self.send().await {
-                    return drop(self.lose_link(error));
-                }
+                self.collect().await;
             }
         }
+    }
+
+    async fn collect(&mut self) {
+        self.send().await.expect("collecting replies cannot fail");
     }
 
     /// Leaves one reply: that of `EXEC`, or the first error that prevents it.
@@ -234,33 +195,4 @@ fn parse(args: Args<'_>, is_readonly: bool) -> Parsed<'_> {
         () => return Ok(command),
     };
     Err(commands::Error::invalid(format!("'{}' {mistake}", command.spec.name)))
-}
-
-impl Collected {
-    /// About the size of all replies.
-    pub fn bytes(&self) -> usize {
-        self.encoded.len()
-    }
-
-    /// One reply for each command. A transaction has one: that of `EXEC`, or the first error that prevents it. Each is built when it is
-    /// taken.
-    pub fn each(&self) -> impl Iterator<Item = Reply> {
-        let (mut parser, mut rest) = (Parser::default(), &self.encoded[..]);
-        (0..self.count).map(move |_| match parser.next(&mut rest) {
-            Ok(Some(answer)) => typed(answer),
-            Ok(None) if self.bytes() < COLLECTED_BYTES_MAX => Reply::Error(NO_MEMORY.to_owned()),
-            Ok(None) => Reply::Error(CUT_OFF.to_owned()),
-            Err(_) => Reply::Error(TOO_DEEP.to_owned()),
-        })
-    }
-}
-
-fn typed(answer: Answer<'_>) -> Reply {
-    match answer {
-        Answer::Error(text) => Reply::Error(String::from_utf8_lossy(text).into_owned()),
-        Answer::Null => Reply::Null,
-        Answer::Integer(number) => Reply::Integer(number),
-        Answer::Bytes(bytes) => Reply::Bytes(bytes.to_vec()),
-        Answer::Aggregate(answers) => Reply::Array(answers.into_iter().map(typed).collect()),
-    }
 }

@@ -20,7 +20,7 @@ use tokio::time::Instant;
 
 use crate::{
     Redis,
-    link::{FLOODED, Link, Transport},
+    link::{FLOODED, FULL, Link, Transport},
     recorder::{Recorder, UNKNOWN},
     relay::Moved,
     replies::{REPLIES_BYTES, Replies},
@@ -315,6 +315,7 @@ impl<'a> Pipeline<'a> {
     fn check_goes_on(&self) -> Result<(), Error> {
         match () {
             () if self.link.is_flooded => Err(FLOODED.into()),
+            () if self.link.is_full() => Err(FULL.into()),
             () if self.context.skips_rest() => Err(Error::Skipped),
             () => Ok(()),
         }
@@ -327,9 +328,8 @@ impl<'a> Pipeline<'a> {
         recorder.flush(session);
         recorder.publish_status(session);
         session.connection.wait_for(WaitsFor::Read);
-        if session.is_http {
-            // The link reserves them anew.
-            replies.reserved.clear();
+        if let Transport::Collected(collected) = &mut link.transport {
+            collected.adopt(&mut replies.reserved);
         }
         // A view that waited for the client would keep the old versions of all tenants' rows.
         let sent = link.write(replies.unsent(), session.input_account(&redis.service), || views.clear()).await?;

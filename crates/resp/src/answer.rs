@@ -1,4 +1,4 @@
-//! Parses replies on the client side, for the load generator and for tests.
+//! Parses replies on the client side: for HTTP, for the load generator and for tests.
 //!
 //! [`Parser`] finds the end of a reply, however the bytes are split. [`Answer`] is the parsed reply. It is the same for
 //! RESP2 and RESP3: a map is an aggregate of keys and values, a boolean is 0 or 1, and a number other than an integer
@@ -88,16 +88,36 @@ impl Parser {
     }
 }
 
+/// The start of a reply, or of an element of an aggregate.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Head<'a> {
+    /// All of it, since it is no aggregate.
+    Scalar(Answer<'a>),
+    /// An aggregate, whose elements follow.
+    Aggregate(usize),
+}
+
+/// Removes the next head from the front of complete replies. Unlike [`Parser`], it allocates nothing, and so needs no bounds.
+///
+/// # Errors
+/// If the bytes do not begin with a valid reply.
+pub fn head<'a>(replies: &mut &'a [u8]) -> Result<Head<'a>, Invalid> {
+    let line = &replies[..replies.iter().position(|byte| *byte == b'\r').ok_or(Invalid)?];
+    let (element, bytes) = Element::parse(line)?;
+    let (taken, rest) = replies.split_at_checked(bytes).ok_or(Invalid)?;
+    *replies = rest;
+    Ok(match element {
+        Element::Answer(answer) => Head::Scalar(answer),
+        Element::Bytes(range) => Head::Scalar(Answer::Bytes(&taken[range])),
+        Element::Aggregate(length) => Head::Aggregate(length),
+    })
+}
+
 /// Parses one answer from the front of a complete reply.
 fn answer<'a>(reply: &mut &'a [u8], depth_max: usize) -> Result<Answer<'a>, Invalid> {
-    let line = LineSearch::default().take(reply)?.ok_or(Invalid)?;
-    let (element, bytes) = Element::parse(line)?;
-    let (taken, rest) = reply.split_at(bytes);
-    *reply = rest;
-    Ok(match element {
-        Element::Answer(answer) => answer,
-        Element::Bytes(range) => Answer::Bytes(&taken[range]),
-        Element::Aggregate(length) => {
+    Ok(match head(reply)? {
+        Head::Scalar(answer) => answer,
+        Head::Aggregate(length) => {
             let depth_max = depth_max.checked_sub(1).ok_or(Invalid)?;
             Answer::Aggregate((0..length).map(|_| answer(reply, depth_max)).collect::<Result<_, _>>()?)
         }

@@ -319,7 +319,7 @@ settings! {
     /// The log format: "text", "json", or "auto" for text on a terminal and JSON elsewhere.
     Own log_format: LogFormat = LogFormat::Auto;
     /// The number of tenants that have Prometheus metrics of their own: those with the most requests and processor time at
-    /// this node in the last hour. /metrics needs no key and shows their names. 0: none.
+    /// this node in the last hour. /metrics shows them only to an operator's key. 0: none.
     Own metrics_tenants_max: usize = 20;
     /// A request that takes this long enters its tenant's slow log. 0: every request.
     Own slow_request_ms: u64 = 10;

@@ -267,6 +267,11 @@ impl Reservation {
         Bytes::from_owner(Counted { bytes, _reservation: self })
     }
 
+    /// The amount that is reserved.
+    pub fn amount(&self) -> usize {
+        self.amount
+    }
+
     /// The scope that is charged.
     pub fn scope(&self) -> Option<&Arc<ScopeInFlight>> {
         self.scope_in_flight.as_ref()

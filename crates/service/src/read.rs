@@ -87,6 +87,25 @@ impl AnyReader {
         }
     }
 
+    /// As [`AnyReader::visit_keys`], without the keys that have expired at `now_ms`. They count against the page's limit.
+    pub fn visit_live_keys(
+        &self,
+        scope: ScopeId,
+        page: &Page,
+        now_ms: u64,
+        mut visit: impl FnMut(&[u8]) -> bool,
+    ) -> Result<(), Error> {
+        let has_expired_rows = match self {
+            Self::Values(reader) => reader.has_expired_rows(scope, now_ms)?,
+            Self::Cache(reader) => reader.has_expired_rows(scope, now_ms)?,
+        };
+        // Keys alone are read faster than their rows.
+        if !has_expired_rows {
+            return self.visit_keys(scope, page, visit);
+        }
+        self.visit_entries(scope, page, |key, stored| Ok(stored.has_expired(now_ms) || visit(key)))
+    }
+
     /// As [`Reader::load_value`].
     pub fn load_value(&self, scope: ScopeId, stored: Stored) -> Result<Stored, Error> {
         match self {

@@ -234,6 +234,11 @@ impl<V: View> Reader<V> {
         Ok(found)
     }
 
+    /// Whether the scope has a key or a field that has expired at `now_ms`, and is not removed yet.
+    pub fn has_expired_rows(&self, scope: ScopeId, now_ms: u64) -> Result<bool, Fault> {
+        self.is_due(self.live(scope)?, now_ms)
+    }
+
     fn is_due(&self, scope: ScopeId, now_ms: u64) -> Result<bool, Fault> {
         match self.view.keys(layout::deadlines_left(&self.view, scope)?, 0).next() {
             Some(row_key) => Ok(layout::has_passed(layout::deadline_of(&row_key?)?.at_ms, now_ms)),

@@ -14,6 +14,10 @@ spec:
       # The alerts expect one job for each cluster, with insidb in its name.
       relabelings:
         - {action: replace, targetLabel: job, replacement: insidb/{{ .Release.Namespace }}/{{ $name }}}
+      {{- with .Values.monitoring.secretName }}
+      authorization:
+        credentials: {name: {{ quote . }}, key: key}
+      {{- end }}
       {{- with .Values.tls.secretName }}
       scheme: https
       tlsConfig:

@@ -5,14 +5,14 @@
 
 use std::future::ready;
 
-use axum::response::Response;
+use axum::{http::HeaderMap, response::Response};
 use futures_util::future::{BoxFuture, Either};
 use state::ids::Store;
 
 use crate::{App, KnownCall, error::Error, handlers::kv};
 
 type Handling<'a> = BoxFuture<'a, Result<Response, Error>>;
-type OpenFn = dyn Fn(&App) -> Handling<'_> + Send + Sync;
+type OpenFn = dyn for<'a> Fn(&'a App, &'a HeaderMap) -> Handling<'a> + Send + Sync;
 type BoxedFn = dyn Fn(KnownCall<'_>) -> Handling<'_> + Send + Sync;
 
 /// The function that serves a route.
@@ -38,7 +38,7 @@ impl Handler {
     }
 
     /// A handler that needs no API key.
-    pub(crate) fn open(serve: impl Fn(&App) -> Handling<'_> + Send + Sync + 'static) -> Self {
+    pub(crate) fn open(serve: impl for<'a> Fn(&'a App, &'a HeaderMap) -> Handling<'a> + Send + Sync + 'static) -> Self {
         Self::Open(Box::new(serve))
     }
 
@@ -57,7 +57,7 @@ impl Handler {
             Self::Get(store) => return Either::Left(kv::get(call, *store)),
             Self::Immediate(serve) => return Either::Right(Either::Left(ready(serve(&call)))),
             Self::Boxed(serve) | Self::Commands(serve) => serve(call),
-            Self::Open(serve) => serve(call.call.app),
+            Self::Open(serve) => serve(call.call.app, call.call.headers),
         };
         Either::Right(Either::Right(boxed))
     }

@@ -73,7 +73,7 @@ pub(crate) async fn alias_create(mut call: KnownCall<'_>) -> Result<Response, Er
     Ok(issued.respond(&response::Alias { alias: issued.secret.clone() }))
 }
 
-/// `POST /alias/grant`. This is separate from `/alias/set`, because an earlier release would ignore rights in that
+/// `POST /alias/grant`. This is separate from `/alias/set`, because nodes of 0.7.0 would ignore rights in that
 /// route's body and create an unrestricted alias.
 pub(crate) async fn alias_grant(mut call: KnownCall<'_>) -> Result<Response, Error> {
     let GrantAlias { name, read, write, .. } = call.call.json().await?;

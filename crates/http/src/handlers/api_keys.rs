@@ -20,7 +20,10 @@ use state::{
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use super::{limits::shown, secrets::issue};
+use super::{
+    limits::shown,
+    secrets::{administer_once, issue, once},
+};
 use crate::{App, KnownCall, error::Error, response::json::json, timestamp};
 
 /// The body fields that identify an API key on each route, for error messages.
@@ -50,9 +53,10 @@ pub(super) fn check_name(field: &str, name: &str) -> Result<(), Error> {
 /// `POST /admin/api/delete`.
 pub(crate) async fn admin_delete(mut call: KnownCall<'_>) -> Result<Response, Error> {
     let which: request::WhichKey = call.call.json().await?;
+    let once = once(&call, &which)?;
     let which = subject(call.call.app, call.call.deadline(), which.key, which.key_uuid, KEY_NAMES).await?;
     let which = which.ok_or(Error::Forbidden("The root key cannot be deleted"))?;
-    call.administer(Admin::DeleteKey(which)).await?;
+    administer_once(&mut call, once, Admin::DeleteKey(which)).await?;
     Ok(json(&response::Deleted { success: "true".to_owned() }))
 }
 
@@ -107,7 +111,8 @@ pub(crate) async fn admin_rotate(mut call: KnownCall<'_>) -> Result<Response, Er
 
 /// `POST /admin/api/expiry`.
 pub(crate) async fn admin_expiry(mut call: KnownCall<'_>) -> Result<Response, Error> {
-    let SetExpiry { key, key_uuid, expires_at, .. } = call.call.json().await?;
+    let body: SetExpiry = call.call.json().await?;
+    let (once, SetExpiry { key, key_uuid, expires_at, .. }) = (once(&call, &body)?, body);
     let expires_at_unix_ms = expires_at.as_deref().map(timestamp::parse).transpose()?;
     let which = subject(call.call.app, call.call.deadline(), key, key_uuid, KEY_NAMES).await?;
     let which = which.ok_or(Error::Forbidden("The root key never expires"))?;
@@ -117,7 +122,7 @@ pub(crate) async fn admin_expiry(mut call: KnownCall<'_>) -> Result<Response, Er
         }
         _ => Admin::SetExpiry(which, expires_at_unix_ms),
     };
-    call.administer(change).await?;
+    administer_once(&mut call, once, change).await?;
     Ok(Response::new(Body::empty()))
 }
 

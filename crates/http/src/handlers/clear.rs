@@ -5,11 +5,7 @@ use axum::response::Response;
 use service::{Consistency, audit::Delete, ledger::Held, permit};
 use state::ids::Store;
 
-use super::{
-    fields::required,
-    kv::add_revision,
-    write::{add_replay, write_many},
-};
+use super::{fields::required, kv::add_revision, write::write_many};
 use crate::{
     KnownCall,
     error::Error,
@@ -40,10 +36,9 @@ pub(crate) async fn clear(mut call: KnownCall<'_>, store: Store) -> Result<Respo
     if step.writes.is_empty() {
         return Ok(json(&Cleared::new(0, true, revision)));
     }
-    let done = write_many(&mut call, store, step.writes, false).await?;
+    let done = write_many(&mut call, store, step.writes).await?;
     let deleted = done.results.iter().flatten().filter(|write| write.changed).count();
     let mut response = json(&Cleared::new(deleted as u64, step.is_last, revision));
     add_revision(&mut response, done.revision);
-    add_replay(response.headers_mut(), done.is_replay);
     Ok(response)
 }

@@ -1,38 +1,32 @@
 //! Executes Redis commands that come as JSON, in the form of Upstash's REST interface.
 
-use std::time::Duration;
-
 use api::{
     header, path,
-    redis::{Argument, COMMANDS_MAX, Executed, Reply},
+    redis::{Argument, COMMANDS_MAX},
 };
 use axum::{http::HeaderMap, response::Response};
 use base64::Engine as _;
+use bytes::Bytes;
 use percent_encoding::percent_decode_str;
-use redis::{Collected, Commands};
+use redis::{Commands, Executed};
 use serde_json::{from_str, value::RawValue};
 use service::ledger::Held;
 use sha2::{Digest, Sha256};
 use state::ids::Store;
 use state::{command::Once, ids::RequestId};
-use timing::OUTAGE_TIME_MAX;
-use tokio::time::Instant;
 
 use crate::{
     KnownCall,
     error::Error,
     handlers::CommandsForm,
-    long_texts::{self, VALUE_BYTES},
+    long_texts,
     request::{bytes::BASE64, idempotency},
-    response::long_json::{LongJson, Memory, await_memory},
+    response::replies::{self, Layout, first_error},
 };
 
-/// Replies are decoded one at a time, and the 16 MiB of one hold no more elements than this.
-const ELEMENTS_MAX: usize = 4 << 20;
+const NO_ARGUMENT: &str =
+    "It must be a string of whole Unicode characters, a number or a boolean, or an object with only `base64`";
 const SEVERAL: &str = r#"[["SET","a",1],["GET","a"]]"#;
-const NOT_TEXT: &str = "ERR the command was executed, but its reply is not UTF-8: send Upstash-Encoding: base64";
-const TOO_LARGE: &str = "ERR the commands were executed, but their replies need more than `memory`, work_bytes_in_flight_max or \
-                         answer_bytes_in_flight_max leaves to one API key: ask for less at a time";
 
 /// `POST /redis/{0,1}`, and `/pipeline` and `/multi-exec` below it.
 pub(crate) async fn execute(mut call: KnownCall<'_>, store: Store, form: CommandsForm) -> Result<Response, Error> {
@@ -75,36 +69,28 @@ async fn respond(
     form: CommandsForm,
     in_base64: bool,
 ) -> Result<Response, Error> {
-    let app = call.call.app;
-    let mut replies = app.redis.execute(commands).await.map_err(|error| match error {
+    let layout = match form {
+        CommandsForm::Single => Layout::Single,
+        CommandsForm::Pipeline => Layout::Pipeline(commands.commands.len()),
+        CommandsForm::Transaction => Layout::Transaction,
+    };
+    let Executed { replies, refusal } = call.call.app.redis.execute(commands).await.map_err(|error| match error {
         // Clients send the request without the header after this status, which the earlier releases give too.
         service::Error::UpgradeUnfinished(laggard) => {
             Error::invalid(format!("Redis commands take no Idempotency-Key yet; nothing was done. {laggard}"))
         }
         error => error.into(),
     })?;
-    // These have the status that they have on other routes. Clients take a 400 to mean that nothing was done.
-    if let Some(refusal) = replies.refusal.take().filter(|_| form != CommandsForm::Pipeline) {
-        return Err(match matches!(refusal, service::Error::NotPermitted).then(|| replies.each().next()) {
-            Some(Some(redis::Reply::Error(why))) => Error::CommandForbidden(why),
-            _ => refusal.into(),
-        });
+    if form != CommandsForm::Pipeline {
+        // These have the status that they have on other routes. Clients take a 400 to mean that nothing was done.
+        match (refusal, first_error(replies.as_ref())) {
+            (Some(service::Error::NotPermitted), Some(why)) => return Err(Error::CommandForbidden(why)),
+            (Some(refusal), _) => return Err(refusal.into()),
+            (None, Some(error)) => return Err(Error::Command(error)),
+            (None, None) => {}
+        }
     }
-    let may_have_written = replies.may_have_written;
-    let until = Instant::now() + if may_have_written { OUTAGE_TIME_MAX } else { Duration::ZERO };
-    let memory = Memory::of(&call);
-    let response = async {
-        let encode = || long_texts::work(replies.bytes(), || encode(memory, &replies, form, in_base64));
-        let json = await_memory(until, encode).await?;
-        drop(replies);
-        json.respond_by(until).await
-    };
-    response.await.map_err(|error| match error {
-        // The commands have run, so this must not fail as an overload, which says that nothing was done.
-        Error::Service(service::Error::Exhausted(_)) if may_have_written => service::Error::OutcomeUnknown.into(),
-        Error::Service(service::Error::TooLarge(_)) => Error::Command(TOO_LARGE.to_owned()),
-        error => error,
-    })
+    Ok(replies::respond(Bytes::from_owner(replies), layout, in_base64))
 }
 
 /// Hashes parts, of which only the last may vary in length. The name of a request includes its API key, so that an alias with fewer
@@ -139,7 +125,7 @@ fn parse(text: &str, form: CommandsForm) -> Result<Vec<Command>, Error> {
     let commands = commands.map_err(|error| {
         let (line, column) = (error.line(), error.column());
         let text = format!(
-            "The body must be JSON like {example}, of strings, numbers and booleans (line {line}, column {column})"
+            "The body must be JSON like {example}, of strings, numbers, booleans and objects with only `base64` (line {line}, column {column})"
         );
         Error::MalformedBody(text.into())
     })?;
@@ -151,8 +137,7 @@ fn parse(text: &str, form: CommandsForm) -> Result<Vec<Command>, Error> {
 
 fn lenient(arguments: Vec<&RawValue>) -> Command {
     let argument = |(at, json): (usize, &RawValue)| {
-        let argument =
-            from_str(json.get()).map_err(|_| "It must be a string of whole Unicode characters, a number or a boolean");
+        let argument = from_str(json.get()).map_err(|_| NO_ARGUMENT);
         argument.and_then(bytes).map_err(|mistake| format!("argument {at} is invalid; nothing was done. {mistake}"))
     };
     arguments.into_iter().enumerate().map(argument).collect()
@@ -169,52 +154,4 @@ fn bytes(argument: Argument) -> Result<Vec<u8>, &'static str> {
         _ => return Err("An argument has a type that is not known"),
     };
     Ok(text.into_bytes())
-}
-
-fn encode<'a>(
-    memory: Memory<'a>,
-    replies: &Collected,
-    form: CommandsForm,
-    in_base64: bool,
-) -> Result<LongJson<'a>, Error> {
-    let (mut each, mut held) = (replies.each(), Held::default());
-    memory.hold(&mut held, 2 * replies.bytes() + VALUE_BYTES * replies.elements.min(ELEMENTS_MAX))?;
-    let executed = |reply| executed(reply, in_base64);
-    let json = match form {
-        CommandsForm::Pipeline => LongJson::array(memory, held, each.map(executed)),
-        CommandsForm::Single | CommandsForm::Transaction => match each.next().expect("a command has a reply") {
-            redis::Reply::Array(replies) if form == CommandsForm::Transaction => {
-                LongJson::array(memory, held, replies.into_iter().map(executed))
-            }
-            reply => match executed(reply) {
-                Executed::Error(error) => return Err(Error::Command(error)),
-                result => LongJson::of(memory, held, result),
-            },
-        },
-    };
-    json.whole()
-}
-
-fn executed(reply: redis::Reply, in_base64: bool) -> Executed {
-    // Clients expect this one word without base64.
-    let in_base64 = in_base64 && !matches!(&reply, redis::Reply::Bytes(bytes) if bytes == b"OK");
-    match json_of(reply, in_base64) {
-        Some(Reply::Error { error }) => Executed::Error(error),
-        Some(reply) => Executed::Result(reply),
-        None => Executed::Error(NOT_TEXT.to_owned()),
-    }
-}
-
-/// `None` if a string is not UTF-8, and may not be encoded.
-fn json_of(reply: redis::Reply, in_base64: bool) -> Option<Reply> {
-    Some(match reply {
-        redis::Reply::Error(error) => Reply::Error { error },
-        redis::Reply::Null => Reply::Null,
-        redis::Reply::Integer(number) => Reply::Integer(number),
-        redis::Reply::Bytes(bytes) if in_base64 => Reply::Text(BASE64.encode(bytes)),
-        redis::Reply::Bytes(bytes) => Reply::Text(String::from_utf8(bytes).ok()?),
-        redis::Reply::Array(replies) => {
-            Reply::Array(replies.into_iter().map(|reply| json_of(reply, in_base64)).collect::<Option<_>>()?)
-        }
-    })
 }

@@ -53,7 +53,7 @@ async fn respond_page(
     let shape = if with_entries && form == IterateForm::Plain {
         Some(parse_shape(query, &mut in_body)?)
     } else {
-        note_unused_shape(&mut call, query, &in_body, form)?;
+        refuse_shape(query, &in_body, form)?;
         None
     };
     let page = parse_page(query, in_body, form, call.known.is_root() || with_entries)?.within(call.call.space());
@@ -62,13 +62,13 @@ async fn respond_page(
     }
     let staleness = staleness(&call, store, consistency)?;
     let (service, deadline) = (&call.call.app.service, call.call.deadline());
-    let settled_ms = if shape.is_some() { service.time_for_listing(store, consistency, deadline).await } else { 0 };
+    let settled_ms = service.time_for_listing(store, consistency, deadline).await;
     let reader = service.reader(store, call.known.scope(), consistency, deadline).await?;
     call.renew_caller()?;
     call.permit_read(page.prefix())?;
     let mut response = match shape {
         Some(shape) => entries::respond(call, (reader, settled_ms), store, page, shape)?,
-        None => key_page::respond(call, reader, page, form).await?,
+        None => key_page::respond(call, (reader, settled_ms), page, form).await?,
     };
     add_staleness(&mut response, staleness);
     Ok(response)
@@ -83,23 +83,21 @@ fn parse_shape(query: &Query<'_>, in_body: &mut Iterate) -> Result<Shape, Error>
     Ok(Shape { delimiter, has_values, has_all_types: query.has_all_types(in_body.types.as_deref())? })
 }
 
-/// Reports the options of entries as ignored in a request that lists only keys.
-fn note_unused_shape(
-    call: &mut KnownCall<'_>,
-    query: &Query<'_>,
-    in_body: &Iterate,
-    form: IterateForm,
-) -> Result<(), Error> {
-    let Iterate { delimiter, values, types, .. } = in_body;
-    for (name, is_in_body) in
-        [("delimiter", delimiter.is_some()), ("values", values.is_some()), ("types", types.is_some())]
-    {
-        // The legacy routes have reported these parameters already.
-        if is_in_body || (form == IterateForm::Plain && query.text(name)?.is_some()) {
-            call.call.payload.note_ignored_parameter(name);
+/// Refuses the options of entries in a request that lists only keys.
+fn refuse_shape(query: &Query<'_>, in_body: &Iterate, form: IterateForm) -> Result<(), Error> {
+    let Iterate { entries, delimiter, values, types, .. } = in_body;
+    let has_entries = *entries == Some(true) || query.truth("entries")? == Some(true);
+    let mut is_shaped = has_entries || delimiter.is_some() || values.is_some() || types.is_some();
+    for name in ["delimiter", "values", "types"] {
+        is_shaped |= query.text(name)?.is_some();
+    }
+    match form {
+        _ if !is_shaped => Ok(()),
+        IterateForm::Plain => Err(Error::invalid("`delimiter`, `values` and `types` need `entries=true`")),
+        IterateForm::LegacyArray | IterateForm::LegacyData => {
+            Err(Error::invalid("This route lists only keys: for entries, use /vs/iterate or /cache/iterate"))
         }
     }
-    Ok(())
 }
 
 fn parse_page(query: &Query<'_>, in_body: Iterate, form: IterateForm, may_list_all: bool) -> Result<Page, Error> {

@@ -20,6 +20,7 @@ use crate::{
     error::Error,
     request::{
         bytes::bytes,
+        json,
         precondition::{Precondition, entity_tag},
         query::{Query, agree},
     },
@@ -40,7 +41,7 @@ pub(crate) fn get(mut call: KnownCall<'_>, store: Store) -> impl Future<Output =
             (call.call.key(query.bytes("key")?.ok_or_else(missing_key)?)?, consistency(&query)?)
         };
         let found = find(&mut call, store, consistency, &key).await?;
-        respond(&call, &found, true)
+        respond(&call, &found)
     }
 }
 
@@ -49,7 +50,7 @@ pub(crate) async fn get_by_body(mut call: KnownCall<'_>, store: Store) -> Result
     let consistency = consistency(&call.call.query()?)?;
     let text = call.call.text().await?;
     let has_body = !text.is_empty();
-    let body: KeyOrKeys = if has_body { call.call.parse(text)? } else { KeyOrKeys::default() };
+    let body: KeyOrKeys = if has_body { json::parse(&text)? } else { KeyOrKeys::default() };
     let (in_query, in_body) = (call.call.query()?.bytes("key")?, bytes("key", body.key, body.key_base64)?);
     let has_all_types = call.call.query()?.has_all_types(body.types.as_deref())?;
     let keys = match (body.keys, body.keys_base64) {
@@ -63,14 +64,16 @@ pub(crate) async fn get_by_body(mut call: KnownCall<'_>, store: Store) -> Result
     };
     match (keys, in_body.is_some() || in_query.is_some()) {
         (Some(_), true) => Err(Error::invalid("Give `key` or `keys`, not both")),
+        (Some(_), false) if Precondition::parse(call.call.headers)?.is_some() => {
+            Err(Error::invalid("If-Match and If-None-Match apply to one `key`, not to `keys`"))
+        }
         (Some(keys), false) => many::get(call, store, consistency, keys, has_all_types).await,
         (None, _) => {
             let missing = || if has_body { Error::missing_field("key") } else { missing_key() };
-            let is_in_url = in_query.is_some();
             let key = agree("key", in_query, in_body)?.ok_or_else(missing)?;
             let key = call.call.key(key)?;
             let found = find(&mut call, store, consistency, &key).await?;
-            respond(&call, &found, is_in_url)
+            respond(&call, &found)
         }
     }
 }
@@ -153,11 +156,9 @@ fn count_miss(call: &KnownCall<'_>, error: service::Error) -> service::Error {
     error
 }
 
-/// Responds with the value. The conditional headers apply only if the URL names the key: the response is then 304 if the
-/// client has the current revision, and 412 if `If-Match` does not hold.
-fn respond(call: &KnownCall<'_>, found: &Found, is_key_in_url: bool) -> Result<Response, Error> {
-    if is_key_in_url
-        && let Some(precondition) = Precondition::parse(call.call.headers)?
+/// Responds with the value: with 304 if the client has the current revision, and with 412 if `If-Match` does not hold.
+fn respond(call: &KnownCall<'_>, found: &Found) -> Result<Response, Error> {
+    if let Some(precondition) = Precondition::parse(call.call.headers)?
         && !precondition.allows(found.stored.revision())?
     {
         return Ok(not_modified(found));
@@ -179,6 +180,7 @@ fn not_modified(found: &Found) -> Response {
 /// The body of a get. The key may be given in the URL instead.
 #[derive(Default, serde::Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Get"))]
+#[serde(deny_unknown_fields)]
 pub(crate) struct KeyOrKeys {
     /// One key.
     #[serde(default, deserialize_with = "api::request::present")]

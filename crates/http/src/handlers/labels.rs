@@ -36,7 +36,7 @@ pub(crate) async fn list(call: KnownCall<'_>) -> Result<Response, Error> {
 
 /// `POST /admin/insight/precheck`.
 pub(crate) async fn precheck(mut call: KnownCall<'_>) -> Result<Response, Error> {
-    let Precheck { key_uuid, label, alias_name, secret_sha256, limits, .. } = call.call.json_nested().await?;
+    let Precheck { key_uuid, label, alias_name, secret_sha256, limits, .. } = call.call.json().await?;
     label.as_deref().map(check_label).transpose()?;
     alias_name.as_deref().map(check_alias_name).transpose()?;
     let (app, deadline, given) = (call.call.app, call.call.deadline(), limits.unwrap_or_default());
@@ -72,7 +72,7 @@ pub(crate) async fn precheck(mut call: KnownCall<'_>) -> Result<Response, Error>
 
 /// `POST /admin/api/declare`.
 pub(crate) async fn declare_key(mut call: KnownCall<'_>) -> Result<Response, Error> {
-    let body: DeclareKey = call.call.json_nested().await?;
+    let body: DeclareKey = call.call.json().await?;
     check_label(&body.label)?;
     check_name("key_name", &body.key_name)?;
     let (app, given, usual) = (call.call.app, &body.limits, call.call.app.new_api_key_limits.layout());

@@ -6,18 +6,22 @@ use api::{
     request,
 };
 use axum::{body::Body, response::Response};
-use service::databases::Unchanged;
+use service::{Service, databases::Unchanged};
 use state::{
     api_keys::Entity,
     command::{Admin, KeyRef},
-    databases::Layout,
+    databases::{Layout, Numbers},
     feature::Feature,
     ids::ApiKeyId,
     limits::{AutoQuotas, Limit, Limits},
     outcome::Rejection,
 };
+use tokio::time::Instant;
 
-use super::api_keys::{API_KEY_NAMES, described, subject};
+use super::{
+    api_keys::{API_KEY_NAMES, described, subject},
+    secrets::{administer_once, once},
+};
 use crate::{KnownCall, error::Error, response::json::json};
 
 const OVERTAKEN: &str = "Another request has changed the databases meanwhile; nothing was changed. Send this one again";
@@ -54,17 +58,27 @@ pub(super) fn layout(given: &LimitsPatch, old: Layout) -> Result<Layout, Error> 
 
 /// `POST /admin/limits/set`.
 pub(crate) async fn admin_set(mut call: KnownCall<'_>) -> Result<Response, Error> {
-    let SetLimits { api_key, key_uuid, limits: given, .. } = call.call.json_nested().await?;
+    let body: SetLimits = call.call.json().await?;
+    let (once, SetLimits { api_key, key_uuid, limits: given, .. }) = (once(&call, &body)?, body);
     let limits = parse(&given)?;
     let which = subject(call.call.app, call.call.deadline(), api_key, key_uuid, API_KEY_NAMES).await?;
     let which = which.ok_or(Error::Forbidden("The root key has no limits"))?;
     let vacated = if names_databases(&given) { Some(Box::pin(vacate(&mut call, &which, &given)).await?) } else { None };
     let (layout, epoch) = vacated.unzip();
-    match call.administer(Admin::SetLimits(which, limits.with_layout(layout).into(), epoch.unwrap_or(0))).await {
+    let admin = Admin::SetLimits(which.clone(), limits.with_layout(layout).into(), epoch.unwrap_or(0));
+    let is_repeat = administer_once(&mut call, once, admin).await;
+    if let (
+        Some(_),
+        Ok(true) | Err(Error::Service(service::Error::Refused { rejection: Rejection::RequestReused, .. })),
+    ) = (layout, &is_repeat)
+    {
+        Box::pin(reopen(&call.call.app.service, which, call.call.deadline())).await?;
+    }
+    match is_repeat {
         Err(Error::Service(service::Error::Refused { rejection: Rejection::NotReady, .. })) => {
             Err(Error::invalid(OVERTAKEN))
         }
-        done => done.map(|()| Response::new(Body::empty())),
+        done => done.map(|_| Response::new(Body::empty())),
     }
 }
 
@@ -77,6 +91,14 @@ async fn vacate(call: &mut KnownCall<'_>, which: &KeyRef, given: &LimitsPatch) -
     let new = layout(given, entity.databases.layout())?;
     call.renew_caller()?;
     Ok((new, service.vacate(&entity, new, deadline).await?.map_err(refusal)?))
+}
+
+/// Opens the databases that [`vacate`] has closed for a layout that was not applied.
+async fn reopen(service: &Service, which: KeyRef, deadline: Instant) -> Result<(), Error> {
+    if !service.entity(&which, deadline).await?.databases.closed.is_empty() {
+        service.administer(Admin::FenceDatabases(which, Numbers::default()), deadline).await?;
+    }
+    Ok(())
 }
 
 pub(super) fn refusal(unchanged: Unchanged) -> Error {

@@ -24,7 +24,7 @@ use crate::{
     Call, KnownCall,
     error::Error,
     long_texts,
-    request::body::BodyBounds,
+    request::{self, body::BodyBounds},
     response::{
         entries::{ANSWER_BYTES_MAX, add_left_out, entry, memory_bytes},
         json::json,
@@ -40,7 +40,7 @@ pub(crate) async fn batch(mut call: KnownCall<'_>, store: Store) -> Result<Respo
     let bounds = call.call.body_bounds();
     let bytes_max = bounds.bytes_max + KEYS_MAX * SYNTAX_BYTES_MAX;
     let text = call.call.text_within(BodyBounds { bytes_max, ..bounds }).await?;
-    let body: Batch = call.call.parse(text)?;
+    let body: Batch = request::json::parse(&text)?;
     let given = required("writes", body.writes)?;
     if !(1..=KEYS_MAX).contains(&given.len()) {
         return Err(Error::invalid(format!("Field `writes` must hold 1 to {KEYS_MAX} writes")));
@@ -52,7 +52,7 @@ pub(crate) async fn batch(mut call: KnownCall<'_>, store: Store) -> Result<Respo
     if writes.iter().map(Write::weight_bytes).sum::<usize>() > 3 * call.call.value_bytes_max() {
         return Err(kv::Invalid::ValueTooLarge.into());
     }
-    let done = write_many(&mut call, store, writes, true).await?;
+    let done = write_many(&mut call, store, writes).await?;
     let results = is_check.into_iter().zip(done.results.iter().flatten()).map(|(is_check, write)| {
         WriteResult::new(write.sum.map(|sum| sum.to_string()), (!is_check).then_some(write.revision))
     });

@@ -2,9 +2,13 @@
 
 use std::time::Duration;
 
-use axum::{http::StatusCode, response::Response};
+use axum::{
+    http::{HeaderMap, StatusCode},
+    response::Response,
+};
 use service::{
     Consistency,
+    admission::callers::Kind,
     metrics::{HistoryGauges, Upkeep},
 };
 use state::ids::{ScopeId, Store};
@@ -13,6 +17,7 @@ use tokio::time::Instant;
 use crate::{
     App, KnownCall,
     error::Error,
+    request::authorization::presented,
     response::{json::json, typed},
 };
 
@@ -55,8 +60,8 @@ fn history_gauges(app: &App) -> Result<Option<HistoryGauges>, Error> {
     Ok(health.is_on.then_some(gauges))
 }
 
-/// `GET /metrics`.
-pub(crate) async fn metrics(app: &App) -> Result<Response, Error> {
+/// `GET /metrics`. Only an operator gets those of single tenants. Any other key counts as none, so that the alerts outlast it.
+pub(crate) async fn metrics(app: &App, headers: &HeaderMap) -> Result<Response, Error> {
     let examine = async { super::cluster::collect(app).await.map(|status| status.attention) };
     let upkeep = Upkeep {
         findings: Box::pin(app.doctor.findings.get(|_| FINDINGS_LIFETIME, examine)).await?,
@@ -68,7 +73,10 @@ pub(crate) async fn metrics(app: &App) -> Result<Response, Error> {
         last_backup_unix_ms: app.service.values().local().last_backup()?.map(|last| last.created_unix_ms),
         history: history_gauges(app)?,
     };
-    let metrics = app.service.metrics.encode(&app.service, upkeep, app.metrics_tenants_max)?;
+    let caller = presented(headers).ok().and_then(|key| app.service.callers.authenticate(key).ok());
+    let is_operator = caller.is_some_and(|caller| matches!(caller.kind, Kind::Root | Kind::Operator(_)));
+    let tenants_max = if is_operator { app.metrics_tenants_max } else { 0 };
+    let metrics = app.service.metrics.encode(&app.service, upkeep, tenants_max)?;
     Ok(typed(metrics, OPENMETRICS))
 }
 

@@ -20,7 +20,7 @@ use crate::{
     KnownCall,
     app::App,
     error::Error,
-    request::{body::BodyBounds, bytes::BASE64},
+    request::{self, body::BodyBounds, bytes::BASE64},
     response::json::json,
 };
 
@@ -44,7 +44,8 @@ pub(crate) async fn step(mut call: KnownCall<'_>) -> Result<Response, Error> {
     let (app, service) = (call.call.app, &*call.call.app.service);
     let bounds = BodyBounds { bytes_max: app.body_bounds.bytes_max + CHUNK_BYTES_EXTRA, ..app.body_bounds };
     let text = call.call.text_within(bounds).await?;
-    let mut request: Request = call.call.parse(text)?;
+    let mut request: Request = request::json::parse(&text)?;
+    only_its_fields(&request)?;
     let deadline = call.call.deadline();
     let key = match subject(app, deadline, request.key.take(), request.key_uuid.take(), KEY_NAMES).await? {
         None => return Err(Error::Forbidden("The root key cannot be moved")),
@@ -61,6 +62,27 @@ pub(crate) async fn step(mut call: KnownCall<'_>) -> Result<Response, Error> {
     // A chunk that does not continue the copy is ignored.
     status.has_taken_over |= has_handover && status.key_uuid.is_some() && status.state != Some(MoveState::Arriving);
     Ok(json(&status))
+}
+
+/// Refuses the fields of other steps.
+fn only_its_fields(request: &Request) -> Result<(), Error> {
+    use MoveStep::{Admit, Expect, Finish, Follow, Freeze, Probe, Read, Status, Write};
+    let step = request.step;
+    let is_of_relay = matches!(step, Probe | MoveStep::Relay | Follow);
+    let given = [
+        ("identity", request.identity.is_some(), step == Expect),
+        ("move_id", request.move_id.is_some(), !matches!(step, Status | Expect | Read | Freeze | Write | Admit)),
+        ("bookmark", request.bookmark.is_some(), matches!(step, Status | Read | Freeze)),
+        ("parcel", request.parcel.is_some(), step == Write),
+        ("urls", !request.urls.is_empty(), is_of_relay || step == Finish),
+        ("cluster_id", request.cluster_id.is_some(), is_of_relay),
+        ("ca_pem", request.ca_pem.is_some(), is_of_relay),
+        ("relay_proof", request.relay_proof.is_some(), step == Admit),
+    ];
+    match given.iter().find(|(_, is_given, is_its)| *is_given && !is_its) {
+        Some((name, ..)) => Err(Error::invalid(format!("This step takes no `{name}`"))),
+        None => Ok(()),
+    }
 }
 
 /// Performs the step, and notes its results. Returns whether it has written a chunk with a handover.

@@ -86,10 +86,11 @@ pub(super) async fn issue(
     let derive = |seed| Issued::derive(seed, callers_secret, idempotency_key.unwrap_or_default());
     let seed = Seed { nonce: random_bytes(&*app.service.env), unix_ms: app.service.env.unix_ms() };
     let issued = derive(seed);
-    let Some(once) = once(call, idempotency_key, body).await? else {
+    let Some(once) = once(call, body)? else {
         call.administer(change(&issued)).await?;
         return Ok(issued);
     };
+    app.service.await_level(Feature::KeyUpkeep.level(), call.call.deadline()).await?;
     call.prepare_admin(&change(&issued))?;
     let first = app.service.administer_once(once, seed, |seed| change(&derive(seed)), call.call.deadline()).await?;
     let Some(first) = first.map(derive) else { return Ok(issued) };
@@ -111,20 +112,27 @@ pub(super) async fn issue(
     Ok(Issued { is_replay: true, ..first })
 }
 
-/// The request's identity in the state. `None` without an idempotency key, and while an upgrade is unfinished.
-async fn once(
-    call: &mut KnownCall<'_>,
-    idempotency_key: Option<&[u8]>,
-    body: &(impl Serialize + Sync),
-) -> Result<Option<Once>, Error> {
-    let Some(idempotency_key) = idempotency_key else { return Ok(None) };
-    match call.call.app.service.await_level(Feature::KeyUpkeep.level(), call.call.deadline()).await {
-        Err(service::Error::UpgradeUnfinished(_)) => {
-            call.call.payload.note_ignored(["Idempotency-Key"]);
-            return Ok(None);
-        }
-        reached => reached?,
+/// Applies a change that issues no secret. With the identity of its request, a late repeat cannot undo a newer change.
+/// Returns whether this request is such a repeat.
+///
+/// # Errors
+/// As [`KnownCall::administer`]. 422 if the idempotency key was used for another request.
+pub(super) async fn administer_once(call: &mut KnownCall<'_>, once: Option<Once>, admin: Admin) -> Result<bool, Error> {
+    let Some(once) = once else { return call.administer(admin).await.map(|()| false) };
+    let (service, deadline) = (&call.call.app.service, call.call.deadline());
+    service.await_level(Feature::KeyUpkeep.level().max(admin.feature_level()), deadline).await?;
+    call.prepare_admin(&admin)?;
+    let seed = Seed { nonce: [0; 32], unix_ms: service.env.unix_ms() };
+    let first = service.administer_once(once, seed, |_| admin.clone(), deadline).await?;
+    if let (Some(_), Some(audit)) = (first, &mut call.call.audit) {
+        audit.note_replay(&admin, &service.values().local());
     }
+    Ok(first.is_some())
+}
+
+/// The request's identity in the state, if it has an idempotency key.
+pub(super) fn once(call: &KnownCall<'_>, body: &impl Serialize) -> Result<Option<Once>, Error> {
+    let Some(idempotency_key) = idempotency::key(call.call.headers)? else { return Ok(None) };
     let body = serde_json::to_vec(body).expect("a request's body is a plain struct");
     Ok(Some(Once {
         request: RequestId(digest("request", &[call.known.caller.id.0.as_bytes(), idempotency_key])),

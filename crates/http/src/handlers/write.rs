@@ -34,7 +34,7 @@ use crate::{
     request::{
         body::BodyBounds,
         bytes::{BASE64, bytes},
-        idempotency,
+        idempotency, json,
         precondition::{Precondition, entity_tag},
         query::agree,
     },
@@ -49,7 +49,7 @@ where
     B: DeserializeOwned + Into<BatchWrite> + Send + 'static,
 {
     let mut fields: BatchWrite = call.call.json::<B>().await?.into();
-    let precondition = read_url(&mut call.call, &mut fields)?;
+    let precondition = read_head(&call.call, &mut fields)?;
     let write = fields::parse(&call.call, store, op, fields, precondition.clone())?;
     let written = write_one(&mut call, store, write, false).await;
     respond(&call, op, written, precondition.is_some())
@@ -60,9 +60,9 @@ pub(crate) async fn delete(mut call: KnownCall<'_>, store: Store) -> Result<Resp
     let text = call.call.text().await?;
     let has_body = !text.is_empty();
     // The body is optional if the URL has the key. A body that is present must still be valid.
-    let body = if has_body { call.call.parse::<Delete>(text)? } else { Delete::default() };
+    let body = if has_body { json::parse(&text)? } else { Delete::default() };
     let mut fields = BatchWrite::from(body);
-    let precondition = read_url(&mut call.call, &mut fields)?;
+    let precondition = read_head(&call.call, &mut fields)?;
     if fields.key.is_none() && fields.key_base64.is_none() {
         let in_query = call.call.query()?.bytes("key")?;
         let key = in_query.ok_or_else(|| if has_body { Error::missing_field("key") } else { missing_key() })?;
@@ -106,31 +106,20 @@ pub(crate) async fn delete_raw(mut call: KnownCall<'_>, store: Store) -> Result<
     Ok(response)
 }
 
-/// Adds the URL's conditions and time to live to the body's fields. Returns the condition of the headers, which applies only
-/// if the URL names the key.
-fn read_url(call: &mut Call<'_>, fields: &mut BatchWrite) -> Result<Option<Condition>, Error> {
+/// Adds the URL's conditions and time to live to the body's fields. Returns the condition of the headers.
+fn read_head(call: &Call<'_>, fields: &mut BatchWrite) -> Result<Option<Condition>, Error> {
     if call.uri.query().is_some() {
         let query = call.query()?;
         fields::add_parameters(&query, fields)?;
         if let Some(key) = query.bytes("key")? {
             agree("key", Some(key), bytes("key", fields.key.as_deref(), fields.key_base64.as_deref())?)?;
-            return Ok(Precondition::parse(call.headers)?.map(Precondition::into_condition));
         }
     }
-    ignore_preconditions(call);
-    Ok(None)
-}
-
-/// Reports `If-Match` and `If-None-Match` as ignored, for a request whose URL has no key.
-fn ignore_preconditions(call: &mut Call<'_>) {
     // Requests have few headers: going through them costs less than hashing two names.
-    for name in call.headers.keys() {
-        if name == IF_MATCH {
-            call.payload.note_ignored(["If-Match"]);
-        } else if name == IF_NONE_MATCH {
-            call.payload.note_ignored(["If-None-Match"]);
-        }
+    if !call.headers.keys().any(|name| name == IF_MATCH || name == IF_NONE_MATCH) {
+        return Ok(None);
     }
+    Ok(Precondition::parse(call.headers)?.map(Precondition::into_condition))
 }
 
 /// Applies one write. With `reports_absence`, the result says whether the write created its key.
@@ -149,15 +138,9 @@ async fn write_one(
     service.write(request(call, store), writes, mode).await.map_err(|failed| failed.error.into())
 }
 
-/// Applies several writes atomically. The header `Idempotency-Key` is used only with `is_idempotent`.
-pub(super) async fn write_many(
-    call: &mut KnownCall<'_>,
-    store: Store,
-    writes: Vec<Write>,
-    is_idempotent: bool,
-) -> Result<Written, Error> {
-    ignore_preconditions(&mut call.call);
-    let once = if is_idempotent { idempotency::once(call.call.headers, &writes)? } else { None };
+/// Applies several writes atomically.
+pub(super) async fn write_many(call: &mut KnownCall<'_>, store: Store, writes: Vec<Write>) -> Result<Written, Error> {
+    let once = idempotency::once(call.call.headers, &writes)?;
     let (service, mode) = (&call.call.app.service, Mode::Atomic(Atomic { once, ..Atomic::default() }));
     let written = service.write(request(call, store), writes.into(), mode).await;
     written.map_err(|WriteError { write, error }| match write {

@@ -34,8 +34,8 @@ const TARGET: &str = "server::http::layers";
 /// taken effect.
 const ABANDONED_STATUS: u16 = 499;
 
-/// The log event of one request. It holds no query, body or headers, except the request and trace ids and the names of
-/// ignored fields. If it is dropped before it is recorded, it logs that the client has disconnected.
+/// The log event of one request. It holds no query, body or headers, except the request and trace ids.
+/// If it is dropped before it is recorded, it logs that the client has disconnected.
 pub(crate) struct RequestEvent<'a> {
     app: &'a App,
     id: &'a RequestId,
@@ -181,8 +181,6 @@ impl<'a> RequestEvent<'a> {
         let code = code.map(Reason::as_str);
         let method = standard_method(&self.parts.method).unwrap_or("other");
         let route = self.path.map_or("unknown", Path::text);
-        let ignored_fields = payload.ignored().and_then(|ignored| ignored.loggable());
-        let ignored_fields = ignored_fields.as_deref();
         let duration_us = micros(took);
         let caller = self.caller.as_ref().map(|known| tracing::field::display(&known.caller.id));
         let status = status.as_u16();
@@ -190,13 +188,13 @@ impl<'a> RequestEvent<'a> {
         if status == 500 {
             tracing::error!(
                 target: TARGET,
-                method, route, status, code, bytes_in, bytes_out, duration_us, caller, ignored_fields,
+                method, route, status, code, bytes_in, bytes_out, duration_us, caller,
                 request_id = self.id.text(), traceparent = self.id.traceparent(), "request"
             );
         } else {
             tracing::info!(
                 target: TARGET,
-                method, route, status, code, bytes_in, bytes_out, duration_us, caller, ignored_fields,
+                method, route, status, code, bytes_in, bytes_out, duration_us, caller,
                 request_id = self.id.text(), traceparent = self.id.traceparent(), "request"
             );
         }

@@ -54,7 +54,7 @@ fn schema(values: &Values) -> Value {
 
 /// References to these response headers, and to those that any response may have.
 pub(super) fn header_references(names: &[&str]) -> Map<String, Value> {
-    let names = [header::REQUEST_ID, header::IGNORED_FIELDS].into_iter().chain(names.iter().copied());
+    let names = [header::REQUEST_ID].into_iter().chain(names.iter().copied());
     names.map(|name| (name.to_owned(), json!({"$ref": format!("#/components/headers/{name}")}))).collect()
 }
 
@@ -62,7 +62,6 @@ pub(super) fn header_references(names: &[&str]) -> Map<String, Value> {
 pub(super) fn response_headers() -> Map<String, Value> {
     let describe = |name: &str| match name {
         header::REQUEST_ID => ("string", "The request's id, which the node's log has too"),
-        header::IGNORED_FIELDS => ("string", "The names of ignored fields and parameters"),
         header::LEFT_OUT => ("integer", "The collections and binary keys that only `types=all` shows"),
         header::REVISION => ("integer", "For a write, the store's revision. For a get, the key's"),
         header::CACHE_GENERATION => ("integer", "Rises when the Cache was lost and has restarted empty"),

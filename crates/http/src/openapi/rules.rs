@@ -73,7 +73,7 @@ fn batch_write(schemas: &Map<String, Value>) -> Value {
         }
         let mut required = write["required"].as_array().cloned().unwrap_or_default();
         required.push(json!("op"));
-        extend(&mut write, json!({"title": op, "required": required, "additionalProperties": false}));
+        extend(&mut write, json!({"title": op, "required": required}));
         write.as_object_mut().unwrap().remove("description");
         if op == "check" {
             write["allOf"].as_array_mut().unwrap().push(one_of(&CONDITIONS));

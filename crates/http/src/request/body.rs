@@ -33,7 +33,7 @@ use service::{
 use state::{api_keys::Entity, databases::Database, kv, limits::Limit};
 use tokio::time::{Instant, timeout_at};
 
-use super::ignored::Ignored;
+use super::json;
 use crate::{error::Error, long_texts};
 
 /// An unread body up to this size is read to its end, so that the connection can be kept.
@@ -76,7 +76,6 @@ pub(crate) struct Payload {
     /// The overhead of the parsed body.
     parsed: Held,
     bytes_read: u64,
-    ignored: Option<Box<Ignored>>,
     /// The first key in the body, shortened for the tenant's journal.
     pub(crate) first_key: OnceLock<Box<str>>,
     /// The database that the path names by its number.
@@ -114,7 +113,6 @@ impl Payload {
             reservation: Reservation::new(pool, None),
             parsed: Held::default(),
             bytes_read: 0,
-            ignored: None,
             first_key: OnceLock::new(),
             database: None,
             value_bytes_max: 0,
@@ -162,21 +160,24 @@ impl Payload {
         std::mem::take(&mut self.parsed)
     }
 
-    /// The names that the route has ignored, if any.
-    pub(crate) fn ignored(&self) -> Option<&Ignored> {
-        self.ignored.as_deref()
+    /// Whether the request has a body that is not read to its end.
+    pub(crate) fn is_pending(&self) -> bool {
+        !self.body.is_end_stream()
     }
 
-    /// Notes fields of the body, or headers, that the route ignores.
-    pub(crate) fn note_ignored(&mut self, names: impl IntoIterator<Item = impl AsRef<str>>) {
-        for name in names {
-            self.ignored.get_or_insert_default().add_field(name.as_ref());
+    /// Reads the body of a route that has no fields. Some clients send `{}` or `null` with every POST.
+    ///
+    /// # Errors
+    /// 400 for any other body. Otherwise as [`Payload::read`].
+    pub(crate) async fn read_nothing(&mut self, bounds: BodyBounds) -> Result<(), Error> {
+        #[derive(serde::Deserialize)]
+        #[serde(deny_unknown_fields)]
+        struct NoFields {}
+
+        match self.read(BodyBounds { bytes_max: DRAIN_BYTES_MAX as usize, ..bounds }).await?.trim() {
+            "" | "null" => Ok(()),
+            text => json::parse(text).map(|NoFields {}| ()),
         }
-    }
-
-    /// Notes a URL parameter that the route ignores.
-    pub(crate) fn note_ignored_parameter(&mut self, name: &str) {
-        self.ignored.get_or_insert_default().add_parameter(name);
     }
 
     /// How many bytes have been read.

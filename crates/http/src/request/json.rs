@@ -3,26 +3,17 @@
 use api::request::Object;
 use serde::de::{DeserializeOwned, IgnoredAny};
 
-use super::ignored::{self, Noted};
-use crate::error::Error;
+use super::unknown::{self, Part};
+use crate::{error::Error, long_texts};
 
-/// Parses a body as JSON. Also returns the names of its unknown fields.
+/// Parses a body as JSON. The types of [`api`] refuse fields that they do not have, at any depth.
 ///
 /// # Errors
-/// 400, which names the field, and never repeats what the client sent.
-pub(crate) fn parse<T: DeserializeOwned>(text: &str) -> Result<(T, Vec<String>), Error> {
-    match serde_json::from_str::<Noted<T>>(text) {
-        Ok(Noted { body, has_ignored }) => Ok((body, if has_ignored { ignored::names::<T>(text) } else { Vec::new() })),
-        Err(error) => Err(explain::<T>(text, &error)),
-    }
-}
-
-/// Like [`parse`], but also reports unknown fields inside nested objects.
-///
-/// # Errors
-/// As [`parse`].
-pub(crate) fn parse_nested<T: DeserializeOwned>(text: &str) -> Result<(T, Vec<String>), Error> {
-    parse::<T>(text).map(|(body, _)| (body, ignored::names::<T>(text)))
+/// 400, which names the field, and never repeats its value.
+pub(crate) fn parse<T: DeserializeOwned>(text: &str) -> Result<T, Error> {
+    long_texts::work(text.len(), || {
+        serde_json::from_str(text).map(|Object(body)| body).map_err(|error| explain::<T>(text, &error))
+    })
 }
 
 /// Parses the text again with path tracking, which is slower, to find the invalid field.
@@ -40,12 +31,11 @@ fn explain<T: DeserializeOwned>(text: &str, error: &serde_json::Error) -> Error 
     };
     let path = located.path().to_string();
     let message = located.inner().to_string();
-    if let Some((unknown, known)) =
-        message.strip_prefix("unknown field `").and_then(|rest| rest.rsplit_once(", expected "))
-    {
+    if let Some(rest) = message.strip_prefix("unknown field `") {
+        // The client's name comes before the last "expected". The names after it are the struct's own.
+        let (name, known) = rest.rsplit_once("`, expected ").unwrap_or_default();
         let known: Vec<&str> = known.split('`').skip(1).step_by(2).collect();
-        let nearest = nearest(unknown.trim_end_matches('`'), &known);
-        return Error::invalid(format!("A field is not known here: did you mean `{nearest}`?"));
+        return unknown::refuse(Part::Field, &path, unknown::nearest_first(name, &known));
     }
     // For a missing or duplicate field, serde quotes a field name of the server's own struct, which is safe to repeat.
     // The rest of its message may contain the client's input.
@@ -59,13 +49,6 @@ fn explain<T: DeserializeOwned>(text: &str, error: &serde_json::Error) -> Error 
         field if lacks_name => Error::invalid(format!("Field `{field}` must be a string")),
         field => Error::invalid(format!("Field `{field}` must be {}", expected(field, &message))),
     }
-}
-
-/// The known name that is most similar to `unknown`.
-pub(super) fn nearest<'a>(unknown: &str, known: &[&'a str]) -> &'a str {
-    let unknown: String = unknown.chars().take(64).collect();
-    let likeness = |name: &&str| strsim::jaro_winkler(name, &unknown);
-    known.iter().copied().max_by(|one, other| likeness(one).total_cmp(&likeness(other))).unwrap_or_default()
 }
 
 /// Translates the type that serde expected into words for an error message.
@@ -159,8 +142,25 @@ mod tests {
     }
 
     #[test]
+    fn an_unknown_field_is_named_with_the_nearest_one() {
+        for (text, expected) in [
+            (r#"{"ifValue":"a"}"#, "Field `ifValue` is not known here: did you mean `if_value`?"),
+            (r#"{"ttl":5}"#, "Field `ttl` is not known here: did you mean `ttl_ms`?"),
+            (r#"{"if_revison":5}"#, "Field `if_revison` is not known here: did you mean `if_revision`?"),
+            (r#"{"value\r\n":5}"#, "A field is not known here: did you mean `value`?"),
+        ] {
+            assert_eq!(fault::<api::write::Set>(text), expected, "{text}");
+        }
+        assert_eq!(
+            fault::<api::account::SetLimits>(r#"{"limits":{"script":false}}"#),
+            "Field `limits.script` is not known here: did you mean `scripts`?"
+        );
+        assert_eq!(fault::<request::Alias>(r#"{"insi_secret":1}"#), "A field is not known here: use only `alias`");
+    }
+
+    #[test]
     fn all_text_is_legal() {
-        let (set, _) = parse::<request::Set>(r#" {"x":{"y":[1]},"key":"\u0000€\ud83d\ude00","value":""} "#).unwrap();
+        let set = parse::<request::Set>(r#" {"key":"\u0000€\ud83d\ude00","value":""} "#).unwrap();
         assert_eq!((set.key.as_str(), set.value.as_str()), ("\0€😀", ""));
     }
 }

@@ -1,4 +1,4 @@
-//! `If-Match` and `If-None-Match` (RFC 9110, section 13): conditions on the revision of the key that the URL names.
+//! `If-Match` and `If-None-Match` (RFC 9110, section 13): conditions on the revision of the request's key.
 //!
 //! A key's entity tag is its revision in quotes. A tag that is not a revision matches no key.
 

@@ -10,7 +10,7 @@ use crate::{
     request::{bytes::BASE64, json::expected_number},
 };
 
-/// A request's parameters, decoded. [`parameters::check`](super::parameters::check) deals with unknown ones.
+/// A request's parameters, decoded. [`parameters::check`](super::parameters::check) has refused unknown ones.
 #[derive(Debug, Default)]
 pub(crate) struct Query<'a> {
     pairs: Vec<(Cow<'a, str>, Cow<'a, str>)>,

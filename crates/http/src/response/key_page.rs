@@ -51,6 +51,8 @@ struct Scan {
     service: Arc<Service>,
     caller: Arc<KnownCaller>,
     page: Page,
+    /// The time by which keys have expired. Only one that is logged or settled may hide a key.
+    time_ms: u64,
     /// Where the next piece begins. `None` after the last.
     next: Option<PageStart>,
     /// The keys that the offset still skips, and the deadline for that.
@@ -70,7 +72,7 @@ struct Scan {
 /// 503 if no slot is free in time, or the response memory is exhausted. 500 if the first piece cannot be read.
 pub(crate) async fn respond(
     call: KnownCall<'_>,
-    reader: AnyReader,
+    (reader, settled_ms): (AnyReader, u64),
     page: Page,
     form: IterateForm,
 ) -> Result<Response, Error> {
@@ -87,13 +89,25 @@ pub(crate) async fn respond(
         IterateForm::Plain | IterateForm::LegacyArray => (b"[", b"]"),
         IterateForm::LegacyData => (b"{\"data\":[", b"]}"),
     };
-    // Keys that are not UTF-8 count neither for the offset nor for the limit.
+    // Keys that are not UTF-8, or have expired, count neither for the offset nor for the limit.
     let (start, skipped) = match page.start() {
         PageStart::Offset(offset) => (PageStart::Offset(0), *offset),
         start => (start.clone(), 0),
     };
-    let mut scan =
-        Scan { service, caller, page, next: None, skipped, deadline, keys: 0, key_bytes: 0, brackets, _slot: slot };
+    let time_ms = reader.time_ms()?.max(settled_ms);
+    let mut scan = Scan {
+        service,
+        caller,
+        page,
+        time_ms,
+        next: None,
+        skipped,
+        deadline,
+        keys: 0,
+        key_bytes: 0,
+        brackets,
+        _slot: slot,
+    };
     let first = scan.piece(&reader, start)?;
     let body = if scan.next.is_none() {
         Body::from(first)
@@ -147,9 +161,10 @@ impl Scan {
             Ok(has_more && self.next.is_none())
         };
         let mut goes_on = Ok(true);
-        reader.visit_keys(
+        reader.visit_live_keys(
             scope,
             &Page::unbounded(self.page.prefix(), start, u32::MAX).within(self.page.space()),
+            self.time_ms,
             |key| {
                 goes_on = add(key);
                 matches!(goes_on, Ok(true))

@@ -16,8 +16,6 @@ use axum::{
 use hyper::body::{Frame, SizeHint};
 use serde::Serialize;
 use service::ledger::{Held, InFlight, Reservation, SMALL_ANSWER_BYTES, ScopeInFlight, reserve_answer};
-use timing::OUTAGE_PAUSE;
-use tokio::time::{Instant, sleep};
 
 use super::{json::written, typed};
 use crate::{KnownCall, error::Error};
@@ -25,7 +23,7 @@ use crate::{KnownCall, error::Error};
 /// The JSON is kept in chunks of this size. One growing buffer would take up to three times its bytes.
 const CHUNK_BYTES: usize = 256 << 10;
 
-/// The pools of the node, and the scope that is charged. Unlike its request, it can be held across a wait.
+/// The pools of the node, and the scope that is charged.
 #[derive(Clone, Copy)]
 pub(crate) struct Memory<'a>(&'a InFlight, Option<&'a Arc<ScopeInFlight>>);
 
@@ -38,7 +36,7 @@ impl<'a> Memory<'a> {
     ///
     /// # Errors
     /// 503.
-    pub(crate) fn hold(self, held: &mut Held, bytes: usize) -> Result<(), Error> {
+    fn hold(self, held: &mut Held, bytes: usize) -> Result<(), Error> {
         Ok(held.resize(&self.0.work_bytes, self.1, bytes)?)
     }
 }
@@ -57,15 +55,6 @@ pub(crate) struct LongJson<'a> {
 impl<'a> LongJson<'a> {
     /// Encodes `body`, whose memory is `held`, and drops it.
     pub(crate) fn of(memory: Memory<'a>, held: Held, body: impl Serialize) -> Self {
-        Self::with(memory, held, |json| serde_json::to_writer(json, &body))
-    }
-
-    /// Encodes an array, of which only one item is in memory at a time.
-    pub(crate) fn array(memory: Memory<'a>, held: Held, items: impl Iterator<Item = impl Serialize>) -> Self {
-        Self::with(memory, held, |json| serde::Serializer::collect_seq(&mut serde_json::Serializer::new(json), items))
-    }
-
-    fn with(memory: Memory<'a>, held: Held, write: impl FnOnce(&mut Self) -> serde_json::Result<()>) -> Self {
         let mut json = Self {
             memory,
             full: Chunks::default(),
@@ -74,31 +63,19 @@ impl<'a> LongJson<'a> {
             held,
             refusal: None,
         };
-        assert!(write(&mut json).is_ok() || json.refusal.is_some(), "text and numbers always serialize");
+        let written = serde_json::to_writer(&mut json, &body);
+        assert!(written.is_ok() || json.refusal.is_some(), "text and numbers always serialize");
         json
     }
 
     /// # Errors
-    /// 503 if the memory for encoding could not be reserved.
-    pub(crate) fn whole(mut self) -> Result<Self, Error> {
+    /// 503 if any memory could not be reserved.
+    pub(crate) fn respond(mut self) -> Result<Response, Error> {
         self.refusal.take().map_or(Ok(()), Err)?;
         self.last.shrink_to_fit();
         let bytes = self.bytes();
         self.memory.hold(&mut self.held, bytes)?;
-        Ok(self)
-    }
-
-    /// # Errors
-    /// 503 if any memory could not be reserved.
-    pub(crate) fn respond(self) -> Result<Response, Error> {
-        let json = self.whole()?;
-        let reserved = json.reserve_answer()?;
-        Ok(json.into_response(reserved))
-    }
-
-    /// As [`LongJson::respond`] for JSON that is [whole](LongJson::whole), but it waits for the memory.
-    pub(crate) async fn respond_by(self, until: Instant) -> Result<Response, Error> {
-        let reserved = await_memory(until, || self.reserve_answer()).await?;
+        let reserved = self.reserve_answer()?;
         Ok(self.into_response(reserved))
     }
 
@@ -131,17 +108,6 @@ impl<'a> LongJson<'a> {
             fair::checkpoint();
         }
         Ok(())
-    }
-}
-
-/// Repeats `attempt` while it finds the tenant's share of a pool used up.
-pub(crate) async fn await_memory<T>(until: Instant, mut attempt: impl FnMut() -> Result<T, Error>) -> Result<T, Error> {
-    loop {
-        match attempt() {
-            Err(Error::Service(service::Error::Exhausted(_))) if Instant::now() + OUTAGE_PAUSE < until => {}
-            result => return result,
-        }
-        sleep(OUTAGE_PAUSE).await;
     }
 }
 

@@ -21,8 +21,11 @@ pub(super) fn routes() -> Vec<Route> {
             .doc(to("Get the caller's usage and limits").gives::<Limits>()),
         Route::new(Method::GET, path::RIGHTS, Tenant, Handler::Immediate(rights::own))
             .doc(to("Get the caller's rights").gives::<access::KeyRights>()),
-        Route::new(Method::GET, path::ALIAS_SET, Tenant, handler(|call| Box::pin(account::alias_create(call))))
-            .also(Method::POST)
+        Route::new(Method::POST, path::ALIAS_SET, Tenant, handler(|call| Box::pin(account::alias_create(call))))
+            .also(Method::GET)
+            .instead_of_fields(
+                "For an alias with a name, or with only `read` and `write` prefixes, use POST /alias/grant",
+            )
             .without_head()
             .audited()
             .headers(&[IDEMPOTENCY_KEY])

@@ -24,12 +24,14 @@ pub(super) fn routes() -> Vec<Route> {
             .headers(&[IDEMPOTENCY_KEY])
             .doc(to("Create an API key").takes::<request::CreateKey>().issues::<response::CreatedKey>()),
         post(path::ADMIN_DELETE, Admin, handler(|call| Box::pin(api_keys::admin_delete(call))))
-            .doc(to("Delete an API key and its data").about::<WhichKey>().gives::<response::Deleted>()),
+            .headers(&[IDEMPOTENCY_KEY])
+            .doc(to("Delete an API key and its data").about::<WhichKey>().gives::<response::Deleted>().fails(&[422])),
         post(path::ADMIN_ROTATE, Admin, handler(|call| Box::pin(api_keys::admin_rotate(call))))
             .headers(&[IDEMPOTENCY_KEY])
             .doc(to("Give an API key a new secret").about::<access::Rotate>().issues::<access::Rotated>()),
         post(path::ADMIN_EXPIRY, Admin, handler(|call| Box::pin(api_keys::admin_expiry(call))))
-            .doc(to("Change when an API key expires").about::<access::SetExpiry>().gives_nothing()),
+            .headers(&[IDEMPOTENCY_KEY])
+            .doc(to("Change when an API key expires").about::<access::SetExpiry>().gives_nothing().fails(&[422])),
         post(path::ADMIN_MOVE, Admin, handler(|call| Box::pin(moves::step(call))))
             .doc(to("Perform a step of a tenant's move").about::<Move>().gives::<MoveStatus>().fails(&[409])),
         post(path::ADMIN_DECLARE, Admin, handler(|call| Box::pin(labels::declare_key(call))))
@@ -50,7 +52,8 @@ pub(super) fn routes() -> Vec<Route> {
         post(path::ADMIN_RIGHTS_GET, Observer, handler(|call| Box::pin(rights::admin_get(call))))
             .doc(to("Get an API key's rights").about::<WhichKey>().gives::<access::KeyRights>()),
         post(path::ADMIN_LIMITS_SET, Admin, handler(|call| Box::pin(limits::admin_set(call))))
-            .doc(to("Change an API key's limits").about::<account::SetLimits>().gives_nothing()),
+            .headers(&[IDEMPOTENCY_KEY])
+            .doc(to("Change an API key's limits").about::<account::SetLimits>().gives_nothing().fails(&[422])),
         post(path::ADMIN_LIMITS_GET, Observer, handler(|call| Box::pin(limits::admin_get(call))))
             .doc(to("Get an API key's usage and limits").about::<WhichKey>().gives::<account::Limits>()),
         post(path::ADMIN_ENTITY, Observer, handler(|call| Box::pin(api_keys::admin_entity(call))))

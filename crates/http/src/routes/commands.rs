@@ -11,7 +11,6 @@ use super::keys::IDEMPOTENCY_KEY;
 use crate::{
     declaration::{Permission::Tenant, Values::*, *},
     handlers::{CommandsForm, commands},
-    request::parameters::Unknown,
 };
 
 /// The routes of one store.
@@ -28,14 +27,10 @@ pub(super) fn routes(store: Store) -> Vec<Route> {
         post("", CommandsForm::Single, to("Execute a Redis command").takes::<Vec<Argument>>().gives::<Executed>()),
         post(path::PIPELINE, CommandsForm::Pipeline, several("Execute Redis commands in order")),
         post(path::MULTI_EXEC, CommandsForm::Transaction, several("Execute Redis commands as one transaction")),
-        Route::new(Method::GET, base.clone(), Tenant, read)
-            .tail(&[COMMAND, KEY])
-            .headers(&[ENCODING])
-            .unknown_parameters(Unknown::RefuseWithNearest)
-            .doc(
-                to("Execute a Redis command that only reads\n\nFurther arguments are further segments.")
-                    .gives::<Executed>(),
-            ),
+        Route::new(Method::GET, base.clone(), Tenant, read).tail(&[COMMAND, KEY]).headers(&[ENCODING]).strict().doc(
+            to("Execute a Redis command that only reads\n\nFurther arguments are further segments.")
+                .gives::<Executed>(),
+        ),
     ]
 }
 

@@ -13,13 +13,12 @@ use state::ids::Store;
 use crate::{
     declaration::{Permission::Tenant, Values::*, *},
     handlers::{kv, many, write, write::by_body},
-    request::parameters::Unknown,
 };
 
 /// The routes of `store`, whose paths begin with `base`, or for older clients with `legacy_base`.
 pub(super) fn routes(store: Store, base: &str, legacy_base: &str) -> Vec<Route> {
     let route = |method, path: &str, handler| Route::new(method, format!("{base}{path}"), Tenant, handler);
-    let raw = |method, handler| route(method, path::RAW, handler).unknown_parameters(Unknown::RefuseWithNearest);
+    let raw = |method, handler| route(method, path::RAW, handler).strict();
     let legacy = |path: &str| format!("{legacy_base}{path}");
     let mut routes = vec![
         route(Method::GET, "", Handler::Get(store))
@@ -28,6 +27,7 @@ pub(super) fn routes(store: Store, base: &str, legacy_base: &str) -> Vec<Route> 
             .headers(READ_HEADERS)
             .doc(to("Get a value").reads().gives::<Data>()),
         route(Method::POST, path::GET, handler(move |call| Box::pin(kv::get_by_body(call, store))))
+            .read_only()
             .query(&[KEY, KEY_BASE64, CONSISTENCY, TYPES])
             .headers(READ_HEADERS)
             .doc(to("Get one or many keys").may_take::<kv::KeyOrKeys>().reads().gives_either::<Data, Entries>()),
@@ -39,7 +39,6 @@ pub(super) fn routes(store: Store, base: &str, legacy_base: &str) -> Vec<Route> 
         route(Method::POST, path::SETNX, handler(move |call| Box::pin(by_body::<Set>(call, store, Op::SetNx))))
             .legacy(Method::POST, legacy("/setnx"))
             .query(&[KEY, KEY_BASE64, TTL_MS])
-            .undocumented_query(&[KEEP_TTL, IF_REVISION, IF_VALUE, IF_VALUE_BASE64])
             .headers(&[IDEMPOTENCY_KEY])
             .doc(
                 to("Set a value if the key does not exist")
@@ -81,6 +80,7 @@ pub(super) fn routes(store: Store, base: &str, legacy_base: &str) -> Vec<Route> 
                     .status(204, "Replaced"),
             ),
         raw(Method::DELETE, handler(move |call| Box::pin(write::delete_raw(call, store))))
+            .instead_of_fields("Give the key in the URL, and a condition in If-Match")
             .query(&[ONLY_KEY, KEY_BASE64])
             .headers(WRITE_HEADERS)
             .doc(to("Delete a key").writes().status(204, "Success")),
@@ -133,11 +133,8 @@ const OLD_VALUE_BASE64: Parameter = parameter("old_value_base64", Base64, IF_VAL
 
 const READ_HEADERS: &[Parameter] = &[IF_MATCH, IF_NONE_MATCH];
 const WRITE_HEADERS: &[Parameter] = &[IDEMPOTENCY_KEY, IF_MATCH, IF_NONE_MATCH];
-const IF_MATCH: Parameter = parameter(
-    "If-Match",
-    Pattern(r#"^(\*|(W/)?"[!#-~]*"(, ?(W/)?"[!#-~]*")*)$"#),
-    "Revisions in quotes, or `*`. It applies if the key is in the URL",
-);
+const IF_MATCH: Parameter =
+    parameter("If-Match", Pattern(r#"^(\*|(W/)?"[!#-~]*"(, ?(W/)?"[!#-~]*")*)$"#), "Revisions in quotes, or `*`");
 const IF_NONE_MATCH: Parameter = parameter("If-None-Match", IF_MATCH.values, IF_MATCH.text);
 pub(super) const IDEMPOTENCY_KEY: Parameter = parameter(
     "Idempotency-Key",

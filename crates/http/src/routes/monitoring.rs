@@ -14,11 +14,11 @@ use crate::{
 
 pub(super) fn routes() -> Vec<Route> {
     vec![
-        Route::new(Method::GET, path::LIVEZ, Open, Handler::open(|_| Box::pin(monitoring::live())))
+        Route::new(Method::GET, path::LIVEZ, Open, Handler::open(|_, _| Box::pin(monitoring::live())))
             .on_both_listeners()
             .probe()
             .doc(to("Check that the process runs").gives_content(Content::Text("text/plain"))),
-        Route::new(Method::GET, path::READYZ, Open, Handler::open(|app| Box::pin(monitoring::ready(app))))
+        Route::new(Method::GET, path::READYZ, Open, Handler::open(|app, _| Box::pin(monitoring::ready(app))))
             .on_both_listeners()
             .probe()
             .doc(
@@ -26,7 +26,7 @@ pub(super) fn routes() -> Vec<Route> {
                     .gives_content(Content::Text("text/plain"))
                     .fails_without_body(503, "The node does not serve"),
             ),
-        Route::new(Method::GET, path::READYZ_VS, Open, Handler::open(|app| Box::pin(monitoring::values_ready(app))))
+        Route::new(Method::GET, path::READYZ_VS, Open, Handler::open(|app, _| Box::pin(monitoring::values_ready(app))))
             .on_both_listeners()
             .probe()
             .doc(
@@ -34,10 +34,15 @@ pub(super) fn routes() -> Vec<Route> {
                     .gives_content(Content::Text("text/plain"))
                     .fails_without_body(503, "The node does not serve the Value Store"),
             ),
-        Route::new(Method::GET, path::METRICS, Open, Handler::open(|app| Box::pin(monitoring::metrics(app))))
-            .probe()
-            .doc(to("Get the metrics for Prometheus").gives_content(Content::Text("application/openmetrics-text"))),
-        Route::new(Method::GET, path::OPENAPI, Open, Handler::open(|_| Box::pin(monitoring::openapi())))
+        Route::new(
+            Method::GET,
+            path::METRICS,
+            Open,
+            Handler::open(|app, headers| Box::pin(monitoring::metrics(app, headers))),
+        )
+        .probe()
+        .doc(to(METRICS).gives_content(Content::Text("application/openmetrics-text"))),
+        Route::new(Method::GET, path::OPENAPI, Open, Handler::open(|_, _| Box::pin(monitoring::openapi())))
             .on_both_listeners()
             .doc(to("Get this description").gives_content(Content::AnyJson)),
         Route::new(Method::GET, path::STATS, Tenant, handler(|call| Box::pin(stats::own(call))))
@@ -69,6 +74,8 @@ pub(super) fn routes() -> Vec<Route> {
             .doc(to("Get the node's operations per second").gives::<response::Ops>()),
     ]
 }
+
+const METRICS: &str = "Get the metrics for Prometheus\n\nOnly a request with an operator's key or the root key gets those of single tenants.";
 
 const MINUTES: Parameter =
     parameter("minutes", UpTo(MINUTES_MAX as u64), "How many minutes to cover. The default is 60");

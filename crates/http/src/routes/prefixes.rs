@@ -8,7 +8,6 @@ use super::keys::{CONSISTENCY, TYPES};
 use crate::{
     declaration::{Permission::Tenant, Values::*, *},
     handlers::{clear, iterate, watch},
-    request::parameters::Unknown,
     response::key_page::IterateForm,
 };
 
@@ -27,6 +26,7 @@ pub(super) fn routes(store: Store, base: &str, legacy_base: &str) -> Vec<Route> 
             .query(ITERATE)
             .doc(to("List keys").lists(IterateForm::Plain)),
         route(Method::POST, path::ITERATE, by_body(IterateForm::Plain))
+            .read_only()
             .query(ITERATE)
             .doc(to(LIST_BY_BODY).may_take::<many::Iterate>().lists(IterateForm::Plain)),
         legacy(Method::GET, by_url(legacy_form))
@@ -34,14 +34,14 @@ pub(super) fn routes(store: Store, base: &str, legacy_base: &str) -> Vec<Route> 
             .query(LEGACY_ITERATE)
             .doc(to("List keys").lists(legacy_form)),
         legacy(Method::POST, by_body(legacy_form))
+            .read_only()
             .legacy_only()
             .query(LEGACY_ITERATE)
             .doc(to(LIST_BY_BODY).may_take::<many::Iterate>().narrowed_to("LegacyIterate").lists(legacy_form)),
         route(Method::GET, path::WATCH, handler(move |call| Box::pin(watch::watch(call, store))))
             .without_head()
             .query(&[PREFIX, PREFIX_BASE64, EXACT, VALUES, SNAPSHOT, AFTER_REVISION, TYPES])
-            // Clients try the parameters of other routes here, such as `key`, which resemble none of these.
-            .unknown_parameters(Unknown::RefuseWithList { subject: "A watch" })
+            .strict()
             .headers(&[LAST_EVENT_ID])
             .doc(to("Stream the changes under a prefix").gives_content(Content::Events(schema::<Change>()))),
         route(Method::POST, path::CLEAR, handler(move |call| Box::pin(clear::clear(call, store))))

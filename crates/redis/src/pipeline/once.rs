@@ -12,6 +12,7 @@ use state::command::Once;
 
 use super::{Parsed, Pipeline, delete::fits_one_entry};
 use crate::{
+    link::FULL,
     recorder::UNKNOWN,
     session::{CHANGES_FUNCTIONS, Queue},
 };
@@ -74,8 +75,16 @@ impl Pipeline<'_> {
         }
         self.context.restart();
         let mut progress = Progress { once, position: 0, records_reads: true };
-        let done = self.execute_plan(plan, is_atomic, load, &mut progress).await;
-        done.map_err(|error| if progress.position > 0 { service::Error::OutcomeUnknown.into() } else { error })
+        let steps = if is_atomic { 1 } else { plan.len() };
+        match self.execute_plan(plan, is_atomic, load, &mut progress).await {
+            // The request ends in order, so that the executed commands keep their replies.
+            Err(Error::Command(error)) if error == FULL => {
+                (progress.position as usize..steps).for_each(|_| self.refuse(&FULL.into()));
+                Ok(())
+            }
+            Err(_) if progress.position > 0 => Err(service::Error::OutcomeUnknown.into()),
+            done => done,
+        }
     }
 
     async fn plan<'c>(

@@ -49,11 +49,13 @@ fn bytes_of_bodies_in_flight_are_bounded() {
     let server = Server::start_with(dir.path(), &[], &environment);
     let root = server.root_key.clone();
     let mut client = server.client(&root);
-    // An unknown field makes the body large without making it invalid.
-    let padded = |bytes: usize| json!({"key": "k", "value": "v", "padding": "x".repeat(bytes)});
-    let begin = || Late::begin(&server, &root, "/vs", &padded(20_000));
+    // JSON takes six bytes for each of these characters, so a body has 18,000 bytes.
+    let text = "\u{1}".repeat(1_000);
+    assert_eq!(client.post("/vs", json!({"key": text, "value": text})).status, 200);
+    let body = json!({"key": text, "old_value": text, "new_value": text});
+    let begin = || Late::begin(&server, &root, "/vs/cas", &body);
     let mut late = begin();
-    let set = |client: &mut Client| client.post("/vs", padded(15_000));
+    let set = |client: &mut Client| client.post("/vs/cas", body.clone());
     let refused = wait_for("a body to find no room", || {
         let answer = set(&mut client);
         if answer.status == 503 {

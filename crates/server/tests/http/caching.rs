@@ -37,6 +37,7 @@ fn no_route_lets_a_cache_store_its_response() {
                 let answer = client.read_answer("HEAD").unwrap();
                 assert_eq!(answer.header("cache-control"), Some("no-store"), "{method} {path}");
                 let is_read = method == "GET" && address == server.public && path.starts_with(BASE);
+                let is_read = is_read && !path.ends_with("/alias/set");
                 assert!(!is_read || [200, 304].contains(&answer.status), "GET {path}: {answer:?}");
                 unmodified += usize::from(answer.status == 304);
             }

@@ -34,9 +34,7 @@ fn commands_come_alone_in_pipelines_and_in_transactions() {
     let replies = client.post("/redis/0/multi-exec", json!([["HLEN", "h"], ["SET", "v", {"base64": "/w=="}]]));
     assert_eq!(replies.json(), json!([{"result": 3}, {"result": "OK"}]));
 
-    assert!(
-        client.post("/redis/0", json!(["GET", "v"])).json()["error"].as_str().unwrap().contains("Upstash-Encoding")
-    );
+    assert_eq!(client.post("/redis/0", json!(["GET", "v"])).json(), json!({"result": {"base64": "/w=="}}));
     let body = json!([["MGET", "v"], ["SET", "v", "OK"], ["MGET", "v"]]).to_string();
     let encoded = client.request_with("POST", "/redis/0/pipeline", "Upstash-Encoding: base64\r\n", body.as_bytes());
     assert_eq!(encoded.json(), json!([{"result": ["/w=="]}, {"result": "OK"}, {"result": ["T0s="]}]));
@@ -86,7 +84,7 @@ fn every_error_of_commands_is_json_with_its_cause() {
     for (key, route, body, status, cause) in [
         ("wrong", "/redis/0", r#"["PING"]"#, 401, "key"),
         (&key, "/redis/0", r#"{"GET":"a"}"#, 400, r#"like ["SET""#),
-        (&key, "/redis/0", r#"["SET","a",null]"#, 400, "strings, numbers and booleans"),
+        (&key, "/redis/0", r#"["SET","a",null]"#, 400, "strings, numbers, booleans and"),
         (&key, "/redis/0", "[]", 400, "must have a name"),
         (&key, "/redis/1", r#"["BLPOP","a",0]"#, 400, "needs a connection"),
         (&key, "/redis/1", r#"["DUMP","a"]"#, 400, "docs/redis.md"),

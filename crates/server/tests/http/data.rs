@@ -75,7 +75,7 @@ DELETE /STORE?key=a {"key":"b"}
   400 `key` differs between the query and the body
 POST /STORE?key=x {"key":"y","value":""}
   400 `key` differs between the query and the body
-POST /STORE {"key":"p/é","value":"","unknown":[1,{"x":null}]}
+POST /STORE {"key":"p/é","value":""}
   200 r7
 POST /STORE {"key":"p/a","value":""}
   200 r8

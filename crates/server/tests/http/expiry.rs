@@ -67,7 +67,7 @@ POST /STORE/cas {"key":"a","old_value":"4","new_value":"5","if_value":"4"}
 POST /STORE/touch {"key":"a"}
   400 Field `ttl_ms` is missing
 POST /STORE/touch {"key":"a","ttl":5}
-  400 A field is not known here: did you mean `ttl_ms`?
+  400 Field `ttl` is not known here: did you mean `ttl_ms`?
 GET /STORE?key=a
   200 r6 {"data":"4"}
 "#;
@@ -138,6 +138,21 @@ fn iterate_reports_no_more_time_to_live_than_an_earlier_get() {
         });
         let page = client.get(&format!("{store}/iterate?prefix=k&entries=true")).json();
         assert!(page["entries"][0]["ttl_ms"].as_u64().unwrap() <= left_ms, "{store}: {page}, after {left_ms}");
+    }
+}
+
+#[test]
+fn iterate_lists_no_key_that_a_get_has_found_expired() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = Server::start(dir.path());
+    let mut client = server.client(&server.create_key("tenant"));
+    for store in ["/vs", "/cache"] {
+        assert_eq!(client.post(store, json!({"key": "stays", "value": ""})).status, 200);
+        // The keys of a batch expire together, and one step does not remove them all.
+        let writes = (0..1_000).map(|n| json!({"op": "set", "key": format!("s{n:03}"), "value": "", "ttl_ms": 1}));
+        assert_eq!(client.post(&format!("{store}/batch"), json!({"writes": Vec::from_iter(writes)})).status, 200);
+        wait_for("the expiry", || (client.get(&format!("{store}?key=s999")).status == 404).then_some(()));
+        assert_eq!(client.get(&format!("{store}/iterate?prefix=s")).json(), json!(["stays"]));
     }
 }
 

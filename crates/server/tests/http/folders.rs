@@ -69,5 +69,5 @@ fn sizes_replace_values_and_a_folder_ends_with_its_keys() {
         assert!(refused.status == 400 && refused.text().contains(cause), "{}", refused.text());
     }
     let keys = client.get("/vs/iterate?prefix=k&delimiter=/");
-    assert_eq!((keys.json(), keys.header("x-insidb-ignored-fields")), (json!(["k"]), Some("delimiter")));
+    assert_eq!((keys.status, keys.text()), (400, "`delimiter`, `values` and `types` need `entries=true`"));
 }

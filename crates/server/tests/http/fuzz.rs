@@ -107,8 +107,9 @@ impl Caller {
     }
 }
 
-/// The reference definition of a valid body. These fields appear exactly once, and other fields may be any JSON.
+/// The reference definition of a valid body. These fields appear exactly once, and no others.
 #[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
 struct Set {
     key: String,
     value: String,
@@ -121,7 +122,8 @@ fn bodies_are_taken_as_they_say_or_refused() {
         r#"{"key":"k","value":"v"}"#,
         r#"{"value":"","key":"a longer key"}"#,
         "{\"key\":\"k\\u00e9\\n\",\"value\":\"\\ud83d\\ude00\"}",
-        r#" { "key" : "k" , "value" : "17", "other": [1, {"key": null}] } "#,
+        r#" { "key" : "k" , "value" : "17" } "#,
+        r#"{"key":"k","value":"v","other":[1,{"key":null}]}"#,
     ]
     .map(|seed| seed.as_bytes().to_vec())
     .into();

@@ -20,7 +20,7 @@ POST /STORE/batch {"writes":[]}
 POST /STORE/batch {"writes":[{"op":"set","key":"a"}]}
   400 Field `value` is missing
 POST /STORE/batch {"writes":[{"op":"set","key":"a","value":"1","ttl":5}]}
-  400 A field is not known here: did you mean `ttl_ms`?
+  400 Field `writes[0].ttl` is not known here: did you mean `ttl_ms`?
 POST /STORE/batch {"writes":[{"op":"delete","key":"a","value":"1"}]}
   400 This operation takes no `value`
 POST /STORE/batch {"writes":[{"op":"check","key":"a"}]}
@@ -50,7 +50,7 @@ POST /STORE/clear {"prefix":"p"}
 POST /STORE/clear {"prefix":""}
   400 Field `prefix` must not be empty
 POST /STORE/clear {"prefix":"b","up_to":3}
-  400 A field is not known here: did you mean `up_to_revision`?
+  400 Field `up_to` is not known here: did you mean `up_to_revision`?
 "#;
 
 #[test]

@@ -121,6 +121,10 @@ fn the_older_client_decodes_every_response_that_it_reads() {
     assert_eq!(tenant.get::<Vec<String>>("/cache/iterate/prefix?limit=10&offset=0&prefix=k"), ["k"]);
     let Alias { alias } = tenant.get("/alias/set");
     assert_eq!(tenant.get::<Aliases>("/alias/list").aliases.len(), 1);
+    let limits =
+        json!({"bytes_on_disk": 9_000, "events_emitted": 1, "subscribers": 2, "rate_per_second_event_limit": 3});
+    let set = server.admin("POST", "/admin/limits/set", &json!({"api_key": key, "limits": limits}).to_string());
+    assert_eq!((set.status, tenant.get::<Limits>("/limits").max_limits.bytes_on_disk), (200, Some(9_000)));
     root.post::<Limits>("/admin/limits/get", json!({"api_key": key}));
     root.post::<OneEntity>("/admin/insight/entity", json!({"root_api_key": key}));
     root.post::<OneEntity>("/admin/insight/entity_by_alias", json!({"alias": alias}));

@@ -1,15 +1,13 @@
-//! Checks that each URL parameter is honoured, refused, or listed in `X-InsiDB-Ignored-Fields`.
+//! Checks that each URL parameter is honoured or refused.
 
 use serde_json::json;
 use tempfile::tempdir;
 
 use crate::{
     data::check_both,
-    harness::{Client, Server, events, wait_for},
+    harness::{Client, Server},
     keys::{PRIVATE, PUBLIC},
 };
-
-const IGNORED: &str = "x-insidb-ignored-fields";
 
 #[test]
 fn conditions_in_the_url_are_honoured() {
@@ -36,7 +34,7 @@ DELETE /STORE?key=lock&if_value=mine&if_value=other
 DELETE /STORE?key=lock&if_revision=
   400 Parameter `if_revision` must be a whole number, 0 or more
 DELETE /STORE?key=lock&ifValue=other
-  400 A parameter is not known here: did you mean `if_value`?
+  400 Parameter `ifValue` is not known here: did you mean `if_value`?
 POST /STORE/clear?up_to_revision=0 {"prefix":"lock"}
   200 {"deleted":0,"done":true,"up_to_revision":0}
 DELETE /STORE?key=lock&if_value=mine {"if_value":"mine"}
@@ -65,7 +63,7 @@ fn a_time_to_live_in_the_url_is_honoured() {
 
 /// A route that reads a parameter refuses a malformed value, and a route that does not read it refuses the parameter.
 #[test]
-fn every_route_reads_refuses_or_names_each_parameter() {
+fn every_route_reads_or_refuses_each_condition_and_expiry() {
     const OTHERS: &[(&str, &str, &str)] = &[
         ("POST", "/vs/touch", r#"{"key":"k","ttl_ms":600000}"#),
         ("POST", "/vs/batch", r#"{"writes":[{"op":"delete","key":"k"}]}"#),
@@ -79,29 +77,28 @@ fn every_route_reads_refuses_or_names_each_parameter() {
                 let url = format!("{path}{}{parameters}", if path.contains('?') { '&' } else { '?' });
                 Client::connect(address).key(&server.root_key).request(method, &url, body)
             };
-            let names =
-                "if_revision if_value if_value_base64 old_value up_to_revision ttl_ms keep_ttl expires_at grace_ms";
+            let names = "if_revision if_value if_value_base64 old_value ttl_ms keep_ttl expires_at";
             for name in names.split(' ') {
                 let answer = ask(&format!("{name}=x&{name}=y"));
                 let is_named = *method == "HEAD" || answer.text().contains(&format!("`{name}`"));
                 assert!(answer.status == 400 && is_named, "{method} {path} {name}: {answer:?}");
             }
-            assert_eq!(ask("ttl=5&a%0D%0Ab").header(IGNORED), Some("ttl, a%0D%0Ab"), "{method} {path}");
         }
     }
 }
 
 #[test]
-fn ignored_parameters_fields_and_conditional_headers_share_one_header() {
-    let dir = tempdir().unwrap();
-    let log = dir.path().join("log");
-    let server = Server::start_with_log(&dir.path().join("data"), &log, &[("RUST_LOG", "info")]);
-    let mut client = server.client(&server.root_key);
-    let body = br#"{"key":"k","value":"v","expires_in":5}"#;
-    let answer = client.request_with("POST", "/vs?ttl=5", "If-Match: \"9\"\r\n", body);
-    assert_eq!((answer.status, answer.header(IGNORED)), (200, Some("ttl, expires_in, If-Match")));
-    let logged = wait_for("the event", || events(&log, "request").into_iter().find(|event| event["method"] == "POST"));
-    assert_eq!(logged["ignored_fields"], "expires_in, If-Match", "a URL may hold a stored key");
-    let answer = client.get("/vs?consistency=stale&k%65y=k");
-    assert_eq!((answer.status, answer.header(IGNORED)), (200, None));
+fn only_a_read_allows_foreign_parameters() {
+    check_both(
+        r#"
+POST /STORE?_=17 {"key":"a","value":"1"}
+  400 Parameter `_` is not known here: use only `key`, `key_base64`, `ttl_ms`, `keep_ttl`, `if_revision`, `if_value`, `if_value_base64`
+POST /STORE/batch?a%0D%0Ab {"writes":[{"op":"delete","key":"a"}]}
+  400 A parameter is not known here: remove it
+GET /STORE?k%65y=a&_=17
+  404 Key not found
+GET /STORE/iterate?prefx=a
+  400 Parameter `prefx` is not known here: did you mean `prefix`?
+"#,
+    );
 }

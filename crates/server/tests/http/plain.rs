@@ -60,7 +60,7 @@ fn any_bytes_are_put_and_got_back() {
 
 /// Entity tags keep two editors of one key from overwriting each other, on the older routes too.
 #[test]
-fn entity_tags_hold_wherever_the_url_names_the_key() {
+fn entity_tags_hold_wherever_a_request_names_one_key() {
     let dir = tempfile::tempdir().unwrap();
     let server = Server::start(dir.path());
     let mut client = server.client(&server.create_key("tenant"));
@@ -78,14 +78,19 @@ fn entity_tags_hold_wherever_the_url_names_the_key() {
         }
         let if_seen = format!("If-Match: {seen}\r\n");
         assert_eq!(client.request_with("POST", &json, &if_seen, set).status, 200);
-        for (method, path, body) in
-            [("PUT", &raw, &b"3"[..]), ("DELETE", &raw, b""), ("DELETE", &json, b""), ("POST", &json, set)]
-        {
+        let (bare, key) = (store.to_owned(), br#"{"key":"k"}"#);
+        for (method, path, body) in [
+            ("PUT", &raw, &b"3"[..]),
+            ("DELETE", &raw, b""),
+            ("DELETE", &json, b""),
+            ("POST", &json, set),
+            ("POST", &bare, set),
+            ("DELETE", &bare, key),
+            ("POST", &format!("{store}/get"), key),
+        ] {
             let refused = client.request_with(method, path, &if_seen, body);
             assert_eq!(refused.status, 412, "{method} {path}: {}", refused.text());
         }
-        // The header is ignored if only the body names the key, because preconditions apply to the URL.
-        assert_eq!(client.request_with("POST", store, &if_seen, set).status, 200);
         let both = br#"{"key":"k","value":"x","if_revision":1}"#;
         assert_eq!(client.request_with("POST", &json, &if_seen, both).status, 400);
         let now = tag(&mut client, &raw);
@@ -116,23 +121,4 @@ POST /STORE {"key":"a","value_base64":"_w=="}
   400 Field `value_base64` must be base64
 "#,
     );
-}
-
-#[test]
-fn ignored_fields_are_named() {
-    let dir = tempfile::tempdir().unwrap();
-    let server = Server::start(dir.path());
-    let (key, uuid) = server.create_key_with_id("tenant");
-    let mut client = server.client(&key);
-    for (body, expected) in [
-        (r#"{"key":"a","value":"1","ttl":5,"expires_in":6}"#, Some("ttl, expires_in")),
-        (r#"{"key":"a","value":"1","a\r\nX-Evil: 1":5}"#, Some("a%0D%0AX-Evil%3A%201")),
-        (r#"{"key":"a","value":"1"}"#, None),
-    ] {
-        let answer = client.request("POST", "/vs", body);
-        assert_eq!((answer.status, answer.header("x-insidb-ignored-fields")), (200, expected));
-    }
-    let limits = format!(r#"{{"key_uuid":"{uuid}","limits":{{"bytes_in_ram":5}}}}"#);
-    let answer = server.admin("POST", "/admin/limits/set", &limits);
-    assert_eq!((answer.status, answer.header("x-insidb-ignored-fields")), (200, Some("limits.bytes_in_ram")));
 }

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 use tempfile::tempdir;
 
-use crate::harness::{Client, Server, cluster::Cluster, events, metric, redis::Redis, wait_for};
+use crate::harness::{Client, Server, cluster::Cluster, events, redis::Redis, wait_for};
 
 fn set_limits(server: &Server, uuid: &str, limits: Value) {
     let set = server.admin("POST", "/admin/limits/set", &json!({"key_uuid": uuid, "limits": limits}).to_string());
@@ -63,11 +63,16 @@ fn refusals_over_both_protocols_are_counted_and_logged_once() {
     }
 
     let labels = format!(r#"key_uuid="{uuid}",key_name="shop \"a\"\\\n""#);
-    assert_eq!(
-        metric(server.private, &format!(r#"insidb_tenant_refusals_total{{{labels},reason="rate_limited"}}"#)),
-        70.0
-    );
-    assert!(!Client::connect(server.private).get("/metrics").text().contains("quiet"));
+    let operator = server.admin("POST", "/admin/operators/create", r#"{"name":"prometheus","role":"observer"}"#).json();
+    let page = |key: &str| Client::connect(server.private).key(key).get("/metrics");
+    for named in [page(operator["key"].as_str().unwrap()), page(&server.root_key)] {
+        let line = format!("insidb_tenant_refusals_total{{{labels},reason=\"rate_limited\"}} 70\n");
+        assert!(named.text().contains(&line) && !named.text().contains("quiet"), "{}", named.text());
+    }
+    for unnamed in [Client::connect(server.private).get("/metrics"), page(&key), page("insi_unknown")] {
+        let text = unnamed.text();
+        assert!(text.contains("insidb_ready") && !text.contains("shop") && !text.contains(&uuid), "{text}");
+    }
 
     let logged = wait_for("the log", || {
         let mut logged = events(&log, "a tenant's request was refused");

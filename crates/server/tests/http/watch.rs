@@ -260,7 +260,7 @@ fn a_wrong_parameter_is_named() {
         ("exact=true", "", "`prefix`"),
         ("prefix=a&prefix=b", "", "`prefix`"),
         ("prefx=a", "", "`prefix`"),
-        ("key=a", "", "has no parameter"),
+        ("key=a", "", "`key` is not known here: use only"),
         ("values=no", "", "`values`"),
         ("snapshot", "", "`snapshot`"),
         ("after=-1", "", "`after`"),

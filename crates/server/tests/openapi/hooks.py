@@ -14,25 +14,26 @@ DOCUMENTED_REJECTIONS = [
     # These depend on what is stored ("Binary values", "Counters", "Scopes, keys, aliases"), or on the clock.
     r"^(not_text|not_an_integer|sum_out_of_range|too_many_aliases):",
     r"An operator has this name already|Another alias of this API key has this name|`expires_at` is in the past",
+    r"The API key expired at .*, and a new secret would not work",
     # "If the issued secret is no longer valid, the retry gets 400."
     r"This request was done before, and its secret is no longer valid",
     # These relate a URL parameter or a header to another, or to the body ("Request format", "Conditions").
     r"differs between the query and the body",
     r"Give `(if_\w+|old_value|ttl_ms|after|key)` or `(if_\w+|old_value_base64|keep_ttl|offset|keys)`, not both",
     r"Give `(key|keys|prefix|after)` or `\1_base64`, not both|Parameter `(key|prefix|after)` is given twice",
-    r"Send If-Match or If-None-Match, not both|Give one condition",
+    r"Send If-Match or If-None-Match, not both|Give one condition|apply to one `key`",
     r"Give `after` or `snapshot=true`, not both",  # docs/watch.md
     r"Field `limits.cache_databases` must have numbers below",  # docs/applications.md
     # The key of a delete or a get may be in the URL or in the body, so neither requires it.
     r"(Field|Parameter) `key` is missing",
     # `prefix` is required unless `entries=true` ("Listing keys"), and in a watch only with `exact=true`.
-    r"Parameter `prefix` is missing or empty",
+    r"Parameter `prefix` is missing or empty|need `entries=true`",
     # "bump in a Cache batch gets 400" ("Batches"). Both stores share the schema of a batch.
     r"Only the Value Store has bump",
     # A schema does not know Redis's commands (docs/collections.md).
     r"^command_failed:|Give 1 to 10000 commands|Field `base64` must be base64",
     # The steps of a move take opaque texts that a cluster has issued (docs/scaling.md).
-    r"This step needs the field|Field `urls` must have HTTP URLs",
+    r"This step (needs the field|takes no)|Field `urls` must have HTTP URLs",
     # A name is limited in bytes, and a schema counts characters.
     r"Field `(name|label)` must have 1 to (64|160) bytes",
     # A hash is declared once, and a label belongs to one API key (docs/tenants.md).
@@ -43,9 +44,6 @@ DOCUMENTED_REJECTIONS = [
     r"Give `as` or `only_missing`|and `again` need `only_missing`|Field `database` must be 0 to 15",
     r"Field `prefix` may have \d+ bytes",
 ]
-
-# These apply only if the key is in the URL ("Conditions").
-ENTITY_TAG_HEADERS = ("If-Match", "If-None-Match")
 
 ACCEPTED_INVALID_DATA = "ST201"
 
@@ -90,8 +88,6 @@ def isolate(case, varied, valid):
         return
     if location != "body":
         case.body, case.media_type = dict(valid["body"]), "application/json"
-        if name in ENTITY_TAG_HEADERS:
-            case.query = {"key": case.body["key"]}
     elif isinstance(case.body, dict) and (field := re.match(r"\w*", varied.description)[0]) in case.body:
         case.body = without(valid["body"], field.removesuffix("_base64")) | {field: case.body[field]}
 
@@ -128,7 +124,7 @@ def filter_failure(context, failure, case, response):
         return not any(re.search(pattern, reason) for pattern in DOCUMENTED_REJECTIONS)
     if failure.code != ACCEPTED_INVALID_DATA:
         return True
-    return not (has_only_ignored_entity_tags(case, response) or has_refused_an_argument(case, response))
+    return not has_refused_an_argument(case, response)
 
 
 def has_refused_an_argument(case, response):
@@ -136,12 +132,6 @@ def has_refused_an_argument(case, response):
     return case.path.endswith("/pipeline") and any(
         re.match(r"ERR argument \d+ is invalid", reply.get("error", "")) for reply in response.json()
     )
-
-
-def has_only_ignored_entity_tags(case, response):
-    invalid = [part.value for part, component in case.meta.components.items() if component.mode.is_negative]
-    ignored = ",".join(response.headers.get("x-insidb-ignored-fields", [])).lower()
-    return invalid == ["header"] and any(name.lower() in ignored for name in ENTITY_TAG_HEADERS)
 
 
 def has_whole_float(value):

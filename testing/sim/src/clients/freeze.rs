@@ -29,7 +29,12 @@ pub(super) enum Step {
 pub(crate) fn move_step(key: &str, step: &str) -> Value {
     let bookmark = postcard::to_stdvec(&(MOVE, Progress::default(), FEATURE_LEVEL)).expect("numbers always serialize");
     let move_id = format!("{}:{}", MOVE.cluster, MOVE.index);
-    json!({"key": key, "step": step, "move_id": move_id, "bookmark": STANDARD.encode(bookmark), "urls": ["http://target"]})
+    match step {
+        "read" | "freeze" => json!({"key": key, "step": step, "bookmark": STANDARD.encode(bookmark)}),
+        "finish" => json!({"key": key, "step": step, "move_id": move_id, "urls": ["http://target"]}),
+        "status" => json!({"key": key, "step": step}),
+        _ => json!({"key": key, "step": step, "move_id": move_id}),
+    }
 }
 
 impl Clients {

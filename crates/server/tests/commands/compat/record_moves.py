@@ -22,7 +22,9 @@ class Move:
     bookmark: str
 
     def step(self, cluster: Cluster, step: str, **fields: object) -> Json:
-        status: Json = cluster.admin("api/move", key_uuid=self.uuid, step=step, move_id=self.move_id, **fields)
+        if step not in ("status", "read", "freeze", "write", "admit"):
+            fields["move_id"] = self.move_id
+        status: Json = cluster.admin("api/move", key_uuid=self.uuid, step=step, **fields)
         return status
 
     def carry(self, step: str) -> bool:

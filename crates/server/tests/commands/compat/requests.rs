@@ -93,7 +93,7 @@ fn metrics_keep_their_names_and_types() {
     let server = Server::start(dir.path());
     // The metrics of single tenants appear with their first request.
     server.client(&server.create_key_with_id("tenant").0).get("/vs?key=absent");
-    let metrics = Client::connect(server.private).get("/metrics");
+    let metrics = server.admin("GET", "/metrics", "");
     for text in super::texts("metrics.txt") {
         for line in text.lines() {
             assert!(metrics.text().lines().any(|found| found == line), "{line} in {}", metrics.text());
