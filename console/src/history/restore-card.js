@@ -77,7 +77,8 @@ function outcome({ kind, stage, past, failure, new_key_uuid: newId, difference: 
   const expired =
     past.expired_keys > 0 && ` Left out: ${plural(past.expired_keys, "key that has", "keys that have")} expired since.`;
   if (kind === "only_missing" || kind === "only_missing_dry_run") {
-    const done = kind === "only_missing" ? "The missing keys are back, as of " : "Nothing is changed yet. As of ";
+    const result = returned > 0 ? "The missing keys are back, as of " : "No key came back, as of ";
+    const done = kind === "only_missing" ? result : "Nothing is changed yet. As of ";
     const resumed = isResumed && " This restore has run before, and brings no key back twice.";
     return h("p", { role: "status" }, done, moment, ".", resumed);
   }

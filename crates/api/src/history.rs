@@ -214,7 +214,7 @@ response! {
         past?: RestoredPast,
         /// The result of a dry run. With `only_missing`, `returning` has the keys that come back, and `changing` those that exist, differ and stay.
         difference?: Difference,
-        /// With `only_missing`: `true` if it goes on where the same restore has ended before, and includes its counts.
+        /// With `only_missing`: `true` if it goes on where the same restore has ended before. Below feature level 11, it includes that one's counts.
         is_resumed?: bool,
         /// The position that undoes a restore in place.
         undo_position?: u64,

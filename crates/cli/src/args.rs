@@ -4,12 +4,13 @@ use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 
 use crate::settings::Global;
 use crate::{
-    activity, alias, apply, backup, bench, cluster, completions, keys, limits, lock, login, mistakes, operators,
-    output, redis, store, top,
+    activity, alias, apply, backup, bench, cluster, completions, keys, limits, lock, login, mistakes, operators, redis,
+    store, top,
 };
 use crate::{
     doctor,
     failure::{Failure, Listener},
+    output::Output,
 };
 
 const NOTES: &str = "\
@@ -35,16 +36,16 @@ pub(crate) struct Args {
 }
 
 impl Args {
-    /// Parses the command line, and warns of data that looks like an option. `--help`, `--version` and the errors that
+    /// Parses the command line, and refuses data that looks like an option. `--help`, `--version` and the errors that
     /// clap prints itself end the program here.
     pub(crate) fn take() -> Result<Self, Failure> {
         let root = Self::command();
         let matches = root.clone().try_get_matches().map_err(|error| explain(&root, &error))?;
         let args = Self::from_arg_matches(&matches).map_err(|error| explain(&root, &error))?;
-        for warning in mistakes::warnings(&root, &matches, &words().collect::<Vec<_>>()) {
-            output::say_notice(&format!("warning: {warning}"), args.global.json);
+        match mistakes::unknown_option(&root, &matches, &words().collect::<Vec<_>>()) {
+            Some(advice) => Err(Failure::usage("an argument looks like an option; nothing was done", advice)),
+            None => Ok(args),
         }
-        Ok(args)
     }
 }
 
@@ -54,6 +55,9 @@ fn explain(root: &clap::Command, error: &clap::Error) -> Failure {
     let secrets: Vec<String> = words().map(argument).filter(|word| keys::is_secret(word)).collect();
     let has_secret = !secrets.is_empty() || words().any(|word| text::secrets::redact(&word) != word);
     if !error.use_stderr() || (hint.is_none() && !has_secret && !asks_for_json()) {
+        if error.use_stderr() {
+            mark_failed_export();
+        }
         error.exit();
     }
     // clap quotes the word that it refuses, which may be an API key.
@@ -61,6 +65,16 @@ fn explain(root: &clap::Command, error: &clap::Error) -> Failure {
     let paragraph: Vec<_> = text.lines().map(str::trim).take_while(|line| !line.is_empty()).collect();
     let hint = hint.unwrap_or_else(|| "try `insic --help`".to_owned());
     Failure::usage(paragraph.join(" ").trim_start_matches("error: "), hint)
+}
+
+/// After a failure: marks standard output, if it is the input of an import. This works even if the command line is invalid.
+pub(crate) fn mark_failed_export() {
+    let Ok(root) = Args::command().ignore_errors(true).try_get_matches() else { return };
+    let command = std::iter::successors(root.subcommand(), |(_, matches)| matches.subcommand()).last();
+    if command.is_some_and(|(name, matches)| name == "extract" || (name == "export" && !matches.contains_id("to"))) {
+        // If this fails too, nobody reads the output.
+        drop(transfer::print_failure(&mut Output::new(false)));
+    }
 }
 
 /// Whether the command line has `--json`. This works even if it cannot be parsed.
@@ -142,8 +156,8 @@ pub(crate) enum Command {
 
     /// Run a command while holding a cluster-wide lock
     ///
-    /// The lock is renewed while the command runs, and released when it ends. If the lock is lost, the command gets
-    /// SIGTERM, and SIGKILL 5 s later.
+    /// The lock is renewed while the command runs, and released when it and the processes that it has started have
+    /// exited. If the lock is lost or insic is killed, they all get SIGTERM, and SIGKILL after a twelfth of --ttl, at most 5 s.
     ///
     /// The exit code is the command's own, 1 if the lock was not free in time, or 4 if the lock was lost.
     Lock(lock::Command),

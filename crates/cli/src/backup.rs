@@ -2,7 +2,6 @@
 
 mod archive;
 
-use std::collections::BTreeSet;
 use std::{
     fs::{self, File},
     io::{self, BufReader, IsTerminal, Read, Write, stdin, stdout},
@@ -62,7 +61,8 @@ pub(crate) struct Command {
 enum Part {
     /// Print one API key's data from a backup, as JSON lines for `insic import`
     ///
-    /// Select the API key with --key: its name, its UUID, or `root`. No node is contacted.
+    /// Select the API key with --key: its name, its UUID, or `root`. No node is contacted. It prints all durable
+    /// databases, unless --database names one.
     Extract {
         /// The backup; `-` reads standard input
         file: PathBuf,
@@ -245,26 +245,21 @@ fn extract(
     printer: Printer,
     session: &mut Session,
 ) -> Result<Exit, Failure> {
-    let (out, mut extractor) = (&mut session.out, Extractor::new(printer));
-    let (database, mut others, mut has_output_failed) = (session.settings.database, BTreeSet::new(), false);
-    let mut is_empty = true;
+    let (out, database) = (&mut session.out, session.settings.database);
+    let (mut extractor, mut is_empty, mut has_output_failed) =
+        (Extractor::new(printer, database.is_none()), true, false);
     let found = ::backup::visit_entries(open(file, identities)?, whose, |entry, unix_offset_ms| {
-        if !entry.key.starts_with(prefix.as_bytes()) {
-            return Ok(());
-        } else if entry.database != database.unwrap_or(0) {
-            others.insert(entry.database);
+        if !entry.key.starts_with(prefix.as_bytes()) || database.is_some_and(|number| number != entry.database) {
             return Ok(());
         }
         is_empty = false;
         extractor.add(entry, unix_offset_ms, out).inspect_err(|_| has_output_failed = true)
     });
-    let found = found.inspect_err(|_| extractor.break_off(out)).map_err(|error| match error {
+    let found = found.map_err(|error| match error {
         ::backup::Error::Source(error) if has_output_failed => Failure::Output(error),
         error => unusable(file, &error),
     })?;
-    if database.is_none() {
-        transfer::mention_databases(others, out)?;
-    } else if is_empty && found.len() == 1 {
+    if database.is_some() && is_empty && found.len() == 1 {
         out.warn("the backup has no such keys in this database. It has none of a database in the Cache")?;
     }
     let list = "`insic keys list` shows names and public ids";

@@ -55,13 +55,17 @@ use crate::settings::Settings;
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> ExitCode {
-    let exit = match Args::take() {
+    let ended = match Args::take() {
         Ok(args) => {
             let (json, listener) = (args.global.json, args.command.listener());
-            run(args).await.unwrap_or_else(|failure| failure.report(json, listener))
+            run(args).await.map_err(|failure| (failure, json, listener))
         }
-        Err(failure) => failure.report(args::asks_for_json(), Listener::Public),
+        Err(failure) => Err((failure, args::asks_for_json(), Listener::Public)),
     };
+    let exit = ended.unwrap_or_else(|(failure, json, listener)| {
+        args::mark_failed_export();
+        failure.report(json, listener)
+    });
     exit.into()
 }
 

@@ -1,7 +1,7 @@
 //! Hints for the mistakes that new users make on the command line.
 //!
 //! clap suggests a command that is spelled alike. This module adds what clap cannot know: the words that other tools use
-//! for a command, a value that lacks its quotes, and a mistyped option that was accepted as data.
+//! for a command, a value that lacks its quotes, and a mistyped option that clap has accepted as data.
 
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Arg, ArgMatches, Command};
@@ -87,7 +87,7 @@ impl<'a> Invoked<'a> {
         })
     }
 
-    fn warning(&self, root: &Command, argument: &Arg, option: &str) -> String {
+    fn advice(&self, root: &Command, argument: &Arg, option: &str) -> String {
         let (path, name) = (&self.path, value_name(argument));
         let known = self.command.get_arguments().chain(root.get_arguments()).filter_map(Arg::get_long);
         let typed = option.trim_start_matches('-');
@@ -100,9 +100,7 @@ impl<'a> Invoked<'a> {
             Some((similarity, long)) if similarity > SIMILARITY_MIN => format!("Did you mean `--{long}`?"),
             Some(_) | None => format!("`{path} --help` lists the options."),
         };
-        format!(
-            "`{option}` is taken as the argument {name}, not as an option. {advice} If it is data, put `--` before it."
-        )
+        format!("`{option}` is not an option here. {advice} If it is the argument {name}, put `--` before it.")
     }
 }
 
@@ -116,25 +114,23 @@ pub(crate) fn hint(root: &Command, error: &clap::Error, words: &[String]) -> Opt
         ErrorKind::UnknownArgument => {
             let extra = word(ContextKind::InvalidArg).filter(|word| !word.starts_with('-'))?;
             // A mistyped option that was taken as an argument pushes the last argument out.
-            warnings(root, &matches, words).into_iter().next().or_else(|| invoked.hint_for_extra_argument(extra))
+            unknown_option(root, &matches, words).or_else(|| invoked.hint_for_extra_argument(extra))
         }
         _ => None,
     }
 }
 
-/// One warning for each key, value or name that looks like an option, unless it follows `--`.
+/// The advice for the first key, value or name that looks like an option, unless it follows `--`.
 ///
-/// Data may begin with a dash, and scripts rely on that, so such a command still runs.
-pub(crate) fn warnings(root: &Command, matches: &ArgMatches, words: &[String]) -> Vec<String> {
+/// Other data may begin with a dash, as negative numbers do.
+pub(crate) fn unknown_option(root: &Command, matches: &ArgMatches, words: &[String]) -> Option<String> {
     let invoked = Invoked::find(root, matches);
     let is_unescaped = |value: &&str| words.iter().take_while(|word| *word != "--").any(|word| word == value);
-    let mut warnings = Vec::new();
-    for argument in invoked.command.get_positionals().filter(|argument| argument.is_allow_hyphen_values_set()) {
+    invoked.command.get_positionals().filter(|argument| argument.is_allow_hyphen_values_set()).find_map(|argument| {
         let values = invoked.matches.get_raw(argument.get_id().as_str()).into_iter().flatten();
-        let options = values.filter_map(|value| value.to_str()).filter(is_unescaped).filter_map(as_option);
-        warnings.extend(options.map(|option| invoked.warning(root, argument, option)));
-    }
-    warnings
+        let option = values.filter_map(|value| value.to_str()).filter(is_unescaped).find_map(as_option)?;
+        Some(invoked.advice(root, argument, option))
+    })
 }
 
 /// The `-x` or `--name` that a word looks like. The text after `=` is left out, because it may be a secret.

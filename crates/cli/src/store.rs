@@ -108,6 +108,8 @@ pub(crate) enum Command {
     Watch(watch::Command),
 
     /// Print keys with their values or members and their expiries, as JSON lines or CSV
+    ///
+    /// It takes all databases, unless --database or `cache` names one. If it fails, its output ends with a line that imports refuse.
     Export(transfer::Export),
 
     Import(transfer::Import),

@@ -113,9 +113,16 @@ impl<S: Keyspace> Store<S> {
         self.number
     }
 
+    /// As [`Client::database`], but of this store's type. One import or export takes both the Value Store and numbered databases.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn select(&self, number: u8) -> Self {
+        Self { number: Some(number), ..self.clone() }
+    }
+
     /// The path of one of the store's routes.
     pub(crate) fn path(&self, route: &str) -> String {
-        self.number.map_or_else(|| [S::PATH, route].concat(), |number| format!("{}/{number}{route}", S::PATH))
+        self.number.map_or_else(|| [S::PATH, route].concat(), |number| format!("{}/{number}{route}", path::DATABASES))
     }
 
     /// The bytes that the caller uses in this store, and its quota. The root key has none.

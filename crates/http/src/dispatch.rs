@@ -102,7 +102,8 @@ impl Router {
         let rest = rest.strip_prefix('/')?;
         let (number, below) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
         let number = (0..DATABASES_MAX).find(|it| it.to_string() == number)?;
-        let known = presented(request.headers()).ok().and_then(|key| self.app.service.callers.identify(key));
+        let (callers, key) = (&self.app.service.callers, presented(request.headers()).ok());
+        let known = key.and_then(|key| callers.identify(key).or_else(|| callers.is_root(key).then(|| callers.root())));
         let selected = known.and_then(|known| known.caller.entity.databases.select(number));
         let database = selected.unwrap_or(Database::new(Store::Values, number));
         let find = |store: &str, below: &str| self.find(&[base, store, below].concat());

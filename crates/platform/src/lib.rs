@@ -13,13 +13,14 @@ mod linux;
 mod macos;
 #[cfg(target_os = "linux")]
 mod memory;
+pub mod process;
 #[cfg(test)]
 mod tests;
 
 use std::{io, path::Path, time::Duration};
 
 use rustix::{
-    process::{Pid, Resource, Rlimit, Signal, getrlimit, setrlimit},
+    process::{Resource, Rlimit, getrlimit, setrlimit},
     time::{ClockId, clock_gettime},
 };
 
@@ -105,10 +106,4 @@ pub fn is_root() -> bool {
 /// Whether this process leads its process group, as the first command of a shell's job does.
 pub fn leads_process_group() -> bool {
     rustix::process::getpgrp() == rustix::process::getpid()
-}
-
-/// Sends SIGTERM to a process. Fails if the process has already exited.
-pub fn terminate(process: u32) -> io::Result<()> {
-    let process = i32::try_from(process).ok().and_then(Pid::from_raw).ok_or(io::ErrorKind::InvalidInput)?;
-    Ok(rustix::process::kill_process(process, Signal::TERM)?)
 }

@@ -181,6 +181,29 @@ pub fn interactive_shell(process: u32) -> Option<String> {
     field("Name:").filter(|_| is_interactive).map(str::to_owned)
 }
 
+/// The id of each process that has not exited, and that of its parent.
+pub fn processes() -> io::Result<Vec<(u32, u32)>> {
+    let process = |entry: io::Result<fs::DirEntry>| {
+        let id = entry.ok()?.file_name().to_str()?.parse().ok()?;
+        // The process's name may have any bytes, and ends at the last parenthesis.
+        let stat = fs::read(format!("/proc/{id}/stat")).ok()?;
+        let mut fields = str::from_utf8(stat.rsplit(|byte| *byte == b')').next()?).ok()?.split_whitespace();
+        fields.next().filter(|state| *state != "Z")?;
+        Some((id, fields.next()?.parse().ok()?))
+    };
+    Ok(fs::read_dir("/proc")?.filter_map(process).collect())
+}
+
+/// Makes this process the parent of each descendant whose own parent exits.
+pub fn adopt_orphans() -> io::Result<()> {
+    Ok(rustix::process::set_child_subreaper(Some(rustix::process::getpid()))?)
+}
+
+/// Sets the name under which `ps` and `killall` know this process, if the system allows it.
+pub fn rename_process(name: &str) {
+    drop(fs::write("/proc/self/comm", name));
+}
+
 /// The address of a Unix socket: a path, or `@` and an abstract name.
 pub fn socket_address(name: &str) -> io::Result<SocketAddr> {
     name.strip_prefix('@').map_or_else(|| SocketAddr::from_pathname(name), SocketAddr::from_abstract_name)

@@ -9,7 +9,7 @@ use std::{
         fs::{FileExt, MetadataExt},
         net::SocketAddr,
     },
-    process::Command,
+    process::{Command, Stdio},
     sync::LazyLock,
     task::Poll,
     time::{Duration, Instant},
@@ -141,6 +141,25 @@ pub fn interactive_shell(process: u32) -> Option<String> {
     let name = words.next()?.rsplit(['/', '-']).next()?;
     (SHELLS.contains(&name) && words.all(|word| word.starts_with('-'))).then(|| name.to_owned())
 }
+
+/// The processes that `ps` lists, without `ps` itself.
+pub fn processes() -> io::Result<Vec<(u32, u32)>> {
+    let ps = Command::new("/bin/ps").args(["-A", "-opid=", "-oppid=", "-ostat="]).stdout(Stdio::piped()).spawn()?;
+    let (own_id, output) = (ps.id(), ps.wait_with_output()?);
+    let process = |line: &str| match Vec::from_iter(line.split_whitespace())[..] {
+        [id, parent, state] if !state.starts_with('Z') => Some((id.parse().ok()?, parent.parse().ok()?)),
+        _ => None,
+    };
+    Ok(String::from_utf8_lossy(&output.stdout).lines().filter_map(process).filter(|(id, _)| *id != own_id).collect())
+}
+
+/// Does nothing: on macOS, `launchd` gets all orphans.
+pub fn adopt_orphans() -> io::Result<()> {
+    Ok(())
+}
+
+/// Does nothing: on macOS, the first argument is the name.
+pub fn rename_process(_: &str) {}
 
 /// The address of a Unix socket. macOS has no abstract names.
 pub fn socket_address(name: &str) -> io::Result<SocketAddr> {

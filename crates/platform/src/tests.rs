@@ -52,6 +52,23 @@ macro_rules! tests_of {
             }
 
             #[test]
+            fn a_process_is_listed_with_its_parent_until_it_exits() {
+                if !is_apart() {
+                    return run_apart(module_path!(), "a_process_is_listed_with_its_parent_until_it_exits");
+                }
+                adopt_orphans().unwrap();
+                rename_process("a) Z 1 (b");
+                let (own_id, mut cat) =
+                    (std::process::id(), Command::new("cat").stdin(Stdio::piped()).spawn().unwrap());
+                let children = || Vec::from_iter(processes().unwrap().into_iter().filter(|it| it.1 == own_id));
+                assert_eq!(children(), [(cat.id(), own_id)]);
+                assert!(processes().unwrap().contains(&(own_id, std::os::unix::process::parent_id())));
+                cat.kill().unwrap();
+                while !children().is_empty() {}
+                cat.wait().unwrap();
+            }
+
+            #[test]
             fn the_boot_has_an_id_and_a_clock_on_its_own_system() {
                 let uname = Command::new("uname").output().unwrap().stdout;
                 assert_eq!(boot_id().is_some(), uname.trim_ascii() == NAME.as_bytes());

@@ -86,4 +86,5 @@ features! {
     10 LoadedScripts   "The scripts of `SCRIPT LOAD` are kept apart from those of `EVAL`."
     11 Credentials     "Every revoked secret is remembered, tenants are suspended, and passwords have random salts."
     11 PeerEncryption  "Nodes refuse peers that send plain text."
+    11 RestoreCounts   "A restore of absent keys that resumes an earlier one counts only its own keys."
 }

@@ -1,4 +1,4 @@
-//! `insic export`: prints all of an API key's data in a store, or writes it into a Redis server.
+//! `insic export`: prints an API key's data in all databases or in one store, or writes it into a Redis server.
 //!
 //! An export of several requests is not a snapshot, so it compares revisions. A collection of several pages is listed again
 //! after its last page, and all keys are listed again at the end.
@@ -9,18 +9,18 @@ mod transfer;
 mod versions;
 
 use clap::Args;
-use insidb_client::{
-    Client, Keyspace, Store, Values,
-    account::{Limits, MaxLimits},
-};
+use insidb_client::{Client, Keyspace, Store};
 use terminal::failure::{Exit, Failure};
 use terminal::output::Output;
 
-use self::{reader::send, transfer::Transfer};
+use self::{
+    reader::{further_databases, send},
+    transfer::Transfer,
+};
 use crate::libraries;
 use crate::records::Printer;
-use crate::remote::{Address, Info, Side, TargetTls};
-use crate::retries::read;
+use crate::remote::{Address, Side, TargetTls};
+use crate::routes::is_unnamed;
 
 /// The arguments of `insic export`.
 #[derive(Args)]
@@ -30,7 +30,7 @@ pub struct Export {
     prefix: String,
     #[command(flatten)]
     printer: Printer,
-    /// Write the keys into a Redis or Valkey, such as redis://host:6379/0. The password may be in REDISCLI_AUTH
+    /// Write the keys into a Redis or Valkey, such as redis://host:6379. The password may be in REDISCLI_AUTH
     #[arg(long, value_name = "URL", conflicts_with = "format")]
     to: Option<String>,
     #[command(flatten)]
@@ -42,64 +42,55 @@ pub struct Export {
 /// Copies `store`, or all databases of `client`, to `out` or into a Redis server.
 ///
 /// # Errors
-/// If either side fails or refuses. A collection that is cut off in the output makes its import fail.
+/// If either side fails or refuses. The caller then [marks the output](crate::print_failure).
 pub async fn export<S: Keyspace>(
     export: Export,
     (client, store): (&Client, &Store<S>),
     out: &mut Output,
 ) -> Result<Exit, Failure> {
     let Export { prefix, printer, to, transfer, tls } = export;
-    let is_default = S::DATABASE == Values::DATABASE && !transfer.all_databases;
-    let exit = match to {
+    match to {
         Some(url) => {
             let target = (Address::parse(&url, Side::Target)?, tls.into());
-            Box::pin(transfer.run(&prefix, (client, store), target, out)).await?
+            Box::pin(transfer.run(&prefix, (client, store), target, out)).await
         }
-        None => print(&prefix, store, printer, out).await?,
-    };
-    if is_default {
-        mention_databases(further_databases(client).await, out)?;
+        None => Box::pin(print(&prefix, (client, store), printer, out)).await,
     }
-    Ok(exit)
 }
 
 async fn print<S: Keyspace>(
     prefix: &str,
-    store: &Store<S>,
+    (client, store): (&Client, &Store<S>),
     mut printer: Printer,
     out: &mut Output,
 ) -> Result<Exit, Failure> {
-    let printed = async {
-        let versions = send(prefix, store, &mut printer, out).await?;
-        if prefix.is_empty() && S::DATABASE == Values::DATABASE {
-            libraries::of_tenant(store, out).await?.iter().try_for_each(|text| printer.print_library(text, out))?;
+    // The numbered databases come first, so that an import which cannot take them fails before it writes.
+    let mut stores = if is_unnamed(store) { further_databases(prefix, client, store).await? } else { Vec::new() };
+    printer.has_databases = !stores.is_empty();
+    stores.push(store.clone());
+    let mut listed = Vec::new();
+    for store in &stores {
+        printer.database = store.number().filter(|_| printer.has_databases);
+        listed.push(send(prefix, store, &mut printer, out).await?);
+    }
+    if prefix.is_empty() && is_unnamed(store) {
+        libraries::of_tenant(store).await?.iter().try_for_each(|text| printer.print_library(text, out))?;
+    }
+    if let count @ 1.. = listed.iter().map(|versions| versions.torn).sum() {
+        let message =
+            format!("{count} collections changed while being read, so the export is not a correct copy of them");
+        return Err(Failure::new(
+            message,
+            "stop their writers and export again, or use `insic backup extract`",
+            Exit::Negative,
+        ));
+    }
+    for (store, versions) in stores.iter().zip(listed).filter(|(_, versions)| stores.len() > 1 || !versions.is_snapshot)
+    {
+        if let Some(warning) = versions.warning(prefix, store).await? {
+            out.warn(&warning)?;
+            break;
         }
-        if versions.is_snapshot { Ok(None) } else { versions.warning(prefix, store).await }
-    };
-    if let Some(warning) = printed.await.inspect_err(|_| printer.break_off(out))? {
-        out.warn(&warning)?;
     }
     printer.finish(out)
-}
-
-/// Warns that these databases have keys too.
-pub fn mention_databases(numbers: impl IntoIterator<Item = u8>, out: &mut Output) -> Result<(), Failure> {
-    let Some(all) = numbers.into_iter().map(|it| it.to_string()).reduce(|all, number| format!("{all}, {number}"))
-    else {
-        return Ok(());
-    };
-    Ok(out.warn(&format!(
-        "these databases have keys that are not in this output: {all}. Get each with --database, or give --all-databases with --to"
-    ))?)
-}
-
-/// The databases with keys that neither `insic export` nor `insic cache export` prints. Empty if the node does not tell.
-async fn further_databases(client: &Client) -> Vec<u8> {
-    let Ok(Limits { max_limits: limits @ MaxLimits { databases: Some(_), .. }, .. }) = client.all_limits().await else {
-        return Vec::new();
-    };
-    let replies = read(vec![vec!["INFO".into(), "keyspace".into()]], &client.values()).await;
-    let Some(info) = replies.ok().and_then(|replies| Info::of(&replies[0])) else { return Vec::new() };
-    let is_home = |number: u8| number == u8::from(limits.layout().1.iter().any(|in_cache| in_cache == number));
-    info.databases().filter_map(|number| number.try_into().ok()).filter(|number| !is_home(*number)).collect()
 }

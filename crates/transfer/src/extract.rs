@@ -36,8 +36,9 @@ pub struct Extractor {
 }
 
 impl Extractor {
-    /// Begins an output in the printer's format.
-    pub fn new(printer: Printer) -> Self {
+    /// Begins an output in the printer's format. If it `has_databases`, keys outside database 0 get their numbers.
+    pub fn new(mut printer: Printer, has_databases: bool) -> Self {
+        printer.has_databases = has_databases;
         Self { printer, waiting: Spool::default(), deadlines: Spool::default(), continues: false }
     }
 
@@ -45,6 +46,7 @@ impl Extractor {
     pub fn add(&mut self, entry: Entry<'_>, unix_offset_ms: i64, out: &mut Output) -> io::Result<()> {
         if !matches!(entry.content, Content::Members { continues: true, .. } | Content::Deadlines(_)) {
             self.end_key(out)?;
+            self.printer.database = Some(entry.database).filter(|number| self.printer.has_databases && *number != 0);
         }
         let record = Record::new(entry.key, entry.expires_at_ms);
         let (kind, members, has_deadlines) = match entry.content {
@@ -79,11 +81,6 @@ impl Extractor {
     pub fn finish(mut self, out: &mut Output) -> Result<Exit, Failure> {
         self.end_key(out)?;
         self.printer.finish(out)
-    }
-
-    /// Ends the output after a failure.
-    pub fn break_off(&mut self, out: &mut Output) {
-        self.printer.break_off(out);
     }
 
     fn end_key(&mut self, out: &mut Output) -> io::Result<()> {

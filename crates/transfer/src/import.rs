@@ -8,8 +8,9 @@
 //! [`crate::routes`] says which database goes where, and [`follow`] keeps a copy equal to a server that takes writes. Its
 //! [`guard`] ends it when another client writes to the copy.
 //!
-//! An import that ends with exit code 0 and no warning has copied everything as it was.
+//! An import that ends with exit code 0 has left out nothing that its source has, unless it was asked to.
 
+mod file;
 mod follow;
 mod forecast;
 mod guard;
@@ -20,13 +21,7 @@ mod redis;
 mod tally;
 mod writes;
 
-use std::{
-    cell::Cell,
-    fs::File,
-    io::{self, BufReader, Read, stdin},
-    rc::Rc,
-    time::Duration,
-};
+use std::time::Duration;
 
 use clap::Args;
 use insidb_client::{Client, Keyspace, Store};
@@ -38,27 +33,28 @@ use self::{
     options::Options,
     redis::{Origin, Source},
 };
-use crate::records::{Format, Records};
+use crate::records::Format;
 use crate::remote::{Address, Side, SourceTls, Tls};
-use crate::routes::{Layout, Route, refuse_choice};
+use crate::routes::{Layout, Route, takes_all};
 
 const ABOUT: &str = "Import keys from a file, or from a running Redis or Valkey";
 const LONG_ABOUT: &str = "\
 Import keys from a file, or from a running Redis or Valkey
 
-A file's format is recognized by its content: JSON lines or CSV as `insic export` prints them, any CSV file with the
-columns `key` and `value`, or the output of `etcdctl get -w json` or `consul kv export`. From Redis, all strings, hashes,
-sets, sorted sets, lists and streams are read with their times to live. The password may be in REDISCLI_AUTH.
+A file's format is recognized by its content: JSON lines or CSV as `insic export` prints them, a JSON array of such
+objects, any CSV file with the columns `key` and `value`, or the output of `etcdctl get -w json` or `consul kv export`. From
+Redis, all strings, hashes, sets, sorted sets, lists and streams are read with their times to live. The password may be in
+REDISCLI_AUTH. Each database goes into that of the same number, unless the URL, --database or `cache` names one.
 
 Existing keys are overwritten and counted, and other keys are kept without --replace. An import that broke off can be run
-again. The exit code is 1 if keys that have not expired were left out, if a dry run finds the quota too small, or if
---follow ends while the sides differ. Exit code 0 without a warning means that everything arrived as it was.";
+again. The exit code is 1 if anything was left out unasked, if a dry run finds the quota too small, or if
+--follow ends while the sides differ. Exit code 0 means that everything arrived.";
 
 /// The arguments of `insic import`.
 #[derive(Args)]
 #[command(about = ABOUT, long_about = LONG_ABOUT)]
 pub struct Import {
-    /// A file, `-` for standard input, or a URL such as redis://host:6379/0; rediss:// uses TLS
+    /// A file, `-` for standard input, or a URL such as redis://host:6379; rediss:// uses TLS
     #[arg(value_name = "FILE|URL")]
     source: String,
     /// The file's format, if it is not recognized
@@ -67,7 +63,7 @@ pub struct Import {
     /// From Redis: only keys that match this pattern of SCAN
     #[arg(long = "match", value_name = "PATTERN", allow_hyphen_values = true)]
     pattern: Option<String>,
-    /// From Redis: all its databases, each into the API key's database of the same number
+    /// From Redis: let --replace remove keys from all databases, and not only from database 0
     #[arg(long)]
     all_databases: bool,
     /// With --follow: end once the source has taken no write for this long, such as 5s [default: only at Ctrl-C]
@@ -102,19 +98,14 @@ pub async fn import<S: Keyspace>(
         options.writable = client.rights().await?.rights.write;
     }
     if !is_url {
-        let mut importer = Importer::new(store, options, out);
-        let read = read_file(&source, format, &mut importer).await;
-        return importer.finish(read).await;
+        return Box::pin(file::import((&source, format), (client, store), options, out)).await;
     }
     let address = Address::parse(&source, Side::Source)?;
-    let (origin, layout) = (Origin { address, tls, pattern, all_databases }, Layout::of(client, all_databases).await?);
-    if all_databases {
-        refuse_choice(store, &origin.address)?;
-        Box::pin(read_server(&origin, &layout.all(client), options, until_quiet, out)).await
-    } else {
-        let route = layout.one(origin.address.database.unwrap_or(0), store);
-        Box::pin(read_server(&origin, &[route], options, until_quiet, out)).await
-    }
+    let takes_all = takes_all(store, &address, all_databases)?;
+    let layout = Layout::of(client, takes_all).await?;
+    let routes = if takes_all { layout.all(store) } else { vec![layout.one(address.database.unwrap_or(0), store)] };
+    let origin = Origin { address, tls, pattern, takes_all, replaces_all: all_databases || !takes_all };
+    Box::pin(read_server(&origin, &routes, options, until_quiet, out)).await
 }
 
 async fn read_server<S: Keyspace>(
@@ -144,47 +135,4 @@ async fn read_server<S: Keyspace>(
     };
     let read = read.await;
     importer.finish(read).await
-}
-
-async fn read_file<S: Keyspace>(
-    path: &str,
-    format: Option<Format>,
-    importer: &mut Importer<'_, S>,
-) -> Result<(), Failure> {
-    let (file, size): (Box<dyn Read>, _) = if path == "-" {
-        (Box::new(stdin()), None)
-    } else {
-        let file = File::open(path);
-        let file = file.map_err(|error| Failure::usage(format!("cannot read {path}: {error}"), "check the path"))?;
-        let size = file.metadata().ok().map(|metadata| metadata.len()).filter(|bytes| *bytes > 0);
-        (Box::new(file), size)
-    };
-    let bytes = Rc::default();
-    let mut records = Records::open(Box::new(BufReader::new(Counted { file, bytes: Rc::clone(&bytes) })), format)?;
-    let read = async {
-        while let Some((number, record)) = records.read()? {
-            importer.share = size.map(|size| (bytes.get(), size));
-            importer.add(Some((records.unit(), number)), record).await?;
-        }
-        Ok::<_, Failure>(())
-    };
-    let read = read.await;
-    if bytes.get() == 0 {
-        importer.warn("the input is empty. If it comes from a pipe, check the command before it")?;
-    }
-    // After an error, the warnings still apply to the keys that were imported before it.
-    records.warnings().iter().try_for_each(|warning| importer.warn(warning))?;
-    read
-}
-
-/// Counts the bytes that are read, for the progress bar.
-struct Counted {
-    file: Box<dyn Read>,
-    bytes: Rc<Cell<u64>>,
-}
-
-impl Read for Counted {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        self.file.read(buffer).inspect(|read| self.bytes.update(|bytes| bytes + *read as u64))
-    }
 }

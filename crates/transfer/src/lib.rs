@@ -26,8 +26,8 @@ mod routes;
 mod server;
 
 pub use self::{
-    export::{Export, export, mention_databases},
+    export::{Export, export},
     extract::Extractor,
     import::{Import, import},
-    records::Printer,
+    records::{Printer, print_failure},
 };

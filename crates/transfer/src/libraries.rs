@@ -4,9 +4,9 @@ use insidb_client::{Keyspace, Reply, Store};
 use resp::cause::Cause;
 use serde::Serialize;
 use terminal::failure::Failure;
-use terminal::output::Output;
 
 use crate::command::Command;
+use crate::remote::Info;
 use crate::reply::{array, bytes, cause, complaint};
 use crate::retries;
 
@@ -44,7 +44,7 @@ pub(crate) fn load(text: &[u8], replaces: bool) -> Command {
 /// The texts in the reply to [`list`]. A server without functions has none.
 ///
 /// # Errors
-/// A warning, if it has refused.
+/// A message, if it has refused.
 pub(crate) fn texts(reply: &Reply) -> Result<Vec<Vec<u8>>, String> {
     let text = |library| {
         let field = array(library)?.chunks_exact(2).find(|field| bytes(&field[0]) == Some(b"library_code"))?;
@@ -56,12 +56,20 @@ pub(crate) fn texts(reply: &Reply) -> Result<Vec<Vec<u8>>, String> {
     })
 }
 
-/// The tenant's libraries.
-pub(crate) async fn of_tenant<S: Keyspace>(store: &Store<S>, out: &mut Output) -> Result<Vec<Vec<u8>>, Failure> {
+/// The tenant's libraries. Fails if it has some that the API key may not read.
+pub(crate) async fn of_tenant<S: Keyspace>(store: &Store<S>) -> Result<Vec<Vec<u8>>, Failure> {
     let reply = match retries::read(vec![list()], store).await {
         // The first releases have no route for commands.
         Err(error) if error.refusal().is_some_and(|refusal| refusal.status == 404) => return Ok(Vec::new()),
         replies => replies?.remove(0),
     };
-    Ok(texts(&reply).or_else(|warning| out.warn(&warning).map(|()| Vec::new()))?)
+    let refusal = match texts(&reply) {
+        Ok(texts) => return Ok(texts),
+        Err(refusal) => refusal,
+    };
+    let info = retries::read(vec![vec!["INFO".into(), "memory".into()]], store).await?.remove(0);
+    if Info::of(&info).and_then(|info| info.number("number_of_libraries")) == Some(0) {
+        return Ok(Vec::new());
+    }
+    Err(Failure::refused(refusal, "use an API key with all rights, or export keys alone with --database or a prefix"))
 }

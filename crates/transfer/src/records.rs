@@ -1,10 +1,10 @@
 //! Keys and values in files: JSON lines, tables as spreadsheets save them, and the exports of etcd and Consul.
 //!
 //! 1. [`encoding`] decodes the file, and its first bytes decide the [`Format`].
-//! 2. [`document`] reads the exports of etcd and Consul. [`lines`] splits the other formats into lines.
+//! 2. [`document`] reads JSON arrays, and the exports of etcd and Consul. [`lines`] splits the other formats into lines.
 //! 3. [`cells`] splits a table's lines into rows, and [`table`] turns the rows into records.
 //!
-//! A file that could be read in two ways is refused with the number of the line, or reported in [`Records::warnings`].
+//! A file that could be read in two ways is refused with the number of the line, or reported in [`Records::findings`].
 
 mod cells;
 mod document;
@@ -30,15 +30,16 @@ use self::{
     table::Table,
 };
 
-pub use self::printer::Printer;
+pub use self::printer::{Printer, print_failure};
 pub(crate) use self::{
+    faults::Finding,
     member::{Member, Part, Text, parse_id},
     record::{NAMED_MAX, Record, TOLERANCE_MS, Type, key_name, library_name, unix_ms},
 };
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Format {
-    /// JSON lines, as `insic export` prints them
+    /// JSON lines, as `insic export` prints them, or an array of such objects
     Jsonl,
     /// A table with a header
     Csv,
@@ -50,21 +51,18 @@ pub(crate) enum Format {
 
 impl Format {
     /// The format of a text that begins with `start`.
-    fn of(start: &[u8]) -> Result<Self, Failure> {
+    fn of(start: &[u8]) -> Self {
         let start: String = String::from_utf8_lossy(start).split_whitespace().collect();
         let is_etcd =
             ["header", "kvs", "more", "count"].iter().any(|field| start.starts_with(&format!("{{\"{field}\":")));
-        Ok(match start.as_bytes() {
+        match start.as_bytes() {
             _ if is_etcd => Self::Etcd,
             [] | [b'{' | 0x1a, ..] => Self::Jsonl,
             [b'[', b']', ..] => Self::Consul,
             [b'[', b'{', ..] if start.to_ascii_lowercase().contains("\"flags\":") => Self::Consul,
-            [b'['] | [b'[', b'{', ..] => {
-                let hint = "write one object on each line: jq -c '.[]' FILE | insic import -; or pass --format consul";
-                return Err(refused(1, "the file is a JSON array", hint));
-            }
+            [b'['] | [b'[', b'{', ..] => Self::Jsonl,
             _ => Self::Csv,
-        })
+        }
     }
 }
 
@@ -81,14 +79,14 @@ impl Records {
     /// Recognizes the encoding of a file, and its format unless that is given.
     pub(crate) fn open(file: Box<dyn BufRead>, format: Option<Format>) -> Result<Self, Failure> {
         let (start, file) = encoding::decode(file)?;
-        Ok(Self(match format.map_or_else(|| Format::of(&start), Ok)? {
-            Format::Jsonl => Source::Json(Lines::new(file)),
+        Ok(Self(match format.unwrap_or_else(|| Format::of(&start)) {
+            Format::Jsonl if !start.trim_ascii_start().starts_with(b"[") => Source::Json(Lines::new(file)),
             Format::Csv => {
                 let mut lines = Lines::new(file);
                 let table = Table::open(&mut lines)?;
                 Source::Table(lines, table)
             }
-            format @ (Format::Etcd | Format::Consul) => Source::Document(Document::new(file, format == Format::Etcd)),
+            format @ (Format::Jsonl | Format::Etcd | Format::Consul) => Source::Document(Document::new(file, format)),
         }))
     }
 
@@ -107,11 +105,11 @@ impl Records {
     }
 
     /// Describes the parts of the file that were skipped so far, or that may have been meant differently.
-    pub(crate) fn warnings(&self) -> Vec<String> {
+    pub(crate) fn findings(&self) -> Vec<Finding> {
         match &self.0 {
             Source::Json(_) => Vec::new(),
-            Source::Table(_, table) => table.warnings(),
-            Source::Document(document) => document.warnings(),
+            Source::Table(_, table) => table.findings(),
+            Source::Document(document) => document.findings(),
         }
     }
 }
@@ -147,7 +145,7 @@ mod tests {
         let file = std::io::BufReader::with_capacity(1, std::io::Cursor::new(bytes.to_vec()));
         let mut records = Records::open(Box::new(file), None)?;
         let all = std::iter::from_fn(|| records.read().transpose()).collect::<Result<_, _>>()?;
-        Ok((all, records.warnings()))
+        Ok((all, records.findings().into_iter().map(|finding| finding.text).collect()))
     }
 
     /// The records as `line:key=value`, then the warnings; or the error.
@@ -184,6 +182,7 @@ mod tests {
             ("", ""),
             ("\u{feff} \r\n\n", ""),
             ("key,value\n", ""),
+            (" [{\"key\":\"a\",\"value\":\"MQ==\"},\n{\"key\":\"flags\",\"value\":\"]\"}]\n", "1:a=MQ== | 2:flags=]"),
             ("key;value\r\na;1\r\n;\r\nb;\r\n\"\";\"\"\r\n", "2:a=1 | 4:b="),
             ("sep=;\r\nkey;value\r\na;1\r\n", "3:a=1"),
             ("sep=:\nkey:value\na:1\n", "3:a=1"),
@@ -289,7 +288,8 @@ mod tests {
             (b"{\"key\":\"caf\xe9\"}", "line 1: the text is not UTF-8"),
             (b"k\0e\0y\0", "the file cannot be imported: it holds NUL characters"),
             (b"PK\x03\x04\x14\0", "the file is a spreadsheet or a ZIP archive"),
-            (b"[{\"key\":\"a\",\"value\":\"b\"}]", "line 1: the file is a JSON array"),
+            (b"[{\"key\":\"a\",\"value\":\"b\"},", "the file is cut off after 1 entries"),
+            (b"[{\"key\":\"a\",\"val\":\"b\"}]", "entry 1: unknown field `val`"),
             (b"{\"key\":\"a\",\"value\":\"b\"}\n{\"key\":\"a\",\"val\":\"b\"}\n", "line 2: unknown field `val`"),
             (b"{\"key\":\"a\",\"value\":\"b\"}\n[\"a\",\"b\",null,null]\n", "line 2: invalid type: sequence"),
             (b"{\"key\":\"a\",\"value\":\"b\"}\n{\"key\":\"a\",\n", "line 2: EOF while parsing"),

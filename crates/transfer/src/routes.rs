@@ -1,6 +1,6 @@
 //! Which database of a Redis server goes into which of the tenant's, and what its application will find there.
 
-use insidb_client::{Client, Keyspace, Numbered, Reply, Store, Values};
+use insidb_client::{Client, Keyspace, Reply, Store, Values};
 use resp::glob;
 use terminal::failure::Failure;
 
@@ -67,14 +67,14 @@ impl Layout {
             };
             format!(
                 "database {database} of the source goes into {place}, so an application that selects {database} {found}. \
-                 Change its number, or import with --database {database} or --all-databases"
+                 Change its number, or import with --database {database}"
             )
         });
         Route { database, store: store.clone(), is_volatile, warning }
     }
 
     /// The databases of one store follow each other, because a dry run counts against one quota at a time.
-    pub(crate) fn all(&self, client: &Client) -> Vec<Route<Numbered>> {
+    pub(crate) fn all<S: Keyspace>(&self, store: &Store<S>) -> Vec<Route<S>> {
         let route = |(number, is_volatile): (u8, &bool)| {
             let warning = is_volatile.then(|| {
                 format!(
@@ -82,7 +82,7 @@ impl Layout {
                      while it is empty: insic limits set NAME --cache-databases none"
                 )
             });
-            Route { database: number.into(), store: client.database(number), is_volatile: *is_volatile, warning }
+            Route { database: number.into(), store: store.select(number), is_volatile: *is_volatile, warning }
         };
         let mut routes = Vec::from_iter((0..).zip(&self.0).map(route));
         routes.sort_by_key(|route| !route.is_volatile);
@@ -90,10 +90,20 @@ impl Layout {
     }
 }
 
-/// Refuses a command with `--all-databases` that also names one database.
-pub(crate) fn refuse_choice<S: Keyspace>(_: &Store<S>, address: &Address) -> Result<(), Failure> {
-    if S::DATABASE == Values::DATABASE && address.database.is_none() {
-        return Ok(());
+/// Whether the command names no store: it has neither `cache` nor `--database`.
+pub(crate) fn is_unnamed<S: Keyspace>(_: &Store<S>) -> bool {
+    S::DATABASE == Values::DATABASE
+}
+
+/// Whether a copy takes all databases, because the command names none. Refuses `--all-databases` with one that does.
+pub(crate) fn takes_all<S: Keyspace>(
+    store: &Store<S>,
+    address: &Address,
+    all_databases: bool,
+) -> Result<bool, Failure> {
+    let takes_all = is_unnamed(store) && address.database.is_none();
+    if takes_all || !all_databases {
+        return Ok(takes_all);
     }
     let hint = "leave out `cache`, --database, and the number at the end of the URL";
     Err(Failure::usage("--all-databases keeps the number of each database, so none can be chosen", hint))
@@ -120,6 +130,27 @@ pub(crate) async fn refuse_same(
         return Err(Failure::refused("the source is the target, so a copy could take writes back", hint));
     }
     Ok(())
+}
+
+/// The refusal of a source with keys in a database that the tenant does not have.
+pub(crate) fn lacks_database(number: u32, count: usize) -> Failure {
+    let hint = match number {
+        0..16 => format!("have an admin run `insic limits set NAME --databases {}`, or name one database", number + 1),
+        _ => "a tenant has at most 16: import each database by itself, the higher ones into another tenant".to_owned(),
+    };
+    Failure::refused(
+        format!("the source has keys in database {number}, and the tenant has only {count} databases"),
+        hint,
+    )
+}
+
+/// The refusal of `--replace` to remove keys outside database 0 unasked.
+pub(crate) fn further_removal(database: u32, key: &str) -> Failure {
+    let message = format!("--replace would remove the {key} from database {database}, so nothing was written");
+    Failure::refused(
+        message,
+        "give --all-databases to remove keys from every database, or end the URL with /0 to copy only that one",
+    )
 }
 
 /// The refusal to empty a target.

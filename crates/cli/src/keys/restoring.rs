@@ -236,12 +236,11 @@ fn print(restore: &Restore, past: &RestoredPast, out: &mut Output) -> std::io::R
 
 fn print_missing(restore: &Restore, difference: &Difference, out: &mut Output) -> std::io::Result<()> {
     let is_dry = restore.kind == RestoreKind::OnlyMissingDryRun;
-    let mut predicate = if is_dry { "would come back" } else { "came back" };
+    let predicate = if is_dry { "would come back" } else { "came back" };
     if restore.is_resumed == Some(true) {
         out.warn(
             "this restore has run before, and brings no key back twice, even after another flush. --again begins anew",
         )?;
-        predicate = if is_dry { predicate } else { "came back, now or in an earlier run" };
     }
     print_keys(&difference.returning, predicate, out)?;
     let differing = &difference.changing;

@@ -12,7 +12,7 @@ use tokio::io::AsyncWriteExt;
 use tokio::process::{Child, Command as Process};
 use tokio::signal::unix::SignalKind;
 
-use crate::child;
+use crate::child::{self, Tree};
 use crate::failure::{Exit, Failure};
 use crate::output::Output;
 use crate::signals::{Signals, exit_by};
@@ -86,7 +86,7 @@ impl<'a> Hook<'a> {
     }
 }
 
-/// Feeds `value` to the command, and waits for its exit. After a signal, `insic` then exits too.
+/// Feeds `value` to the command, and waits for its exit. After a signal, `insic` exits when the command's processes have.
 async fn finish(mut child: Child, value: &[u8], signals: &mut Signals) -> io::Result<ExitStatus> {
     let mut stdin = child.stdin.take().expect("it is piped");
     let mut feed = std::pin::pin!(async move {
@@ -95,7 +95,7 @@ async fn finish(mut child: Child, value: &[u8], signals: &mut Signals) -> io::Re
         drop(stdin);
         std::future::pending::<()>().await;
     });
-    let mut received = None;
+    let (mut received, mut tree) = (None, Tree::of(child.id()));
     loop {
         tokio::select! {
             biased;
@@ -103,10 +103,16 @@ async fn finish(mut child: Child, value: &[u8], signals: &mut Signals) -> io::Re
                 received = Some(signal);
                 // The terminal sends SIGINT to the command too.
                 if signal == SignalKind::terminate() {
-                    child::end(&child);
+                    tree.signal(signal)?;
                 }
             }
-            status = child.wait() => return received.map_or(status, |signal| exit_by(signal)),
+            status = child.wait() => {
+                let Some(signal) = received else { return status };
+                if signal == SignalKind::terminate() {
+                    tree.wait().await?;
+                }
+                exit_by(signal)
+            }
             () = &mut feed => {}
         }
     }

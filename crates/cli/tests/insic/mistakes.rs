@@ -50,36 +50,24 @@ fn a_mistake_is_reported_whole_in_json() {
 }
 
 #[test]
-fn a_mistyped_option_is_taken_as_data_with_a_warning() {
-    for (line, sent, warning) in [
-        (
-            "set k --tll",
-            r#""value":"--tll""#,
-            "`--tll` is taken as the argument VALUE, not as an option. Did you mean `--ttl`?",
-        ),
-        (
-            "export --typo",
-            r#""prefix":"--typo""#,
-            "`--typo` is taken as the argument PREFIX, not as an option. `insic export --help`",
-        ),
-        ("cache export -l", r#""prefix":"-l""#, "`-l` is taken as the argument PREFIX"),
-        ("export --jsno", r#""prefix":"--jsno""#, "Did you mean `--json`?"),
-        ("mget a --json", r#"["a","--json"]"#, "Put options before the arguments."),
-        (
-            "--json set k --kye=insi_secret",
-            "insi_secret",
-            r#"{"notice":"warning: `--kye` is taken as the argument VALUE"#,
-        ),
+fn a_mistyped_option_is_not_taken_as_data() {
+    let server = Server::of_this_release([]);
+    for (line, hint) in [
+        ("set k --tll", "`--tll` is not an option here. Did you mean `--ttl`? If it is the argument VALUE, put `--`"),
+        ("export --typo", "`insic export --help`"),
+        ("cache export -l", "If it is the argument PREFIX"),
+        ("export --jsno", "Did you mean `--json`?"),
+        ("mget a --json", "Put options before the arguments."),
+        ("--json set k --kye=insi_secret", r#""hint":"`--kye` is not an option"#),
     ] {
-        let server = Server::of_this_release([Reply::json(200, r#"{"entries":[]}"#)]);
         let ran = Insic::of(&server).run(&words(line));
-        assert!(ran.says(warning).exit == 0 && !ran.stderr.contains("secret"), "{line}: {ran:?}");
-        assert!(server.requests()[0].body.contains(sent), "{line}");
+        assert!(ran.says(hint).exit == 2 && !ran.stderr.contains("secret"), "{line}: {ran:?}");
     }
+    assert!(server.requests().is_empty());
 }
 
 #[test]
-fn data_that_is_escaped_or_unlike_an_option_gets_no_warning() {
+fn data_that_is_escaped_or_unlike_an_option_is_accepted() {
     for line in
         ["set k -- --tll", "set -- --k -v", "set k -5", "set k -1.5e3", "set k -----BEGIN", "set k v --if-value -x"]
     {

@@ -185,6 +185,13 @@ fn lock_runs_a_command_that_nobody_else_runs() {
     insic.run(&["lock", "report", "--ttl", "5ms", "--", "true"]).is(2, "");
 }
 
+#[test]
+fn a_command_under_a_lock_reads_the_terminal() {
+    let server = Server::of_this_release([ok(), ok()]);
+    let ran = Insic::of(&server).on_terminal("yes\n", "lock report -- sh -c 'read word </dev/tty; echo \"got $word\"'");
+    assert!(ran.exit == 0 && ran.stdout.contains("got yes"), "{ran:?}");
+}
+
 /// Answers an import of one value: the requests for `max_value_size` and for existing keys, and then the batch.
 fn import_target() -> Server {
     let bodies = [r#"[{"result":[]}]"#, r#"[{"result":0}]"#, r#"{"revision":1,"results":[{"revision":1}]}"#];
@@ -200,7 +207,7 @@ fn import_shortens_an_expiry_beyond_ten_years_and_says_so() {
 }
 
 #[test]
-fn import_sends_every_column_that_it_knows_and_warns_of_the_others() {
+fn import_sends_every_column_that_it_knows_and_fails_for_the_others() {
     let server = import_target();
     let insic = Insic::of(&server);
     insic.pipe(b"", &["import", "-"]).is(0, "0 keys imported\n");
@@ -208,7 +215,8 @@ fn import_sends_every_column_that_it_knows_and_warns_of_the_others() {
     insic.pipe(b"key;value\r\ncaf\xe9;1\r\n", &["import", "-"]).is(2, "").says("line 2").says("WINDOWS-1252");
     assert!(server.requests().is_empty());
     let run = insic.pipe(b"key,value_base64,ttl_ms,owner\na,/wA=,600000,ada\n", &["import", "-"]);
-    run.is(0, "1 keys imported\n").says("warning: line 2: column `owner` was not imported");
+    run.is(1, "1 keys imported; the import is incomplete: see the warnings\n")
+        .says("warning: line 2: column `owner` was not imported");
     let sent = &server.requests()[2].body;
     assert!(sent.starts_with(r#"{"writes":[{"op":"set","key":"a","value_base64":"/wA=","ttl_ms":"#), "{sent}");
 }

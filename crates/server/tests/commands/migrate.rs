@@ -3,6 +3,7 @@
 //! `INSIDB_TEST_REDIS` names another program for `redis-server`, such as `valkey-server`.
 
 mod cuts;
+mod databases;
 mod ending;
 mod fields;
 mod files;

@@ -41,7 +41,7 @@ impl Running {
     }
 
     fn signal(&self, name: &str) {
-        assert!(Command::new("kill").args([name, &self.child.id().to_string()]).status().unwrap().success());
+        kill(name, &self.child.id().to_string());
     }
 
     /// Waits for the exit, and checks its code as a shell reports it and a part of standard error.
@@ -172,7 +172,7 @@ fn insic_runs_a_command_for_each_change_in_order() {
     let tenant = Tenant::start(&[]);
     let set = |key: &str, value: &str| tenant.post("/vs", json!({"key": key, "value": value}));
     let script = r#"echo "$INSIDB_WATCH_REVISION $INSIDB_WATCH_EVENT $INSIDB_WATCH_KEY [$INSIDB_WATCH_REASON]"
-        case $INSIDB_WATCH_KEY in unread) ;; fails) exit 7 ;; waits) exec sleep 600 ;; *) cat; echo ;; esac"#;
+        case $INSIDB_WATCH_KEY in unread) ;; fails) exit 7 ;; waits) sh -c 'echo child; exec sleep 600'; : ;; *) cat; echo ;; esac"#;
     set("$(echo x); y", "first");
     let running = tenant.insic(&["watch", "", "--snapshot", "--", "sh", "-c", script]);
     running.prints(&["1 entry $(echo x); y []", "first"]);
@@ -189,7 +189,7 @@ fn insic_runs_a_command_for_each_change_in_order() {
     let again = tenant.insic(&["watch", "", "--after", "5", "--", "sh", "-c", script]);
     again.ends(1, "go on with --after 5");
     let running = tenant.insic(&["watch", "", "--after", "6", "--", "sh", "-c", script]);
-    running.prints(&["7 set waits []"]);
+    running.prints(&["7 set waits []", "child"]);
     running.signal("-TERM");
     // Standard error ends only when the command has ended too.
     running.ends(143, "");
@@ -224,6 +224,81 @@ fn a_waiting_lock_polls_beyond_watches_max() {
     waiter.ends(0, "");
     assert_eq!(tenant.requests(429), 1);
     tenant.insic(&["watch", "l"]).ends(3, "watches_max");
+}
+
+/// Takes the lock `l` for a script whose child has a process group of its own, and handles SIGTERM by `trap`. Returns the ids
+/// of the process that holds the lock, of that child, and of the script.
+fn locked(tenant: &Tenant, options: &[&str], trap: &str, rest: &str) -> (Running, [String; 3]) {
+    let script = format!(r#"set -m; sh -c "trap '{trap}' TERM; echo $PPID \$\$ $$; exec sleep 600" & set +m; {rest}"#);
+    let running = tenant.insic(&[&["lock", "l"], options, &["--", "bash", "-c", &script]].concat());
+    let ids = Vec::from_iter(running.line().split(' ').map(str::to_owned)).try_into().unwrap();
+    (running, ids)
+}
+
+fn kill(signal: &str, id: &str) {
+    assert!(Command::new("kill").args([signal, id]).status().unwrap().success());
+}
+
+fn is_running(id: &str) -> bool {
+    std::fs::read_to_string(format!("/proc/{id}/stat")).is_ok_and(|stat| !stat.contains(") Z "))
+}
+
+#[test]
+fn a_lock_is_not_free_before_all_processes_of_its_command_have_ended() {
+    let tenant = Tenant::start(&[]);
+    for (victim, signal, trap, code) in [
+        ("insic", "-TERM", "-", 143),
+        ("insic", "-HUP", "", 129),
+        ("insic", "-KILL", "", 137),
+        ("holder", "-KILL", "", 137),
+    ] {
+        let (running, [holder, work, _]) = locked(&tenant, &["--ttl", "3s"], trap, "wait");
+        let next = tenant.insic(&["lock", "l", "--", "sh", "-c", "! grep -s ') [^Z] ' /proc/$0/stat", &work]);
+        if victim == "holder" {
+            kill(signal, &holder)
+        } else {
+            running.signal(signal)
+        }
+        next.ends(0, "");
+        running.ends(code, "");
+    }
+    let (running, [_, work, _]) = locked(&tenant, &["--ttl", "3s"], "", "wait");
+    tenant.post("/vs", json!({"key": "l", "value": "another"}));
+    running.ends(4, "the lock was lost, and the command was ended");
+    assert!(!is_running(&work));
+}
+
+#[test]
+fn a_lock_waits_for_background_processes_but_not_for_daemons() {
+    let tenant = Tenant::start(&[]);
+    let (running, [holder, work, shell]) = locked(&tenant, &[], "-", "exit 7");
+    wait_for("the command's exit", || (!std::path::Path::new("/proc").join(&shell).exists()).then_some(()));
+    kill("-TSTP", &holder);
+    tenant.insic(&["lock", "l", "--wait", "0s", "--", "true"]).ends(1, "somebody else");
+    kill("-TERM", &work);
+    running.ends(7, "");
+
+    let running = tenant.insic(&["lock", "l", "--", "sh", "-c", "setsid sleep 600 >/dev/null 2>&1 & echo $!"]);
+    let daemon = running.line();
+    running.ends(0, "");
+    kill("-TERM", &daemon);
+
+    let insic = crate::tour::programs().join("insic");
+    tenant
+        .insic(&["lock", "l", "--", insic.to_str().unwrap(), "delete", "l"])
+        .ends(4, "lost before the command exited");
+}
+
+#[test]
+fn a_waiting_lock_that_is_killed_leaves_no_process() {
+    let tenant = Tenant::start(&[]);
+    tenant.post("/vs", json!({"key": "l", "value": "another"}));
+    for (signal, code) in [("-KILL", 137), ("-TERM", 143)] {
+        let waiter = tenant.watching(&["lock", "l", "--", "true"]);
+        waiter.signal(signal);
+        // Standard error ends only when the holder has ended too.
+        waiter.ends(code, "");
+    }
 }
 
 /// Writes batch number `round`: it gives two keys the same value, creates one and deletes another.

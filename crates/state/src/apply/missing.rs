@@ -6,6 +6,7 @@ use super::{tenant::account_of, writer::Writer};
 use crate::{
     changes::Removal,
     compare::NAMED_KEYS_MAX,
+    feature::Feature,
     ids::{ScopeId, Store},
     kv::Key,
     layout::{self, row},
@@ -27,6 +28,9 @@ pub(super) fn begin<T: Transaction>(rows: &mut Rows<T>, scope: ScopeId, request:
 pub(super) fn found<T: Transaction>(rows: &mut Rows<T>, job: &Job, past: Past) -> Result<(), Abort> {
     let missing: Missing = rows.load(&row::MISSING.key(job.scope))?.ok_or(Rejection::NotReady)?;
     let run = match missing.run_of(job) {
+        Some(run) if run.jobs.1 != job.id() && rows.has(Feature::RestoreCounts) => {
+            Run { jobs: (run.jobs.0, job.id()), steps: 0, difference: Difference::default(), ..run.clone() }
+        }
         Some(run) => Run { jobs: (run.jobs.0, job.id()), steps: 0, ..run.clone() },
         None => Run {
             jobs: (job.id(), job.id()),

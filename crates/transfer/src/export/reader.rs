@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use insidb_client::{
-    Keyspace, Reply, Store,
+    Client, Error, Keyspace, Reply, Store,
     many::{Entry, Iterate},
 };
 use terminal::failure::{Exit, Failure};
@@ -14,6 +14,7 @@ use crate::members::{PAGE_BYTES, Pages, SMALL_MEMBERS, read_together};
 use crate::records::{NAMED_MAX, Printer, Record, Type, unix_ms};
 use crate::reply::{complaint, is_retyped};
 use crate::retries::read;
+use crate::routes::Layout;
 use crate::{
     deadlines::{self, Expiring},
     listing::Listing,
@@ -71,8 +72,28 @@ pub(super) async fn send<S: Keyspace>(
     while let (place, Some(entries)) = (listing.clone(), versions.list(&mut listing, store).await?) {
         reader.page(entries, place.with_values(false)).await?;
     }
-    versions.has_changed = reader.changed > 0;
+    versions.torn = reader.changed;
     Ok(versions)
+}
+
+pub(super) async fn has_keys<S: Keyspace>(prefix: &str, store: &Store<S>) -> Result<bool, Error> {
+    let mut listing = Listing::of_keys(prefix);
+    Ok(listing.next(store).await?.is_some_and(|entries| !entries.is_empty()) || !listing.has_ended())
+}
+
+/// The databases with keys, other than the Value Store itself.
+pub(super) async fn further_databases<S: Keyspace>(
+    prefix: &str,
+    client: &Client,
+    values: &Store<S>,
+) -> Result<Vec<Store<S>>, Failure> {
+    let mut stores = Vec::new();
+    for route in Layout::of(client, true).await?.all(values) {
+        if (route.database != 0 || route.is_volatile) && has_keys(prefix, &route.store).await? {
+            stores.push(route.store);
+        }
+    }
+    Ok(stores)
 }
 
 struct Reader<'a, S, K> {
@@ -177,7 +198,7 @@ impl<S: Keyspace, K: Sink> Reader<'_, S, K> {
                 None if pages.read == 1 => return Ok(true),
                 None => match present_revision(record, self.store).await? {
                     Some(present) => return Ok(present == *revision),
-                    None => break,
+                    None => return self.sink.retract(self.out).map(|()| true),
                 },
             }
         }

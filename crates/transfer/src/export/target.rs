@@ -60,6 +60,9 @@ pub(super) struct Tally {
     pub(super) removed: Option<u64>,
     #[serde(skip_serializing_if = "libraries::Tally::is_empty")]
     pub(super) libraries: libraries::Tally,
+    /// Whether a warning has named something else that was left out.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) incomplete: bool,
     #[serde(skip)]
     is_dry_run: bool,
 }
@@ -159,12 +162,18 @@ impl Target {
             format!("{} keys {}", tally.keys, if tally.is_dry_run { "would be exported" } else { "exported" });
         line.extend(counts.iter().filter(|(count, _)| *count > 0).map(|(count, what)| format!("; {count} {what}")));
         line.extend(tally.libraries.parts("were").map(|part| format!("; {part}")));
+        line.extend(tally.incomplete.then_some("; the export is incomplete: see the warnings"));
         out.json_or_line(&tally, &line)?;
-        Ok(if tally.left_out + tally.evicted + tally.libraries.refused == 0 && tally.lasting_fields.is_none() {
-            Exit::Done
-        } else {
-            Exit::Negative
-        })
+        Ok(
+            if tally.left_out + tally.evicted + tally.libraries.refused == 0
+                && tally.lasting_fields.is_none()
+                && !tally.incomplete
+            {
+                Exit::Done
+            } else {
+                Exit::Negative
+            },
+        )
     }
 
     fn queue(&mut self, key: &Value, command: &[Value]) {

@@ -8,32 +8,35 @@
 use std::collections::BTreeSet;
 
 use clap::Args;
-use insidb_client::{Client, Error, Keyspace, Reply, Store, Values};
+use insidb_client::{Client, Keyspace, Reply, Store};
 use terminal::failure::{Exit, Failure};
 use terminal::output::Output;
 
-use super::{reader::send, target::Target, versions::Versions};
+use super::{
+    reader::{further_databases, has_keys, send},
+    target::Target,
+    versions::Versions,
+};
 use crate::libraries;
-use crate::listing::Listing;
 use crate::members::scanned;
 use crate::records::{key_name, library_name};
 use crate::remote::{Address, Info, Side, Tls};
 use crate::reply;
-use crate::routes::{Layout, empty_source, refuse_choice, refuse_same};
+use crate::routes::{Layout, empty_source, further_removal, is_unnamed, refuse_same, takes_all};
 use crate::server::Server;
 
 #[derive(Args)]
 pub(crate) struct Transfer {
-    /// With --to: all databases of the API key, each into the database of the same number
+    /// With --to: let --replace remove keys from all databases, and not only from database 0
     #[arg(long, requires = "to")]
-    pub(crate) all_databases: bool,
+    all_databases: bool,
     /// With --to: accept a target that has keys. Those of the same names are overwritten, and the others are kept
     #[arg(long, requires = "to")]
     overwrite: bool,
     /// With --to: as --overwrite, and also remove the target's keys within the prefix that InsiDB lacks
     #[arg(long, requires = "to")]
     replace: bool,
-    /// With --to: go on even if --replace would only remove, or if the target evicts keys or is the source
+    /// With --to: go on even if keys change meanwhile, if --replace would only remove, or if the target evicts keys or is the source
     #[arg(long, requires = "to")]
     trust_source: bool,
     /// With --to: check the target and count the keys, and write nothing
@@ -49,26 +52,32 @@ impl Transfer {
         (address, tls): (Address, Tls),
         out: &mut Output,
     ) -> Result<Exit, Failure> {
-        let (all, database) = (self.all_databases, address.database.unwrap_or(0));
-        if all {
-            refuse_choice(store, &address)?;
-        }
-        let (layout, target) = (Layout::of(client, all).await?, Target::open(&address, &tls, self.dry_run, out).await?);
+        let (all, database) = (takes_all(store, &address, self.all_databases)?, address.database.unwrap_or(0));
+        let (layout, mut target) =
+            (Layout::of(client, all).await?, Target::open(&address, &tls, self.dry_run, out).await?);
         let mut warnings = Vec::from_iter(address.warning().map(str::to_owned));
         if target.info.is_none() {
             warnings
                 .push("the target refuses INFO, so the export cannot notice evictions. Give the user +info".to_owned());
         }
         let (values, cache) = (client.values(), client.cache());
-        if S::DATABASE == Values::DATABASE
-            && !(all && layout.number(&cache).is_some())
-            && has_keys(prefix, &cache).await == Ok(true)
-        {
+        if is_unnamed(store) && layout.number(&cache).is_none() && has_keys(prefix, &cache).await == Ok(true) {
             warnings.push("the Cache has keys that are not exported. Get them with `insic cache export`".to_owned());
         }
-        if all && layout.number(&values).is_none() && has_keys(prefix, &values).await == Ok(true) {
-            warnings
-                .push("the Value Store has keys outside the databases. Export them without --all-databases".to_owned());
+        if all && layout.number(&values).is_none() && has_keys(prefix, &values).await? {
+            target.tally.incomplete = true;
+            warnings.push(
+                "the Value Store has keys outside the databases. To export them, end the URL with a number".to_owned(),
+            );
+        }
+        // The URL has named a database of the target, and the command none of the tenant.
+        if is_unnamed(store) && database != 0 {
+            for number in further_databases(prefix, client, store).await?.iter().filter_map(Store::number) {
+                target.tally.incomplete = true;
+                warnings.push(format!(
+                    "database {number} has keys that are not exported. Name one database with --database"
+                ));
+            }
         }
         if let Some(number) = layout.number(store).filter(|number| u32::from(*number) != database) {
             warnings.push(format!(
@@ -76,22 +85,24 @@ impl Transfer {
                  other keys. Change its number, or end the URL with /{number}"
             ));
         }
-        for number in target.info.iter().flat_map(Info::databases).filter(|it| all && *it as usize >= layout.0.len()) {
+        for number in target
+            .info
+            .iter()
+            .flat_map(Info::databases)
+            .filter(|it| self.all_databases && *it as usize >= layout.0.len())
+        {
             warnings.push(format!("the target keeps its keys in database {number}, which the tenant does not have"));
         }
         warnings.iter().try_for_each(|warning| out.warn(warning))?;
-        if all {
-            let routes = Vec::from_iter((0..layout.0.len() as u8).map(|it| (it.into(), client.database(it))));
-            Box::pin(self.copy(prefix, &routes, target, out)).await
-        } else {
-            Box::pin(self.copy(prefix, &[(database, store.clone())], target, out)).await
-        }
+        let numbered = (0..layout.0.len() as u8).map(|it| (it.into(), store.select(it)));
+        let routes = if all { numbered.collect() } else { vec![(database, store.clone())] };
+        Box::pin(self.copy(prefix, (&routes, all), target, out)).await
     }
 
     async fn copy<S: Keyspace>(
         &self,
         prefix: &str,
-        routes: &[(u32, Store<S>)],
+        (routes, takes_all): (&[(u32, Store<S>)], bool),
         mut target: Target,
         out: &mut Output,
     ) -> Result<Exit, Failure> {
@@ -100,11 +111,11 @@ impl Transfer {
         if target.info.as_ref().is_some_and(Info::is_insidb) && !self.dry_run && !self.trust_source {
             refuse_same(&mut &routes[0].1, &mut target.redis, prefix).await?;
         }
-        let (mut filled, mut occupied) = (Vec::new(), Vec::new());
+        let (mut filled, mut occupied) = (Vec::<u32>::new(), Vec::new());
         for (number, store) in routes {
             let is_filled = has_keys(prefix, store).await?;
-            filled.extend(is_filled.then_some(number));
-            let is_needed = is_filled || !self.all_databases;
+            filled.extend(is_filled.then_some(*number));
+            let is_needed = is_filled || !takes_all;
             let keys = target.count(*number, is_needed).await?;
             if keys > 0 && is_needed && !self.overwrite && !self.replace {
                 let message = format!("database {number} of the target has {keys} keys");
@@ -112,10 +123,19 @@ impl Transfer {
             }
             occupied.extend((keys > 0).then_some((*number, store)));
         }
+        let replaces = |number: u32| self.replace && (number == 0 || self.all_databases || !takes_all);
+        let has_source = self.trust_source || filled.iter().copied().any(replaces);
+        for (number, store) in occupied.iter().filter(|(number, _)| self.replace && !(replaces(*number) && has_source))
+        {
+            target.select(*number).await?;
+            if let Some((_, key)) = look_for_others(prefix, store, &mut target, Others::Count).await? {
+                return Err(if replaces(*number) { empty_source() } else { further_removal(*number, &key) });
+            }
+        }
         let sent = async {
             let (mut listed, mut warnings) = (Vec::new(), BTreeSet::new());
             for (number, store) in routes {
-                listed.push(if filled.contains(&number) {
+                listed.push(if filled.contains(number) {
                     target.select(*number).await?;
                     send(prefix, store, &mut target, out).await?
                 } else {
@@ -123,8 +143,8 @@ impl Transfer {
                 });
             }
             target.flush().await?;
-            if prefix.is_empty() && !self.dry_run && (self.all_databases || S::DATABASE == Values::DATABASE) {
-                for text in libraries::of_tenant(&routes[0].1, out).await? {
+            if prefix.is_empty() && !self.dry_run && is_unnamed(&routes[0].1) {
+                for text in libraries::of_tenant(&routes[0].1).await? {
                     if let Reply::Error(error) =
                         target.redis.ask_all(vec![libraries::load(&text, true)]).await?.remove(0)
                     {
@@ -138,62 +158,73 @@ impl Transfer {
             target.tally.removed = self.replace.then_some(0);
             // The source can have lost its keys meanwhile.
             let mut may_remove = self.trust_source;
-            for (_, store) in routes.iter().filter(|_| self.replace && !filled.is_empty()) {
+            for (_, store) in routes.iter().filter(|(number, _)| replaces(*number) && filled.contains(number)) {
                 may_remove = may_remove || has_keys(prefix, store).await?;
             }
             for (number, store) in occupied {
                 target.select(number).await?;
-                let found = match self.look_for_others(prefix, store, &mut target, may_remove).await {
+                let others = match (replaces(number), may_remove) {
+                    (false, _) => Others::Count,
+                    (true, false) => Others::Refuse,
+                    (true, true) => Others::Remove,
+                };
+                let found = match look_for_others(prefix, store, &mut target, others).await {
                     Err(cause) if !self.replace => Some(format!("may have keys that the source lacks: {cause}")),
-                    found => found?,
+                    found => found?.map(|(count, first)| {
+                        format!("has {count} keys that the source lacks, such as {first}. --replace removes them")
+                    }),
                 };
                 warnings.extend(found.map(|found| format!("database {number} of the target {found}")));
             }
             for ((_, store), versions) in routes.iter().zip(listed) {
-                warnings.extend(versions.warning(prefix, store).await?);
+                let is_torn = versions.torn > 0;
+                let warning = versions.warning(prefix, store).await?;
+                target.tally.incomplete |= is_torn || (warning.is_some() && !self.trust_source);
+                warnings.extend(warning);
             }
             Ok(warnings.iter().try_for_each(|warning| out.warn(warning))?)
         };
         let sent = Box::pin(sent).await;
         target.finish(sent, out).await
     }
-
-    /// Removes the keys that only the target's selected database has, or returns the end of a warning.
-    async fn look_for_others<S: Keyspace>(
-        &self,
-        prefix: &str,
-        mut store: &Store<S>,
-        target: &mut Target,
-        may_remove: bool,
-    ) -> Result<Option<String>, Failure> {
-        let pattern = "\\*?[".chars().fold(prefix.to_owned(), |text, it| text.replace(it, &format!("\\{it}"))) + "*";
-        let (mut cursor, mut others, mut first) = (Some(0), 0, None);
-        while let Some(from) = cursor.map(|it| it.to_string()) {
-            let page =
-                target.redis.ask(&[b"SCAN", from.as_bytes(), b"MATCH", pattern.as_bytes(), b"COUNT", b"1000"]).await?;
-            let keys;
-            (keys, cursor) = scanned(&page).ok_or_else(|| Side::Target.refused("SCAN", &page))?;
-            let keys = keys.iter().filter_map(reply::bytes);
-            let replies = store.ask_all(keys.clone().map(|key| vec!["EXISTS".into(), key.into()]).collect()).await?;
-            for (key, reply) in keys.zip(replies).filter(|(_, reply)| *reply != Reply::Integer(1)) {
-                if reply != Reply::Integer(0) && !key.is_empty() {
-                    return Err(Side::Source.refused("EXISTS", &reply));
-                } else if !self.replace {
-                    (others, first) = (others + 1, first.or_else(|| Some(key_name(key))));
-                } else if !may_remove {
-                    return Err(empty_source());
-                } else {
-                    target.remove(key);
-                }
-            }
-            target.flush().await?;
-        }
-        Ok(first
-            .map(|first| format!("has {others} keys that the source lacks, such as {first}. --replace removes them")))
-    }
 }
 
-async fn has_keys<S: Keyspace>(prefix: &str, store: &Store<S>) -> Result<bool, Error> {
-    let mut listing = Listing::of_keys(prefix);
-    Ok(listing.next(store).await?.is_some_and(|entries| !entries.is_empty()) || !listing.has_ended())
+/// What happens to the keys that only the target has.
+#[derive(Clone, Copy)]
+enum Others {
+    Count,
+    /// They would be removed, but the source is empty.
+    Refuse,
+    Remove,
+}
+
+/// Finds the keys that only the target's selected database has. Returns their count and the name of the first, if it has counted any.
+async fn look_for_others<S: Keyspace>(
+    prefix: &str,
+    mut store: &Store<S>,
+    target: &mut Target,
+    others: Others,
+) -> Result<Option<(u64, String)>, Failure> {
+    let pattern = "\\*?[".chars().fold(prefix.to_owned(), |text, it| text.replace(it, &format!("\\{it}"))) + "*";
+    let (mut cursor, mut count, mut first) = (Some(0), 0, None);
+    while let Some(from) = cursor.map(|it| it.to_string()) {
+        let page =
+            target.redis.ask(&[b"SCAN", from.as_bytes(), b"MATCH", pattern.as_bytes(), b"COUNT", b"1000"]).await?;
+        let keys;
+        (keys, cursor) = scanned(&page).ok_or_else(|| Side::Target.refused("SCAN", &page))?;
+        let keys = keys.iter().filter_map(reply::bytes);
+        let replies = store.ask_all(keys.clone().map(|key| vec!["EXISTS".into(), key.into()]).collect()).await?;
+        for (key, reply) in keys.zip(replies).filter(|(_, reply)| *reply != Reply::Integer(1)) {
+            if reply != Reply::Integer(0) && !key.is_empty() {
+                return Err(Side::Source.refused("EXISTS", &reply));
+            }
+            match others {
+                Others::Count => (count, first) = (count + 1, first.or_else(|| Some(key_name(key)))),
+                Others::Refuse => return Err(empty_source()),
+                Others::Remove => target.remove(key),
+            }
+        }
+        target.flush().await?;
+    }
+    Ok(first.map(|first| (count, first)))
 }

@@ -25,13 +25,13 @@ pub(super) struct Versions {
     notes: io::Result<SpooledTempFile>,
     /// Whether one request has read everything.
     pub(super) is_snapshot: bool,
-    /// Whether a collection has changed while it was read.
-    pub(super) has_changed: bool,
+    /// The number of collections that have changed while they were read.
+    pub(super) torn: u64,
 }
 
 impl Versions {
     pub(super) fn new() -> Self {
-        Self { digest: 0, notes: Ok(SpooledTempFile::new(MEMORY_BYTES_MAX)), is_snapshot: true, has_changed: false }
+        Self { digest: 0, notes: Ok(SpooledTempFile::new(MEMORY_BYTES_MAX)), is_snapshot: true, torn: 0 }
     }
 
     /// Reads the next page of a listing.
@@ -64,7 +64,7 @@ impl Versions {
     async fn are_current<S: Keyspace>(self, prefix: &str, store: &Store<S>) -> Result<bool, Failure> {
         let (mut notes, mut listing, mut digest) = (BufReader::new(self.notes?), Listing::of_keys(prefix), 0);
         notes.rewind()?;
-        while !self.has_changed
+        while self.torn == 0
             && let (asked_at_ms, Some(entries)) = (unix_ms(), listing.next(store).await?)
         {
             for [hash, earliest, latest] in fold(&mut digest, &entries, asked_at_ms) {
@@ -75,7 +75,7 @@ impl Versions {
                 }
             }
         }
-        Ok(!self.has_changed && digest == self.digest && next_note(&mut notes, None)?.is_none())
+        Ok(self.torn == 0 && digest == self.digest && next_note(&mut notes, None)?.is_none())
     }
 }
 

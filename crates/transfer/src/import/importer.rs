@@ -7,7 +7,7 @@
 use std::{collections::BTreeSet, mem, ops::Range, slice};
 
 use api::write::TTL_MS_MAX;
-use insidb_client::{Error, Keyspace, Reply, Store, Value, Values};
+use insidb_client::{Cache, Error, Keyspace, Reply, Store, Value, Values};
 use state::feature::Feature;
 use terminal::failure::{Exit, Failure};
 use terminal::output::Output;
@@ -49,7 +49,7 @@ pub(super) struct Importer<'a, S> {
     pub(super) tally: Tally,
     /// Why the last key was not written: for a reason, or else because it has expired.
     pub(super) dropped: Option<Option<Reason>>,
-    /// The warnings so far. An import that follows meets the same key again.
+    /// The warnings so far. An import may meet the same key or database again.
     warned: BTreeSet<String>,
     value_bytes_max: Option<usize>,
     /// The Cache's count of evicted keys before the import.
@@ -58,6 +58,8 @@ pub(super) struct Importer<'a, S> {
     pub(super) is_in_cache_alone: bool,
     /// Set by the first group of a dry run.
     dry_run: Option<DryRun>,
+    /// The dry run of the other store, and its last database.
+    other_dry_run: Option<(DryRun, &'a Store<S>)>,
     group: Group,
     held: Option<Held>,
     /// The place and the name of the last record, if it has announced another one.
@@ -117,8 +119,9 @@ impl<'a, S: Keyspace> Importer<'a, S> {
             warned: BTreeSet::new(),
             value_bytes_max,
             evicted_keys,
-            is_in_cache_alone: true,
+            is_in_cache_alone: S::DATABASE != Values::DATABASE,
             dry_run,
+            other_dry_run: None,
             group,
             held,
             unfinished: None,
@@ -134,11 +137,17 @@ impl<'a, S: Keyspace> Importer<'a, S> {
     pub(super) async fn value_bytes_max(&mut self) -> usize {
         if self.value_bytes_max.is_none() {
             self.value_bytes_max = self.writer.value_bytes_max().await;
-            if S::DATABASE != Values::DATABASE {
-                self.evicted_keys = self.writer.evicted_keys().await;
+            if S::DATABASE != Values::DATABASE || self.writer.store.number().is_some() {
+                self.note_evictions().await;
             }
         }
         *self.value_bytes_max.get_or_insert(usize::MAX)
+    }
+
+    async fn note_evictions(&mut self) {
+        if self.evicted_keys.is_none() {
+            self.evicted_keys = self.writer.evicted_keys().await;
+        }
     }
 
     /// Takes the deadlines from a record's fields, if the cluster has none yet.
@@ -173,7 +182,7 @@ impl<'a, S: Keyspace> Importer<'a, S> {
             };
             self.drop_held(None).await?;
             self.held = None;
-            return self.altered(bytes(&key), Alteration::ChangedWhileRead);
+            return self.warn(&format!("{} was deleted during the export", key_name(bytes(&key))));
         }
         if !record.continues {
             self.check_finished()?;
@@ -231,15 +240,18 @@ impl<'a, S: Keyspace> Importer<'a, S> {
         self.stage(false).await
     }
 
-    /// Loads a library of functions. After a refusal the import goes on, because the keys are of use without it.
+    /// Loads a library of functions. After a refusal the import goes on to its end, because the keys are of use without it.
     pub(super) async fn add_library(&mut self, text: &[u8]) -> Result<(), Failure> {
         let name = library_name(text);
         if !self.options.prefix.is_empty() {
-            return self.warn(&format!("the {name} is not imported, because its functions would not know the prefix"));
+            let hint = "To leave libraries out, give --match '*', or export with --database";
+            return self.report_loss(&format!(
+                "the {name} is not imported, because its functions would not know the prefix. {hint}"
+            ));
         }
         if self.options.dry_run {
             let dry_run = self.take_dry_run().await?;
-            self.dry_run.insert(dry_run).grow(if S::DATABASE == Values::DATABASE { text.len() as u64 } else { 0 });
+            self.dry_run.insert(dry_run).grow(if S::DATABASE == Cache::DATABASE { 0 } else { text.len() as u64 });
             self.tally.libraries.loaded += 1;
             return Ok(());
         }
@@ -255,7 +267,7 @@ impl<'a, S: Keyspace> Importer<'a, S> {
     }
 
     /// Fails if the last record has announced another one.
-    fn check_finished(&self) -> Result<(), Failure> {
+    pub(super) fn check_finished(&self) -> Result<(), Failure> {
         let Some((place, name)) = &self.unfinished else { return Ok(()) };
         let cause = format!("the input is cut off after this line, so the {name} was left as it was");
         let hint = "the file is incomplete, or the command before the pipe has failed: export or extract again";
@@ -298,10 +310,16 @@ impl<'a, S: Keyspace> Importer<'a, S> {
     }
 
     pub(super) fn warn(&mut self, text: &str) -> Result<(), Failure> {
-        if self.options.follow && !self.warned.insert(text.to_owned()) {
+        if !self.warned.insert(text.to_owned()) {
             return Ok(());
         }
         self.tell(&format!("warning: {text}"))
+    }
+
+    /// Says what was left out although nobody has asked for that, and makes the import fail at its end.
+    pub(super) fn report_loss(&mut self, text: &str) -> Result<(), Failure> {
+        self.tally.incomplete = true;
+        self.warn(text)
     }
 
     pub(super) fn tell(&mut self, text: &str) -> Result<(), Failure> {
@@ -322,10 +340,12 @@ impl<'a, S: Keyspace> Importer<'a, S> {
     /// Writes all keys so far, and sends the next ones to another database.
     pub(super) async fn turn_to(&mut self, store: &'a Store<S>, is_other_store: bool) -> Result<(), Failure> {
         self.flush().await?;
-        if is_other_store && self.dry_run.is_some() {
-            self.end_dry_run().await?;
+        let last = mem::replace(&mut self.writer.store, store);
+        if is_other_store {
+            let other = mem::replace(&mut self.other_dry_run, self.dry_run.take().map(|dry_run| (dry_run, last)));
+            self.dry_run = other.map(|(dry_run, _)| dry_run);
+            self.note_evictions().await;
         }
-        self.writer.store = store;
         Ok(())
     }
 
@@ -360,6 +380,10 @@ impl<'a, S: Keyspace> Importer<'a, S> {
             return Err(self.fail(failure).await);
         }
         self.tally.overwritten = self.writer.overwritten;
+        if let count @ 1.. = self.tally.in_seconds {
+            let cause = "`expires_at_ms` counts milliseconds, but seems to hold seconds or a date";
+            self.report_loss(&format!("{count} keys expired in 1970: {cause}"))?;
+        }
         self.tally.warnings().iter().try_for_each(|warning| self.warn(warning))?;
         if self.tally.keys > 0 {
             self.warn_of_root().await?;
@@ -538,11 +562,12 @@ impl<'a, S: Keyspace> Importer<'a, S> {
         Ok(())
     }
 
-    /// Of the forecasts for two stores, one that does not fit is kept.
+    /// Of the forecasts for two stores, the first is kept, unless only the second does not fit.
     async fn end_dry_run(&mut self) -> Result<(), Failure> {
         let forecast = self.take_dry_run().await?.finish(&self.writer).await;
         let forecast = forecast.map_err(|error| unwritten("the existing keys".to_owned(), error))?;
-        self.tally.forecast = self.tally.forecast.take().filter(|earlier| !earlier.fits).or(Some(forecast));
+        self.tally.forecast =
+            self.tally.forecast.take().filter(|earlier| !earlier.fits || forecast.fits).or(Some(forecast));
         Ok(())
     }
 
@@ -550,10 +575,14 @@ impl<'a, S: Keyspace> Importer<'a, S> {
     async fn check_usage(&mut self) -> Result<(), Failure> {
         if self.options.dry_run {
             self.end_dry_run().await?;
-        } else if S::DATABASE != Values::DATABASE {
+            if let Some((dry_run, store)) = self.other_dry_run.take() {
+                (self.dry_run, self.writer.store) = (Some(dry_run), store);
+                self.end_dry_run().await?;
+            }
+        } else if S::DATABASE != Values::DATABASE || self.evicted_keys.is_some() {
             let (bytes, evicted_keys) = (self.tally.bytes, self.writer.evicted_keys().await);
             if let Some(count @ 1..) = evicted_keys.zip(self.evicted_keys).map(|(now, then)| now.saturating_sub(then)) {
-                self.warn(&format!("{count} keys were evicted from the Cache during the import"))?;
+                self.report_loss(&format!("{count} keys were evicted from the Cache during the import"))?;
                 self.tally.equal = self.tally.equal.map(|_| false);
             } else if self.is_in_cache_alone
                 && let Ok((used_bytes, _)) = self.writer.store.usage().await

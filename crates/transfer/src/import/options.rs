@@ -19,7 +19,7 @@ pub(super) struct Options {
     /// From Redis: keep copying what changes. At Ctrl-C, finish, and exit with 0 only if both sides are equal
     #[arg(long, conflicts_with_all = ["only_missing", "dry_run"])]
     pub(super) follow: bool,
-    /// From Redis: go on even if the source is empty, has restarted with other data, evicts keys, or is the target. This can empty the target
+    /// From Redis: accept a source that is empty, takes writes, is a stale replica or a lone shard, has restarted with other data, evicts keys, or is the target. This can empty the target
     #[arg(long)]
     pub(super) trust_source: bool,
     /// In a dry run: the prefixes that the API key may write.

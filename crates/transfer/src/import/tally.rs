@@ -24,6 +24,9 @@ pub(super) struct Tally {
     pub(super) altered: BTreeMap<Alteration, u64>,
     #[serde(skip_serializing_if = "libraries::Tally::is_empty")]
     pub(super) libraries: libraries::Tally,
+    /// Whether a warning has named something else that was left out, such as a column or a shard.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) incomplete: bool,
     /// With `--replace` or `--follow`: the keys that were removed, or that a dry run would remove.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) removed: Option<u64>,
@@ -86,22 +89,20 @@ impl Reason {
 impl Tally {
     pub(super) fn is_complete(&self) -> bool {
         self.left_out.is_empty()
+            && self.altered.is_empty()
+            && self.libraries.refused == 0
+            && !self.incomplete
             && self.equal != Some(false)
             && self.forecast.as_ref().is_none_or(|forecast| forecast.fits)
     }
 
     /// The warnings that concern the import as a whole.
     pub(super) fn warnings(&self) -> Vec<String> {
-        let Self { shortened, in_seconds, .. } = *self;
+        let shortened = self.shortened;
         let uncounted = "overwritten keys could not be counted; that needs feature level 6";
         let warnings = [
             (shortened > 0)
                 .then(|| format!("{shortened} keys had more than ten years to live, and now expire in ten years")),
-            (in_seconds > 0).then(|| {
-                format!(
-                    "{in_seconds} keys expired in 1970: `expires_at_ms` counts milliseconds, but seems to hold seconds or a date"
-                )
-            }),
             self.overwritten.is_none().then(|| uncounted.to_owned()),
             self.forecast.as_ref().and_then(Forecast::warning).map(str::to_owned),
         ];
@@ -122,6 +123,7 @@ impl Tally {
         parts.extend((*existing > 0).then(|| format!("{existing} exist and were left alone")));
         parts.extend(self.left_out.iter().map(|(reason, count)| format!("{count} {} were left out", reason.text())));
         parts.extend(self.altered.iter().map(|(cause, count)| format!("{count} {}", cause.text())));
+        parts.extend(self.incomplete.then(|| "the import is incomplete: see the warnings".to_owned()));
         parts.extend(self.forecast.as_ref().map(Forecast::line));
         parts.extend(self.equal.map(|is_equal| match is_equal {
             true => format!("both sides are equal, deadlines within {} s", TOLERANCE_MS / 1_000),

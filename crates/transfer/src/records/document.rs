@@ -1,19 +1,22 @@
-//! The JSON documents that etcd and Consul export. Each is one array of entries, often on one line, so it is read one
+//! JSON documents, such as those that etcd and Consul export. Each is one array of entries, often on one line, so it is read one
 //! entry at a time.
 //!
 //! | program | document |
 //! | --- | --- |
 //! | `etcdctl get -w json` | `{"header":…,"kvs":[{"key":base64,"value":base64,"lease":1},…],"count":2}` |
 //! | `consul kv export` | `[{"key":text,"flags":0,"value":base64},…]` |
+//! | any other | `[{"key":text,"value":text},…]`, with the objects of JSON lines |
 
 use std::io::BufRead;
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
+use insidb_client::request::Object;
 use serde::{Deserialize, de::DeserializeOwned};
 use terminal::failure::Failure;
 
 use super::{
-    faults::unreadable,
+    Format,
+    faults::{Finding, unreadable},
     lines::TEXT_BYTES_MAX,
     record::{Numbered, Record},
 };
@@ -47,7 +50,7 @@ enum Inside {
 
 pub(super) struct Document {
     file: Box<dyn BufRead>,
-    is_etcd: bool,
+    format: Format,
     inside: Inside,
     entries: u64,
     with_flags: u64,
@@ -70,16 +73,20 @@ struct Counts {
 }
 
 impl Document {
-    pub(super) fn new(file: Box<dyn BufRead>, is_etcd: bool) -> Self {
+    pub(super) fn new(file: Box<dyn BufRead>, format: Format) -> Self {
         let (inside, present, lacks_keys, lacks_values) = (Inside::Nothing, Counts::default(), None, None);
-        Self { file, is_etcd, inside, entries: 0, with_flags: 0, with_namespace: 0, present, lacks_keys, lacks_values }
+        Self { file, format, inside, entries: 0, with_flags: 0, with_namespace: 0, present, lacks_keys, lacks_values }
+    }
+
+    fn is_etcd(&self) -> bool {
+        self.format == Format::Etcd
     }
 
     /// The next entry and its number. Several documents may follow each other.
     pub(super) fn read(&mut self) -> Result<Option<Numbered>, Failure> {
         loop {
             let next = self.peek()?;
-            self.inside = match (self.inside, next, self.is_etcd) {
+            self.inside = match (self.inside, next, self.is_etcd()) {
                 (Inside::Nothing, None, _) => return Ok(None),
                 (_, None, _) => return Err(self.cut_off()),
                 (Inside::Nothing, Some(b'{'), true) | (Inside::Array, Some(b']'), true) => Inside::Object,
@@ -100,16 +107,18 @@ impl Document {
         }
     }
 
-    pub(super) fn warnings(&self) -> Vec<String> {
+    pub(super) fn findings(&self) -> Vec<Finding> {
         let Self { with_flags, with_namespace, .. } = *self;
-        let warnings = [
-            self.lacks_keys.clone(),
-            self.lacks_values.clone(),
+        let doubts = [self.lacks_keys.clone(), self.lacks_values.clone()];
+        let losses = [
             (with_flags > 0).then(|| format!("{with_flags} keys have flags, which were not imported")),
             (with_namespace > 0)
                 .then(|| format!("{with_namespace} keys have a namespace or a partition, which was not imported")),
         ];
-        warnings.into_iter().flatten().collect()
+        let findings = |texts: [Option<String>; 2], is_loss| {
+            texts.into_iter().flatten().map(move |text| Finding { text, is_loss })
+        };
+        findings(doubts, false).chain(findings(losses, true)).collect()
     }
 
     fn end_document(&mut self) {
@@ -122,7 +131,7 @@ impl Document {
                 .get_or_insert(format!("etcd has more than the file's {entries} keys; export without --limit"));
         }
         // etcd writes an empty value as it writes one that is left out. In Consul, one empty key is a folder.
-        if with_value == 0 && entries > u64::from(!self.is_etcd) {
+        if with_value == 0 && entries > u64::from(!self.is_etcd()) {
             let text = format!("all values of {entries} keys are empty; were they exported with --keys-only?");
             self.lacks_values.get_or_insert(text);
         }
@@ -148,9 +157,14 @@ impl Document {
     }
 
     fn entry(&mut self) -> Result<Numbered, Failure> {
+        if self.format == Format::Jsonl {
+            let Object(record) = self.value()?;
+            self.entries += 1;
+            return Ok((self.entries, record));
+        }
         let Entry { key, value, flags, lease, namespace, partition } = self.value()?;
         let decode = |field, text| STANDARD.decode(text).map_err(|_| self.wrong(format!("`{field}` is not base64")));
-        let key = if self.is_etcd { decode("key", key)? } else { key.into_bytes() };
+        let key = if self.is_etcd() { decode("key", key)? } else { key.into_bytes() };
         let value = decode("value", value.unwrap_or_default())?;
         let is_leased = !(lease.is_null() || lease == 0 || lease == "0" || lease == "");
         self.entries += 1;
@@ -220,10 +234,12 @@ impl Document {
     }
 
     fn hint(&self) -> &'static str {
-        if self.is_etcd {
-            "export again: etcdctl get --prefix \"\" -w json | insic import -"
-        } else {
-            "export again: consul kv export | insic import -"
+        match self.format {
+            Format::Etcd => "export again: etcdctl get --prefix \"\" -w json | insic import -",
+            Format::Consul => "export again: consul kv export | insic import -",
+            Format::Jsonl | Format::Csv => {
+                r#"each entry must be an object such as {"key":"a","value":"1"}. For Consul's, pass --format consul"#
+            }
         }
     }
 }

@@ -28,7 +28,7 @@ const NOT_TEXT: [(usize, &[u8], &str, &str); 6] = [
         0,
         b"*2\r\n$6\r\nSELECT",
         "an append-only file of Redis",
-        "start a server on it, and run: insic import redis://HOST --all-databases",
+        "start a server on it, and run: insic import redis://HOST",
     ),
     (16, b"\xed\xda\x0c\xed", "a snapshot or database of etcd", ETCD_HINT),
 ];
@@ -72,7 +72,7 @@ fn refuse_dump(start: &[u8]) -> Result<(), Failure> {
     };
     let hint = format!(
         "start {server} on the file ({program} --dir DIR --dbfilename FILE --port 6380), \
-         and import from that: insic import redis://127.0.0.1:6380 --all-databases"
+         and import from that: insic import redis://127.0.0.1:6380"
     );
     Err(Failure::usage("the file is an RDB file of Redis or Valkey", hint))
 }

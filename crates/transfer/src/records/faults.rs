@@ -1,9 +1,16 @@
-//! The failures for a file that cannot be read.
+//! The failures for a file that cannot be read, and the findings in one that can.
 
 use terminal::failure::Failure;
 
 pub(super) const FORMAT_HINT: &str = "import JSON lines as `insic export` writes them, a CSV file whose header names the columns key and value, \
     or the output of `etcdctl get -w json` or `consul kv export`";
+
+/// A part of a file that was skipped, or that may have been meant differently.
+pub(crate) struct Finding {
+    pub(crate) text: String,
+    /// Whether data was left out.
+    pub(crate) is_loss: bool,
+}
 
 pub(super) fn refused(line: u64, cause: impl std::fmt::Display, hint: &str) -> Failure {
     Failure::usage(format!("line {line}: {cause}"), hint)

@@ -16,10 +16,13 @@ use terminal::output::Output;
 
 use super::{
     member::Text,
-    record::{Collection, NAMED_MAX, Record, library_name},
+    record::{Collection, NAMED_MAX, Record},
 };
 
-const COLUMNS: [&str; 6] = ["key", "value", "expires_at_ms", "key_base64", "value_base64", "collection_json"];
+const COLUMNS: [&str; 7] =
+    ["key", "value", "expires_at_ms", "key_base64", "value_base64", "database", "collection_json"];
+/// The last line of an export that has failed, in either format. It has no separator, so a table takes it for a row that lacks cells.
+pub(super) const FAILED: &str = r#"{"failed":"this export is incomplete"}"#;
 /// Excel cuts a cell off after this many UTF-16 code units, and so does LibreOffice when it saves in Excel's format.
 pub(super) const CELL_CHARS_MAX: usize = 32_767;
 /// LibreOffice cuts a cell off after this many when it reads a CSV file.
@@ -43,6 +46,12 @@ pub struct Printer {
     /// The format of the output
     #[arg(long, value_enum, default_value = "jsonl")]
     format: Format,
+    /// Whether keys of further databases may come, so that a table needs a column for their numbers.
+    #[arg(skip)]
+    pub(crate) has_databases: bool,
+    /// The number that the next keys get.
+    #[arg(skip)]
+    pub(crate) database: Option<u8>,
     /// The last record of a collection, which is not printed yet.
     #[arg(skip)]
     held: Option<Box<Record>>,
@@ -57,6 +66,7 @@ pub struct Printer {
 impl Printer {
     pub(crate) fn print(&mut self, record: Record, out: &mut Output) -> io::Result<()> {
         self.release(record.continues, out)?;
+        let record = Record { database: self.database, ..record };
         if !record.is_collection() {
             return self.write(&record, out);
         }
@@ -65,21 +75,13 @@ impl Printer {
     }
 
     pub(crate) fn print_library(&mut self, text: &[u8], out: &mut Output) -> io::Result<()> {
-        if self.format == Format::Csv {
-            return out.warn(&format!("a table has no place for the {}: use --format jsonl", library_name(text)));
-        }
-        self.print(Record { library: Some(Text::new(text)), ..Record::default() }, out)
+        self.end_key(out)?;
+        self.write(&Record { library: Some(Text::new(text)), ..Record::default() }, out)
     }
 
     /// Ends the last collection, which is complete.
     pub(crate) fn end_key(&mut self, out: &mut Output) -> io::Result<()> {
         self.release(false, out)
-    }
-
-    /// Leaves the last collection unfinished after a failure, so that an import fails too.
-    pub(crate) fn break_off(&mut self, out: &mut Output) {
-        // The caller reports its own failure.
-        drop(self.release(true, out));
     }
 
     /// Takes the last collection back, because it was deleted while it was read.
@@ -101,20 +103,20 @@ impl Printer {
         let (value, value_base64) = cells(record.value.as_ref(), record.value_base64.as_ref());
         let expiry = record.expires_at_ms.map(|at_ms| at_ms.to_string()).unwrap_or_default();
         let mut collection = String::new();
-        if let (Some(kind), Some(members)) = (record.kind, &record.members) {
-            let Record { continues, more, vanished, .. } = *record;
-            collection =
-                terminal::escape::json(&Collection { kind, continues, more, vanished, members: members.clone() })?;
+        if record.is_collection() || record.library.is_some() {
+            let Record { kind, continues, more, vanished, members, library, .. } = record.clone();
+            collection = terminal::escape::json(&Collection { kind, continues, more, vanished, members, library })?;
             for c in NONCHARACTERS.into_iter().chain([';']) {
                 collection = collection.replace(c, &format!("\\u{:04x}", u32::from(c)));
             }
-            if is_long(&collection) && members.len() > 1 {
+            if let Some(members @ [_, _, ..]) = record.members.as_deref().filter(|_| is_long(&collection)) {
                 let (first, second) = members.split_at(members.len() / 2);
                 self.write(&Record { members: Some(first.to_vec()), more: true, ..record.clone() }, out)?;
                 return self.write(&Record { members: Some(second.to_vec()), continues: true, ..record.clone() }, out);
             }
         }
-        let row = [key, value, &expiry, &key_base64, &value_base64, &collection];
+        let database = record.database.map(|number| number.to_string()).unwrap_or_default();
+        let row = [key, value, &expiry, &key_base64, &value_base64, &database, &collection];
         self.rows += 1;
         if row.iter().any(|cell| is_long(cell)) {
             self.long_rows += 1;
@@ -122,7 +124,7 @@ impl Printer {
                 out.warn(&format!("{} has a cell that a spreadsheet would cut off", record.name()))?;
             }
         }
-        print_row(row, out)
+        self.print_row(row, out)
     }
 
     pub(crate) fn finish(mut self, out: &mut Output) -> Result<Exit, Failure> {
@@ -147,8 +149,20 @@ impl Printer {
         }
         // Without the mark, Excel reads the file in a legacy encoding.
         out.bytes(text::file::BYTE_ORDER_MARK.to_string().as_bytes())?;
-        print_row(COLUMNS, out)
+        self.print_row(COLUMNS, out)
     }
+
+    fn print_row(&self, cells: [&str; 7], out: &mut Output) -> io::Result<()> {
+        let shown = cells.iter().zip(COLUMNS).filter(|(_, column)| self.has_databases || *column != "database");
+        let quote =
+            |cell: &str| if cell.is_empty() { String::new() } else { format!("\"'{}\"", cell.replace('"', "\"\"")) };
+        out.bytes((Vec::from_iter(shown.map(|(cell, _)| quote(cell))).join(",") + "\r\n").as_bytes())
+    }
+}
+
+/// Ends the output of an export or an extract that has failed with a line that imports refuse. A person sees the error instead.
+pub fn print_failure(out: &mut Output) -> io::Result<()> {
+    if out.is_terminal { Ok(()) } else { out.line(FAILED).and_then(|()| out.flush()) }
 }
 
 /// Whether a spreadsheet would cut the cell off, which also holds an apostrophe.
@@ -171,10 +185,4 @@ fn is_safe(text: &str) -> bool {
     let is_formula = |cell: &str| cell.trim_start_matches(['"', ' ']).starts_with(['=', '+', '-', '@']);
     !text.contains(|c: char| (c.is_control() && c != '\n') || NONCHARACTERS.contains(&c))
         && !text.split([';', '\n']).skip(1).any(is_formula)
-}
-
-fn print_row(cells: [&str; 6], out: &mut Output) -> io::Result<()> {
-    let cells =
-        cells.map(|cell| if cell.is_empty() { String::new() } else { format!("\"'{}\"", cell.replace('"', "\"\"")) });
-    out.bytes((cells.join(",") + "\r\n").as_bytes())
 }

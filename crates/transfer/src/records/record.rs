@@ -12,6 +12,9 @@ use super::member::{Member, Text, decode};
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Record {
+    /// The number of its database. Without one, the key goes where the import's command says.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) database: Option<u8>,
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub(crate) key: String,
     /// The key in base64, if it is not text.
@@ -42,6 +45,9 @@ pub(crate) struct Record {
     /// The text of a library of functions. Such a record has no other field.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) library: Option<Text>,
+    /// Present in the last line of an export that has failed. Earlier releases refuse it as an unknown field.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) failed: Option<String>,
     /// Whether the key ends with a lease of etcd or a session of Consul, whose time is unknown.
     #[serde(skip)]
     pub(crate) is_leased: bool,
@@ -65,18 +71,21 @@ pub(super) fn parse_ms(text: &str) -> Option<u64> {
 }
 
 /// The fields of a [`Record`] that share one cell of a table.
-#[derive(Serialize, Deserialize)]
+#[derive(Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Collection {
-    #[serde(rename = "type")]
-    pub(super) kind: Type,
+    #[serde(rename = "type", skip_serializing_if = "Option::is_none")]
+    pub(super) kind: Option<Type>,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) continues: bool,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) more: bool,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) vanished: bool,
-    pub(super) members: Vec<Member>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) members: Option<Vec<Member>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) library: Option<Text>,
 }
 
 /// The type of a collection, as Redis names it.

@@ -5,9 +5,9 @@ use text::file::BYTE_ORDER_MARK;
 
 use super::{
     cells::Dialect,
-    faults::{FORMAT_HINT, refused},
+    faults::{FORMAT_HINT, Finding, refused},
     lines::Lines,
-    printer::{CELL_CHARS_MAX, LIBREOFFICE_CELL_CHARS_MAX},
+    printer::{CELL_CHARS_MAX, FAILED, LIBREOFFICE_CELL_CHARS_MAX},
     record::{Collection, NAMED_MAX, Numbered, Record, parse_ms, unix_ms},
 };
 
@@ -27,6 +27,7 @@ enum Column {
     ValueBase64,
     ExpiresAtMs,
     TtlMs,
+    Database,
     CollectionJson,
 }
 
@@ -36,6 +37,7 @@ impl Column {
             "key" => Some(Self::Key),
             "keybase64" => Some(Self::KeyBase64),
             "collectionjson" => Some(Self::CollectionJson),
+            "database" => Some(Self::Database),
             "value" => Some(Self::Value),
             "valuebase64" => Some(Self::ValueBase64),
             "expiresatms" => Some(Self::ExpiresAtMs),
@@ -90,6 +92,9 @@ impl Table {
     pub(super) fn read(&mut self, lines: &mut Lines) -> Result<Option<Numbered>, Failure> {
         while let Some(line) = lines.next_filled()? {
             let number = line.number;
+            if line.text.trim_end() == FAILED {
+                return Ok(Some((number, serde_json::from_str(FAILED).expect("it is a record"))));
+            }
             // Skip the repeated header of a concatenated file.
             let header = || self.names.iter().map(|name| Column::named(name));
             let is_header = |text: &str| text.split(self.dialect.separator).map(Column::named).eq(header());
@@ -128,24 +133,25 @@ impl Table {
                 self.cut_rows += 1;
                 let name = if self.cut_rows > NAMED_MAX { "a further key".to_owned() } else { record.name() };
                 let cause = "has the length at which a spreadsheet cuts cells off; compare it with the original";
-                self.warnings.add(number, &format!("a cell of {name} {cause}"));
+                self.warnings.add_loss(number, &format!("a cell of {name} {cause}"));
             }
             return Ok(Some((number, record)));
         }
         Ok(None)
     }
 
-    pub(super) fn warnings(&self) -> Vec<String> {
-        let show = |Warning { text, first_line, more }: &Warning| match more {
-            0 => format!("line {first_line}: {text}"),
-            _ => format!("line {first_line} and {more} more: {text}"),
+    pub(super) fn findings(&self) -> Vec<Finding> {
+        let show = |Warning { text, is_loss, first_line, more }: &Warning| {
+            let more = if *more == 0 { String::new() } else { format!(" and {more} more") };
+            Finding { text: format!("line {first_line}{more}: {text}"), is_loss: *is_loss }
         };
         self.warnings.0.iter().map(show).collect()
     }
 
     fn record(&mut self, line: u64, cells: &[String]) -> Result<Record, Failure> {
         let cell = |column| self.columns.iter().position(|it| *it == Some(column)).map_or("", |at| &*cells[at]);
-        let mut ignore = |name, cause: &str| self.warnings.add(line, &format!("`{name}` was not imported, {cause}"));
+        let mut ignore =
+            |name, cause: &str| self.warnings.add_loss(line, &format!("`{name}` was not imported, {cause}"));
         // Of two columns for the same thing, the first wins.
         let mut second = |(first, first_name), (column, name)| match (cell(first), cell(column).trim()) {
             ("", text) | (_, text @ "") => text,
@@ -170,21 +176,30 @@ impl Table {
             ignore("ttl_ms", "because the row has `expires_at_ms`");
         }
         let expires_at_ms = at_ms.or_else(|| ttl_ms.map(|ttl_ms| unix_ms().saturating_add(ttl_ms)));
+        let database = cell(Column::Database).trim();
+        let number = parse_ms(database).and_then(|number| u8::try_from(number).ok());
+        if number.is_none() && !database.is_empty() {
+            ignore("database", "because it is not the number of a database");
+        }
         let collection = Some(cell(Column::CollectionJson)).filter(|json| !json.is_empty()).map(serde_json::from_str);
         let collection: Option<Collection> = collection.transpose().map_err(|error| {
             let hint = "a spreadsheet may have cut the cell off: import the file as it was exported";
             refused(line, format!("`collection_json`: {}", super::faults::cause(&error)), hint)
         })?;
+        let has_value = (base64.is_empty() && collection.is_none()) || !value.is_empty();
+        let Collection { kind, continues, more, vanished, members, library } = collection.unwrap_or_default();
         Ok(Record {
-            library: None,
+            database: number,
             key: cell(Column::Key).to_owned(),
             key_base64: (!key_base64.is_empty()).then(|| key_base64.to_owned()),
-            value: ((base64.is_empty() && collection.is_none()) || !value.is_empty()).then(|| value.to_owned()),
-            kind: collection.as_ref().map(|collection| collection.kind),
-            continues: collection.as_ref().is_some_and(|collection| collection.continues),
-            more: collection.as_ref().is_some_and(|collection| collection.more),
-            vanished: collection.as_ref().is_some_and(|collection| collection.vanished),
-            members: collection.map(|collection| collection.members),
+            value: has_value.then(|| value.to_owned()),
+            kind,
+            continues,
+            more,
+            vanished,
+            members,
+            library,
+            failed: None,
             is_leased: false,
             value_base64: (!base64.is_empty()).then(|| base64.to_owned()),
             expires_at_ms,
@@ -213,8 +228,12 @@ impl Table {
         let mut has_spaces = false;
         for (at, cell) in cells.iter().enumerate().filter(|(_, cell)| !cell.is_empty()) {
             match (self.columns[at], self.names[at].trim()) {
-                (None, "") => self.warnings.add(line, &format!("column {} has no name, and was not imported", at + 1)),
-                (None, name) => self.warnings.add(line, &format!("column `{name}` was not imported{}", advice(name))),
+                (None, "") => {
+                    self.warnings.add_loss(line, &format!("column {} has no name, and was not imported", at + 1))
+                }
+                (None, name) => {
+                    self.warnings.add_loss(line, &format!("column `{name}` was not imported{}", advice(name)))
+                }
                 (Some(Column::Key | Column::Value), name) if !name.starts_with('\'') => {
                     has_spaces |= cell.trim_matches([' ', '\u{a0}']) != cell
                 }
@@ -274,6 +293,7 @@ struct Warnings(Vec<Warning>);
 
 struct Warning {
     text: String,
+    is_loss: bool,
     first_line: u64,
     /// How many other lines it applies to.
     more: u64,
@@ -281,9 +301,17 @@ struct Warning {
 
 impl Warnings {
     fn add(&mut self, line: u64, text: &str) {
+        self.count(line, text, false);
+    }
+
+    fn add_loss(&mut self, line: u64, text: &str) {
+        self.count(line, text, true);
+    }
+
+    fn count(&mut self, line: u64, text: &str, is_loss: bool) {
         match self.0.iter_mut().find(|warning| warning.text == text) {
             Some(warning) => warning.more += 1,
-            None => self.0.push(Warning { text: text.to_owned(), first_line: line, more: 0 }),
+            None => self.0.push(Warning { text: text.to_owned(), is_loss, first_line: line, more: 0 }),
         }
     }
 }

@@ -34,11 +34,27 @@ fn only_the_selected_absent_keys_return_and_none_twice() {
         "SELECT 0",
     ];
     assert_eq!(redis.pipeline(&reads), ["[new b e]", "0", "1", "job", "OK", "cached", "OK"]);
-    assert!(restore(&selected).contains("has run before") && redis.ask(&["LLEN", "cart:queue"]) == "0");
+    let said = restore(&selected);
+    assert!(said.contains("has run before") && redis.ask(&["LLEN", "cart:queue"]) == "0", "{said}");
+    assert!(said.contains("0 keys came back") && !said.contains("cart:"), "{said}");
     restore(&[&selected[..], &["--again"]].concat());
     assert_eq!(redis.ask(&["LLEN", "cart:queue"]), "1");
     // A later restore replays these.
     assert_eq!(cluster.redis(0, &cluster.copy_of("shop", "now"), 0).ask(&["DBSIZE"]), "5");
+}
+
+#[test]
+fn at_level_10_a_resumed_restore_keeps_the_earlier_counts() {
+    let (cluster, key, _archive) = start(1, "feature_level_max = 10\n");
+    let mut redis = cluster.redis(0, &key, 0);
+    redis.ask(&["SET", "a", "1"]);
+    let order = json!({"key_uuid": "shop", "at": cluster.position("shop"), "only_missing": true});
+    for _ in 0..2 {
+        redis.ask(&["DEL", "a"]);
+        let ended = cluster.await_restore(&cluster.begin_restore(&order), &[]);
+        assert_eq!(ended["difference"]["returning"]["count"], 1);
+    }
+    assert_eq!(redis.ask(&["EXISTS", "a"]), "0");
 }
 
 #[test]

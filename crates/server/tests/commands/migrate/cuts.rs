@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use super::{Ran, Tenant};
 use crate::backup;
 
+const FAILED: &str = "the export has failed";
 const KEYS: [&str; 5] = ["hash", "set", "zset", "list", "stream"];
 
 /// A tenant with a collection of each type, and a small value for each under the prefix `live:`.
@@ -112,10 +113,8 @@ fn a_backup_that_is_cut_off_shrinks_no_collection() {
     for tenths in 1..10 {
         fs::write(&file, &whole[..whole.len() * tenths / 10]).unwrap();
         let extract = tenant.run(&["backup", "extract", &file, "--key", "shop", "--prefix", "list"]);
-        if !extract.is(1, "is no good").1.is_empty() {
-            tenant.refuses(extract.1.as_bytes(), "cut off after this line");
-            partial += 1;
-        }
+        tenant.refuses(extract.is(1, "is no good").1.as_bytes(), FAILED);
+        partial += usize::from(extract.1.lines().count() > 1);
     }
     assert!(partial > 0, "no cut was inside the list");
 }
@@ -135,12 +134,15 @@ fn an_export_that_fails_or_loses_its_collection_leaves_no_beginning_to_import() 
         let Ran(exit, rest, _) = Ran::of(export);
         (exit, [&start, rest.as_bytes()].concat())
     };
-    for (format, change) in [("jsonl", json!(["DEL", "list"])), ("csv", json!(["SET", "list", "1"]))] {
-        let (0, file) = interrupted(format, &|| drop(tenant.ask(change.clone()))) else {
+    for format in ["jsonl", "csv"] {
+        let (exit, file) = interrupted(format, &|| drop(tenant.ask(json!(["SET", "list", "1"]))));
+        assert_eq!(exit, 1);
+        tenant.refuses(&file, FAILED);
+        let (0, file) = interrupted(format, &|| drop(tenant.ask(json!(["DEL", "list"])))) else {
             panic!("the export has failed")
         };
         let before = tenant.usage();
-        tenant.import(file, &["--prefix", "live:"]).is(0, "0 keys imported").is(0, "changed while being read");
+        tenant.import(file, &["--prefix", "live:"]).is(0, "0 keys imported").is(0, "was deleted during the export");
         assert_eq!((tenant.ask(json!(["GET", "live:list"])), tenant.usage()), ("old".into(), before));
     }
     let other = tenant.server.create_key("other");
@@ -148,7 +150,25 @@ fn an_export_that_fails_or_loses_its_collection_leaves_no_beginning_to_import() 
     let (exit, file) =
         interrupted("jsonl", &|| assert_eq!(tenant.server.admin("POST", "/admin/api/delete", &body).status, 200));
     assert_ne!(exit, 0);
-    Tenant { key: other, ..tenant }.refuses(&file, "cut off after this line");
+    Tenant { key: other, ..tenant }.refuses(&file, FAILED);
+}
+
+#[test]
+fn an_export_or_extract_that_fails_at_once_gives_an_import_no_empty_input() {
+    let tenant = Tenant::start();
+    let backup = tenant.back_up();
+    for command in [
+        &["--key", "unknown", "export"][..],
+        &["cache", "export", "--format", "xml"],
+        &["export", "--jsno"],
+        &["backup", "extract"],
+        &["backup", "extract", "missing.zst", "--key", "shop"],
+        &["backup", "extract", &backup, "--key", "nobody", "--format", "csv"],
+    ] {
+        let Ran(1.., file, _) = tenant.run(command) else { panic!("{command:?}") };
+        tenant.refuses(file.as_bytes(), FAILED);
+    }
+    assert_eq!(tenant.run(&["export", "--to", "nowhere"]).is(2, "URL").1, "");
 }
 
 #[test]

@@ -56,7 +56,9 @@ fn a_busy_queue_is_not_quiet_and_a_busy_neighbour_is() {
             }
             true
         });
-        Following::start(&tenant, relayed, &["--replace", "--until-quiet", "1ms"]).end().is(0, "--until-quiet waits");
+        Following::start(&tenant, relayed, &["--database", "0", "--replace", "--until-quiet", "1ms"])
+            .end()
+            .is(0, "--until-quiet waits");
         assert!(is_done.load(SeqCst));
     }
 }

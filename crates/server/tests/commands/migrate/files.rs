@@ -33,13 +33,13 @@ fn consuls_export_arrives_however_it_was_saved() {
         [CONSUL.into(), CONSUL.replace('\n', "\r\n").into(), utf16(CONSUL), utf16(&padded), compact.into_bytes()]
     {
         tenant.ask(json!(["FLUSHDB"]));
-        tenant.import(file, &[]).is(0, "3 keys imported\n").is(0, "1 keys have flags");
+        tenant.import(file, &[]).is(1, "3 keys imported; the import is incomplete").is(1, "1 keys have flags");
         assert_eq!(json!(tenant.contents()), expected);
     }
     for length in [CONSUL.len() / 2, CONSUL.len() - 3] {
         tenant.import(&CONSUL.as_bytes()[..length], &[]).is(2, "cut off").is(2, "0 keys were imported before");
     }
-    tenant.import(r#"[{"key":"a","flags":0,"value":"MQ==","namespace":"team"}]"#, &[]).is(0, "1 keys have a namespace");
+    tenant.import(r#"[{"key":"a","flags":0,"value":"MQ==","namespace":"team"}]"#, &[]).is(1, "1 keys have a namespace");
     tenant.import("[]\n", &[]).is(0, "0 keys imported");
     tenant.import(r#"[{"key":"a","value":"MQ=="}]"#, &["--format", "consul"]).is(0, "1 keys imported");
     tenant.import(r#"[{"key":"a","flags":0,"value":"!"}]"#, &[]).is(2, "entry 1: `value` is not base64");
@@ -153,7 +153,7 @@ fn staging_eviction_and_empty_input_are_reported() {
     let file = tenant.dir.path().join("rows.csv");
     std::fs::write(&file, "key,value\n".to_owned() + &String::from_iter((0..600).map(|key| format!("{key},\n"))))
         .unwrap();
-    tenant.run(&["cache", "import", file.to_str().unwrap()]).is(0, "keys were evicted");
+    tenant.run(&["cache", "import", file.to_str().unwrap()]).is(1, "keys were evicted");
 }
 
 #[test]
@@ -170,7 +170,7 @@ fn a_spreadsheet_gets_no_cell_that_it_would_change_unnoticed() {
     assert_eq!(tenant.contents(), before);
     for chars in [32_767, 65_535] {
         let cut = table.replace(&"x".repeat(70_000), &"x".repeat(chars - 1));
-        tenant.import(cut, &[]).is(0, "a cell of key `terms` has the length at which a spreadsheet cuts");
+        tenant.import(cut, &[]).is(1, "a cell of key `terms` has the length at which a spreadsheet cuts");
     }
 }
 
@@ -179,11 +179,11 @@ fn an_export_reports_keys_that_change_meanwhile() {
     let tenant = Tenant::start();
     let jobs = json!({"key": "jobs", "type": "list", "members": vec!["j".repeat(400); 2_500]}).to_string();
     tenant.ask(json!(["SET", "z", "1"]));
-    for (change, words) in [
-        (json!(["LPOP", "jobs"]), "key `jobs` changed"),
-        (json!(["DEL", "jobs"]), "key `jobs` changed"),
-        (json!(["SET", "jobs", "1"]), "key `jobs` changed"),
-        (json!(["RENAME", "z", "a"]), "keys changed during the export"),
+    for (change, exit, words) in [
+        (json!(["LPOP", "jobs"]), 1, "key `jobs` changed"),
+        (json!(["DEL", "jobs"]), 0, "keys changed during the export"),
+        (json!(["SET", "jobs", "1"]), 1, "key `jobs` changed"),
+        (json!(["RENAME", "z", "a"]), 0, "keys changed during the export"),
     ] {
         tenant.import(&jobs, &[]).is(0, "");
         tenant.run(&["export"]).is_quiet("jobs");
@@ -191,7 +191,7 @@ fn an_export_reports_keys_that_change_meanwhile() {
         let mut export = tenant.command(&["export"]).spawn().unwrap();
         export.stdout.as_mut().unwrap().read_exact(&mut [0; 1_000]).unwrap();
         tenant.ask(change);
-        Ran::of(export).is(0, words);
+        Ran::of(export).is(exit, words);
     }
 }
 
@@ -219,7 +219,7 @@ fn mixed_types_share_requests_and_overwritten_keys_are_counted() {
 #[test]
 fn an_expiry_that_is_not_used_is_reported() {
     let tenant = Tenant::start();
-    tenant.import("key,value,ttl\na,1,600\n", &[]).is(0, "1 keys imported").is(0, "column `ttl` was not imported");
+    tenant.import("key,value,ttl\na,1,600\n", &[]).is(1, "1 keys imported").is(1, "column `ttl` was not imported");
     assert_eq!(tenant.contents(), [json!({"key": "a", "value": "1"})]);
-    tenant.import("key,value,expires_at_ms\nb,1,4102444800\n", &[]).is(0, "seems to hold seconds");
+    tenant.import("key,value,expires_at_ms\nb,1,4102444800\n", &[]).is(1, "seems to hold seconds");
 }

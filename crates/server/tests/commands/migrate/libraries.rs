@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use super::{Tenant, servers::Source, sources::login};
+use super::{Tenant, follow::READER, servers::Source, sources::login};
 
 const LIBRARY: &str = "#!lua name=billing\nredis.register_function('price', function() return 7 end)";
 
@@ -14,7 +14,9 @@ fn a_whole_copy_has_the_libraries_and_any_other_says_that_it_has_not() {
     redis.ask(&["FUNCTION", "LOAD", LIBRARY]);
     redis.ask(&["SET", "k", "v"]);
     tenant.run(&["import", &url, "--match", "k"]).is(0, "not imported with --match");
-    tenant.run(&["import", &url, "--prefix", "p/", "--dry-run"]).is(0, "`#!lua name=billing` is not imported");
+    tenant.run(&["import", &url, "--prefix", "p/", "--dry-run"]).is(1, "`#!lua name=billing` is not imported");
+    redis.pipeline(&[READER]);
+    tenant.run(&["import", &url.replace("//", "//reader:pw@"), "--dry-run"]).is(1, "FUNCTION LIST is refused");
     tenant.run(&["import", &url, "--dry-run"]).is(0, "1 libraries of functions would be loaded");
     assert_eq!(tenant.ask(json!(["FUNCTION", "LIST"])), json!([]));
     tenant.run(&["import", &url]).is_quiet("1 libraries of functions were loaded");
@@ -22,7 +24,9 @@ fn a_whole_copy_has_the_libraries_and_any_other_says_that_it_has_not() {
 
     let exported = tenant.run(&["export"]).1;
     assert_eq!(exported, format!("{}\n{}\n", json!({"key": "k", "value": "v"}), json!({"library": LIBRARY})));
-    tenant.run(&["export", "--format", "csv"]).is(0, "use --format jsonl");
+    let table = tenant.run(&["export", "--format", "csv"]).1;
+    tenant.ask(json!(["FUNCTION", "FLUSH"]));
+    tenant.import(table, &[]).is_quiet("1 libraries");
     assert!(!tenant.run(&["export", "k"]).is(0, "").1.contains("library"));
     let backup = tenant.dir.path().join("backup.zst");
     let (backup, admin_url) = (backup.to_str().unwrap(), format!("http://{}", tenant.server.private));
@@ -37,7 +41,7 @@ fn a_whole_copy_has_the_libraries_and_any_other_says_that_it_has_not() {
     assert_eq!(redis.ask(&["FCALL", "price", "0"]), "8");
     tenant.import(&exported, &[]).is_quiet("1 libraries");
     assert_eq!(tenant.ask(json!(["FCALL", "price", "0"])), 7);
-    tenant.import(r#"{"library": "no Lua"}"#, &[]).is(0, "is not imported: ERR Missing library metadata");
+    tenant.import(r#"{"library": "no Lua"}"#, &[]).is(1, "is not imported: ERR Missing library metadata");
     redis.pipeline(&["FUNCTION FLUSH", "SET k v"]);
     redis.ask(&["FUNCTION", "LOAD", &LIBRARY.replace("billing", "rival")]);
     tenant.run(&["import", &url, "--follow", "--replace", "--until-quiet", "1s"]).is(1, "the sides differ");

@@ -218,9 +218,9 @@ fn a_source_that_is_the_target_is_refused() {
     }
     tenant.run(&["import", url, "--trust-source"]).is(0, "1 keys imported");
     tenant.run(&["--database", "3", "import", url]).is(0, "1 keys imported");
-    tenant.run(&["import", url, "--match", "a*", "--prefix", "copy/"]).is(0, "1 keys imported");
+    tenant.run(&["import", url, "--match", "a*", "--prefix", "copy/"]).is(0, "2 keys imported");
     let neighbour = url.replace(&tenant.key, &tenant.server.create_key("neighbour"));
-    tenant.run(&["export", "--to", &neighbour]).is(0, "2 keys exported");
+    tenant.run(&["export", "--to", &format!("{neighbour}/0")]).is(0, "2 keys exported");
 }
 
 #[test]

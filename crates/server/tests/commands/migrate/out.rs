@@ -57,7 +57,8 @@ fn a_target_that_cannot_take_the_keys_is_refused_with_the_cause() {
         &[],
     );
     let export = |options: &[&str]| tenant.run(&[&["export", "--to", &url], options].concat());
-    export(&["--all-databases"]).is(3, "the target refuses SELECT");
+    export(&[]).is(3, "the target refuses SELECT");
+    let export = |options: &[&str]| export(&[&["--database", "0"], options].concat());
     assert_eq!(redis.ask(&["DBSIZE"]), "0");
     redis.pipeline(&["CONFIG SET maxmemory 3mb"]);
     export(&[]).is(3, "raise the target's maxmemory").is(3, "keys were exported before the error");
@@ -82,7 +83,7 @@ fn keys_that_only_one_side_has_are_named_or_removed() {
     let export = |options: &[&str]| tenant.run(&[&["export", "a*", "--to", &url], options].concat());
     redis.pipeline(&["MSET a*done 1 another 1"]);
     Redis::login(&tenant.server, &tenant.key).pipeline(&["SELECT 1", "SET a*new 1"]);
-    export(&["--replace"]).is(3, "the source has no keys").is(3, "the Cache has keys");
+    export(&["--replace"]).is(3, "the source has no keys");
     export(&["--all-databases"])
         .is(0, "database 0 of the target has 1 keys that the source lacks, such as key `a*done`");
     export(&["--all-databases", "--replace", "--dry-run"]).is_quiet("1 that the source lacks would be removed");
@@ -109,6 +110,10 @@ fn every_change_during_an_export_is_reported_and_an_expiry_is_none() {
         });
         let ran =
             tenant.run(&["export", "--to", &format!("redis://127.0.0.1:{port}"), "--all-databases", "--overwrite"]);
-        assert_eq!(ran.is(0, "keys exported").2.contains("keys changed"), !change.is_empty(), "{change}");
+        assert_eq!(
+            ran.is((!change.is_empty()).into(), "keys exported").2.contains("keys changed"),
+            !change.is_empty(),
+            "{change}"
+        );
     }
 }

@@ -182,9 +182,9 @@ fn every_type_arrives_equal_from_redis() {
     ask::<Reply>(&mut redis, &[b"SAVE"]);
     tenant
         .import(fs::read(tenant.dir.path().join("dump.rdb")).unwrap(), &[])
-        .is(2, "insic import redis://127.0.0.1:6380 --all-databases")
+        .is(2, "insic import redis://127.0.0.1:6380")
         .is(2, "start Valkey");
-    tenant.import("*2\r\n$6\r\nSELECT", &[]).is(2, "redis://HOST --all-databases");
+    tenant.import("*2\r\n$6\r\nSELECT", &[]).is(2, "redis://HOST");
 }
 
 #[test]

@@ -43,6 +43,17 @@ fn one_address_leads_to_all_shards_and_a_moving_slot_is_noticed() {
     assert_eq!(tenant.ask(json!(["DBSIZE"])), 100);
     import(&["--follow", "--replace"]).is(3, "import without --follow");
 
+    let library = |name: &str, result: u8| {
+        format!("#!lua name={name}\nredis.register_function('{name}', function() return {result} end)")
+    };
+    for ((.., redis), name) in nodes.iter_mut().zip(["a", "b", "b"]) {
+        redis.ask(&["FUNCTION", "LOAD", &library(name, 1)]);
+    }
+    import(&[]).is_quiet("2 libraries of functions were loaded");
+    assert_eq!(["a", "b"].map(|name| tenant.ask(json!(["FCALL", name, "0"]))), [1, 1]);
+    nodes[2].3.ask(&["FUNCTION", "LOAD", "REPLACE", &library("b", 2)]);
+    import(&[]).is(1, "several versions of the library `#!lua name=b`");
+
     let ids = Vec::from_iter(nodes.iter_mut().map(|(.., redis)| redis.ask(&["CLUSTER", "MYID"])));
     nodes[0].3.ask(&["CLUSTER", "SETSLOT", "0", "MIGRATING", &ids[1]]);
     import(&[]).is(4, "moving slots");
@@ -59,6 +70,7 @@ fn one_address_leads_to_all_shards_and_a_moving_slot_is_noticed() {
 
     nodes.remove(0);
     let url = format!("redis://127.0.0.1:{}", nodes[0].1);
-    tenant.run(&["import", &url]).is(0, "cannot reach the source").is(0, "only its own keys are imported");
+    tenant.run(&["import", &url]).is(1, "cannot reach the source").is(1, "only its own keys are imported");
+    tenant.run(&["import", &url, "--trust-source"]).is(0, "only its own keys are imported");
     tenant.run(&["import", &url, "--replace"]).is(3, "one shard");
 }

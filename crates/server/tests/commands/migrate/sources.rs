@@ -93,7 +93,7 @@ fn a_collection_that_changes_between_its_pages_is_named() {
             }
             None
         });
-        ran.is(0, "key `jobs` changed while being read").is(0, "; 1 changed").is(0, "took writes");
+        ran.is(1, "key `jobs` changed while being read").is(1, "; 1 changed").is(1, "took writes");
     }
 }
 
@@ -109,7 +109,7 @@ fn a_key_that_is_renamed_behind_the_scan_or_has_a_modules_type_is_reported() {
         }
         None
     });
-    ran.is(0, "0 keys imported").is(0, "took writes during the import");
+    ran.is(1, "0 keys imported").is(1, "took writes during the import");
     let ran = import_relayed(&tenant, port, |command| (command[0] == "TYPE").then(|| "+ReJSON-RL\r\n".to_owned()));
     ran.is(1, "key `new`").is(1, "1 of a type that InsiDB does not have were left out");
 }
@@ -121,14 +121,15 @@ fn other_databases_and_stale_replicas_are_reported() {
     let (mut redis, url) = (login(port), format!("redis://127.0.0.1:{port}"));
     let import = |path: &str| tenant.run(&["import", &format!("{url}{path}")]);
     redis.pipeline(&["SET a 1", "SELECT 5", "MSET b 1 c 1"]);
-    import("").is(0, "1 keys imported").is(0, "2 in database 5");
+    import("").is(3, "the source has keys in database 5");
+    import("/0").is_quiet("1 keys imported");
     assert!(!import("/5").is(0, "2 keys imported").2.contains("other keys:"));
     import("/4").is(0, "1 in database 0, 2 in database 5");
 
     // This primary never answers.
     let primary = TcpListener::bind("127.0.0.1:0").unwrap();
     redis.ask(&["REPLICAOF", "127.0.0.1", &primary.local_addr().unwrap().port().to_string()]);
-    import("/5").is(0, "2 keys imported").is(0, "a replica that is not in sync");
+    import("/5").is(1, "2 keys imported").is(1, "a replica that is not in sync");
     redis.pipeline(&["CONFIG SET replica-read-only no", "FLUSHALL"]);
     import("").is(3, "has not synchronized");
     redis.ask(&["ACL", "SETUSER", "default", "-info"]);
@@ -143,7 +144,7 @@ fn a_url_means_what_it_means_to_redis_cli() {
     redis.pipeline(&["SET database 0", "SELECT 2", "SET database 2", "ACL SETUSER open on nopass ~* +@all"]);
     let import = |url: &str, variable: Option<&str>| {
         tenant.ask(json!(["FLUSHDB"]));
-        let mut command = tenant.command(&["import", url]);
+        let mut command = tenant.command(&["import", url, "--database", "0"]);
         Ran::of(command.envs(variable.map(|it| ("REDISCLI_AUTH", it))).spawn().unwrap()).is(0, "1 keys imported");
         tenant.ask(json!(["GET", "database"]))
     };

@@ -66,7 +66,7 @@ fn libreoffice_changes_only_the_cells_that_both_commands_name() {
         convert(dir, &format!("data.{format}"), &format!("csv:{CSV}"), format);
         tenant.ask(json!(["FLUSHDB"]));
         let ran = tenant.import(fs::read(dir.join(format).join("data.csv")).unwrap(), &[]);
-        assert_eq!(ran.is(0, "a cell of key `cut`").2.lines().count(), 1, "{format}: {}", ran.2);
+        assert_eq!(ran.is(1, "a cell of key `cut`").2.lines().count(), 1, "{format}: {}", ran.2);
         assert!(intact() == before, "{format}");
     }
 }

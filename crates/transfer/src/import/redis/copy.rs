@@ -62,15 +62,12 @@ impl<S: Keyspace> Source<'_, '_, S> {
         let (replaces, looks_for_others) = (options.replace, !options.only_missing && !self.lacks_shards());
         // An API key that may only write cannot tell.
         let has_others = replaces || (looks_for_others && self.target_has_keys().await.unwrap_or(false));
-        self.copy_libraries().await?;
         for shard in self.shards() {
             self.turn_to_shard(shard).await?;
             self.copy_shard().await?;
         }
-        // A shard that was read early may have got keys since.
-        for shard in self.shards() {
-            self.turn_to_shard(shard).await?;
-        }
+        // This also checks each shard again. One that was read early may have got keys since.
+        self.copy_libraries().await?;
         if has_others { self.look_for_others(replaces).await } else { Ok(()) }
     }
 
@@ -103,17 +100,18 @@ impl<S: Keyspace> Source<'_, '_, S> {
             self.turn_to(route).await?;
             let mut listing = self.listing();
             while let Some(keys) = self.lacked_keys(&mut listing).await? {
-                if replaces {
+                if replaces && (route.database == 0 || self.origin.replaces_all) {
                     self.remove(&keys, Mode::Compare).await?;
+                } else {
+                    (others, first) = (others + keys.len(), first.or(keys.into_iter().next()));
                 }
-                (others, first) = (others + keys.len(), first.or(keys.into_iter().next()));
             }
         }
-        let Some(first) = first.filter(|_| !replaces).map(|key| key_name(&self.importer.place_of(&key))) else {
+        let Some(first) = first.map(|key| key_name(&self.importer.place_of(&key))) else {
             return Ok(());
         };
         self.importer.warn(&format!(
-            "the target has {others} keys that the source lacks, such as {first}. --replace removes them"
+            "the target has {others} keys that the source lacks, such as {first}. --replace removes them, outside database 0 with --all-databases"
         ))
     }
 

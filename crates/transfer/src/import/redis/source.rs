@@ -18,10 +18,10 @@ use crate::import::{importer::Importer, tally::Reason};
 use crate::libraries;
 use crate::listing::{Listing, key_of};
 use crate::members::scanned;
-use crate::records::key_name;
+use crate::records::{key_name, library_name};
 use crate::remote::{Address, Connection, Info, Side, Tls};
 use crate::reply;
-use crate::routes::{Route, Selection, empty_source, refuse_same, replaced_source};
+use crate::routes::{Route, Selection, empty_source, further_removal, lacks_database, refuse_same, replaced_source};
 use crate::server::Server;
 
 const SCAN_COUNT_MAX: u64 = 1_000;
@@ -45,7 +45,9 @@ pub(crate) struct Origin {
     pub(crate) address: Address,
     pub(crate) tls: Tls,
     pub(crate) pattern: Option<String>,
-    pub(crate) all_databases: bool,
+    /// Whether all databases are read, and whether `--replace` may remove keys from all that are read.
+    pub(crate) takes_all: bool,
+    pub(crate) replaces_all: bool,
 }
 
 /// A primary of a Redis Cluster, as it was when the import began.
@@ -136,10 +138,38 @@ impl<'a, 'i, S: Keyspace> Source<'a, 'i, S> {
             source.shards.get_mut(shard).into_iter().for_each(|shard| shard.was_empty = was_empty);
             has_keys |= !was_empty;
         }
-        if !has_keys && source.target_has_keys().await? { Err(empty_source()) } else { Ok(source) }
+        if !has_keys && source.target_has_keys().await? {
+            return Err(empty_source());
+        }
+        if source.importer.options.replace && !origin.replaces_all {
+            source.refuse_wider_removal().await?;
+        }
+        Ok(source)
     }
 
-    /// Finds the primaries of a Redis Cluster. Unless all can be reached, only the node of the URL is read.
+    /// Refuses a `--replace` that would remove more than an import of database 0 alone: keys of a further database, or all of database 0.
+    async fn refuse_wider_removal(&mut self) -> Result<(), Failure> {
+        let (mut may_remove, mut would_remove) = (self.importer.options.trust_source, false);
+        for (shard, route) in self.shards().flat_map(|shard| self.routes.iter().map(move |route| (shard, route))) {
+            self.turn_to_shard(shard).await?;
+            self.turn_to(route).await?;
+            let (mut cursor, mut listing) = (Some(0).filter(|_| route.database == 0), self.listing());
+            while !may_remove && let Some(keys) = self.scan(&mut cursor, None).await? {
+                may_remove = !keys.is_empty();
+            }
+            while (route.database != 0 || !may_remove)
+                && let Some(keys) = self.lacked_keys(&mut listing).await?
+            {
+                if let Some(key) = keys.first().filter(|_| route.database != 0) {
+                    return Err(further_removal(route.database, &key_name(&self.importer.place_of(key))));
+                }
+                would_remove |= !keys.is_empty();
+            }
+        }
+        if would_remove && !may_remove { Err(empty_source()) } else { Ok(()) }
+    }
+
+    /// Finds the primaries of a Redis Cluster. Unless all can be reached, only the node of the URL is read, which is a loss.
     async fn find_shards(&mut self) -> Result<(), Failure> {
         let listed = self.survey.primaries.clone().filter(|all| self.survey.is_shard() && have_all_slots(all));
         let mut shards = Vec::new();
@@ -194,23 +224,42 @@ impl<'a, 'i, S: Keyspace> Source<'a, 'i, S> {
         self.shards.is_empty() && self.survey.is_shard()
     }
 
-    /// Loads the source's libraries of functions.
+    /// Loads the libraries of functions of all shards. Redis Cluster does not copy a library between them.
     pub(crate) async fn copy_libraries(&mut self) -> Result<(), Failure> {
-        if self.survey.info.is_some() && self.survey.number("number_of_libraries").unwrap_or(0) == 0 {
-            return Ok(());
+        let mut libraries = BTreeMap::new();
+        for shard in self.shards() {
+            self.turn_to_shard(shard).await?;
+            for text in self.libraries().await? {
+                let name = library_name(&text);
+                if *libraries.entry(name.clone()).or_insert_with(|| text.clone()) != text {
+                    self.importer.report_loss(&format!(
+                        "the shards have several versions of the {name}, and only one is imported"
+                    ))?;
+                }
+            }
         }
-        let texts = match libraries::texts(&self.redis.ask_all(vec![libraries::list()]).await?[0]) {
-            Ok(texts) if texts.is_empty() || self.origin.pattern.is_none() => texts,
-            Ok(_) => return self.importer.warn("the source's libraries of functions are not imported with --match"),
-            // A source that refuses INFO has its own warning.
-            Err(_) if self.survey.info.is_none() => return Ok(()),
-            Err(warning) => return self.importer.warn(&warning),
-        };
         self.importer.tally.libraries = libraries::Tally::default();
-        for text in texts {
+        for text in libraries.into_values() {
             self.importer.add_library(&text).await?;
         }
         Ok(())
+    }
+
+    /// The texts of the present shard's libraries, if they are to be imported.
+    async fn libraries(&mut self) -> Result<Vec<Vec<u8>>, Failure> {
+        if self.survey.info.is_some() && self.survey.number("number_of_libraries").unwrap_or(0) == 0 {
+            return Ok(Vec::new());
+        }
+        match libraries::texts(&self.redis.ask_all(vec![libraries::list()]).await?[0]) {
+            Ok(texts) if texts.is_empty() || self.origin.pattern.is_none() => return Ok(texts),
+            // A source that refuses INFO has its own warning.
+            Err(_) if self.survey.info.is_none() => {}
+            Err(refusal) if self.origin.pattern.is_none() => self.importer.report_loss(&refusal)?,
+            Ok(_) | Err(_) => {
+                self.importer.warn("the source's libraries of functions are not imported with --match")?
+            }
+        }
+        Ok(Vec::new())
     }
 
     /// Refuses to read the keys that the import writes. A copy to another prefix of the same database is allowed.
@@ -221,7 +270,7 @@ impl<'a, 'i, S: Keyspace> Source<'a, 'i, S> {
             && !options.dry_run
             && !options.trust_source
             && self.survey.info.as_ref().is_some_and(Info::is_insidb);
-        if is_due && self.redis.try_select(self.route.database).await? {
+        if is_due && self.select(self.route.database).await? {
             refuse_same(&mut self.redis, &mut &self.route.store, &start).await?;
         }
         Ok(())
@@ -241,13 +290,13 @@ impl<'a, 'i, S: Keyspace> Source<'a, 'i, S> {
     async fn is_empty(&mut self) -> Result<bool, Failure> {
         let mut may_go_on = self.importer.options.trust_source;
         for (database, from) in self.found_at.into_iter().chain(self.routes.iter().map(|route| (route.database, 0))) {
-            self.has_database = !may_go_on && self.redis.try_select(database).await?;
+            self.has_database = !may_go_on && self.select(database).await?;
             let mut cursor = Some(from);
             while !may_go_on && let (Some(at), Some(keys)) = (cursor, self.scan(&mut cursor, None).await?) {
                 (may_go_on, self.found_at) = (!keys.is_empty(), Some((database, at)));
             }
         }
-        self.has_database = self.redis.try_select(self.route.database).await?;
+        self.has_database = self.select(self.route.database).await?;
         Ok(!may_go_on)
     }
 
@@ -271,13 +320,13 @@ impl<'a, 'i, S: Keyspace> Source<'a, 'i, S> {
             self.check().await?;
         }
         self.judge()?;
-        let Self { origin, survey, routes, .. } = self;
-        let mut warnings =
-            Vec::from_iter(survey.other_databases(origin.address.database).filter(|_| !origin.all_databases));
-        warnings.extend(
-            routes.iter().filter(|route| survey.may_have_keys(route.database)).filter_map(|it| it.warning.clone()),
-        );
-        warnings.iter().try_for_each(|warning| self.importer.warn(warning))
+        let Self { origin, survey, routes, importer, .. } = self;
+        let named = origin.address.database.or(routes[0].store.number().filter(|number| *number == 0).map(u32::from));
+        if let Some(others) = survey.other_databases(named).filter(|_| !origin.takes_all) {
+            if named.is_some() { importer.warn(&others) } else { importer.report_loss(&others) }?;
+        }
+        let used = routes.iter().filter(|route| survey.may_have_keys(route.database));
+        used.filter_map(|route| route.warning.as_ref()).try_for_each(|warning| importer.warn(warning))
     }
 
     /// Whether a database of the target has fewer keys than the source has without an expiry.
@@ -325,26 +374,37 @@ impl<'a, 'i, S: Keyspace> Source<'a, 'i, S> {
             let message = "the source is a replica that is not in sync with its primary, so it may lack keys";
             return Err(Failure::new(message, "import from the primary", Exit::Unknown));
         }
-        let (count, last) =
-            (self.routes.len(), self.survey.databases().last().map_or(0, |(number, _)| *number as usize));
-        if self.origin.all_databases && last >= count {
-            let hint = match last {
-                0..16 => format!("have an admin run: insic limits set NAME --databases {}", last + 1),
-                _ => "a tenant has at most 16: import each database by itself, the higher ones into another tenant"
-                    .to_owned(),
-            };
-            let message = format!("the source has keys in database {last}, and the tenant has only {count} databases");
-            return Err(Failure::refused(message, hint));
+        let databases = self.survey.databases();
+        if let Some((last, _)) =
+            databases.last().filter(|(last, _)| self.origin.takes_all && *last as usize >= self.routes.len())
+        {
+            return Err(lacks_database(*last, self.routes.len()));
         }
-        self.survey.warnings(follows, self.lacks_shards()).iter().try_for_each(|warning| self.importer.warn(warning))
+        // The server's count of writes includes the keys that are not imported.
+        let is_read = |(number, _): &(u32, u64)| self.routes.iter().any(|route| route.database == *number);
+        let is_whole = self.origin.pattern.is_none() && databases.iter().all(is_read);
+        for (text, is_loss) in self.survey.findings(follows, self.lacks_shards(), is_whole) {
+            // `--follow` compares the sides at its end.
+            let is_loss = is_loss && !follows && !self.importer.options.trust_source;
+            if is_loss { self.importer.report_loss(text) } else { self.importer.warn(text) }?;
+        }
+        Ok(())
     }
 
     /// Selects a database on both sides. A source may have fewer than the tenant.
     pub(crate) async fn turn_to(&mut self, route: &'i Route<S>) -> Result<(), Failure> {
         self.importer.turn_to(&route.store, route.is_volatile != self.route.is_volatile).await?;
         self.route = route;
-        self.has_database = self.redis.try_select(route.database).await?;
+        self.has_database = self.select(route.database).await?;
         Ok(())
+    }
+
+    /// Returns whether the source has the database. Proxies and restricted users refuse SELECT, which matters only if it has keys.
+    async fn select(&mut self, database: u32) -> Result<bool, Failure> {
+        if self.origin.takes_all && self.survey.databases().iter().all(|(number, _)| *number != database) {
+            return Ok(self.redis.ask_to_select(database).await?.is_none());
+        }
+        self.redis.try_select(database).await
     }
 
     /// The number of keys to read, if it is known.

@@ -28,10 +28,10 @@ const EVICTS: &str =
 const SILENT_PRIMARY: &str = "the source is a replica that has not heard from its primary for over 12 s, so keys may be missing \
     or old. Import from the primary";
 const CLUSTER: &str = "the server is a node of a Redis Cluster, and only its own keys are imported. For all shards, each slot needs a \
-    primary that can be reached, and the user needs +cluster|nodes";
+    primary that can be reached, and the user needs +cluster|nodes. --trust-source accepts one shard";
 const STALE_REPLICA: &str = "the source is a replica that is not in sync with its primary, so keys may be missing or old. Import from the primary";
 const WRITTEN: &str = "the source server took writes during the import, which may be missing. Stop the writers, and \
-    import again with --replace, or use --follow";
+    import again with --replace, or use --follow. --trust-source accepts such writes";
 
 #[derive(Default)]
 pub(crate) struct Survey {
@@ -46,7 +46,6 @@ pub(crate) struct Survey {
     /// The primaries of its Redis Cluster, if it is a node of one.
     pub(super) primaries: Option<Vec<Node>>,
     probed: Probed,
-    warned: Vec<&'static str>,
 }
 
 /// What is known of a source that refuses `INFO`.
@@ -111,20 +110,23 @@ impl Survey {
         Ok(())
     }
 
-    /// The warnings that no earlier call has given.
-    pub(super) fn warnings(&mut self, expects_writes: bool, lacks_shards: bool) -> Vec<&'static str> {
+    /// The warnings, each with whether it shows that keys may have been left out. `is_whole` says that all keys are imported.
+    pub(super) fn findings(
+        &self,
+        expects_writes: bool,
+        lacks_shards: bool,
+        is_whole: bool,
+    ) -> Vec<(&'static str, bool)> {
         let all = [
-            (self.info.is_none(), NO_INFO),
-            (lacks_shards, CLUSTER),
-            (self.evicted > 0, EVICTS),
-            (self.number("master_last_io_seconds_ago") > Some(SILENCE_SECONDS_MAX), SILENT_PRIMARY),
-            (self.is_stale(), STALE_REPLICA),
-            (self.was_written && !expects_writes, WRITTEN),
+            (self.info.is_none(), NO_INFO, false),
+            (lacks_shards, CLUSTER, true),
+            // The tally counts the evicted keys that were not read.
+            (self.evicted > 0, EVICTS, false),
+            (self.number("master_last_io_seconds_ago") > Some(SILENCE_SECONDS_MAX), SILENT_PRIMARY, true),
+            (self.is_stale(), STALE_REPLICA, true),
+            (self.was_written && !expects_writes, WRITTEN, is_whole),
         ];
-        let found =
-            Vec::from_iter(all.into_iter().filter(|(is, text)| *is && !self.warned.contains(text)).map(|it| it.1));
-        self.warned.extend(&found);
-        found
+        all.into_iter().filter_map(|(applies, text, is_loss)| applies.then_some((text, is_loss))).collect()
     }
 
     /// Its own line of `CLUSTER NODES`, if it is a primary.
@@ -198,8 +200,8 @@ impl Survey {
         (!others.is_empty() && chosen.is_none_or(|number| self.databases().iter().all(|it| it.0 != number))).then(
             || {
                 format!(
-                    "only database {imported} is imported, and the source has other keys: {}. To import those, give \
-                 --all-databases, or end the URL with their database's number",
+                    "only database {imported} is imported, and the source has other keys: {}. To import all, name no \
+                 database. To import one, end the URL with its number",
                     others.join(", ")
                 )
             },
