@@ -153,9 +153,9 @@ pub(crate) struct InitArgs {
     /// Each node's memory, such as 512MiB, or auto for the limit of its container or machine. It sizes all pools and caches
     #[arg(long, value_name = "SIZE")]
     pub(crate) memory: Option<String>,
-    /// With --node: let the first node found the cluster only while all others are empty, so that you may keep the directories and use them again
-    #[arg(long, requires = "node", conflicts_with = "from")]
-    pub(crate) reusable: bool,
+    /// The manual of 0.7.0 has this flag. Every directory is reusable.
+    #[arg(long = "reusable", hide = true)]
+    _reusable: bool,
     /// With --node: the port for connections between the nodes [default: 8082]
     #[arg(long, value_name = "PORT", requires = "node", conflicts_with = "nodes")]
     pub(crate) peer_port: Option<u16>,

@@ -32,6 +32,12 @@ pub const CONFIG_FILE: &str = "insid.toml";
 /// Reads the setting `data_dir` from a configuration file.
 pub type ReadDataDir = fn(&Path) -> anyhow::Result<PathBuf>;
 
+/// `insid init` writes this file beside the future data directory of the first of several machines, whose first start removes it. That
+/// node founds the cluster once all others confirm that they are empty. After a restore there, the others need no `cluster_id`.
+pub fn founder_marker(data_dir: &Path) -> PathBuf {
+    data_dir.with_added_extension("founds")
+}
+
 /// A locked directory without an identity, a log or a store.
 pub(crate) struct RestoreTarget {
     path: PathBuf,
@@ -72,13 +78,16 @@ impl RestoreTarget {
     /// Whether the directory was to found a cluster of several nodes. `insid init` keeps a single node's configuration in its
     /// data directory.
     pub(crate) fn is_of_first_node(&self) -> bool {
-        self.unfounded.is_some() && !self.path.join(CONFIG_FILE).exists()
+        founder_marker(&self.path).exists() || (self.unfounded.is_some() && !self.path.join(CONFIG_FILE).exists())
     }
 
     /// Makes the directory a node's, once all else is durable.
     pub(crate) fn complete(&self, identity: Identity) -> anyhow::Result<()> {
         remove(&self.path, &[RESTORING])?;
-        identity.write(&self.path)
+        identity.write(&self.path)?;
+        // The marker may be missing or read-only.
+        drop(fs::remove_file(founder_marker(&self.path)));
+        Ok(())
     }
 
     /// Puts the directory back as it was, after a restore has failed.

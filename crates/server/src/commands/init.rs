@@ -1,8 +1,9 @@
 //! `insid init`: writes configuration files, a secret and, if asked, certificates, ready to run.
 //!
 //! A single node's files go into `DIR` itself, and those of several nodes into `DIR/node1`, `DIR/node2` and so on. Each
-//! directory is self-contained and uses relative paths, so it can be moved to the node's machine. The first node's data
-//! directory is marked as the cluster's founder, and the others as joiners. Every configuration lists all peers in `join`.
+//! directory is self-contained and uses relative paths, so it can be copied to the node's machine. Every configuration lists all
+//! peers in `join`. On several machines, the first node founds the cluster once the others confirm that they are empty, so no copy
+//! founds a second one. On one machine, its data directory is created at once, and the others are marked as joiners.
 //!
 //! If `insid restore` has already made the first node's data directory, that directory is kept.
 //!
@@ -22,7 +23,10 @@ use std::{
 use anyhow::{Context, ensure};
 use consensus::env::System;
 use host::files::{create_private_dir, write_durably};
-use node::data_dir::{DataDir, restore_target::CONFIG_FILE};
+use node::data_dir::{
+    DataDir,
+    restore_target::{CONFIG_FILE, founder_marker},
+};
 
 use self::files::Output;
 use super::{
@@ -249,9 +253,6 @@ fn init_cluster(
             refuse_existing(&path)?;
         }
         let mut config = Config { cluster_id: restored_cluster, ..config(member, &join, arguments.peer_tls, template) };
-        if arguments.reusable {
-            config.founder.clone_from(&join[0]);
-        }
         keep_history(&mut config, arguments, Path::new("..").join(history::OWN_DIRECTORY))?;
         // All nodes share the first certificate, since it lists all names.
         let made = listener_certificate(&mut config, &arguments.certificate_for)?;
@@ -280,16 +281,17 @@ fn init_cluster(
         }
         write_durably(path, CONFIG_FILE, config.to_file().as_bytes())?;
     }
-    if restored_cluster.is_none() && !arguments.reusable {
-        for (path, _) in &nodes[1..] {
-            let marker = server::joiner_marker(Path::new(DATA_DIR));
-            write_durably(
-                path,
-                &marker.to_string_lossy(),
-                b"this node joins node1; its first start removes this file\n",
-            )?;
+    let mark = |path: &Path, marker: fn(&Path) -> PathBuf, role: &str| {
+        let text = format!("this node {role}; its first start removes this file\n");
+        write_durably(path, &marker(Path::new(DATA_DIR)).to_string_lossy(), text.as_bytes())
+    };
+    match (restored_cluster, &nodes[0]) {
+        (Some(_), _) => {}
+        (None, (path, _)) if members[0].host.is_some() => mark(path, founder_marker, "founds the cluster")?,
+        (None, _) => {
+            nodes[1..].iter().try_for_each(|(path, _)| mark(path, server::joiner_marker, "joins node1"))?;
+            server::create_data_dir(&first_data_dir, false, &env)?;
         }
-        server::create_data_dir(&first_data_dir, false, &env)?;
     }
     Ok(instructions(dir, members, &nodes, authority.is_some()))
 }
@@ -378,7 +380,7 @@ fn instructions(dir: &Path, members: &[Member], nodes: &[(PathBuf, Config)], has
     let mut said = format!("Wrote {} configurations below {shown}.", nodes.len());
     let are_remote = members.iter().any(|member| member.host.is_some());
     if are_remote {
-        said += " Move each directory to its machine, and start the nodes there,\nin any order:\n\n";
+        said += " Copy each directory to its machine, and start the nodes there,\nin any order:\n\n";
     } else {
         said += " Start the nodes, in any order:\n\n";
     }
@@ -394,11 +396,10 @@ fn instructions(dir: &Path, members: &[Member], nodes: &[(PathBuf, Config)], has
     }
     said += if nodes.iter().any(|(_, config)| config.cluster_id.is_some()) {
         "\nnode1 holds the restored data, and the other nodes copy it from there. Move its directory, do not copy it.\n"
-    } else if !nodes[0].1.founder.is_empty() {
+    } else if are_remote {
         "\nThe cluster forms once all nodes run. Keep a copy of each directory, which sets its node up again after a lost disk.\n"
     } else {
-        "\nnode1 founds the cluster at its first start, once. Move its directory, do not copy it: each copy would\n\
-         found a cluster.\n"
+        "\nnode1 founds the cluster at its first start.\n"
     };
     if has_authority {
         said +=

@@ -15,7 +15,7 @@ use consensus::{
 };
 use futures_util::{FutureExt, future::BoxFuture, stream::BoxStream};
 use node::{
-    data_dir::{DataDir, Role, identity::Founding},
+    data_dir::{DataDir, Role, identity::Founding, restore_target::founder_marker},
     members::join::find_cluster,
 };
 use peer::{
@@ -43,7 +43,7 @@ pub(crate) fn create_data_dir(path: &Path, has_safeguards: bool, env: &dyn Env) 
 }
 
 /// Creates the data directory of a node that joins a cluster. It asks the peers for the cluster's id until one reports
-/// it. The node named in `founder` founds a new cluster only if every other peer responds that it belongs to none.
+/// it. The node that `founder` names or `insid init` has marked founds a new cluster only if every other peer responds that it belongs to none.
 pub(crate) async fn create_joining_data_dir(
     config: &Config,
     token: &Token,
@@ -63,12 +63,13 @@ pub(crate) async fn create_joining_data_dir(
     };
     let peers = Grpc::new(None).way(PeerOptions { node, process: None, cluster_id, token: token.clone(), tls });
     let peers = Peers::new(peers, Arc::default());
-    let found = match config.peer_address.filter(|_| !config.founder.is_empty() && config.cluster_id.is_none()) {
+    let found = match config.peer_address.filter(|_| config.cluster_id.is_none()) {
         None => find_cluster(&peers, &config.join, false).await,
         Some(bound) => {
             let address = config.peer().unwrap_or_default();
             let others: Vec<_> = config.join.iter().filter(|other| **other != address).cloned().collect();
-            let finding = find_cluster(&peers, &others, address == config.founder);
+            let is_founder = address == config.founder || founder_marker(&config.data_dir).exists();
+            let finding = find_cluster(&peers, &others, is_founder);
             Unjoined(Identity { cluster_id: None, node, address }).answer_during(finding, bound, serve).await?
         }
     };
@@ -77,8 +78,10 @@ pub(crate) async fn create_joining_data_dir(
         None => create_data_dir(&config.data_dir, config.safeguards, env),
     };
     made.map_err(|reason| needs_attention(config, reason))?;
-    // The marker may be missing or read-only. Only a restore reads it.
-    drop(std::fs::remove_file(joiner_marker(&config.data_dir)));
+    // The markers may be missing or read-only. One that stays does no harm.
+    for marker in [joiner_marker(&config.data_dir), founder_marker(&config.data_dir)] {
+        drop(std::fs::remove_file(marker));
+    }
     Ok(())
 }
 

@@ -350,16 +350,20 @@ fn a_restore_after_init_needs_no_further_step_and_the_status_names_a_node_withou
     for (name, flags) in [("local", &["--nodes", "3"][..]), ("machines", &machines)] {
         let mut made = Made::init_as(&home.path().join(name), flags);
         let [first, second, third] = [1, 2, 3].map(|number| made.dir.join(format!("node{number}/data")));
-        let (code, said) = restore(&backup, &second);
-        assert!(code == Some(1) && said.contains("Restore into node1/data") && !second.exists(), "{said}");
+        // Only on one machine does `init` create the first node's data directory.
+        let unfounded = (name == "local").then(|| {
+            let (code, said) = restore(&backup, &second);
+            assert!(code == Some(1) && said.contains("Restore into node1/data") && !second.exists(), "{said}");
+            cluster_id(&first)
+        });
         [3, 2].into_iter().for_each(|number| made.run(number));
         // The first node's directory is restored on its machine, away from the others.
-        let (machine, unfounded) = (home.path().join("machine"), cluster_id(&first));
+        let machine = home.path().join("machine");
         std::fs::rename(first.parent().unwrap(), &machine).unwrap();
         assert_eq!(restore(&backup, &machine.join("data")).0, Some(0));
         std::fs::rename(&machine, first.parent().unwrap()).unwrap();
         // A copy of the directory may have founded a cluster with its former id.
-        assert_ne!(cluster_id(&first), unfounded);
+        assert_ne!(Some(cluster_id(&first)), unfounded);
         made.run(1);
         made.await_voters(3);
         let (key, node) = (root_key(&made.config(3)), addresses(&third).unwrap());
@@ -479,8 +483,9 @@ fn machines_are_configured_by_name_and_by_address() {
             assert!(config.lines().any(|found| found == *line), "{line} in {config}");
         }
     }
-    assert!(dir.join("node1/data/bootstrap").exists());
-    assert!(!dir.join("node2/data").exists());
+    // No copy of a directory has the permission to found a cluster by itself.
+    assert!(dir.join("node1/data.founds").exists() && !dir.join("node2/data.founds").exists());
+    assert!(!dir.join("node1/data").exists() && !dir.join("node2/data").exists());
     let refused = insid(&["init", "--data-dir", "/nowhere", "--node", "a:1"]).output().unwrap();
     assert_eq!(refused.status.code(), Some(2));
 }

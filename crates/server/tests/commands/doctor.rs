@@ -349,10 +349,7 @@ fn a_new_site_and_a_rebuilt_one_have_no_finding() {
         if name == "new" {
             site.run(&format!("{restore} new/node1/data"));
         }
-        let at = Vec::from_iter(
-            (1..).zip(hosts.split(',')).map(|(number, host)| site.serve(&format!("{name}/node{number}"), host)),
-        )
-        .remove(0);
+        let at = site.serve_cluster(name, &Vec::from_iter(hosts.split(',')));
         let insic = format!(
             "INSIDB_API_KEY=$(insid root-key --config {name}/node1/insid.toml) insic --ca {name}/node1/tls.crt --url https://{} --admin-url https://{}",
             at["public"], at["private"]

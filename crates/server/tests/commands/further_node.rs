@@ -26,8 +26,7 @@ fn a_node_that_is_added_as_documented_is_like_the_others_and_one_that_differs_is
         "insid init --data-dir cluster --node {db1} --node {db2} --peer-tls --certificate-for {db1},{db2},127.0.0.1 \
          --peer-port {port} --public 127.0.0.1:0 --private 127.0.0.1:0 --resp 127.0.0.1:0"
     ));
-    let first = site.serve("cluster/node1", db1);
-    site.serve("cluster/node2", db2);
+    let first = site.serve_cluster("cluster", &[db1, db2]);
 
     let [init, trust, start] = &documented_steps()[..] else { panic!("the steps have changed") };
     let said = site.run(&init.replace("db4", db4));

@@ -10,6 +10,8 @@ use serde_json::Value;
 
 use crate::{harness::wait_for, tour::programs};
 
+const ADDRESSES: &str = "data/addresses.json";
+
 /// A working directory, and the nodes that run in it. They are killed on drop.
 pub(crate) struct Site {
     home: tempfile::TempDir,
@@ -52,13 +54,27 @@ impl Site {
 
     /// Starts the node in `dir` with its public listener on `host`, and returns its addresses once it serves.
     pub(crate) fn serve(&mut self, dir: &str, host: &str) -> Value {
-        let (log, addresses) = (format!("{dir}.log"), self.path(dir).join("data/addresses.json"));
-        drop(fs::remove_file(&addresses));
+        self.start(dir, host);
+        self.await_addresses(dir, self.nodes.len() - 1)
+    }
+
+    /// Starts all nodes of a new cluster, which forms only then. Returns the addresses of the first.
+    pub(crate) fn serve_cluster(&mut self, dir: &str, hosts: &[&str]) -> Value {
+        let (first, dirs) = (self.nodes.len(), Vec::from_iter((1..=hosts.len()).map(|it| format!("{dir}/node{it}"))));
+        dirs.iter().zip(hosts).for_each(|(dir, host)| self.start(dir, host));
+        Vec::from_iter(dirs.iter().zip(first..).map(|(dir, node)| self.await_addresses(dir, node))).remove(0)
+    }
+
+    fn start(&mut self, dir: &str, host: &str) {
+        drop(fs::remove_file(self.path(dir).join(ADDRESSES)));
         let mut run = self.shell(&format!("exec insid run --config {dir}/insid.toml --public {host}:0"));
-        self.nodes.push(run.stderr(File::create(self.path(&log)).unwrap()).spawn().unwrap());
+        self.nodes.push(run.stderr(File::create(self.path(&format!("{dir}.log"))).unwrap()).spawn().unwrap());
+    }
+
+    fn await_addresses(&mut self, dir: &str, node: usize) -> Value {
         wait_for("the node to serve", || {
-            assert_eq!(self.nodes.last_mut().unwrap().try_wait().unwrap(), None, "{}", self.text(&log));
-            serde_json::from_slice(&fs::read(&addresses).ok()?).ok()
+            assert_eq!(self.nodes[node].try_wait().unwrap(), None, "{}", self.text(&format!("{dir}.log")));
+            serde_json::from_slice(&fs::read(self.path(dir).join(ADDRESSES)).ok()?).ok()
         })
     }
 
