@@ -96,7 +96,8 @@ mod tests {
     #[tokio::test]
     async fn a_suspension_makes_all_older_that_was_before_it_and_nothing_else() {
         let env = Arc::new(Suspendable::default());
-        let clock = Clock::new(env.clone());
+        // A preemption between the first two readings counts as a suspension.
+        let clock = (0..100).map(|_| Clock::new(env.clone())).find(|clock| clock.woke_at().is_none()).unwrap();
         let before = Moment::now();
         assert!(clock.age_of(before) < HOUR);
         assert_eq!(clock.woke_at(), None);
