@@ -12,7 +12,7 @@ use std::{env, io, mem};
 
 use clap::Args;
 use insidb_client::Lock;
-use platform::process::{KILL, SUSPENDING, reap, send, shares_session};
+use platform::process::{KILL, SUSPENDING, leave_group, reap, send, shares_session};
 use text::duration;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::sleep;
@@ -142,8 +142,10 @@ async fn hold(
     }
     let id = Process::new(program).args(arguments).spawn().map(|child| child.id());
     let id = id.map_err(|error| Failure::usage(format!("cannot run {program}: {error}"), "check the command"))?;
-    // The terminal sends these signals to the command too. They are caught only now, so that it inherits those that are ignored, as
-    // under `nohup`. The holder goes on renewing the lock of a suspended command.
+    // A SIGKILL to the whole job must spare the holder, which then ends the processes that have groups of their own.
+    leave_group()?;
+    // These signals are caught only now, so that the command inherits those that are ignored, as under
+    // `nohup`. The holder goes on renewing the lock of a suspended command.
     let mut interrupt = signal(SignalKind::interrupt())?;
     for kind in [SignalKind::hangup(), SignalKind::quit()].into_iter().chain(SUSPENDING) {
         drop(signal(kind)?);

@@ -2,7 +2,7 @@
 
 use std::{io, os::unix::process::ExitStatusExt, process::ExitStatus};
 
-use rustix::process::{Pid, Signal, WaitOptions, getsid, kill_process, wait};
+use rustix::process::{Pid, Signal, WaitOptions, getsid, kill_process, setpgid, wait};
 use tokio::signal::unix::SignalKind;
 
 /// SIGKILL.
@@ -29,6 +29,11 @@ pub fn send(process: u32, signal: SignalKind) -> io::Result<()> {
 /// Whether a process is in the session of this one. A daemon is not.
 pub fn shares_session(process: u32) -> bool {
     getsid(pid(process)) == getsid(None)
+}
+
+/// Moves this process into a process group of its own.
+pub fn leave_group() -> io::Result<()> {
+    Ok(setpgid(None, None)?)
 }
 
 /// Collects a child that has exited, without waiting for one.

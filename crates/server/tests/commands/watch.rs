@@ -3,7 +3,7 @@
 use std::{
     collections::BTreeMap,
     io::{BufRead, BufReader, Read},
-    os::unix::process::ExitStatusExt,
+    os::unix::process::{CommandExt, ExitStatusExt},
     process::{Child, Command, Stdio},
     sync::mpsc::{Receiver, channel},
     time::Duration,
@@ -262,6 +262,12 @@ fn a_lock_is_not_free_before_all_processes_of_its_command_have_ended() {
         next.ends(0, "");
         running.ends(code, "");
     }
+    // The script kills the process group of `insic`.
+    let script = "set -m; sleep 600 & set +m; echo $!; sleep 1; kill -KILL 0";
+    let mut job = tenant.command(&["lock", "l", "--ttl", "1s", "--", "bash", "-c", script]);
+    let running = Running::start(job.process_group(0));
+    tenant.insic(&["lock", "l", "--", "sh", "-c", "! grep -s ') [^Z] ' /proc/$0/stat", &running.line()]).ends(0, "");
+
     let (running, [_, work, _]) = locked(&tenant, &["--ttl", "3s"], "", "wait");
     tenant.post("/vs", json!({"key": "l", "value": "another"}));
     running.ends(4, "the lock was lost, and the command was ended");
