@@ -55,11 +55,14 @@ impl Format {
         let start: String = String::from_utf8_lossy(start).split_whitespace().collect();
         let is_etcd =
             ["header", "kvs", "more", "count"].iter().any(|field| start.starts_with(&format!("{{\"{field}\":")));
+        // Consul writes an entry's flags before its value.
+        let is_consul =
+            start.to_ascii_lowercase().split("\"value\":").next().is_some_and(|it| it.contains("\"flags\":"));
         match start.as_bytes() {
             _ if is_etcd => Self::Etcd,
             [] | [b'{' | 0x1a, ..] => Self::Jsonl,
             [b'[', b']', ..] => Self::Consul,
-            [b'[', b'{', ..] if start.to_ascii_lowercase().contains("\"flags\":") => Self::Consul,
+            [b'[', b'{', ..] if is_consul => Self::Consul,
             [b'['] | [b'[', b'{', ..] => Self::Jsonl,
             _ => Self::Csv,
         }
@@ -290,6 +293,8 @@ mod tests {
             (b"PK\x03\x04\x14\0", "the file is a spreadsheet or a ZIP archive"),
             (b"[{\"key\":\"a\",\"value\":\"b\"},", "the file is cut off after 1 entries"),
             (b"[{\"key\":\"a\",\"val\":\"b\"}]", "entry 1: unknown field `val`"),
+            (b"[{\"key\":\"a\",\"value\":\"true\",\"flags\":0}]", "entry 1: unknown field `flags`"),
+            (b"key,value,db\na,1,db2\n", "line 2: `database` is not the number of a database"),
             (b"{\"key\":\"a\",\"value\":\"b\"}\n{\"key\":\"a\",\"val\":\"b\"}\n", "line 2: unknown field `val`"),
             (b"{\"key\":\"a\",\"value\":\"b\"}\n[\"a\",\"b\",null,null]\n", "line 2: invalid type: sequence"),
             (b"{\"key\":\"a\",\"value\":\"b\"}\n{\"key\":\"a\",\n", "line 2: EOF while parsing"),

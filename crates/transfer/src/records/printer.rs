@@ -7,7 +7,11 @@
 //! The header's cells have one too, which tells an import to remove them. A spreadsheet that drops the apostrophes drops
 //! the header's as well.
 
-use std::io;
+use std::{
+    fs::File,
+    io::{self, Seek, SeekFrom, Write},
+    os::fd::AsFd,
+};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use clap::{Args, ValueEnum};
@@ -162,7 +166,15 @@ impl Printer {
 
 /// Ends the output of an export or an extract that has failed with a line that imports refuse. A person sees the error instead.
 pub fn print_failure(out: &mut Output) -> io::Result<()> {
-    if out.is_terminal { Ok(()) } else { out.line(FAILED).and_then(|()| out.flush()) }
+    if out.is_terminal { Ok(()) } else { out.line(FAILED).and_then(|()| out.flush()).or_else(|_| spoil_last_line()) }
+}
+
+/// A full disk has no space for a further line. A quotation mark in place of the last line break is invalid in both formats.
+fn spoil_last_line() -> io::Result<()> {
+    let mut file = File::from(io::stdout().as_fd().try_clone_to_owned()?);
+    let last = file.seek(SeekFrom::End(-1))?;
+    file.set_len(last)?;
+    file.write_all(b"\"")
 }
 
 /// Whether a spreadsheet would cut the cell off, which also holds an apostrophe.

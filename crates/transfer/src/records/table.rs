@@ -37,7 +37,7 @@ impl Column {
             "key" => Some(Self::Key),
             "keybase64" => Some(Self::KeyBase64),
             "collectionjson" => Some(Self::CollectionJson),
-            "database" => Some(Self::Database),
+            "database" | "db" => Some(Self::Database),
             "value" => Some(Self::Value),
             "valuebase64" => Some(Self::ValueBase64),
             "expiresatms" => Some(Self::ExpiresAtMs),
@@ -179,7 +179,8 @@ impl Table {
         let database = cell(Column::Database).trim();
         let number = parse_ms(database).and_then(|number| u8::try_from(number).ok());
         if number.is_none() && !database.is_empty() {
-            ignore("database", "because it is not the number of a database");
+            let hint = "write a number from 0 to 15, or leave the cell empty";
+            return Err(refused(line, "`database` is not the number of a database", hint));
         }
         let collection = Some(cell(Column::CollectionJson)).filter(|json| !json.is_empty()).map(serde_json::from_str);
         let collection: Option<Collection> = collection.transpose().map_err(|error| {

@@ -1,6 +1,6 @@
 //! Imports, exports and extracts carry all databases, unless the command names one.
 
-use std::fs;
+use std::{fs, process::Command};
 
 use serde_json::json;
 
@@ -114,4 +114,24 @@ fn a_source_that_refuses_select_is_imported_if_it_has_only_database_0() {
     tenant.run(&["import", &url]).is_quiet("1 keys imported");
     redis.pipeline(&["SELECT 2", "SET a 1"]);
     tenant.run(&["import", &url]).is(3, "refuses SELECT");
+    // Nothing shows now which databases are empty.
+    redis.pipeline(&["ACL SETUSER reader -info"]);
+    tenant.import(r#"{"database":2,"key":"a","value":"1"}"#, &[]).is_quiet("1 keys imported");
+    tenant.run(&["import", &url, "--replace", "--all-databases"]).is(3, "refuses SELECT");
+    tenant.run(&["import", &format!("{url}/0"), "--match", "*"]).is(0, "1 keys imported");
+    assert_eq!(tenant.contents().len(), 2);
+}
+
+#[test]
+fn an_export_that_fills_its_disk_at_the_end_of_a_line_is_refused() {
+    let tenant = Tenant::for_redis();
+    let lines = String::from_iter((0..100).map(|number| format!("{{\"key\":\"k{number:05}\",\"value\":\"vvvv\"}}\n")));
+    tenant.import(&lines, &[]).is_quiet("100 keys imported");
+    let (export, file) = (tenant.command(&["export"]), tenant.dir.path().join("file"));
+    let mut limited = Command::new("sh");
+    limited.args(["-c", r#"trap '' XFSZ; ulimit -f 2; exec "$@" >"$0""#]).arg(&file).arg(export.get_program());
+    limited.args(export.get_args()).envs(export.get_envs().filter_map(|(name, value)| Some((name, value?))));
+    assert!(!limited.output().unwrap().status.success());
+    assert_eq!(fs::metadata(&file).unwrap().len() % 32, 0);
+    tenant.run(&["import", file.to_str().unwrap(), "--dry-run"]).is(2, "trailing characters");
 }

@@ -399,9 +399,10 @@ impl<'a, 'i, S: Keyspace> Source<'a, 'i, S> {
         Ok(())
     }
 
-    /// Returns whether the source has the database. Proxies and restricted users refuse SELECT, which matters only if it has keys.
+    /// Returns whether the source has the database. Proxies and restricted users refuse SELECT, which matters unless INFO shows
+    /// that it has no keys.
     async fn select(&mut self, database: u32) -> Result<bool, Failure> {
-        if self.origin.takes_all && self.survey.databases().iter().all(|(number, _)| *number != database) {
+        if self.origin.takes_all && !self.survey.may_have_keys(database) {
             return Ok(self.redis.ask_to_select(database).await?.is_none());
         }
         self.redis.try_select(database).await
