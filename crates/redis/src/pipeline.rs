@@ -131,6 +131,7 @@ impl<'a> Pipeline<'a> {
     fn note_malformed(&mut self, args: Args<'_>, error: &commands::Error) -> Error {
         let named = Spec::named(args).or_else(|_| Spec::named(&args[..args.len().min(1)]));
         self.recorder.name = named.map_or(UNKNOWN, |spec| spec.name);
+        self.session.lacks_database |= self.recorder.name == "select";
         if error.kind == ErrorKind::Discarded {
             self.session.end_transaction()
         } else {
@@ -151,7 +152,8 @@ impl<'a> Pipeline<'a> {
             is_permitted.and_then(|()| session.check_database(command)).inspect_err(|_| session.spoil_queue())?;
         }
         if session.subscriptions.is_some() {
-            if session.restrict(command, replies.writer(session.version))? {
+            let restricted = session.restrict(command, replies.writer(session.version));
+            if restricted.inspect_err(|_| session.note_refusal(command))? {
                 return Ok(());
             }
             session.decide_caching(command);

@@ -64,7 +64,7 @@ pub(super) struct Session {
     /// Whether it may have written to the Cache, apart from the selected database.
     pub(super) has_used_cache: bool,
     /// Whether the last `SELECT` was refused. Some clients then go on as if it had succeeded.
-    lacks_database: bool,
+    pub(crate) lacks_database: bool,
     pub(super) name: String,
     pub(super) library: Library,
     pub(super) watched: Watch,

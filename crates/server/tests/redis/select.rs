@@ -24,6 +24,10 @@ fn data_commands_are_refused_until_a_select_succeeds() {
     }
     assert!(redis.pipeline(&["MULTI", "DEL k", "EXEC"])[2].starts_with("-EXECABORT"));
     assert!(redis.pipeline(&["MULTI", "SELECT 0", "DISCARD", "GET k"])[3].starts_with(NO_DATABASE));
+    for refused in [&["SELECT"][..], &["SELECT 1 2"], &["SUBSCRIBE c", "SELECT 1", "UNSUBSCRIBE"]] {
+        let replies = redis.pipeline(&[&["SELECT 0"], refused, &["DEL k"]].concat());
+        assert!(replies.last().unwrap().starts_with(NO_DATABASE), "{replies:?}");
+    }
     assert_eq!(redis.pipeline(&["SELECT 0", "GET k"]), ["OK", "v"]);
 }
 
