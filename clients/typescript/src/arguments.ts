@@ -39,6 +39,11 @@ export function checkNoOptions(method: string, rest: readonly unknown[]): void {
   if (rest.some((argument) => isRecord(argument, []))) throw invalid(`${method} takes no options`);
 }
 
+/** Rejects arguments after the options, such as a condition in an object of its own. */
+export function checkLast(rest: readonly unknown[]): void {
+  if (rest.some((argument) => isRecord(argument, []))) throw invalid("All options must be in one object");
+}
+
 /** Whether all options are the object's own fields. Those of a Map or a prototype would be lost in a copy. */
 function isRecord(options: unknown, known: readonly string[]): options is object {
   if (Object.prototype.toString.call(options) !== "[object Object]") return false;

@@ -1,6 +1,6 @@
 // The data operations of the two stores. Keys travel in the body, because a key may be longer than a URL.
 
-import { checkNoOptions, checkOptions, checkText, invalid } from "./arguments.js";
+import { checkLast, checkNoOptions, checkOptions, checkText, invalid } from "./arguments.js";
 import { type Command, decodeResult, encodeCommands, type Reply, type WireResult } from "./commands.js";
 import { hasCode, InsiDBError, nullOn } from "./error.js";
 import { acquire, type Lock, type LockOptions } from "./lock.js";
@@ -111,33 +111,39 @@ export class Store {
   }
 
   /** Creates or replaces `key`. Returns its new revision. */
-  async set(key: string, value: Value, options: Expiry & Condition = {}): Promise<number> {
+  async set(key: string, value: Value, options: Expiry & Condition = {}, ...none: []): Promise<number> {
+    checkLast(none);
     return (await this.write({ op: "set", key, value }, options)).revision;
   }
 
   /** Creates `key`. Returns its revision, or null if the key exists. */
-  async setnx(key: string, value: Value, options: Pick<Expiry, "ttlMs"> = {}): Promise<number | null> {
+  async setnx(key: string, value: Value, options: Pick<Expiry, "ttlMs"> = {}, ...none: []): Promise<number | null> {
+    checkLast(none);
     return (await nullOn(["key_exists"], this.write({ op: "setnx", key, value }, options)))?.revision ?? null;
   }
 
   /** Replaces `oldValue` with `newValue`. Returns the new revision, or null if the key is missing or differs. */
-  async cas(key: string, oldValue: Value, newValue: Value, options: Expiry = {}): Promise<number | null> {
+  async cas(key: string, oldValue: Value, newValue: Value, options: Expiry = {}, ...none: []): Promise<number | null> {
+    checkLast(none);
     const write = this.write({ op: "cas", key, oldValue, newValue }, options);
     return (await nullOn(["value_differs"], write))?.revision ?? null;
   }
 
   /** Deletes `key`, if it exists. */
-  async delete(key: string, condition: Condition = {}): Promise<void> {
+  async delete(key: string, condition: Condition = {}, ...none: []): Promise<void> {
+    checkLast(none);
     await this.write({ op: "delete", key }, condition);
   }
 
   /** Sets the time to live of `key`, or removes it with null. Returns false if the key is missing. */
-  async touch(key: string, ttlMs: number | null, condition: Condition = {}): Promise<boolean> {
+  async touch(key: string, ttlMs: number | null, condition: Condition = {}, ...none: []): Promise<boolean> {
+    checkLast(none);
     return (await nullOn(["key_not_found"], this.write({ op: "touch", key, ttlMs }, condition))) !== null;
   }
 
   /** Applies 1 to 1,000 writes atomically. If one fails, the error has its index in `failedWrite`. */
-  async batch(writes: readonly Write[], options: Idempotency = {}): Promise<WriteResult[]> {
+  async batch(writes: readonly Write[], options: Idempotency = {}, ...none: []): Promise<WriteResult[]> {
+    checkLast(none);
     if (!Array.isArray(writes)) throw invalid("writes must be an array");
     checkOptions(options, ["idempotencyKey"]);
     const body = { writes: writes.map((write: Write) => ({ ...encodeWrite(write), op: write.op })) };
@@ -155,12 +161,14 @@ export class Store {
    * Executes Redis commands in order, and returns one reply for each. A retry executes no command twice, but returns an
    * error in place of a reply that was too large for the cluster to keep.
    */
-  pipeline(commands: readonly Command[], options: Idempotency = {}): Promise<Reply[]> {
+  async pipeline(commands: readonly Command[], options: Idempotency = {}, ...none: []): Promise<Reply[]> {
+    checkLast(none);
     return this.#execute("pipeline", commands, options);
   }
 
   /** As `pipeline`, but the commands are one transaction. Fails with `command_failed` if that fails as a whole. */
-  transaction(commands: readonly Command[], options: Idempotency = {}): Promise<Reply[]> {
+  async transaction(commands: readonly Command[], options: Idempotency = {}, ...none: []): Promise<Reply[]> {
+    checkLast(none);
     return this.#execute("multi-exec", commands, options);
   }
 
@@ -274,14 +282,17 @@ export class ValueStore extends Store {
     key: string,
     by: number | bigint = 1,
     options: Pick<Expiry, "ttlMs"> & Condition & Idempotency = {},
+    ...none: []
   ): Promise<bigint> {
+    checkLast(none);
     checkOptions(options, [...FIELDS.bump.options, "idempotencyKey"]);
     const { idempotencyKey, ...fields } = options;
     return BigInt((await this.write<{ data: string }>({ op: "bump", key, by }, fields, { idempotencyKey })).body.data);
   }
 
   /** Takes the lock `key` as soon as nobody holds it. Fails with `lock_held` if that takes longer than `waitMs`. */
-  lock(key: string, options: LockOptions = {}): Promise<Lock> {
+  async lock(key: string, options: LockOptions = {}, ...none: []): Promise<Lock> {
+    checkLast(none);
     const create = async (value: string, ttlMs: number, bounds: Bounds) =>
       (await nullOn(["key_exists"], this.write({ op: "setnx", key, value }, { ttlMs }, bounds)))?.revision ?? null;
     const renew = (token: string, ttlMs: number, bounds?: Bounds) =>

@@ -270,6 +270,7 @@ test("wrong input is refused, and changes nothing", async () => {
     [() => values.get("k", { stale: wrong("false") }), "invalid_argument", /stale must be a boolean/],
     [() => values.transaction([["DEL", "k"]], { idempotencyKey: "a\nb" }), "invalid_argument", /printable ASCII/],
     [() => values.transaction([["DEL", "k"]], { idempotencyKey: wrong(null) }), "invalid_argument", /a string/],
+    [() => values.set("k", "x", { ttlMs: 5 }, ...(wrong([{ ifRevision: 1 }]) as [])), "invalid_argument", /one object/],
     [() => values.set("k", "x", wrong(5)), "invalid_argument", /options must be an object/],
     [() => values.setnx("k", "x", wrong({ ifValue: "v" })), "invalid_argument", /ifValue/],
     [() => values.delete("k", { ifValue: wrong(null) }), "invalid_argument", /ifValue must be/],
