@@ -21,6 +21,16 @@ const OWN: [&str; 6] = [
     secret::VARIABLE,
 ];
 const OF_INSIC: [&str; 4] = ["URL", "ADMIN_URL", "API_KEY", "CONFIG"];
+/// The words of other programs, and the node's variable for each.
+const SYNONYMS: [(&str, &str); 7] = [
+    ("PASS", "PASSWORD"),
+    ("PWD", "PASSWORD"),
+    ("REQUIREPASS", "PASSWORD"),
+    ("ALLOWED_IPS", "PERMITTED_IPS"),
+    ("DATA_DIRECTORY", "DATA_DIR"),
+    ("TLS_CERT", "PUBLIC_TLS_CERTIFICATE"),
+    ("TLS_CERTIFICATE", "PUBLIC_TLS_CERTIFICATE"),
+];
 
 /// Refuses a variable that was meant for the node, and would have no effect.
 ///
@@ -46,7 +56,7 @@ pub(crate) fn warnings(environment: &Environment) -> impl Iterator<Item = String
         .map(|variable| format!("{variable} has no effect without {}", password::VARIABLE));
     let others = unknown(environment)
         .filter(|variable| variable.starts_with(ENVIRONMENT_PREFIX))
-        .map(|variable| format!("{variable} is no setting, and has no effect; the nearest is {}", nearest(variable)));
+        .map(|variable| format!("{variable} is no setting, and has no effect"));
     of_password.chain(others)
 }
 
@@ -78,9 +88,10 @@ fn names() -> impl Iterator<Item = String> {
     OWN.into_iter().map(name_of).chain(Config::NAMES.iter().map(|name| name.to_uppercase()))
 }
 
-/// The variable after its first word, in upper case.
+/// The variable after its first word, in upper case and in the node's words.
 fn name_of(variable: &str) -> String {
-    variable.split_once('_').map_or("", |(_, name)| name).trim_start_matches('_').to_uppercase()
+    let name = variable.split_once('_').map_or("", |(_, name)| name).trim_start_matches('_').to_uppercase();
+    SYNONYMS.iter().find(|(other, _)| *other == name).map_or(name, |(_, own)| (*own).to_owned())
 }
 
 fn is_misspelled(variable: &str) -> bool {

@@ -20,8 +20,8 @@ pub(crate) fn check(headers: &HeaderMap, known: &[&str]) -> Result<(), Error> {
     }
 }
 
-/// Whether a header is a condition, an idempotency key or one of InsiDB's own, however it is misspelled after its first letters.
+/// Whether a header is a condition, an idempotency key, another method or one of InsiDB's own, however it goes on after its first letters.
 fn qualifies(name: &str) -> bool {
     let name = name.strip_prefix("x-").unwrap_or(name);
-    name.starts_with('i') && ["if", "idem", "insidb"].iter().any(|start| name.starts_with(start))
+    name.starts_with(['i', 'h']) && ["if", "idem", "insidb", "http-method"].iter().any(|start| name.starts_with(start))
 }

@@ -5,8 +5,8 @@ use percent_encoding::percent_decode_str;
 use super::unknown::{self, Known, Part, letters};
 use crate::error::Error;
 
-/// How the names of conditions and expiries begin, without punctuation. Not even a read ignores those.
-const NEVER_FOREIGN: [&str; 5] = ["if", "oldvalue", "ttl", "keepttl", "expire"];
+/// How the names of conditions, expiries and databases begin, without punctuation. Not even a read ignores those.
+const NEVER_FOREIGN: [&str; 7] = ["if", "oldvalue", "ttl", "keepttl", "expire", "database", "db"];
 /// The most foreign parameters of one read, which bounds the time for comparing them.
 const FOREIGN_MAX: usize = 16;
 

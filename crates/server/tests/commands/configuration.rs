@@ -66,6 +66,8 @@ fn a_misspelled_variable_stops_the_start_and_names_the_nearest() {
         ("insidb_backup_recipients", "INSIDB_BACKUP_RECIPIENTS"),
         ("INSIDB_PEER_TLS_CERT", "INSIDB_PEER_TLS_"),
         ("INSIDB_PERMITTED_NETWORKS", "INSIDB_PERMITTED_IPS"),
+        ("INSIDB_ALLOWED_IPS", "INSIDB_PERMITTED_IPS"),
+        ("INSIDB_REQUIREPASS", "INSIDB_PASSWORD"),
         ("INSIDB_MAXMEMORY", "INSIDB_MEMORY"),
         ("INSIDB_SCAN_MAX", "INSIDB_SCANS_MAX"),
         ("INSIDB_CACHE_DATABASE", "INSIDB_CACHE_DATABASES"),

@@ -97,6 +97,8 @@ POST /STORE/batch?a%0D%0Ab {"writes":[{"op":"delete","key":"a"}]}
   400 A parameter is not known here: remove it
 GET /STORE?k%65y=a&_=17
   404 Key not found
+GET /STORE?key=a&db=3
+  400 Parameter `db` is not known here: use only `key_base64`, `key`, `consistency`
 GET /STORE/iterate?prefx=a
   400 Parameter `prefx` is not known here: did you mean `prefix`?
 "#,
