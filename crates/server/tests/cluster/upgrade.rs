@@ -111,7 +111,7 @@ fn scripts_and_messages_pass_between_nodes_of_both_releases_whichever_leads() {
         for (from, to) in transfers {
             transfer(&upgrade.cluster, *from, *to);
             scripts::count_at_all_nodes(&upgrade.cluster);
-            scripts::load_at_all_nodes(&upgrade.cluster, feature_level(&upgrade.cluster) == LEVEL);
+            scripts::load_at_all_nodes(&upgrade.cluster);
             messages::pass_between_all_nodes(&upgrade.cluster);
         }
     };

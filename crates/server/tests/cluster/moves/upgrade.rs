@@ -4,7 +4,7 @@ use std::path::Path;
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde_json::{Value, json};
-use state::tenant::{Alias, Tenant};
+use state::tenant::{Alias, Standing, Tenant};
 
 use super::{
     Fault, Pair, SOURCE, TARGET, large_sorted_set,
@@ -101,7 +101,9 @@ fn a_move_with_the_release_before_names_what_it_cannot_carry_of_a_record() {
     let level = pair.clusters[TARGET].root(0).get("/ping").json()["feature_level"].as_u64().unwrap() as u32;
     let back = ["keys", "move", "shop", "--to", "source"];
     pair.create_odd(SOURCE, u32::MAX);
-    pair.is_refused(&secret(1));
+    if super::record::carried().any(|limit| limit.spec().level > level) {
+        pair.is_refused(&secret(1));
+    }
     // The releases before level 8 have no labels, and cannot take this tenant's databases.
     if level < 8 {
         return;
@@ -112,10 +114,10 @@ fn a_move_with_the_release_before_names_what_it_cannot_carry_of_a_record() {
         limits.set(*limit, Some(0));
         pair.clusters[SOURCE].ask_admin("/admin/limits/set", &json!({"key_uuid": "shop", "limits": limits}));
     }
-    // From level 9 on, a move carries the whole record.
+    // From level 9 on, a move carries the whole record, but for what level 11 has added.
     if level >= 9 {
-        let record = pair.record(SOURCE, "shop");
-        assert!(!pair.succeed("shop", &[]).contains("warning"));
+        let record = Tenant { standing: Standing::default(), ..pair.record(SOURCE, "shop") };
+        assert!(!pair.succeed("shop", &[]).contains("cannot carry"));
         assert_eq!(pair.record(TARGET, "shop"), record);
         pair.insic_at(SOURCE, &["keys", "delete", "shop", "--if-moved"], 0);
         pair.insic_at(TARGET, &back, 0);

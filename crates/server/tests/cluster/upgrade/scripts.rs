@@ -9,6 +9,7 @@ const INCREMENT: &str = r#"EVAL "local n = (redis.call('GET', 'n') or 0) + 1 red
 const EACH: usize = 20;
 /// The feature level from which all nodes know a loaded script.
 const SHARED_SCRIPTS_LEVEL: u64 = 9;
+const FUNCTIONS_LEVEL: u64 = 10;
 
 /// Checks in both stores that every node's scripts succeed, and that no increment is lost or applied twice.
 pub(super) fn count_at_all_nodes(cluster: &Cluster) {
@@ -30,8 +31,8 @@ pub(super) fn count_at_all_nodes(cluster: &Cluster) {
     }
 }
 
-/// A script that is loaded at one node runs at the next. A library is refused until all nodes are upgraded, and then runs there too.
-pub(super) fn load_at_all_nodes(cluster: &Cluster, is_upgraded: bool) {
+/// A script that is loaded at one node runs at the next. A library does too, or is refused below its level.
+pub(super) fn load_at_all_nodes(cluster: &Cluster) {
     const LIBRARY: &str = "#!lua name=seven\nredis.register_function('seven', function() return 7 end)";
     let (key, _) = cluster.create_key(0, "loading");
     for node in 0..3 {
@@ -47,7 +48,7 @@ pub(super) fn load_at_all_nodes(cluster: &Cluster, is_upgraded: bool) {
         }
         let loaded = served(&mut here, &["FUNCTION", "LOAD", "REPLACE", LIBRARY]);
         let called = served(&mut next, &["FCALL", "seven", "0"]);
-        if is_upgraded {
+        if super::feature_level(cluster) >= FUNCTIONS_LEVEL {
             assert_eq!([loaded, called], ["seven", "7"]);
         } else {
             assert!(loaded.starts_with("-ERR") && called.starts_with("-ERR"), "{loaded}, {called}");
