@@ -15,7 +15,7 @@ use futures_util::stream;
 use service::{
     AnyReader, KeptView, Service,
     admission::callers::KnownCaller,
-    ledger::{Reservation, count_answer},
+    ledger::{Held, Reservation, count_answer},
 };
 use state::{
     bounds,
@@ -32,6 +32,8 @@ const SLOT_WAIT_MAX: Duration = Duration::from_secs(1);
 const SLOT_POLL: Duration = Duration::from_millis(10);
 /// The deadline and the API key are checked after so many skipped keys.
 const KEYS_PER_CHECK: u64 = 4_096;
+/// How often a key is in memory at once: as it is read, in the JSON, and as the start of the next piece.
+const KEY_COPIES: usize = 6;
 
 /// The variants of iterate, which differ in their parameters and the shape of the response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -134,9 +136,23 @@ impl Scan {
         })
     }
 
+    /// Reserves the memory for the copies of a long key.
+    fn hold_copies(&self, held: &mut Held, key: &[u8]) -> Result<(), Error> {
+        if long_texts::is_long(key.len()) && KEY_COPIES * key.len() > held.bytes() {
+            held.resize(&self.service.in_flight.work_bytes, self.caller.scope_in_flight(), KEY_COPIES * key.len())?;
+        }
+        Ok(())
+    }
+
     fn piece(&mut self, reader: &AnyReader, start: PageStart) -> Result<Bytes, Error> {
         let (mut json, scope) = (std::mem::take(&mut self.brackets.0).to_vec(), self.caller.scope());
         let key_bytes_max = bounds::PAGE_KEYS_MAX as usize * self.service.bounds.value_bytes_max;
+        let mut held = Held::default();
+        if let PageStart::After(key) = &start {
+            self.hold_copies(&mut held, key)?;
+        }
+        let page = Page::unbounded(self.page.prefix(), start, u32::MAX).within(self.page.space());
+        let time_ms = self.time_ms;
         let mut add = |key: &[u8]| -> Result<bool, Error> {
             let Ok(text) = str::from_utf8(key) else { return Ok(true) };
             if self.skipped > 0 {
@@ -152,6 +168,7 @@ impl Scan {
             if self.keys > bounds::PAGE_KEYS_MAX as usize && self.key_bytes > key_bytes_max {
                 return Err(Error::invalid("The keys are too long for one page: give a smaller `limit`"));
             }
+            self.hold_copies(&mut held, key)?;
             if self.keys > 1 {
                 json.push(b',');
             }
@@ -161,15 +178,10 @@ impl Scan {
             Ok(has_more && self.next.is_none())
         };
         let mut goes_on = Ok(true);
-        reader.visit_live_keys(
-            scope,
-            &Page::unbounded(self.page.prefix(), start, u32::MAX).within(self.page.space()),
-            self.time_ms,
-            |key| {
-                goes_on = add(key);
-                matches!(goes_on, Ok(true))
-            },
-        )?;
+        reader.visit_live_keys(scope, &page, time_ms, |key| {
+            goes_on = add(key);
+            matches!(goes_on, Ok(true))
+        })?;
         goes_on?;
         if self.next.is_none() {
             json.extend_from_slice(self.brackets.1);
