@@ -258,6 +258,9 @@ impl<'a> Planner<'a> {
             .map(|(name, kept, asked)| format!("{name} = {kept} stays (the file has {asked})"));
         let mut kept = Vec::from_iter(kept);
         let (mut details, mut changes) = (changed(present.fields(), wanted.fields()), Vec::new());
+        if entity.suspension.is_some() && wanted.expires_at != present.expires_at {
+            details.push("this ends its suspension".to_owned());
+        }
         let former = entity.label.as_ref().or(entity.carried_label.as_ref());
         let action = match former {
             Some(former) if *former == label => Action::Change,

@@ -18,6 +18,9 @@ use crate::{
     failure::Failure,
 };
 
+const OF_TENANT: &str =
+    "the tenant has made an alias of this name, with another secret; a new secret in the entry replaces it";
+
 impl Planner<'_> {
     pub(super) async fn aliases(&mut self, entry: &Entry, id: &str, present: &[AliasRights]) -> Result<(), Failure> {
         let subject = |name: &str| format!("{} alias {name}", entry.key);
@@ -76,6 +79,11 @@ impl Planner<'_> {
                     let hint = "nothing was changed. Free the name in a run of its own, or correct the secret";
                     return Err(self.file.error(alias.line, cause, hint));
                 }
+                // Whoever has the tenant's secret can replace an alias by one of the same name.
+                (Some(old), None) if !old.is_declared && self.has_other_secret(entry, alias, old).await? => {
+                    self.skip(&subject(&alias.name), Some(alias.line), OF_TENANT);
+                    continue;
+                }
                 (Some(old), None) if old.is_declared && normal(old.rights.clone()) == alias.rights => continue,
                 (Some(old), None) => (
                     if old.is_declared { Action::Change } else { Action::Adopt },
@@ -105,6 +113,11 @@ impl Planner<'_> {
             }
         }
         Ok(renamed)
+    }
+
+    async fn has_other_secret(&self, entry: &Entry, alias: &Alias, old: &AliasRights) -> Result<bool, Failure> {
+        let has_secret = matches!(self.source(entry, Some(alias)).known_hash(), Ok(Some(_)));
+        Ok(has_secret && self.holder(entry, alias).await?.as_ref() != Some(&old.alias_uuid))
     }
 
     /// The UUID of the alias that has this entry's secret.

@@ -32,7 +32,7 @@ fn a_suspension_lasts_until_its_entry_changes_or_an_operator_ends_it() {
 
     for (file, options) in [(entry(2099), &[][..]), (entry(2099), &["--reinstate", "shop"])] {
         site.run(&["keys", "suspend", "shop"]).is(0, "");
-        site.apply(&file, options).is(0, APPLIED);
+        site.apply(&file, options).is(0, "this ends its suspension");
         assert_eq!(site.set(&key, "k"), 200);
     }
     site.apply(&entry(2099), &["--reinstate", "shpo"]).is(2, "the file has no entry `shpo`");
@@ -111,6 +111,21 @@ fn a_rotation_without_grace_ends_the_aliases_that_the_tenant_has_made() {
         [&key, &made, &worker, rotated["key"].as_str().unwrap()].map(|key| site.set(key, "k")),
         [401, 401, 200, 200]
     );
+}
+
+#[test]
+fn an_alias_that_takes_the_name_of_a_declared_one_is_not_adopted() {
+    let (site, file) = (Site::start(1), "[tenants.shop]\n[tenants.shop.aliases.worker]");
+    site.apply(file, &[]).is(0, APPLIED);
+    let key = site.secret("secrets/team/shop.key");
+    let worker = site.secret("secrets/team/shop.worker.key");
+    assert_eq!(site.0.client(0, &key).post("/alias/delete", json!({"alias": worker})).status, 200);
+    let made = site.0.client(0, &key).post("/alias/grant", json!({"name": "worker", "write": [""]})).json();
+    let made = made["alias"].as_str().unwrap();
+    site.apply(file, &[]).is(0, "the tenant has made an alias of this name");
+    assert_eq!(site.set(made, "k"), 200);
+    site.run(&["keys", "rotate", "shop", "--grace", "0s"]).is(0, "have ended with it");
+    assert_eq!(site.set(made, "k"), 401);
 }
 
 #[test]
