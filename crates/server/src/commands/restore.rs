@@ -154,7 +154,8 @@ fn from_archive(source: &dyn Source, identities: &Identities, arguments: &Restor
                     .to_owned()
             }
             Some(cause) if let Some(point) = cause.nearest() => {
-                format!("To restore {}, give --at {}", name(point), point.index)
+                let flag = if matches!(cause, files::Error::Outside { .. }) { "" } else { " --accept-gap" };
+                format!("To restore {}, give --at {}{flag}", name(point), point.index)
             }
             _ => return error.into(),
         };

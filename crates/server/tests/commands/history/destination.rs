@@ -231,7 +231,7 @@ fn a_damaged_or_missing_piece_is_named_and_nothing_is_built_past_it() {
         ("3".to_owned(), "1".to_owned())
     );
     let said = rebuild(&[]).1;
-    let at = said.split_once("give --at ").unwrap().1.trim();
+    let at = said.split_once("give --at ").unwrap().1.trim().strip_suffix(" --accept-gap").unwrap();
     let (code, asked) = rebuild(&["--at", at]);
     assert!(code == 1 && asked.contains("revoked") && asked.contains("add --accept-gap"), "{asked}");
     assert_eq!(rebuild(&["--at", at, "--accept-gap"]).0, 0);
