@@ -1,8 +1,8 @@
 //! What was revoked stays revoked. From feature level 11 on, the state machine keeps that rule on every path that writes a credential.
 //!
 //! - **Secrets.** A rotation or a deletion leaves a row for the secret, and `apply/secrets.rs`, which stores every credential, refuses
-//!   such a secret. A move carries these rows. A password that gives way to another is only [spent](crate::labels), so that a
-//!   deployment can be rolled back. An alias that its tenant makes and deletes leaves no row, because no quota would bound those.
+//!   such a secret. A move carries these rows. An alias that its tenant makes and deletes leaves no row, because no
+//!   quota would bound those.
 //! - **Suspensions.** A suspension is an expiry in the past, so everything that checks an expiry obeys it. The key's own expiry is
 //!   kept in a [`Suspension`].
 //! - **Files.** A tenant remembers the [`Grant`] of its entry. So `insic apply` can tell an entry that was widened from a tenant that was

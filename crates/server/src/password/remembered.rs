@@ -35,9 +35,6 @@ pub(super) struct Remembered {
     pub(super) tenant: Option<ApiKeyId>,
     pub(super) in_cache: Option<Numbers>,
     pub(super) is_cluster: Option<bool>,
-    /// The hashes of the passwords that this node has replaced while they worked. Any other former one may have been revoked.
-    #[serde(default)]
-    pub(super) retired: Vec<ApiKeyHash>,
 }
 
 impl Remembered {

@@ -1,7 +1,7 @@
 //! Gives the password of the environment to its tenant.
 //!
 //! The environment may be older than the cluster's state: the password may have been revoked, or other nodes may have a newer one. So a
-//! node acts only on a variable that differs from the one that it [remembers](Remembered), and [`decide`] keeps it from undoing a rotation.
+//! node acts only on a variable that differs from the one that it [remembers](Remembered), and [`decide`] lets no former password return.
 
 use std::{
     sync::{
@@ -62,12 +62,8 @@ pub(crate) struct Admission {
 struct Facts {
     /// Whether the variable differs from the one that the node remembers. `None` if it remembers none.
     has_changed: Option<bool>,
-    /// Whether the password that it remembers is still the tenant's secret.
-    is_remembered_current: bool,
     /// Whether the variable's password has ever been a secret in this cluster.
     was_used: bool,
-    /// Whether this node has replaced that password while it worked.
-    is_retired: bool,
     has_tenant: bool,
     is_single: bool,
     /// Whether the node has yet to act on a password since it was restored.
@@ -90,9 +86,7 @@ enum Decision {
 fn decide(facts: Facts) -> Decision {
     let (acts, action) = match (facts.has_changed, facts.has_tenant) {
         (Some(false), _) => return Decision::Nothing,
-        // A former password returns only if nobody has revoked it, and only in the place of the one that this node knows. A stale node
-        // knows an older one.
-        (Some(true), true) => (!facts.was_used || (facts.is_retired && facts.is_remembered_current), Decision::Replace),
+        (Some(true), true) => (!facts.was_used, Decision::Replace),
         (None, true) if facts.is_restored => (true, if facts.was_used { Decision::Revoke } else { Decision::Replace }),
         (None, true) => (!facts.was_used && facts.is_single && !facts.has_had_password, Decision::Replace),
         // The cluster's password may belong to a tenant that has lost its label.
@@ -174,6 +168,12 @@ impl Admission {
                     ),
                 }
             }
+            Some(caller) if caller.grace_until_unix_ms.is_none() => {
+                format!(
+                    "has an {VARIABLE} whose tenant is suspended or has expired. `insic keys show {}` says which.",
+                    caller.entity.name
+                )
+            }
             _ => format!(
                 "has an {VARIABLE} that does not work: it was revoked, or the tenant has another. Give it the present password, or one that was never used."
             ),
@@ -188,7 +188,6 @@ impl Admission {
         }
         let remembered = Remembered::read(&config.data_dir)?;
         let remembered = remembered.as_ref();
-        let mut retired = remembered.map_or(Vec::new(), |it| it.retired.clone());
         let hashes = self.hashes(service).await?;
         let hash = hashes[0];
         let was_used_before = self.convert(service, hash).await?;
@@ -205,15 +204,12 @@ impl Admission {
         if is_single && tenant.is_none() && state.labelled(LABEL)?.is_some() {
             bail!("its tenant has moved away: remove the variable");
         }
-        let current = remembered.map(|it| state.caller(&it.hash)).transpose()?.flatten();
         let residence = found.map(|entity| state.residence(entity.scope)).transpose()?.flatten();
         let facts = Facts {
             has_changed: remembered.map(|it| !hashes.contains(&it.hash)),
-            is_remembered_current: current.is_some_and(|it| Some(it.id) == tenant && it.grace_until_unix_ms.is_none()),
             was_used: hashes
                 .iter()
                 .try_fold(was_used_before, |used, hash| state.is_hash_used(hash).map(|it| used || it))?,
-            is_retired: retired.iter().any(|hash| hashes.contains(hash)),
             has_tenant: tenant.is_some(),
             is_single,
             is_restored: is_restored && residence.and_then(Residence::absence).is_none(),
@@ -232,10 +228,7 @@ impl Admission {
         }
         match (if holder.is_some() || is_api_key { Decision::Nothing } else { decide(facts) }, tenant) {
             (Decision::Replace, Some(id)) => {
-                // Naming the tenant by its former password makes the check and the change one step.
-                let key = remembered.filter(|_| facts.was_used).map_or(KeyRef::Id(id), |it| KeyRef::Hash(it.hash));
-                let deleted_aliases = replace(service, key, hash).await?;
-                retired.extend(remembered.filter(|_| facts.is_remembered_current).map(|it| it.hash));
+                let deleted_aliases = replace(service, KeyRef::Id(id), hash).await?;
                 tracing::info!(deleted_aliases, "the tenant has a new password");
             }
             (Decision::Revoke, Some(id)) if present.is_some_and(|it| it.is_of_password()) => {
@@ -263,8 +256,7 @@ impl Admission {
         if is_cluster != self.given.is_cluster && self.change_mode(service, tenant).await? {
             is_cluster = self.given.is_cluster;
         }
-        retired.retain(|hash| !hashes.contains(hash));
-        let now = Remembered { hash, tenant, in_cache, is_cluster, retired };
+        let now = Remembered { hash, tenant, in_cache, is_cluster };
         if Some(&now) != remembered
             && let Err(error) = now.write(&config.data_dir)
         {
@@ -439,24 +431,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_node_undoes_a_rotation_that_it_has_not_made() {
-        for bits in 0..3 << 8 {
-            let [
-                is_remembered_current,
-                was_used,
-                is_retired,
-                has_tenant,
-                is_single,
-                has_password,
-                has_had_password,
-                is_restored,
-            ] = [0, 1, 2, 3, 4, 5, 6, 7].map(|bit| bits >> bit & 1 == 1);
-            let has_changed = [None, Some(false), Some(true)][bits >> 8];
+    fn no_former_password_returns() {
+        for bits in 0..3 << 6 {
+            let [was_used, has_tenant, is_single, has_password, has_had_password, is_restored] =
+                [0, 1, 2, 3, 4, 5].map(|bit| bits >> bit & 1 == 1);
+            let has_changed = [None, Some(false), Some(true)][bits >> 6];
             let decision = decide(Facts {
                 has_changed,
-                is_remembered_current,
                 was_used,
-                is_retired,
                 has_tenant,
                 is_single,
                 is_restored,
@@ -465,13 +447,11 @@ mod tests {
             });
             if is_restored && has_changed.is_none() && has_tenant {
                 assert_eq!(decision, if was_used { Decision::Revoke } else { Decision::Replace }, "{bits:b}");
-            } else if has_changed == Some(false)
-                || (was_used && !(has_changed == Some(true) && is_remembered_current && is_retired))
-            {
+            } else if has_changed == Some(false) || was_used {
                 assert_eq!(decision, Decision::Nothing, "{bits:b}");
             } else if has_changed.is_none() && (!is_single || has_had_password) {
                 assert_ne!(decision, Decision::Replace, "{bits:b}");
-            } else if !was_used {
+            } else {
                 assert_eq!(decision, if has_tenant { Decision::Replace } else { Decision::Create }, "{bits:b}");
             }
         }

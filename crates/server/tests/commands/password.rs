@@ -43,12 +43,14 @@ fn is_wrong(at: &Value, password: &str) -> bool {
 }
 
 #[test]
-fn a_password_changes_and_returns_and_the_data_stays() {
+fn a_password_changes_and_the_data_stays() {
     let mut site = site();
     fs::write(site.path("file"), format!("\u{feff}{STRONG}\r\n")).unwrap();
     let (weak, strong) =
         (("INSIDB_PASSWORD", "secret", ["secret", STRONG]), ("INSIDB_PASSWORD_FILE", "file", [STRONG, "secret"]));
-    for (count, (variable, value, [right, wrong])) in (1..).zip([weak, strong, weak, weak]) {
+    // The former password does not return with its variable.
+    let former = (weak.0, weak.1, strong.2);
+    for (count, (variable, value, [right, wrong])) in (1..).zip([weak, strong, former, strong]) {
         let at = restart(&mut site, variable, value);
         assert_eq!(redis(&at, &format!("AUTH default {right};SELECT 15;INCR n")), format!("+OK +OK :{count} +OK "));
         assert!(is_wrong(&at, wrong) && redis(&at, "GET n").starts_with("-NOAUTH"));
@@ -60,7 +62,8 @@ fn a_password_changes_and_returns_and_the_data_stays() {
             "insid root-key --config insid.toml -- insic --admin-url http://{} doctor",
             at["private"]
         ));
-        assert!(report.contains("single_voter") && report.contains("password_weak") == (right != STRONG), "{report}");
+        assert!(report.contains("single_voter") && report.contains("password_weak") == (value == weak.1), "{report}");
+        assert_eq!(report.contains("variable_ignored"), count == 3, "{report}");
     }
 }
 

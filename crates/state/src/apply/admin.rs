@@ -162,8 +162,6 @@ fn rotate_key<T: Transaction>(
         Some(until_unix_ms) => {
             rows.store(&row::FORMER_SECRET.key(id), &FormerSecret { hash: entity.hash, until_unix_ms })?
         }
-        // A node may bring this password back, if its variable does.
-        None if hash.is_of_password() && entity.hash.is_of_password() => secrets::retire(rows, id, &entity.hash)?,
         None => secrets::revoke(rows, id, &entity.hash, Revoked::Alone)?,
     }
     let mut aliases = Vec::new();

@@ -34,13 +34,6 @@ pub(super) fn revoke<T: Transaction>(
 ) -> Result<(), Fault> {
     if rows.has(Feature::Credentials) {
         rows.store(&row::REVOKED.key(hash), &why)?;
-    }
-    retire(rows, tenant, hash)
-}
-
-/// Ends a tenant's secret, and leaves it spent.
-pub(super) fn retire<T: Transaction>(rows: &mut Rows<T>, tenant: ApiKeyId, hash: &ApiKeyHash) -> Result<(), Fault> {
-    if rows.has(Feature::Credentials) {
         spend(rows, tenant, hash)?;
     }
     rows.discard(&row::CREDENTIAL.key(hash))

@@ -89,7 +89,7 @@ fn a_node_with_a_password_keeps_its_function_its_history_and_its_revocations() {
         wait_for("the flushed key", || (redis.ask(&["GET", "flushed"]) == "back").then_some(()));
         drop(server);
 
-        assert_eq!(statuses(&start(&past.replaced)), [401, 401, 200]);
-        assert_eq!(statuses(&start(&past.revoked)), [401, 401, 200]);
+        assert_eq!(statuses(&start(&past.replaced)), [200, 401, 401]);
+        assert_eq!(statuses(&start(&past.revoked)), [200, 401, 401]);
     }
 }
