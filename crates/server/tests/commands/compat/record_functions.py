@@ -1,5 +1,7 @@
 """What feature level 10 gave applications: functions, gaps in lists, restores of absent keys, and the limit `cluster`."""
 
+from typing import Any
+
 import record_history
 from record_cluster import Cluster, Request
 from record_collections import execute, fill, parse, pipeline
@@ -12,7 +14,7 @@ def library(name: str, reply: str) -> str:
 def load_functions(cluster: Cluster, tenant: str) -> None:
     """A library that is flushed, one that is deleted, one that is replaced, and one that writes."""
     load = ["FUNCTION", "LOAD"]
-    commands = [
+    commands: list[list[Any]] = [
         [*load, library("flushed", "0")],
         ["FUNCTION", "FLUSH"],
         [*load, library("deleted", "1")],
