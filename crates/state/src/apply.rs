@@ -415,7 +415,7 @@ impl<'a, E: Engine> Applying<'a, E> {
             }
             Command::AdminOnce(once) => {
                 let done = admin_once::apply(rows, store, once, self.next.time_unix_ms);
-                self.control_changed |= matches!(done, Ok(Done::Accepted));
+                self.control_changed |= !matches!(done, Err(_) | Ok(Done::Repeated(_)));
                 done
             }
             Command::Move(step) => {

@@ -53,7 +53,8 @@ pub(super) fn check_name(field: &str, name: &str) -> Result<(), Error> {
 /// `POST /admin/api/delete`.
 pub(crate) async fn admin_delete(mut call: KnownCall<'_>) -> Result<Response, Error> {
     let which: request::WhichKey = call.call.json().await?;
-    let once = once(&call, &which)?;
+    // A node of 0.7.0 would go on accepting an API key that is deleted with an idempotency record.
+    let once = once(&call, &which)?.filter(|_| call.call.app.service.peer_service().has(Feature::Credentials));
     let which = subject(call.call.app, call.call.deadline(), which.key, which.key_uuid, KEY_NAMES).await?;
     let which = which.ok_or(Error::Forbidden("The root key cannot be deleted"))?;
     administer_once(&mut call, once, Admin::DeleteKey(which)).await?;

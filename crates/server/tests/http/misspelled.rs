@@ -211,5 +211,8 @@ fn a_late_repeat_of_an_operators_change_does_not_undo_a_newer_one() {
         assert_eq!(send("/admin/api/expiry", name, json!({"expires_at": expires_at})), 200);
     }
     assert_eq!(server.client(&key).get("/ping").status, 401);
+    assert_eq!(send("/admin/api/expiry", "g", json!({"expires_at": null})), 200);
+    assert_eq!(server.client(&key).get("/ping").status, 200);
     assert_eq!(["e", "e", "f"].map(|name| send("/admin/api/delete", name, json!({}))), [200, 200, 404]);
+    assert_eq!(server.client(&key).get("/ping").status, 401, "the deleted API key is still accepted");
 }
