@@ -1,14 +1,12 @@
 //! A stream of changes that reconnects and resumes by itself.
 //!
-//! 1. `connection` opens the stream at one node, and notices when the node falls silent.
-//! 2. `frames` cuts the bytes into server-sent events.
-//! 3. `assembly` collects those into whole batches and snapshots, and knows the revision from which to resume.
-//! 4. When a connection ends, [`Watch`] drops any incomplete batch or snapshot, pauses, and resumes at the next node.
+//! 1. `connection` reads the server-sent events of one node, and notices when the node falls silent.
+//! 2. `assembly` collects those into whole batches and snapshots, and knows the revision from which to resume.
+//! 3. When a connection ends, [`Watch`] drops any incomplete batch or snapshot, pauses, and resumes at the next node.
 
 mod assembly;
 mod connection;
 mod event;
-mod frames;
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -249,7 +247,7 @@ impl Watch {
             });
             let frame = connection.next().await?;
             self.nodes_without_route = 0;
-            match self.assembly.accept(frame, &mut self.ready).map_err(|reason| connection.unexpected(reason))? {
+            match self.assembly.accept(&frame, &mut self.ready).map_err(|reason| connection.unexpected(reason))? {
                 Step::Continue => {}
                 Step::Reconnect => self.disconnect(None),
                 Step::Retry => {

@@ -2,9 +2,11 @@
 
 use std::{
     fs::File,
-    io::{self, Read},
+    io::{self, BufRead, BufReader, Cursor, Read},
     path::Path,
 };
+
+use encoding_rs::{Decoder, DecoderResult, Encoding, UTF_8};
 
 /// The longest file that is read, in bytes.
 pub const BYTES_MAX: u64 = 16 << 20;
@@ -62,28 +64,52 @@ pub fn read_bytes(path: &Path) -> Result<Vec<u8>, Error> {
 /// # Errors
 /// When it is not text in UTF-8 or UTF-16.
 pub fn decode(bytes: &[u8]) -> Result<String, Error> {
-    let text = match bytes {
-        [0xff, 0xfe, units @ ..] => utf16(units, u16::from_le_bytes)?,
-        [0xfe, 0xff, units @ ..] => utf16(units, u16::from_be_bytes)?,
-        [0xef, 0xbb, 0xbf, text @ ..] | text => utf8(text)?,
-    };
+    let mut decoded = Vec::new();
+    in_utf8(bytes).and_then(|mut text| text.read_to_end(&mut decoded)).map_err(|_| Error::DamagedUtf16)?;
+    let text = String::from_utf8(decoded).map_err(|error| {
+        let valid = &error.as_bytes()[..error.utf8_error().valid_up_to()];
+        Error::NotUtf8 { line: memchr::memchr_iter(b'\n', valid).count() + 1 }
+    })?;
     if text.contains('\0') { Err(Error::Nul) } else { Ok(text) }
 }
 
-fn utf8(bytes: &[u8]) -> Result<String, Error> {
-    let text = str::from_utf8(bytes).map_err(|error| {
-        let line_ends = bytes[..error.valid_up_to()].iter().filter(|byte| **byte == b'\n').count();
-        Error::NotUtf8 { line: line_ends + 1 }
-    })?;
-    Ok(text.to_owned())
+/// Removes a byte-order mark, and converts UTF-16 that has one. Any other bytes pass unchecked.
+///
+/// # Errors
+/// Those of `file`. A read of damaged UTF-16 fails with [`Error::DamagedUtf16`].
+pub fn in_utf8<'a>(mut file: impl BufRead + 'a) -> io::Result<Box<dyn BufRead + 'a>> {
+    let mut start = Vec::new();
+    file.by_ref().take(3).read_to_end(&mut start)?;
+    let (encoding, mark_bytes) = Encoding::for_bom(&start).unwrap_or((UTF_8, 0));
+    let file = Cursor::new(start.split_off(mark_bytes)).chain(file);
+    if encoding == UTF_8 {
+        return Ok(Box::new(file));
+    }
+    Ok(Box::new(BufReader::new(Decoded { file, decoder: Some(encoding.new_decoder_without_bom_handling()) })))
 }
 
-fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, Error> {
-    let (units, rest) = bytes.as_chunks::<2>();
-    if !rest.is_empty() {
-        return Err(Error::DamagedUtf16);
+/// Reads through a decoder, which is gone after the end of the file. Its buffers must have room for a character.
+struct Decoded<R> {
+    file: R,
+    decoder: Option<Decoder>,
+}
+
+impl<R: BufRead> Read for Decoded<R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        while let Some(decoder) = &mut self.decoder {
+            let input = self.file.fill_buf()?;
+            let is_last = input.is_empty();
+            let (result, read, written) = decoder.decode_to_utf8_without_replacement(input, buffer, is_last);
+            self.file.consume(read);
+            self.decoder.take_if(|_| is_last);
+            match result {
+                DecoderResult::Malformed(..) => return Err(io::Error::other(Error::DamagedUtf16)),
+                _ if written > 0 => return Ok(written),
+                _ => {}
+            }
+        }
+        Ok(0)
     }
-    char::decode_utf16(units.iter().copied().map(unit)).collect::<Result<_, _>>().map_err(|_| Error::DamagedUtf16)
 }
 
 #[cfg(test)]

@@ -7,10 +7,10 @@ use std::collections::VecDeque;
 use std::mem::take;
 
 use serde::Deserialize;
+use sse_core::MessageEvent;
 
 use super::WatchOptions;
 use super::event::{Change, ChangeKind, WatchEvent};
-use super::frames::Frame;
 
 const MALFORMED: &str = "but an event of its stream is not InsiDB's";
 pub(super) const TOO_LARGE: &str = "but a batch or a snapshot is larger than answer_bytes_max";
@@ -68,28 +68,28 @@ impl Assembly {
     }
 
     /// Takes in one event, and appends to `ready` the events that it completes. The error says what is wrong with it.
-    pub(super) fn accept(&mut self, frame: Frame, ready: &mut VecDeque<WatchEvent>) -> Result<Step, &'static str> {
-        let id = std::str::from_utf8(&frame.id).ok().and_then(|id| id.parse::<u64>().ok());
+    pub(super) fn accept(&mut self, event: &MessageEvent, ready: &mut VecDeque<WatchEvent>) -> Result<Step, &'static str> {
+        let id = event.last_event_id.as_ref().and_then(|id| id.parse::<u64>().ok());
         let is_in_snapshot = self.has_snapshot && self.revision.is_none();
         let end_unless = |more: bool| if more { Ok(None) } else { id.map(Some).ok_or(MALFORMED) };
         // The revision of the batch, the snapshot or the sign of life that this event completes.
-        let end = match (frame.event.as_slice(), is_in_snapshot) {
-            (b"reset", _) if self.revision.is_none() => return Ok(Step::Retry),
-            (b"reset", _) => {
+        let end = match (&*event.event, is_in_snapshot) {
+            ("reset", _) if self.revision.is_none() => return Ok(Step::Retry),
+            ("reset", _) => {
                 (self.revision, self.owes_reset) = (None, true);
                 return Ok(Step::Reconnect);
             }
-            (b"entry", true) => return self.hold(ChangeKind::Set, &frame.data).map(|_| Step::Continue),
-            (b"live", true) => Some(id.ok_or(MALFORMED)?),
-            (b"set", false) => end_unless(self.hold(ChangeKind::Set, &frame.data)?)?,
-            (b"touch", false) => end_unless(self.hold(ChangeKind::Touch, &frame.data)?)?,
-            (b"delete", false) => end_unless(self.hold(ChangeKind::Delete, &frame.data)?)?,
-            (b"entry" | b"live", false) | (b"set" | b"touch" | b"delete", true) => return Err(MALFORMED),
-            (b"alive", false) => id.filter(|_| self.held.is_empty()),
+            ("entry", true) => return self.hold(ChangeKind::Set, &event.data).map(|_| Step::Continue),
+            ("live", true) => Some(id.ok_or(MALFORMED)?),
+            ("set", false) => end_unless(self.hold(ChangeKind::Set, &event.data)?)?,
+            ("touch", false) => end_unless(self.hold(ChangeKind::Touch, &event.data)?)?,
+            ("delete", false) => end_unless(self.hold(ChangeKind::Delete, &event.data)?)?,
+            ("entry" | "live", false) | ("set" | "touch" | "delete", true) => return Err(MALFORMED),
+            ("alive", false) => id.filter(|_| self.held.is_empty()),
             (_, true) => None,
             // An unknown event is passed over, but it may be the last of a batch.
             (_, false) => id.filter(|id| {
-                let more = serde_json::from_slice::<Unknown>(&frame.data).is_ok_and(|unknown| unknown.more);
+                let more = serde_json::from_str::<Unknown>(&event.data).is_ok_and(|unknown| unknown.more);
                 !more && self.held.last().is_some_and(|last| last.revision <= *id)
             }),
         };
@@ -106,12 +106,12 @@ impl Assembly {
     }
 
     /// Holds a change back. Returns whether more of its batch follow.
-    fn hold(&mut self, kind: ChangeKind, data: &[u8]) -> Result<bool, &'static str> {
+    fn hold(&mut self, kind: ChangeKind, data: &str) -> Result<bool, &'static str> {
         self.held_bytes += data.len();
         if self.held_bytes > self.held_bytes_max {
             return Err(TOO_LARGE);
         }
-        let change: api::watch::Change = serde_json::from_slice(data).map_err(|_| MALFORMED)?;
+        let change: api::watch::Change = serde_json::from_str(data).map_err(|_| MALFORMED)?;
         let more = change.more;
         let needs_value = self.has_values && kind == ChangeKind::Set;
         let change = Change::read(kind, change)

@@ -1,14 +1,16 @@
 //! One connection of a watch, to one node.
 
+use std::num::NonZeroUsize;
 use std::pin::Pin;
 use std::time::Duration;
 
+use bytes::Bytes;
 use reqwest::header::CONTENT_TYPE;
 use reqwest::{Response, Url};
+use sse_core::{MessageEvent, SseDecoder, SseEvent};
 use tokio::time::{Instant, Sleep, sleep, sleep_until, timeout};
 
 use super::assembly::TOO_LARGE;
-use super::frames::{Frame, Frames};
 use crate::call::Call;
 use crate::client::Client;
 use crate::error::Error;
@@ -16,14 +18,14 @@ use crate::failures::Failure;
 use crate::transport::{self, Transport};
 
 const NO_ROUTE: &str =
-    "the node has no route for watches: it runs an earlier release, or the URL is not its public listener";
+    "the node has no route for watches: the URL is not its public listener";
 
 /// A connection. It keeps its futures, so that a cancelled read loses no progress. It is of no use after an error.
 pub(super) struct Connection {
     url: Url,
     state: State,
-    frames: Frames,
-    frame_bytes_max: usize,
+    decoder: SseDecoder,
+    unread: Bytes,
     silence_max: Duration,
     /// Runs from the first wait for a chunk. The time that the reader spends elsewhere is not the node's silence.
     silence: Option<Pin<Box<Sleep>>>,
@@ -40,25 +42,24 @@ impl Connection {
         let url = call.url(client.transport().public.url(node));
         Self {
             url: url.clone(),
-            frame_bytes_max: client.transport().answer_bytes_max,
+            decoder: SseDecoder::with_limit(NonZeroUsize::MIN.saturating_add(client.transport().answer_bytes_max)),
             state: State::Opening(Box::pin(async move {
                 sleep_until(at).await;
                 open(client.transport(), &call, &url).await
             })),
-            frames: Frames::default(),
+            unread: Bytes::new(),
             silence_max,
             silence: None,
         }
     }
 
     /// Waits for the next event. It is safe to cancel.
-    pub(super) async fn next(&mut self) -> Result<Frame, Failure> {
+    pub(super) async fn next(&mut self) -> Result<MessageEvent, Failure> {
         loop {
-            if let Some(frame) = self.frames.next() {
-                return Ok(frame);
-            }
-            if self.frames.held_bytes() > self.frame_bytes_max {
-                return Err(self.unexpected(TOO_LARGE).into());
+            while let Some(event) = self.decoder.next(&mut self.unread) {
+                if let SseEvent::Message(event) = event.map_err(|_| self.unexpected(TOO_LARGE))? {
+                    return Ok(event);
+                }
             }
             let response = match &mut self.state {
                 State::Open { response, .. } => response,
@@ -75,7 +76,7 @@ impl Connection {
                 }
             };
             self.silence = None;
-            self.frames.feed(chunk.ok_or_else(|| self.interrupted("the node has ended the stream"))?);
+            self.unread = chunk.ok_or_else(|| self.interrupted("the node has ended the stream"))?;
         }
     }
 

@@ -23,9 +23,7 @@ impl Chain {
     /// `all` begins with the own certificate.
     pub(super) fn new(mut all: Vec<CertificateDer<'static>>) -> Self {
         let mut path = vec![all.remove(0)];
-        while let Some(last) = path.last().and_then(|it| Fields::of(it)).filter(|it| !it.is_self_signed())
-            && let Some(at) = all.iter().position(|it| Fields::of(it).is_some_and(|it| it.subject == last.issuer))
-        {
+        while let Some(at) = path.last().and_then(|last| issuer_among(last, &all)) {
             path.push(all.remove(at));
         }
         Self { path, has_others: !all.is_empty() }
@@ -38,7 +36,7 @@ impl Chain {
 
     /// The name of the authority that a client must trust, in DER.
     pub fn authority(&self) -> Option<Vec<u8>> {
-        Some(Fields::of(self.path.last()?)?.issuer)
+        Some(Fields::of(self.path.last()?)?.0.issuer().as_raw().to_vec())
     }
 
     /// The hosts of an earlier certificate for which this one is not valid.
@@ -92,4 +90,10 @@ impl Chain {
             _ => None,
         }
     }
+}
+
+/// The position of a certificate's issuer, unless it is its own.
+fn issuer_among(certificate: &[u8], others: &[CertificateDer<'_>]) -> Option<usize> {
+    let Fields(own) = Fields::of(certificate).filter(|it| !it.is_self_signed())?;
+    others.iter().position(|it| Fields::of(it).is_some_and(|it| it.0.subject().as_raw() == own.issuer().as_raw()))
 }

@@ -10,9 +10,8 @@ use rustls::{
     server::{ParsedCertificate, danger::ClientCertVerifier},
 };
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
-use yasna::{ASN1Result, BERReader, tags::TAG_UTCTIME};
 
-use super::fields::{Fields, elements};
+use super::fields::Fields;
 
 /// When a certificate is valid, in seconds since the Unix epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -23,9 +22,8 @@ pub(super) struct Period {
 
 impl Period {
     pub(super) fn of(certificate: &[u8]) -> Option<Self> {
-        let validity = elements(&Fields::of(certificate)?.validity)?;
-        let time = |at: usize| yasna::parse_der(validity.get(at)?, unix_s).ok();
-        Some(Self { not_before: time(0)?, not_after: time(1)? })
+        let validity = Fields::of(certificate)?.0.validity().clone();
+        Some(Self { not_before: validity.not_before.timestamp(), not_after: validity.not_after.timestamp() })
     }
 
     /// Why the certificate is not valid at `now`. The text follows the file's name.
@@ -39,14 +37,6 @@ impl Period {
         } else {
             None
         }
-    }
-}
-
-fn unix_s(time: BERReader<'_, '_>) -> ASN1Result<i64> {
-    if time.lookahead_tag()? == TAG_UTCTIME {
-        Ok(time.read_utctime()?.datetime().unix_timestamp())
-    } else {
-        Ok(time.read_generalized_time()?.datetime().unix_timestamp())
     }
 }
 

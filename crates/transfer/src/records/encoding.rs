@@ -1,6 +1,6 @@
 //! Turns a file in UTF-8, or in UTF-16 with a byte-order mark, into a stream of UTF-8. Refuses files that are not text.
 
-use std::io::{self, BufRead, BufReader, Cursor, Read};
+use std::io::{BufRead, Cursor, Read};
 
 use terminal::failure::Failure;
 
@@ -35,22 +35,14 @@ const NOT_TEXT: [(usize, &[u8], &str, &str); 6] = [
 
 /// Returns the first bytes of the text, and the whole text, both without a byte-order mark.
 pub(super) fn decode(mut file: Box<dyn BufRead>) -> Result<(Vec<u8>, Box<dyn BufRead>), Failure> {
-    let mut start = read_start(&mut file)?;
+    let start = read_start(&mut file)?;
     let has = |at: usize, magic: &[u8]| start.get(at..).is_some_and(|rest| rest.starts_with(magic));
     if let Some((.., kind, hint)) = NOT_TEXT.iter().find(|(at, magic, ..)| has(*at, magic)) {
         return Err(Failure::usage(format!("the file is {kind}"), *hint));
     }
     refuse_dump(&start)?;
-    match start[..] {
-        [first @ 0xff, 0xfe, ..] | [first @ 0xfe, 0xff, ..] => {
-            let unit = if first == 0xff { u16::from_le_bytes } else { u16::from_be_bytes };
-            let units = Box::new(Cursor::new(start.split_off(2)).chain(file));
-            file = Box::new(BufReader::new(Utf16 { units, unit, decoded: Cursor::default() }));
-            start = read_start(&mut file)?;
-        }
-        [0xef, 0xbb, 0xbf, ..] => drop(start.drain(..3)),
-        _ => {}
-    }
+    let mut file = text::file::in_utf8(Cursor::new(start).chain(file)).map_err(unreadable)?;
+    let start = read_start(&mut file)?;
     if start.iter().take(4).any(|byte| *byte == 0) {
         return Err(Failure::usage(format!("the file cannot be imported: {}", text::file::Error::Nul), FORMAT_HINT));
     }
@@ -81,29 +73,4 @@ fn read_start(file: &mut dyn BufRead) -> Result<Vec<u8>, Failure> {
     let mut start = Vec::new();
     file.take(START_BYTES).read_to_end(&mut start).map_err(unreadable)?;
     Ok(start)
-}
-
-/// Reads UTF-16 as UTF-8.
-struct Utf16 {
-    units: Box<dyn BufRead>,
-    unit: fn([u8; 2]) -> u16,
-    decoded: Cursor<Vec<u8>>,
-}
-
-impl Read for Utf16 {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        if self.decoded.fill_buf()?.is_empty() {
-            let mut bytes = Vec::new();
-            self.units.by_ref().take(START_BYTES).read_to_end(&mut bytes)?;
-            // A surrogate pair must not be split.
-            if bytes.last_chunk().is_some_and(|last| (0xd800..0xdc00).contains(&(self.unit)(*last))) {
-                self.units.by_ref().take(2).read_to_end(&mut bytes)?;
-            }
-            let (units, rest) = bytes.as_chunks();
-            let text: Result<String, _> = char::decode_utf16(units.iter().copied().map(self.unit)).collect();
-            let text = text.ok().filter(|_| rest.is_empty());
-            self.decoded = Cursor::new(text.ok_or_else(|| io::Error::other(text::file::Error::DamagedUtf16))?.into());
-        }
-        self.decoded.read(buffer)
-    }
 }
