@@ -42,6 +42,7 @@ mod algebra;
 mod arguments;
 mod blocking;
 pub mod channels;
+pub mod client_library;
 pub mod cluster;
 mod collection;
 mod command;

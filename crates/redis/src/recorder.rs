@@ -316,7 +316,7 @@ impl<'a> Recorder<'a> {
         status.protocol = if session.version == Version::Resp3 { "resp3" } else { "resp2" };
         let details = &mut status.details;
         details.sender.name.clone_from(&session.name);
-        details.library.clone_from(&session.library.name);
+        session.library.name().clone_into(&mut details.library);
         details.library_version.clone_from(&session.library.version);
         (details.database, details.is_tracking) = (session.database.number(), session.tracking.is_some());
         (details.channels, details.patterns) = (subscribed(session, Kind::Channel), subscribed(session, Kind::Pattern));

@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use commands::{Capacity, Database, Sizes, tracking::Tracking};
+use commands::{Capacity, Database, Sizes, client_library::ClientLibrary, tracking::Tracking};
 use executor::{Error, Patience};
 use host::listen::Dialed;
 use pubsub::Subscriptions;
@@ -66,7 +66,7 @@ pub(super) struct Session {
     /// Whether the last `SELECT` was refused. Some clients then go on as if it had succeeded.
     pub(crate) lacks_database: bool,
     pub(super) name: String,
-    pub(super) library: Library,
+    pub(super) library: ClientLibrary,
     pub(super) watched: Watch,
     /// The commands since `MULTI`, while a transaction is open.
     pub(super) queue: Option<Queue>,
@@ -94,13 +94,6 @@ pub(super) struct Relayed {
     pub(super) relay: Client,
     /// How many relays the connection has passed.
     pub(super) hops: u8,
-}
-
-/// The client library's name and version, from `CLIENT SETINFO`.
-#[derive(Clone, Default, PartialEq, Eq)]
-pub(super) struct Library {
-    pub(super) name: String,
-    pub(super) version: String,
 }
 
 /// One connection in a gauge of its tenant, until it is dropped.
@@ -139,7 +132,7 @@ impl Session {
             has_used_cache: false,
             lacks_database: false,
             name: String::new(),
-            library: Library::default(),
+            library: ClientLibrary::default(),
             watched: Watch::default(),
             queue: None,
             subscriptions: None,

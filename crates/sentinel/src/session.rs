@@ -8,6 +8,7 @@ use std::{collections::BTreeSet, net::SocketAddr};
 use commands::{
     Args, Command, Error, Op,
     channels::Kind,
+    client_library::ClientLibrary,
     connection::{Control, Hello, Local},
     glob,
     tracking::{self, Tracking},
@@ -35,8 +36,7 @@ pub(crate) struct Session {
     peer: String,
     version: Version,
     name: String,
-    library: String,
-    library_version: String,
+    library: ClientLibrary,
     tracking: Option<Tracking>,
     /// The channels, and the patterns.
     subscriptions: [BTreeSet<Vec<u8>>; 2],
@@ -92,8 +92,7 @@ impl Session {
     /// Whether only a node that is in touch answers this command.
     fn needs_touch(&self, name: &str, action: Action) -> bool {
         match action {
-            // redis-py goes on at once after an empty list, but retries a closed connection for seconds.
-            Action::Cluster(Query::Masters) => !self.library.starts_with("redis-py"),
+            Action::Cluster(Query::Masters) => !self.library.habits().retries_closed_sentinels,
             Action::Cluster(Query::Address | Query::Master) => true,
             _ => matches!(name, "hello" | "auth"),
         }
@@ -126,8 +125,11 @@ impl Session {
                 tracking::describe(tracking, false, false, reply).for_each(|it| reply.bytes(it))
             }
             Op::Local(Local::GetRedirect) => reply.integer(tracking::redirect(tracking)),
-            Op::Local(Local::SetLibraryName(name)) => self.set(|it| &mut it.library, name),
-            Op::Local(Local::SetLibraryVersion(version)) => self.set(|it| &mut it.library_version, version),
+            Op::Local(Local::SetLibraryName(name)) => {
+                self.library.set_name(name);
+                self.reply().simple("OK");
+            }
+            Op::Local(Local::SetLibraryVersion(version)) => self.set(|it| &mut it.library.version, version),
             Op::Local(Local::SetName(name)) => self.set(|it| &mut it.name, name),
             Op::Local(Local::Info) => self.describe(),
             Op::Local(Local::GetName) if self.name.is_empty() => self.reply().null(),
@@ -155,7 +157,8 @@ impl Session {
 
     /// `CLIENT INFO`
     fn describe(&mut self) {
-        let Self { id, peer, name, library, library_version, .. } = &*self;
+        let Self { id, peer, name, library, .. } = &*self;
+        let (library, library_version) = (library.name(), &library.version);
         let ([channels, patterns], protocol) = (self.subscriptions.each_ref().map(BTreeSet::len), self.protocol());
         let line = format!(
             "id={id} addr={peer} name={name} db=0 sub={channels} psub={patterns} resp={protocol} lib-name={library} \

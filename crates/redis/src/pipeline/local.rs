@@ -26,7 +26,10 @@ impl Pipeline<'_> {
             }
             Local::GetName => reply.optional(Some(session.name.as_bytes()).filter(|name| !name.is_empty())),
             Local::SetName(name) => set(&mut session.name, name, reply),
-            Local::SetLibraryName(name) => set(&mut session.library.name, name, reply),
+            Local::SetLibraryName(name) => {
+                session.library.set_name(name);
+                reply.ok();
+            }
             Local::SetLibraryVersion(version) => set(&mut session.library.version, version, reply),
             Local::GetRedirect => reply.integer(session.redirect()),
             Local::TrackingInfo => session.describe_tracking(reply),

@@ -1,9 +1,7 @@
 //! Submits a connection's commands to the executor, and chooses their [`Patience`].
 //!
-//! A tenant's limit covers all its commands. Without one, only blocking pops, subscriptions, tracking, the scripts of ioredis and the transactions of redis-py
-//! outlast a failover. These libraries wait long for a reply, and repeat no command after an error reply. BullMQ takes an error in the
-//! script that completes a job for a failure of the job, and a Celery worker exits at an error in the transaction that acknowledges
-//! one. Other libraries may give up after a second and send again.
+//! A tenant's limit covers all its commands. Without one, only blocking pops, subscriptions and tracking outlast a failover, and the commands that
+//! the client's library [is known to await](commands::client_library::Habits).
 //!
 //! If the client can find another node, a node that stops or is cut off closes the connection in place of such a command's error.
 
@@ -110,11 +108,11 @@ impl Pipeline<'_> {
 
     /// The patience of gathered steps.
     pub(super) fn patience_of(&self, steps: &[Step], load: Load) -> Patience {
-        let outlasts = match self.is_patient_redis_py() {
+        let outlasts = match self.awaits_transactions_and_pops() {
             true => matches!(steps, [Step::Exec { watched, .. }] if watched.is_empty()),
             false => {
                 load == Load::Script
-                    && self.session.library.name.starts_with("ioredis")
+                    && self.session.library.habits().awaits_scripts
                     && !steps.iter().any(|step| matches!(step, Step::Single(Part::Pop(..))))
             }
         };
@@ -144,7 +142,7 @@ impl Pipeline<'_> {
 
     /// The patience of a blocking pop with this timeout.
     pub(super) fn patience_of_pop(&self, until: Option<Instant>) -> Patience {
-        self.at_least(Patience::Pop(until.filter(|_| !self.is_patient_redis_py())))
+        self.at_least(Patience::Pop(until.filter(|_| !self.awaits_transactions_and_pops())))
     }
 
     /// The patience of a command that outlasts a short outage even without its tenant's limit.
@@ -155,9 +153,9 @@ impl Pipeline<'_> {
         }
     }
 
-    /// Without Sentinel, redis-py keeps its reply within a second, because a program may resend after a short timeout.
-    fn is_patient_redis_py(&self) -> bool {
-        self.session.library.name.starts_with("redis-py") && self.can_fail_over()
+    /// A client that cannot find another node gets its reply within a second, because a program may resend after a short timeout.
+    fn awaits_transactions_and_pops(&self) -> bool {
+        self.session.library.habits().awaits_transactions_and_pops && self.can_fail_over()
     }
 
     fn can_fail_over(&self) -> bool {
