@@ -38,10 +38,9 @@ lines COMMIT="HEAD":
 deny:
     cargo deny check bans licenses sources
 
-# What the releases offered keeps working: data directories, backups, requests, commands, settings, and the SDK's interface.
+# What the releases offered keeps working: data directories, backups, requests, commands and settings.
 compat:
     cargo test --workspace --locked --test commands --test insic compat::
-    .ci/sdk-interface.sh
 
 # Upgrade clusters of the release before node by node under load. Builds that release from git, unless INSID is its program.
 upgrade INSID="":

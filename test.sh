@@ -199,7 +199,6 @@ lint() {
     yield_processor
     step clippy cargo clippy --workspace --all-targets --locked -- -D warnings
     step docs check_docs
-    step sdk-interface .ci/sdk-interface.sh
 }
 
 check_scripts() {

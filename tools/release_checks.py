@@ -52,11 +52,8 @@ def fuzzers() -> Iterator[Check]:
 
 
 def computations() -> Iterator[Check]:
-    for name, crates, script in (
-        ("sdk-interface", ("crates/api", "crates/client"), ".ci/sdk-interface.sh"),
-        ("macos", PROGRAMS, "testing/link-macos.sh"),
-    ):
-        yield Check(name, Lane.BACKGROUND, Inputs(crates, files=(script,)), script)
+    script = "testing/link-macos.sh"
+    yield Check("macos", Lane.BACKGROUND, Inputs(PROGRAMS, files=(script,)), script)
     for first in range(1, 1000, 100):
         command = f'{BUILD} && "$CARGO_TARGET_DIR/debug/insidb-sim" --seed {first} --seeds 100 --keep-going'
         yield Check(f"seeds-{first}-{first + 99}", Lane.BACKGROUND, Inputs(SIMULATOR), command)

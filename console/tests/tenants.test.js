@@ -77,14 +77,6 @@ test("a connection limit and patience are set and removed, and are sent only whe
   await field(page, "Lua scripts").selectOption("false");
   await confirm(page, "Save");
   await see(fact(page, "Lua scripts"), "Turned off");
-
-  // A node of an earlier release answers so for a limit that it does not know.
-  const headers = { "X-InsiDB-Ignored-Fields": "limits.unknown" };
-  await page.route("**/limits/set*", (route) => route.fulfill({ headers }));
-  await button(page, "Edit limits").click();
-  await field(page, "Patience").fill("5000");
-  await button(page, "Save").click();
-  await see(page, "ignored limits.unknown. Upgrade the cluster first.");
 });
 
 test("a tenant for Redis gets sixteen databases, which its keys and its command line show", async (t) => {

@@ -33,7 +33,7 @@ def test_a_404_of_a_wrong_url_is_not_a_missing_key(connect, node, key, fails):
     with stand_in(lambda _: httpx.Response(404, html="<h1>Not found</h1>")) as url:
         fails("unexpected_answer", connect(url, key).values.get, "a")
     with stand_in(lambda _: httpx.Response(200, html="<h1>Welcome</h1>")) as url:
-        fails("unexpected_answer", connect(url, key).values.set, "a", "1")
+        fails("outcome_unknown", connect(url, key).values.set, "a", "1")
         fails("unexpected_answer", connect(url, key).values.watch)
 
 
@@ -110,13 +110,6 @@ def test_commands_whose_answer_is_lost_are_executed_once(connect: Any, node: Clu
         assert connect([url, *node.urls], key).values.pipeline(PUSH * 2) == [1, 2]
         assert connect([url, *node.urls], key).values.transaction(PUSH * 2) == [3, 4]
     assert connect(node.urls, key).values.pipeline([["LLEN", "jobs"]]) == [4]
-
-
-def test_no_write_goes_to_a_cluster_that_ignores_idempotency_keys(connect, fails):
-    methods = []
-    with stand_in(lambda request: methods.append(request.method) or httpx.Response(200, json={"status": "ok"})) as url:
-        fails("upgrade_unfinished", connect(url, "key").values.bump, "n")
-    assert methods == ["GET"]
 
 
 @pytest.fixture(scope="module")

@@ -90,16 +90,11 @@ export class Store {
   }
 
   /**
-   * Executes a Redis command that writes. An older cluster refuses the idempotency key, and gets the command without it.
+   * Executes a Redis command that writes.
    * @type {(words: unknown[]) => Promise<any>}
    */
-  async change(words) {
-    try {
-      return await this.command(words, { idempotencyKey: newIdempotencyKey(), keepsUnknown: true });
-    } catch (error) {
-      if (!hasCode(error, "invalid_parameter")) throw error;
-      return this.command(words, { isOnce: true });
-    }
+  change(words) {
+    return this.command(words, { idempotencyKey: newIdempotencyKey(), keepsUnknown: true });
   }
 
   /**

@@ -31,23 +31,8 @@ export const isRevoked = ({ expires_at: at, suspension }) =>
 /** @type {(client: Client, path: string, json: object) => Promise<Response>} */
 const change = (client, path, json) => client.send(`admin/${path}`, { json, idempotencyKey: newIdempotencyKey() });
 
-/**
- * A node of an earlier release would ignore databases and the limit on values, and set the other limits.
- * @param {Client} client
- */
-async function requireUpgraded(client) {
-  /** @type {ClusterStatus} */
-  const { feature_level: level = 0, outdated_nodes: outdated } = await client.json("admin/cluster/status");
-  if (level < 8 && (level === 0 || outdated.length > 0))
-    throw new Error("A node runs an earlier release, which has no such limits. Upgrade the cluster first.");
-}
-
-/** @type {(client: Client, id: string, limits: object) => Promise<void>} */
-async function setLimits(client, id, limits) {
-  const { headers } = await change(client, "limits/set", { key_uuid: id, limits });
-  const ignored = headers.get("X-InsiDB-Ignored-Fields");
-  if (ignored) throw new Error(`The node runs an earlier release, and ignored ${ignored}. Upgrade the cluster first.`);
-}
+/** @type {(client: Client, id: string, limits: object) => Promise<Response>} */
+const setLimits = (client, id, limits) => change(client, "limits/set", { key_uuid: id, limits });
 
 /** @param {Entity} entity */
 const nameOf = (entity) => h("strong", {}, printable(entity.key_name));
@@ -76,7 +61,6 @@ export function createTenant(client, isTaken, onChange) {
     checkedName = name.value;
     if (isNewName && isTaken(name.value))
       throw new Error("A tenant with this name exists. Choose another name, or press Create again to have two.");
-    if (purpose.value) await requireUpgraded(client);
     const json = { key_name: name.value, expires_at: expiry.value() ?? undefined };
     const { key, key_uuid: id } = await client.json("admin/api/create", { json, idempotencyKey });
     if (purpose.value) await setLimits(client, id, FOR_REDIS).finally(onChange);
@@ -146,7 +130,6 @@ export function editLimits(client, entity, onChange) {
     if (changed.length === 0) return;
     if (changed.some(([, value]) => typeof value === "number" && !Number.isSafeInteger(value)))
       throw new Error("A limit is too large. Enter a quota below 8,192 TiB, and a rate limit of at most 15 digits.");
-    if (changed.some(([name]) => /databases|max_value_size/.test(name))) await requireUpgraded(client);
     await setLimits(client, entity.key_uuid, Object.fromEntries(changed)).finally(onChange);
     toast("Limits saved");
   }

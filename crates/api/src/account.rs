@@ -1,5 +1,4 @@
-//! The bodies for limits, API keys and ping, with the fields added after the first release. [`crate::request`] and
-//! [`crate::response`] keep the original bodies.
+//! The bodies for limits, API keys and ping.
 
 use serde::{Deserialize, Serialize};
 
@@ -82,21 +81,19 @@ answer! {
 answer! {
     /// The response of `GET /ping`.
     Ping {
-        /// The fields of the first release.
-        #[serde(flatten)]
-        ping: response::Ping,
-        /// The cluster's feature level. It is reported as 1 until the cluster supports all of expiry, conditions,
-        /// batches and idempotency keys, which is at level 3.
-        #[serde(default = "first_level")]
+        /// Always `ok`.
+        status: String,
+        /// The caller's name.
+        entity: String,
+        /// The answering node's id.
+        node: String,
+        /// The leader's id, empty when none is known.
+        leader: String,
+        /// The node's uptime in a readable form, such as `3h 12m 5s`.
+        uptime: String,
+        /// The cluster's feature level.
         feature_level: u32,
     }
-}
-
-/// A cluster whose ping reports at least this feature level supports expiry, conditions, batches and idempotency keys.
-pub const FEATURES_LEVEL: u32 = 2;
-
-fn first_level() -> u32 {
-    1
 }
 
 impl LimitsPatch {
@@ -124,11 +121,5 @@ impl MaxLimits {
     #[must_use]
     pub fn layout(&self) -> (u64, DatabaseNumbers) {
         (self.databases.unwrap_or(2), self.cache_databases.unwrap_or(DatabaseNumbers(1 << 1)))
-    }
-
-    /// The limits of an API key.
-    #[must_use]
-    pub fn new(numbers: response::MaxLimits, cache_when_full: CacheWhenFull) -> Self {
-        Self { numbers, cache_when_full: Some(cache_when_full), ..Self::default() }
     }
 }

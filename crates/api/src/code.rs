@@ -8,6 +8,7 @@ macro_rules! codes {
     ($($(#[$doc:meta])* $name:ident = $text:literal, $status:literal;)*) => {
         /// Why a request was not served. The meaning of a code never changes.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+        #[non_exhaustive]
         pub enum Code { $($(#[$doc])* #[serde(rename = $text)] $name,)* }
 
         impl Code {
@@ -103,106 +104,32 @@ codes! {
     LeaderElsewhere = "leader_elsewhere", 307;
     /// The write may or may not have been done.
     OutcomeUnknown = "outcome_unknown", 503;
-}
-
-/// Why a request was not served, including the codes added after the first release. [`Code`] cannot gain variants
-/// without breaking exhaustive matches.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-#[non_exhaustive]
-pub enum Reason {
-    /// A code of the first release.
-    Code(Code),
     /// The key was last written at another revision than `if_revision` says.
-    RevisionDiffers,
+    RevisionDiffers = "revision_differs", 409;
     /// The requested values are over 16 MiB in total.
-    AnswerTooLarge,
+    AnswerTooLarge = "answer_too_large", 400;
     /// A node still runs an earlier release that lacks the requested feature; nothing was done.
-    UpgradeUnfinished,
+    UpgradeUnfinished = "upgrade_unfinished", 503;
     /// `If-Match` or `If-None-Match` does not hold; nothing was done.
-    PreconditionFailed,
+    PreconditionFailed = "precondition_failed", 412;
     /// The value is not UTF-8, so it cannot be returned as a JSON string.
-    NotText,
+    NotText = "not_text", 400;
     /// The `Idempotency-Key` belongs to another request; nothing was done.
-    IdempotencyKeyReused,
+    IdempotencyKeyReused = "idempotency_key_reused", 422;
     /// The API key already has `watches_max` open watches on this node.
-    TooManyWatches,
+    TooManyWatches = "too_many_watches", 429;
     /// The key holds a hash, set, sorted set, list or stream, and the operation needs a value.
-    WrongType,
+    WrongType = "wrong_type", 409;
     /// A Redis command has replied with an error.
-    CommandFailed,
+    CommandFailed = "command_failed", 400;
     /// The tenant has moved to another cluster; nothing was done.
-    Moved,
+    Moved = "moved", 421;
     /// The request does not fit the state of the tenant's move; nothing was done.
-    MoveConflict,
+    MoveConflict = "move_conflict", 409;
     /// The request alone exceeds a limit, so a retry cannot succeed; nothing was done.
-    RequestTooLarge,
+    RequestTooLarge = "request_too_large", 400;
     /// The history cannot yield that restore; nothing was done.
-    RestoreRefused,
-}
-
-impl Reason {
-    /// The codes that came after the first release.
-    pub const LATER: &[Self] = &[
-        Self::RevisionDiffers,
-        Self::AnswerTooLarge,
-        Self::UpgradeUnfinished,
-        Self::PreconditionFailed,
-        Self::NotText,
-        Self::IdempotencyKeyReused,
-        Self::TooManyWatches,
-        Self::WrongType,
-        Self::CommandFailed,
-        Self::Moved,
-        Self::MoveConflict,
-        Self::RequestTooLarge,
-        Self::RestoreRefused,
-    ];
-
-    /// The code's text.
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Code(code) => code.as_str(),
-            Self::RevisionDiffers => "revision_differs",
-            Self::AnswerTooLarge => "answer_too_large",
-            Self::UpgradeUnfinished => "upgrade_unfinished",
-            Self::PreconditionFailed => "precondition_failed",
-            Self::NotText => "not_text",
-            Self::IdempotencyKeyReused => "idempotency_key_reused",
-            Self::TooManyWatches => "too_many_watches",
-            Self::WrongType => "wrong_type",
-            Self::CommandFailed => "command_failed",
-            Self::Moved => "moved",
-            Self::MoveConflict => "move_conflict",
-            Self::RequestTooLarge => "request_too_large",
-            Self::RestoreRefused => "restore_refused",
-        }
-    }
-
-    /// The HTTP status it is sent with.
-    pub const fn status(self) -> u16 {
-        match self {
-            Self::Code(code) => code.status(),
-            Self::RevisionDiffers | Self::WrongType | Self::MoveConflict | Self::RestoreRefused => 409,
-            Self::Moved => 421,
-            Self::AnswerTooLarge | Self::NotText | Self::CommandFailed | Self::RequestTooLarge => 400,
-            Self::PreconditionFailed => 412,
-            Self::IdempotencyKeyReused => 422,
-            Self::TooManyWatches => 429,
-            Self::UpgradeUnfinished => 503,
-        }
-    }
-}
-
-impl From<Code> for Reason {
-    fn from(code: Code) -> Self {
-        Self::Code(code)
-    }
-}
-
-impl fmt::Display for Reason {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.as_str())
-    }
+    RestoreRefused = "restore_refused", 409;
 }
 
 impl fmt::Display for Code {

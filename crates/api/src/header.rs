@@ -16,8 +16,6 @@ pub const IDEMPOTENCY_KEY: &str = "idempotency-key";
 pub const LAST_EVENT_ID: &str = "last-event-id";
 /// `true` if the request was a retry, and the response is that of its first attempt.
 pub const IDEMPOTENT_REPLAYED: &str = "idempotent-replayed";
-/// Only from nodes of 0.7.0 and earlier: the names in a request that the node has ignored. Later nodes refuse the request.
-pub const IGNORED_FIELDS: &str = "x-insidb-ignored-fields";
 /// Without `types=all`: how many collections and binary keys the entries leave out. Absent if there are none.
 pub const LEFT_OUT: &str = "x-insidb-left-out";
 /// In a request with Redis commands: `base64` asks for the strings of the replies in base64.

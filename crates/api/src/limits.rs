@@ -6,15 +6,12 @@ use std::ops::RangeInclusive;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{
-    macros::{request, response},
-    response,
-};
+use crate::macros::{request, response};
 
 macro_rules! limits {
     ($(
         #[doc = $help:literal]
-        $id:literal $name:ident { $field:ident: $type:ty $(, in $part:ident)? }
+        $id:literal $name:ident { $field:ident: $type:ty }
             $option:literal, $unit:expr, $range:expr, level $level:literal, optional $is_optional:literal;
     )*) => {
         /// One limit of a tenant. Its discriminant is its id in the log.
@@ -55,25 +52,25 @@ macro_rules! limits {
         }
 
         accessors!(LimitsPatch $(, $name $field)*);
-        accessors!(MaxLimits $(, $name $($part.)? $field)*);
+        accessors!(MaxLimits $(, $name $field)*);
     };
 }
 
 macro_rules! accessors {
-    ($body:ident $(, $name:ident $($path:ident).+)*) => {
+    ($body:ident $(, $name:ident $field:ident)*) => {
         impl $body {
             /// The number of a limit, if its field is present. That of a negative field is above every range.
             #[must_use]
             pub fn get(&self, limit: Limit) -> Option<u64> {
                 match limit {
-                    $(Limit::$name => self.$($path).+.map(|field| limit.flipped(field.number())),)*
+                    $(Limit::$name => self.$field.map(|field| limit.flipped(field.number())),)*
                 }
             }
 
             /// Sets the field of a limit to a number within its range, or removes the field.
             pub fn set(&mut self, limit: Limit, number: Option<u64>) {
                 match limit {
-                    $(Limit::$name => self.$($path).+ = number.map(|number| Number::of(limit.flipped(number))),)*
+                    $(Limit::$name => self.$field = number.map(|number| Number::of(limit.flipped(number))),)*
                 }
             }
         }
@@ -82,13 +79,13 @@ macro_rules! accessors {
 
 limits! {
     /// The quota in the Value Store.
-    0 BytesOnDisk { bytes_on_disk: i64, in numbers }
+    0 BytesOnDisk { bytes_on_disk: i64 }
         "bytes_on_disk", Unit::Bytes, UNBOUNDED, level 1, optional false;
     /// The quota in the Cache.
-    1 BytesInMemory { bytes_in_memory: i64, in numbers }
+    1 BytesInMemory { bytes_in_memory: i64 }
         "bytes_in_memory", Unit::Bytes, UNBOUNDED, level 1, optional false;
     /// Data operations per second, over the whole cluster. 0 refuses all.
-    2 RatePerSecond { rate_per_second_data_limit: i64, in numbers }
+    2 RatePerSecond { rate_per_second_data_limit: i64 }
         "rate_per_second", Unit::Count, UNBOUNDED, level 1, optional false;
     /// Whether a write that would exceed the quota in the Cache is refused, or evicts keys that were not used recently.
     3 CacheWhenFull { cache_when_full: CacheWhenFull }
@@ -123,9 +120,12 @@ response! {
     /// Limits. The root key has none but its databases.
     #[derive(Copy)]
     MaxLimits {
-        /// Quotas and rate.
-        #[serde(flatten)]
-        numbers: response::MaxLimits,
+        /// Quota in the Value Store, in bytes.
+        bytes_on_disk?: u64,
+        /// Quota in the Cache, in bytes.
+        bytes_in_memory?: u64,
+        /// Data operations per second.
+        rate_per_second_data_limit?: u64,
         /// Whether a write refuses or evicts when the Cache quota is used up.
         cache_when_full?: CacheWhenFull,
         /// The most connections on each node. Absent if there is no limit.

@@ -100,7 +100,7 @@ response! {
         cluster_id: String,
         /// The answering node's `max_value_size`.
         max_value_size: u64,
-        /// The cluster's feature level. Releases before 0.6.0 leave it out.
+        /// The cluster's feature level.
         feature_level?: u32,
         /// The API key's public id. Absent if this cluster does not have the API key.
         key_uuid?: String,

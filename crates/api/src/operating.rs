@@ -60,7 +60,7 @@ answer! {
         /// Its TLS certificates.
         certificates: Vec<Certificate>,
     } added {
-        /// Its memory; `null` for a node of release 0.6 or earlier.
+        /// Its memory.
         memory: Option<NodeMemory>,
     }
 }
@@ -122,7 +122,7 @@ answer! {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         node: Option<String>,
     } added {
-        /// The stable name of its kind, such as `node_down`. Empty from earlier releases, like the next three fields.
+        /// The stable name of its kind, such as `node_down`.
         name: String,
         /// `serious` if the cluster is not fit for production with it, or else `warning`.
         severity: String,
@@ -154,7 +154,7 @@ answer! {
         attention: Vec<Attention>,
         /// The addresses of each node that has reported them.
         endpoints: Vec<Endpoints>,
-        /// The cluster's feature level. 0 if the answering node is below level 8.
+        /// The cluster's feature level.
         feature_level: u32,
         /// The archive; `null` if the node that answers keeps no history, or none has begun.
         history: Option<crate::history::HistoryStatus>,

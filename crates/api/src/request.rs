@@ -41,54 +41,10 @@ pub fn present<'de, D: Deserializer<'de>, T: Deserialize<'de>>(deserializer: D) 
 crate::macros::objects! {
     requests;
 
-    /// The body of set and setnx.
-    Set {
-        /// The key.
-        key: String,
-        /// Its value.
-        value: String,
-    }
-
-    /// The body of cas (compare-and-swap).
-    CompareAndSwap {
-        /// The key.
-        key: String,
-        /// The value that the key must currently have.
-        old_value: String,
-        /// The value to store.
-        new_value: String,
-    }
-
-    /// The body of delete, and of `POST /{store}/get`.
-    KeyOnly {
-        /// The key.
-        key: String,
-    }
-
-    /// The body of bump, which adds to an integer.
-    Bump {
-        /// The key.
-        key: String,
-        /// The amount to add, as a decimal integer in a string.
-        value: String,
-    }
-
     /// Identifies an alias.
     Alias {
         /// The alias's secret or its public id. To delete an alias, its name works too.
         alias: String,
-    }
-
-    /// The body of an iterate request.
-    Iterate {
-        /// The prefix of the keys to list.
-        prefix?: String,
-        /// How many keys to skip.
-        offset?: u64,
-        /// The most keys to return: 1 to 1,000.
-        limit?: u64,
-        /// Start after this key.
-        after?: String,
     }
 
     /// Makes an API key.
@@ -107,30 +63,6 @@ crate::macros::objects! {
         key?: String,
         /// The key's public id, or its name if no other key has that name.
         key_uuid?: String,
-    }
-
-    /// New limits. An absent field leaves its limit unchanged. The fields are signed, so that the error for a negative
-    /// number can name the field.
-    #[derive(Copy)]
-    LimitsPatch {
-        /// Quota in the Value Store, in bytes.
-        bytes_on_disk?: i64,
-        /// Quota in the Cache, in bytes.
-        bytes_in_memory?: i64,
-        /// Data operations per second.
-        rate_per_second_data_limit?: i64,
-    }
-
-    /// Changes a key's limits.
-    SetLimits {
-        /// The API key's secret.
-        #[serde(alias = "key")]
-        api_key?: String,
-        /// The key's public id, or its name if no other key has that name.
-        key_uuid?: String,
-        /// The new limits.
-        #[serde(deserialize_with = "object")]
-        limits: LimitsPatch,
     }
 
     /// Requests one page of the list of API keys.

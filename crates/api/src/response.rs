@@ -27,39 +27,6 @@ crate::macros::objects! {
         bytes_in_memory: u64,
     }
 
-    /// Limits. The root key has none but its databases.
-    #[derive(Copy, Default)]
-    MaxLimits {
-        /// Quota in the Value Store, in bytes.
-        bytes_on_disk?: u64,
-        /// Quota in the Cache, in bytes.
-        bytes_in_memory?: u64,
-        /// Data operations per second.
-        rate_per_second_data_limit?: u64,
-    }
-
-    /// Usage and limits.
-    Limits {
-        /// Bytes in use.
-        usage: Usage,
-        /// The API key's quotas and rate limit.
-        max_limits: MaxLimits,
-    }
-
-    /// The response of `GET /ping`.
-    Ping {
-        /// Always `ok`.
-        status: String,
-        /// The caller's name.
-        entity: String,
-        /// The answering node's id.
-        node: String,
-        /// The leader's id, empty when none is known.
-        leader: String,
-        /// The node's uptime in a readable form, such as `3h 12m 5s`.
-        uptime: String,
-    }
-
     /// A new alias. Its secret is returned only once.
     Alias {
         /// The alias's secret.
@@ -92,34 +59,6 @@ crate::macros::objects! {
     Deleted {
         /// Always the string `true`.
         success: String,
-    }
-
-    /// One API key, as operators see it.
-    Entity {
-        /// The API key's name.
-        key_name: String,
-        /// The API key's public id.
-        key_uuid: String,
-        /// The id of the scope that holds its data.
-        data_scope_uuid: String,
-        /// The public ids of its aliases.
-        aliases: Vec<String>,
-        /// When it stops being valid, as RFC 3339; `null` for never.
-        expires_at: Option<String>,
-        /// Its usage and limits.
-        usage: Limits,
-    }
-
-    /// One API key.
-    OneEntity {
-        /// The API key.
-        entity: Entity,
-    }
-
-    /// A page of API keys.
-    Entities {
-        /// The API keys.
-        entities: Vec<Entity>,
     }
 
     /// The status of one member of a Raft group.

@@ -93,7 +93,7 @@ pub(crate) async fn run(command: Command, session: &mut Session) -> Result<Exit,
     };
     let mut activity = match (&admin, command.tenant) {
         (Some(admin), Some(tenant)) => {
-            let tenant = admin.account(keys::named(tenant, &mut session.stdin)?).await?;
+            let tenant = admin.entity(keys::named(tenant, &mut session.stdin)?).await?;
             admin.activity(Some(&tenant.key_uuid), limit).await?
         }
         (Some(admin), None) => admin.activity(None, limit).await?,

@@ -38,11 +38,8 @@ pub(crate) async fn run(command: Command, session: &mut Session) -> Result<Exit,
         Command::Rights => rights::print(&client.rights().await?, out)?,
         Command::Create { name, restriction } => {
             let alias = match (name, restriction.rights(out)?) {
-                (Some(name), rights) => {
-                    client.grant_named_alias(name, &rights.unwrap_or_else(Rights::all)).await?.alias
-                }
-                (None, Some(rights)) => client.grant_alias(&rights).await?.alias,
                 (None, None) => client.create_alias().await?,
+                (name, rights) => client.grant_alias(name, &rights.unwrap_or_else(Rights::all)).await?.alias,
             };
             let created = response::Alias { alias };
             out.json_or_line(&created, &created.alias)?;
@@ -57,8 +54,8 @@ pub(crate) async fn run(command: Command, session: &mut Session) -> Result<Exit,
             if out.json {
                 out.json(&response::Aliases { aliases })?;
             } else {
-                // Scripts get only the ids. A node of an earlier release has no names, and may lack the route.
-                let details = if out.is_terminal { client.rights().await.ok() } else { None };
+                // Scripts get only the ids.
+                let details = if out.is_terminal { Some(client.rights().await?) } else { None };
                 for id in aliases {
                     let alias = details.iter().flat_map(|key| &key.aliases).find(|alias| alias.alias_uuid == id);
                     out.line(&alias.map_or(id, rights::label))?;

@@ -53,7 +53,6 @@ pub(crate) struct Command {
 pub(crate) async fn run(command: Command, session: &mut Session) -> Result<Exit, Failure> {
     let file = File::read(&command.file)?;
     let (admin, out) = (session.settings.client(&mut session.stdin)?.admin(), &mut session.out);
-    admin.require_upgraded().await?;
     let survey = Survey::take(&admin, |entity| file.claims(entity)).await?;
     let options = Options {
         secrets: command.secrets.as_deref(),
@@ -63,9 +62,7 @@ pub(crate) async fn run(command: Command, session: &mut Session) -> Result<Exit,
     };
     let plan = Plan::make(&admin, &file, &survey, options).await?;
     plan.print(out)?;
-    if !check::run(&admin, &file, &plan).await? {
-        out.warn("a node of an earlier release cannot check the plan, so it may still refuse a step")?;
-    }
+    check::run(&admin, &file, &plan).await?;
     if plan.changes() == 0 {
         out.remark(if plan.has(Action::Skip) {
             "All else matches the file."
@@ -150,7 +147,7 @@ impl Run<'_> {
                     (alias.secret_sha256, alias.replace_secret) = (secret.known_hash()?, true);
                     admin.declare_alias(&alias).await?;
                 }
-                Change::Limits(id, limits) => admin.set_all_limits(ApiKey::Uuid(id), limits).await?,
+                Change::Limits(id, limits) => admin.set_limits(ApiKey::Uuid(id), limits).await?,
                 Change::Rights(id, rights) => admin.set_rights(ApiKey::Uuid(id), rights).await?,
                 Change::Expiry(id, at) => admin.set_key_expiry(ApiKey::Uuid(id), at).await?,
                 Change::Alias(alias) => drop(admin.declare_alias(&alias).await?),
@@ -197,7 +194,7 @@ impl Run<'_> {
 
     /// Deletes a tenant, unless it was adopted or moved while the user was reading the plan.
     async fn delete(&mut self, key: ApiKey, label: String) -> Result<(), Failure> {
-        let Some(entity) = unless_gone(self.admin.account(key.clone()).await)? else { return Ok(()) };
+        let Some(entity) = unless_gone(self.admin.entity(key.clone()).await)? else { return Ok(()) };
         if entity.label != Some(label) || entity.carried_label.is_some() || entity.move_state.is_some() {
             return Err(Failure::new("it has got another label, or is being moved", "", Exit::Negative));
         }

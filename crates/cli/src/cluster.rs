@@ -68,7 +68,7 @@ pub(crate) async fn run(command: Command, session: &mut Session) -> Result<Exit,
             out.ok()?;
         }
         Command::Remove { node: prefix, confirmation } => {
-            let cluster = admin.cluster().await?;
+            let cluster = admin.cluster_status().await?.cluster;
             let ClusterNode { node, address, .. } = find(&cluster, &prefix)?;
             // A prefix may match a node that the user did not mean. A whole id cannot.
             if *node != prefix
@@ -84,7 +84,7 @@ pub(crate) async fn run(command: Command, session: &mut Session) -> Result<Exit,
         }
         Command::Transfer { node } => {
             let node = match node {
-                Some(prefix) => Some(find(&admin.cluster().await?, &prefix)?.node.clone()),
+                Some(prefix) => Some(find(&admin.cluster_status().await?.cluster, &prefix)?.node.clone()),
                 None => None,
             };
             admin.transfer_leadership(node).await?;

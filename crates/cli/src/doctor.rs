@@ -6,7 +6,6 @@ use insidb_client::{
     operating::Attention,
 };
 use serde_json::json;
-use state::feature::Feature;
 
 use crate::failure::{Exit, Failure};
 use crate::output::Output;
@@ -21,13 +20,6 @@ pub(crate) struct Command {
 
 pub(crate) async fn run(Command { ignore }: Command, session: &mut Session) -> Result<Exit, Failure> {
     let status = session.settings.client(&mut session.stdin)?.admin().cluster_status().await?;
-    // A node of this release reports a lower level as a finding.
-    if !Feature::Declarations.is_in(status.feature_level) && status.attention.iter().all(|it| it.name.is_empty()) {
-        return Err(Failure::refused(
-            "the node runs an earlier release, which makes few checks",
-            "upgrade it, or name an upgraded node in --admin-url",
-        ));
-    }
     let (ignored, findings): (Vec<_>, Vec<_>) = status.attention.into_iter().partition(|it| ignore.contains(&it.name));
     let (serious, out) = (findings.iter().filter(|it| it.severity == SERIOUS).count(), &mut session.out);
     if out.json {

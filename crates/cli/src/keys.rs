@@ -212,13 +212,10 @@ pub(crate) async fn run(command: Command, session: &mut Session) -> Result<Exit,
         Command::Create { name, expires_at, limits, once } => {
             let has_expired = expires_at.as_deref().is_some_and(crate::expiry::is_past);
             let patch = Some(limits.patch()?).filter(|patch| *patch != Default::default());
-            if let Some(patch) = &patch {
-                admin.require_limits(patch).await?;
-            }
             let created = once.apply(admin.clone()).create_key(name.clone(), expires_at).await?;
             // The secret is shown this once, so also if the limits fail.
             let limited = match patch {
-                Some(patch) => admin.set_all_limits(ApiKey::Uuid(created.key_uuid.clone()), patch).await,
+                Some(patch) => admin.set_limits(ApiKey::Uuid(created.key_uuid.clone()), patch).await,
                 None => Ok(()),
             };
             print_created(&created, out)?;
@@ -274,11 +271,11 @@ pub(crate) async fn run(command: Command, session: &mut Session) -> Result<Exit,
         }
         Command::Secret => unreachable!("it needs no cluster"),
         Command::Show(Show { alias: Some(alias), .. }) => {
-            print_one(&admin.account_by_alias(stdin.secret(alias)?).await?, out)?;
+            print_one(&admin.entity_by_alias(stdin.secret(alias)?).await?, out)?;
         }
         Command::Show(Show { key, alias: None }) => {
             let key = named(key.expect("required without an alias"), stdin)?;
-            let entity = admin.account(key).await?;
+            let entity = admin.entity(key).await?;
             print_one(&entity, out)?;
             if entity.move_state == Some(MoveState::Moved) && !out.json {
                 match relaying::connections(&admin, &entity.key_uuid).await {
@@ -292,7 +289,7 @@ pub(crate) async fn run(command: Command, session: &mut Session) -> Result<Exit,
 }
 
 async fn resume(admin: &Admin, key: ApiKey, out: &mut Output) -> Result<(), Failure> {
-    let entity = admin.account(key).await?;
+    let entity = admin.entity(key).await?;
     let expires_at = entity.suspension.as_ref().map_or(&entity.expires_at, |it| &it.own_expires_at);
     if let Some(at) = expires_at.as_deref().filter(|at| crate::expiry::is_past(at)) {
         let hint = format!("give it a new expiry with `insic keys expiry {} TIME|never`", entity.key_uuid);
@@ -316,7 +313,7 @@ pub(crate) async fn warn_of_idle_eviction(
     out: &mut Output,
 ) -> Result<(), Failure> {
     if patch.cache_when_full == Some(account::CacheWhenFull::Evict)
-        && admin.all_limits(key).await.is_ok_and(|limits| limit_text::listed(limits.max_limits.layout().1).is_none())
+        && admin.limits(key).await.is_ok_and(|limits| limit_text::listed(limits.max_limits.layout().1).is_none())
     {
         out.warn("no database is in the Cache, so only keys of /cache are evicted. Move empty ones there with --cache-databases, as in 0,1")?;
     }
@@ -333,7 +330,7 @@ async fn tell_of_neighbours(admin: &Admin, (name, id): (&str, &str), out: &mut O
     {
         out.warn(&format!("another tenant is called {name} too, so both must be named by their UUIDs"))?;
     }
-    let all = admin.accounts(0, Some(3)).await.unwrap_or_default();
+    let all = admin.entities(0, Some(3)).await.unwrap_or_default();
     if let Some(first) =
         all.iter().find(|it| all.len() == 2 && it.key_uuid != id && it.usage.max_limits.auto_quotas.is_some())
     {
@@ -389,8 +386,8 @@ async fn delete(admin: &Admin, key: ApiKey, confirmation: &Confirmation, out: &m
 }
 
 /// Everything that is deleted with an API key.
-fn describe(entity: &response::Entity) -> String {
-    let response::Entity { key_name, key_uuid, aliases, usage, .. } = entity;
+fn describe(entity: &account::Entity) -> String {
+    let account::Entity { key_name, key_uuid, aliases, usage, .. } = entity;
     let aliases = if aliases.len() == 1 { "1 alias".to_owned() } else { format!("{} aliases", aliases.len()) };
     let (disk, memory) = (HumanBytes(usage.usage.bytes_on_disk), HumanBytes(usage.usage.bytes_in_memory));
     format!("API key `{key_name}` ({key_uuid}) with {aliases}, {disk} in the Value Store and {memory} in the Cache")
@@ -428,7 +425,7 @@ fn print_list(entities: &[account::Entity], out: &mut Output) -> Result<(), Fail
         return Ok(out.json(&entities)?);
     }
     let rows = entities.iter().map(|entity| {
-        let (usage, max_limits) = (&entity.usage.usage, &entity.usage.max_limits.numbers);
+        let (usage, max_limits) = (&entity.usage.usage, &entity.usage.max_limits);
         [
             entity.key_name.clone(),
             entity.key_uuid.clone(),
@@ -455,7 +452,7 @@ fn print_one(entity: &account::Entity, out: &mut Output) -> Result<(), Failure> 
     if out.json {
         return Ok(out.json(entity)?);
     }
-    let (usage, max_limits) = (&entity.usage.usage, &entity.usage.max_limits.numbers);
+    let (usage, max_limits) = (&entity.usage.usage, &entity.usage.max_limits);
     let aliases = if entity.aliases.is_empty() { "none".to_owned() } else { entity.aliases.join(", ") };
     out.line(&format!("name     {}", entity.key_name))?;
     out.line(&format!("uuid     {}", entity.key_uuid))?;

@@ -32,13 +32,13 @@ pub(crate) async fn run(command: Command, session: &mut Session) -> Result<Exit,
     let client = session.settings.client(&mut session.stdin)?;
     let Session { stdin, out, .. } = session;
     match command {
-        Command::Show { key: None } => print(&client.all_limits().await?, out)?,
-        Command::Show { key: Some(key) } => print(&client.admin().all_limits(named(key, stdin)?).await?, out)?,
+        Command::Show { key: None } => print(&client.limits().await?, out)?,
+        Command::Show { key: Some(key) } => print(&client.admin().limits(named(key, stdin)?).await?, out)?,
         Command::Set { which, limits } => {
             let patch = limits.patch()?;
             let (admin, key) = (client.admin(), which.resolve(stdin)?);
-            let before = if patch.databases.is_some() { Some(admin.all_limits(key.clone()).await?) } else { None };
-            admin.set_all_limits(key.clone(), patch).await?;
+            let before = if patch.databases.is_some() { Some(admin.limits(key.clone()).await?) } else { None };
+            admin.set_limits(key.clone(), patch).await?;
             warn_of_idle_eviction(&admin, key, &patch, out).await?;
             before.map(|before| explain(&before.max_limits, &patch, out)).transpose()?;
             warn_of_memory(&admin, &patch, out).await?;
@@ -54,7 +54,6 @@ fn print(limits: &account::Limits, out: &mut Output) -> Result<(), Failure> {
     }
     let account::Limits { usage, max_limits, .. } = limits;
     let optional = optional(max_limits);
-    let max_limits = max_limits.numbers;
     let bytes = |name: &str, used: u64, max| [name.to_owned(), used.to_string(), limit(max, size::show)];
     let mut rows = vec![
         bytes("disk", usage.bytes_on_disk, max_limits.bytes_on_disk),

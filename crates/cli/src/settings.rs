@@ -142,10 +142,7 @@ pub(crate) fn builder(settings: &Profile, json: bool) -> Result<Builder, Failure
     let builder = Client::builder()
         .urls(settings.url.clone())
         .admin_urls(settings.admin_url.clone())
-        .wait_for_rate_limit(RATE_LIMIT_WAIT_MAX, tell)
-        .tell_ignored_fields(move |fields| {
-            output::say_notice(&format!("the node does not know these fields, and has ignored them: {fields}"), json);
-        });
+        .wait_for_rate_limit(RATE_LIMIT_WAIT_MAX, tell);
     match &settings.ca {
         Some(path) => Ok(builder.ca_certificate(read_ca(path)?)),
         None => Ok(builder),

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use clap::{Args, Subcommand};
-use insidb_client::{Answer, Client, Entry, Error, Keyspace, Store, Value, WriteOptions, many::Iterate};
+use insidb_client::{Answer, Client, Code, Entry, Keyspace, Store, Value, WriteOptions, many::Iterate};
 use serde_json::json;
 use text::duration;
 
@@ -266,10 +266,7 @@ async fn run<S: Keyspace>(
 
 async fn print_value<S: Keyspace>(store: &Store<S>, key: &str, out: &mut Output) -> Result<Exit, Failure> {
     match store.get(key).await {
-        // The node's `not_text`, which `Code` does not have.
-        Err(Error::Refused(refusal)) if refusal.status == 400 && refusal.code.is_none() => {
-            print_bytes(store.entry(key).await?, out)
-        }
+        Err(error) if error.code() == Some(Code::NotText) => print_bytes(store.entry(key).await?, out),
         answer => print_text(answer?, out),
     }
 }

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use api::activity::{Activity, Killed};
-use api::limits::Limit;
 use api::{access, account, moves, operating, path, request, response, stats};
 use reqwest::{Method, header::HeaderMap};
 
@@ -17,8 +16,6 @@ use crate::transport::Success;
 mod history;
 mod labels;
 
-/// The feature level of the first release whose status shows its level.
-const STATUS_LEVEL: u32 = 8;
 const LEVEL_POLLS: u32 = 15;
 const LEVEL_PAUSE: Duration = Duration::from_millis(200);
 
@@ -63,7 +60,7 @@ impl Client {
 impl Admin {
     /// Sets the idempotency key of [`Admin::create_key`], [`Admin::rotate_key`] and [`Admin::create_operator`]: 1 to 64
     /// printable characters, such as a random UUID. A call that is repeated with the same key within ten minutes
-    /// returns the first secret and changes nothing. A cluster below feature level 6 ignores the key.
+    /// returns the first secret and changes nothing.
     ///
     /// Without this, each call has a key of its own, which covers the retries within that call.
     #[must_use]
@@ -71,15 +68,7 @@ impl Admin {
         Self { idempotency_key: Some(key.into()), ..self }
     }
 
-    /// Returns the status of every node in both Raft groups.
-    ///
-    /// # Errors
-    /// See [`Error`].
-    pub async fn cluster(&self) -> Result<response::Cluster, Error> {
-        self.client.read_json(&get(path::CLUSTER_STATUS)).await
-    }
-
-    /// As [`Admin::cluster`], with the last scheduled backup and the nodes that run an old program.
+    /// Returns the status of every node in both Raft groups, the last scheduled backup, and what needs an operator.
     ///
     /// # Errors
     /// See [`Error`].
@@ -238,104 +227,38 @@ impl Admin {
     /// Changes an API key's limits; those that `limits` omits are kept.
     ///
     /// # Errors
-    /// `invalid_parameter` for a negative limit, `api_key_not_found`; see [`Error`].
-    pub async fn set_limits(&self, key: ApiKey, limits: request::LimitsPatch) -> Result<(), Error> {
-        let (api_key, key_uuid) = key.parts();
-        let body = request::SetLimits { api_key, key_uuid, limits };
+    /// `invalid_parameter` for a limit out of range, `api_key_not_found`; see [`Error`].
+    pub async fn set_limits(&self, key: ApiKey, limits: account::LimitsPatch) -> Result<(), Error> {
+        let mut body = account::SetLimits::default();
+        ((body.api_key, body.key_uuid), body.limits) = (key.parts(), limits);
         self.client.send(&call(Effect::Write, path::ADMIN_LIMITS_SET).json(&body)).await.map(drop)
     }
 
-    /// Sets whether the Cache evicts keys or refuses writes when an API key reaches its `bytes_in_memory`.
+    /// Checks that the cluster has a feature level. A node of the release before would ignore the fields that came with it.
     ///
     /// # Errors
-    /// `api_key_not_found`; see [`Error`].
-    pub async fn set_cache_when_full(&self, key: ApiKey, when_full: account::CacheWhenFull) -> Result<(), Error> {
-        let mut limits = account::LimitsPatch::default();
-        limits.cache_when_full = Some(when_full);
-        self.set_all_limits(key, limits).await
-    }
-
-    /// Sets the most connections that an API key and its aliases may have on each node. 0 removes the limit.
-    ///
-    /// # Errors
-    /// See [`Admin::set_all_limits`].
-    pub async fn set_connections(&self, key: ApiKey, connections: i64) -> Result<(), Error> {
-        let mut limits = account::LimitsPatch::default();
-        limits.connections = Some(connections);
-        self.set_all_limits(key, limits).await
-    }
-
-    /// As [`Admin::set_limits`], with the limits added after the first release, such as the patience.
-    ///
-    /// # Errors
-    /// `invalid_parameter` for a limit out of range, `api_key_not_found`; see [`Error`]. A node of an earlier release may
-    /// ignore a later limit, and set the others. That is a refusal with status 400 and no code. This first calls
-    /// [`Admin::require_limits`].
-    pub async fn set_all_limits(&self, key: ApiKey, limits: account::LimitsPatch) -> Result<(), Error> {
-        self.require_limits(&limits).await?;
-        let mut body = account::SetLimits::default();
-        ((body.api_key, body.key_uuid), body.limits) = (key.clone().parts(), limits);
-        self.client.send(&call(Effect::Write, path::ADMIN_LIMITS_SET).json(&body)).await?;
-        let later = set_since(&limits, Limit::Connections.spec().level);
-        if later.is_empty() {
-            return Ok(());
-        }
-        let kept = self.all_limits(key).await?.max_limits;
-        let Some(lost) = later.into_iter().find(|limit| kept.get(*limit).is_none()) else { return Ok(()) };
-        Err(outdated(&format!("the node runs an earlier release, and has ignored the limit `{}`", lost.spec().field)))
-    }
-
-    /// Checks that all nodes know the limits that a change sets: databases, the limit on values, and all that came after
-    /// feature level 8.
-    ///
-    /// # Errors
-    /// As [`Admin::require_upgraded`].
-    pub async fn require_limits(&self, limits: &account::LimitsPatch) -> Result<(), Error> {
-        let checked = set_since(limits, STATUS_LEVEL).into_iter().filter(|limit| *limit != Limit::PatienceMs);
-        let level = checked.map(|limit| limit.spec().level).max();
-        if let Some(level) = level { self.require_level(level).await } else { Ok(()) }
-    }
-
-    /// Checks that all nodes know an API key's databases and its limit on values, which came with feature level 8.
-    ///
-    /// # Errors
-    /// A refusal with status 400 and no code if they do not; see [`Error`].
-    pub async fn require_upgraded(&self) -> Result<(), Error> {
-        self.require_level(STATUS_LEVEL).await
-    }
-
-    /// As [`Admin::require_upgraded`], for a feature level from 8 on.
-    ///
-    /// # Errors
-    /// As [`Admin::require_upgraded`].
+    /// A refusal with status 400 and no code if it does not; see [`Error`].
     pub async fn require_level(&self, level: u32) -> Result<(), Error> {
         // If all nodes run one release, the cluster may be about to reach that release's level, as after its founding.
         for _ in 0..LEVEL_POLLS {
             let status = self.cluster_status().await?;
-            let may_rise = status.feature_level > 0 && status.outdated_nodes.is_empty();
-            if status.feature_level >= level || (may_rise && level == STATUS_LEVEL) {
+            if status.feature_level >= level {
                 return Ok(());
-            } else if !may_rise {
+            } else if !status.outdated_nodes.is_empty() {
                 break;
             }
             tokio::time::sleep(LEVEL_PAUSE).await;
         }
-        Err(outdated("a node runs an earlier release, which lacks this feature; nothing was done"))
-    }
-
-    /// As [`Admin::limits`], and includes the Cache's eviction policy.
-    ///
-    /// # Errors
-    /// `api_key_not_found`; see [`Error`].
-    pub async fn all_limits(&self, key: ApiKey) -> Result<account::Limits, Error> {
-        self.client.read_json(&call(Effect::Read, path::ADMIN_LIMITS_GET).json(&key.which())).await
+        let detail =
+            "a node runs an earlier release, which lacks this feature; nothing was done. Upgrade the cluster first";
+        Err(refused(400, detail.to_owned(), Answer::new((), &HeaderMap::new())))
     }
 
     /// An API key's usage and limits.
     ///
     /// # Errors
     /// `api_key_not_found`; see [`Error`].
-    pub async fn limits(&self, key: ApiKey) -> Result<response::Limits, Error> {
+    pub async fn limits(&self, key: ApiKey) -> Result<account::Limits, Error> {
         self.client.read_json(&call(Effect::Read, path::ADMIN_LIMITS_GET).json(&key.which())).await
     }
 
@@ -343,26 +266,8 @@ impl Admin {
     ///
     /// # Errors
     /// `api_key_not_found`; see [`Error`].
-    pub async fn entity(&self, key: ApiKey) -> Result<response::Entity, Error> {
+    pub async fn entity(&self, key: ApiKey) -> Result<account::Entity, Error> {
         let call = call(Effect::Read, path::ADMIN_ENTITY).json(&key.which());
-        Ok(self.client.read_json::<response::OneEntity>(&call).await?.entity)
-    }
-
-    /// As [`Admin::entity`], with the fields added after the first release, such as the state of a move.
-    ///
-    /// # Errors
-    /// `api_key_not_found`; see [`Error`].
-    pub async fn account(&self, key: ApiKey) -> Result<account::Entity, Error> {
-        let call = call(Effect::Read, path::ADMIN_ENTITY).json(&key.which());
-        Ok(self.client.read_json::<account::OneEntity>(&call).await?.entity)
-    }
-
-    /// As [`Admin::entity_by_alias`], with the fields added after the first release.
-    ///
-    /// # Errors
-    /// `api_key_not_found`; see [`Error`].
-    pub async fn account_by_alias(&self, alias: impl Into<String>) -> Result<account::Entity, Error> {
-        let call = call(Effect::Read, path::ADMIN_ENTITY_BY_ALIAS).json(&request::Alias { alias: alias.into() });
         Ok(self.client.read_json::<account::OneEntity>(&call).await?.entity)
     }
 
@@ -370,25 +275,16 @@ impl Admin {
     ///
     /// # Errors
     /// `api_key_not_found`; see [`Error`].
-    pub async fn entity_by_alias(&self, alias: impl Into<String>) -> Result<response::Entity, Error> {
+    pub async fn entity_by_alias(&self, alias: impl Into<String>) -> Result<account::Entity, Error> {
         let call = call(Effect::Read, path::ADMIN_ENTITY_BY_ALIAS).json(&request::Alias { alias: alias.into() });
-        Ok(self.client.read_json::<response::OneEntity>(&call).await?.entity)
+        Ok(self.client.read_json::<account::OneEntity>(&call).await?.entity)
     }
 
     /// A page of all API keys: `limit` is 1..=1000, 100 when absent.
     ///
     /// # Errors
     /// `invalid_parameter` for another limit; see [`Error`].
-    pub async fn entities(&self, offset: u64, limit: Option<u64>) -> Result<Vec<response::Entity>, Error> {
-        let call = call(Effect::Read, path::ADMIN_ENTITIES).json(&request::Entities { offset, limit });
-        Ok(self.client.read_json::<response::Entities>(&call).await?.entities)
-    }
-
-    /// As [`Admin::entities`], with the fields that later releases have added.
-    ///
-    /// # Errors
-    /// `invalid_parameter` for another limit; see [`Error`].
-    pub async fn accounts(&self, offset: u64, limit: Option<u64>) -> Result<Vec<account::Entity>, Error> {
+    pub async fn entities(&self, offset: u64, limit: Option<u64>) -> Result<Vec<account::Entity>, Error> {
         let call = call(Effect::Read, path::ADMIN_ENTITIES).json(&request::Entities { offset, limit });
         Ok(self.client.read_json::<account::Entities>(&call).await?.entities)
     }
@@ -491,14 +387,4 @@ fn get(route: &str) -> Call {
 /// A POST to the private listener. Most reads there use POST too, because they take a body.
 fn call(effect: Effect, route: &str) -> Call {
     Call::new(Listener::Private, effect, Method::POST, route)
-}
-
-fn outdated(cause: &str) -> Error {
-    refused(400, format!("{cause}; upgrade the cluster first"), Answer::new((), &HeaderMap::new()))
-}
-
-/// The limits that a change sets, and that came with this feature level or a later one.
-fn set_since(change: &account::LimitsPatch, level: u32) -> Vec<Limit> {
-    let is_set = |limit: &Limit| change.get(*limit).is_some_and(|number| limit.is_set_by(number));
-    Limit::ALL.iter().copied().filter(|limit| limit.spec().level >= level && is_set(limit)).collect()
 }

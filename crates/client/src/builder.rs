@@ -12,7 +12,7 @@ use crate::error::ConfigError;
 use crate::once::Once;
 use crate::retry::{Policy, RateLimitWait};
 use crate::tls;
-use crate::transport::{Nodes, TellIgnored, Transport};
+use crate::transport::{Nodes, Transport};
 
 /// The settings of a [`Client`]. Most programs set only [`Builder::url`] and [`Builder::key`].
 #[derive(Clone)]
@@ -26,7 +26,6 @@ pub struct Builder {
     answer_bytes_max: usize,
     policy: Policy,
     rate_limit_wait: Option<RateLimitWait>,
-    tell_ignored: Option<TellIgnored>,
 }
 
 // The builder is unwind safe: it only stores its callbacks, and never calls them.
@@ -45,7 +44,6 @@ impl Default for Builder {
             answer_bytes_max: 1 << 30,
             policy: Policy { tries_max: 4, backoff: Duration::from_millis(50), wait_max: Duration::from_secs(5) },
             rate_limit_wait: None,
-            tell_ignored: None,
         }
     }
 }
@@ -138,12 +136,6 @@ impl Builder {
         Self { rate_limit_wait: Some(RateLimitWait { total_max, tell: Arc::new(tell) }), ..self }
     }
 
-    /// Calls `tell` with the names of the request fields that a node has ignored, as one of an earlier release may do.
-    #[must_use]
-    pub fn tell_ignored_fields(self, tell: impl Fn(&str) + Send + Sync + 'static) -> Self {
-        Self { tell_ignored: Some(Arc::new(tell)), ..self }
-    }
-
     /// The largest answer that is read, in bytes. Default: 1 GiB, a page of 1,000 keys of 1 MiB.
     #[must_use]
     pub fn answer_bytes_max(self, bytes_max: usize) -> Self {
@@ -180,7 +172,6 @@ impl Builder {
             rate_limit_wait: self.rate_limit_wait,
             answer_bytes_max: self.answer_bytes_max,
             once: Once::default(),
-            tell_ignored: self.tell_ignored,
         }))
     }
 }

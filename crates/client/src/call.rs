@@ -36,8 +36,6 @@ pub(crate) struct Call {
     pub(crate) body: Option<Bytes>,
     /// Whether the call is tried only once, because a refusal is a valid result.
     pub(crate) is_probe: bool,
-    /// Whether a probe goes on to the next node when one cannot be reached.
-    pub(crate) skips_unreachable: bool,
     /// The idempotency key of a write.
     pub(crate) once: Option<String>,
     /// The `Last-Event-ID` of a watch.
@@ -58,7 +56,6 @@ impl Call {
             query: Vec::new(),
             body: None,
             is_probe: false,
-            skips_unreachable: false,
             once: None,
             last_event_id: None,
             wants_base64: false,
@@ -68,11 +65,6 @@ impl Call {
     /// Marks the call as a probe, which is not retried.
     pub(crate) fn probe(self) -> Self {
         Self { is_probe: true, ..self }
-    }
-
-    /// Marks the call as a probe that is sent once, to the first reachable node.
-    pub(crate) fn probe_any(self) -> Self {
-        Self { skips_unreachable: true, ..self.probe() }
     }
 
     /// The same write with an idempotency key, so that it can be retried.

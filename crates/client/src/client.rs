@@ -32,7 +32,7 @@ impl Client {
     ///
     /// # Errors
     /// See [`Error`].
-    pub async fn ping(&self) -> Result<response::Ping, Error> {
+    pub async fn ping(&self) -> Result<account::Ping, Error> {
         self.read_json(&get(path::PING)).await
     }
 
@@ -40,7 +40,7 @@ impl Client {
     ///
     /// # Errors
     /// See [`Error`].
-    pub async fn limits(&self) -> Result<response::Limits, Error> {
+    pub async fn limits(&self) -> Result<account::Limits, Error> {
         self.read_json(&get(path::LIMITS)).await
     }
 
@@ -75,14 +75,6 @@ impl Client {
         self.read_json(&Call::new(listener, Effect::Read, Method::POST, route).json(&body)).await
     }
 
-    /// As [`Client::limits`], and includes the Cache's eviction policy.
-    ///
-    /// # Errors
-    /// See [`Error`].
-    pub async fn all_limits(&self) -> Result<account::Limits, Error> {
-        self.read_json(&get(path::LIMITS)).await
-    }
-
     /// Creates an alias: another API key with the caller's data, quotas and rate limit. Returns its secret, which cannot be
     /// read again later.
     ///
@@ -93,28 +85,18 @@ impl Client {
         Ok(self.issue::<response::Alias>(call, None).await?.alias)
     }
 
-    /// Creates an alias that is restricted to `rights`.
+    /// Creates an alias that is restricted to `rights`, such as [`access::Rights::all`]. [`Client::rights`] lists its name, and
+    /// [`Client::delete_alias`] accepts that.
     ///
     /// # Errors
-    /// As [`Client::create_alias`].
-    pub async fn grant_alias(&self, rights: &access::Rights) -> Result<access::GrantedAlias, Error> {
-        self.issue(Call::new(Listener::Public, Effect::Write, Method::POST, path::ALIAS_GRANT).json(rights), None).await
-    }
-
-    /// As [`Client::grant_alias`], and gives the alias a name. [`Client::rights`] lists the names, and
-    /// [`Client::delete_alias`] accepts one. Pass [`access::Rights::all`] for an alias without restrictions.
-    ///
-    /// # Errors
-    /// As [`Client::create_alias`]. `invalid_parameter` if the name is invalid, or another alias of the caller has it. A
-    /// refusal with status 503 while a node of the cluster runs a release without names for aliases.
-    pub async fn grant_named_alias(
+    /// As [`Client::create_alias`]. `invalid_parameter` if the name is invalid, or another alias of the caller has it.
+    pub async fn grant_alias(
         &self,
-        name: impl Into<String>,
+        name: Option<String>,
         rights: &access::Rights,
     ) -> Result<access::GrantedAlias, Error> {
-        self.require_level(ALIAS_NAMES_LEVEL).await?;
         let mut body = access::GrantAlias::default();
-        (body.name, body.read, body.write) = (Some(name.into()), rights.read.clone(), rights.write.clone());
+        (body.name, body.read, body.write) = (name, rights.read.clone(), rights.write.clone());
         self.issue(Call::new(Listener::Public, Effect::Write, Method::POST, path::ALIAS_GRANT).json(&body), None).await
     }
 
@@ -147,24 +129,14 @@ impl Client {
         self.transport.send(call, &mut HeaderMap::new()).await
     }
 
-    /// Sends a tenant's write, with a new idempotency key if the cluster supports them. `is_new` means that the write has
-    /// fields that an earlier release would ignore, so it is not sent to such a cluster.
-    pub(crate) async fn write(&self, call: Call, is_new: bool) -> Result<Success, Error> {
-        self.write_noting(call, is_new, &mut HeaderMap::new()).await
+    /// Sends a write with a new idempotency key.
+    pub(crate) async fn write(&self, call: Call) -> Result<Success, Error> {
+        self.write_noting(call, &mut HeaderMap::new()).await
     }
 
     /// As [`Client::write`], and keeps the headers of a refusal.
-    pub(crate) async fn write_noting(
-        &self,
-        call: Call,
-        is_new: bool,
-        refusal: &mut HeaderMap,
-    ) -> Result<Success, Error> {
-        if is_new {
-            self.require_features().await?;
-        }
-        let call = if self.has_level(account::FEATURES_LEVEL).await { call.once(self.new_name()) } else { call };
-        self.transport.send(&call, refusal).await
+    pub(crate) async fn write_noting(&self, call: Call, refusal: &mut HeaderMap) -> Result<Success, Error> {
+        self.transport.send(&call.once(self.new_name()), refusal).await
     }
 
     /// A unique text, for an idempotency key or a lock's token.
@@ -172,39 +144,9 @@ impl Client {
         self.transport.once.name()
     }
 
-    /// Fails on a cluster of an earlier release, which would ignore the fields that it does not know.
-    pub(crate) async fn require_features(&self) -> Result<(), Error> {
-        self.require_level(account::FEATURES_LEVEL).await
-    }
-
-    pub(crate) async fn require_level(&self, level: u32) -> Result<(), Error> {
-        let once = &self.transport.once;
-        let mut has_level = self.has_level(level).await;
-        if !has_level && !once.is_level_known() {
-            // No node has answered. Ask with the usual retries, so that a failure names its real cause.
-            let ping = self.read_json::<account::Ping>(&get(path::PING)).await?;
-            has_level = once.has_level(level, async { Some(ping) }).await;
-        }
-        let detail =
-            "the cluster runs an earlier release, or is being upgraded, and lacks this feature; nothing was done";
-        if has_level { Ok(()) } else { Err(refused(503, detail.to_owned(), Answer::new((), &HeaderMap::new()))) }
-    }
-
-    /// Sends a request that issues a secret. It is repeated after a lost answer only if the cluster is known to honour its
-    /// idempotency key, which is `given` or a new one.
+    /// Sends a request that issues a secret, with the `given` idempotency key or a new one.
     pub(crate) async fn issue<T: DeserializeOwned>(&self, call: Call, given: Option<String>) -> Result<T, Error> {
-        let call = match (self.has_level(ISSUES_ONCE_LEVEL).await, given) {
-            (true, given) => call.once(given.unwrap_or_else(|| self.new_name())),
-            (false, Some(given)) => call.once(given).probe_any(),
-            (false, None) => call,
-        };
-        self.read_json(&call).await
-    }
-
-    async fn has_level(&self, level: u32) -> bool {
-        // No retries: the write that asks must not be delayed.
-        let ask = async { self.read_json::<account::Ping>(&get(path::PING).probe_any()).await.ok() };
-        self.transport.once.has_level(level, ask).await
+        self.read_json(&call.once(given.unwrap_or_else(|| self.new_name()))).await
     }
 
     /// Sends the call, and parses the response body as JSON.
@@ -224,11 +166,6 @@ impl Client {
 fn get(route: &str) -> Call {
     Call::new(Listener::Public, Effect::Read, Method::GET, route)
 }
-
-/// The feature level from which requests that issue a secret honour `Idempotency-Key`.
-const ISSUES_ONCE_LEVEL: u32 = 6;
-/// The feature level from which an alias can have a name.
-const ALIAS_NAMES_LEVEL: u32 = 6;
 
 /// A refusal that the client makes in place of a node.
 pub(crate) fn refused(status: u16, detail: String, standing: Answer<()>) -> Error {

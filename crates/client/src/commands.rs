@@ -1,6 +1,5 @@
 //! Redis commands over HTTP, which is how programs use hashes, sets, sorted sets, lists and streams.
 
-use api::code::Code;
 use api::path;
 use api::redis::{self, Argument, Executed};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
@@ -11,9 +10,6 @@ use crate::client::unreadable;
 use crate::error::Error;
 use crate::options::Value;
 use crate::store::{Keyspace, Store};
-
-/// The feature level from which nodes execute commands over HTTP.
-const COMMANDS_LEVEL: u32 = 6;
 
 /// The reply to a Redis command, as in RESP2.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -59,9 +55,6 @@ impl<S: Keyspace> Store<S> {
     /// retried like any other write, and no command is executed twice. After a retry, a reply that was too large for the
     /// cluster to keep is a [`Reply::Error`], although its command was executed.
     ///
-    /// A cluster with a node of release 944e4c7 refuses the key. The request is then sent without it, and is not repeated
-    /// once a node may have received it.
-    ///
     /// ```no_run
     /// # async fn example(client: insidb_client::Client) -> Result<(), insidb_client::Error> {
     /// let replies = client.values().pipeline([["SADD", "tags", "new"], ["SISMEMBER", "tags", "new"]]).await?;
@@ -94,20 +87,12 @@ impl<S: Keyspace> Store<S> {
         if commands.is_empty() {
             return Ok(Vec::new());
         }
-        self.client().require_level(COMMANDS_LEVEL).await?;
         let route = match self.number() {
             Some(_) => self.path(&[path::REDIS, form].concat()),
             None => format!("{}/{}{form}", path::REDIS, S::DATABASE),
         };
         let call = Call::new(Listener::Public, Effect::Write, Method::POST, &route).json(&commands);
-        let call = Call { wants_base64: true, ..call };
-        let success = match self.client().send(&call.clone().once(self.client().new_name())).await {
-            // An older cluster refuses the key. `Refused` means that no earlier try had an unknown outcome.
-            Err(Error::Refused(refusal)) if refusal.status == 400 && refusal.code == Some(Code::InvalidParameter) => {
-                self.client().send(&call).await?
-            }
-            result => result?,
-        };
+        let success = self.client().write(Call { wants_base64: true, ..call }).await?;
         let executed = serde_json::from_slice::<Vec<Executed>>(&success.body).ok();
         let replies = executed.and_then(|executed| executed.into_iter().map(Reply::read).collect::<Option<Vec<_>>>());
         replies.filter(|replies| replies.len() == commands.len()).ok_or_else(|| unreadable(Effect::Write, success))

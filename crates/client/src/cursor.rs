@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use api::request;
+use api::many::Iterate;
 
 use crate::error::Error;
 use crate::store::{Keyspace, Store};
@@ -73,12 +73,8 @@ impl<S: Keyspace> Cursor<S> {
         if self.is_last_page {
             return Ok(Vec::new());
         }
-        let page = request::Iterate {
-            prefix: self.prefix.clone(),
-            offset: None,
-            limit: Some(self.page_keys),
-            after: self.after.clone(),
-        };
+        let mut page = Iterate::default();
+        (page.prefix, page.limit, page.after) = (self.prefix.clone(), Some(self.page_keys), self.after.clone());
         let keys = self.store.iterate(&page).await?.value;
         // A full page may be followed by another; a short one is the end.
         self.is_last_page = (keys.len() as u64) < self.page_keys;

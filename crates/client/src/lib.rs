@@ -13,8 +13,7 @@
 //! A write to a store carries an idempotency key, so the cluster recognizes a retry and applies the write once. So do
 //! [`Store::pipeline`] and [`Store::transaction`]. There are two exceptions: a Cache that is lost also loses its
 //! idempotency keys, and `Store::clear` is retried like a read.
-//! If the cluster is too old for idempotency keys, a write is retried only when it certainly was not applied. A write
-//! that may have been applied ends with [`Error::OutcomeUnknown`].
+//! A write that may have been applied when its tries run out ends with [`Error::OutcomeUnknown`].
 //!
 //! [`Store::watch`] streams the changes of some keys, and [`Store::mirror`] keeps a local copy of them.
 //!

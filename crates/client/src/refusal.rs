@@ -1,15 +1,14 @@
 //! Error responses, and whether they prove that a write was not applied.
 //!
-//! 1. The body is problem JSON, since every request asks for it. An older server or a proxy may send another format.
+//! 1. The body is problem JSON, since every request asks for it. A proxy may send another format.
 //! 2. Headers give `Retry-After`, the usage, the quota and the rate limit.
-//! 3. An older server reports too many connections before it reads the request, so that reply ignores `Accept`.
-//! 4. A failed read is always a refusal. A failed write was not applied if the status is below 500, or if its code says
+//! 3. A failed read is always a refusal. A failed write was not applied if the status is below 500, or if its code says
 //!    so. Any other response leaves its outcome unknown.
 
 use std::fmt;
 use std::time::Duration;
 
-use api::code::{Code, Reason};
+use api::code::Code;
 use reqwest::header::{CONTENT_TYPE, HeaderMap, RETRY_AFTER};
 use serde::Deserialize;
 
@@ -18,9 +17,6 @@ use crate::answer::{Answer, number};
 /// The longest plain-text error message that is used, in bytes. InsiDB's messages are one sentence, so longer text
 /// comes from elsewhere and is discarded.
 const DETAIL_BYTES_MAX: usize = 512;
-
-/// The plain-text answer of an older node that has too many connections. It reads no request from it.
-const TOO_MANY_CONNECTIONS: &str = "The node has too many connections; try again shortly";
 
 /// A node's refusal.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -96,10 +92,7 @@ impl Refusal {
         let problem = serde_json::from_slice::<Problem>(body).ok();
         let (code, detail) = match problem {
             Some(problem) => (Code::ALL.iter().copied().find(|code| code.as_str() == problem.code), problem.detail),
-            None => {
-                let text = plain_text(status, headers, body);
-                ((status == 503 && text == TOO_MANY_CONNECTIONS).then_some(Code::Overloaded), text)
-            }
+            None => (None, plain_text(status, headers, body)),
         };
         Self {
             status,
@@ -114,19 +107,20 @@ impl Refusal {
     }
 
     /// Whether the write that got this response was certainly not applied.
-    pub(crate) fn proves_nothing_done(&self, body: &[u8]) -> bool {
+    pub(crate) fn proves_nothing_done(&self) -> bool {
         self.status < 500
             || matches!(
                 self.code,
-                Some(Code::NoLeader | Code::NoQuorum | Code::Overloaded | Code::DiskFull | Code::MemoryFull)
+                Some(
+                    Code::NoLeader
+                        | Code::NoQuorum
+                        | Code::Overloaded
+                        | Code::DiskFull
+                        | Code::MemoryFull
+                        | Code::UpgradeUnfinished
+                )
             )
-            || is_upgrade(body)
     }
-}
-
-/// Whether the code is `upgrade_unfinished`, which [`Code`] does not have.
-fn is_upgrade(body: &[u8]) -> bool {
-    serde_json::from_slice::<Problem>(body).is_ok_and(|problem| problem.code == Reason::UpgradeUnfinished.as_str())
 }
 
 /// Extracts the message of a `text/plain` response. Other bodies, such as a proxy's error page, are discarded.

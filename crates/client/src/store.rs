@@ -4,9 +4,10 @@ use std::fmt;
 use std::marker::PhantomData;
 
 use api::code::Code;
-use api::{path, request, response};
+use api::{many::Iterate, path, response, write::CompareAndSwap};
 use reqwest::Method;
 use serde::{Deserialize, Serialize};
+use serde_json::json;
 
 use crate::answer::Answer;
 use crate::call::{Call, Effect, Listener, fits_url};
@@ -130,10 +131,9 @@ impl<S: Keyspace> Store<S> {
     /// # Errors
     /// See [`Error`].
     pub async fn usage(&self) -> Result<(u64, Option<u64>), Error> {
-        let api::account::Limits { usage, max_limits, .. } = self.client.all_limits().await?;
+        let api::account::Limits { usage, max_limits, .. } = self.client.limits().await?;
         let is_in_cache =
             S::PATH == path::CACHE || max_limits.layout().1.iter().any(|number| Some(number) == self.number);
-        let max_limits = max_limits.numbers;
         Ok(if is_in_cache {
             (usage.bytes_in_memory, max_limits.bytes_in_memory)
         } else {
@@ -156,7 +156,7 @@ impl<S: Keyspace> Store<S> {
         let call = if fits_url(&[key]) {
             self.read(Method::GET, &self.path("")).query("key", key)
         } else {
-            self.read(Method::POST, &self.path(path::GET)).json(&request::KeyOnly { key: key.to_owned() })
+            self.read(Method::POST, &self.path(path::GET)).json(&json!({"key": key}))
         };
         let answer = self.client.answer::<response::Data>(&call).await.map(|answer| answer.map(|body| Some(body.data)));
         expecting(Code::KeyNotFound, None, answer)
@@ -167,7 +167,7 @@ impl<S: Keyspace> Store<S> {
     /// # Errors
     /// See [`Error`].
     pub async fn set(&self, key: &str, value: &str) -> Result<Answer<()>, Error> {
-        self.write(Method::POST, "", &request::Set { key: key.to_owned(), value: value.to_owned() }).await
+        self.write(Method::POST, "", &json!({"key": key, "value": value})).await
     }
 
     /// Creates `key` if it is absent. Returns `false` and changes nothing if it exists.
@@ -175,8 +175,7 @@ impl<S: Keyspace> Store<S> {
     /// # Errors
     /// See [`Error`].
     pub async fn setnx(&self, key: &str, value: &str) -> Result<Answer<bool>, Error> {
-        let body = request::Set { key: key.to_owned(), value: value.to_owned() };
-        self.write_if(path::SETNX, &body, Code::KeyExists).await
+        self.write_if(path::SETNX, &json!({"key": key, "value": value}), Code::KeyExists).await
     }
 
     /// Replaces the value of `key` if it is `old`. Returns `false` and changes nothing if the value differs or the
@@ -185,8 +184,8 @@ impl<S: Keyspace> Store<S> {
     /// # Errors
     /// See [`Error`].
     pub async fn cas(&self, key: &str, old: &str, new: &str) -> Result<Answer<bool>, Error> {
-        let body =
-            request::CompareAndSwap { key: key.to_owned(), old_value: old.to_owned(), new_value: new.to_owned() };
+        let mut body = CompareAndSwap::default();
+        (body.key, body.old_value, body.new_value) = (Some(key.to_owned()), Some(old.to_owned()), Some(new.to_owned()));
         self.write_if(path::CAS, &body, Code::ValueDiffers).await
     }
 
@@ -195,21 +194,21 @@ impl<S: Keyspace> Store<S> {
     /// # Errors
     /// See [`Error`].
     pub async fn delete(&self, key: &str) -> Result<Answer<()>, Error> {
-        self.write(Method::DELETE, "", &request::KeyOnly { key: key.to_owned() }).await
+        self.write(Method::DELETE, "", &json!({"key": key})).await
     }
 
     /// Returns one page of keys in byte order, by default the first 100. Without a prefix it lists all the caller's keys.
     ///
     /// # Errors
     /// `invalid_parameter` for a limit outside 1..=1000; see [`Error`].
-    pub async fn iterate(&self, page: &request::Iterate) -> Result<Answer<Vec<String>>, Error> {
+    pub async fn iterate(&self, page: &Iterate) -> Result<Answer<Vec<String>>, Error> {
         let answer = self.client.answer::<Keys>(&self.iterate_call(page)).await?;
         Ok(answer.map(|keys| match keys {
             Keys::Array(keys) | Keys::Object { data: keys } => keys,
         }))
     }
 
-    fn iterate_call(&self, page: &request::Iterate) -> Call {
+    fn iterate_call(&self, page: &Iterate) -> Call {
         let prefix = page.prefix.as_deref().unwrap_or_default();
         // The store's own route allows an empty prefix only for the root key, so use the route for all keys.
         let route = if prefix.is_empty() && self.number.is_some() {
@@ -219,10 +218,13 @@ impl<S: Keyspace> Store<S> {
         } else {
             self.path(path::ITERATE)
         };
-        if !fits_url(&[prefix, page.after.as_deref().unwrap_or_default()]) {
+        let fits = fits_url(&[prefix, page.after.as_deref().unwrap_or_default()]);
+        let mut rest = page.clone();
+        let (prefix, offset, limit, after) =
+            (rest.prefix.take(), rest.offset.take(), rest.limit.take(), rest.after.take());
+        if !fits || rest != Iterate::default() {
             return self.read(Method::POST, &route).json(page);
         }
-        let request::Iterate { prefix, offset, limit, after } = page.clone();
         let parameters = [
             ("prefix", prefix),
             ("offset", offset.map(|offset| offset.to_string())),
@@ -248,7 +250,7 @@ impl<S: Keyspace> Store<S> {
     }
 
     async fn write(&self, method: Method, route: &str, body: &impl Serialize) -> Result<Answer<()>, Error> {
-        let success = self.client.write(self.write_call(method, route, body), false).await?;
+        let success = self.client.write(self.write_call(method, route, body)).await?;
         Ok(Answer::new((), &success.headers))
     }
 
@@ -266,8 +268,8 @@ impl Store<Values> {
     /// # Errors
     /// `not_an_integer` when something else is stored, `sum_out_of_range` above `i64::MAX`; see [`Error`].
     pub async fn bump(&self, key: &str, delta: i64) -> Result<Answer<i64>, Error> {
-        let body = request::Bump { key: key.to_owned(), value: delta.to_string() };
-        read_sum(self.client.write(self.write_call(Method::POST, path::BUMP, &body), false).await?)
+        let body = json!({"key": key, "value": delta.to_string()});
+        read_sum(self.client.write(self.write_call(Method::POST, path::BUMP, &body)).await?)
     }
 }
 

@@ -1,7 +1,6 @@
 //! Sends calls: chooses the node, retries, and classifies connection failures.
 
 use std::error::Error as _;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
@@ -68,11 +67,7 @@ pub(crate) struct Transport {
     pub(crate) rate_limit_wait: Option<RateLimitWait>,
     pub(crate) answer_bytes_max: usize,
     pub(crate) once: Once,
-    pub(crate) tell_ignored: Option<TellIgnored>,
 }
-
-/// Is called with the names of fields that a node has ignored.
-pub(crate) type TellIgnored = Arc<dyn Fn(&str) + Send + Sync>;
 
 /// A successful response with its complete body.
 pub(crate) struct Success {
@@ -133,12 +128,6 @@ impl Transport {
                 tokio::time::sleep(pause).await;
                 waited += pause;
                 tried -= 1;
-                continue;
-            }
-            if call.skips_unreachable
-                && matches!(error, Error::Unreachable { .. })
-                && (tried as usize) < nodes.urls.len()
-            {
                 continue;
             }
             // Prefer a node's response to a connection failure, because it gives a reason and a time to wait.
@@ -243,10 +232,6 @@ impl Transport {
             }
             body.extend_from_slice(&chunk);
         }
-        let ignored = response.headers().get(api::header::IGNORED_FIELDS).and_then(|fields| fields.to_str().ok());
-        if let (Some(tell), Some(fields)) = (&self.tell_ignored, ignored) {
-            tell(fields);
-        }
         let status = response.status();
         let node = node(url);
         if status.is_success() {
@@ -260,11 +245,11 @@ impl Transport {
         let refusal = Refusal::read(status.as_u16(), response.headers(), &body);
         let error = if status.is_client_error() || status.is_server_error() {
             refused.clone_from(response.headers());
-            refusal_error(effect, node, refusal, &body)
+            refusal_error(effect, node, refusal)
         } else if status != StatusCode::TEMPORARY_REDIRECT {
             unexpected(url, status.as_u16(), "which InsiDB never does")
         } else if refusal.code.is_some() {
-            refusal_error(effect, node, refusal, &body)
+            refusal_error(effect, node, refusal)
         } else {
             unexpected(url, 307, "a redirect that cannot be followed")
         };
@@ -298,9 +283,9 @@ fn causes(error: &reqwest::Error) -> impl Iterator<Item = &(dyn std::error::Erro
 }
 
 /// The error for a node's error response. For a write, that may be an unknown outcome.
-fn refusal_error(effect: Effect, node: String, refusal: Refusal, body: &[u8]) -> Error {
+fn refusal_error(effect: Effect, node: String, refusal: Refusal) -> Error {
     match effect {
-        Effect::Write if !refusal.proves_nothing_done(body) => {
+        Effect::Write if !refusal.proves_nothing_done() => {
             Error::OutcomeUnknown { node, reason: refusal.to_string(), refusal: Some(Box::new(refusal)) }
         }
         Effect::Read | Effect::Write => Error::Refused(Box::new(refusal)),

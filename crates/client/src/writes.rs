@@ -1,11 +1,10 @@
-//! Writes with options, bytes, and many keys at once. These calls first check the cluster's feature level, because an
-//! old release would ignore the fields that it does not know.
+//! Writes with options, bytes, and many keys at once.
 
 use std::time::Duration;
 
 use api::many::{Cleared, Entries, Iterate, Page, WriteResult, Written};
 use api::write::{BatchWrite, Clear, Op};
-use api::{header, path, request};
+use api::{header, path};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use reqwest::{Method, header::HeaderMap};
 use serde::{Serialize, de::DeserializeOwned};
@@ -128,7 +127,6 @@ impl<S: Keyspace> Store<S> {
             keys: Vec<&'a str>,
         }
         let keys = Keys { keys: keys.iter().map(AsRef::as_ref).collect() };
-        self.client().require_features().await?;
         let success = self.client().send(&self.read(Method::POST, &self.path(path::GET)).json(&keys)).await?;
         let Ok(entries) = serde_json::from_slice::<Entries>(&success.body) else {
             return Err(unreadable(Effect::Read, success));
@@ -159,14 +157,8 @@ impl<S: Keyspace> Store<S> {
     ///
     /// # Errors
     /// As [`Store::iterate`].
-    pub async fn entries(&self, page: &request::Iterate) -> Result<Answer<(Vec<Entry>, Option<String>)>, Error> {
-        #[derive(Serialize)]
-        struct WithEntries<'a> {
-            #[serde(flatten)]
-            page: &'a request::Iterate,
-            entries: bool,
-        }
-        let answer: Answer<Page> = self.ask(path::ITERATE, &WithEntries { page, entries: true }).await?;
+    pub async fn entries(&self, page: Iterate) -> Result<Answer<(Vec<Entry>, Option<String>)>, Error> {
+        let answer = self.page(page).await?;
         let entries = answer.value.entries.iter().cloned().map(|entry| Entry::read(entry).ok_or_else(not_insidbs));
         let entries = entries.collect::<Result<Vec<_>, _>>()?;
         Ok(answer.map(|page| (entries, page.next)))
@@ -191,7 +183,7 @@ impl<S: Keyspace> Store<S> {
         }
         let call = self.write_call(Method::POST, path::BATCH, &batch.body());
         let mut headers = HeaderMap::new();
-        let success = match self.client().write_noting(call, true, &mut headers).await {
+        let success = match self.client().write_noting(call, &mut headers).await {
             Ok(success) => success,
             Err(Error::Refused(mut refusal)) => {
                 if let Some(write) = number(&headers, header::FAILED_WRITE).and_then(|at| usize::try_from(at).ok()) {
@@ -224,7 +216,6 @@ impl<S: Keyspace> Store<S> {
         let mut body = Clear::default();
         body.prefix = Some(prefix.to_owned());
         let mut deleted = 0;
-        self.client().require_features().await?;
         loop {
             // A step is sent as a read, so it is retried without an idempotency key. A repeat deletes only keys that
             // the clear covers. It is never stale.
@@ -242,14 +233,13 @@ impl<S: Keyspace> Store<S> {
     async fn write_with(&self, method: Method, route: &str, mut write: BatchWrite) -> Result<Answer<bool>, Error> {
         // The route names the operation.
         write.op = None;
-        match self.client().write(self.write_call(method, route, &write), true).await {
+        match self.client().write(self.write_call(method, route, &write)).await {
             Err(Error::Refused(refusal)) if matches!(refusal.status, 404 | 409) => Ok(refusal.standing.map(|()| false)),
             result => Ok(Answer::new(true, &result?.headers)),
         }
     }
 
     async fn ask<T: DeserializeOwned>(&self, route: &str, body: &impl Serialize) -> Result<Answer<T>, Error> {
-        self.client().require_features().await?;
         self.client().answer(&self.read(Method::POST, &self.path(route)).json(body)).await
     }
 }
@@ -264,7 +254,7 @@ impl Store<Values> {
         write.value = Some(delta.to_string());
         let mut write = options.applied_to(write);
         write.op = None;
-        match self.client().write(self.write_call(Method::POST, path::BUMP, &write), true).await {
+        match self.client().write(self.write_call(Method::POST, path::BUMP, &write)).await {
             Err(Error::Refused(refusal)) if refusal.status == 409 => Ok(refusal.standing.map(|()| None)),
             result => Ok(read_sum(result?)?.map(Some)),
         }

@@ -4,10 +4,7 @@ mod describe;
 
 use std::borrow::Cow;
 
-use api::{
-    code::{Code, Reason},
-    header,
-};
+use api::{code::Code, header};
 use axum::{
     http::{
         HeaderMap, HeaderName, HeaderValue, StatusCode,
@@ -115,14 +112,14 @@ impl Form {
 #[derive(Debug)]
 pub(crate) struct Described {
     /// The stable error code, which determines the HTTP status.
-    pub(crate) code: Reason,
+    pub(crate) code: Code,
     /// A one-line message.
     pub text: Cow<'static, str>,
 }
 
 impl Described {
-    fn new(code: impl Into<Reason>, text: impl Into<Cow<'static, str>>) -> Self {
-        Self { code: code.into(), text: text.into() }
+    fn new(code: Code, text: impl Into<Cow<'static, str>>) -> Self {
+        Self { code, text: text.into() }
     }
 }
 
@@ -165,8 +162,8 @@ impl Error {
         let Described { code, text } = self.describe();
         let status = self.status(code);
         let max_value_size = match code {
-            Reason::Code(Code::KeyTooLarge) => Some(sizes.key_bytes_max),
-            Reason::Code(Code::ValueTooLarge) => Some(sizes.value_bytes_max),
+            Code::KeyTooLarge => Some(sizes.key_bytes_max),
+            Code::ValueTooLarge => Some(sizes.value_bytes_max),
             _ => None,
         };
         let (content_type, body) = if form != Form::Text {
@@ -186,15 +183,15 @@ impl Error {
 
     /// The code determines the status, with one exception: an unknown method gets 501, although it shares its code with
     /// 405.
-    fn status(&self, code: Reason) -> StatusCode {
+    fn status(&self, code: Code) -> StatusCode {
         match self {
             Self::MethodUnknown => StatusCode::NOT_IMPLEMENTED,
             _ => StatusCode::from_u16(code.status()).expect("every code's status is a valid one"),
         }
     }
 
-    fn add_headers(&self, code: Reason, headers: &mut HeaderMap) {
-        if code == Code::Unauthorized.into() {
+    fn add_headers(&self, code: Code, headers: &mut HeaderMap) {
+        if code == Code::Unauthorized {
             headers.insert(WWW_AUTHENTICATE, HeaderValue::from_static(CHALLENGE));
         }
         if proves_nothing_done(code) {
@@ -232,14 +229,9 @@ impl Error {
 
 /// Whether the error is temporary and the request certainly had no effect. Only such responses and those of a rate
 /// limit get `Retry-After`, because many HTTP libraries retry automatically when they see it, even writes.
-fn proves_nothing_done(code: Reason) -> bool {
-    match code {
-        Reason::Code(code) => {
-            matches!(code, Code::NoLeader | Code::NoQuorum | Code::Overloaded | Code::DiskFull | Code::MemoryFull)
-        }
-        Reason::UpgradeUnfinished => true,
-        _ => false,
-    }
+fn proves_nothing_done(code: Code) -> bool {
+    use Code::{DiskFull, MemoryFull, NoLeader, NoQuorum, Overloaded, UpgradeUnfinished};
+    matches!(code, NoLeader | NoQuorum | Overloaded | DiskFull | MemoryFull | UpgradeUnfinished)
 }
 
 fn add_quota(rejection: &Rejection, store: Store, headers: &mut HeaderMap) {
@@ -253,8 +245,8 @@ fn add_quota(rejection: &Rejection, store: Store, headers: &mut HeaderMap) {
     }
 }
 
-/// Encodes an [`api::response::Problem`], extended by the newer codes and by `max_value_size`.
-fn problem(code: Reason, status: StatusCode, detail: &str, max_value_size: Option<usize>, form: Form) -> Vec<u8> {
+/// Encodes an [`api::response::Problem`], extended by `max_value_size` and `error`.
+fn problem(code: Code, status: StatusCode, detail: &str, max_value_size: Option<usize>, form: Form) -> Vec<u8> {
     #[derive(Serialize)]
     struct Problem<'a> {
         r#type: &'a str,

@@ -346,7 +346,7 @@ fn finish(app: &App, class: Class, id: &RequestId, method: &Method, response: &m
 
 #[cfg(test)]
 mod tests {
-    use api::code::{Code, Reason};
+    use api::code::Code;
 
     use super::*;
 
@@ -365,10 +365,7 @@ mod tests {
         let panicking = catch_panic(async { panic!("the reason is for the log alone") }).await;
         let answer =
             panicking.unwrap_err().respond(Form::Text, commands::Sizes { key_bytes_max: 1, value_bytes_max: 1 });
-        assert_eq!(
-            (answer.status().as_u16(), answer.extensions().get::<Reason>()),
-            (500, Some(&Code::Internal.into()))
-        );
+        assert_eq!((answer.status().as_u16(), answer.extensions().get::<Code>()), (500, Some(&Code::Internal)));
         let refused = catch_panic(async { Err(Error::Draining) }).await;
         assert!(matches!(refused, Err(Error::Draining)));
         assert_eq!(catch_panic(async { Ok(Response::default()) }).await.unwrap().status().as_u16(), 200);

@@ -3,10 +3,7 @@
 
 use std::{env, fs};
 
-use api::{
-    code::{Code, Reason},
-    header, path,
-};
+use api::{code::Code, header, path};
 use axum::http::Method;
 use serde_json::{Map, Value, json};
 
@@ -145,10 +142,6 @@ fn tag(route: &Route) -> &'static str {
     }
 }
 
-fn codes() -> impl Iterator<Item = Reason> {
-    Code::ALL.iter().copied().map(Reason::from).chain(Reason::LATER.iter().copied())
-}
-
 fn problem() -> Value {
     json!({
         "type": "object",
@@ -162,7 +155,7 @@ fn problem() -> Value {
             "code": {
                 "type": "string",
                 "description": "The meaning of a code never changes. Later releases may add codes.",
-                "enum": codes().map(Reason::as_str).collect::<Vec<_>>(),
+                "enum": Code::ALL.iter().map(|code| code.as_str()).collect::<Vec<_>>(),
             },
             "error": {"type": "string", "description": "On the routes of Redis commands: the same as `detail`."},
             "max_value_size": {"type": "integer", "description": "With `key_too_large` and `value_too_large`."},
@@ -173,7 +166,8 @@ fn problem() -> Value {
 /// One response for each status, which lists its codes.
 fn error_responses() -> Map<String, Value> {
     let response = |status: u16| {
-        let codes: Vec<_> = codes().filter(|code| code.status() == status).map(|code| format!("`{code}`")).collect();
+        let codes: Vec<_> =
+            Code::ALL.iter().filter(|code| code.status() == status).map(|code| format!("`{code}`")).collect();
         let headers: &[&str] = match status {
             307 => &["location"],
             400 => &[
@@ -199,5 +193,5 @@ fn error_responses() -> Map<String, Value> {
             },
         })
     };
-    codes().map(|code| (code.status().to_string(), response(code.status()))).collect()
+    Code::ALL.iter().map(|code| (code.status().to_string(), response(code.status()))).collect()
 }

@@ -11,10 +11,7 @@ use std::{
     time::Duration,
 };
 
-use api::{
-    code::{Code, Reason},
-    response::Ops,
-};
+use api::{code::Code, response::Ops};
 use consensus::{
     env::{Env, boottime_ns},
     log::disk::Observer,
@@ -132,7 +129,7 @@ impl Metrics {
         registry.register_with_unit("log_fsync", "Syncs of the log", Unit::Seconds, log_latency.0.clone());
         let gauges = Gauges::register(&mut registry);
 
-        let codes = Code::ALL.iter().map(|code| code.status()).chain(Reason::LATER.iter().map(|code| code.status()));
+        let codes = Code::ALL.iter().map(|code| code.status());
         let mut statuses: Vec<u16> = codes.chain([200, 499, 501]).collect();
         statuses.sort_unstable();
         statuses.dedup();
@@ -176,16 +173,16 @@ impl Metrics {
     }
 
     /// Counts one answered request.
-    pub fn observe_request(&self, class: Class, status: u16, code: Option<Reason>, took: Duration) {
+    pub fn observe_request(&self, class: Class, status: u16, code: Option<Code>, took: Duration) {
         let class = class.index();
         self.operations[class].fetch_add(1, Ordering::Relaxed);
         if let Ok(place) = self.statuses.binary_search(&status) {
             self.requests[class][place].inc();
         }
         self.durations[class].observe(took.as_secs_f64());
-        if code == Some(Code::RateLimited.into()) {
+        if code == Some(Code::RateLimited) {
             self.rate_limited.inc();
-        } else if code == Some(Code::AddressRateLimited.into()) {
+        } else if code == Some(Code::AddressRateLimited) {
             self.address_rate_limited.inc();
         }
     }

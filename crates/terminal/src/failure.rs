@@ -250,53 +250,20 @@ fn transport_hint(error: &Error) -> Option<&'static str> {
 
 /// Maps a refusal to an exit code.
 pub fn exit_of(status: u16, code: Option<Code>) -> Exit {
+    use Code::{AliasCannotCreate, ApiKeyNotFound, KeyExists, KeyNotFound, NotAnInteger, SumOutOfRange, ValueDiffers};
+    use Code::{BodyTimeout, HeadTimeout, LeaderElsewhere};
+    use Code::{ClusterChangeRefused, DiskQuotaExceeded, MemoryQuotaExceeded, TooManyAliases};
     match (code, status) {
-        (Some(code), _) => exit_of_code(code),
-        (None, 401 | 403 | 421 | 429) => Exit::Refused,
-        (None, 500..) => Exit::Unknown,
-        (None, _) => Exit::Usage,
-    }
-}
-
-fn exit_of_code(code: Code) -> Exit {
-    match code {
-        Code::KeyNotFound
-        | Code::ApiKeyNotFound
-        | Code::KeyExists
-        | Code::ValueDiffers
-        | Code::NotAnInteger
-        | Code::SumOutOfRange => Exit::Negative,
-        Code::DiskQuotaExceeded
-        | Code::MemoryQuotaExceeded
-        | Code::TooManyAliases
-        | Code::AliasCannotCreate
-        | Code::Unauthorized
-        | Code::Forbidden
-        | Code::AddressForbidden
-        | Code::RateLimited
-        | Code::AddressRateLimited
-        | Code::ClusterChangeRefused => Exit::Refused,
-        Code::MalformedBody
-        | Code::MalformedRequest
-        | Code::InvalidParameter
-        | Code::KeyEmpty
-        | Code::KeyTooLarge
-        | Code::ValueTooLarge
-        | Code::RouteNotFound
-        | Code::MethodNotAllowed
-        | Code::UrlTooLong
-        | Code::EncodedBody
-        | Code::HeadersTooLarge => Exit::Usage,
-        Code::HeadTimeout
-        | Code::BodyTimeout
-        | Code::Internal
-        | Code::NoLeader
-        | Code::LeaderElsewhere
-        | Code::NoQuorum
-        | Code::Overloaded
-        | Code::DiskFull
-        | Code::MemoryFull
-        | Code::OutcomeUnknown => Exit::Unknown,
+        (Some(KeyNotFound | ApiKeyNotFound | KeyExists | ValueDiffers | NotAnInteger | SumOutOfRange), _) => {
+            Exit::Negative
+        }
+        (
+            Some(DiskQuotaExceeded | MemoryQuotaExceeded | TooManyAliases | AliasCannotCreate | ClusterChangeRefused),
+            _,
+        )
+        | (_, 401 | 403 | 421 | 429) => Exit::Refused,
+        (Some(HeadTimeout | BodyTimeout | LeaderElsewhere), _) | (_, 500..) => Exit::Unknown,
+        _ => Exit::Usage,
     }
 }
 

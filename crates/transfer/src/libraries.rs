@@ -58,11 +58,7 @@ pub(crate) fn texts(reply: &Reply) -> Result<Vec<Vec<u8>>, String> {
 
 /// The tenant's libraries. Fails if it has some that the API key may not read.
 pub(crate) async fn of_tenant<S: Keyspace>(store: &Store<S>) -> Result<Vec<Vec<u8>>, Failure> {
-    let reply = match retries::read(vec![list()], store).await {
-        // The first releases have no route for commands.
-        Err(error) if error.refusal().is_some_and(|refusal| refusal.status == 404) => return Ok(Vec::new()),
-        replies => replies?.remove(0),
-    };
+    let reply = retries::read(vec![list()], store).await?.remove(0);
     let refusal = match texts(&reply) {
         Ok(texts) => return Ok(texts),
         Err(refusal) => refusal,

@@ -43,7 +43,7 @@ pub(crate) struct Layout(pub(crate) Vec<bool>);
 impl Layout {
     /// If the node does not tell and a guess will do, it is the layout of a tenant that has not chosen any.
     pub(crate) async fn of(client: &Client, must_be_known: bool) -> Result<Self, Failure> {
-        let limits = client.all_limits().await.map(|limits| limits.max_limits);
+        let limits = client.limits().await.map(|limits| limits.max_limits);
         let (count, in_cache) = if must_be_known { limits? } else { limits.unwrap_or_default() }.layout();
         Ok(Self((0..count).map(|number| in_cache.iter().any(|it| u64::from(it) == number)).collect()))
     }

@@ -5,7 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use insidb_client::{ApiKey, Client, Code, Error, request::LimitsPatch};
+use insidb_client::{ApiKey, Client, Code, Error, account::LimitsPatch};
 use insidb_testkit::Random;
 use tokio::time::sleep;
 
@@ -57,7 +57,8 @@ impl<'a> Operator<'a> {
             }
             sleep(PACE).await;
         };
-        let limits = LimitsPatch { rate_per_second_data_limit: Some(RATE), ..LimitsPatch::default() };
+        let mut limits = LimitsPatch::default();
+        limits.rate_per_second_data_limit = Some(RATE);
         while !self.world.is_over() {
             let node = self.any();
             match self.admins[node].admin().set_limits(ApiKey::Uuid(made.key_uuid.clone()), limits).await {
@@ -176,11 +177,9 @@ impl<'a> Operator<'a> {
 
     async fn set_quotas(&mut self, tenant: &Tenant, quotas: Bytes) -> anyhow::Result<()> {
         let node = self.any();
-        let limits = LimitsPatch {
-            bytes_on_disk: i64::try_from(quotas.disk).ok(),
-            bytes_in_memory: i64::try_from(quotas.memory).ok(),
-            rate_per_second_data_limit: None,
-        };
+        let mut limits = LimitsPatch::default();
+        limits.bytes_on_disk = i64::try_from(quotas.disk).ok();
+        limits.bytes_in_memory = i64::try_from(quotas.memory).ok();
         let called_ns = self.world.recorder.now_ns();
         let returned_ns = match self.admins[node].admin().set_limits(ApiKey::Uuid(tenant.uuid.clone()), limits).await {
             Ok(()) => Some(self.world.recorder.now_ns()),

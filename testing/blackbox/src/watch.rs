@@ -49,7 +49,7 @@ impl Watch {
     /// The cluster status from the first node that knows the leaders of both groups.
     async fn settled(&self) -> Option<Cluster> {
         for client in &self.clients {
-            match client.admin().cluster().await {
+            match client.admin().cluster_status().await.map(|status| status.cluster) {
                 Ok(cluster) if cluster.leader.is_some() && cluster.cache_leader.is_some() => return Some(cluster),
                 Ok(_) | Err(_) => {}
             }
@@ -91,7 +91,8 @@ impl Watch {
             if !self.is_ready(number).await {
                 return Err(format!("node {number} is not ready"));
             }
-            let cluster = client.admin().cluster().await.map_err(|error| format!("node {number}: {error}"))?;
+            let cluster =
+                client.admin().cluster_status().await.map_err(|error| format!("node {number}: {error}"))?.cluster;
             let votes = |node: &ClusterNode| {
                 let ranks = [Some(node.values.role), node.cache.as_ref().map(|cache| cache.role)];
                 node.reachable && ranks.iter().all(|rank| matches!(rank, Some(Rank::Leader | Rank::Voter)))

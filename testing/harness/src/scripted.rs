@@ -35,11 +35,6 @@ impl Reply {
         Self::Answer { status, headers: vec![("content-type", "application/problem+json".into())], body }
     }
 
-    /// Marks this reply as the one to a ping. A successful reply to a ping needs no mark.
-    pub fn answering_ping(self) -> Self {
-        self.with(TO_PING, "")
-    }
-
     pub fn with(mut self, name: &'static str, value: impl ToString) -> Self {
         if let Self::Answer { headers, .. } = &mut self {
             headers.push((name, value.to_string()));
@@ -47,9 +42,6 @@ impl Reply {
         self
     }
 }
-
-/// Marks a reply to a ping.
-const TO_PING: &str = "x-to-ping";
 
 /// A request that the server received.
 #[derive(Clone, Debug)]
@@ -76,30 +68,9 @@ pub trait Connection: Read + Write + Send {}
 impl<T: Read + Write + Send> Connection for T {}
 
 struct Script {
-    /// The feature level in automatic replies to pings. Unless the next scripted reply is one to a ping, a ping is
-    /// answered automatically, is not recorded, and uses up no reply.
-    feature_level: u32,
     replies: Mutex<VecDeque<Reply>>,
     requests: Mutex<Vec<Request>>,
     is_over: AtomicBool,
-}
-
-impl Script {
-    /// Whether the next reply is one to a ping.
-    fn expects_ping(&self) -> bool {
-        let replies = self.replies.lock().unwrap();
-        match replies.front() {
-            Some(Reply::Answer { headers, body, .. }) => {
-                body.contains("uptime") || headers.iter().any(|(name, _)| *name == TO_PING)
-            }
-            Some(Reply::HangUp | Reply::Silence) | None => false,
-        }
-    }
-
-    fn ping(&self) -> Reply {
-        let ping = r#""status":"ok","entity":"e","node":"1","leader":"1","uptime":"1s""#;
-        Reply::json(200, &format!(r#"{{{ping},"feature_level":{}}}"#, self.feature_level))
-    }
 }
 
 /// The running server. It stops when it is dropped.
@@ -115,29 +86,14 @@ impl Server {
         Self::start_with("http", replies, |stream| Box::new(stream))
     }
 
-    /// As [`Server::start`], with the feature level of this release.
-    pub fn of_this_release(replies: impl IntoIterator<Item = Reply>) -> Self {
-        Self::start_at_level("http", replies, |stream| Box::new(stream), 6)
-    }
-
     pub fn start_with(
         scheme: &'static str,
         replies: impl IntoIterator<Item = Reply>,
         open: impl Fn(TcpStream) -> Box<dyn Connection> + Send + 'static,
     ) -> Self {
-        Self::start_at_level(scheme, replies, open, 1)
-    }
-
-    fn start_at_level(
-        scheme: &'static str,
-        replies: impl IntoIterator<Item = Reply>,
-        open: impl Fn(TcpStream) -> Box<dyn Connection> + Send + 'static,
-        feature_level: u32,
-    ) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap();
         let script = Arc::new(Script {
-            feature_level,
             replies: Mutex::new(replies.into_iter().collect()),
             requests: Mutex::default(),
             is_over: AtomicBool::new(false),
@@ -192,12 +148,8 @@ pub fn nowhere() -> String {
 fn serve(connection: Box<dyn Connection>, script: &Script) {
     let mut connection = BufReader::new(connection);
     while let Some(request) = read_request(&mut connection) {
-        let reply = if request.target.ends_with("/ping") && !script.expects_ping() {
-            Some(script.ping())
-        } else {
-            script.requests.lock().unwrap().push(request);
-            script.replies.lock().unwrap().pop_front()
-        };
+        script.requests.lock().unwrap().push(request);
+        let reply = script.replies.lock().unwrap().pop_front();
         match reply.unwrap_or_else(|| Reply::json(418, "the script is over")) {
             Reply::HangUp => return,
             // Ends when the client closes the connection.

@@ -3,10 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use api::{
-    code::{Code, Reason},
-    path,
-};
+use api::{code::Code, path};
 use axum::{
     body::Body,
     http::{Method, Request},
@@ -561,7 +558,7 @@ impl Clients {
             Reply::from_success(request, || number(body))
         } else {
             let problem: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
-            if problem["code"] == Reason::UpgradeUnfinished.as_str() {
+            if problem["code"] == Code::UpgradeUnfinished.as_str() {
                 // The cluster refuses this until every node has reported its feature level.
                 return Outcome::Refused;
             }

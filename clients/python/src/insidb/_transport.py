@@ -23,8 +23,6 @@ _BASE_PATH = "/db/api/v1"
 _CONNECT_SECONDS = 3.0
 # One redirect is not enough, because the leader may change meanwhile.
 _REDIRECTS_MAX = 3
-# Below this feature level, a node may ignore idempotency keys, conditions and expiry.
-_WRITE_LEVEL = 3
 
 
 @dataclass(frozen=True)
@@ -81,7 +79,6 @@ class Transport:
         self.preferred = 0
         self.streams: weakref.WeakSet[_Stream] = weakref.WeakSet()
         self._is_closed = False
-        self._has_write_level = False
         # Each watch holds a connection, so a bounded pool would let watches starve the renewal of a lock.
         limits = httpx.Limits(max_connections=None, max_keepalive_connections=100, keepalive_expiry=10)
         # A client of loopback nodes does not even read the proxy settings, which may be ones that httpx refuses.
@@ -112,13 +109,6 @@ class Transport:
     ) -> T:
         """Sends a write. All its tries have one idempotency key, so the cluster applies it at most once."""
         key = checked_key(idempotency_key)
-        if not self._has_write_level:
-            ping = Call("GET", "/ping", timeout_seconds=timeout_seconds)
-            level = await self.call(ping, lambda answer: int(answer.json().get("feature_level", 1)))
-            if level < _WRITE_LEVEL:
-                message = f"The cluster has feature level {level}, and writes need {_WRITE_LEVEL}. Upgrade all nodes"
-                raise InsiDBError("upgrade_unfinished", message, is_retry_safe=True)
-            self._has_write_level = True
         return await self.call(Call(method, path, body, idempotency_key=key, timeout_seconds=timeout_seconds), parse)
 
     async def _send(self, call: Call) -> httpx.Response:

@@ -2,18 +2,14 @@
 
 use std::collections::HashMap;
 
-use insidb_client::{
-    Admin,
-    account::LimitsPatch,
-    labels::{DeclareKey, Precheck},
-};
+use insidb_client::{Admin, labels::Precheck};
 use state::feature::Feature;
 
 use super::{
     file::File,
     plan::{Change, Plan, Step},
     secrets::Secret,
-    survey::{look_up, precheck},
+    survey::look_up,
 };
 use crate::failure::Failure;
 
@@ -21,10 +17,8 @@ const HINT: &str = "nothing was changed. Remove the cause, and run the command a
 const KEEP_SECRET: &str = "nothing was changed. To rename a tenant's entry, give it its `uuid`. To rename an alias, \
     take its old name out of the file";
 
-/// Returns `false` if a node of an earlier release could not check a step.
-pub(super) async fn run(admin: &Admin, file: &File, plan: &Plan) -> Result<bool, Failure> {
-    let (subjects, label, known_limits) = Default::default();
-    let mut checker = Checker { admin, subjects, label, known_limits, has_deleted: false, is_complete: true };
+pub(super) async fn run(admin: &Admin, file: &File, plan: &Plan) -> Result<(), Failure> {
+    let mut checker = Checker { admin, subjects: HashMap::new(), label: None };
     for step in &plan.steps {
         for change in &step.changes {
             if let Err(failure) = checker.check(step, change).await {
@@ -36,7 +30,7 @@ pub(super) async fn run(admin: &Admin, file: &File, plan: &Plan) -> Result<bool,
             }
         }
     }
-    Ok(checker.is_complete)
+    Ok(())
 }
 
 async fn has_used_secret(admin: &Admin, change: &Change) -> bool {
@@ -51,22 +45,11 @@ struct Checker<'a> {
     subjects: HashMap<String, &'a str>,
     /// The label of the last new tenant. The steps of its aliases follow its own.
     label: Option<String>,
-    /// Whether an earlier step deletes an alias to free its place.
-    has_deleted: bool,
-    /// The last limits that the cluster was found to know.
-    known_limits: LimitsPatch,
-    is_complete: bool,
 }
 
 impl<'a> Checker<'a> {
     async fn check(&mut self, step: &'a Step, change: &Change) -> Result<(), Failure> {
         let mut request = Precheck::default();
-        if let Change::Create(DeclareKey { limits, .. }, _) | Change::Limits(_, limits) = change
-            && self.known_limits != *limits
-        {
-            self.admin.require_limits(limits).await?;
-            self.known_limits = *limits;
-        }
         match change {
             Change::Create(key, secret) => {
                 self.label = Some(key.label.clone());
@@ -81,18 +64,19 @@ impl<'a> Checker<'a> {
             }
             Change::Limits(id, limits) => {
                 (request.key_uuid, request.limits) = (Some(id.clone()), Some(*limits));
-                self.is_complete &= precheck(self.admin, &request).await?.is_some();
-            }
-            Change::Alias(alias) if alias.alias_uuid.is_some() => {
-                self.admin.require_level(Feature::AliasRenames.level()).await?;
+                self.admin.precheck(&request).await?;
             }
             Change::Secret(_, secret) | Change::AliasSecret(_, secret) => {
                 self.admin.require_level(Feature::Credentials.level()).await?;
                 self.check_new(step, request, secret).await?;
             }
-            Change::DeleteAlias(_) => self.has_deleted = true,
             // Reading the file and planning have checked these.
-            Change::Label(_) | Change::Rights(..) | Change::Expiry(..) | Change::Alias(_) | Change::Delete { .. } => {}
+            Change::Label(_)
+            | Change::Rights(..)
+            | Change::Expiry(..)
+            | Change::Alias(_)
+            | Change::DeleteAlias(_)
+            | Change::Delete { .. } => {}
         }
         Ok(())
     }
@@ -103,13 +87,7 @@ impl<'a> Checker<'a> {
         if let Some(other) = request.secret_sha256.clone().and_then(|hash| self.subjects.insert(hash, &step.subject)) {
             return Err(secret.explain(Failure::usage(format!("`{other}` has the same secret"), "")));
         }
-        let is_checked = precheck(self.admin, &request).await.map_err(|error| secret.explain(error.into()))?.is_some();
-        if !is_checked && self.has_deleted && request.secret_sha256.is_some() {
-            let cause = "a node of an earlier release cannot tell whether an alias that is deleted before has this \
-                secret. Upgrade the cluster, or prune in a run of its own";
-            return Err(Failure::usage(cause, ""));
-        }
-        self.is_complete &= is_checked;
+        self.admin.precheck(&request).await.map_err(|error| secret.explain(error.into()))?;
         Ok(())
     }
 }

@@ -69,13 +69,10 @@ impl Settings {
     /// The limits to send to a tenant that has those of `present`. The databases are named only if they change, because that closes
     /// them for a moment.
     pub(super) fn patch_for(&self, present: &Self) -> LimitsPatch {
-        // An earlier release may not know a limit that neither has.
-        let is_unset = |limit: Limit| [self, present].iter().all(|it| !limit.is_set_by(it.number(limit)));
         let is_auto = |limit| {
             AutoQuotas::BITS.into_iter().any(|(quota, bit)| quota == limit && self.number(Limit::AutoQuotas) & bit != 0)
         };
-        let mut patch =
-            limit_text::patch(|limit| self.limits.get(limit).filter(|_| !is_unset(limit) && !is_auto(limit)));
+        let mut patch = limit_text::patch(|limit| self.limits.get(limit).filter(|_| !is_auto(limit)));
         if (patch.databases, patch.cache_databases) == (present.limits.databases, present.limits.cache_databases) {
             (patch.databases, patch.cache_databases) = (None, None);
         }

@@ -41,22 +41,14 @@ impl Survey {
     }
 }
 
-/// `None` from a node of an earlier release, which cannot check.
-pub(super) async fn precheck(admin: &Admin, request: &Precheck) -> Result<Option<Prechecked>, Error> {
-    match admin.precheck(request).await {
-        Err(error) if error.code() == Some(Code::RouteNotFound) => Ok(None),
-        answer => answer.map(Some),
-    }
-}
-
-/// Finds out whether the secret with this hash is used. `None` if the node cannot tell.
+/// Finds out whether the secret with this hash is used. `None` if the hash is invalid.
 pub(super) async fn look_up(admin: &Admin, hash: String) -> Result<Option<Prechecked>, Error> {
     let mut request = Precheck::default();
     request.secret_sha256 = Some(hash);
-    match precheck(admin, &request).await {
+    match admin.precheck(&request).await {
         // The check of the plan reports an invalid hash, with its line.
         Err(error) if error.code() == Some(Code::InvalidParameter) => Ok(None),
-        answer => answer,
+        answer => answer.map(Some),
     }
 }
 
@@ -65,7 +57,7 @@ pub(crate) async fn all(admin: &Admin) -> Result<Vec<Entity>, Failure> {
     const PAGE: u64 = 1000;
     let mut entities = Vec::new();
     loop {
-        let page = admin.accounts(entities.len() as u64, Some(PAGE)).await?;
+        let page = admin.entities(entities.len() as u64, Some(PAGE)).await?;
         let is_last = (page.len() as u64) < PAGE;
         entities.extend(page);
         if is_last {

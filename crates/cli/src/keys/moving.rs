@@ -95,6 +95,12 @@ pub(super) async fn run(command: Command, source: Admin, session: &mut Session) 
         }
         stopped(format!("the target: {error}"), &hint, Failure::from(error).exit())
     })?;
+    // A lower level would drop parts of the tenant's record.
+    let level = Feature::Passwords.level();
+    if !command.abort && here.feature_level.min(there.feature_level) < Some(level) {
+        source.admin.require_level(level).await?;
+        admin.require_level(level).await?;
+    }
     let urls = public_urls(if command.to_url.is_empty() { profile_urls } else { command.to_url })?;
     let relay = command.relay.request(&there.cluster_id, profile_ca.as_deref())?;
     let target = Cluster { role: "target", admin, id: source.id.clone() };
@@ -121,28 +127,18 @@ pub(super) async fn run(command: Command, source: Admin, session: &mut Session) 
         };
         relay.move_id.clone_from(&here.move_id);
         let set = source.step(step, |request| *request = relay).await.map_err(|error| {
-            let release = if is_restored { ", and that the source's nodes run this release" } else { "" };
-            let hint = format!("check --to-redis-url and --to-redis-ca{release}. Nothing was changed");
-            stopped(format!("the relay: {}", error.1), &hint, Failure::from(error).exit())
+            let hint = "check --to-redis-url and --to-redis-ca. Nothing was changed";
+            stopped(format!("the relay: {}", error.1), hint, Failure::from(error).exit())
         })?;
         here.relay_proof = set.relay_proof;
     }
     if is_restored && !command.prepare {
         out.warn("the target was restored from a backup. If the original still runs, both serve the API key")?;
     }
-    let carries_record = here.feature_level.min(there.feature_level) >= Some(Feature::Records.level());
-    if here.has_password == Some(true) && there.feature_level < Some(Feature::Passwords.level()) && !command.abort {
-        out.warn("the tenant's password works at the target only once that is upgraded. Until then its application needs an alias")?;
-    }
-    let is_to_come = !command.abort && here.state.is_none();
-    let may_be_cluster = is_to_come && here.feature_level >= Some(api::limits::Limit::Cluster.spec().level);
-    if may_be_cluster && source.account().await?.usage.max_limits.cluster == Some(true) {
+    if !command.abort && here.state.is_none() && source.account().await?.usage.max_limits.cluster == Some(true) {
         out.warn(CLUSTER_CLIENTS)?;
     }
-    let mut mover = Mover { source, target, urls, carries_record, frozen_at: None };
-    if !command.abort && !carries_record {
-        mover.warn_of_earlier_release(out).await?;
-    }
+    let mut mover = Mover { source, target, urls, frozen_at: None };
     let ended = match (command.abort, command.prepare, standing) {
         (true, ..) => mover.abort(here, there, standing, out).await,
         (_, true, _) => mover.prepare(here, &there, out).await,
@@ -207,8 +203,6 @@ struct Mover {
     source: Cluster,
     target: Cluster,
     urls: Vec<String>,
-    /// Whether both clusters know the whole record of a tenant.
-    carries_record: bool,
     /// When this command froze the tenant, if it did.
     frozen_at: Option<Instant>,
 }
@@ -273,7 +267,7 @@ impl Mover {
                 None => Copied::FellBehind,
             };
             if matches!(copied, Copied::TakenOver) || !self.cancel(&id, MoveStep::Cancel).await? {
-                let finished = self.finish(id, &here, out).await?;
+                let finished = self.finish(id, out).await?;
                 return self.report_move(finished, out);
             }
             if let Copied::Refused(failure) = copied {
@@ -296,7 +290,7 @@ impl Mover {
         if admits {
             self.admit_relay(&here).await?;
         }
-        let finished = self.finish(here.move_id.clone().unwrap_or_default(), &here, out).await?;
+        let finished = self.finish(here.move_id.clone().unwrap_or_default(), out).await?;
         self.report_move(finished, out)
     }
 
@@ -371,7 +365,7 @@ impl Mover {
     ) -> Result<Exit, Failure> {
         match here.move_id.clone() {
             Some(id) if standing != Standing::Open || !self.cancel(&id, MoveStep::Discard).await? => {
-                self.finish(id, &here, out).await?;
+                self.finish(id, out).await?;
                 let hint = "to return, delete the source's copy, and move the API key back";
                 return Err(stopped("the target has taken over, so the move is complete", hint, Exit::Negative));
             }
@@ -415,7 +409,7 @@ impl Cluster {
     }
 
     async fn account(&self) -> Result<Entity, StepError> {
-        self.repeat(|| self.admin.account(self.key())).await
+        self.repeat(|| self.admin.entity(self.key())).await
     }
 
     /// Repeats an idempotent request through a failover.

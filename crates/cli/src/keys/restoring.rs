@@ -194,9 +194,7 @@ async fn wait(admin: &Admin, mut restore: Restore, is_quiet: bool) -> Result<Res
         sleep(POLL_INTERVAL).await;
         match admin.restores().await {
             Ok(all) => {
-                // An earlier release gives one id to restores that begin together.
-                let name = |it: &Restore| (it.id, it.key_uuid.clone(), it.new_key_uuid.clone());
-                let found = all.into_iter().find(|it| name(it) == name(&restore));
+                let found = all.into_iter().find(|it| it.id == restore.id);
                 (restore, heard_at) =
                     (found.ok_or_else(|| lost("a later restore has replaced this one".to_owned()))?, Instant::now());
             }

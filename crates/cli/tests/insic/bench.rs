@@ -292,7 +292,8 @@ fn a_series_has_all_answers_and_only_when_it_is_asked_for() {
 
 #[test]
 fn over_tls_with_a_ca_of_its_own() {
-    let pong = Reply::json(200, r#"{"status":"ok","entity":"demo","node":"1","leader":"1","uptime":"3s"}"#);
+    let pong =
+        Reply::json(200, r#"{"status":"ok","entity":"demo","node":"1","leader":"1","uptime":"3s","feature_level":11}"#);
     let limits = Reply::json(200, r#"{"usage":{"bytes_on_disk":0,"bytes_in_memory":0},"max_limits":{}}"#);
     let sets = vec![Reply::json(200, "{}"); 40];
     let (server, pem) = scripted_tls::start([vec![pong, limits], sets].concat());

@@ -97,9 +97,8 @@ fn nobody_there_and_no_answer_exit_4() {
 
 #[test]
 fn a_node_that_has_no_place_for_a_connection_has_done_nothing() {
-    let text = "The node has too many connections; try again shortly";
-    let server = Server::start(vec![Reply::plain(503, text); 4]);
-    Insic::of(&server).run(&["set", "k", "v"]).is(4, "").says(text).says("hint: nothing was done; try again in 1 s\n");
+    let server = Server::start(vec![Reply::problem(503, "overloaded"); 4]);
+    Insic::of(&server).run(&["set", "k", "v"]).is(4, "").says("hint: nothing was done; try again in 1 s\n");
     assert_eq!(server.requests().len(), 4);
 }
 

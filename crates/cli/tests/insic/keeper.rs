@@ -154,7 +154,7 @@ fn serve(stream: TcpStream, shared: &Shared) {
 fn answer(request: &Request, shared: &Shared) -> Option<(u16, String)> {
     let path = request.line.split(' ').nth(1).unwrap().trim_start_matches("/db/api/v1").to_owned();
     if path == "/ping" {
-        let pong = r#"{"status":"ok","entity":"demo","node":"1","leader":"1","uptime":"3s"}"#;
+        let pong = r#"{"status":"ok","entity":"demo","node":"1","leader":"1","uptime":"3s","feature_level":11}"#;
         return Some((200, pong.to_owned()));
     }
     if path == "/limits" {

@@ -51,7 +51,7 @@ fn a_mistake_is_reported_whole_in_json() {
 
 #[test]
 fn a_mistyped_option_is_not_taken_as_data() {
-    let server = Server::of_this_release([]);
+    let server = Server::start([]);
     for (line, hint) in [
         ("set k --tll", "`--tll` is not an option here. Did you mean `--ttl`? If it is the argument VALUE, put `--`"),
         ("export --typo", "`insic export --help`"),
@@ -71,7 +71,7 @@ fn data_that_is_escaped_or_unlike_an_option_is_accepted() {
     for line in
         ["set k -- --tll", "set -- --k -v", "set k -5", "set k -1.5e3", "set k -----BEGIN", "set k v --if-value -x"]
     {
-        let server = Server::of_this_release([Reply::json(200, "{}")]);
+        let server = Server::start([Reply::json(200, "{}")]);
         assert_eq!(Insic::of(&server).run(&words(line)).is(0, "").stderr, "", "{line}");
     }
 }

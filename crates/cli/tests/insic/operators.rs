@@ -226,18 +226,16 @@ fn limits_are_shown_and_set() {
 }
 
 #[test]
-fn patience_is_set_and_shown_and_a_node_that_ignores_it_is_noticed() {
+fn patience_is_set_and_shown() {
     let patient = LIMITS.replace(":25}", r#":25,"patience_ms":5000}"#);
     let shown = format!(r#"{{"entity":{}}}"#, entity("shop", &patient));
-    let replies = ["{}", &patient, &patient, &shown, "{}", LIMITS, "{}", LIMITS, "{}"];
+    let replies = ["{}", &patient, &shown, "{}"];
     let server = Server::start(replies.map(|body| Reply::json(200, body)));
     let insic = Insic::of(&server);
     insic.run(&["limits", "set", "shop", "--patience", "5s"]).is(0, "");
     assert_eq!(server.requests()[0].body, r#"{"key_uuid":"shop","limits":{"patience_ms":5000}}"#);
     assert!(insic.run(&["limits", "show", "shop"]).stdout.ends_with("patience  -     5s\n"));
     assert!(insic.run(&["keys", "show", "shop"]).stdout.ends_with("patience 5s\n"));
-    insic.run(&["limits", "set", "shop", "--patience", "5s"]).is(2, "").says("has ignored the limit `patience_ms`");
-    insic.run(&["limits", "set", "shop", "--connections", "5"]).is(2, "").says("has ignored the limit `connections`");
     insic.run(&["limits", "set", "shop", "--patience", "0s"]).is(0, "");
     insic.run(&["limits", "set", "shop", "--patience", "5"]).is(2, "").says("up to 30s with its unit");
 }
@@ -268,7 +266,7 @@ fn an_alias_is_given_a_name() {
         format!(r#"[{{"alias_uuid":"a1","name":"worker","rights":{all}}},{{"alias_uuid":"a2","rights":{all}}}]"#);
     let rights = Reply::json(200, &format!(r#"{{"rights":{all},"aliases":{aliases}}}"#));
     let ids = Reply::json(200, r#"{"aliases":["a1","a2"]}"#);
-    let server = Server::of_this_release([granted.clone(), granted, ids, rights.clone(), rights]);
+    let server = Server::start([granted.clone(), granted, ids, rights.clone(), rights]);
     let insic = Insic::of(&server);
     insic.run(&["alias", "create", "worker"]).is(0, "insi_a\n");
     insic.run(&["alias", "create", "reader", "--read", "config/"]).is(0, "insi_a\n");
@@ -276,10 +274,6 @@ fn an_alias_is_given_a_name() {
     assert_eq!(server.requests()[1].body, r#"{"name":"reader","read":["config/"],"write":[]}"#);
     insic.on_terminal("", "alias list").is(0, "a1  worker\r\na2\r\n");
     assert!(insic.run(&["alias", "rights"]).stdout.contains("\na1  worker  "));
-
-    let earlier = Server::start([]);
-    Insic::of(&earlier).run(&["alias", "create", "worker"]).is(4, "").says("earlier release");
-    assert!(earlier.requests().is_empty());
 }
 
 #[test]
@@ -297,21 +291,16 @@ fn the_expiry_of_a_key_is_set_and_removed() {
     );
 }
 
-/// An earlier release ignores the idempotency key, and a second rotation would end the secret in use.
+/// A second rotation would end the secret in use.
 #[test]
-fn a_rotation_is_retried_only_where_its_idempotency_key_is_honoured() {
+fn a_rotation_is_retried_with_its_idempotency_key() {
     let rotated = Reply::json(200, r#"{"key":"insi_new","key_uuid":"u","former_expires_at":null,"aliases":[]}"#);
     let keys = |server: &Server| -> Vec<_> {
         server.requests().iter().map(|request| request.header("idempotency-key").map(str::to_owned)).collect()
     };
-    let server = Server::of_this_release([Reply::HangUp, rotated.clone(), rotated.clone()]);
+    let server = Server::start([Reply::HangUp, rotated.clone(), rotated]);
     Insic::of(&server).run(&["keys", "rotate", "shop"]).is(0, "insi_new\n");
     Insic::of(&server).run(&["keys", "rotate", "shop", "--idempotency-key", "mine"]).is(0, "insi_new\n");
     let sent = keys(&server);
     assert!(sent[0].is_some() && sent[0] == sent[1] && sent[2].as_deref() == Some("mine"), "{sent:?}");
-
-    let earlier = Server::start([Reply::HangUp, Reply::HangUp, rotated]);
-    Insic::of(&earlier).run(&["keys", "rotate", "shop"]).is(4, "");
-    Insic::of(&earlier).run(&["keys", "rotate", "shop", "--idempotency-key", "mine"]).is(4, "");
-    assert_eq!(keys(&earlier), [None, Some("mine".to_owned())]);
 }

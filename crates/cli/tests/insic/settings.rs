@@ -8,7 +8,7 @@ use crate::scripted::{Reply, Server};
 use crate::scripted_tls;
 
 fn pong() -> Reply {
-    Reply::json(200, r#"{"status":"ok","entity":"demo","node":"1","leader":"1","uptime":"3s"}"#)
+    Reply::json(200, r#"{"status":"ok","entity":"demo","node":"1","leader":"1","uptime":"3s","feature_level":11}"#)
 }
 
 fn keys(server: &Server) -> Vec<String> {
@@ -76,7 +76,7 @@ fn login_saves_a_profile_for_its_owner_alone() {
 
 #[test]
 fn login_saves_nothing_that_does_not_work() {
-    let server = Server::start([Reply::problem(401, "unauthorized").answering_ping()]);
+    let server = Server::start([Reply::problem(401, "unauthorized")]);
     let insic = Insic::bare();
     insic.run(&["login", "--key", "insi_a"]).is(2, "").says("no URL is set");
     insic.run(&["login", "--url", &server.url(), "--key", "insi_a"]).is(3, "").says("error: detail of unauthorized");

@@ -16,7 +16,7 @@ fn bodies(server: &Server) -> Vec<String> {
 #[test]
 fn options_become_fields() {
     let unmet = Reply::problem(409, "value_differs");
-    let server = Server::of_this_release([ok(), ok(), ok(), ok(), ok(), unmet]);
+    let server = Server::start([ok(), ok(), ok(), ok(), ok(), unmet]);
     let insic = Insic::of(&server);
     insic.run(&["set", "k", "v", "--ttl", "1h30m"]).is(0, "");
     insic.run(&["set", "k", "v", "--keep-ttl", "--if-revision", "0"]).is(0, "");
@@ -42,7 +42,7 @@ fn options_become_fields() {
 
 #[test]
 fn bump_takes_a_time_to_live() {
-    let server = Server::of_this_release([Reply::json(200, r#"{"data":"3"}"#), Reply::problem(400, "not_an_integer")]);
+    let server = Server::start([Reply::json(200, r#"{"data":"3"}"#), Reply::problem(400, "not_an_integer")]);
     let insic = Insic::of(&server);
     insic.run(&["bump", "k", "-2", "--ttl", "1m"]).is(0, "3\n");
     assert_eq!(bodies(&server), [r#"POST /db/api/v1/vs/bump {"key":"k","value":"-2","ttl_ms":60000}"#]);
@@ -52,7 +52,7 @@ fn bump_takes_a_time_to_live() {
 
 #[test]
 fn standard_input_gives_any_bytes() {
-    let server = Server::of_this_release([ok(), ok(), ok()]);
+    let server = Server::start([ok(), ok(), ok()]);
     for command in [&["set", "k", "-"][..], &["cache", "setnx", "k", "-"], &["cas", "k", "old", "-"]] {
         Insic::of(&server).pipe(b"\xff\0\n", command).is(0, "");
     }
@@ -69,7 +69,7 @@ fn standard_input_gives_any_bytes() {
 #[test]
 fn get_writes_binary_data_anywhere_but_to_a_terminal() {
     let found = Reply::json(200, r#"{"entries":[{"key":"k","value_base64":"/wAK","revision":3}]}"#);
-    let server = Server::of_this_release([Reply::problem(400, "not_text"), found].into_iter().cycle().take(6));
+    let server = Server::start([Reply::problem(400, "not_text"), found].into_iter().cycle().take(6));
     let insic = Insic::of(&server);
     assert_eq!(insic.command(&["get", "k"]).output().unwrap().stdout, b"\xff\0\n");
     insic.run(&["--json", "get", "k"]).is(0, "{\"data_base64\":\"/wAK\",\"revision\":3}\n");
@@ -79,7 +79,7 @@ fn get_writes_binary_data_anywhere_but_to_a_terminal() {
 
 #[test]
 fn clear_asks_on_a_terminal_also_with_json() {
-    let server = Server::of_this_release([]);
+    let server = Server::start([]);
     let shown = Insic::of(&server).on_terminal("\n", "--json clear old/");
     assert!(shown.exit == 1 && shown.stdout.contains("Delete all keys that begin with `old/`?"), "{shown:?}");
     assert!(server.requests().is_empty());
@@ -88,23 +88,14 @@ fn clear_asks_on_a_terminal_also_with_json() {
 #[test]
 fn a_clear_that_fails_midway_does_not_say_that_nothing_was_done() {
     let step = Reply::json(200, r#"{"deleted":1000,"done":false,"up_to_revision":9}"#);
-    let server = Server::of_this_release([step, Reply::problem(500, "internal")]);
+    let server = Server::start([step, Reply::problem(500, "internal")]);
     Insic::of(&server).run(&["clear", "old/", "--yes"]).is(4, "").says("some keys may be deleted already");
-}
-
-/// An older cluster would ignore the time to live, and keep the key forever.
-#[test]
-fn an_older_cluster_is_not_asked_for_what_it_would_ignore() {
-    let server = Server::start([]);
-    let run = Insic::of(&server).run(&["set", "k", "v", "--ttl", "1m"]);
-    run.is(4, "").says("earlier release");
-    assert!(server.requests().is_empty());
 }
 
 #[test]
 fn files_travel_as_they_are() {
     let found = r#"{"entries":[{"key":"k","value_base64":"iVBORwD/","revision":3}]}"#;
-    let server = Server::of_this_release([ok(), Reply::json(200, found), Reply::json(200, r#"{"entries":[null]}"#)]);
+    let server = Server::start([ok(), Reply::json(200, found), Reply::json(200, r#"{"entries":[null]}"#)]);
     let insic = Insic::of(&server);
     let (photo, copy) = (insic.home.path().join("photo.png"), insic.home.path().join("copy.png"));
     fs::write(&photo, b"\x89PNG\0\xff").unwrap();
@@ -121,7 +112,7 @@ fn files_travel_as_they_are() {
 fn a_batch_comes_from_a_file_however_it_was_saved() {
     let done = Reply::json(200, r#"{"revision":2,"results":[{"revision":1},{"revision":2}]}"#);
     let refused = Reply::problem(409, "revision_differs").with("x-insidb-failed-write", 1);
-    let server = Server::of_this_release([done.clone(), done.clone(), done, refused]);
+    let server = Server::start([done.clone(), done.clone(), done, refused]);
     let insic = Insic::of(&server);
     let file = insic.home.path().join("writes.json");
     let writes =
@@ -141,7 +132,7 @@ fn a_batch_comes_from_a_file_however_it_was_saved() {
 
 #[test]
 fn a_refused_batch_names_the_write_at_fault() {
-    let server = Server::of_this_release([Reply::problem(400, "key_empty").with("x-insidb-failed-write", 1)]);
+    let server = Server::start([Reply::problem(400, "key_empty").with("x-insidb-failed-write", 1)]);
     let writes = br#"[{"op":"delete","key":"a"},{"op":"delete","key":""}]"#;
     Insic::of(&server).pipe(writes, &["batch", "-"]).is(2, "").says("(write 2 of the batch)");
 }
@@ -151,7 +142,7 @@ fn entries_are_listed_and_cleared() {
     let page = r#"{"entries":[{"key":"a","value":"12345","revision":3,"ttl_ms":90500},{"key":"b","value_base64":"/w==","revision":12}]}"#;
     let cleared =
         |deleted, done| Reply::json(200, &format!(r#"{{"deleted":{deleted},"done":{done},"up_to_revision":9}}"#));
-    let server = Server::of_this_release([
+    let server = Server::start([
         Reply::json(200, page),
         Reply::json(200, r#"{"entries":[{"key":"a","value":"1","revision":3},null]}"#),
         cleared(1_000, false),
@@ -169,7 +160,7 @@ fn entries_are_listed_and_cleared() {
 #[test]
 fn lock_runs_a_command_that_nobody_else_runs() {
     let held = || Reply::problem(409, "key_exists");
-    let server = Server::of_this_release([ok(), ok(), held(), ok(), ok()]);
+    let server = Server::start([ok(), ok(), held(), ok(), ok()]);
     let insic = Insic::of(&server);
     insic.run(&["lock", "report", "--", "sh", "-c", "echo done; exit 3"]).is(3, "done\n");
     insic
@@ -187,7 +178,7 @@ fn lock_runs_a_command_that_nobody_else_runs() {
 
 #[test]
 fn a_command_under_a_lock_reads_the_terminal() {
-    let server = Server::of_this_release([ok(), ok()]);
+    let server = Server::start([ok(), ok()]);
     let ran = Insic::of(&server).on_terminal("yes\n", "lock report -- sh -c 'read word </dev/tty; echo \"got $word\"'");
     assert!(ran.exit == 0 && ran.stdout.contains("got yes"), "{ran:?}");
 }
@@ -195,7 +186,7 @@ fn a_command_under_a_lock_reads_the_terminal() {
 /// Answers an import of one value: the requests for `max_value_size` and for existing keys, and then the batch.
 fn import_target() -> Server {
     let bodies = [r#"[{"result":[]}]"#, r#"[{"result":0}]"#, r#"{"revision":1,"results":[{"revision":1}]}"#];
-    Server::of_this_release(bodies.map(|body| Reply::json(200, body)))
+    Server::start(bodies.map(|body| Reply::json(200, body)))
 }
 
 #[test]

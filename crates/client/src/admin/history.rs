@@ -7,8 +7,6 @@ use super::{Admin, call, get};
 use crate::call::Effect;
 use crate::error::Error;
 
-const ONLY_MISSING_LEVEL: u32 = 10;
-
 impl Admin {
     /// Returns what can be restored of a tenant, its writes by minute, and its flushes and large deletes.
     ///
@@ -23,10 +21,6 @@ impl Admin {
     /// # Errors
     /// `restore_refused` with the reason; see [`Error`].
     pub async fn begin_restore(&self, restore: &BeginRestore) -> Result<Restore, Error> {
-        // An earlier release must not take this for a restore in place.
-        if restore.only_missing == Some(true) {
-            self.require_level(ONLY_MISSING_LEVEL).await?;
-        }
         self.client.issue(call(Effect::Write, path::HISTORY_RESTORE).json(restore), self.idempotency_key.clone()).await
     }
 

@@ -3,7 +3,7 @@
 use api::labels::{DeclareAlias, DeclareKey, Declared, Labels, Precheck, Prechecked, SetLabel, WhichAlias};
 use api::path;
 
-use super::{Admin, STATUS_LEVEL, call, get, set_since};
+use super::{Admin, call, get};
 use crate::call::Effect;
 use crate::error::Error;
 
@@ -19,7 +19,7 @@ impl Admin {
     /// Checks a declaration or a change of limits, and changes nothing.
     ///
     /// # Errors
-    /// Those of the step itself, and `route_not_found` from a node of an earlier release; see [`Error`].
+    /// Those of the step itself; see [`Error`].
     pub async fn precheck(&self, step: &Precheck) -> Result<Prechecked, Error> {
         self.client.read_json(&call(Effect::Read, path::ADMIN_PRECHECK).json(step)).await
     }
@@ -29,10 +29,6 @@ impl Admin {
     /// # Errors
     /// `invalid_parameter` for a hash that was used before, status 409 if the label's tenant has moved away; see [`Error`].
     pub async fn declare_key(&self, key: &DeclareKey) -> Result<Declared, Error> {
-        // An earlier release with this route would create the API key without the limits that it does not know.
-        if !set_since(&key.limits, STATUS_LEVEL + 1).is_empty() {
-            self.require_limits(&key.limits).await?;
-        }
         self.client.read_json(&call(Effect::Read, path::ADMIN_DECLARE).json(key)).await
     }
 

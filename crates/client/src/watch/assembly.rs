@@ -68,7 +68,11 @@ impl Assembly {
     }
 
     /// Takes in one event, and appends to `ready` the events that it completes. The error says what is wrong with it.
-    pub(super) fn accept(&mut self, event: &MessageEvent, ready: &mut VecDeque<WatchEvent>) -> Result<Step, &'static str> {
+    pub(super) fn accept(
+        &mut self,
+        event: &MessageEvent,
+        ready: &mut VecDeque<WatchEvent>,
+    ) -> Result<Step, &'static str> {
         let id = event.last_event_id.as_ref().and_then(|id| id.parse::<u64>().ok());
         let is_in_snapshot = self.has_snapshot && self.revision.is_none();
         let end_unless = |more: bool| if more { Ok(None) } else { id.map(Some).ok_or(MALFORMED) };

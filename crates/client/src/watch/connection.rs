@@ -17,8 +17,7 @@ use crate::error::Error;
 use crate::failures::Failure;
 use crate::transport::{self, Transport};
 
-const NO_ROUTE: &str =
-    "the node has no route for watches: the URL is not its public listener";
+const NO_ROUTE: &str = "the node has no route for watches: the URL is not its public listener";
 
 /// A connection. It keeps its futures, so that a cancelled read loses no progress. It is of no use after an error.
 pub(super) struct Connection {

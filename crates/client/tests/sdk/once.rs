@@ -1,5 +1,4 @@
-//! Tests of the SDK against a cluster at this release's feature level: idempotency keys, write options, binary values,
-//! batches.
+//! Tests of idempotency keys, write options, binary values and batches.
 
 use std::time::Duration;
 
@@ -20,7 +19,7 @@ fn name(server: &Server, request: usize) -> Option<String> {
 
 #[tokio::test]
 async fn a_write_without_an_answer_is_sent_again_under_its_name() {
-    let server = Server::of_this_release([
+    let server = Server::start([
         Reply::HangUp,
         Reply::problem(503, "outcome_unknown"),
         Reply::json(200, r#"{"data":"1"}"#),
@@ -37,7 +36,7 @@ async fn a_write_without_an_answer_is_sent_again_under_its_name() {
 /// The first try may still be on its way when the second is refused.
 #[tokio::test]
 async fn a_refusal_after_a_lost_answer_leaves_the_outcome_unknown() {
-    let server = Server::of_this_release([Reply::HangUp, Reply::problem(409, "key_exists")]);
+    let server = Server::start([Reply::HangUp, Reply::problem(409, "key_exists")]);
     let error = client(&server).values().setnx("k", "v").await.unwrap_err();
     assert!(matches!(error, Error::OutcomeUnknown { .. }), "{error}");
 }
@@ -46,15 +45,11 @@ fn pushed() -> Reply {
     Reply::json(200, r#"[{"result":1}]"#)
 }
 
-fn key_refused() -> Reply {
-    Reply::problem(400, "invalid_parameter")
-}
-
 const PUSH: [[&str; 3]; 1] = [["RPUSH", "jobs", "a"]];
 
 #[tokio::test]
 async fn commands_are_retried_with_one_idempotency_key() {
-    let server = Server::of_this_release([Reply::HangUp, Reply::problem(503, "no_leader"), pushed(), pushed()]);
+    let server = Server::start([Reply::HangUp, Reply::problem(503, "no_leader"), pushed(), pushed()]);
     let values = client(&server).values();
     assert_eq!(values.pipeline(PUSH).await.unwrap(), [insidb_client::Reply::Integer(1)]);
     values.transaction(PUSH).await.unwrap();
@@ -63,59 +58,10 @@ async fn commands_are_retried_with_one_idempotency_key() {
 }
 
 #[tokio::test]
-async fn commands_go_without_the_key_to_a_cluster_that_refuses_it() {
-    let server = Server::of_this_release([key_refused(), Reply::problem(503, "overloaded"), pushed()]);
-    assert_eq!(client(&server).values().pipeline(PUSH).await.unwrap(), [insidb_client::Reply::Integer(1)]);
-    assert_eq!([0, 1, 2].map(|request| name(&server, request).is_some()), [true, false, false]);
-}
-
-#[tokio::test]
-async fn commands_that_may_have_been_executed_are_never_sent_without_the_key() {
-    for replies in [
-        [Reply::HangUp, key_refused(), pushed()],
-        [Reply::problem(503, "outcome_unknown"), key_refused(), pushed()],
-        [key_refused(), Reply::HangUp, pushed()],
-    ] {
-        let server = Server::of_this_release(replies);
-        let error = client(&server).values().pipeline(PUSH).await.unwrap_err();
-        assert!(matches!(error, Error::OutcomeUnknown { .. }), "{error}");
-        assert_eq!(server.requests().len(), 2);
-    }
-}
-
-#[tokio::test]
-async fn other_refusals_of_commands_are_final() {
-    for replies in [vec![Reply::problem(400, "command_failed")], vec![key_refused(), key_refused()]] {
-        let count = replies.len();
-        let server = Server::of_this_release(replies.into_iter().chain([pushed()]));
-        let error = client(&server).values().transaction(PUSH).await.unwrap_err();
-        assert!(matches!(error, Error::Refused(_)), "{error}");
-        assert_eq!(server.requests().len(), count);
-    }
-}
-
-#[tokio::test]
-async fn an_older_cluster_gets_no_names_and_nothing_that_it_would_ignore() {
-    let server = Server::start([ok(), Reply::HangUp]);
-    let values = client(&server).values();
-    values.set("k", "v").await.unwrap();
-    assert_eq!(name(&server, 0), None);
-    let error = values.set_with("k", "v", WriteOptions::new().ttl(Duration::from_secs(1))).await.unwrap_err();
-    assert!(error.to_string().contains("earlier release"), "{error}");
-    assert_eq!(server.requests().len(), 1, "it was not sent");
-    assert!(matches!(values.set("k", "v").await.unwrap_err(), Error::OutcomeUnknown { .. }));
-}
-
-#[tokio::test]
-async fn a_node_that_is_down_is_not_taken_for_an_older_cluster() {
-    let server = Server::of_this_release([ok()]);
-    let second = WriteOptions::new().ttl(Duration::from_secs(1));
-    let both = Client::builder().url(nowhere()).url(server.url()).key("insi_test").build().unwrap();
-    both.values().set_with("k", "v", second.clone()).await.unwrap();
-    assert!(name(&server, 0).is_some());
-    let none = Client::builder().url(nowhere()).key("insi_test").build().unwrap();
-    let error = none.values().set_with("k", "v", second).await.unwrap_err();
-    assert!(matches!(error, Error::Unreachable { .. }), "{error}");
+async fn a_refusal_of_commands_is_final() {
+    let server = Server::start([Reply::problem(400, "command_failed"), pushed()]);
+    let error = client(&server).values().transaction(PUSH).await.unwrap_err();
+    assert_eq!((error.code(), server.requests().len()), (Some(insidb_client::Code::CommandFailed), 1));
 }
 
 #[tokio::test]
@@ -129,7 +75,7 @@ async fn an_admin_call_with_an_idempotency_key_goes_to_the_next_node() {
 #[tokio::test]
 async fn options_and_bytes_travel_as_fields() {
     let held = || Reply::problem(409, "value_differs").with("x-insidb-revision", 9);
-    let server = Server::of_this_release([ok(), ok(), held(), Reply::problem(404, "key_not_found")]);
+    let server = Server::start([ok(), ok(), held(), Reply::problem(404, "key_not_found")]);
     let values = client(&server).values();
     let hour = WriteOptions::new().ttl(Duration::from_secs(3600));
     assert!(values.set_with("k", &b"\xff"[..], hour.clone().if_revision(0)).await.unwrap().value);
@@ -149,7 +95,7 @@ async fn options_and_bytes_travel_as_fields() {
 
 #[tokio::test]
 async fn no_option_is_dropped_or_sent_where_it_has_no_effect() {
-    let server = Server::of_this_release([Reply::json(200, r#"{"deleted":0,"done":true,"up_to_revision":1}"#)]);
+    let server = Server::start([Reply::json(200, r#"{"deleted":0,"done":true,"up_to_revision":1}"#)]);
     let values = client(&server).values();
     let hour = || WriteOptions::new().ttl(Duration::from_secs(3600));
     let alone = values.touch("k", None, hour()).await.unwrap_err();
@@ -163,7 +109,7 @@ async fn no_option_is_dropped_or_sent_where_it_has_no_effect() {
 async fn a_batch_says_which_condition_does_not_hold() {
     let done = r#"{"revision":7,"results":[{"revision":6},{"data":"5","revision":7},{}]}"#;
     let unmet = Reply::problem(409, "revision_differs").with("x-insidb-failed-write", 2);
-    let server = Server::of_this_release([Reply::json(200, done), unmet]);
+    let server = Server::start([Reply::json(200, done), unmet]);
     let values = client(&server).values();
     let batch = Batch::new()
         .set("a", "1", WriteOptions::new())
@@ -178,7 +124,7 @@ async fn a_batch_says_which_condition_does_not_hold() {
 #[tokio::test]
 async fn entries_have_text_or_bytes() {
     let found = r#"{"entries":[{"key":"a","value":"1","revision":3,"ttl_ms":50},null,{"key":"b","value_base64":"/w==","revision":4}]}"#;
-    let server = Server::of_this_release([Reply::json(200, found)]);
+    let server = Server::start([Reply::json(200, found)]);
     let entries = client(&server).cache().get_many(&["a", "x", "b"]).await.unwrap().value;
     let [Some(text), None, Some(bytes)] = &*entries else { panic!("{entries:?}") };
     assert_eq!((text.text(), text.ttl, text.revision), (Some("1"), Some(Duration::from_millis(50)), 3));

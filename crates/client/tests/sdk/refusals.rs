@@ -117,13 +117,13 @@ async fn a_time_out_leaves_a_write_unknown() {
     // The kernel accepts the connection, but the server never reads from it.
     let silent = TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("http://{}", silent.local_addr().unwrap());
-    let client = Client::builder().url(url).timeout(Duration::from_millis(100)).tries_max(9).build().unwrap();
+    let client = Client::builder().url(url).timeout(Duration::from_millis(100)).tries_max(2).build().unwrap();
     let error = client.values().set("k", "v").await.unwrap_err();
     assert!(error.to_string().ends_with("timed out"), "{error}");
     assert!(matches!(error, Error::OutcomeUnknown { .. }));
     silent.set_nonblocking(true).unwrap();
     let tries = std::iter::from_fn(|| silent.accept().ok()).count();
-    assert_eq!(tries, 2, "a question what the cluster can do, and one try");
+    assert_eq!(tries, 2);
 }
 
 #[tokio::test]

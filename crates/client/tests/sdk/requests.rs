@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::scripted::{Reply, Server};
-use insidb_client::{ApiKey, Client, Error, request};
+use insidb_client::{ApiKey, Client, Error, many::Iterate};
 
 fn client(server: &Server) -> Client {
     Client::builder().url(server.url()).admin_url(server.url()).key("insi_test").build().unwrap()
@@ -28,8 +28,8 @@ async fn both_stores_speak_alike() {
     let replies = [Reply::json(200, r#"{"data":"v"}"#), ok(), ok(), ok(), ok(), Reply::json(200, r#"["a","b"]"#)];
     let server = Server::start([replies.clone(), replies].concat());
     let client = client(&server);
-    let page =
-        request::Iterate { prefix: Some("a&b".into()), limit: Some(2), after: Some("a+".into()), ..Default::default() };
+    let mut page = Iterate::default();
+    (page.prefix, page.limit, page.after) = (Some("a&b".into()), Some(2), Some("a+".into()));
 
     macro_rules! walk {
         ($store:expr) => {
@@ -101,7 +101,9 @@ async fn long_keys_travel_in_a_body() {
     let values = client(&server).values();
     let key = "k".repeat(100_000);
     values.get(&key).await.unwrap();
-    values.iterate(&request::Iterate { prefix: Some(key.clone()), ..Default::default() }).await.unwrap();
+    let mut page = Iterate::default();
+    page.prefix = Some(key.clone());
+    values.iterate(&page).await.unwrap();
     assert_eq!(server.lines(), ["POST /db/api/v1/vs/get", "POST /db/api/v1/vs/iterate"]);
     assert_eq!(server.requests()[0].body, format!(r#"{{"key":"{key}"}}"#));
     assert_eq!(server.requests()[1].body, format!(r#"{{"prefix":"{key}"}}"#));
@@ -135,7 +137,7 @@ async fn without_a_prefix_all_keys_are_listed() {
     let mut cursor = client.values().keys("").page_keys(2);
     assert_eq!(cursor.next_page().await.unwrap(), ["a", "b"]);
     assert_eq!(cursor.next_page().await.unwrap(), [""; 0]);
-    assert_eq!(client.cache().iterate(&request::Iterate::default()).await.unwrap().value, ["c"]);
+    assert_eq!(client.cache().iterate(&Iterate::default()).await.unwrap().value, ["c"]);
     client.cache().keys("").after("k".repeat(100_000)).next_page().await.unwrap();
     assert_eq!(
         server.lines(),
@@ -154,7 +156,7 @@ const LIMITS: &str = r#"{"usage":{"bytes_on_disk":1,"bytes_in_memory":2},
 #[tokio::test]
 async fn the_callers_own_routes() {
     let server = Server::start([
-        Reply::json(200, r#"{"status":"ok","entity":"e","node":"1","leader":"","uptime":"1s"}"#),
+        Reply::json(200, r#"{"status":"ok","entity":"e","node":"1","leader":"","uptime":"1s","feature_level":11}"#),
         Reply::json(200, LIMITS),
         Reply::json(200, r#"{"usage":{"bytes_on_disk":1,"bytes_in_memory":2},"max_limits":{}}"#),
         Reply::json(200, r#"{"alias":"insi_a"}"#),
@@ -205,7 +207,8 @@ async fn the_operators_routes() {
     let admin = client(&server).admin();
     assert_eq!(admin.create_key("n", Some("2030-01-01T00:00:00Z".into())).await.unwrap().key, "insi_k");
     admin.delete_key(ApiKey::Text("insi_k".into())).await.unwrap();
-    let patch = request::LimitsPatch { bytes_on_disk: Some(1), ..Default::default() };
+    let mut patch = insidb_client::account::LimitsPatch::default();
+    patch.bytes_on_disk = Some(1);
     admin.set_limits(ApiKey::Uuid("u".into()), patch).await.unwrap();
     assert_eq!(admin.limits(ApiKey::Uuid("u".into())).await.unwrap().usage.bytes_in_memory, 2);
     assert_eq!(admin.entity(ApiKey::Uuid("u".into())).await.unwrap().data_scope_uuid, "s");

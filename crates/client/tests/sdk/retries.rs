@@ -27,7 +27,7 @@ async fn a_write_is_repeated_when_its_answer_proves_that_nothing_was_done() {
 }
 
 #[tokio::test]
-async fn a_write_that_may_have_been_done_is_never_repeated() {
+async fn a_write_without_an_idempotency_key_that_may_have_been_done_is_never_repeated() {
     for reply in [
         Reply::problem(503, "outcome_unknown").with("retry-after", 1),
         Reply::problem(500, "internal"),
@@ -35,7 +35,7 @@ async fn a_write_that_may_have_been_done_is_never_repeated() {
         Reply::HangUp,
     ] {
         let server = Server::start([reply, Reply::json(200, r#"{"data":"1"}"#)]);
-        let error = client(&[server.url()]).values().bump("k", 1).await.unwrap_err();
+        let error = client(&[server.url()]).delete_alias("a").await.unwrap_err();
         assert!(matches!(error, Error::OutcomeUnknown { .. }), "{error}");
         assert_eq!(server.requests().len(), 1);
     }
@@ -167,9 +167,9 @@ async fn a_read_goes_on_when_a_node_takes_it_and_never_answers() {
 }
 
 #[tokio::test]
-async fn a_write_that_a_silent_node_took_is_nobody_elses() {
+async fn a_write_without_an_idempotency_key_that_a_silent_node_took_is_nobody_elses() {
     let (silent, healthy, client) = beside_a_silent_node();
-    let error = client.values().bump("k", 1).await.unwrap_err();
+    let error = client.delete_alias("a").await.unwrap_err();
     assert!(matches!(error, Error::OutcomeUnknown { .. }), "{error}");
     assert_eq!((silent.requests().len(), healthy.requests().len()), (1, 0));
 }
@@ -179,7 +179,7 @@ async fn a_write_that_a_silent_node_took_is_nobody_elses() {
 async fn the_write_after_an_unknown_outcome_goes_to_the_next_node() {
     let (proxy, healthy) = (Server::start([Reply::HangUp]), Server::start([Reply::json(200, r#"{"data":"1"}"#)]));
     let client = client(&[proxy.url(), healthy.url()]);
-    assert!(matches!(client.values().bump("k", 1).await, Err(Error::OutcomeUnknown { .. })));
+    assert!(matches!(client.delete_alias("a").await, Err(Error::OutcomeUnknown { .. })));
     client.values().bump("k", 1).await.unwrap();
     assert_eq!((proxy.requests().len(), healthy.requests().len()), (1, 1));
 }

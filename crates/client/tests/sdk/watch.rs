@@ -242,7 +242,7 @@ async fn a_mirror_shows_no_half_batch_and_swaps_in_a_new_snapshot_whole() {
 
 /// The last part of the path of each request with which a client gets a lock.
 async fn lock_requests(replies: impl IntoIterator<Item = Reply>) -> Vec<String> {
-    let server = Server::of_this_release(replies.into_iter().chain([Reply::json(200, "{}")]));
+    let server = Server::start(replies.into_iter().chain([Reply::json(200, "{}")]));
     let client = Client::builder().url(server.url()).wait_for_rate_limit(HOUR, |_| panic!("no rate limit"));
     client.build().unwrap().values().wait_for_lock("l", HOUR, HOUR).await.unwrap().unwrap();
     server.lines().iter().map(|line| line.split('?').next().unwrap().rsplit('/').next().unwrap().to_owned()).collect()
@@ -273,7 +273,7 @@ async fn a_waiting_lock_polls_if_the_watch_is_refused() {
 
 #[tokio::test]
 async fn a_holder_hears_of_the_expiry_while_it_still_holds_the_lock() {
-    let server = Server::of_this_release([Reply::json(200, "{}")]);
+    let server = Server::start([Reply::json(200, "{}")]);
     let lock = client(&[server.url()]).values().lock("l", HOUR).await.unwrap().unwrap();
     assert!(tokio::time::timeout(Duration::from_millis(50), lock.ends_within(HOUR / 2)).await.is_err());
     tokio::time::timeout(Duration::from_secs(60), lock.ends_within(HOUR)).await.unwrap();

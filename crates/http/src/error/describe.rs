@@ -1,6 +1,6 @@
 //! The stable code and the one-line message of each error.
 
-use api::code::{Code, Reason};
+use api::code::Code;
 use service::ledger::Resource;
 use state::{ids::Store, kv, moves::Absence, outcome::Rejection};
 
@@ -32,21 +32,21 @@ impl Error {
             Self::Draining => Described::new(Code::Overloaded, "The node is about to stop; use another node"),
             Self::Panicked => internal(),
             Self::AnswerTooLarge => {
-                Described::new(Reason::AnswerTooLarge, "The values are over 16 MiB together: ask for fewer keys")
+                Described::new(Code::AnswerTooLarge, "The values are over 16 MiB together: ask for fewer keys")
             }
             Self::PreconditionFailed => {
-                Described::new(Reason::PreconditionFailed, "The key is not what If-Match or If-None-Match asks for")
+                Described::new(Code::PreconditionFailed, "The key is not what If-Match or If-None-Match asks for")
             }
             Self::CommandForbidden(error) => Described::new(Code::Forbidden, error.clone()),
-            Self::Command(error) => Described::new(Reason::CommandFailed, error.clone()),
-            Self::MoveConflict(why) => Described::new(Reason::MoveConflict, why.clone()),
-            Self::RestoreRefused(why) => Described::new(Reason::RestoreRefused, why.clone()),
+            Self::Command(error) => Described::new(Code::CommandFailed, error.clone()),
+            Self::MoveConflict(why) => Described::new(Code::MoveConflict, why.clone()),
+            Self::RestoreRefused(why) => Described::new(Code::RestoreRefused, why.clone()),
             Self::NotText => Described::new(
-                Reason::NotText,
+                Code::NotText,
                 "The value is not text: get it with GET /vs/raw or /cache/raw, or in base64 with POST /vs/get and `keys`",
             ),
             Self::TooManyWatches(watches_max) => Described::new(
-                Reason::TooManyWatches,
+                Code::TooManyWatches,
                 format!("This API key has {watches_max} open watches on this node: close one, or raise watches_max"),
             ),
             Self::OfWrite(_, error) => error.describe(),
@@ -112,7 +112,7 @@ fn describe_service(error: &service::Error) -> Described {
         ),
         service::Error::TooLarge(text) => {
             let (first, rest) = text.split_at(1);
-            Described::new(Reason::RequestTooLarge, first.to_uppercase() + rest)
+            Described::new(Code::RequestTooLarge, first.to_uppercase() + rest)
         }
         service::Error::ConnectionLimit(max) => Described::new(
             Code::Overloaded,
@@ -132,7 +132,7 @@ fn describe_service(error: &service::Error) -> Described {
             "The API key is being handed over to another cluster; nothing was done, try again shortly. The new tenant of a restore gets this too, until it has its data",
         ),
         service::Error::Absent(Absence::Moved(urls)) => Described::new(
-            Reason::Moved,
+            Code::Moved,
             format!("The API key has moved to another cluster; nothing was done, use {}", urls.join(",")),
         ),
         service::Error::DiskFull => Described::new(
@@ -143,7 +143,7 @@ fn describe_service(error: &service::Error) -> Described {
             Described::new(Code::MemoryFull, "The node's cache memory is full; nothing was done, and reads go on")
         }
         service::Error::UpgradeUnfinished(laggard) => Described::new(
-            Reason::UpgradeUnfinished,
+            Code::UpgradeUnfinished,
             format!("{laggard}; nothing was done, try again when every node runs this release"),
         ),
         service::Error::OutcomeUnknown => Described::new(
@@ -175,11 +175,11 @@ fn describe_rejection(rejection: &Rejection, store: Store) -> Described {
             Described::new(Code::TooManyAliases, format!("Alias limit of {} reached", state::bounds::ALIASES_MAX))
         }
         Rejection::RevisionDiffers => {
-            Described::new(Reason::RevisionDiffers, "The key was last written at another revision")
+            Described::new(Code::RevisionDiffers, "The key was last written at another revision")
         }
         Rejection::KeyAbsent => Described::new(Code::KeyNotFound, "Key not found"),
         Rejection::RequestReused => {
-            Described::new(Reason::IdempotencyKeyReused, "This Idempotency-Key was sent with another request")
+            Described::new(Code::IdempotencyKeyReused, "This Idempotency-Key was sent with another request")
         }
         Rejection::NameInUse => Described::new(Code::InvalidParameter, "An operator has this name already"),
         Rejection::TooManyOperators => Described::new(
@@ -187,18 +187,18 @@ fn describe_rejection(rejection: &Rejection, store: Store) -> Described {
             format!("There are {} operators already: delete one", state::bounds::OPERATORS_MAX),
         ),
         Rejection::WrongType => Described::new(
-            Reason::WrongType,
+            Code::WrongType,
             "The key holds a hash, set, sorted set or list, or a stream. Use Redis commands for its members (POST /redis/0 or /redis/1), or overwrite it with set",
         ),
         Rejection::NotServed => Described::new(
-            Reason::MoveConflict,
+            Code::MoveConflict,
             "The API key is moving or has moved, and this cluster does not serve it. Change it on the cluster that does, or finish the move with `insic keys move`. If it is being restored, try again in a moment",
         ),
         Rejection::MoveConflict | Rejection::TookOver => Described::new(
-            Reason::MoveConflict,
+            Code::MoveConflict,
             "The step does not fit the state of the API key's move, or belongs to another move",
         ),
-        Rejection::CopyDiffers => Described::new(Reason::MoveConflict, "The target's copy differs from the source"),
+        Rejection::CopyDiffers => Described::new(Code::MoveConflict, "The target's copy differs from the source"),
         // Internal conditions, such as a collision of random ids or a command in the wrong Raft group. A client cannot
         // fix them.
         Rejection::IdInUse

@@ -10,7 +10,7 @@ use api::{
 use axum::response::Response;
 use state::{
     command::{Admin, KeyRef},
-    feature::{FIRST_LEVEL, Feature},
+    feature::Feature,
     outcome::Rejection,
     rights::Rights,
     tenant::Alias,
@@ -39,32 +39,25 @@ pub(crate) async fn limits(call: KnownCall<'_>) -> Result<Response, Error> {
 
 /// `GET /ping`.
 pub(crate) async fn ping(call: KnownCall<'_>) -> Result<Response, Error> {
-    // A new cluster serves a moment before its level rises, and clients would take it for an old release.
-    let until = Instant::now() + LEVEL_WAIT_MAX;
-    drop(timeout_at(until, call.call.app.service.await_level(Feature::Idempotency.level(), until)).await);
-    let status = call.call.app.service.values().status();
-    let ping = response::Ping {
-        status: "ok".to_owned(),
-        entity: call.known.caller.entity.name.clone(),
-        node: status.member.node.to_string(),
-        leader: status.leader.map(|leader| leader.node.to_string()).unwrap_or_default(),
-        uptime: uptime(call.call.app.service.env.monotonic().as_secs()),
-    };
-    // Clients treat any level above 1 as support for the whole API, so report 1 until the cluster has idempotency keys.
-    let level = call.call.app.service.peer_service().level();
-    let level = if Feature::Idempotency.is_in(level) { level } else { FIRST_LEVEL };
+    // A new cluster serves a moment before its level rises, and clients of 0.7.0 would take it for an old release.
+    let (service, until) = (&call.call.app.service, Instant::now() + LEVEL_WAIT_MAX);
+    drop(timeout_at(until, service.await_level(Feature::Idempotency.level(), until)).await);
+    let status = service.values().status();
+    let ping = Ping::new(
+        "ok".to_owned(),
+        call.known.caller.entity.name.clone(),
+        status.member.node.to_string(),
+        status.leader.map(|leader| leader.node.to_string()).unwrap_or_default(),
+        uptime(service.env.monotonic().as_secs()),
+        service.peer_service().level(),
+    );
     if is_from_older_client(call.call.headers) {
-        return Ok(json(&PingOfStrings { ping, feature_level: level.to_string() }));
+        // The predecessor's Go client decodes a map of strings.
+        let mut strings = serde_json::json!(ping);
+        strings["feature_level"] = ping.feature_level.to_string().into();
+        return Ok(json(&strings));
     }
-    Ok(json(&Ping::new(ping, level)))
-}
-
-/// The ping for the older InsiDB's Go client, which decodes it as a map of strings.
-#[derive(serde::Serialize)]
-struct PingOfStrings {
-    #[serde(flatten)]
-    ping: response::Ping,
-    feature_level: String,
+    Ok(json(&ping))
 }
 
 /// `/alias/set`.

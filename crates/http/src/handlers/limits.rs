@@ -130,7 +130,8 @@ pub(super) fn shown(entity: &Entity) -> MaxLimits {
 }
 
 pub(crate) fn max_limits(limits: &Limits) -> MaxLimits {
-    let mut shown = MaxLimits::new(Default::default(), Default::default());
+    let mut shown = MaxLimits::default();
+    shown.cache_when_full = Some(Default::default());
     limits.iter().for_each(|(limit, number)| shown.set(limit, Some(number)));
     shown
 }

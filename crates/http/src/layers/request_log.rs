@@ -5,7 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use api::code::{Code, Reason};
+use api::code::Code;
 use axum::{http::request::Parts, response::Response};
 use hyper::body::Body as _;
 use service::{
@@ -102,9 +102,8 @@ impl<'a> RequestEvent<'a> {
 
     /// The tenant, if this is a data request that the executor of Redis commands has not counted.
     #[inline]
-    fn tenant(&self, code: Option<Reason>) -> Option<&KnownCaller> {
-        let is_counted =
-            |code| matches!(code, Reason::CommandFailed | Reason::Code(Code::RateLimited | Code::Forbidden));
+    fn tenant(&self, code: Option<Code>) -> Option<&KnownCaller> {
+        let is_counted = |code| matches!(code, Code::CommandFailed | Code::RateLimited | Code::Forbidden);
         let is_other = self.class == Class::System || (self.takes_commands && code.is_none_or(is_counted));
         if is_other { None } else { self.caller.as_deref() }
     }
@@ -165,7 +164,7 @@ impl<'a> RequestEvent<'a> {
     pub(crate) fn record(mut self, payload: &Payload, response: &Response) {
         self.answered = true;
         let status = response.status();
-        let code = response.extensions().get::<Reason>().copied();
+        let code = response.extensions().get::<Code>().copied();
         let now = Instant::now();
         let took = now - self.start;
         self.app.service.metrics.observe_request(self.class, status.as_u16(), code, took);
@@ -178,7 +177,7 @@ impl<'a> RequestEvent<'a> {
             let mut published = origin.connection.status();
             (published.command, published.active_at) = (self.command, now.into());
         }
-        let code = code.map(Reason::as_str);
+        let code = code.map(Code::as_str);
         let method = standard_method(&self.parts.method).unwrap_or("other");
         let route = self.path.map_or("unknown", Path::text);
         let duration_us = micros(took);
@@ -226,15 +225,14 @@ impl Drop for RequestEvent<'_> {
 
 /// The reason under which a tenant's statistics count an error. `None` for the results of a valid request, such as a
 /// missing key, and for an invalid API key.
-fn refusal(code: Reason) -> Option<Refusal> {
+fn refusal(code: Code) -> Option<Refusal> {
     Some(match (code, code.status()) {
-        (Reason::Code(Code::DiskQuotaExceeded | Code::MemoryQuotaExceeded), _) => Refusal::QuotaExceeded,
-        (
-            Reason::Code(Code::KeyTooLarge | Code::ValueTooLarge) | Reason::AnswerTooLarge | Reason::RequestTooLarge,
-            _,
-        ) => Refusal::TooLarge,
-        (Reason::Code(Code::Overloaded) | Reason::TooManyWatches, _) => Refusal::Overloaded,
-        (Reason::Code(Code::DiskFull | Code::MemoryFull), _) => Refusal::NodeFull,
+        (Code::DiskQuotaExceeded | Code::MemoryQuotaExceeded, _) => Refusal::QuotaExceeded,
+        (Code::KeyTooLarge | Code::ValueTooLarge | Code::AnswerTooLarge | Code::RequestTooLarge, _) => {
+            Refusal::TooLarge
+        }
+        (Code::Overloaded | Code::TooManyWatches, _) => Refusal::Overloaded,
+        (Code::DiskFull | Code::MemoryFull, _) => Refusal::NodeFull,
         (_, 307 | 401 | 404 | 409 | 412 | 421) => return None,
         (_, 403) => Refusal::Forbidden,
         (_, 429) => Refusal::RateLimited,

@@ -78,9 +78,15 @@ pub(super) fn expected_number(name: &str) -> &'static str {
 
 #[cfg(test)]
 mod tests {
-    use api::request;
+    use api::{account, many, request};
 
     use super::*;
+
+    #[derive(Debug, serde::Deserialize)]
+    struct Pair {
+        key: String,
+        value: String,
+    }
 
     fn fault<T: DeserializeOwned>(text: &str) -> String {
         parse::<T>(text).map(drop).unwrap_err().describe().text.into_owned()
@@ -103,7 +109,7 @@ mod tests {
             (r#"{"key":"a","value":{"secret":1}}"#, "Field `value` must be a string"),
             (r#"{"key":"a","key":"a","value":"b"}"#, "Field `key` is given twice"),
         ] {
-            assert_eq!(fault::<request::Set>(text), expected, "{text}");
+            assert_eq!(fault::<Pair>(text), expected, "{text}");
         }
         for (text, expected) in [
             (r#"{"api_key":"a"}"#, "Field `limits` is missing"),
@@ -118,10 +124,10 @@ mod tests {
             ),
             (r#"{"api_key":"a","key":"a","limits":{}}"#, "Field `api_key` is given twice"),
         ] {
-            assert_eq!(fault::<request::SetLimits>(text), expected, "{text}");
+            assert_eq!(fault::<account::SetLimits>(text), expected, "{text}");
         }
-        assert_eq!(fault::<request::Iterate>(r#"{"limit":-1}"#), "Field `limit` must be a whole number, 0 or more");
-        assert_eq!(fault::<request::Iterate>(r#"{"prefix":null}"#), "Field `prefix` must be a string");
+        assert_eq!(fault::<many::Iterate>(r#"{"limit":-1}"#), "Field `limit` must be a whole number, 0 or more");
+        assert_eq!(fault::<many::Iterate>(r#"{"prefix":null}"#), "Field `prefix` must be a string");
     }
 
     #[test]
@@ -160,7 +166,7 @@ mod tests {
 
     #[test]
     fn all_text_is_legal() {
-        let set = parse::<request::Set>(r#" {"key":"\u0000€\ud83d\ude00","value":""} "#).unwrap();
+        let set = parse::<Pair>(r#" {"key":"\u0000€\ud83d\ude00","value":""} "#).unwrap();
         assert_eq!((set.key.as_str(), set.value.as_str()), ("\0€😀", ""));
     }
 }

@@ -54,7 +54,7 @@ fn the_connection_limit_and_the_patience_arrive_once_however_the_move_ends() {
         for own in [[500, 600], [0, 600], [500, 0]] {
             set(&mut pair, "target", id, own);
             let printed = pair.succeed(id, &["--to-redis-url", &redis_url(&pair, TARGET)]);
-            assert_eq!((limits(&pair, key), printed.contains("--connections 5")), (own, own[0] == 0), "{printed}");
+            assert_eq!(limits(&pair, key), own, "{printed}");
         }
     }
     // The target serves, and is changed, before the source knows of the takeover.

@@ -7,7 +7,6 @@ mod password;
 mod peers;
 mod replay;
 mod requests;
-mod sdk;
 mod settings;
 mod stuck;
 

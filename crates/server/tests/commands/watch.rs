@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use insidb_client::{Batch, Client, Keyspace, Mirror, Store, WatchEvent, WatchOptions, WriteOptions, request};
+use insidb_client::{Batch, Client, Keyspace, Mirror, Store, WatchEvent, WatchOptions, WriteOptions, many::Iterate};
 use serde_json::json;
 use tokio::time::timeout;
 
@@ -325,8 +325,9 @@ async fn compare<S: Keyspace>(mirror: &mut Mirror, store: &Store<S>, revision: u
     while view.revision() < revision {
         view = timeout(PATIENCE, mirror.changed()).await.unwrap().unwrap();
     }
-    let page = request::Iterate { prefix: Some("w/".to_owned()), offset: None, limit: Some(1_000), after: None };
-    let (stored, _) = store.entries(&page).await.unwrap().value;
+    let mut page = Iterate::default();
+    (page.prefix, page.limit) = (Some("w/".to_owned()), Some(1_000));
+    let (stored, _) = store.entries(page).await.unwrap().value;
     let stored: BTreeMap<_, _> = stored.iter().map(|it| (it.key.as_bytes(), (&*it.value, it.revision))).collect();
     assert_eq!(view.iter().map(|(key, it)| (key, (&*it.value, it.revision))).collect::<BTreeMap<_, _>>(), stored);
 }

@@ -33,7 +33,6 @@ use self::{
 use super::{
     guard::Guard,
     redis::{Mode, Source},
-    tally::Alteration,
 };
 use crate::routes::Route;
 
@@ -143,7 +142,7 @@ pub(super) async fn run<S: Keyspace>(source: Source<'_, '_, S>, until_quiet: Opt
     tally.left_out.clear();
     unfit.values().for_each(|reason| *tally.left_out.entry(*reason).or_default() += 1);
     let is_whole = unfit.is_empty() && tally.libraries.refused == 0 && !tally.incomplete;
-    tally.equal = Some(is_equal && is_whole && !tally.altered.contains_key(&Alteration::FieldExpiries));
+    tally.equal = Some(is_equal && is_whole);
     Ok(())
 }
 

@@ -8,7 +8,6 @@ use std::{collections::BTreeSet, mem, ops::Range, slice};
 
 use api::write::TTL_MS_MAX;
 use insidb_client::{Cache, Error, Keyspace, Reply, Store, Value, Values};
-use state::feature::Feature;
 use terminal::failure::{Exit, Failure};
 use terminal::output::Output;
 use terminal::progress::Progress;
@@ -66,12 +65,6 @@ pub(super) struct Importer<'a, S> {
     unfinished: Option<(Place, String)>,
     /// The state of the held collection, if it is a stream.
     stream: Rebuild,
-    /// Set by the first stream.
-    lacks_streams: Option<bool>,
-    /// Set by the first expiring field.
-    lacks_deadlines: Option<bool>,
-    /// The last key that has lost its deadlines for that.
-    made_lasting: Option<Vec<u8>>,
     /// Whether the tenant was asked if it may run scripts.
     has_probed: bool,
 }
@@ -126,9 +119,6 @@ impl<'a, S: Keyspace> Importer<'a, S> {
             held,
             unfinished: None,
             stream: Rebuild::default(),
-            lacks_streams: None,
-            lacks_deadlines: None,
-            made_lasting: None,
             has_probed: false,
         }
     }
@@ -148,22 +138,6 @@ impl<'a, S: Keyspace> Importer<'a, S> {
         if self.evicted_keys.is_none() {
             self.evicted_keys = self.writer.evicted_keys().await;
         }
-    }
-
-    /// Takes the deadlines from a record's fields, if the cluster has none yet.
-    pub(super) async fn fit_deadlines(&mut self, record: &mut Record) -> Result<(), Failure> {
-        if self.lacks_deadlines == Some(false) || record.kind != Some(Type::Hash) || !record.has_deadlines() {
-            return Ok(());
-        }
-        let lacks = self.lacks_deadlines.is_some() || self.writer.lacks(Feature::FieldExpiry).await;
-        if *self.lacks_deadlines.insert(lacks) {
-            record.drop_deadlines();
-            let key = record.key_bytes();
-            if self.made_lasting.replace(key.clone()).as_ref() != Some(&key) {
-                self.altered(&key, Alteration::FieldExpiries)?;
-            }
-        }
-        Ok(())
     }
 
     pub(super) async fn add(&mut self, place: Place, mut record: Record) -> Result<(), Failure> {
@@ -188,7 +162,6 @@ impl<'a, S: Keyspace> Importer<'a, S> {
             self.check_finished()?;
             self.stream = Rebuild::default();
         }
-        self.fit_deadlines(&mut record).await?;
         self.unfinished = record.more.then(|| (place, record.name()));
         let entry =
             Entry::new(place, &record, &self.options.prefix, &mut self.stream).map_err(|cause| wrong(&cause))?;
@@ -215,15 +188,7 @@ impl<'a, S: Keyspace> Importer<'a, S> {
             // Without an answer, the write reports what is wrong.
             self.writer.plain = script_refusal(self.writer.store).await.ok().flatten().map(|_| Plain::new());
         }
-        let is_stream = entry.kind == Some(Type::Stream);
-        if is_stream && self.lacks_streams.is_none() {
-            self.lacks_streams = Some(self.writer.lacks(Feature::Receipts).await);
-        }
-        let reasons = [
-            (is_stream && self.lacks_streams == Some(true), Reason::OtherType),
-            (record.is_leased, Reason::Leased),
-            (bytes(&entry.key).is_empty(), Reason::EmptyKey),
-        ];
+        let reasons = [(record.is_leased, Reason::Leased), (bytes(&entry.key).is_empty(), Reason::EmptyKey)];
         let reason = too_large.or(reasons.into_iter().find_map(|(applies, reason)| applies.then_some(reason)));
         let is_dropped = reason.is_some() || entry.ttl_ms().is_none();
         if let Some(reason) = reason {

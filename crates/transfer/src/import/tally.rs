@@ -61,14 +61,12 @@ pub(super) enum Reason {
 #[serde(rename_all = "snake_case")]
 pub(super) enum Alteration {
     ChangedWhileRead,
-    FieldExpiries,
 }
 
 impl Alteration {
     pub(super) fn text(self) -> &'static str {
         match self {
             Self::ChangedWhileRead => "changed while being read, and may lack or repeat members",
-            Self::FieldExpiries => "had fields with an expiry, which now never expire: that needs feature level 9",
         }
     }
 }
@@ -99,7 +97,7 @@ impl Tally {
     /// The warnings that concern the import as a whole.
     pub(super) fn warnings(&self) -> Vec<String> {
         let shortened = self.shortened;
-        let uncounted = "overwritten keys could not be counted; that needs feature level 6";
+        let uncounted = "overwritten keys could not be counted";
         let warnings = [
             (shortened > 0)
                 .then(|| format!("{shortened} keys had more than ten years to live, and now expire in ten years")),

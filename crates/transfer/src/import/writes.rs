@@ -1,6 +1,6 @@
 //! The requests of an import.
 //!
-//! A group of values goes in a batch, which every release accepts and which is retried safely. A group with a collection, and
+//! A group of values goes in a batch, which is retried safely. A group with a collection, and
 //! `--only-missing`, use scripts: one script writes many keys of any type, each whole or not at all, for one token of
 //! the rate limit. A tenant without scripts gets [transactions](super::plain).
 
@@ -10,7 +10,6 @@ use api::write::Op;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use insidb_client::{Batch, BatchWrite, ChangeKind, Code, Error, Keyspace, Reply, Store, Value};
 use resp::cause::Cause;
-use state::feature::Feature;
 use terminal::failure::Failure;
 use tokio::time::sleep;
 
@@ -29,19 +28,12 @@ const SPOILED: &str = "the collection was evicted while it was staged, or anothe
 /// A write waits this often for the members of overwritten collections to be freed, with `REAP_PAUSE` in between.
 const REAP_TRIES: u32 = 50;
 const REAP_PAUSE: Duration = Duration::from_millis(200);
-/// How often the feature level is read, with `LEVEL_PAUSE` in between.
-const LEVEL_TRIES: u32 = 15;
-const LEVEL_PAUSE: Duration = Duration::from_millis(200);
 
 /// Begins the scripts that add members.
 const ADD: &str = "local function add(command, key, at, last) redis.call(command, key, unpack(ARGV, at, last)) end";
 
-/// Replaces [`ADD`] if a key takes [several commands](add_words). A release without streams must fail before the script has
-/// deleted the key.
+/// Replaces [`ADD`] if a key takes [several commands](add_words).
 const ADD_SEVERAL: &str = "
-if not pcall(redis.acl_check_cmd, 'XLEN', KEYS[1]) then
-  return redis.error_reply('ERR streams need feature level 7: upgrade all nodes, and import again')
-end
 local function add(command, key, at, last)
   if command == 'XGROUP' then return redis.call(command, ARGV[at], key, unpack(ARGV, at + 1, last)) end
   if command ~= '' then return redis.call(command, key, unpack(ARGV, at, last)) end
@@ -154,24 +146,10 @@ pub(super) struct Writer<'a, S> {
 }
 
 impl<S: Keyspace> Writer<'_, S> {
-    /// The node's `max_value_size`. `None` if its release does not tell.
+    /// The node's `max_value_size`. `None` if it does not answer.
     pub(super) async fn value_bytes_max(&self) -> Option<usize> {
         let setting = self.ask(["CONFIG", "GET", "proto-max-bulk-len"].map(Value::from).into()).await?;
         str::from_utf8(reply::bytes(reply::array(&setting)?.get(1)?)?).ok()?.parse().ok()
-    }
-
-    /// Whether the cluster is below the level of a feature. One that has just started needs a moment to reach it.
-    pub(super) async fn lacks(&self, feature: Feature) -> bool {
-        for _ in 0..LEVEL_TRIES {
-            let info = self.ask(vec!["INFO".into(), "server".into()]).await;
-            match info.as_ref().and_then(Info::of).map(|info| info.number("insidb_feature_level")) {
-                Some(None) => break,
-                Some(Some(level)) if level < feature.level().into() => sleep(LEVEL_PAUSE).await,
-                // Without an answer, the write reports what is wrong.
-                Some(Some(_)) | None => return false,
-            }
-        }
-        true
     }
 
     /// The number of the tenant's keys that the Cache has evicted. `None` if the API key may not know it.

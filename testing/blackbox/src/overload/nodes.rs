@@ -9,7 +9,7 @@ use std::{
 };
 
 use anyhow::{Context as _, anyhow, ensure};
-use insidb_client::{ApiKey, Client, request::LimitsPatch};
+use insidb_client::{ApiKey, Client, account::LimitsPatch};
 use insidb_harness::cluster::Cluster;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
@@ -63,12 +63,9 @@ impl Nodes {
     pub(super) async fn tenant(&self, name: &str, rate_per_second: i64) -> anyhow::Result<String> {
         let admin = self.operator()?;
         let made = admin.admin().create_key(name, None).await?;
-        let bytes = Some(1 << 40);
-        let limits = LimitsPatch {
-            bytes_on_disk: bytes,
-            bytes_in_memory: bytes,
-            rate_per_second_data_limit: Some(rate_per_second),
-        };
+        let mut limits = LimitsPatch::default();
+        (limits.bytes_on_disk, limits.bytes_in_memory) = (Some(1 << 40), Some(1 << 40));
+        limits.rate_per_second_data_limit = Some(rate_per_second);
         admin.admin().set_limits(ApiKey::Uuid(made.key_uuid), limits).await?;
         Ok(made.key)
     }

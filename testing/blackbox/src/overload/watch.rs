@@ -7,6 +7,7 @@ use std::{
 };
 
 use anyhow::Context as _;
+use insidb_client::operating::ClusterStatus;
 use tokio::{
     runtime::Builder,
     time::{sleep, timeout},
@@ -55,9 +56,9 @@ pub(super) fn watch(nodes: &Nodes, stop: &AtomicBool) -> anyhow::Result<Sight> {
                 sight.saw("livez", began, answer.is_ok_and(|answer| answer.is_ok_and(|it| it.status == 200)));
             }
             let began = Instant::now();
-            let cluster = timeout(PROBE_WAIT_MAX, operator.admin().cluster()).await;
+            let cluster = timeout(PROBE_WAIT_MAX, operator.admin().cluster_status()).await;
             sight.saw("cluster status", began, matches!(cluster, Ok(Ok(_))));
-            if let Ok(Ok(cluster)) = cluster {
+            if let Ok(Ok(ClusterStatus { cluster, .. })) = cluster {
                 let term = |leader: &Option<String>, of_cache: bool| {
                     let node = cluster.nodes.iter().find(|node| Some(&node.node) == leader.as_ref());
                     node.and_then(|node| if of_cache { node.cache.as_ref()?.term } else { node.values.term })

@@ -1,9 +1,6 @@
 //! Writes that are repeated with an idempotency key while their outcome is unknown, as the SDK does it.
 
-use api::{
-    code::{Code, Reason},
-    header, path,
-};
+use api::{code::Code, header, path};
 use axum::http::{Method, request::Builder};
 use insidb_oracle::{Operation, Store};
 use serde_json::{Value, json};
@@ -49,7 +46,7 @@ impl Again {
         let is_unknown = [Code::OutcomeUnknown, Code::Internal].iter().any(|code| problem["code"] == code.as_str());
         self.may_be_done |= is_unknown;
         // A refusal is not final if an earlier attempt may still be in flight.
-        if answer.status == 200 || !self.may_be_done || problem["code"] == Reason::UpgradeUnfinished.as_str() {
+        if answer.status == 200 || !self.may_be_done || problem["code"] == Code::UpgradeUnfinished.as_str() {
             Meaning::Final
         } else {
             Meaning::Open

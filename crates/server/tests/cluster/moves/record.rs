@@ -27,7 +27,7 @@ use crate::{
 /// The numbers of the secrets of the tenant and of its declared aliases.
 const FIRST: u8 = 1;
 const WORKER: u8 = 2;
-pub(super) const REVOKED: u8 = 3;
+const REVOKED: u8 = 3;
 
 pub(super) fn secret(number: u8) -> String {
     format!("insi_{number:043}")
@@ -42,7 +42,7 @@ pub(super) fn entry(name: &str, secret: u8) -> String {
 }
 
 /// A tenant has the whole node only where an admin has given it that. `password.rs` tests that limit.
-pub(super) fn carried() -> impl Iterator<Item = &'static Limit> {
+fn carried() -> impl Iterator<Item = &'static Limit> {
     Limit::ALL.iter().filter(|limit| **limit != Limit::AutoQuotas)
 }
 
@@ -101,15 +101,15 @@ impl Pair {
         self.insic_at(side, &["apply", file.to_str().unwrap(), "--prune", "--yes"], expected_exit)
     }
 
-    /// Creates the tenant `shop`, with all limits up to a feature level, and a neighbour that has a spent secret too.
-    pub(super) fn create_odd(&mut self, side: usize, level: u32) -> Tenant {
+    /// Creates the tenant `shop`, with all limits, and a neighbour that has a spent secret too.
+    pub(super) fn create_odd(&mut self, side: usize) -> Tenant {
         let kept =
             entry("blog", 9) + &entry("shop", FIRST) + &entry("shop.aliases.worker", WORKER) + "read = [\"ä/\"]\n";
         self.apply(side, &(kept.clone() + &entry("shop.aliases.leaked", REVOKED)), 0);
         self.apply(side, &kept, 0);
         assert_eq!(self.client(side, &secret(FIRST)).post("/alias/set", json!({})).status, 200);
         let mut limits = LimitsPatch::default();
-        carried().filter(|it| it.spec().level <= level).for_each(|it| limits.set(*it, Some(odd(*it))));
+        carried().for_each(|it| limits.set(*it, Some(odd(*it))));
         let set = self.clusters[side].ask_admin("/admin/limits/set", &json!({"key_uuid": "shop", "limits": limits}));
         assert_eq!(set.status, 200, "{}", set.text());
         self.insic_at(side, &["keys", "rights", "shop", "--read", "ä/", "--write", "b \"c\"/"], 0);
@@ -136,7 +136,7 @@ impl Pair {
 #[test]
 fn a_move_and_a_backup_carry_the_whole_record_and_no_file_revives_a_secret() {
     let (mut pair, dir) = (Pair::start(1), tempdir().unwrap());
-    let record = pair.create_odd(SOURCE, u32::MAX);
+    let record = pair.create_odd(SOURCE);
     assert_odd(&record);
     // The handover alone must carry it.
     pair.carry("shop", &[], Some((&["handover"], super::Fault::KillCommand)));
@@ -160,7 +160,7 @@ fn a_move_and_a_backup_carry_the_whole_record_and_no_file_revives_a_secret() {
 #[test]
 fn a_file_creates_and_changes_all_but_secrets_and_unnamed_aliases() {
     let mut pair = Pair::start(1);
-    let record = pair.create_odd(SOURCE, u32::MAX);
+    let record = pair.create_odd(SOURCE);
     let listed = pair.listed(SOURCE).replace("uuid =", "# uuid =");
     let with_secret = |file: String, (name, secret)| file.replace(&format!("[tenants.{name}]\n"), &entry(name, secret));
     let file = [("blog", 9), ("shop", FIRST), ("shop.aliases.worker", WORKER)].into_iter().fold(listed, with_secret);
@@ -184,7 +184,7 @@ fn a_restore_in_place_keeps_the_record_and_a_copy_gets_all_limits() {
     let mut pair = Pair::of([Cluster::start(1), Cluster::start_with(1, &in_directory(archive.path()))]);
     pair.clusters[TARGET].create_key(0, "early");
     pair.clusters[TARGET].history("early");
-    let record = pair.create_odd(SOURCE, u32::MAX);
+    let record = pair.create_odd(SOURCE);
     // So the restores replay the record from the log.
     pair.succeed("shop", &[]);
     let at = pair.clusters[TARGET].position("shop");

@@ -212,10 +212,7 @@ impl<S: Keyspace> Source<'_, '_, S> {
     async fn copy_small(&mut self, pairs: &[Pair<'_>], mode: Mode, stale: &mut Vec<Vec<u8>>) -> Result<(), Failure> {
         let keys = Vec::from_iter(pairs.iter().map(|pair| (pair.key, pair.kind())));
         let expiring = self.survey.expiring(self.route.database);
-        let mut read = contents(&mut self.redis, &keys, expiring).await?;
-        for record in read.iter_mut().filter_map(Content::record_mut) {
-            self.importer.fit_deadlines(record).await?;
-        }
+        let read = contents(&mut self.redis, &keys, expiring).await?;
         self.check_streams(&keys, &read).await?;
         let alike = Vec::from_iter(pairs.iter().filter(|pair| pair.is_alike(expiring)));
         let places = Vec::from_iter(alike.iter().map(|pair| self.importer.place_of(pair.key)));
@@ -291,8 +288,7 @@ impl<S: Keyspace> Source<'_, '_, S> {
                 && are_near(own.expires_at_ms, copy.expires_at_ms));
         }
         let mut has_deadlines = false;
-        while let Some(mut page) = own.next(&mut self.redis).await? {
-            self.importer.fit_deadlines(&mut page).await?;
+        while let Some(page) = own.next(&mut self.redis).await? {
             has_deadlines |= page.has_deadlines();
             if !copy.has_fields(&mut store, &page).await? {
                 return Ok(false);
