@@ -90,15 +90,13 @@ pub trait View: Read + Clone + Send + Sync + 'static {
     }
 
     /// A non-blocking [`Read::get`]. If the value is not in memory, this starts the disk read and returns `Pending`, so
-    /// that the disk can work on many keys at once. A later [`Read::get`] returns the value. Reads of long values and
-    /// of the legacy redb file still block.
+    /// that the disk can work on many keys at once. A later [`Read::get`] returns the value. Reads of long values still block.
     fn poll_get(&self, key: &[u8]) -> Result<Poll<Option<Bytes>>> {
         self.get(key).map(Poll::Ready)
     }
 
     /// Returns the keys of `range` in ascending order, after skipping the first `offset`. Skipping a key is cheaper
-    /// than returning it, and an error met while skipping is still reported. Long values are not read, except from the
-    /// legacy redb file.
+    /// than returning it, and an error met while skipping is still reported. Long values are not read.
     fn keys(&self, range: KeyRange, offset: u64) -> impl Iterator<Item = Result<Bytes>> + Send + '_;
 }
 

@@ -16,6 +16,7 @@
 mod block;
 mod cache;
 pub(super) mod compaction;
+pub(super) mod convert;
 mod filter;
 mod long_values;
 mod manifest;
@@ -40,10 +41,7 @@ pub(super) use self::{
     scan::{Found, LevelsScan, ValueRef},
     store::Store,
 };
-use super::{
-    error::corrupt,
-    redb_reader::{RedbReader, RedbRow},
-};
+use super::error::corrupt;
 use crate::engine::{Bytes, KeyRange, Result, copy_part};
 
 /// One immutable version of the LSM tree.
@@ -55,17 +53,8 @@ pub(super) struct Levels {
     bottom: Vec<Arc<Run>>,
     /// The value files, by file number.
     long_values: BTreeMap<u64, Arc<LongValues>>,
-    /// The part of the legacy redb file that has not been migrated yet.
-    redb: Option<RedbTail>,
     /// Identifies the logical content: it changes when the rows change, and compaction preserves it.
     content: u64,
-}
-
-/// The unmigrated part of the legacy redb file. Its rows from `start` on count as part of the bottom level.
-#[derive(Clone, Debug)]
-struct RedbTail {
-    reader: Arc<RedbReader>,
-    start: Vec<u8>,
 }
 
 impl Levels {
@@ -99,7 +88,7 @@ impl Levels {
         Ok(waited(short).map_or(is_read, |value| copy_part(&value, offset, out)))
     }
 
-    /// Like [`View::poll_get`](crate::View::poll_get). Reads of long values and of the legacy redb file still block.
+    /// Like [`View::poll_get`](crate::View::poll_get). Reads of long values still block.
     pub(super) fn poll_get(&self, key: &[u8]) -> Result<Poll<Option<Bytes>>> {
         self.look_up(key, Wait::No, |payload| self.value(key, payload))
     }
@@ -111,8 +100,7 @@ impl Levels {
         mut read: impl FnMut(Payload<'_>) -> Result<Option<Bytes>>,
     ) -> Result<Poll<Option<Bytes>>> {
         let hash = KeyHash::of(key);
-        let redb = self.redb.as_ref().filter(|redb| *redb.start <= *key);
-        let bottom = self.bottom_run(key).filter(|_| redb.is_none()).map(|at| &self.bottom[at]);
+        let bottom = self.bottom_run(key).map(|at| &self.bottom[at]);
         // The Bloom filters are probed twice. The first loop has no branches, so the CPU loads all their cache lines in
         // parallel.
         let candidates = self.upper.iter().map(|run| usize::from(run.may_have(hash))).sum();
@@ -123,7 +111,7 @@ impl Levels {
                 Poll::Pending => return Ok(Poll::Pending),
             }
         }
-        redb.map_or(Ok(None), |redb| redb.reader.get(key)).map(Poll::Ready)
+        Ok(Poll::Ready(None))
     }
 
     /// Whether the run files together are at most `bytes` long.
@@ -145,7 +133,6 @@ impl Levels {
         match value_ref {
             ValueRef::InMemory(value) => Ok(value.clone()),
             ValueRef::Row(row) => Ok(self.value(key, row.payload())?.expect("a scan finds no removals")),
-            ValueRef::Redb(row) => self.redb_value(key, row),
         }
     }
 
@@ -177,10 +164,5 @@ impl Levels {
         let file = self.long_values.remove(&number).filter(|_| used_bytes > 0);
         self.long_values
             .extend(file.map(|file| (number, Arc::new(LongValues { used_bytes, ..LongValues::clone(&file) }))));
-    }
-
-    fn redb_value(&self, key: &[u8], row: &RedbRow) -> Result<Bytes> {
-        let redb = self.redb.as_ref().expect("the row was found there");
-        redb.reader.value_of(key, row)
     }
 }

@@ -35,6 +35,7 @@ use arc_swap::ArcSwap;
 pub use self::redb_reader::write_redb;
 pub use self::{
     layers::DiskView,
+    lsm::convert::conversion_bytes,
     transaction::{DiskSavepoint, DiskTransaction},
 };
 use self::{

@@ -1,27 +1,24 @@
 //! Reads the legacy redb file, in which earlier versions kept the durable rows. It has one table of rows, and one for
-//! the pieces of long values (`pieces.rs`). The file is read-only, and is deleted once [`super::lsm::compaction`] has
-//! migrated it.
+//! the pieces of long values (`pieces.rs`). The file is read-only, and is deleted once [`super::lsm::convert`] has
+//! converted it.
 //!
 //! Opening the file verifies the checksums of all its pages. Otherwise a corrupt branch page could hide rows.
 
 mod backend;
 mod pieces;
 mod row;
-mod scan;
 #[cfg(any(test, feature = "testing"))]
 mod writer;
 
 use std::{
-    io,
+    io, iter,
     ops::Bound,
     panic::{AssertUnwindSafe, catch_unwind},
     path::{Path, PathBuf},
-    sync::Arc,
 };
 
 use redb::{Database, ReadOnlyTable, ReadableDatabase, TableDefinition, TableError};
 
-pub(super) use self::scan::{RedbRow, RedbScan};
 #[cfg(any(test, feature = "testing"))]
 pub use self::writer::write_redb;
 use self::{
@@ -31,7 +28,7 @@ use self::{
 use super::error::{corrupt, failed, unreadable};
 use crate::{
     engine::{Bytes, Error, Result},
-    fs::{Disk, File, sync_found},
+    fs::{Disk, sync_found},
 };
 
 type RawBytes = &'static [u8];
@@ -46,7 +43,6 @@ const PIECES: TableDefinition<'static, RawBytes, RawBytes> = TableDefinition::ne
 pub(super) struct RedbReader {
     rows: ReadOnlyTable<RawBytes, RawBytes>,
     pieces: Option<ReadOnlyTable<RawBytes, RawBytes>>,
-    pub(super) file: Arc<dyn File>,
     path: PathBuf,
     _database: Database,
 }
@@ -59,7 +55,7 @@ impl RedbReader {
         }
         // The file may belong to a copy of the directory that was never synced.
         sync_found(&*file).map_err(failed("sync", path))?;
-        let backend = Backend::new(file.clone()).map_err(unreadable(path))?;
+        let backend = Backend::new(file).map_err(unreadable(path))?;
         guarded(path, || {
             let database = Database::builder()
                 .set_cache_size(cache_bytes)
@@ -73,34 +69,19 @@ impl RedbReader {
                 Err(TableError::TableDoesNotExist(_)) => None,
                 Err(error) => return Err(redb_error(path, error)),
             };
-            Ok(Self { rows, pieces, file, path: path.to_owned(), _database: database })
+            Ok(Self { rows, pieces, path: path.to_owned(), _database: database })
         })
     }
 
-    pub(super) fn path(&self) -> &Path {
-        &self.path
-    }
-
-    pub(super) fn get(&self, key: &[u8]) -> Result<Option<Bytes>> {
-        guarded(&self.path, || {
-            let sealed = self.rows.get(key).map_err(|error| redb_error(&self.path, error))?;
-            sealed.map(|sealed| self.value(key, sealed.value())).transpose()
-        })
-    }
-
-    /// Returns a cursor at the first row whose key is at least `start`.
-    pub(super) fn scan(&self, start: &[u8]) -> Result<RedbScan<'_>> {
-        let bounds = (Bound::Included(start), Bound::Unbounded);
-        let rows =
-            guarded(&self.path, || self.rows.range::<&[u8]>(bounds).map_err(|error| redb_error(&self.path, error)))?;
-        let mut scan = RedbScan { reader: self, rows, current: None };
-        scan.advance()?;
-        Ok(scan)
-    }
-
-    /// Returns the value of `row`, reassembled from its pieces if it is long.
-    pub(super) fn value_of(&self, key: &[u8], row: &RedbRow) -> Result<Bytes> {
-        guarded(&self.path, || self.value(key, &row.0))
+    /// The keys and values from `start` on, in ascending order.
+    pub(super) fn rows(&self, start: &[u8]) -> Result<impl Iterator<Item = Result<(Bytes, Bytes)>>> {
+        let (path, bounds) = (&*self.path, (Bound::Included(start), Bound::Unbounded));
+        let mut rows = guarded(path, || self.rows.range::<&[u8]>(bounds).map_err(|error| redb_error(path, error)))?;
+        let mut next = move || {
+            let row = rows.next().transpose().map_err(|error| redb_error(path, error))?;
+            row.map(|(key, sealed)| Ok((key.value().into(), self.value(key.value(), sealed.value())?))).transpose()
+        };
+        Ok(iter::from_fn(move || guarded(path, &mut next).transpose()))
     }
 
     fn value(&self, key: &[u8], sealed: &[u8]) -> Result<Bytes> {
@@ -125,13 +106,6 @@ impl RedbReader {
     fn opened<'a>(&self, key: &[u8], sealed: &'a [u8]) -> Result<Opened<'a>> {
         let opened = row::open(key, sealed);
         opened.ok_or_else(|| corrupt(&self.path, "a row's checksum does not fit its key and value"))
-    }
-}
-
-impl std::fmt::Debug for RedbReader {
-    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        // The `Debug` output of redb's types would include rows.
-        formatter.debug_struct("RedbReader").field("path", &self.path).finish_non_exhaustive()
     }
 }
 

@@ -1,11 +1,10 @@
-//! Tests of a store in the legacy redb format. It is served immediately and migrated in the background, and no crash
-//! loses data.
+//! Tests of a store in the legacy redb format. It is converted when it is opened, and no crash loses data.
 
 use std::{collections::BTreeMap, io::ErrorKind, path::Path, sync::Arc};
 
 use storage::{
     Bytes, DiskEngine, Engine, Error, KeyRange, Transaction, View,
-    disk::{Options, write_redb},
+    disk::{Options, conversion_bytes, write_redb},
     fs::{Disk, faulty::FaultyDisk},
 };
 
@@ -13,8 +12,12 @@ const DIR: &str = "/store";
 
 type Rows = BTreeMap<Bytes, Bytes>;
 
-fn open(disk: &FaultyDisk) -> DiskEngine {
-    DiskEngine::open(Arc::new(disk.clone()), Path::new(DIR), Options { cache_bytes: 1 << 20 }).unwrap()
+fn open(disk: &FaultyDisk) -> Result<DiskEngine, Error> {
+    DiskEngine::open(Arc::new(disk.clone()), Path::new(DIR), Options { cache_bytes: 1 << 20 })
+}
+
+fn has_redb(disk: &FaultyDisk) -> bool {
+    disk.list(Path::new(DIR)).unwrap().iter().any(|name| name.ends_with(".redb"))
 }
 
 fn key(number: u32) -> Bytes {
@@ -62,80 +65,44 @@ fn change(engine: &DiskEngine, rows: &mut Rows, first: u32) {
 }
 
 #[test]
-fn it_is_served_at_once_and_converted_while_it_is_served() {
+fn it_is_converted_when_it_is_opened() {
     let (disk, mut rows) = earlier();
-    let engine = open(&disk);
-    let held = (engine.view(), rows.clone());
-    assert_rows(&held.0, &rows);
-    let mut steps = 0;
-    loop {
-        change(&engine, &mut rows, steps);
-        assert_some_rows(&engine.checkpoint().unwrap(), &rows);
-        let names = disk.list(Path::new(DIR)).unwrap();
-        let is_converted = !names.iter().any(|name| name == "floor.redb");
-        if !engine.compact(&mut |_| true).unwrap() {
-            assert!(is_converted, "{names:?}");
-            break;
-        }
-        assert_some_rows(&engine.view(), &rows);
-        steps += 1;
-    }
-    assert!(steps > 3, "{steps}");
-    assert_rows(&held.0, &held.1);
-    drop((engine, held));
-    assert_rows(&open(&disk).view(), &rows);
+    // The first release may have crashed while it was rewriting its file.
+    disk.create(&Path::new(DIR).join("floor-unfinished.redb")).unwrap();
+    let engine = open(&disk).unwrap();
+    assert!(!has_redb(&disk) && conversion_bytes(&disk, Path::new(DIR)).unwrap() == 0);
+    assert_rows(&engine.view(), &rows);
+    change(&engine, &mut rows, 0);
+    engine.checkpoint().unwrap();
+    while engine.compact(&mut |_| true).unwrap() {}
+    drop(engine);
+    assert_rows(&open(&disk).unwrap().view(), &rows);
 }
 
 #[test]
 fn a_crash_in_the_middle_costs_nothing() {
     let (disk, rows) = earlier();
-    let (mut crashes, mut starts) = (0, 0);
+    let mut crashes = 0;
     for step in (0..).step_by(151) {
-        let engine = open(&disk);
-        assert_some_rows(&engine.view(), &rows);
-        starts += 1;
-        disk.fail_at(disk.operations() + 100 + step, ErrorKind::Other);
-        let converted = loop {
-            match engine.compact(&mut |_| true) {
-                Ok(true) => {}
-                other => break other,
-            }
-        };
+        disk.fail_at(disk.operations() + 1 + step, ErrorKind::Other);
+        let error = open(&disk).err();
         disk.crash_torn(step);
-        if converted.is_ok() {
-            break;
-        }
-        assert!(matches!(converted, Err(Error::Io { .. })), "{converted:?}");
+        let Some(error) = error else { break };
+        assert!(matches!(error, Error::Io { .. }), "{error:?}");
         crashes += 1;
     }
-    assert_rows(&open(&disk).view(), &rows);
-    assert!(crashes > 3 && starts > crashes, "{crashes}");
+    assert_rows(&open(&disk).unwrap().view(), &rows);
+    assert!(crashes > 3 && !has_redb(&disk), "{crashes}");
 }
 
 #[test]
-fn a_full_disk_keeps_it_as_it_is_until_there_is_space() {
+fn it_goes_on_after_a_full_disk_with_the_space_that_it_names() {
     let (disk, rows) = earlier();
-    let engine = open(&disk);
-    let is_there = || disk.list(Path::new(DIR)).unwrap().contains(&"floor.redb".to_owned());
-    disk.set_capacity(Some(disk.used_bytes() + (10 << 20)));
-    while engine.compact(&mut |_| true).unwrap() {}
-    assert!(is_there());
-    assert_rows(&engine.view(), &rows);
-    // Another writer uses up the free disk space during the step.
-    disk.set_capacity(None);
-    disk.fail_sync_at(disk.syncs() + 20, ErrorKind::StorageFull);
-    assert!(matches!(engine.compact(&mut |_| true), Err(Error::DiskFull { .. })));
-    assert_some_rows(&engine.view(), &rows);
-    while engine.compact(&mut |_| true).unwrap() {}
-    assert!(!is_there());
-    assert_rows(&engine.view(), &rows);
-}
-
-/// An earlier release crashed while it was rewriting its file.
-#[test]
-fn what_an_earlier_version_left_unfinished_is_removed() {
-    let (disk, rows) = earlier();
-    disk.create(&Path::new(DIR).join("floor-unfinished.redb")).unwrap();
-    assert_rows(&open(&disk).view(), &rows);
-    assert_eq!(disk.list(Path::new(DIR)).unwrap(), ["floor.redb", "manifest"]);
+    let needed = || conversion_bytes(&disk, Path::new(DIR)).unwrap();
+    let at_first = needed();
+    disk.set_capacity(Some(disk.used_bytes() + (45 << 20)));
+    assert!(matches!(open(&disk), Err(Error::DiskFull { .. })));
+    assert!(has_redb(&disk) && needed() < at_first);
+    disk.set_capacity(Some(disk.used_bytes() + needed()));
+    assert_rows(&open(&disk).unwrap().view(), &rows);
 }

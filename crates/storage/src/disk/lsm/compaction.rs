@@ -10,11 +10,9 @@
 //!   upper runs are dropped when the pass ends. Until then they shadow identical rows in the new bottom runs.
 //! - Both kinds of merge rewrite some [value files](value_files), so that these stay few and mostly in use.
 //! - A **scrub** forces a pass, and then further passes until all value files from before it are rewritten.
-//! - The **legacy redb file** is [migrated](copy) into the bottom level one run at a time.
 //! - After startup, all existing runs are [verified](verify) before the bottom level changes.
 //! - Files that a step has replaced are [freed gradually](replaced) before the next step.
 
-mod copy;
 mod pass;
 mod policy;
 mod replaced;
@@ -149,12 +147,6 @@ impl Compaction {
         }
         if unverified.verify_next(pace)? {
             return Ok(true);
-        }
-        if let Some(redb) = &levels.redb {
-            if policy::spare_bytes(levels, free_bytes).is_none() {
-                return Ok(false);
-            }
-            return install(copy::step(store, levels, redb, pace)?).map(|_| true);
         }
         shrinkage::estimate(levels, pace)?;
         if pass.is_none() {

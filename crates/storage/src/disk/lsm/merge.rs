@@ -10,10 +10,7 @@ use super::{
     run::{Run, RunCursor},
     scan::ValueRef,
 };
-use crate::{
-    disk::redb_reader::RedbScan,
-    engine::{Bytes, KeyRange, Result},
-};
+use crate::engine::{Bytes, KeyRange, Result};
 
 /// One input of a merge: rows in ascending key order, without duplicates.
 pub(super) enum Source<'a> {
@@ -21,8 +18,6 @@ pub(super) enum Source<'a> {
     Run(RunCursor<'a>),
     /// Runs of the bottom level, one after the other.
     Bottom(BottomCursor<'a>),
-    /// The legacy redb file.
-    Redb(Box<RedbScan<'a>>),
 }
 
 impl<'a> Source<'a> {
@@ -41,16 +36,14 @@ impl<'a> Source<'a> {
         match self {
             Self::Run(rows) => rows.key(),
             Self::Bottom(rows) => rows.current.as_ref()?.key(),
-            Self::Redb(rows) => rows.key(),
         }
     }
 
-    /// Returns the current row's payload. Rows of the legacy redb file have no payload, and are never tombstones.
+    /// Returns the current row's payload.
     pub(super) fn payload(&self) -> Option<Payload<'_>> {
         match self {
             Self::Run(rows) => Some(rows.payload()),
             Self::Bottom(rows) => Some(rows.current.as_ref()?.payload()),
-            Self::Redb(_) => None,
         }
     }
 
@@ -58,7 +51,6 @@ impl<'a> Source<'a> {
         match self {
             Self::Run(rows) => ValueRef::Row(rows.row()),
             Self::Bottom(rows) => ValueRef::Row(rows.current.as_ref().expect("a row was found").row()),
-            Self::Redb(rows) => ValueRef::Redb(rows.row().clone()),
         }
     }
 
@@ -66,7 +58,6 @@ impl<'a> Source<'a> {
         match self {
             Self::Run(rows) => Some(rows),
             Self::Bottom(rows) => rows.current.as_mut(),
-            Self::Redb(_) => None,
         }
     }
 
@@ -86,7 +77,6 @@ impl<'a> Source<'a> {
         match self {
             Self::Run(rows) => rows.advance(),
             Self::Bottom(rows) => rows.advance(),
-            Self::Redb(rows) => rows.advance(),
         }
     }
 
@@ -100,7 +90,6 @@ impl<'a> Source<'a> {
             match self {
                 Self::Run(rows) => rows.move_to(start)?,
                 Self::Bottom(rows) => rows.move_to(start)?,
-                Self::Redb(rows) => rows.move_to(start)?,
             }
         }
         self.park();
@@ -193,9 +182,6 @@ impl<'a> Merge<'a> {
         }
         if !levels.bottom.is_empty() {
             sources.push(Source::Bottom(BottomCursor::seek(&levels.bottom, start, true)?));
-        }
-        if let Some(redb) = &levels.redb {
-            sources.push(Source::Redb(Box::new(redb.reader.scan(start.max(&redb.start))?)));
         }
         Self::begin(sources, range.end.clone(), avoids_long)
     }

@@ -1,10 +1,7 @@
 //! Scans the live rows of [`Levels`] in key order.
 
 use super::{Levels, merge::Merge, run::FoundRow};
-use crate::{
-    disk::redb_reader::RedbRow,
-    engine::{Bytes, KeyRange, Result},
-};
+use crate::engine::{Bytes, KeyRange, Result};
 
 /// A key and the location of its value.
 pub(in crate::disk) type Found = (Bytes, ValueRef);
@@ -16,8 +13,6 @@ pub(in crate::disk) enum ValueRef {
     InMemory(Bytes),
     /// A row of a run, which holds the value or its address.
     Row(FoundRow),
-    /// A row of the legacy redb file.
-    Redb(RedbRow),
 }
 
 /// An iterator over live rows in ascending key order. It ends after an error.

@@ -11,9 +11,10 @@ use std::{
 };
 
 use super::{
-    Levels, RedbTail,
+    Levels,
     block::{LONG_BYTES, Payload},
     cache::BlockCache,
+    convert::{REDB, REDB_UNFINISHED, convert},
     filter::Filter,
     long_values::{self, INLINE_BYTES_MAX, LongValue, LongValues},
     manifest::{LongValuesInfo, Manifest},
@@ -34,9 +35,6 @@ const MANIFEST: &str = "manifest";
 const MANIFEST_UNFINISHED: &str = "manifest-unfinished";
 const RUN_SUFFIX: &str = ".run";
 const LONG_VALUES_SUFFIX: &str = ".values";
-/// The legacy redb file, and the temporary file that earlier versions may have left next to it.
-const REDB: &str = "floor.redb";
-const REDB_UNFINISHED: &str = "floor-unfinished.redb";
 
 #[derive(Debug)]
 pub(in crate::disk) struct Store {
@@ -60,9 +58,7 @@ impl Store {
         disk.create_dir(dir).map_err(refused("create", dir))?;
         let files = disk.list(dir).map_err(failed("list", dir))?;
         let manifest = read_manifest(&*disk, dir, &files)?;
-        // While the legacy redb file exists, redb gets the other half of the cache.
-        let cache_bytes = if files.iter().any(|file| file == REDB) { cache_bytes / 2 } else { cache_bytes };
-        let mut store = Self {
+        let store = Self {
             disk,
             dir: dir.to_owned(),
             cache: Arc::new(BlockCache::new(cache_bytes)),
@@ -71,36 +67,40 @@ impl Store {
             maybe_listed: Mutex::default(),
             has_failed: AtomicBool::new(false),
         };
-        let levels = match &manifest {
-            Some(manifest) => store.open_levels(manifest, cache_bytes)?,
-            None => store.initialize(&files, cache_bytes)?,
-        };
-        let named = levels.files();
-        // List the files again, because writing the first manifest uses up an unfinished one that a crash has left.
-        for file in store.disk.list(dir).map_err(failed("list", dir))?.iter().filter(|file| is_ours(file)) {
-            let path = store.dir.join(file);
-            if !named.contains_key(&*path) {
-                store.disk.remove(&path).map_err(failed("remove", &path))?;
-            }
+        let manifest = manifest.map_or_else(|| store.initialize(&files), Ok)?;
+        let mut levels = store.open_levels(&manifest)?;
+        if let Some(start) = &manifest.redb_start {
+            store.remove_unlisted(&levels, Some(REDB))?;
+            levels = convert(&store, levels, &RedbReader::open(&*store.disk, &dir.join(REDB), cache_bytes)?, start)?;
         }
-        // The previous process may have crashed after renaming a file and before syncing the directory.
-        store.disk.sync_dir(&store.dir).map_err(failed("sync", &store.dir))?;
+        store.remove_unlisted(&levels, None)?;
         Ok((store, levels))
     }
 
+    fn remove_unlisted(&self, levels: &Levels, kept: Option<&str>) -> Result<()> {
+        let named = levels.files();
+        let files = self.disk.list(&self.dir).map_err(failed("list", &self.dir))?;
+        for file in files.iter().filter(|file| is_ours(file) && kept != Some(file)) {
+            let path = self.dir.join(file);
+            if !named.contains_key(&*path) {
+                self.disk.remove(&path).map_err(failed("remove", &path))?;
+            }
+        }
+        // The previous process may have crashed after renaming a file and before syncing the directory.
+        self.disk.sync_dir(&self.dir).map_err(failed("sync", &self.dir))
+    }
+
     /// Writes the first manifest of a store, which is either empty or consists of the legacy redb file.
-    fn initialize(&mut self, files: &[String], cache_bytes: usize) -> Result<Levels> {
+    fn initialize(&self, files: &[String]) -> Result<Manifest> {
         if let Some(run) = files.iter().find(|file| file.ends_with(RUN_SUFFIX)) {
             return Err(corrupt(&self.dir.join(MANIFEST), format_args!("it is missing, and {run} is there")));
         }
-        let redb =
-            files.iter().any(|file| file == REDB).then(|| self.open_redb(Vec::new(), cache_bytes)).transpose()?;
-        let levels = Levels { redb, ..Levels::default() };
-        self.commit(&Levels::default(), &levels, &mut NewFiles::none(&self.disk))?;
-        Ok(levels)
+        let redb_start = files.iter().any(|file| file == REDB).then(Vec::new);
+        self.replace_manifest(&Levels::default(), redb_start.as_deref(), &mut self.no_files())?;
+        Ok(Manifest { redb_start, ..Manifest::default() })
     }
 
-    fn open_levels(&self, manifest: &Manifest, cache_bytes: usize) -> Result<Levels> {
+    fn open_levels(&self, manifest: &Manifest) -> Result<Levels> {
         let open_run = |info: RunInfo| {
             let path = self.path(info.number, RUN_SUFFIX);
             Run::open(info, self.open_file(&path)?, path, self.cache.clone()).map(Arc::new)
@@ -118,14 +118,8 @@ impl Store {
             upper: manifest.upper.iter().copied().map(open_run).collect::<Result<_>>()?,
             bottom: manifest.bottom.iter().copied().map(open_run).collect::<Result<_>>()?,
             long_values: manifest.long_values.iter().map(open_values).collect::<Result<_>>()?,
-            redb: manifest.redb_start.clone().map(|start| self.open_redb(start, cache_bytes)).transpose()?,
             content: 0,
         })
-    }
-
-    fn open_redb(&self, start: Vec<u8>, cache_bytes: usize) -> Result<RedbTail> {
-        let reader = Arc::new(RedbReader::open(&*self.disk, &self.dir.join(REDB), cache_bytes)?);
-        Ok(RedbTail { reader, start })
     }
 
     /// Opens a file that the manifest lists.
@@ -163,7 +157,7 @@ impl Store {
     /// [`Error::DiskFull`] the store continues with `former`, but a restart may find either version.
     pub(in crate::disk) fn commit(&self, former: &Levels, next: &Levels, new_files: &mut NewFiles) -> Result<()> {
         self.check()?;
-        self.record_failure(self.replace_manifest(next, new_files))?;
+        self.record_failure(self.replace_manifest(next, None, new_files))?;
         let needed = next.files();
         let maybe_listed = std::mem::take(&mut *self.maybe_listed.lock().unwrap_or_else(PoisonError::into_inner));
         let paths = former.files().into_keys().chain(maybe_listed.iter().map(PathBuf::as_path));
@@ -174,11 +168,16 @@ impl Store {
         Ok(())
     }
 
-    fn replace_manifest(&self, levels: &Levels, new_files: &mut NewFiles) -> Result<()> {
+    pub(super) fn replace_manifest(
+        &self,
+        levels: &Levels,
+        redb_start: Option<&[u8]>,
+        new_files: &mut NewFiles,
+    ) -> Result<()> {
         let (unfinished, path) = (self.dir.join(MANIFEST_UNFINISHED), self.dir.join(MANIFEST));
         // The new files' directory entries must be durable before a manifest that lists them.
         self.disk.sync_dir(&self.dir).map_err(refused("sync", &self.dir))?;
-        let text = levels.manifest(self.next_number.load(Ordering::Relaxed)).encode();
+        let text = levels.manifest(self.next_number.load(Ordering::Relaxed), redb_start).encode();
         let mut temporary = NewFiles { disk: self.disk.clone(), paths: vec![unfinished.clone()] };
         let mut output = Output::create(&*self.disk, unfinished.clone())?;
         output.append(text.as_bytes(), &mut || ())?;
@@ -226,6 +225,12 @@ impl Store {
     }
 }
 
+/// The size of the bottom runs and value files of the store in `dir`.
+pub(super) fn bottom_bytes(disk: &dyn Disk, dir: &Path) -> Result<u64> {
+    let manifest = read_manifest(disk, dir, &disk.list(dir).map_err(failed("list", dir))?)?.unwrap_or_default();
+    Ok(manifest.bottom.iter().map(|run| run.bytes).chain(manifest.long_values.iter().map(|file| file.bytes)).sum())
+}
+
 fn read_manifest(disk: &dyn Disk, dir: &Path, files: &[String]) -> Result<Option<Manifest>> {
     if !files.iter().any(|file| file == MANIFEST) {
         return Ok(None);
@@ -251,7 +256,7 @@ impl Levels {
     pub(super) fn files(&self) -> BTreeMap<&Path, &Arc<dyn File>> {
         let runs = self.upper.iter().chain(&self.bottom).map(|run| (&*run.path, &run.file));
         let long_values = self.long_values.values().map(|values| (&*values.path, &values.file));
-        runs.chain(long_values).chain(self.redb.iter().map(|redb| (redb.reader.path(), &redb.reader.file))).collect()
+        runs.chain(long_values).collect()
     }
 
     pub(super) fn long_values_info(&self) -> Vec<LongValuesInfo> {
@@ -263,13 +268,13 @@ impl Levels {
         self.long_values.values().map(info).collect()
     }
 
-    fn manifest(&self, next_number: u64) -> Manifest {
+    fn manifest(&self, next_number: u64, redb_start: Option<&[u8]>) -> Manifest {
         Manifest {
             next_number,
             upper: self.upper.iter().map(|run| run.info).collect(),
             bottom: self.bottom.iter().map(|run| run.info).collect(),
             long_values: self.long_values_info(),
-            redb_start: self.redb.as_ref().map(|redb| redb.start.clone()),
+            redb_start: redb_start.map(<[u8]>::to_vec),
         }
     }
 }

@@ -35,14 +35,8 @@ fn values_of_all_lengths_are_found_and_the_file_stays_as_it_is() {
     let before = content();
     for _ in 0..2 {
         let reader = open(&disk).unwrap();
-        let mut scan = reader.scan(b"a\x01").unwrap();
-        for (key, value) in &rows[1..] {
-            assert!(reader.get(key).unwrap().as_deref() == Some(value), "{} bytes", value.len());
-            assert_eq!(scan.key(), Some(*key));
-            assert!(*reader.value_of(key, scan.row()).unwrap() == **value);
-            scan.advance().unwrap();
-        }
-        assert_eq!((scan.key(), reader.get(b"b").unwrap()), (None, None));
+        let found = Vec::from_iter(reader.rows(b"a\x01").unwrap().map(Result::unwrap));
+        assert!(found.iter().map(|(key, value)| (&**key, &**value)).eq(rows[1..].iter().copied()));
     }
     assert!(content() == before);
 }
