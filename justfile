@@ -43,8 +43,8 @@ compat:
     cargo test --workspace --locked --test commands --test insic compat::
 
 # Upgrade clusters of the release before node by node under load. Builds that release from git, unless INSID is its program.
-upgrade INSID="":
-    testing/upgrade.sh {{quote(INSID)}}
+upgrade INSID="" OLDER="":
+    testing/upgrade.sh {{quote(INSID)}} {{quote(OLDER)}}
 
 # Kill the server at random moments and check that nothing acknowledged is lost; N rounds.
 crash N="1000":

@@ -1,43 +1,48 @@
 #!/usr/bin/env bash
-# Upgrades clusters of the release before to the working tree, node by node and under load.
+# Upgrades clusters of the release before to the working tree, node by node and under load, and one of an older release at once.
 #
-#   testing/upgrade.sh         builds that release from git, once, and keeps its insid in target/releases
-#   testing/upgrade.sh INSID   uses this program instead
-#
-# INSIDB_UPGRADE_FROM names the commit of another release, from 944e4c7 on.
+#   testing/upgrade.sh                 builds both releases from git, once, and keeps their insid in target/releases
+#   testing/upgrade.sh INSID [OLDER]   uses these programs instead
 set -euo pipefail
-release_before=${INSIDB_UPGRADE_FROM:-54c0f2a}
+shopt -s inherit_errexit
+release_before=54c0f2a
+older_release=8da595f
 
 fail() {
     echo "upgrade.sh: $1" >&2
     exit 2
 }
 
-# Builds the release's insid at this path.
-build() {
-    git cat-file -e "$release_before^{commit}" 2>/dev/null ||
-        fail "commit $release_before is missing. Run 'git fetch --unshallow', or pass the path of that release's insid."
+# built COMMIT: prints the path of that release's insid, and builds it if it is missing.
+built() {
+    local releases work
+    releases=$(realpath -m "${CARGO_TARGET_DIR:-target}/releases")
+    echo "$releases/$1/insid"
+    [ ! -x "$releases/$1/insid" ] || return 0
+    git cat-file -e "$1^{commit}" 2>/dev/null ||
+        fail "commit $1 is missing. Run 'git fetch --unshallow', or pass the path of that release's insid."
     # The releases share the builds of their dependencies. New modification times make Cargo build all of InsiDB's crates.
-    local work=${1%/*/*}/build
-    mkdir -p "$work" "${1%/*}"
+    work=$releases/build
+    mkdir -p "$work" "$releases/$1"
     (
         flock 3
         rm -rf "$work/source" && mkdir "$work/source"
-        git archive "$release_before" | tar -C "$work/source" --touch -x
+        git archive "$1" | tar -C "$work/source" --touch -x
         . testing/build-settings.sh
         cd "$work/source"
         cargo build --locked --bin insid --target-dir ../target
-        mv ../target/debug/insid "$1"
+        mv ../target/debug/insid "$releases/$1/insid"
     ) 3>"$work/lock"
 }
 
-[ $# -le 1 ] || fail "usage: testing/upgrade.sh [INSID]"
+[ $# -le 2 ] || fail "usage: testing/upgrade.sh [INSID [OLDER]]"
 insid=${1:+$(realpath -m -- "$1")}
+older=${2:+$(realpath -m -- "$2")}
 cd "$(dirname "$0")/.."
-if [ -z "$insid" ]; then
-    insid=$(realpath -m "${CARGO_TARGET_DIR:-target}/releases/$release_before/insid")
-    [ -x "$insid" ] || build "$insid"
-fi
-[[ -f $insid && -x $insid ]] || fail "$insid is not a program. Pass the path of the insid of release $release_before."
+insid=${insid:-$(built $release_before)}
+older=${older:-$(built $older_release)}
+for program in "$insid" "$older"; do
+    [[ -f $program && -x $program ]] || fail "$program is not a program. Pass the path of an insid."
+done
 
-EARLIER_INSID=$insid cargo test --workspace --locked --test cluster -- upgrade:: --ignored --test-threads 1
+EARLIER_INSID=$insid OLDER_INSID=$older cargo test --workspace --locked --test cluster -- upgrade:: --ignored --test-threads 1

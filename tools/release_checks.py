@@ -38,9 +38,6 @@ def with_real_nodes() -> Iterator[Check]:
     yield Check("arm64", Lane.FOREGROUND, Inputs(PROGRAMS, files=("testing/smoke*.sh",)), "testing/smoke-arm64.sh")
     upgrade = Inputs(PROGRAMS, ("cluster",), ("testing/upgrade.sh",))
     yield Check("upgrade", Lane.FOREGROUND, upgrade, f"{BUILD} && testing/upgrade.sh")
-    for release in "8da595f", "d26d81f", "656d023", "944e4c7":
-        command = f"{BUILD} && INSIDB_UPGRADE_FROM={release} testing/upgrade.sh"
-        yield Check(f"upgrade-{release}", Lane.FOREGROUND, upgrade, command)
 
 
 def fuzzers() -> Iterator[Check]:

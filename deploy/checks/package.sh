@@ -27,7 +27,6 @@ if ! grep -q NOTIFY_SOCKET "$OLD_PROGRAMS/insid"; then
     printf '[Service]\nType=exec\n' | install -D -m 644 /dev/stdin "$root/etc/systemd/system/insid.service.d/old.conf"
 fi
 inside dpkg --unpack /old.deb
-grep -q safeguards "$OLD_PROGRAMS/insid" || sed -i /^safeguards/d "$root/usr/share/insidb/insid.toml"
 inside dpkg --configure insidb
 rm -rf "$root/etc/systemd/system/insid.service.d"
 prints enabled unit UnitFileState

@@ -64,7 +64,7 @@ pub enum Role {
 request! {
     /// Creates an alias with the given [`Rights`].
     GrantAlias {
-        /// A name that no other alias of the API key has, of 1 to 64 bytes. Needs feature level 6.
+        /// A name that no other alias of the API key has, of 1 to 64 bytes.
         name?: String,
         /// Prefixes of the keys that it may read.
         #[serde(default)]

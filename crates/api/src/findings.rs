@@ -114,9 +114,6 @@ findings! {
     RestoreImpossible "restore_impossible" Warning
         "`insic keys restore` fails while this node leads."
         "Let the node read the destination: check its credentials, and `backup_identity_file`."
-    RestoreStuck "restore_stuck" Error
-        "The tenant is not restored."
-        "Finish the upgrade, and run `insic keys restore` again."
     NoTls "no_tls" Unfit
         "Whoever sees the network can read API keys and data."
         "Set `public_tls_certificate` and `public_tls_key` for the public and the Redis listener, and `private_tls_certificate` and `private_tls_key` for the private one."
@@ -155,7 +152,7 @@ findings! {
         "Raise `memory` or `cache_bytes_max`, or run `insic limits set NAME --bytes-in-memory SIZE`."
     LimitsBeyondMemory "limits_beyond_memory" Unfit
         "Tenants within their limits can make the system kill the node."
-        "Set `memory = \"auto\"`, and restart the node."
+        "Set `memory = \"auto\"` or lower `max_value_size`, and restart the node."
     TenantNearQuota "tenant_near_quota" Warning
         "Its writes will be refused."
         "Raise the quota with `insic limits set`, or have the tenant delete keys. A quota that follows the disk needs a larger volume."

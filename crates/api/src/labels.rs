@@ -1,4 +1,4 @@
-//! The bodies with which `insic apply` keeps tenants as a file has them. They need feature level 8.
+//! The bodies with which `insic apply` keeps tenants as a file has them.
 //!
 //! A *label* is a unique text that an admin gives a tenant. Each of these requests may be repeated.
 
@@ -53,7 +53,7 @@ request! {
         name: String,
         /// The SHA-256 of a new alias's secret, in hexadecimal. Without it, the alias must exist.
         secret_sha256?: String,
-        /// The public id of an alias that gets this name, and keeps its secret. Needs feature level 9.
+        /// The public id of an alias that gets this name, and keeps its secret.
         alias_uuid?: String,
         /// Whether `secret_sha256` replaces the secret of an alias that has the name, unless the tenant has had it. Needs feature level 11.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]

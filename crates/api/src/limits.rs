@@ -12,7 +12,7 @@ macro_rules! limits {
     ($(
         #[doc = $help:literal]
         $id:literal $name:ident { $field:ident: $type:ty }
-            $option:literal, $unit:expr, $range:expr, level $level:literal, optional $is_optional:literal;
+            $option:literal, $unit:expr, $range:expr, optional $is_optional:literal;
     )*) => {
         /// One limit of a tenant. Its discriminant is its id in the log.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,7 +45,7 @@ macro_rules! limits {
                 match self {
                     $(Self::$name => Spec {
                         field: stringify!($field), option: $option, help: $help.trim_ascii(),
-                        unit: $unit, range: $range, level: $level, is_optional: $is_optional,
+                        unit: $unit, range: $range, is_optional: $is_optional,
                     },)*
                 }
             }
@@ -80,40 +80,40 @@ macro_rules! accessors {
 limits! {
     /// The quota in the Value Store.
     0 BytesOnDisk { bytes_on_disk: i64 }
-        "bytes_on_disk", Unit::Bytes, UNBOUNDED, level 1, optional false;
+        "bytes_on_disk", Unit::Bytes, UNBOUNDED, optional false;
     /// The quota in the Cache.
     1 BytesInMemory { bytes_in_memory: i64 }
-        "bytes_in_memory", Unit::Bytes, UNBOUNDED, level 1, optional false;
+        "bytes_in_memory", Unit::Bytes, UNBOUNDED, optional false;
     /// Data operations per second, over the whole cluster. 0 refuses all.
     2 RatePerSecond { rate_per_second_data_limit: i64 }
-        "rate_per_second", Unit::Count, UNBOUNDED, level 1, optional false;
+        "rate_per_second", Unit::Count, UNBOUNDED, optional false;
     /// Whether a write that would exceed the quota in the Cache is refused, or evicts keys that were not used recently.
     3 CacheWhenFull { cache_when_full: CacheWhenFull }
-        "cache_when_full", Unit::Word(&["refuse", "evict"]), 0..=1, level 3, optional true;
+        "cache_when_full", Unit::Word(&["refuse", "evict"]), 0..=1, optional true;
     /// The most connections on each node, those of aliases included. 0 removes the limit.
     4 Connections { connections: i64 }
-        "connections", Unit::Count, UNBOUNDED, level 7, optional true;
+        "connections", Unit::Count, UNBOUNDED, optional true;
     /// How long a Redis command waits through a failover or a slow commit, up to 30 seconds. 0 removes the patience.
     5 PatienceMs { patience_ms: i64 }
-        "patience", Unit::Millis, 0..=30_000, level 8, optional true;
+        "patience", Unit::Millis, 0..=30_000, optional true;
     /// The bytes of the largest value, member or message, up to 16 MiB. It never lowers the node's limit. 0 removes it.
     6 MaxValueSize { max_value_size: i64 }
-        "max_value_size", Unit::Bytes, 0..=16 << 20, level 8, optional true;
+        "max_value_size", Unit::Bytes, 0..=16 << 20, optional true;
     /// The number of Redis databases, 1 to 16. Only an empty database can be taken away.
     7 Databases { databases: i64 }
-        "databases", Unit::Count, 1..=16, level 8, optional false;
+        "databases", Unit::Count, 1..=16, optional false;
     /// The databases that are in the volatile Cache. Only an empty database can change its store.
     8 CacheDatabases { cache_databases: DatabaseNumbers }
-        "cache_databases", Unit::Databases, 0..=0xffff, level 8, optional false;
+        "cache_databases", Unit::Databases, 0..=0xffff, optional false;
     /// Whether the API key and its aliases may run Lua scripts.
     9 Scripts { scripts: bool }
-        "scripts", SWITCH, 0..=1, level 9, optional true;
+        "scripts", SWITCH, 0..=1, optional true;
     /// The quotas that the cluster keeps as large as its disks and its memory allow. Setting such a quota ends that.
     10 AutoQuotas { auto_quotas: AutoQuotas }
-        "auto_quotas", Unit::Word(&["none", "disk", "memory", "both"]), 0..=3, level 10, optional true;
+        "auto_quotas", Unit::Word(&["none", "disk", "memory", "both"]), 0..=3, optional true;
     /// Whether Redis clients are shown a Redis Cluster of one shard, as cluster clients need.
     11 Cluster { cluster: bool }
-        "cluster", OPT_IN, 0..=1, level 10, optional true;
+        "cluster", OPT_IN, 0..=1, optional true;
 }
 
 response! {
@@ -168,8 +168,6 @@ pub struct Spec {
     pub unit: Unit,
     /// Its valid numbers.
     pub range: RangeInclusive<u64>,
-    /// The feature level that has introduced it.
-    pub level: u32,
     /// Whether 0 removes it.
     pub is_optional: bool,
 }

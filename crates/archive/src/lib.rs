@@ -55,6 +55,7 @@ pub use self::{
 
 /// Runs a node's part in all of this, until the task is aborted.
 pub async fn run(keeper: Arc<Keeper>) {
+    node::migration::await_base_level(&keeper.values).await;
     yielding::forget_deleted(&keeper).await;
     // They are separate tasks, because a request to a directory blocks its task.
     let mut tasks = JoinSet::new();

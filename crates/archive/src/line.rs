@@ -2,14 +2,13 @@
 
 use std::sync::Arc;
 
-use state::{applied::Applied, feature::Feature, history::Step};
+use state::{applied::Applied, history::Step};
 use tokio::time::sleep;
 
 use crate::keeper::{Keeper, POLL_INTERVAL};
 
 pub(crate) async fn begin(keeper: Arc<Keeper>) {
-    let has_level = || keeper.values.local().applied().is_ok_and(|it| it.has(Feature::Lines));
-    while !has_level() || !matches!(keeper.note(Step::Branch(keeper.env().random_u64())).await, Ok(Ok(_))) {
+    while !matches!(keeper.note(Step::Branch(keeper.env().random_u64())).await, Ok(Ok(_))) {
         sleep(POLL_INTERVAL).await;
     }
     loop {
@@ -23,5 +22,5 @@ pub(crate) async fn begin(keeper: Arc<Keeper>) {
 
 /// Whether this process may store files in the line of a state.
 pub(crate) fn may_store(keeper: &Keeper, applied: &Applied) -> bool {
-    !applied.has(Feature::Lines) || keeper.branched_by.get().is_some_and(|index| *index <= applied.point().index)
+    keeper.branched_by.get().is_some_and(|index| *index <= applied.point().index)
 }

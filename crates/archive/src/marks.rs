@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use consensus::Rest;
-use state::{feature::Feature, history::Step};
+use state::history::Step;
 use tokio::time::Instant;
 
 use crate::keeper::{Keeper, POLL_INTERVAL};
@@ -31,7 +31,7 @@ async fn mark_steps(keeper: &Keeper) {
 /// Returns whether no mark was due.
 async fn mark(keeper: &Keeper, seen_ms: &mut i64) -> anyhow::Result<bool> {
     let values = &keeper.values;
-    if !keeper.is_leader() || !values.local().applied()?.has(Feature::History) {
+    if !keeper.is_leader() {
         return Ok(true);
     }
     let (history, offset_ms) = (values.read(keeper.deadline()).await?.history()?, values.unix_offset_ms());

@@ -134,8 +134,7 @@ fn expire(machine: &mut StateMachine<DiskEngine>, job: &Job, now_ms: u64) -> Res
 pub(crate) fn fit(keeper: &Keeper, job: &Job, Built { reader, entity: then, past, .. }: &Built) -> Result<Fit, Stop> {
     needs_bytes(keeper, past.bytes + past.keys * KEY_OVERHEAD_BYTES)?;
     if job.order.kind == Kind::Copy {
-        let level = keeper.values.local().applied()?.feature_level;
-        return Ok(Fit::Adopt(reader.tenant(then)?.for_copy(past.bytes, level).into()));
+        return Ok(Fit::Adopt(reader.tenant(then)?.for_copy(past.bytes).into()));
     }
     let now = keeper.values.local().entity(&KeyRef::Id(job.order.key))?.ok_or(Stop::Over)?;
     if past.bytes > now.limits[Limit::BytesOnDisk] {

@@ -11,7 +11,6 @@ use consensus::{Rest, env};
 use state::{
     command::Command,
     compare::Comparison,
-    feature::Feature,
     moves::Progress,
     outcome::Rejection,
     restore::{Action, Job, Kind, Step, Work, attempt_number},
@@ -201,8 +200,7 @@ impl Attempt {
             self.pause().await?;
         }
         let floor = built.revision_floor(self.keeper.values.local().usage(self.job.scope)?.revision);
-        let has_level = self.keeper.values.local().applied()?.has(Feature::Lines);
-        if let Some(floor) = floor.filter(|_| has_level && self.job.order.kind == Kind::InPlace) {
+        if let Some(floor) = floor.filter(|_| self.job.order.kind == Kind::InPlace) {
             self.work(Work::SkipRevisions(floor)).await?;
         }
         let mut progress = Progress::default();

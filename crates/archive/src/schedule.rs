@@ -17,7 +17,6 @@ use std::{
 use consensus::Rest;
 use state::{
     command::{Command, LastBackup},
-    feature::Feature,
     history::{Base, LineId, Step},
     query::Reader,
 };
@@ -188,10 +187,10 @@ impl Schedule<'_> {
             self.base = None;
         }
         let Some(own) = self.unrecorded else { return };
-        let (Ok(applied), Ok(recorded)) = (values.local().applied(), values.local().last_backup()) else { return };
+        let Ok(recorded) = values.local().last_backup() else { return };
         // The leader always records its own backup, even if a node with a wrong clock has recorded a later time.
         let is_outdated = !keeper.is_leader() && recorded.is_some_and(|it| it.created_unix_ms >= own.created_unix_ms);
-        if is_outdated || (applied.has(Feature::BackupNotes) && keeper.submit(Command::NoteBackup(own)).await.is_ok()) {
+        if is_outdated || keeper.submit(Command::NoteBackup(own)).await.is_ok() {
             self.unrecorded = None;
         }
     }

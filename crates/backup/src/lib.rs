@@ -37,8 +37,7 @@ pub use self::{
 const TITLE: &str = "InsiDB backup 2";
 /// The first line of a scheduled backup that has an [`Origin`]. Earlier releases would mix it up with the files of other lines.
 const TITLE_WITH_ORIGIN: &str = "InsiDB backup 3";
-/// The first line while the cluster's feature level allows no rights, so that an older release can restore a backup
-/// taken during an upgrade.
+/// The first line of a backup of the first release.
 const TITLE_WITHOUT_RIGHTS: &str = "InsiDB backup 1";
 
 /// The metadata of a backup.

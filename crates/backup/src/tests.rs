@@ -53,11 +53,7 @@ fn filled() -> Machine {
 }
 
 fn backup_of(machine: &Machine) -> Vec<u8> {
-    Writer::new(&head(), state::feature::FEATURE_LEVEL, machine.reader().export())
-        .unwrap()
-        .collect::<io::Result<Vec<_>>>()
-        .unwrap()
-        .concat()
+    Writer::new(&head(), machine.reader().export()).unwrap().collect::<io::Result<Vec<_>>>().unwrap().concat()
 }
 
 #[test]

@@ -5,10 +5,9 @@ use std::{
     mem,
 };
 
-use state::feature::Feature;
 use zstd::Encoder;
 
-use crate::{Head, TITLE, TITLE_WITH_ORIGIN, TITLE_WITHOUT_RIGHTS};
+use crate::{Head, TITLE, TITLE_WITH_ORIGIN};
 
 /// The fastest compression level, because a backup competes with requests for CPU time.
 const LEVEL: i32 = 1;
@@ -35,16 +34,12 @@ where
     I: Iterator<Item = Result<Vec<u8>, E>>,
     E: Into<Box<dyn std::error::Error + Send + Sync>>,
 {
-    /// Starts a backup of `frames`, which `state::query::Reader::export` yields for a state at `feature_level`.
+    /// Starts a backup of `frames`, which `state::query::Reader::export` yields.
     ///
     /// # Errors
     /// If the compressor cannot allocate its memory.
-    pub fn new(head: &Head, feature_level: u32, frames: I) -> io::Result<Self> {
-        let title = match head.origin {
-            Some(_) => TITLE_WITH_ORIGIN,
-            None if !Feature::Access.is_in(feature_level) => TITLE_WITHOUT_RIGHTS,
-            None => TITLE,
-        };
+    pub fn new(head: &Head, frames: I) -> io::Result<Self> {
+        let title = if head.origin.is_some() { TITLE_WITH_ORIGIN } else { TITLE };
         Ok(Self { frames, encoder: Some(encoder(title, head)?) })
     }
 

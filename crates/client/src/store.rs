@@ -96,7 +96,7 @@ impl Client {
         Store::new(self.clone())
     }
 
-    /// The database that Redis clients select by this number. It needs a cluster with feature level 8.
+    /// The database that Redis clients select by this number.
     #[must_use]
     pub fn database(&self, number: u8) -> Store<Numbered> {
         Store { number: Some(number), ..Store::new(self.clone()) }

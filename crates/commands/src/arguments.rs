@@ -62,14 +62,21 @@ impl Arguments {
 
     /// The arguments.
     pub fn split(&self) -> ArgList<'_> {
-        let (mut args, mut rest) = (ArgList::new(), &self.0[..]);
-        while let Some((length, tail)) = rest.split_first_chunk()
-            && let Some((arg, tail)) = tail.split_at_checked(u32::from_le_bytes(*length) as usize)
-        {
-            args.push(arg);
-            rest = tail;
-        }
+        let mut args = ArgList::new();
+        // A list that doubles would take up to three times its size for a moment.
+        args.reserve_exact(if self.0.len() > ARENA_BYTES { self.iter().count() } else { 0 });
+        args.extend(self.iter());
         args
+    }
+
+    fn iter(&self) -> impl Iterator<Item = &[u8]> {
+        let mut rest = &self.0[..];
+        std::iter::from_fn(move || {
+            let (length, tail) = rest.split_first_chunk()?;
+            let (arg, tail) = tail.split_at_checked(u32::from_le_bytes(*length) as usize)?;
+            rest = tail;
+            Some(arg)
+        })
     }
 
     /// The size of the buffer.

@@ -28,7 +28,7 @@ pub enum Kind {
 }
 
 impl Kind {
-    /// The space in which the log names sharded channels. It needs feature level 8.
+    /// The space in which the log names sharded channels.
     const SHARDS: Space = Space::numbered(0);
 
     /// The kind of a message's channel.

@@ -213,7 +213,7 @@ fn checked_name(what: &str, name: Vec<u8>) -> Result<String, Error> {
 
 /// Runs a library, and returns its functions.
 fn register(text: &[u8], (host, caller, work): (&dyn Host, &Caller, &Work<'_>)) -> Result<Vec<Function>, Error> {
-    let bounds = script::bounds(host, work, host.value_bytes_max());
+    let bounds = script::bounds(work, host.value_bytes_max());
     let load = || host.caches().interpreters.load(owner(caller), bounds, Digest::of(text), code_of(text));
     let registered = work.in_script(load)?.map_err(|error| match error {
         lua::Error::Syntax(message) => Error::invalid(message),

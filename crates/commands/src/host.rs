@@ -11,7 +11,6 @@ use serde::{Deserialize, Serialize};
 use state::{
     api_keys::Entity,
     collection::Kind,
-    feature::Feature,
     ids::{ScopeId, Store},
     kv::Key,
     query::Reader,
@@ -64,11 +63,6 @@ pub trait Host: Sync {
     fn has_waiters(&self, queue: QueueName<'_>, length: u64) -> bool;
     /// Removes a waiter from a wait queue.
     fn leave(&self, queue: QueueName<'_>, ticket: Ticket);
-}
-
-/// The version of Redis that a cluster at this feature level reports.
-pub fn redis_version(level: u32) -> &'static str {
-    if Feature::FieldExpiry.is_in(level) { resp::REDIS_VERSION } else { resp::FORMER_REDIS_VERSION }
 }
 
 /// The cursors, scripts, libraries and interpreters of a node, and its random numbers.

@@ -26,7 +26,7 @@ pub use self::{
     command::{Command, Load, Op, Route, Spec},
     database::select,
     error::{Abort, Done, Error, ErrorKind},
-    host::{Caches, DatabaseFigures, Figures, Host, QueueName, Ticket, Waiter, redis_version},
+    host::{Caches, DatabaseFigures, Figures, Host, QueueName, Ticket, Waiter},
     keys::deletes,
     libraries::Libraries,
     portion::Trimmed,

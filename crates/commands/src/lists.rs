@@ -1,7 +1,7 @@
 //! The commands of lists. [`elements`] has the operations behind them, and [`blocking`](crate::blocking) the pops that wait.
 
 use resp::reply::Sink;
-use state::{collection::Kind::List, feature::Feature, kv::Key};
+use state::{collection::Kind::List, kv::Key};
 
 pub(crate) use self::elements::End;
 use crate::{
@@ -137,8 +137,7 @@ impl Op<'_> {
                 let found = list.find(element, searched_from(count), u64::MAX).take(all_if_zero(count) as usize);
                 let mut found = found.collect::<Result<Vec<_>, _>>()?;
                 found.sort_unstable();
-                let may_leave_gaps = Feature::ListGaps.is_in(tx.context.host.feature_level());
-                list.remove_at(&found, may_leave_gaps).map(|()| reply.count(found.len()))?;
+                list.remove_at(&found).map(|()| reply.count(found.len()))?;
             }
             Self::Position(position) => position.run(&list, tx, reply)?,
         }

@@ -17,7 +17,7 @@ pub use crate::source::{Source, Text};
 use crate::{
     arguments::{Args, Arguments, integer},
     error::{Error, ErrorKind},
-    host::{Host, redis_version},
+    host::Host,
     work::Work,
 };
 
@@ -113,7 +113,7 @@ impl Source {
     /// If the script does not compile.
     pub fn compile(&self, host: &dyn Host, scope: ScopeId, work: &Work<'_>) -> Result<(), Error> {
         let (caches, (code, _)) = (host.caches(), first_line(self.as_ref())?);
-        let bounds = bounds(host, work, host.value_bytes_max());
+        let bounds = bounds(work, host.value_bytes_max());
         work.in_script(|| caches.interpreters.compile(scope.0.as_u128(), bounds, self.digest(), code))?
             .map_err(refusal)?;
         caches.add_script(scope, self);
@@ -166,13 +166,12 @@ pub(crate) fn first_line(text: &[u8]) -> Result<(&[u8], bool), Error> {
     Ok((&text[end..], is_readonly))
 }
 
-pub(crate) fn bounds(host: &dyn Host, work: &Work<'_>, value_bytes_max: usize) -> Bounds {
+pub(crate) fn bounds(work: &Work<'_>, value_bytes_max: usize) -> Bounds {
     Bounds {
         deadline: work.deadline,
         lua_time: work.lua_time(),
         clock: work.clock,
         heap_bytes: lua::heap_bytes(value_bytes_max),
-        redis_version: redis_version(host.feature_level()),
     }
 }
 

@@ -6,11 +6,7 @@
 use resp::reply::{Version, Writer};
 use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
-use state::{
-    feature::{FIRST_LEVEL, Feature},
-    ids::Store,
-    kv::Key,
-};
+use state::{ids::Store, kv::Key};
 
 use crate::{
     Database,
@@ -59,7 +55,7 @@ pub enum Part {
     Publish(Arguments, usize),
     /// One attempt of a blocking pop. It replies null if it must wait.
     Pop(Arguments, Waiter),
-    /// One portion of a [trim](crate::trimming). Needs feature level 7.
+    /// One portion of a [trim](crate::trimming).
     Trim(Arguments, Trimmed),
 }
 
@@ -214,11 +210,8 @@ impl Step {
             }
             Err(abort) => return Err(abort),
         };
-        // A listing can be a condition of the commit only from `Feature::Listings` on. Below that level, `EXEC`
-        // commits without the condition, and a script waits for the level or fails.
-        let has_script = self.parts().iter().any(|part| matches!(part, Part::Script(_)));
         let selected = tx.database;
-        let effects = tx.finish(if has_script { Feature::Listings.level() } else { FIRST_LEVEL })?;
+        let effects = tx.finish()?;
         tx.database = selected;
         Ok((effects, Ok(outcome)))
     }
@@ -328,19 +321,5 @@ fn exec(
         }
         tx.check_reply_bytes(out.len() - start)?;
     }
-    tx.has_taken |= is_claim(parts);
     Ok(Outcome::Reply)
-}
-
-/// Whether these are the commands with which Celery records a job as unacknowledged, after a separate pop. A refusal would lose the job.
-fn is_claim(parts: &[Part]) -> bool {
-    let [index, job] = parts else { return false };
-    matches!(
-        (&index.arguments()[..], &job.arguments()[..]),
-        ([zadd, _, _, member], [hset, hash, field, _])
-            if zadd.eq_ignore_ascii_case(b"zadd")
-                && hset.eq_ignore_ascii_case(b"hset")
-                && member == field
-                && hash.windows(7).any(|part| part == b"unacked")
-    )
 }

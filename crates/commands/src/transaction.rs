@@ -2,13 +2,12 @@
 //!
 //! A command reads the earlier writes of its transaction, then those of the batch, and then one
 //! [view](crate::views). Every read of that view becomes a condition, so the transactions of one store are serializable.
-//! Reads of the other store are not checked again. Neither are listings and counts below `Feature::Listings`.
+//! Reads of the other store are not checked again.
 
 use state::{
     api_keys::Caller,
     command::Write,
     databases::Databases,
-    feature::Feature,
     ids::{ScopeId, Store},
     kv::{Key, Value},
     listing::Listed,
@@ -96,9 +95,10 @@ pub struct Transaction<'a> {
     pub reads: Option<Reads>,
     /// Whether the current command only reads, so that its lookups count as hits and misses.
     pub(crate) counts_lookups: bool,
-    /// Whether the current command delivers or removes members, and whether such a command has changed any.
+    /// Whether the current command delivers or removes members.
     pub(crate) is_taking: bool,
-    pub(crate) has_taken: bool,
+    /// What the commands have done to collections.
+    edits: collections::Edits,
     /// The keys that a delete has found absent.
     absent_keys: usize,
     /// The rows of each store.
@@ -132,7 +132,7 @@ impl<'a> Transaction<'a> {
             reads: None,
             counts_lookups: false,
             is_taking: false,
-            has_taken: false,
+            edits: Default::default(),
             absent_keys: 0,
             rows: [Recycled::default(), Recycled::default()],
             listed_values: Listed::default(),
@@ -335,9 +335,7 @@ impl<'a> Transaction<'a> {
 
     /// Notes that the selected database was emptied, and tells the clients that cache keys.
     pub(crate) fn announce_flush(&mut self) {
-        if self.flushed.replace(self.database.store()).is_none()
-            && Feature::Redirects.is_in(self.context.host.feature_level())
-        {
+        if self.flushed.replace(self.database.store()).is_none() {
             self.messages.push(Write::flushed());
         }
     }
@@ -365,8 +363,7 @@ impl<'a> Transaction<'a> {
         self.permit_read(key.as_bytes())?;
         self.check_order(Some(key))?;
         let (views, batch, place) = (self.context.views, self.context.batch, (self.database.store(), self.scope()));
-        let keeps_absent =
-            self.absent_keys < ABSENT_KEYS_MAX || !Feature::Listings.is_in(self.context.host.feature_level());
+        let keeps_absent = self.absent_keys < ABSENT_KEYS_MAX;
         let row = match self.rows().entry(key.clone()) {
             indexmap::map::Entry::Occupied(row) => row.into_mut(),
             indexmap::map::Entry::Vacant(row) => match Row::find(views, batch, place, key)? {

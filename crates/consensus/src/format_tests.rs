@@ -236,13 +236,18 @@ fn the_stream_of_a_snapshot() {
     assert_message(&SnapshotAnswer::Failed("why".to_owned()), r#"01 02 03 "why""#);
 }
 
-/// The messages that a cluster of each release exchanged during every kind of write. They were recorded with `record.py`.
+/// The messages that a cluster of the last release exchanged during every kind of write. They were recorded with `record.py`.
 #[test]
 fn recorded_messages_keep_their_bytes() {
     fn check<M: Serialize + DeserializeOwned + Debug>(label: &str) {
         for bytes in insidb_testkit::recorded::labelled(label) {
             let message = decode::<M>(&bytes).unwrap_or_else(|refusal| panic!("{label} {bytes:02x?}: {}", refusal.0));
-            assert_eq!(encode(&message)[..], bytes, "{message:?}");
+            let (shown, again) = (format!("{message:?}"), encode(&message));
+            assert_eq!(format!("{:?}", decode::<M>(&again).unwrap()), shown);
+            // That release chooses the oldest form of these commands, and this one the newest.
+            let has_forms =
+                ["CreateKey(", "SetLimits(", "CreateAlias(", "Handover", "Adopt("].iter().any(|it| shown.contains(it));
+            assert!(has_forms || again[..] == bytes, "{shown}");
         }
     }
     check::<Question>("Question");

@@ -190,10 +190,9 @@ impl<E: Engine> Group<E> {
         self.inner.time.now_ms()
     }
 
-    /// Like [`Group::now_ms`], but `None` until this member has received the time from a leader or started it as the
-    /// leader. A time saved before a restart counts, unless the machine has rebooted since.
-    pub fn measured_time_ms(&self) -> Option<u64> {
-        self.inner.time.measured_ms()
+    /// Whether this member's state has reached [`BASE_LEVEL`](state::feature::BASE_LEVEL).
+    pub fn has_base_level(&self) -> bool {
+        self.local().applied().is_ok_and(|applied| applied.feature_level >= state::feature::BASE_LEVEL)
     }
 
     /// Returns the offset that converts the group's time into Unix time by this machine's wall clock. Call it after a

@@ -172,11 +172,6 @@ impl GroupTime {
         self.publish(&known);
     }
 
-    /// Returns the group's time if this member has measured it. The result never depends on a wall clock.
-    pub(crate) fn measured_ms(&self) -> Option<u64> {
-        self.known.lock().measured.map(|_| self.now_ms())
-    }
-
     pub(crate) fn leading_term(&self) -> u64 {
         self.leading_term.load(Ordering::Acquire)
     }

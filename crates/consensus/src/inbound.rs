@@ -105,7 +105,7 @@ impl<E: Engine> Group<E> {
                 response.map_or(Answer::Stopped, |taken| Answer::Transfer(taken.map_err(Into::into)))
             }
             Question::Propose(forwarded) => self.propose_forwarded(forwarded).await,
-            Question::ReadIndex => Answer::ReadIndex(self.read_index().await),
+            Question::ReadIndex => return Err(Refusal("this question is retired".to_owned())),
             Question::ReadIndexAndTime => {
                 self.last_requests().note(route.from);
                 Answer::ReadIndexAndTime(self.read_index().await.map(|index| (index, self.now_ms())))

@@ -20,9 +20,8 @@ use crate::{
     read::follower::FollowerReads,
     scheduler::Scheduler,
     transport::{
-        message::{Answer, Question, UNDECODABLE},
+        message::{Answer, Question},
         peer_client::PeerClient,
-        wire::WireError,
     },
     types::{MemberId, Peer, TypeConfig, is_quorum},
 };
@@ -191,12 +190,8 @@ impl<E: Engine> Keeper<E> {
     /// Asks one voter for its reading. Returns `None` if no response arrives in time.
     async fn ask(&self, id: MemberId, peer: &Peer, saved_term: u64) -> Option<(MemberId, Option<Reading>)> {
         let asked_at = self.env.boottime();
-        let reading = match self.peers.ask(id, peer, &Question::Time { saved_term }, ANSWER_WAIT_MAX).await {
-            Ok(Answer::Time(reading)) => reading,
-            // The voter runs an earlier release.
-            Err(WireError::Refused(reason)) if reason.contains(UNDECODABLE) => None,
-            Ok(_) | Err(_) => return None,
-        };
+        let answer = self.peers.ask(id, peer, &Question::Time { saved_term }, ANSWER_WAIT_MAX).await;
+        let Ok(Answer::Time(reading)) = answer else { return None };
         // Discard a late response, because this process may have been paused after it arrived.
         (self.env.boottime().saturating_sub(asked_at) <= ANSWER_WAIT_MAX).then_some((id, reading))
     }

@@ -14,7 +14,7 @@ use service::{
     admission::callers::KnownCaller,
     ledger::{Held, Pool, Reservation},
 };
-use state::{bounds::DELETE_KEYS_MAX, feature::Feature, ids::Store, limits::Limit};
+use state::{bounds::DELETE_KEYS_MAX, ids::Store, limits::Limit};
 use timing::{COMMIT_RESERVE, COMMIT_TIME_MIN, REQUEST_TIME_MAX, YIELDING_TIME_MIN};
 use tokio::time::Instant;
 
@@ -277,11 +277,7 @@ impl Batch {
                 response.replies.shrink_to(SMALL_REPLY_BYTES);
                 match abort {
                     abort if self.trial_until.is_some() => return Err(abort),
-                    Abort::Error(error)
-                        if error.kind == ErrorKind::TooManyMembers
-                            && step.has_portions()
-                            && Feature::Receipts.is_in(node.0.feature_level()) =>
-                    {
+                    Abort::Error(error) if error.kind == ErrorKind::TooManyMembers && step.has_portions() => {
                         response.end_step(Outcome::Continue(Default::default()), None);
                         store_scripts(job, ran, response);
                         ran.steps += 1;
@@ -289,7 +285,7 @@ impl Batch {
                     }
                     // A step gets the larger bounds only in a batch of its own.
                     Abort::Error(commands::Error { kind: ErrorKind::Stopped | ErrorKind::TooManyMembers, .. })
-                        if !job.request.has_extra_time && may_be_large(node.0, job) =>
+                        if !job.request.has_extra_time && job.request.is_patient =>
                     {
                         response.failure = Some(Failure::NeedsTime)
                     }
@@ -326,7 +322,7 @@ impl Batch {
     ) -> Result<(), Abort> {
         let (request, start) = (&job.request, response.replies.len());
         let (database, last) = (request.database_at(response.ended.len()), job.deadline + request.commit_time);
-        let is_large = request.has_extra_time && may_be_large(host, job) && !step.has_portions();
+        let is_large = request.has_extra_time && request.is_patient && !step.has_portions();
         let until = if is_large { last } else { (now + REQUEST_TIME_MAX).clamp(job.deadline, last) };
         let until = self.trial_until.map_or(until, |until| until + COMMIT_RESERVE);
         let mut work = deadlines::work(until, request.has_extra_time.then(|| delete_time(DELETE_KEYS_MAX)), allowance);
@@ -425,11 +421,6 @@ fn store_scripts(job: &Job, ran: &mut Ran, response: &Response) {
         job.request.scripts.iter().for_each(|source| ran.writes.add_script(source));
         ran.add_writer(job.deadline + job.request.commit_time);
     }
-}
-
-/// Whether the job's tenant has the larger [capacity](commands::Capacity).
-fn may_be_large(host: &dyn Host, job: &Job) -> bool {
-    job.request.is_patient && Feature::Capacity.is_in(host.feature_level())
 }
 
 /// The failure of a forwarded step whose reply, from `start` on, the follower could not hold. After the commit it could only drop it.

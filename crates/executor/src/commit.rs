@@ -39,11 +39,14 @@ pub(crate) struct Committed {
 pub(crate) type Outcome = Result<Committed, (service::Error, Commit)>;
 
 impl Commit {
-    pub(crate) async fn submit(mut self, (writes, mode, has_grace): (Arc<[Write]>, Mode, bool)) -> Outcome {
+    pub(crate) async fn submit(
+        mut self,
+        (writes, mode, intent): (Arc<[Write]>, Mode, state::usage::Intent),
+    ) -> Outcome {
         let request = WriteRequest {
             hold: self.hold.as_deref(),
             key_expiry: KeyExpiry::Checked,
-            has_grace,
+            intent,
             ..WriteRequest::new(&mut self.caller, self.store, self.deadline)
         };
         // A single write has no result that tells this.

@@ -1,4 +1,4 @@
-//! The contents of `Ask::Execute` and `Told::Executed` keep the bytes that the nodes of earlier releases exchanged.
+//! The contents of `Ask::Execute` and `Told::Executed` keep the bytes that the nodes of the last release exchanged.
 
 use std::sync::Arc;
 
@@ -6,31 +6,17 @@ use insidb_testkit::recorded;
 
 use crate::{
     request::{Response, Timing},
-    wire::{Message, ResponseForm, Trailer, decode_message, encode, encode_requests, visit_repeats},
+    wire::{Message, ResponseForm, decode_message, encode, encode_requests, visit_repeats},
 };
 
 #[test]
-fn recorded_requests_to_the_executor_keep_their_bytes() {
-    for bytes in recorded::labelled("Execute::Requests") {
-        assert!(matches!(recorded::round_trip("requests", &bytes), Message::Execute(..)));
-    }
-    recorded::check::<Vec<ResponseForm>>("Executed::Requests");
-    recorded::check::<(Message, Trailer)>("Execute::TimedRequests");
-    recorded::check::<(Vec<ResponseForm>, Vec<Timing>)>("Executed::TimedRequests");
-}
-
-/// From feature level 8 on, optional parts follow. Later releases may append more.
-#[test]
 fn recorded_requests_keep_their_optional_parts() {
     for bytes in recorded::labelled("Execute::ExtendedRequests") {
-        let Some((Message::Execute(caller, requests), Some(sent_unix_ms))) = decode_message(&bytes) else {
+        let Some((Message::Execute(caller, mut requests), Some(sent_unix_ms))) = decode_message(&bytes) else {
             panic!("{bytes:02x?}");
         };
-        // From level 9 on, a message has each script's text once.
-        let mut shared = requests.clone();
-        visit_repeats(&mut shared, |source, _| source.text = Arc::default());
-        let forms = [requests, shared].map(|requests| encode_requests(caller, requests, sent_unix_ms));
-        assert!(forms.iter().any(|form| form.starts_with(&bytes)), "{bytes:02x?}");
+        visit_repeats(&mut requests, |source, _| source.text = Arc::default());
+        assert_eq!(encode_requests(caller, requests, sent_unix_ms), bytes);
     }
     let mut response = Response::default();
     for bytes in recorded::labelled("Executed::ExtendedRequests") {

@@ -9,17 +9,17 @@
 
 use std::sync::Arc;
 
+use commands::{Outcome, Part, Step};
 use consensus::{deadline, transport::wire::WireError};
 use peer::message::{Ask, Opaque, Told};
 use service::ledger::Reservation;
-use state::feature::Feature;
 use timing::{STALL_DELAY_MAX, WAY_BACK};
 use tokio::time::Instant;
 
 use crate::{
     Executor, SMALL_REPLY_BYTES,
     job::{Job, Origin, fail_all},
-    request::{Failure, Response},
+    request::{Ended, Failure, Response},
     reserve_reply, wire,
 };
 
@@ -28,9 +28,12 @@ pub(crate) const STEPS_MAX: usize = 512;
 /// The most bytes of a request that is forwarded. That includes the texts of its scripts.
 const REQUEST_BYTES_MAX: usize = 4 << 20;
 
-/// Whether the job is small enough for a message. A larger one runs on the node that received it.
-pub(crate) fn may_send(job: &Job, shares_texts: bool) -> bool {
-    job.request.message_bytes(shares_texts) <= REQUEST_BYTES_MAX
+/// Whether the job goes to the leader. One that is too large for a message runs on the node that received it. So does a transaction
+/// that may record a job whose pop the leader does not know.
+pub(crate) fn may_send(executor: &Executor, Job { request, caller, .. }: &Job) -> bool {
+    let is_transaction = request.steps.iter().all(|step| matches!(step, Step::Exec { .. }));
+    request.message_bytes() <= REQUEST_BYTES_MAX
+        && !(is_transaction && executor.service.needs_own_credit(caller, request.store, request.bytes()))
 }
 
 /// Sends jobs to the leader at `address`, and gives each its response.
@@ -46,9 +49,7 @@ pub(crate) async fn send(executor: &Executor, address: &str, jobs: Vec<Job>) {
     let wait_ms = |job: &Job| u64::try_from(job.deadline.duration_since(now).as_millis()).unwrap_or(u64::MAX);
     let caller = (!first.caller.is_root()).then_some(first.caller.hash);
     let mut requests: Vec<_> = jobs.iter().map(|job| (job.request.clone(), wait_ms(job))).collect();
-    if service.peer_service().has(Feature::SharedRequests) {
-        wire::visit_repeats(&mut requests, |source, _| source.text = Arc::default());
-    }
+    wire::visit_repeats(&mut requests, |source, _| source.text = Arc::default());
     let message = Opaque(wire::encode_requests(caller, requests, service.env.unix_ms()));
     let (ask, until) = (Ask::Execute(message), until + 2 * WAY_BACK);
     let told = service.peer_service().peers().ask(address, &ask, until.duration_since(now) + STALL_DELAY_MAX);
@@ -61,7 +62,8 @@ pub(crate) async fn send(executor: &Executor, address: &str, jobs: Vec<Job>) {
                 wire::decode_responses(&bytes, &Vec::from_iter(jobs.iter().map(|job| &job.request)))
             {
                 let answered = jobs.into_iter().zip(reserved).zip(responses);
-                return answered.for_each(|((job, reserved), response)| respond(executor, job, reserved, response));
+                return answered
+                    .for_each(|((job, reserved), response)| respond(executor, (job, term), reserved, response));
             }
             Failure::OutcomeUnknown
         }
@@ -85,12 +87,17 @@ fn prepare(executor: &Executor, mut job: Job, now: Instant) -> Option<(Job, Opti
 }
 
 /// Passes the leader's response on, with the part of the reservation that it needs.
-fn respond(executor: &Executor, job: Job, reserved: Option<Reservation>, mut response: Response) {
+fn respond(executor: &Executor, (job, term): (Job, u64), reserved: Option<Reservation>, mut response: Response) {
     let bytes = response.replies.len();
+    if let ([Step::Single(Part::Pop(..))], [Ended { outcome: Outcome::Reply, .. }]) =
+        (&*job.request.steps, &*response.ended)
+    {
+        executor.service.note_forwarded_pop(&job.caller, job.request.store, term, bytes as u64);
+    }
     if bytes > SMALL_REPLY_BYTES {
         let new = || Reservation::new(&executor.service.in_flight.answer_bytes, job.caller.scope_in_flight().cloned());
         let mut reserved = reserved.unwrap_or_else(new);
-        // Only a leader of an earlier release sends more than is reserved. Its replies are kept even if they do not fit.
+        // The replies are committed, so they are kept even if they do not fit.
         drop(reserved.resize(bytes));
         response.reserved.push(reserved);
     }

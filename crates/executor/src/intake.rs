@@ -14,10 +14,7 @@ use service::{
     admission::callers::KnownCaller,
     ledger::{Pool, Resource},
 };
-use state::{
-    feature::Feature,
-    ids::{ApiKeyHash, Store},
-};
+use state::ids::{ApiKeyHash, Store};
 use tokio::{sync::mpsc::UnboundedReceiver, time::Instant};
 
 use crate::{
@@ -103,13 +100,11 @@ impl Executor {
     /// The answers of all nodes to a question about their subscribers.
     pub async fn census(&self, question: &Question) -> Vec<Counts> {
         let (peers, mut answers) = (self.service.peer_service(), vec![question.answer(&self.hubs).await]);
-        if peers.has(Feature::Forwarding) {
-            let ask = Ask::Execute(Opaque(wire::encode(&Message::Census(question.clone()))));
-            answers.extend(peers.ask_others(&ask, CENSUS_WAIT_MAX).await.into_iter().filter_map(|told| match told {
-                Told::Executed(Opaque(bytes)) => postcard::from_bytes::<Counts>(&bytes).ok(),
-                _ => None,
-            }));
-        }
+        let ask = Ask::Execute(Opaque(wire::encode(&Message::Census(question.clone()))));
+        answers.extend(peers.ask_others(&ask, CENSUS_WAIT_MAX).await.into_iter().filter_map(|told| match told {
+            Told::Executed(Opaque(bytes)) => postcard::from_bytes::<Counts>(&bytes).ok(),
+            _ => None,
+        }));
         answers
     }
 

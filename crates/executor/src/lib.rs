@@ -14,8 +14,8 @@
 //!    writes, and runs the batch again (`worker.rs`).
 //!
 //! So a busy key takes many commands in each round through the log, in their order of arrival at the leader. Only the
-//! view and the conditions make a batch correct, and any node may run one. A follower does so while the cluster is below
-//! feature level 6, while its leader is silent, and for a request that is too large to forward.
+//! view and the conditions make a batch correct, and any node may run one. A follower does so while its leader is
+//! silent, and for the few requests that `forward` does not send.
 //!
 //! A client that waits for an element is [`Blocked`] on its own node. A batch that adds elements takes the pops into its
 //! commit (`summons.rs`). A script that only reads needs no queue (`trial.rs`).
@@ -157,11 +157,9 @@ impl Executor {
             }
             let (pool, scope) = (&self.service.in_flight.work_bytes, caller.scope_in_flight());
             let resize = |bytes| held.borrow_mut().resize(pool, scope, bytes);
-            let reserved = match &self.service.in_flight.budget {
-                Some(budget) if !budget.has_room_to_copy(next_bytes, allocated) => {
-                    Err(service::Error::Exhausted(Resource::Memory))
-                }
-                _ => resize(bytes + spare_bytes).or_else(|_| resize(bytes)),
+            let reserved = match self.service.in_flight.budget.has_room_to_copy(next_bytes, allocated) {
+                true => resize(bytes + spare_bytes).or_else(|_| resize(bytes)),
+                false => Err(service::Error::Exhausted(Resource::Memory)),
             };
             let Err(exhausted) = reserved else { return Ok(()) };
             let (kind, error) = match pool.check_fit(scope, request_bytes + bytes) {

@@ -4,10 +4,7 @@ use std::{pin::pin, sync::Arc};
 
 use commands::Database;
 use service::{WriteRequest, Written};
-use state::{
-    command::{Atomic, Mode, Write},
-    feature::Feature,
-};
+use state::command::{Atomic, Mode, Write};
 use timing::RETRY_PAUSE;
 use tokio::time::Instant;
 
@@ -62,8 +59,7 @@ impl<C: Client> Operation<C> for Flush<'_> {
 
     async fn attempt(&mut self, client: &mut C, attempt: &mut Attempt) -> Attempted<bool> {
         let (Self(executor, database), store, mut caller) = (self, attempt.policy.store, client.caller()?.clone());
-        let has_receipts = executor.service.peer_service().has(Feature::FlushReceipts);
-        let once = if has_receipts { attempt.name(executor, caller.scope(), store) } else { None };
+        let once = attempt.name(executor, caller.scope(), store);
         let request = WriteRequest::new(&mut caller, store, commit_deadline(attempt)?);
         let flushing = pin!(executor.service.flush(request, database.space(), once));
         let flushed = attempt.outlast(client, flushing, || Whereabouts::Sent).await;

@@ -20,7 +20,7 @@ const TAKEN_BYTES_MAX: usize = 1 << 20;
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Purpose {
     Batch,
-    Message { shares_texts: bool },
+    Message,
 }
 
 /// The queues that have jobs, a worker, or messages in flight.
@@ -165,7 +165,7 @@ impl Queue {
             steps += job.request.steps.len();
             bytes += match purpose {
                 Purpose::Batch => job.request.bytes(),
-                Purpose::Message { shares_texts } => job.request.message_bytes(shares_texts),
+                Purpose::Message => job.request.message_bytes(),
             };
             taken.push(job);
         }

@@ -16,7 +16,6 @@ use parking_lot::Mutex;
 use serde_bytes::Bytes;
 use state::{
     command::{Once, Receipt},
-    feature::Feature,
     ids::{RequestId, ScopeId, Store},
     kv::Value,
 };
@@ -49,18 +48,15 @@ pub(crate) struct Producers {
 /// The name under which a node can repeat a request after an unknown outcome.
 pub(crate) struct Name {
     pub(crate) once: Once,
-    producer: Option<(Arc<Mutex<Producers>>, ScopeId, u64)>,
+    producer: (Arc<Mutex<Producers>>, ScopeId, u64),
 }
 
 impl Name {
     /// Requests to the Cache get none, because their receipts would take its memory.
     pub(crate) fn new(executor: &Executor, scope: ScopeId, store: Store) -> Option<Self> {
-        let (service, level) = (&executor.service, executor.service.peer_service().level());
-        if store == Store::Cache || !Feature::Receipts.is_in(level) {
+        let service = &executor.service;
+        if store == Store::Cache {
             return None;
-        } else if !Feature::Producers.is_in(level) {
-            let request = id(service.env.random_u64(), service.env.random_u64());
-            return Some(Self { once: Once { request, fingerprint: [0; 16] }, producer: None });
         }
         // The store's time keeps the numbers ascending across restarts, with a million for each millisecond.
         let (least, node) = (service.now_ms(store).ok()? << 20, service.values().member().node.0);
@@ -68,14 +64,14 @@ impl Name {
         producers.sequence = least.max(producers.sequence + 1);
         let (count, free) = producers.scopes.entry(scope).or_default();
         let number = free.pop().unwrap_or_else(|| std::mem::replace(count, *count + 1));
-        let producer = Some((executor.producers.clone(), scope, number));
+        let producer = (executor.producers.clone(), scope, number);
         Some(Self { once: Once::sequenced(id(node, number), producers.sequence), producer })
     }
 }
 
 impl Drop for Name {
     fn drop(&mut self) {
-        let Some((producers, scope, number)) = &self.producer else { return };
+        let (producers, scope, number) = &self.producer;
         let scopes = &mut producers.lock().scopes;
         let (count, free) = scopes.entry(*scope).or_default();
         free.push(*number);

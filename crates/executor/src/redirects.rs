@@ -16,7 +16,7 @@ use futures_util::{StreamExt, stream::FuturesUnordered};
 use parking_lot::Mutex;
 use peer::message::{Ask, Opaque, Told};
 use pubsub::{Route, Target};
-use state::{feature::Feature, ids::ScopeId};
+use state::ids::ScopeId;
 use timing::{OUTAGE_PAUSE, REQUEST_TIME_MAX, RETRY_PAUSE, ROUTE_HEARTBEAT, ROUTE_LEASE};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
@@ -60,8 +60,7 @@ impl Executor {
     async fn find_target(self: &Arc<Self>, scope: ScopeId, target: u64) -> Result<Option<Arc<Route>>, Error> {
         let (peers, values) = (self.service.peer_service(), self.service.values());
         match self.hubs.redirect(&self.service, (scope, target), &[]) {
-            Target::Absent if peers.has(Feature::Redirects) => {}
-            Target::Absent => return Err(commands::Error::text("The client ID you want redirect to does not exist on this node: both connections must reach the same node until all nodes run this release").into()),
+            Target::Absent => {}
             found => return check(found).map(|()| None),
         }
         let probe =

@@ -40,8 +40,8 @@ pub struct Request {
     /// How long it may take beyond the deadline, once it has begun. It travels after the trailer.
     #[serde(skip)]
     pub commit_time: Duration,
-    /// Whether the response must have a [`Footprint`]. The request has one step, which shares its commit with no other. This needs
-    /// feature level 8, and travels with the commit time.
+    /// Whether the response must have a [`Footprint`]. The request has one step, which shares its commit with no other. This
+    /// travels with the commit time.
     #[serde(skip)]
     pub is_observed: bool,
     /// Whether its waits for other commits come out of the commit time too. This and the next travel after that time.
@@ -50,10 +50,10 @@ pub struct Request {
     /// The memory that a follower reserves for the replies before it forwards the request. Set after `Failure::NeedsReplyMemory`.
     #[serde(skip)]
     pub reply_bytes: usize,
-    /// The database of each step, unless all have `database`. They are of one store. This needs feature level 9, and travels after those.
+    /// The database of each step, unless all have `database`. They are of one store. This travels after those.
     #[serde(skip)]
     pub databases: Vec<Database>,
-    /// The scripts that are stored with the first commit. This needs feature level 9, and travels last.
+    /// The scripts that are stored with the first commit. This travels last.
     #[serde(skip)]
     pub scripts: Vec<Source>,
     /// The memory for computing that the client's request holds on this node.
@@ -111,11 +111,10 @@ impl Request {
         Self { steps: self.steps[steps].into(), databases, ..self.clone() }
     }
 
-    /// Its size in a message, which may have each script's text only once.
-    pub(crate) fn message_bytes(&self, shares_texts: bool) -> usize {
+    /// Its size in a message, which has each script's text only once.
+    pub(crate) fn message_bytes(&self) -> usize {
         let mut sent = BTreeSet::new();
-        let sources =
-            self.steps.iter().flat_map(Step::sources).filter(|source| !shares_texts || sent.insert(source.digest().0));
+        let sources = self.steps.iter().flat_map(Step::sources).filter(|source| sent.insert(source.digest().0));
         self.bytes() + sources.map(|source| source.as_ref().len()).sum::<usize>()
     }
 
@@ -223,9 +222,7 @@ impl Response {
 
     /// The response to a request whose first step has failed outside a commit.
     pub(crate) fn failed(request: &Request, error: &Error) -> Self {
-        // An upgrade takes longer than any patience.
-        let is_final =
-            error.class() == Class::Refused || matches!(error, Error::Service(service::Error::UpgradeUnfinished(_)));
+        let is_final = error.class() == Class::Refused;
         if request.progress.is_some_and(|progress| progress.records_reads || !is_final) {
             // A reply would have to be in a receipt. The client repeats the request, and learns the rest then.
             let other = if matches!(error, Error::Service(service::Error::DiskFull)) {
@@ -274,12 +271,11 @@ pub enum Failure {
     NoAuth,
     /// The steps may have been executed.
     OutcomeUnknown,
-    /// The idempotency key was sent with another request. This and the next need feature level 7.
+    /// The idempotency key was sent with another request.
     RequestReused,
     /// A receipt cannot be stored.
     DiskFull,
-    /// The next step's reply has this many bytes, for which the follower has not [reserved](Request::reply_bytes) enough. Followers of
-    /// earlier releases never get this.
+    /// The next step's reply has this many bytes, for which the follower has not [reserved](Request::reply_bytes) enough.
     NeedsReplyMemory(usize),
 }
 

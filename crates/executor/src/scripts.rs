@@ -5,7 +5,7 @@
 //!    includes one which newer scripts have pushed out.
 //! 3. A flush is acknowledged when every node with a lease has applied it.
 //!
-//! Below feature level 9, and while the disk is full, a script stays on its node.
+//! While the disk is full, a script stays on its node.
 
 use std::sync::{Arc, atomic::Ordering::Relaxed};
 
@@ -13,7 +13,6 @@ use commands::script::{Digest, Source};
 use service::{WriteRequest, admission::callers::KnownCaller};
 use state::{
     command::Mode,
-    feature::Feature,
     ids::{ScopeId, Store},
 };
 use tokio::time::Instant;
@@ -51,11 +50,6 @@ fn fitting(scripts: &[Source]) -> usize {
 }
 
 impl Executor {
-    /// Whether the cluster stores scripts.
-    pub fn shares_scripts(&self) -> bool {
-        self.service.peer_service().has(Feature::Scripts)
-    }
-
     /// Looks a script up on this node, whose replica may lack the newest.
     ///
     /// # Errors
@@ -63,7 +57,7 @@ impl Executor {
     pub fn find_script(&self, scope: ScopeId, digest: Digest) -> Result<Found, Error> {
         let version = self.service.values().scripts_version() + 1;
         let cached = match self.caches.script(scope, digest) {
-            Some(source) if source.text.stored_at.load(Relaxed) == version || !self.shares_scripts() => {
+            Some(source) if source.text.stored_at.load(Relaxed) == version => {
                 return Ok(Found::Stored(source));
             }
             cached => cached,
@@ -87,8 +81,7 @@ impl Executor {
     /// # Errors
     /// If the store is damaged.
     pub fn must_load(&self, scope: ScopeId, digest: Digest) -> Result<bool, Error> {
-        Ok(self.service.peer_service().has(Feature::LoadedScripts)
-            && !matches!(self.service.values().local().script(scope, &digest.to_string())?, Some((_, true))))
+        Ok(!matches!(self.service.values().local().script(scope, &digest.to_string())?, Some((_, true))))
     }
 
     /// Stores scripts in commits of their own, and takes them off the list.

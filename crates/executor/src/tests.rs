@@ -28,7 +28,7 @@ use crate::{
 };
 
 const STORE: Store = Store::Values;
-const MESSAGE: Purpose = Purpose::Message { shares_texts: true };
+const MESSAGE: Purpose = Purpose::Message;
 
 fn caller(number: u8) -> Arc<KnownCaller> {
     Arc::new(KnownCaller::root(ApiKeyHash([number; 32]), &service::stats::Stats::new(Duration::ZERO, 0)))

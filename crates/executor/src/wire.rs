@@ -1,6 +1,4 @@
 //! The messages between executors. The order of variants and fields in this file **is their format**.
-//!
-//! Later releases have appended parts to both messages. Earlier ones omit and ignore them.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -18,14 +16,13 @@ use crate::request::{Ended, Failure, Progress, Request, Response, Timing};
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Message {
     /// Requests for the leader, each with the milliseconds until its deadline. The caller is the hash of an API key, or `None` for
-    /// the root key. A [`Trailer`] follows from feature level 7 on. Then come two lists with an item for each request: from level 8 on its
-    /// commit time and whether it is observed, and from level 9 on whether it is patient and its reply bytes. A third
-    /// list from level 9 on has its databases and new scripts. From that level on, a script that the message has called before has no text.
-    /// From level 10 on, a last list may say which of the new scripts are loaded.
+    /// the root key. A [`Trailer`] follows. Then come three lists with an item for each request: its commit time and whether it is observed,
+    /// whether it is patient and its reply bytes, and its databases and new scripts. A last list may say which of the new scripts are
+    /// loaded. A script that the message has called before has no text.
     Execute(Option<ApiKeyHash>, Vec<(Request, u64)>),
     /// A question about this node's subscribers.
     Census(pubsub::Question),
-    /// Invalidations for a connection of this node. Needs feature level 9.
+    /// Invalidations for a connection of this node.
     Invalidate(Invalidations),
 }
 
@@ -35,6 +32,9 @@ pub(crate) struct Trailer {
     sent_unix_ms: u64,
     progress: Vec<Option<Progress>>,
 }
+
+/// What follows [`Message::Execute`].
+type Parts = (Trailer, Vec<(Duration, bool)>, Vec<(bool, usize)>, Vec<(Vec<Database>, Vec<Source>)>);
 
 /// One message of a [route](crate::redirects). Its response is a [`Target`](pubsub::Target).
 #[derive(Clone, Serialize, Deserialize)]
@@ -47,7 +47,7 @@ pub(crate) struct Invalidations {
     pub(crate) is_last: bool,
 }
 
-/// A [`Response`]. The timings of all responses follow from feature level 7 on, and from level 8 on the position, the flushed store and the
+/// A [`Response`]. The timings of all responses follow, and then the position, the flushed store and the
 /// footprint of each that has either.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct ResponseForm {
@@ -90,33 +90,23 @@ pub(crate) fn visit_repeats(requests: &mut [(Request, u64)], visit: fn(&mut Sour
     }
 }
 
-/// Returns the message, and its sender's wall clock if it has said that.
+/// Returns the message, and its sender's wall clock if it has requests.
 pub(crate) fn decode_message(bytes: &[u8]) -> Option<(Message, Option<u64>)> {
     let (mut message, rest) = postcard::take_from_bytes(bytes).ok()?;
     let Message::Execute(_, requests) = &mut message else { return Some((message, None)) };
     visit_repeats(requests, Source::clone_from);
-    // A follower of an earlier release cannot be asked to reserve memory.
-    requests.iter_mut().for_each(|(request, _)| request.reply_bytes = usize::MAX);
-    let Ok((Trailer { sent_unix_ms, progress }, rest)) = postcard::take_from_bytes(rest) else {
-        return Some((message, None));
-    };
-    let (times, rest) = postcard::take_from_bytes::<Vec<(Duration, bool)>>(rest).unwrap_or_default();
-    let (memory, rest) = postcard::take_from_bytes::<Vec<(bool, usize)>>(rest).unwrap_or_default();
-    let (mut databases, rest) =
-        postcard::take_from_bytes::<Vec<(Vec<Database>, Vec<Source>)>>(rest).unwrap_or_default();
+    let ((Trailer { sent_unix_ms, progress }, times, memory, mut databases), rest) =
+        postcard::take_from_bytes::<Parts>(rest).ok()?;
     let loaded = postcard::from_bytes::<Vec<bool>>(rest).unwrap_or_default();
     databases
         .iter_mut()
         .flat_map(|(_, scripts)| scripts)
         .zip(loaded)
         .for_each(|(it, is_loaded)| it.is_loaded = is_loaded);
-    let mut databases = databases.into_iter();
-    for (at, ((request, _), progress)) in requests.iter_mut().zip(progress).enumerate() {
-        (request.progress, (request.databases, request.scripts)) = (progress, databases.next().unwrap_or_default());
-        (request.commit_time, request.is_observed) = times.get(at).copied().unwrap_or_default();
-        // Earlier releases give only patient requests a commit time.
-        (request.is_patient, request.reply_bytes) =
-            memory.get(at).copied().unwrap_or((!request.commit_time.is_zero(), request.reply_bytes));
+    let parts = progress.into_iter().zip(times).zip(memory).zip(databases);
+    for ((request, _), (((progress, time), memory), databases)) in requests.iter_mut().zip(parts) {
+        (request.progress, (request.databases, request.scripts)) = (progress, databases);
+        ((request.commit_time, request.is_observed), (request.is_patient, request.reply_bytes)) = (time, memory);
     }
     Some((message, Some(sent_unix_ms)))
 }
@@ -140,8 +130,7 @@ pub(crate) fn encode_responses(responses: &mut [Response]) -> Vec<u8> {
 
 /// Returns one response for each request.
 pub(crate) fn decode_responses(bytes: &[u8], requests: &[&Request]) -> Option<Vec<Response>> {
-    let (forms, rest) = postcard::take_from_bytes::<Vec<ResponseForm>>(bytes).ok()?;
-    let (timings, mut rest) = postcard::take_from_bytes::<Vec<Timing>>(rest).unwrap_or_default();
+    let ((forms, timings), mut rest) = postcard::take_from_bytes::<(Vec<ResponseForm>, Vec<Timing>)>(bytes).ok()?;
     let decoded = forms.into_iter().zip(requests).map(|(form, request)| form.decode(request));
     let mut responses = decoded.collect::<Option<Vec<_>>>()?;
     responses.iter_mut().zip(timings).for_each(|(response, timing)| response.timing = timing);

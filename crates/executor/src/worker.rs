@@ -10,10 +10,7 @@ use std::{
 use commands::{Abort, Part, Step};
 use consensus::{HoldFor, WriteHold};
 use service::admission::callers::KeyExpiry;
-use state::{
-    command::{Atomic, Mode},
-    feature::Feature,
-};
+use state::command::{Atomic, Mode};
 use timing::{COMMIT_RESERVE, COMMIT_TIME_MIN, REQUEST_TIME_MAX};
 use tokio::{
     task::yield_now,
@@ -110,9 +107,8 @@ impl Worker {
                 yield_now().await;
             }
             let leader = self.executor.service.executing_leader(self.id.1);
-            let shares_texts = leader.is_some() && self.executor.service.peer_service().has(Feature::SharedRequests);
             let (steps_max, purpose) = if leader.is_some() {
-                (forward::STEPS_MAX, Purpose::Message { shares_texts })
+                (forward::STEPS_MAX, Purpose::Message)
             } else {
                 (self.steps_max, Purpose::Batch)
             };
@@ -132,10 +128,10 @@ impl Worker {
             match leader {
                 _ if jobs.is_empty() => return self.has_ended = true,
                 Some(address) => {
-                    let (small, large): (Vec<_>, Vec<_>) =
-                        jobs.into_iter().partition(|job| forward::may_send(job, shares_texts));
-                    self.forward(address, small);
-                    for job in large {
+                    let (sent, own): (Vec<_>, Vec<_>) =
+                        jobs.into_iter().partition(|job| forward::may_send(&self.executor, job));
+                    self.forward(address, sent);
+                    for job in own {
                         self.run_batches(vec![job]).await;
                     }
                 }
@@ -373,12 +369,7 @@ impl Worker {
         }
         let Job { request, caller, .. } = &mut batch.jobs[writers[0]];
         if request.progress.is_some_and(|progress| progress.records_reads)
-            && matches!(
-                error,
-                Error::Service(
-                    service::Error::Refused { .. } | service::Error::MemoryFull | service::Error::UpgradeUnfinished(_)
-                )
-            )
+            && matches!(error, Error::Service(service::Error::Refused { .. } | service::Error::MemoryFull))
             && !matches!(request.steps[0], Step::Single(Part::Answered(_)))
         {
             // The refusal becomes the step's reply, which the next attempt records.
@@ -418,7 +409,7 @@ impl Worker {
     async fn await_queued_writes(&self, batch: &Batch, hold: &Arc<WriteHold>) {
         let commit = self.commit(batch, batch.jobs[0].deadline + batch.jobs[0].request.commit_time, Some(hold));
         // After a failure, the next attempt conflicts again or reports the same error.
-        drop(Box::pin(commit.submit((Arc::default(), Mode::Atomic(Atomic::default()), false))).await);
+        drop(Box::pin(commit.submit((Arc::default(), Mode::Atomic(Atomic::default()), Default::default()))).await);
     }
 
     /// A commit without jobs.

@@ -52,7 +52,6 @@ pub(crate) async fn examine(
         );
         found.extend(archive::no_undo(status.history.as_ref(), app.backups.failure.lock().as_deref()));
         found.extend(archive::losses(node, timeline));
-        found.extend(archive::stuck(node, &service.values().local().jobs()?));
         found.extend(archive::problems(status.history.as_ref(), clock_ahead_ms, &archives));
         found.extend(listeners::differences(status, &listeners));
         found.extend(listeners::own_warnings(warnings));

@@ -166,7 +166,7 @@ fn own_listeners(app: &App) -> (NodeId, Listeners) {
     (app.service.values().member().node, app.settings.listeners())
 }
 
-/// The answers of the other nodes, and this node's `own`. Nodes of an earlier release give none.
+/// The answers of the other nodes, and this node's `own`.
 async fn ask_all<T: DeserializeOwned>(app: &App, question: &Question, own: fn(&App) -> T) -> Vec<T> {
     let mut nodes = ask_with(app, question, |bytes| postcard::from_bytes(bytes).ok()).await;
     nodes.push(own(app));
@@ -234,13 +234,13 @@ mod tests {
 
     use super::{Endpoints, Health, Listeners, NodeId, Question, Report, TurnedAway};
 
-    /// Nodes of earlier releases exchanged these bytes.
+    /// Nodes of the last release exchanged these bytes.
     #[test]
     fn recorded_reports_keep_their_bytes() {
         for (label, bytes) in recorded::messages("Report::") {
             let question = recorded::round_trip(&label, &bytes);
             let is_same = match label.as_str() {
-                "Stats" | "TimedStats" => matches!(question, Question::Stats(_)),
+                "TimedStats" => matches!(question, Question::Stats(_)),
                 "Health" => matches!(question, Question::Health),
                 "Listeners" => matches!(question, Question::Listeners),
                 "Warnings" => matches!(question, Question::Warnings),
@@ -255,7 +255,6 @@ mod tests {
             };
             assert!(is_same, "{label} {bytes:02x?}");
         }
-        recorded::check::<Report>("Reported::Stats");
         recorded::check::<Health>("Reported::Health");
         recorded::check::<(NodeId, Listeners)>("Reported::Listeners");
         recorded::check::<(NodeId, Vec<String>)>("Reported::Warnings");

@@ -49,11 +49,6 @@ impl Interpreter {
         Ok(Self { machine, compiled: BTreeMap::new(), code_bytes: 0, library_bytes: 0 })
     }
 
-    /// The version of Redis is part of its read-only globals, and changes with an upgrade.
-    pub(super) fn suits(&self, bounds: Bounds) -> bool {
-        self.limits().redis_version() == bounds.redis_version
-    }
-
     pub(super) fn limits(&self) -> &Limits {
         self.machine.limits()
     }
@@ -190,7 +185,7 @@ fn push_host(stack: &Stack<'_>) -> Result {
     }
     stack.set_field("ballast", || stack.push(&[0; BALLAST_BYTES]))?;
     stack.set_field("null", || stack.push(Value::Null))?;
-    let version = stack.limits.redis_version();
+    let version = resp::REDIS_VERSION;
     stack.set_field("redis_version", || stack.push(version))?;
     stack.set_field("redis_version_number", || stack.push(f64::from(api::version_number(version))))
 }

@@ -98,7 +98,7 @@ impl Interpreters {
 
     /// Runs `work` in the tenant's interpreter, under the limits of one run.
     fn with<T>(&self, tenant: u128, bounds: Bounds, work: impl FnOnce(&mut Interpreter) -> Result<T>) -> Outcome<T> {
-        let own = self.take(tenant).filter(|it| it.suits(bounds));
+        let own = self.take(tenant);
         let is_own = own.is_some();
         let mut interpreter = own.map_or_else(|| self.borrow(tenant, bounds), Ok).map_err(refusal)?;
         let began = interpreter.limits().renew(bounds);
@@ -122,7 +122,7 @@ impl Interpreters {
     /// Takes a spare interpreter, or creates one.
     fn borrow(&self, tenant: u128, bounds: Bounds) -> Result<Interpreter> {
         let spare = self.kept.lock().spares.pop();
-        let Some((last, mut interpreter)) = spare.filter(|(_, it)| it.suits(bounds)) else {
+        let Some((last, mut interpreter)) = spare else {
             return Interpreter::new(bounds);
         };
         if last != tenant {
@@ -182,13 +182,7 @@ mod tests {
     fn bounds() -> Bounds {
         static NOW: OnceLock<Instant> = OnceLock::new();
         let clock = || *NOW.get_or_init(Instant::now);
-        Bounds {
-            deadline: clock() + IDLE_MAX,
-            lua_time: IDLE_MAX,
-            clock,
-            heap_bytes: 2 << 20,
-            redis_version: resp::REDIS_VERSION,
-        }
+        Bounds { deadline: clock() + IDLE_MAX, lua_time: IDLE_MAX, clock, heap_bytes: 2 << 20 }
     }
 
     #[test]

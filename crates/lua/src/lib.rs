@@ -113,8 +113,6 @@ pub struct Bounds {
     pub clock: Clock,
     /// The size limit of the script's heap, and of each buffer that Rust fills for it.
     pub heap_bytes: usize,
-    /// The version of Redis that the script sees.
-    pub redis_version: &'static str,
 }
 
 /// Why a script produced no reply.

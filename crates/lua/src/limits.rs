@@ -75,10 +75,6 @@ pub fn heap_bytes(value_bytes_max: usize) -> usize {
 }
 
 impl Limits {
-    pub(super) fn redis_version(&self) -> &'static str {
-        self.bounds.get().redis_version
-    }
-
     /// The limits of a new interpreter. It must be [renewed](Limits::renew) before each run.
     pub(super) fn new(bounds: Bounds) -> Self {
         Self {
@@ -278,8 +274,7 @@ mod tests {
     #[test]
     fn a_large_block_does_not_double_against_the_allowance() {
         let (clock, lua_time) = (Instant::now, Duration::ZERO);
-        let limits =
-            Limits::new(Bounds { deadline: clock(), lua_time, clock, heap_bytes: 64 << 20, redis_version: "" });
+        let limits = Limits::new(Bounds { deadline: clock(), lua_time, clock, heap_bytes: 64 << 20 });
         assert!(limits.resize_block(0, 16 << 20, true));
         assert!(!with_allowance(&|_| false, || limits.resize_block(16 << 20, 32 << 20, true)));
         assert_eq!(limits.heap_bytes(), 16 << 20);

@@ -24,7 +24,6 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use consensus::{Error, Group};
 use state::{
     command::{Command, RaiseLevel},
-    feature::Feature,
     outcome::Outcome,
 };
 use storage::memory::MemoryEngine;
@@ -44,7 +43,7 @@ impl Cache {
     /// Whether the generation may lack the cluster's feature level. It would then apply a write by the rules of an earlier release.
     #[inline]
     pub fn may_lack(&self, level: u32) -> bool {
-        self.level.load(Ordering::Acquire) < level && Feature::CacheLevel.is_in(level)
+        self.level.load(Ordering::Acquire) < level
     }
 
     /// Raises the generation to the cluster's feature level.

@@ -23,9 +23,6 @@ use crate::{
     timing::{CONTACT_AGE_MAX, NODE_LEASE},
 };
 
-/// Part of the error that a peer returns for a request that its release does not know.
-const UNDECODABLE: &str = "the question cannot be decoded";
-
 /// Answers a peer request on this node, without going through the network.
 ///
 /// Only tasks hold a `Dispatch`. The dispatcher owns the [`Cluster`] and the request handlers, so a reference from one
@@ -159,11 +156,6 @@ impl Cluster {
 /// Whether the member has replied to the leader recently. Only meaningful on the leader, and only for other members.
 pub(crate) fn is_responsive(member: &Member) -> bool {
     member.last_contact.is_some_and(|age| age <= CONTACT_AGE_MAX)
-}
-
-/// Whether the request failed because the peer runs an earlier release that cannot decode it.
-pub(crate) fn is_of_earlier_release(error: &WireError) -> bool {
-    matches!(error, WireError::Refused(reason) if reason.contains(UNDECODABLE))
 }
 
 fn group_status<E: storage::Engine>(group: &Group<E>, generation: u64) -> GroupStatus {

@@ -35,7 +35,7 @@ use uuid::Uuid;
 use self::{
     damage::REBUILD,
     format::Format,
-    identity::{FORMAT, FORMAT_DURING_UPGRADE, IDENTITY, Identity, sync_identity},
+    identity::{BASE_FORMAT, FORMAT, IDENTITY, Identity, sync_identity},
 };
 
 const BOOTSTRAP: &str = "bootstrap";
@@ -113,8 +113,13 @@ impl DataDir {
         Identity { format: FORMAT, cluster_id, node_id }.write(path)
     }
 
-    /// Opens and locks a data directory. A directory with a format older than `FORMAT_DURING_UPGRADE` is raised to that
-    /// format.
+    /// The identity and the peers' known addresses, if `path` holds the directory of a release before 0.7.0.
+    pub(crate) fn of_older_release(path: &Path) -> Option<(Identity, Vec<String>)> {
+        let identity = Identity::read(path, REBUILD).ok().filter(|identity| identity.format < BASE_FORMAT)?;
+        Some((identity, starts::accepted(path).into_values().map(|process| process.address).collect()))
+    }
+
+    /// Opens and locks a data directory. One of a release before 0.7.0 gets the format of 0.7.0.
     pub fn open(path: &Path) -> anyhow::Result<Self> {
         ensure!(
             Self::exists(path),
@@ -125,8 +130,9 @@ impl DataDir {
         let lock = lock(path)?;
         sync_identity(path)?;
         let mut identity = Identity::read(path, REBUILD)?;
-        if identity.format < FORMAT_DURING_UPGRADE {
-            identity.format = FORMAT_DURING_UPGRADE;
+        crate::migration::require_space(&path.join(STORE))?;
+        if identity.format < BASE_FORMAT {
+            identity.format = BASE_FORMAT;
             identity.write(path)?;
         }
         Ok(Self { path: path.to_owned(), identity, _lock: lock })
@@ -258,13 +264,11 @@ mod tests {
         let former = Identity { format: 2, cluster_id: Uuid::from_u128(1), node_id: NodeId(2) };
         former.write(dir.path()).unwrap();
         let identity = DataDir::open(dir.path()).unwrap().identity();
-        assert_eq!(identity, Identity { format: FORMAT_DURING_UPGRADE, ..former });
+        assert_eq!(identity, Identity { format: BASE_FORMAT, ..former });
         let json = std::fs::read(dir.path().join(IDENTITY)).unwrap();
-        assert_eq!(serde_json::from_slice::<FormatOnly>(&json).unwrap().format, FORMAT_DURING_UPGRADE);
+        assert_eq!(serde_json::from_slice::<FormatOnly>(&json).unwrap().format, BASE_FORMAT);
         assert_eq!(DataDir::open(dir.path()).unwrap().identity(), identity);
-        for (level, format) in
-            [(5, 9), (6, 10), (7, 11), (8, 12), (9, 13), (10, 14), (state::feature::FEATURE_LEVEL, FORMAT), (5, FORMAT)]
-        {
+        for (level, format) in [(10, 14), (state::feature::FEATURE_LEVEL, FORMAT), (10, FORMAT)] {
             let plaintext = Plaintext::default();
             DataDir::open(dir.path()).unwrap().format(plaintext.clone()).raise(level).unwrap();
             assert_eq!(plaintext.is_allowed(), format < 15);

@@ -5,6 +5,9 @@
 //!
 //! Until then a node can also be downgraded. So before the leader raises the level, every member *pins* it: the member
 //! marks its data directory with a format version that the older release refuses to open. The setting `feature_level_max` of any member prevents both.
+//!
+//! The base level needs only a quorum, so that a dead node does not keep an old cluster from serving. A node that lacks that level
+//! gets no handshake (`migration.rs`), and so never sees the entries.
 
 use std::{sync::Arc, time::Duration};
 
@@ -13,14 +16,16 @@ use futures_util::future::join_all;
 use peer::message::{Ask, Told};
 use state::{
     command::{Command, RaiseLevel},
-    feature::{FEATURE_LEVEL, FIRST_LEVEL, Feature},
+    feature::{BASE_LEVEL, FEATURE_LEVEL, FIRST_LEVEL},
     ids::NodeId,
 };
 use tokio::time::{Instant, sleep};
 
 use crate::{
-    cluster::{Cluster, is_of_earlier_release},
+    cache_group::Cache,
+    cluster::Cluster,
     data_dir::format::Format,
+    migration,
     timing::{POLL_INTERVAL, RENEWAL_WAIT_MAX, STEP_WAIT_MAX},
 };
 
@@ -48,7 +53,8 @@ pub(crate) async fn raise(cluster: Arc<Cluster>, format: Arc<Format>) {
 
 /// Raises the level of the Cache's state, if this node leads the Cache. A write that comes first does that itself. Returns false after a failure.
 async fn raise_cache(cluster: &Cluster) -> bool {
-    let Some(cache) = cluster.cache.load_full().filter(|cache| cache.group.status().is_leader) else { return true };
+    let leads = |cache: &Arc<Cache>| cache.group.status().is_leader && cluster.values.has_base_level();
+    let Some(cache) = cluster.cache.load_full().filter(leads) else { return true };
     cache.raise_to(current(cluster), Instant::now() + STEP_WAIT_MAX).await.is_ok()
 }
 
@@ -57,28 +63,27 @@ pub(crate) fn current(cluster: &Cluster) -> u32 {
     cluster.values.local().applied().map_or(FIRST_LEVEL, |applied| applied.feature_level)
 }
 
-/// Raises the feature level to the highest one that all members support.
+/// Raises the feature level to this release's, or else to the base level.
 ///
 /// # Errors
 /// A sentence that names a member which does not support this release's level or could not pin it.
 async fn try_raise(cluster: &Cluster, format: &Format) -> Result<(), String> {
     let Ok(applied) = cluster.values.local().applied() else { return Ok(()) };
     let Some(membership) = applied.membership else { return Ok(()) };
-    let mut known_by_all = Ok(());
-    for level in (applied.feature_level + 1..=FEATURE_LEVEL).rev() {
-        match find_laggard(cluster, level).await {
-            Ok(()) => {
-                pin_everywhere(cluster, format, level).await?;
-                let raise = RaiseLevel { level, membership: membership.position };
-                // The command is refused if the membership has changed since the check. The next attempt checks again.
-                let until = Instant::now() + STEP_WAIT_MAX;
-                drop(cluster.values.submit_as(Command::RaiseLevel(raise), until, OnFollower::Refuse).await);
-                break;
-            }
-            Err(laggard) => known_by_all = Err(laggard),
-        }
+    let pinned = pin_everywhere(cluster, format).await;
+    let level = if pinned.is_ok() { FEATURE_LEVEL } else { BASE_LEVEL };
+    if pinned.is_ok() || (applied.feature_level < level && !is_base_level_held(cluster).await) {
+        // The command is refused if the membership has changed since the check. The next attempt checks again.
+        let raise = Command::RaiseLevel(RaiseLevel { level, membership: membership.position });
+        drop(cluster.values.submit_as(raise, Instant::now() + STEP_WAIT_MAX, OnFollower::Refuse).await);
     }
-    known_by_all
+    pinned
+}
+
+/// Has the members that answer pin the base level. Returns whether one refuses: it runs 0.7.0, and holds a lower level.
+async fn is_base_level_held(cluster: &Cluster) -> bool {
+    let answers = cluster.ask_others(&Ask::PinLevel(BASE_LEVEL), RENEWAL_WAIT_MAX).await;
+    answers.iter().any(|told| matches!(told, Told::Refused(_)))
 }
 
 /// Marks this node's data directory so that releases without this feature level refuse to open it.
@@ -89,11 +94,9 @@ pub(super) fn pin(format: &Format, level: u32) -> Result<(), String> {
     format.raise(level).map_err(|error| format!("{error:#}"))
 }
 
-async fn pin_everywhere(cluster: &Cluster, format: &Format, level: u32) -> Result<(), String> {
-    // The releases that introduced the earlier levels pin them when they open the directory.
-    if !Feature::Access.is_in(level) {
-        return Ok(());
-    }
+async fn pin_everywhere(cluster: &Cluster, format: &Format) -> Result<(), String> {
+    let level = FEATURE_LEVEL;
+    find_laggard(cluster, level).await?;
     for member in cluster.values.members().members.iter().filter(|member| member.id.node != cluster.node) {
         let told = cluster.peers.ask(&cluster.address_of(member), &Ask::PinLevel(level), STEP_WAIT_MAX).await;
         if !matches!(told, Ok(Told::Done)) {
@@ -119,7 +122,6 @@ pub(crate) async fn find_laggard(cluster: &Cluster, level: u32) -> Result<(), St
 async fn check_level(cluster: &Cluster, member: &Member, level: u32) -> Result<(), String> {
     let (node, address) = (member.id.node, cluster.address_of(member));
     match knows_level(cluster, &address, level).await {
-        Some(true) if !Feature::Declarations.is_in(level) => Ok(()),
         Some(true) => match cluster.peers.ask(&address, &Ask::AllowedLevel, RENEWAL_WAIT_MAX).await {
             Ok(Told::FeatureLevel(allowed)) if allowed >= level => Ok(()),
             Ok(Told::FeatureLevel(_)) => Err(held_by(node)),
@@ -138,7 +140,7 @@ pub(super) fn held_by(node: NodeId) -> String {
 pub(super) async fn knows_level(cluster: &Cluster, address: &str, level: u32) -> Option<bool> {
     match cluster.peers.ask(address, &Ask::FeatureLevel, RENEWAL_WAIT_MAX).await {
         Ok(Told::FeatureLevel(known)) => Some(known >= level),
-        Err(error) if is_of_earlier_release(&error) => Some(false),
+        told if migration::is_too_old(&told) => Some(false),
         Ok(_) | Err(_) => None,
     }
 }

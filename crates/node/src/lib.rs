@@ -11,7 +11,7 @@
 //!
 //! | layer | modules |
 //! | --- | --- |
-//! | building blocks | `timing`, `stepper`, `data_dir`, `scratch`, `volume`, `rate_limit`, `cache_group` |
+//! | building blocks | `timing`, `stepper`, `migration`, `data_dir`, `scratch`, `volume`, `rate_limit`, `cache_group` |
 //! | the shared view | `cluster` |
 //! | protocols among the nodes | `lease`, `feature_level`, `settings`, `health`, then `renewal`, `members`, `rate_shares` |
 //! | the dispatcher | `peer_service` |
@@ -25,11 +25,11 @@ mod feature_level;
 mod health;
 pub mod lease;
 pub mod members;
+pub mod migration;
 pub mod options;
 mod peer_probe;
 pub mod peer_service;
 mod program;
-mod ranker;
 pub mod rate_limit;
 mod rate_shares;
 mod reaper;
@@ -103,6 +103,7 @@ impl Node {
     }
 
     async fn start_on_its_runtime(options: Options) -> anyhow::Result<Self> {
+        start::check_peers(&options).await?;
         let data_dir = DataDir::open(&options.data_dir)?;
         let scratch = Scratch::new(options.disk.clone(), &options.data_dir, options.buffer_bytes / 2);
         let volume = Arc::new(volume::Volume::new(options.disk.clone(), options.data_dir.clone()));
@@ -167,6 +168,12 @@ impl Node {
                 bail!("the values group has stopped: {}", self.cluster.values.fault().await)
             }
             Err(error) => return Ok(Some(format!("the values group does not serve: {error}"))),
+        }
+        if !self.cluster.values.has_base_level() {
+            return Ok(Some(format!(
+                "the cluster has not reached the feature level of 0.7.0 yet. {}",
+                migration::ADVICE
+            )));
         }
         let Some(cache) = self.cluster.cache.load_full() else {
             return Ok(Some("this node has no member of the cache group yet".to_owned()));

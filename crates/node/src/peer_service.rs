@@ -216,7 +216,7 @@ impl PeerService {
             Ask::TransferCache { node } => transfer::transfer_cache(cluster, node).await,
             Ask::Handshake(hello) => handshakes.greet(hello).await,
             Ask::Process => Told::Process { node: cluster.node, process: cluster.process },
-            Ask::Time => Told::Time { now_ms: cluster.values.measured_time_ms() },
+            Ask::Time => Told::Refused("this question is retired".to_owned()),
             Ask::FeatureLevel => Told::FeatureLevel(FEATURE_LEVEL),
             Ask::AllowedLevel => Told::FeatureLevel(cluster.level_max),
             Ask::PinLevel(level) if level > cluster.level_max => Told::Refused(feature_level::held_by(cluster.node)),

@@ -6,7 +6,7 @@ use futures_util::future::join_all;
 use peer::message::{Ask, Program, Told};
 use state::{feature::FEATURE_LEVEL, ids::NodeId};
 
-use crate::cluster::{Cluster, is_of_earlier_release};
+use crate::cluster::Cluster;
 
 /// The release that this process runs.
 pub(super) fn own() -> Program {
@@ -25,7 +25,6 @@ pub(crate) async fn outdated_nodes(cluster: &Cluster, wait_max: Duration) -> Vec
         }
         match cluster.peers.ask(&cluster.address_of(member), &Ask::Program, wait_max).await {
             Ok(Told::Program(program)) => Some((member.id.node, program)),
-            Err(error) if is_of_earlier_release(&error) => Some((member.id.node, Program::default())),
             Ok(_) | Err(_) => None,
         }
     });

@@ -199,7 +199,7 @@ mod tests {
         applying.commit().unwrap();
         let head = serde_json::from_str(r#"{"created":"","cluster_id":"","version":"7.0.0"}"#).unwrap();
         let state = machine.reader();
-        let file = Vec::from_iter(backup::Writer::new(&head, level, state.export()).unwrap().flat_map(Result::unwrap));
+        let file = Vec::from_iter(backup::Writer::new(&head, state.export()).unwrap().flat_map(Result::unwrap));
         let dir = tempfile::tempdir().unwrap();
         let error = fill(Origin::Backup(Box::new(&file[..])), dir.path(), false).await.err().unwrap();
         assert_eq!(error.to_string(), "restore this backup with InsiDB 7.0.0 or later");

@@ -7,7 +7,6 @@ use arc_swap::ArcSwapOption;
 use consensus::{Group, Rest};
 use state::{
     command::Command,
-    feature::Feature,
     ids::ScopeId,
     restore::{self, Action, Stage, Work},
 };
@@ -67,11 +66,8 @@ impl Restores {
                     if cache.group.read(Instant::now() + STEP_WAIT_MAX).await?.is_paused_by(job)? {
                         submit(&cache.group, step(Action::OpenCache)).await?;
                     }
-                    // No command of an earlier level ends a decided job without its switch, so the job waits until then.
-                    if values.local().applied()?.has(Feature::StuckRestores) {
-                        submit(values, step(Action::GiveUp)).await?;
-                        tracing::warn!(job = job.id(), key_uuid = %job.order.key, "cancelled a stuck restore; the tenant was not restored");
-                    }
+                    submit(values, step(Action::GiveUp)).await?;
+                    tracing::warn!(job = job.id(), key_uuid = %job.order.key, "cancelled a stuck restore; the tenant was not restored");
                     return Ok(());
                 }
                 Some(Stage::Switching) => {

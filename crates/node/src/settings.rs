@@ -6,29 +6,26 @@ use consensus::Rest;
 use state::{
     Fault,
     command::Command,
-    feature::Feature,
     settings::{Declarations, Declare},
 };
 use tokio::time::sleep;
 
-use crate::{cluster::Cluster, feature_level, stepper::submit, timing::POLL_INTERVAL};
+use crate::{cluster::Cluster, migration, stepper::submit};
 
 /// The pause between two checks. A late command of the node's former process may replace the declaration.
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// Runs until the task is aborted.
 pub(crate) async fn declare(cluster: Arc<Cluster>) {
-    let (mut timer, mut slow_timer) = (cluster.timer(POLL_INTERVAL), cluster.timer(PAUSE));
+    migration::await_base_level(&cluster.values).await;
+    let mut timer = cluster.timer(PAUSE);
     loop {
         let declared = cluster.values.local().declarations().unwrap_or_default();
-        let is_declared = declared.of(cluster.node) == Some(&cluster.declaration);
-        if !is_declared && Feature::Declarations.is_in(feature_level::current(&cluster)) {
+        if declared.of(cluster.node) == Some(&cluster.declaration) {
+            timer.wait(Rest::UntilEvent).await;
+        } else {
             drop(submit(&cluster.values, Command::Declare(command(&cluster, &declared).into())).await);
             sleep(PAUSE).await;
-        } else if is_declared {
-            slow_timer.wait(Rest::UntilEvent).await;
-        } else {
-            timer.wait(Rest::UntilEvent).await;
         }
     }
 }
@@ -43,8 +40,7 @@ pub(crate) fn of_members(cluster: &Cluster) -> Result<Declarations, Fault> {
 /// Whether a member may have settings that the cluster will soon know.
 pub(crate) fn is_any_undeclared(cluster: &Cluster) -> Result<bool, Fault> {
     let declared = of_members(cluster)?;
-    Ok(Feature::Declarations.is_in(feature_level::current(cluster))
-        && cluster.member_nodes().iter().any(|node| declared.of(*node).is_none()))
+    Ok(cluster.member_nodes().iter().any(|node| declared.of(*node).is_none()))
 }
 
 fn command(cluster: &Cluster, declared: &Declarations) -> Declare {

@@ -18,18 +18,38 @@ use consensus::{
     transport::wire::GroupId,
     types::{MemberId, Peer},
 };
-use peer::{PeerOptions, Peers, fence::Fence, starts::Starts};
+use peer::{PeerOptions, Peers, Way, fence::Fence, starts::Starts};
 use state::{apply::StateMachine, ids::Store};
 use storage::disk::DiskEngine;
 
 use crate::{
     cluster::Cluster,
-    data_dir::{DataDir, damage},
+    data_dir::{DataDir, damage, identity::Identity},
     members::founding,
+    migration,
     options::Options,
     runtimes::run_on,
     timing,
 };
+
+/// Refuses to open the directory of an older release while a peer still runs that release.
+pub(crate) async fn check_peers(options: &Options) -> anyhow::Result<()> {
+    let Some((identity, mut addresses)) = DataDir::of_older_release(&options.data_dir) else { return Ok(()) };
+    addresses.extend_from_slice(&options.peer.join);
+    addresses.retain(|address| *address != options.peer.address);
+    options.peer.tls.plaintext().set_allowed(true);
+    migration::refuse_older_peers(&Peers::new(way(options, identity, None), Arc::default()), &addresses).await
+}
+
+fn way(options: &Options, identity: Identity, process: Option<u64>) -> Arc<dyn Way> {
+    options.peer.network.way(PeerOptions {
+        node: identity.node_id,
+        process,
+        cluster_id: Arc::new(OnceLock::from(identity.cluster_id)),
+        token: options.peer.token.clone(),
+        tls: options.peer.tls.clone(),
+    })
+}
 
 /// Records this start and opens the `values` group. Also returns the group's log and the directory's start history.
 pub(crate) async fn open(options: &Options, data_dir: &DataDir) -> anyhow::Result<(Arc<Cluster>, DiskLog, Starts)> {
@@ -37,14 +57,7 @@ pub(crate) async fn open(options: &Options, data_dir: &DataDir) -> anyhow::Resul
     let process = options.env.random_u64();
     let starts = data_dir.begin_start(process)?;
     let fence = Arc::new(Fence::new(data_dir.accepted()));
-    let way = options.peer.network.way(PeerOptions {
-        node: identity.node_id,
-        process: Some(process),
-        cluster_id: Arc::new(OnceLock::from(identity.cluster_id)),
-        token: options.peer.token.clone(),
-        tls: options.peer.tls.clone(),
-    });
-    let peers = Peers::new(way, fence.clone());
+    let peers = Peers::new(way(options, identity, Some(process)), fence.clone());
     let (values, log) = start_values(options, data_dir, peers.clone()).await?;
     values.feed().set_bytes_max(options.buffer_bytes);
     let cluster = Cluster {

@@ -34,7 +34,7 @@ pub(crate) async fn run<J: Job, E: Engine>(fresh: J, mut timer: Timer, store: im
                 (job, generation) = (fresh.clone(), running);
             }
             // The next poll retries a failed step. A state that cannot be read stops the node when it next applies an entry.
-            while rest.is_none() && group.status().is_leader {
+            while rest.is_none() && group.status().is_leader && group.has_base_level() {
                 rest = job.step(&group).await.unwrap_or(Some(Rest::Never));
             }
         }

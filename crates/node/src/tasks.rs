@@ -29,10 +29,10 @@ use crate::{
         preferred::{self, Preference},
         reconcile,
     },
+    migration::ranker::Ranker,
     options::Options,
     peer_probe,
     peer_service::PeerService,
-    ranker::Ranker,
     rate_limit::{Buckets, NodeShares},
     rate_shares::{holder::ShareHolder, leader::ShareAllocator},
     reaper::Reaper,
@@ -135,7 +135,9 @@ impl Tasks {
             }
         }));
         let (lease, shutdown) = (shared.lease.clone(), self.shutdown.clone());
-        self.spawn(Introducer { cluster, lease, starts, join: side.join.clone(), shutdown }.run());
+        self.spawn(
+            Introducer { cluster, lease, starts, join: side.join.clone(), shutdown, refused: Default::default() }.run(),
+        );
     }
 
     /// Starts the tasks that every node runs, with or without peers.

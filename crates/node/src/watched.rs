@@ -11,12 +11,11 @@ use futures_util::future::join_all;
 use peer::message::{Ask, Told};
 use state::{
     Fault,
-    feature::Feature,
     ids::{ScopeId, Store},
 };
 use storage::Engine;
 
-use crate::{cluster::Cluster, feature_level};
+use crate::cluster::Cluster;
 
 /// The interval between announcements.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -55,7 +54,7 @@ pub(crate) async fn begin<E: Engine>(
 
 /// Tells the other nodes of watchers who need whole values.
 pub(crate) async fn announce_prefixes(cluster: &Cluster, store: Store, prefixes: Vec<(ScopeId, Vec<u8>)>) {
-    if !prefixes.is_empty() && Feature::Patches.is_in(feature_level::current(cluster)) {
+    if !prefixes.is_empty() {
         cluster.ask_others(&Ask::WatchedPrefixes(store, prefixes), WAIT_MAX).await;
     }
 }

@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use crate::{bounds::MESSAGE_BYTES_MAX, generated::Payload};
 
-/// The header by which the receiver of a stream says that it joins chunks. Release 0.6 and earlier do not.
+/// The header by which the receiver of a stream says that it joins chunks. A sender of 0.7.0 waits for it.
 pub(crate) const JOINS_CHUNKS: &str = "insidb-joins-chunks";
 const CHUNK_BYTES: usize = 128 << 10;
 

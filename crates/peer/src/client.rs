@@ -16,7 +16,7 @@ use std::{
     error::Error as _,
     net::SocketAddr,
     pin::Pin,
-    sync::{Arc, OnceLock, Weak},
+    sync::{Arc, Weak},
     task::{Context, Poll, ready},
     time::Duration,
 };
@@ -38,7 +38,7 @@ use tonic::{
 
 use super::{
     bounds::{MESSAGE_BYTES_MAX, WINDOW_BYTES},
-    chunks::{self, JOINS_CHUNKS},
+    chunks,
     connector::{Connector, Mismatch},
     generated::{Payload, peer_client::PeerClient},
     head::{self, Head, REFUSED},
@@ -296,7 +296,6 @@ struct Outgoing {
     frames: BoxStream<'static, Bytes>,
     /// What is left of the current frame.
     rest: Bytes,
-    joins_chunks: Arc<OnceLock<bool>>,
     /// Resolves when the response stream is dropped.
     abandoned: oneshot::Receiver<()>,
 }
@@ -310,8 +309,8 @@ impl Stream for Outgoing {
         }
         if self.rest.is_empty() {
             match ready!(self.frames.poll_next_unpin(cx)) {
-                Some(frame) if self.joins_chunks.get() == Some(&true) => self.rest = frame,
-                whole => return Poll::Ready(whole.map(Payload::from)),
+                Some(frame) => self.rest = frame,
+                None => return Poll::Ready(None),
             }
         }
         Poll::Ready(Some(chunks::split(&mut self.rest)))
@@ -347,15 +346,10 @@ impl Way for Channels {
         async move {
             let connections = self.connections(address).await?;
             let (taken, abandoned) = oneshot::channel::<()>();
-            let joins_chunks = Arc::new(OnceLock::new());
-            let request = self.request(
-                Outgoing { frames, rest: Bytes::new(), joins_chunks: joins_chunks.clone(), abandoned },
-                Some(route),
-            );
+            let request = self.request(Outgoing { frames, rest: Bytes::new(), abandoned }, Some(route));
             let mut client = connections.streams.clone();
             let opened = client.group_stream(request).await.map_err(|status| wire_error(&status));
             let answers = self.note(&connections, opened)?;
-            joins_chunks.get_or_init(|| answers.metadata().contains_key(JOINS_CHUNKS));
             Ok(answers
                 .into_inner()
                 .map(move |answer| {

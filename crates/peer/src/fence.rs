@@ -5,9 +5,9 @@
 //!
 //! 1. A process introduces itself to its peers, and each peer accepts or refuses it (`members/handshake.rs` in `node`).
 //! 2. Messages from a process that was not accepted are refused, except handshakes, queries for identity, status or
-//!    release, and the join request of a non-member. Messages without a process id come from releases without
-//!    handshakes, and are accepted.
-//! 3. Raft messages from a peer that has not accepted this process are refused too, since this process may be the copy.
+//!    release, and the join request of a non-member.
+//! 3. No Raft message goes to or comes from a peer that has not accepted this process, since this process may be the copy. That also
+//!    keeps out the nodes of older releases, to which no process introduces itself.
 //! 4. An accepted process announces its address, which takes precedence over the address in the Raft membership. Only a
 //!    leader can update the membership, and there is no leader after all nodes have moved.
 
@@ -23,7 +23,7 @@ use super::{network::Sender, starts::Start};
 
 /// The refusal that asks the sender to introduce itself.
 const UNKNOWN: &str = "this process of the node has not been accepted here: it has to introduce itself first";
-const UNACCEPTED: &str = "this node has not been accepted by the sender yet";
+const UNACCEPTED: &str = "this node has not been accepted by the other yet";
 
 /// A process that was accepted.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -63,15 +63,18 @@ impl Fence {
 
     /// Refuses a request unless it comes from the accepted process of its node.
     pub fn check(&self, sender: Sender) -> Result<(), Refusal> {
-        let Some(process) = sender.process else { return Ok(()) };
-        let is_accepted = self.state.lock().accepted.get(&sender.node).is_some_and(|accepted| accepted.id == process);
+        let is_accepted = self.state.lock().accepted.get(&sender.node).is_some_and(|it| Some(it.id) == sender.process);
         if is_accepted { Ok(()) } else { Err(Refusal(UNKNOWN.to_owned())) }
     }
 
     /// Refuses a Raft message unless the sender and this process have accepted each other.
     pub fn check_member(&self, sender: Sender) -> Result<(), Refusal> {
-        self.check(sender)?;
-        if sender.process.is_none() || self.state.lock().accepted_by.contains(&sender.node) {
+        self.check(sender).and_then(|()| self.check_acceptance(sender.node))
+    }
+
+    /// Refuses a Raft message unless the peer has accepted this process.
+    pub(super) fn check_acceptance(&self, peer: NodeId) -> Result<(), Refusal> {
+        if self.is_accepted_by(peer) {
             return Ok(());
         }
         self.changed.notify_one();
@@ -91,12 +94,6 @@ impl Fence {
     /// Accepts this process as the only valid one of its node.
     pub fn accept(&self, node: NodeId, process: AcceptedProcess) {
         self.state.lock().accepted.insert(node, process);
-    }
-
-    /// Forgets a node's accepted process and address. The leader calls this when the node was admitted at an address
-    /// that differs from the announced one, as happens when a release without handshakes now runs that node.
-    pub fn forget(&self, node: NodeId) {
-        self.state.lock().accepted.remove(&node);
     }
 
     /// The address that the node's accepted process has announced.
@@ -188,8 +185,9 @@ mod tests {
     }
 
     #[test]
-    fn releases_without_handshakes_are_heard() {
+    fn a_release_without_handshakes_is_refused() {
         let fence = Fence::new([(PEER, process(7))].into());
-        assert!(fence.check_member(Sender { node: PEER, process: None }).is_ok());
+        fence.note_acceptance(PEER);
+        assert!(fence.check_member(Sender { node: PEER, process: None }).is_err());
     }
 }

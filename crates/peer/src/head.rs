@@ -79,7 +79,7 @@ pub struct Head {
     pub node: NodeId,
     /// The group and members that a Raft message is between. `None` for other requests.
     pub route: Option<Route>,
-    /// The sender's process id. Releases without handshakes do not send it.
+    /// The sender's process id. A node that has not opened its data directory has none.
     #[serde(skip)]
     pub process: Option<u64>,
 }

@@ -59,7 +59,7 @@ pub enum Ask {
     Handshake(Hello),
     /// Asks for the ids of the node and its process.
     Process,
-    /// Asks for the time of the `values` group. Only releases before feature level 6 send this.
+    /// Retired. It keeps the numbers of the later variants.
     Time,
     /// Asks for the highest feature level that the node's release supports.
     FeatureLevel,
@@ -68,7 +68,7 @@ pub enum Ask {
     PinLevel(u32),
     /// Asks which release the node runs.
     Program,
-    /// Asks a store's leader to execute clients' requests. It must not be delivered twice. Needs feature level 6.
+    /// Asks a store's leader to execute clients' requests. It must not be delivered twice.
     Execute(Opaque),
     /// Asks the node to keep the history of these scopes, because they have watchers.
     Watched {
@@ -81,9 +81,9 @@ pub enum Ask {
     Report(Opaque),
     /// Asks where and whether the node serves Redis clients.
     Presence,
-    /// As [`Ask::Watched`], for watchers who need the values under these prefixes. Needs feature level 9.
+    /// As [`Ask::Watched`], for watchers who need the values under these prefixes.
     WatchedPrefixes(Store, Vec<(ScopeId, Vec<u8>)>),
-    /// Asks for the highest feature level that the node's settings allow. Only nodes that support level 9 know this.
+    /// Asks for the highest feature level that the node's settings allow.
     AllowedLevel,
     /// Asks the leader to hand both groups to the sender, whose settings prefer it.
     Prefer(NodeId),
@@ -131,7 +131,7 @@ pub enum Told {
         /// The process id, chosen at random when the process started.
         process: u64,
     },
-    /// To [`Ask::Time`].
+    /// Retired, like [`Ask::Time`].
     Time {
         /// The time, in milliseconds; none while the node does not know it.
         now_ms: Option<u64>,

@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use consensus::transport::wire::{Frames, Route, Wire, WireError};
+use consensus::transport::wire::{Frames, Refusal, Route, Wire, WireError};
 use futures_util::stream::BoxStream;
 use state::ids::NodeId;
 
@@ -36,6 +36,12 @@ impl Peers {
         self.fence.address(node).unwrap_or_else(|| known.to_owned())
     }
 
+    /// The address for a Raft message, if its receiver has accepted this process.
+    fn member_address(&self, route: &Route, known: &str) -> Result<String, WireError> {
+        self.fence.check_acceptance(route.to.node).map_err(|Refusal(reason)| WireError::Unreachable(reason))?;
+        Ok(self.address_of(route.to.node, known))
+    }
+
     /// Passes a member's refusal to the fence, which may trigger a new handshake. Returns `outcome` unchanged.
     fn note_refusal<T>(&self, route: &Route, outcome: Result<T, WireError>) -> Result<T, WireError> {
         if let Err(WireError::Refused(reason)) = &outcome {
@@ -52,7 +58,7 @@ impl Peers {
 
 impl Wire for Peers {
     async fn call(&self, address: &str, route: Route, message: Bytes, wait_max: Duration) -> Result<Bytes, WireError> {
-        let address = &self.address_of(route.to.node, address);
+        let address = &self.member_address(&route, address)?;
         self.note_refusal(&route, self.way.call(address, route.clone(), message, wait_max).await)
     }
 
@@ -62,7 +68,7 @@ impl Wire for Peers {
         route: Route,
         frames: BoxStream<'static, Bytes>,
     ) -> Result<Frames, WireError> {
-        let address = &self.address_of(route.to.node, address);
+        let address = &self.member_address(&route, address)?;
         self.note_refusal(&route, self.way.stream(address, route.clone(), frames).await)
     }
 }

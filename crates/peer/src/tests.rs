@@ -137,7 +137,9 @@ fn peers(token: &[u8], cluster: Option<Uuid>, tls: Option<PeerTls>) -> Peers {
 fn peers_over(network: Grpc, token: &[u8], cluster: Option<Uuid>, tls: Option<PeerTls>) -> Peers {
     let (cluster_id, tls) = (cell(cluster), tls.unwrap_or_else(|| derived(1, None)));
     let options = PeerOptions { node: NodeId(1), process: Some(5), cluster_id, token: Token::new(token), tls };
-    Peers::new(network.way(options), Arc::default())
+    let fence = crate::fence::Fence::default();
+    fence.note_acceptance(route().to.node);
+    Peers::new(network.way(options), fence.into())
 }
 
 /// As [`own`], by these names.
@@ -152,6 +154,13 @@ fn own() -> Peers {
 fn route() -> Route {
     let member = |node| MemberId { node: NodeId(node), incarnation: 0 };
     Route { group: GroupId::Values, from: member(1), to: member(2) }
+}
+
+#[tokio::test]
+async fn no_message_of_raft_goes_to_a_node_that_has_not_accepted_this_process() {
+    let route = Route { to: MemberId { node: NodeId(3), incarnation: 0 }, ..route() };
+    let sent = own().call("127.0.0.1:1", route, Bytes::new(), WAIT).await;
+    assert!(matches!(&sent, Err(WireError::Unreachable(why)) if why.contains("not been accepted")), "{sent:?}");
 }
 
 async fn call(peers: &Peers, node: &Node, message: &'static [u8]) -> Result<Bytes, WireError> {

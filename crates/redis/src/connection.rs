@@ -284,6 +284,11 @@ impl Serving<'_> {
                         self.pipeline.refuse_too_large(command_bytes_max).await;
                     }
                 }
+                Ok(Next::TooLarge { lacks_memory: true, .. }) => {
+                    self.pipeline
+                        .refuse_unparsed(service::Error::too_large(bounds.memory_bytes_max, Resource::Memory).into())
+                        .await;
+                }
                 Ok(Next::TooLarge { .. }) => self.pipeline.refuse_too_large(bounds.request_bytes_max).await,
                 Ok(Next::Incomplete { missing_bytes }) => {
                     self.pipeline.is_lone = false;
@@ -350,7 +355,8 @@ impl Serving<'_> {
         let share_bytes = service.in_flight.body_bytes.share_max();
         let command_bytes_max = share_bytes.min(self.pipeline.session.capacity(service).bytes_max) + SYNTAX_BYTES_MAX;
         let request_bytes_max = MANY_KEYS_BYTES_MAX.min(share_bytes).max(command_bytes_max);
-        (command_bytes_max, Bounds { args_max: ARGS_MAX, request_bytes_max, ..Bounds::REDIS })
+        let memory_bytes_max = service.in_flight.budget.idle_bytes();
+        (command_bytes_max, Bounds { args_max: ARGS_MAX, request_bytes_max, memory_bytes_max, ..Bounds::REDIS })
     }
 
     /// Reads more input. Returns false when the connection should be closed.

@@ -14,7 +14,7 @@ use service::{
     ledger::{Held, Reservation},
     stats::Refusal,
 };
-use state::{command::Once, feature::Feature, limits::Limit};
+use state::{command::Once, limits::Limit};
 
 use crate::{
     Redis,
@@ -87,7 +87,6 @@ impl Redis {
         let may_write = !given.iter().flatten().all(Command::only_reads);
         match once.filter(|_| may_write) {
             Some(once) => {
-                self.service.await_level(Feature::Receipts.level(), pipeline.context.deadline()).await?;
                 if let Err(error) = pipeline.execute_once(given, is_atomic, once).await {
                     pipeline.recorder.publish_traffic(&pipeline.session);
                     return Err(match error {

@@ -199,7 +199,9 @@ impl<'a> Pipeline<'a> {
                 let step = Step::Single(self.part(command).await?);
                 Box::pin(self.observe(step, command.load())).await;
             }
-            Route::Write if self.writes_busy_key(command) => self.gathered.push_command(command, offset),
+            Route::Write if self.writes_busy_key(command) || self.may_need_grace(command) => {
+                self.gathered.push_command(command, offset)
+            }
             Route::Write => {
                 self.gathered.push_write(command, (self.session.database, self.session.sizes(service)), offset)?
             }
@@ -229,6 +231,19 @@ impl<'a> Pipeline<'a> {
         self.session.caller.as_ref().is_some_and(|caller| {
             self.redis.executor.busy_keys.has_any(caller, keys.iter().copied(), self.recorder.received_at)
         })
+    }
+
+    /// Whether a plain write on a follower is near the quota. Only the leader knows the pops that let it exceed the quota.
+    fn may_need_grace(&self, command: &Command<'_>) -> bool {
+        let (service, store) = (&self.redis.service, self.session.database.store());
+        self.gathered.is_empty()
+            && !matches!(command.op, Op::Delete(_))
+            && !service.leads(store)
+            && self
+                .session
+                .caller
+                .as_ref()
+                .is_some_and(|known| service.is_near_quota(&known.caller, store, delete::bytes_of(command.args)))
     }
 
     /// Whether further commands could still share a commit with earlier ones.
@@ -266,14 +281,19 @@ impl<'a> Pipeline<'a> {
 
     /// Answers a command that is larger than `bytes_max`.
     pub(super) async fn refuse_too_large(&mut self, bytes_max: usize) {
-        self.settle().await;
-        self.session.spoil_queue();
         let value_bytes_max = self.session.sizes(&self.redis.service).value_bytes_max;
         let text = format!(
             "the command is over {bytes_max} bytes: a value may have {value_bytes_max} bytes (max_value_size), \
              and a long list of keys must be split"
         );
-        self.refuse(&commands::Error::over(text, value_bytes_max).into());
+        self.refuse_unparsed(commands::Error::over(text, value_bytes_max).into()).await;
+    }
+
+    /// Answers a command that was skipped while it arrived.
+    pub(super) async fn refuse_unparsed(&mut self, error: Error) {
+        self.settle().await;
+        self.session.spoil_queue();
+        self.refuse(&error);
         self.recorder.flush(&self.session);
         self.count_muted().await;
     }

@@ -22,7 +22,6 @@ use service::{
     stats::Meter,
 };
 use state::{
-    feature::Feature,
     ids::{ApiKeyId, Store},
     limits::Limit,
 };
@@ -181,10 +180,7 @@ impl Session {
 
     /// How much one transaction of the tenant may do.
     pub(super) fn capacity(&self, service: &Service) -> Capacity {
-        Capacity::new(
-            self.sizes(service),
-            self.patience() != Patience::None && service.peer_service().has(Feature::Capacity),
-        )
+        Capacity::new(self.sizes(service), self.patience() != Patience::None)
     }
 
     /// The tenant's patience.

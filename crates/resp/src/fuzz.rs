@@ -13,7 +13,8 @@ use crate::{
 };
 
 /// Bounds so small that short inputs exceed them.
-const BOUNDS: Bounds = Bounds { args_max: 20, arg_bytes_max: 60, request_bytes_max: 100, authenticated: true };
+const BOUNDS: Bounds =
+    Bounds { args_max: 20, arg_bytes_max: 60, request_bytes_max: 100, authenticated: true, ..Bounds::REDIS };
 
 /// Checks the properties that the module's documentation lists.
 ///

@@ -21,9 +21,6 @@ pub mod slot;
 /// The Redis version that InsiDB reports to clients and scripts.
 pub const REDIS_VERSION: &str = "7.4.0";
 
-/// The same while the cluster lacks the expiry of fields.
-pub const FORMER_REDIS_VERSION: &str = "7.2.4";
-
 /// Counters of Redis traffic.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Traffic<N = u64> {

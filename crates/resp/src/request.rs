@@ -40,6 +40,8 @@ pub struct Bounds {
     pub arg_bytes_max: usize,
     /// The maximum encoded size of a request. A larger one is skipped, and the connection continues.
     pub request_bytes_max: usize,
+    /// The memory that a request may take, with its copy and the lists of its arguments. One that needs more is skipped too.
+    pub memory_bytes_max: usize,
     /// Whether the client has authenticated. Until then a request may have only 10 arguments of 16 KiB each, as in
     /// Redis.
     pub authenticated: bool,
@@ -51,6 +53,7 @@ impl Bounds {
         args_max: i32::MAX as usize,
         arg_bytes_max: 512 << 20,
         request_bytes_max: 1 << 30,
+        memory_bytes_max: usize::MAX,
         authenticated: false,
     };
 }
@@ -60,10 +63,12 @@ impl Bounds {
 pub enum Next<'a> {
     /// A whole request.
     Request(Request<'a>),
-    /// A request over [`Bounds::request_bytes_max`], which was skipped to its end.
+    /// A request over [`Bounds::request_bytes_max`] or [`Bounds::memory_bytes_max`], which was skipped to its end.
     TooLarge {
         /// The first bytes of the command's name, if it was read.
         command: Option<Vec<u8>>,
+        /// Whether it was the bound on memory.
+        lacks_memory: bool,
     },
     /// The buffer is empty, or holds an incomplete request.
     Incomplete {
@@ -154,7 +159,7 @@ impl Parser {
         let bytes = *received;
         Ok(match self.array.advance(received, bounds, &mut self.args)? {
             Progress::Complete => Next::Request(Request { bytes, args: &self.args }),
-            Progress::Skipped { command } => Next::TooLarge { command },
+            Progress::Skipped { command, lacks_memory } => Next::TooLarge { command, lacks_memory },
             Progress::Incomplete { missing_bytes } => Next::Incomplete { missing_bytes },
         })
     }

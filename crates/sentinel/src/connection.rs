@@ -15,7 +15,8 @@ use tokio::{
 
 use crate::{Sentinel, places::Place, session::Session};
 
-const BOUNDS: Bounds = Bounds { args_max: 128, arg_bytes_max: 4_096, request_bytes_max: 8_192, authenticated: true };
+const BOUNDS: Bounds =
+    Bounds { args_max: 128, arg_bytes_max: 4_096, request_bytes_max: 8_192, authenticated: true, ..Bounds::REDIS };
 const READ_BYTES: usize = 512;
 
 /// Serves a connection until it is closed, or must make room for another.

@@ -146,8 +146,7 @@ impl Roster {
 
     /// Keeps probing the other members' Redis ports, and collects the results of their probes. Never returns.
     ///
-    /// Only a node that has just answered is probed, so neither a restart nor a partition closes a port. A node of an earlier release
-    /// does not answer, and would log each probe.
+    /// Only a node that has just answered is probed, so neither a restart nor a partition closes a port.
     pub(crate) async fn probe_others(&self) {
         let (service, names) = (&self.service, Names::new(SystemLookup));
         let mut timer = service.timer(probe::INTERVAL);

@@ -86,7 +86,7 @@ fn plain_listeners(config: &Config) -> Option<(Finding, String)> {
 }
 
 pub(crate) fn memory(config: &Config) -> Option<(Finding, String)> {
-    let [peak, present] = [config.peak_bytes(), platform::memory_bytes()?].map(|bytes| bytes >> 20);
+    let [peak, present] = [config.budget(), platform::memory_bytes()?].map(|bytes| bytes >> 20);
     (peak > present).then(|| {
         (Finding::LimitsBeyondMemory, format!("has {present} MiB of memory, and its limits allow {peak} MiB."))
     })

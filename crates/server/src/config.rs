@@ -6,10 +6,14 @@
 //! 3. [`mod@check`] checks ranges and dependencies between settings. Every error names the setting and where it was
 //!    set.
 
-use std::{collections::BTreeSet, net::SocketAddr, path::PathBuf, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::SocketAddr,
+    path::PathBuf,
+    time::Duration,
+};
 
 use ipnet::IpNet;
-use node::data_dir::{DataDir, identity::Founding};
 use state::{
     bounds::{self, defaults},
     databases::Numbers,
@@ -31,10 +35,8 @@ pub(crate) use setting::{
     ADDRESS, BucketAddressing, Bytes, LogFormat, Memory, OnFollowerWrite, Raw, TimeOfDay, address,
 };
 
-/// The setting in which [`Config::recommended`] differs from the defaults.
-const SAFEGUARD: &str = "cache_overhead_bytes_max";
 /// Former settings, which the configurations of earlier releases have. They are accepted, and choose nothing.
-pub(crate) const RETIRED: [&str; 1] = ["resp_strict_select"];
+pub(crate) const RETIRED: [&str; 2] = ["resp_strict_select", "safeguards"];
 
 /// Whether the nodes of a cluster may differ in a setting.
 #[derive(PartialEq)]
@@ -46,7 +48,11 @@ enum Reach {
 
 /// The settings that a file, a variable or a flag has named. They make no difference between two configurations.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Named(BTreeSet<String>);
+pub(crate) struct Named {
+    all: BTreeSet<String>,
+    /// The named values of those that `memory` has changed.
+    ceilings: BTreeMap<&'static str, String>,
+}
 
 impl PartialEq for Named {
     fn eq(&self, _: &Self) -> bool {
@@ -76,11 +82,6 @@ macro_rules! settings {
         }
 
         impl Config {
-    /// The settings of a new node. They differ from the defaults where those keep existing configurations working.
-    pub(crate) fn recommended() -> Self {
-        Self { cache_overhead_bytes_max: Bytes(1 << 30), ..Self::default() }
-    }
-
             /// Every setting's name.
             pub(crate) const NAMES: &[&str] = &[$(stringify!($name),)*];
 
@@ -161,11 +162,8 @@ settings! {
     /// The host, or the peer address, of the node that should lead both stores while it is healthy. Choose the one next to your
     /// applications. Empty: any node.
     Agreed preferred_leader: String = String::new();
-    /// Holds the feature level and all formats, so that an upgrade can be taken back: 10 for the release before, or 9 or 8. 0: no hold.
+    /// Holds the feature level and all formats, so that an upgrade can be taken back: 10 for release 0.7.0. 0: no hold.
     Agreed feature_level_max: u32 = 0;
-    /// Whether a cluster that this node founds has the value of `insid init` as its default for
-    /// cache_overhead_bytes_max, on all its nodes. It has no effect on an existing cluster.
-    Own safeguards: bool = false;
     /// PEM files for mutual TLS between the nodes: this node's certificate, its key, and the authority that signed all
     /// nodes' certificates. All empty: the nodes derive their certificates from the instance secret.
     Own peer_tls_certificate: Option<PathBuf> = None;
@@ -183,8 +181,8 @@ settings! {
     Agreed cache_reset_after_ms: u64 = 3_000;
 
     /// The node's memory, as in "512MiB", or "auto" for the limit of its container or else the machine's. It is one pool, and sizes
-/// the limits that are not set by name. In a file that lists them all, those at their defaults count as not set. Empty: no budget.
-    Own memory: Memory = Memory::Unset;
+    /// the settings that are commented out here. One that you set is a ceiling within it.
+    Own memory: Memory = Memory::Auto;
     /// The maximum size of a key, and of a value: up to 16777216. To give only some API keys
     /// larger values, leave it, and run `insic limits set NAME --max-value-size 16MiB`.
     Agreed max_value_size: Bytes<usize> = Bytes(bounds::VALUE_BYTES_MAX_DEFAULT);
@@ -192,7 +190,7 @@ settings! {
     /// eviction. If that frees too little, the Cache refuses new data (503 memory_full).
     Agreed cache_bytes_max: Bytes<u64> = Bytes(1 << 30);
     /// How much memory the Cache may take beyond cache_bytes_max, for the overhead of its rows and indexes. Near that
-    /// bound, the largest tenants lose keys or are refused first. 0: no bound. `insid init` and `insid dev` set 1 GiB.
+    /// bound, the largest tenants lose keys or are refused first.
     Agreed cache_overhead_bytes_max: Bytes<u64> = Bytes(0);
     /// The maximum bytes of Value Store writes that wait in memory for a checkpoint. Above it, writes slow down.
     Own values_dirty_bytes_max: Bytes<u64> = Bytes(256 << 20);
@@ -349,44 +347,29 @@ pub(crate) type Flags<'a> = [(&'a str, &'a str, Option<String>)];
 impl Config {
     /// Formats the settings in effect as TOML, with each description as a comment.
     pub(crate) fn to_toml(&self) -> String {
-        self.format(|_| false)
+        Self::format(self.lines(), |_| false)
     }
 
     /// The same for a node's file, which must not name the settings that follow from others.
     pub(crate) fn to_file(&self) -> String {
-        self.format(|name| self.is_sized(name) || (self.safeguards && name == SAFEGUARD && !self.is_named(name)))
+        Self::format(self.named_lines(), |name| self.is_sized(name))
     }
 
-    fn format(&self, is_derived: impl Fn(&str) -> bool) -> String {
+    fn format(lines: Vec<Line>, is_derived: impl Fn(&str) -> bool) -> String {
         let format = |Line { name, reach, comment, value }| {
             let note = if reach == Reach::Agreed { "# All nodes must agree.\n" } else { "" };
             format!("{comment}{note}{}{name} = {value}\n", if is_derived(name) { "# " } else { "" })
         };
-        Vec::from_iter(self.lines().into_iter().map(format)).join("\n")
+        Vec::from_iter(lines.into_iter().map(format)).join("\n")
     }
 
     pub(crate) fn is_named(&self, name: &str) -> bool {
-        self.named.0.contains(name)
-    }
-
-    /// Takes the defaults of the data directory's cluster, if that has the safeguards.
-    pub(crate) fn follow_cluster(&mut self) {
-        // The node's start reports a damaged directory.
-        if DataDir::cluster_id(&self.data_dir).is_ok_and(|id| id.is_some_and(|id| Founding::of(id).has_safeguards)) {
-            self.add_safeguards();
-        }
-    }
-
-    /// Takes the recommended value, unless the setting is named or sized.
-    pub(crate) fn add_safeguards(&mut self) {
-        if !self.is_named(SAFEGUARD) && !self.is_sized(SAFEGUARD) {
-            self.cache_overhead_bytes_max = Self::recommended().cache_overhead_bytes_max;
-        }
+        self.named.all.contains(name)
     }
 
     /// Sets one setting by its name.
     fn apply(&mut self, name: &str, raw: &Raw<'_>, origin: impl FnOnce() -> String) -> Result<(), ConfigError> {
-        self.named.0.insert(name.to_owned());
+        self.named.all.insert(name.to_owned());
         match self.set(name, raw) {
             Some(Ok(())) => Ok(()),
             Some(Err(expected)) => {
@@ -458,7 +441,7 @@ mod tests {
     #[test]
     fn the_shipped_file_shows_every_default() {
         let head = SHIPPED.split_inclusive("\n\n").next().unwrap();
-        let expected = format!("{head}{}", Config::default().to_toml());
+        let expected = format!("{head}{}", Config::default().to_file());
         if std::env::var_os("INSIDB_UPDATE_DOCS").is_some() {
             return std::fs::write(concat!(env!("CARGO_MANIFEST_DIR"), "/../../config/insid.toml"), expected).unwrap();
         }

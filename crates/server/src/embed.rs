@@ -143,6 +143,10 @@ impl Embedded {
     ) -> anyhow::Result<Self> {
         let World { disk, env, network, address } = world;
         let mut config = config::file::parse(settings, "the settings", Path::new("/"))?;
+        if !config.is_named("memory") {
+            // The node shares its process, and must behave alike on every machine.
+            config.memory = config::Memory::Bytes(4 << 30);
+        }
         config.settle(&Default::default(), &[])?;
         let secret = InstanceSecret::new(secret, "the secret")?;
         let metrics = Metrics::new(env.clone(), Counter::default());

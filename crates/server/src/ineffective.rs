@@ -30,7 +30,11 @@ pub(crate) fn warnings(config: &Config, environment: &Environment) -> Vec<String
         )
     });
     let of_password = has_password.then(|| [history::warning(config, environment), password::volume_warning(config)]);
-    variables::warnings(environment).chain(volumes).chain(of_password.into_iter().flatten().flatten()).collect()
+    variables::warnings(environment)
+        .chain(config.unreached_ceilings())
+        .chain(volumes)
+        .chain(of_password.into_iter().flatten().flatten())
+        .collect()
 }
 
 fn used_paths(config: &Config, environment: &Environment) -> Vec<PathBuf> {

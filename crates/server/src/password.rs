@@ -10,7 +10,7 @@ use std::{
 use service::admission::callers::KEY_BYTES_MAX;
 use state::databases::{DATABASES_MAX, Numbers};
 
-use crate::config::{Config, ConfigError, Environment, Memory};
+use crate::config::{Config, ConfigError, Environment};
 
 pub(crate) mod history;
 pub(crate) mod remembered;
@@ -51,9 +51,6 @@ pub(crate) fn add_defaults(config: &mut Config, is_public_chosen: bool) {
     }
     if !config.is_named("resp_address") {
         config.resp_address = Some(SocketAddr::new(config.public_address.ip(), REDIS_PORT));
-    }
-    if !config.is_named("memory") {
-        config.memory = Memory::Auto;
     }
     if !config.is_named("log_level") && config.log_level == Config::default().log_level {
         LOG_LEVEL.clone_into(&mut config.log_level);

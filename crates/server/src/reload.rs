@@ -133,11 +133,6 @@ impl Reloader {
         }
     }
 
-    /// Call it once the data directory exists.
-    pub(crate) fn follow_cluster(&self) {
-        self.in_force.lock().follow_cluster();
-    }
-
     pub(crate) fn networks(&self) -> Arc<ArcSwap<Networks>> {
         self.networks.clone()
     }

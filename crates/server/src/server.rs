@@ -99,7 +99,7 @@ pub(crate) type Announce = Box<dyn FnOnce(&ListenAddresses) -> String>;
 
 /// Runs a server until a signal or a fault stops it.
 pub(crate) fn run(start: Start) -> anyhow::Result<()> {
-    start.config.arenas_max().into_iter().for_each(platform::allocator::make_lean);
+    platform::allocator::make_lean(start.config.arenas_max());
     let filter = config::log_filter::parse(&start.config.log_level).map_err(anyhow::Error::msg)?;
     let env: Arc<dyn Env> = Arc::new(System::new());
     let (log, log_filter) = telemetry::start_logging(filter, start.config.log_format, &*env)?;
@@ -157,7 +157,7 @@ async fn serve(
 ) -> anyhow::Result<()> {
     let Runtimes { node: of_node, requests, operators } = runtimes;
     let Start {
-        mut config,
+        config,
         source,
         schedule,
         manager,
@@ -188,8 +188,6 @@ async fn serve(
         }
     }
     password::remembered::note_restore(&config.data_dir)?;
-    config.follow_cluster();
-    reloader.follow_cluster();
     let attention = |reason| needs_attention(&config, reason);
     let public = bind("public_address", config.public_address)?;
     let private = {

@@ -77,7 +77,7 @@ impl Service {
     }
 
     /// As [`Service::administer`], for a change that is built from a seed and applied once per idempotency key. Returns the
-    /// seed of the first request if this one repeats it. The cluster must have the feature level of [`AdminOnce`].
+    /// seed of the first request if this one repeats it.
     pub async fn administer_once(
         &self,
         once: Once,
@@ -148,7 +148,6 @@ impl Service {
         let reader = self.values().read(deadline).await?;
         let (loaded, others) = (reader.scripts(scope, true)?, reader.scripts(scope, false)?);
         drop(reader);
-        // Only feature level 10 has loaded scripts.
         let first = (loaded.bytes > 0).then_some(Cleanup::ForgetLoadedScripts { scope, before: loaded.next });
         for step in
             first.into_iter().chain([Cleanup::ForgetScripts { scope, before: others.next }]).map(Command::Cleanup)

@@ -109,12 +109,11 @@ impl Backups {
             unix_offset_ms,
             origin: if recipients.is_some() { Origin::of(&reader).map_err(io::Error::other)? } else { None },
         };
-        let feature_level = reader.applied().map_err(io::Error::other)?.feature_level;
         let send = |piece: Vec<u8>| {
             if piece.is_empty() || send(piece.into()) { Ok(()) } else { Err(io::Error::other(READER_GONE)) }
         };
         let mut encrypting = recipients.unwrap_or_default().begin()?;
-        for piece in Writer::new(&head, feature_level, reader.export())? {
+        for piece in Writer::new(&head, reader.export())? {
             send(match &mut encrypting {
                 Some(encrypting) => encrypting.push(&piece?)?,
                 None => piece?,

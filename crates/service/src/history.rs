@@ -3,7 +3,6 @@
 use serde::{Deserialize, Serialize};
 use state::{
     command::Command,
-    feature::Feature,
     history::{Base, Clock, History, Moment, Point, Window},
     query::Reader,
 };
@@ -118,7 +117,6 @@ impl Timeline {
 impl Service {
     /// Commits a step of a restore or of a scrub, and returns a state that has it.
     pub async fn step_history(&self, step: Command, deadline: Instant) -> Result<Reader<DiskView>, Error> {
-        self.await_level(Feature::History.level(), deadline).await?;
         self.commit_admin(step, deadline).await?;
         self.values.read(deadline).await.map_err(|_| Error::OutcomeUnknown)
     }

@@ -1,10 +1,7 @@
 //! Finds a store's leader, for work that runs there instead of on the node that received it.
 
 use consensus::{Group, HoldFor, HoldOffer};
-use state::{
-    feature::Feature,
-    ids::{ScopeId, Store},
-};
+use state::ids::{ScopeId, Store};
 use storage::Engine;
 use timing::LEADER_SILENCE_MAX;
 use tokio::time::Instant;
@@ -29,13 +26,12 @@ impl Service {
         status.leader.map(|_| status.term)
     }
 
-    /// The peer address of the store's leader, if that is another node which can execute forwarded requests.
+    /// The peer address of the store's leader, if that is another node.
     pub fn executing_leader(&self, store: Store) -> Option<String> {
-        let address = match store {
+        match store {
             Store::Values => self.address_of_leader(&self.values),
             Store::Cache => self.address_of_leader(&self.cache()?.group),
-        };
-        address.filter(|_| self.peer_service().has(Feature::Forwarding))
+        }
     }
 
     fn address_of_leader<E: Engine>(&self, group: &Group<E>) -> Option<String> {

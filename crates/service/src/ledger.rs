@@ -6,9 +6,10 @@
 //! for the next scope. This is the dynamic threshold that Choudhury and Hahne (1998) designed for switch buffers. The
 //! root key, operators, and callers that are not yet authenticated are limited only by the size of the pool.
 //!
-//! With the setting `memory`, the pools of bytes are only ceilings, and all draw on one [`Budget`].
+//! The pools of bytes are only ceilings, and all draw on one [`Budget`].
 
 mod budget;
+mod credits;
 mod precedence;
 
 use std::sync::{
@@ -35,8 +36,8 @@ const LAST_PART_DIVISOR: usize = 8;
 
 /// The pools that all requests of a node share.
 pub struct InFlight {
-    /// The node's memory, if it has the setting.
-    pub budget: Option<Arc<Budget>>,
+    /// The node's memory.
+    pub budget: Arc<Budget>,
     /// Slots for tenants' requests.
     pub slots: Arc<Pool>,
     /// Slots for operators' requests. They are separate, so that an operator can act during an overload.
@@ -120,11 +121,7 @@ impl Pool {
         if amount <= most || !Resource::MEMORY.contains(&self.resource) {
             return Ok(());
         }
-        Err(Error::TooLarge(format!(
-            "the request needs more memory than the {most} bytes that {} leaves to one API key; nothing was done. Send or \
-             ask for less at a time, or raise that setting",
-            if most < ceiling { Resource::Memory } else { self.resource }.limit()
-        )))
+        Err(Error::too_large(most, if most < ceiling { Resource::Memory } else { self.resource }))
     }
 
     /// The amount that is currently reserved.
@@ -143,11 +140,23 @@ impl Pool {
     }
 }
 
+impl Error {
+    /// The refusal of a request that needs more of a resource than the `bytes_max` that an idle node has for it.
+    pub fn too_large(bytes_max: usize, resource: Resource) -> Self {
+        Self::TooLarge(format!(
+            "the request needs more memory than the {bytes_max} bytes that {} leaves to one API key; nothing was done. Send or \
+             ask for less at a time, or raise that setting",
+            resource.limit()
+        ))
+    }
+}
+
 /// The amount of each [`Resource`] that one scope has reserved.
 #[derive(Debug, Default)]
 pub struct ScopeInFlight {
     amounts: [AtomicUsize; Resource::COUNT],
     precedence: Precedence,
+    pub(crate) credits: credits::Credits,
 }
 
 impl ScopeInFlight {

@@ -43,6 +43,7 @@ mod clear;
 pub mod databases;
 mod error;
 pub mod findings;
+mod grace;
 pub mod history;
 pub mod journal;
 mod kept_view;

@@ -57,7 +57,7 @@ impl Service {
         ];
         let Capacity { cache_bytes, overhead_bytes, command_bytes, value_bytes } = self.capacity().unwrap_or_default();
         let limits = [
-            ("budget", self.in_flight.budget.as_ref().map(|budget| budget.sizes.total_bytes as u64)),
+            ("budget", Some(self.in_flight.budget.sizes.total_bytes as u64)),
             ("cache", overhead_bytes.map(|bytes| bytes.saturating_add(cache_bytes))),
             ("cache_data", Some(cache_bytes)),
             ("value", value_bytes.map(|bytes| bytes.min(VALUE_BYTES_MAX_LIMIT as u64))),
@@ -83,9 +83,9 @@ impl Service {
         }
     }
 
-    /// Keeps the node within its budget, and returns only if it has none. `shed` frees the caches of commands.
+    /// Keeps the node within its budget. Never returns. `shed` frees the caches of commands.
     pub async fn manage_memory(&self, shed: impl Fn()) {
-        let Some(budget) = &self.in_flight.budget else { return };
+        let budget = &self.in_flight.budget;
         let (ample_bytes, small_bytes) =
             (budget.sizes.soft_bytes() - budget.sizes.request_bytes, budget.sizes.total_bytes / SMALL_PART_DIVISOR);
         // The least resident memory beside the known uses, since the last trim.

@@ -7,16 +7,12 @@ use serde::{Deserialize, Deserializer, Serialize};
 use state::{
     api_keys::Entity,
     bounds::EXPIRE_KEYS_MAX,
-    changes::{Change, Effect},
-    collection::Kind,
     command::{Command, Expire, Fence, KeyRef},
-    feature::Feature,
+    feature::BASE_LEVEL,
     ids::{ApiKeyId, ScopeId, Slot, Store},
-    limits::Limit,
-    moves::{Chunk, Move, MoveId, Parcel, Progress, Residence},
+    moves::{Move, MoveId, Parcel, Progress, Residence},
     outcome::{Done, Outcome, Rejection},
     salts::Salt,
-    tenant::carried,
 };
 use tokio::time::Instant;
 
@@ -34,10 +30,9 @@ pub struct Bookmark {
     pub move_id: MoveId,
     /// The progress after the last chunk that the target has stored.
     pub progress: Progress,
-    /// The target's feature level. Release 944e4c7 omits it as a target and ignores it as a source.
-    #[serde(deserialize_with = "level_or_sixth")]
+    /// The target's feature level.
     pub feature_level: u32,
-    /// The salt of the target's passwords. Earlier releases omit and ignore it likewise.
+    /// The salt of the target's passwords. Release 0.7.0 omits it as a target and ignores it as a source.
     #[serde(deserialize_with = "salt_or_none")]
     pub salt: Option<Salt>,
 }
@@ -46,22 +41,12 @@ fn salt_or_none<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Sal
     Option::deserialize(deserializer).or(Ok(None))
 }
 
-fn level_or_sixth<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u32, D::Error> {
-    u32::deserialize(deserializer).or(Ok(Feature::Moves.level()))
-}
-
 /// Why the source cannot continue a copy.
 pub enum NoChunk {
     /// This node does not have the changes since the bookmark.
     FellBehind,
-    /// The tenant has a stream, and the target's feature level is below 7.
-    TargetLacksStreams,
-    /// The tenant has a hash whose fields expire, and the target's feature level is below 9.
-    TargetLacksFieldExpiry,
-    /// The tenant has libraries of functions, and the target's feature level is below 10.
-    TargetLacksFunctions,
-    /// The tenant has this limit, which the target's feature level lacks.
-    TargetLacks(Limit),
+    /// The target's feature level is below [`BASE_LEVEL`].
+    OldTarget,
     /// This node has not seen the tenant's password, and so cannot give it the target's salt.
     UnseenPassword,
 }
@@ -86,24 +71,11 @@ impl Service {
         freezes: bool,
         deadline: Instant,
     ) -> Result<Result<Parcel, NoChunk>, Error> {
-        let lacks_limit = |entity: &Entity| {
-            let unknown = carried(entity.limits, feature_level).iter().find(|(it, _)| it.spec().level > feature_level);
-            unknown.map(|(limit, _)| NoChunk::TargetLacks(limit))
-        };
-        let scope = match self.entity(&KeyRef::Id(key), deadline).await? {
-            entity if let Some(lack) = lacks_limit(&entity) => return Ok(Err(lack)),
-            entity => entity.scope,
-        };
-        let history = self.peer_service().watch(&self.values, scope).await?;
-        let lacks_streams = !Feature::Streams.is_in(feature_level);
-        // The earlier chunks had no stream, so only the changes since can have one. A stream that is committed between
-        // this check and the freeze is refused with its chunk, and `insic` then lifts the freeze.
-        if freezes && lacks_streams {
-            let changes = progress.revision.and_then(|revision| history.changes_after(revision, usize::MAX));
-            if changes.iter().flatten().any(is_of_stream) {
-                return Ok(Err(NoChunk::TargetLacksStreams));
-            }
+        if feature_level < BASE_LEVEL {
+            return Ok(Err(NoChunk::OldTarget));
         }
+        let scope = self.entity(&KeyRef::Id(key), deadline).await?.scope;
+        let history = self.peer_service().watch(&self.values, scope).await?;
         let cache_revision = if freezes { Some(self.freeze((key, scope), move_id, deadline).await?) } else { None };
         let (reader, now_ms) = (self.values.read(deadline).await?, self.values.now_ms());
         let entity = reader.entity(&KeyRef::Id(key))?.ok_or(Error::ApiKeyNotFound)?;
@@ -112,9 +84,6 @@ impl Service {
             Some(Residence::Leaving(id)) if id == move_id && !freezes => {}
             _ => return Err(conflict()),
         }
-        if let Some(lack) = lacks_limit(&entity) {
-            return Ok(Err(lack));
-        }
         let changes = progress.revision.map(|revision| history.changes_after(revision, CHUNK_CHANGES_MAX));
         let Some(changes) = changes.unwrap_or(Some(Vec::new())) else { return Ok(Err(NoChunk::FellBehind)) };
         let pack = move || -> Result<_, Error> {
@@ -122,20 +91,15 @@ impl Service {
             if let Some(cache_revision) = cache_revision.filter(|_| chunk.is_current) {
                 chunk.handover = Some(reader.handover(&entity, cache_revision, feature_level)?);
             }
-            Ok(match chunk.feature_level() {
-                level if level <= feature_level.max(Feature::Moves.level()) => Ok(Parcel(chunk)),
-                level if Feature::Functions.is_in(level) => Err(NoChunk::TargetLacksFunctions),
-                level if Feature::FieldExpiry.is_in(level) => Err(NoChunk::TargetLacksFieldExpiry),
-                _ => Err(NoChunk::TargetLacksStreams),
-            })
+            Ok(chunk)
         };
-        let mut packed = consensus::env::blocking(&*self.env, pack).await?;
-        if let Ok(Parcel(Chunk { handover: Some(handover), .. })) = &mut packed
+        let mut chunk = consensus::env::blocking(&*self.env, pack).await?;
+        if let Some(handover) = &mut chunk.handover
             && !self.salt_for_target(&mut handover.identity.0, salt).await?
         {
             return Ok(Err(NoChunk::UnseenPassword));
         }
-        Ok(packed)
+        Ok(Ok(Parcel(chunk)))
     }
 
     /// Stops serving the tenant on all nodes. Returns its last revision in the Cache.
@@ -172,10 +136,6 @@ impl Service {
         self.await_level(step.feature_level(), deadline).await?;
         self.commit_admin(Command::Move(step.into()), deadline).await.map(drop)
     }
-}
-
-fn is_of_stream(change: &Change) -> bool {
-    matches!(&change.effect, Effect::Edit { summary, .. } if summary.kind == Kind::Stream)
 }
 
 fn conflict() -> Error {

@@ -5,7 +5,7 @@
 //!    the overhead of the rows.
 //! 2. Another scope loses keys only while it holds more than the writer's. So a new tenant gets memory on a full node, and no
 //!    tenant pushes out a smaller one.
-//! 3. Then the writer's own scope loses keys, if it allows eviction. Below feature level 6 it is the only one that does.
+//! 3. Then the writer's own scope loses keys, if it allows eviction.
 //! 4. Nothing is evicted for a write that would not fit even then.
 //! 5. An evicted collection or a flushed key frees its memory only when it is reaped. A write waits for that instead of evicting more.
 
@@ -21,7 +21,6 @@ use state::{
     api_keys::Caller,
     bounds::{EXPIRE_KEYS_MAX, PURGE_ROWS_MAX},
     command::{Cleanup, Command, Evict, Expire, Reclaim, Write, Writes},
-    feature::Feature,
     ids::{ScopeId, Slot},
     limits::Limit,
     outcome::{Done, Outcome, Rejection},
@@ -127,11 +126,9 @@ impl Service {
         }
         let missing_bytes = need.missing_bytes - unreaped_bytes;
         let writes = &command.writes;
-        let has_level = self.peer_service().has(Feature::EvictionByAge);
         // The index is read before the scopes, so that the fence of any later change refuses the eviction.
         let control_index = self.control_index();
-        let others = if has_level { evicting.current(self)? } else { &[] };
-        let mut victims = victims(cache, caller, others, has_level, need.lacks_real_memory)?;
+        let mut victims = victims(cache, caller, evicting.current(self)?, need.lacks_real_memory)?;
         victims.retain(|victim| !need.is_promised || victim.scope == command.scope);
         if victims.iter().map(|victim| victim.bytes_max).sum::<u64>() < missing_bytes {
             return Ok(expired_keys > 0);
@@ -139,15 +136,14 @@ impl Service {
         // `missing_bytes` can be 0 despite the refusal: the leader also counts writes in flight, and may have a newer
         // state.
         let needed_bytes = if missing_bytes > 0 { missing_bytes } else { need.growth_bytes.max(1) };
-        let headroom_bytes = if has_level { cache.group.local().totals()?.bytes / HEADROOM_DIVISOR } else { 0 };
+        let headroom_bytes = cache.group.local().totals()?.bytes / HEADROOM_DIVISOR;
         let mut freed_bytes = 0;
         for Victim { scope, mut bytes_max, .. } in victims {
             while bytes_max > 0 && freed_bytes < needed_bytes {
                 let spared = writes.iter().filter(|_| scope == caller.entity.scope).flat_map(Write::keys).cloned();
                 let bytes = bytes_max.min(needed_bytes - freed_bytes + headroom_bytes);
                 let step = Evict { scope, bytes, spared: spared.collect() };
-                let command =
-                    if has_level { Command::Reclaim(Reclaim { step, control_index }) } else { Command::Evict(step) };
+                let command = Command::Reclaim(Reclaim { step, control_index });
                 let Some(bytes) = evict(cache, command, deadline).await? else { return Ok(true) };
                 steps.fetch_add(1, Ordering::Relaxed);
                 freed_bytes += bytes;
@@ -207,13 +203,7 @@ impl EvictingScopes {
 }
 
 /// The scopes that may lose keys for a write of `caller`, in eviction order.
-fn victims(
-    cache: &Cache,
-    caller: &Caller,
-    evicting: &[ScopeId],
-    has_level: bool,
-    by_real_size: bool,
-) -> Result<Vec<Victim>, Error> {
+fn victims(cache: &Cache, caller: &Caller, evicting: &[ScopeId], by_real_size: bool) -> Result<Vec<Victim>, Error> {
     let (state, own) = (cache.group.local(), caller.entity.scope);
     let size = |scope, bytes| if by_real_size { state.weight_bytes(scope) } else { Ok(bytes) };
     let own_bytes = state.usage(own)?.bytes;
@@ -228,8 +218,7 @@ fn victims(
         }
     }
     victims.sort_by_key(|victim| Reverse(victim.size));
-    let evicts = if has_level { evicting.contains(&own) } else { caller.entity.limits.evicts() };
-    if evicts {
+    if evicting.contains(&own) {
         victims.push(Victim { scope: own, size: own_size, bytes_max: own_bytes });
     }
     Ok(victims)

@@ -54,9 +54,9 @@ pub struct Report {
     pub holdings: HashMap<ScopeId, Holdings>,
 }
 
-/// What follows a [`Report`] in a message. Releases up to feature level 6 omit and ignore it.
+/// What follows a [`Report`] in a message.
 type Trailer = Vec<(ScopeId, Holdings, Vec<[u64; 2]>)>;
-/// What follows that: the time of each [`fair::Wait`] in each period, if there are any. Releases up to feature level 9 omit and ignore it.
+/// What follows that: the time of each [`fair::Wait`] in each period, if there are any.
 type Waits = Vec<(ScopeId, Vec<Vec<u64>>)>;
 
 impl Report {
@@ -82,8 +82,7 @@ impl Report {
 
     /// Reads the message of another node.
     pub fn decode(bytes: &[u8]) -> Option<Self> {
-        let (mut report, trailer) = postcard::take_from_bytes::<Self>(bytes).ok()?;
-        let (trailer, waits) = postcard::take_from_bytes::<Trailer>(trailer).unwrap_or_default();
+        let ((mut report, trailer), waits) = postcard::take_from_bytes::<(Self, Trailer)>(bytes).ok()?;
         for (scope, holdings, times) in trailer {
             report
                 .scopes

@@ -4,7 +4,6 @@ use node::timing::POLL_INTERVAL;
 use state::{
     bounds::EXPIRE_KEYS_MAX,
     command::{Command, Expire},
-    feature::Feature,
     ids::{ScopeId, Slot, Store},
     kv::Key,
     query::Stored,
@@ -99,9 +98,6 @@ impl Service {
     }
 
     async fn settle_time(&self, deadline: Instant) -> Result<u64, Error> {
-        if !self.peer_service().has(Feature::SettledTime) {
-            return Err(Error::DiskFull);
-        }
         Ok(Box::pin(self.values().settle_time(deadline)).await?)
     }
 

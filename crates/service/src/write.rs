@@ -14,15 +14,15 @@ use std::{
 use consensus::{OnFollower, WriteHold};
 use state::{
     api_keys::Caller,
-    bounds::{DELETE_KEY_BYTES_MAX, DELETE_KEYS_MAX, grace_bytes},
+    bounds::{DELETE_KEY_BYTES_MAX, DELETE_KEYS_MAX},
     command::{Command, Eviction, Flush, Mode, Once, Write, Writes},
-    feature::{FIRST_LEVEL, Feature},
     ids::Store,
     kv::{Page, PageStart},
     limits::Limit,
     moves::Absence,
     outcome::{Accepted, Done, Outcome, Rejection, WriteOutcome, WritesOutcome},
     space::Space,
+    usage::Intent,
 };
 use storage::Engine;
 use tokio::time::Instant;
@@ -59,8 +59,8 @@ pub struct WriteRequest<'a> {
     pub hold: Option<&'a WriteHold>,
     /// Whether the expiry of the caller's API key has been checked.
     pub key_expiry: KeyExpiry,
-    /// Whether the writes may exceed the quota by its [grace](grace_bytes).
-    pub has_grace: bool,
+    /// What the writes do to queues, which decides how far they may exceed the quota.
+    pub intent: Intent,
 }
 
 impl<'a> WriteRequest<'a> {
@@ -73,7 +73,7 @@ impl<'a> WriteRequest<'a> {
             follows_redirects: false,
             hold: None,
             key_expiry: KeyExpiry::Unchecked,
-            has_grace: false,
+            intent: Intent::default(),
         }
     }
 }
@@ -122,12 +122,7 @@ impl Service {
         mode: Mode,
     ) -> Result<Written, WriteError> {
         let admitted = self.admit(request)?;
-        let mut command = admitted.command(writes, mode)?;
-        let level = command.feature_level();
-        if level > FIRST_LEVEL && self.peer_service().level() < level {
-            self.await_level(level, admitted.deadline).await?;
-            admitted.choose_eviction(&mut command);
-        }
+        let command = admitted.command(writes, mode)?;
         match admitted.submit_until_it_fits(&command).await {
             Ok(outcome) => return admitted.written(outcome),
             Err(Error::MemoryFull) if matches!(command.mode, Mode::Independent(_)) => {}
@@ -143,9 +138,8 @@ impl Service {
     /// Nothing was deleted, unless the error is [`Error::OutcomeUnknown`].
     pub async fn flush(&self, request: WriteRequest<'_>, space: Space, once: Option<Once>) -> Result<bool, Error> {
         let (store, admitted) = (request.store, self.admit(request)?);
-        let Admitted { caller, control_index, deadline, .. } = admitted;
+        let Admitted { caller, control_index, .. } = admitted;
         permit(caller.rights.may_write(b""))?;
-        self.await_level(Feature::BulkDeletes.level(), deadline).await?;
         let flush = Flush { scope: caller.entity.scope, api_key: caller.id, control_index, space, once };
         let Some(command) = self.choose_flush(store, flush)? else { return Ok(false) };
         match admitted.submit(command).await? {
@@ -161,7 +155,7 @@ impl Service {
         let reader = self.local_reader(store).ok_or(Error::NoLeader)?;
         let (usage, mut key_bytes) = (reader.usage_in(flush.scope, flush.space)?, 0);
         let is_small = usage.keys <= SMALL_FLUSH_KEYS && usage.bytes <= SMALL_FLUSH_BYTES;
-        if is_small || !self.peer_service().has(Feature::LazyFlushes) {
+        if is_small {
             return Ok(Some(Command::Flush(flush)));
         }
         if usage.bytes > DELETE_KEY_BYTES_MAX as u64 {
@@ -193,7 +187,7 @@ impl Service {
     /// The index comes second, so that the check sees all changes up to that index. A later change that revokes
     /// anything commits a fence with a higher index before it is acknowledged, and the fence refuses the write.
     fn admit<'a>(&'a self, request: WriteRequest<'a>) -> Result<Admitted<'a>, Error> {
-        let WriteRequest { caller, store, deadline, follows_redirects, hold, key_expiry, has_grace } = request;
+        let WriteRequest { caller, store, deadline, follows_redirects, hold, key_expiry, intent } = request;
         let epoch = caller.caller.entity.databases.epoch;
         let (cache, control_index) = match store {
             Store::Values => (None, epoch),
@@ -217,7 +211,7 @@ impl Service {
             deadline,
             on_follower,
             hold,
-            has_grace,
+            intent,
         })
     }
 }
@@ -233,7 +227,7 @@ struct Admitted<'a> {
     deadline: Instant,
     on_follower: OnFollower,
     hold: Option<&'a WriteHold>,
-    has_grace: bool,
+    intent: Intent,
 }
 
 impl Admitted<'_> {
@@ -252,21 +246,23 @@ impl Admitted<'_> {
 
     /// As [`Writes::quota_bytes`]. A tenant that evicts makes room instead of exceeding its quota.
     fn stamped_quota(&self) -> Option<u64> {
-        let entity = &self.caller.entity;
+        let (limits, purpose) = (&self.caller.entity.limits, self.intent.purpose);
+        let grace = |quota_bytes| self.in_flight.map_or(0, |it| it.credits.grace(self.store(), purpose, quota_bytes));
         if self.cache.is_none() {
-            let has_grace = self.has_grace && self.service.peer_service().has(Feature::QuotaGrace);
-            return has_grace.then(|| grace_bytes(entity.limits[Limit::BytesOnDisk]));
+            return Some(grace(limits[Limit::BytesOnDisk])).filter(|bytes| *bytes > 0);
         }
-        let has_grace = self.has_grace && !entity.limits.evicts();
-        quota_in_memory(self.caller).map(|bytes| bytes.saturating_add(if has_grace { grace_bytes(bytes) } else { 0 }))
+        quota_in_memory(self.caller).map(|bytes| bytes.saturating_add(if limits.evicts() { 0 } else { grace(bytes) }))
     }
 
-    /// Sets the best eviction that the scope's policy and the cluster's present feature level allow.
+    fn store(&self) -> Store {
+        if self.cache.is_some() { Store::Cache } else { Store::Values }
+    }
+
+    /// Sets the eviction of the scope's policy.
     fn choose_eviction(&self, Writes { writes, mode, .. }: &mut Writes) {
-        let has_bulk_level = || self.service.peer_service().has(Feature::EvictionByAge);
         if self.cache.is_some() && self.caller.entity.limits.evicts() {
-            mode.set_eviction(if has_bulk_level() { Eviction::ByUseAndAge } else { Eviction::ByUse });
-        } else if matches!(mode, Mode::Independent(_)) && writes.len() > 1 && has_bulk_level() {
+            mode.set_eviction(Eviction::ByUseAndAge);
+        } else if matches!(mode, Mode::Independent(_)) && writes.len() > 1 {
             mode.set_eviction(Eviction::ExpiredOnly);
         }
     }
@@ -350,7 +346,7 @@ impl Admitted<'_> {
             let earlier_bytes = name_bytes.min(self.service.values.engine().memory_bytes() as usize);
             let wanted_bytes = copies * bytes + NAME_COPIES * (name_bytes + earlier_bytes);
             // The request holds its arguments and its command meanwhile.
-            let idle_bytes = in_flight.budget.as_ref().map_or(0, |budget| budget.sizes.lone_request_bytes(2 * bytes));
+            let idle_bytes = in_flight.budget.sizes.lone_request_bytes(2 * bytes);
             held.resize(&in_flight.commit_bytes, self.in_flight, wanted_bytes.min(idle_bytes).max(copies * bytes))?;
         }
         Ok(held)
@@ -388,6 +384,8 @@ impl Admitted<'_> {
                 return Err(WriteError { write: refusal.write, error: self.refused(refusal.rejection, revision) });
             }
         };
+        let term = || self.service.leader_term(self.store()).unwrap_or(0);
+        self.in_flight.iter().for_each(|it| it.credits.settle(self.store(), &self.intent, term));
         while all.pop_if(|result| is_unfinished(result)).is_some() {}
         let mut results = Vec::with_capacity(all.len());
         for result in all {
@@ -398,14 +396,13 @@ impl Admitted<'_> {
 
     /// The error for a write that the state machine has refused.
     fn refused(&self, rejection: Rejection, revision: u64) -> Error {
-        let store = if self.cache.is_some() { Store::Cache } else { Store::Values };
         match rejection {
             Rejection::ScopeGone | Rejection::KeyGone => Error::ApiKeyGone,
             Rejection::Fenced => Error::Fenced,
             Rejection::NotServed => Error::Absent(Absence::Frozen),
             // The client may retry, and each try removes more keys.
             Rejection::EvictionUnfinished => Error::Overloaded,
-            rejection => Error::Refused { rejection, store, revision: Some(revision) },
+            rejection => Error::Refused { rejection, store: self.store(), revision: Some(revision) },
         }
     }
 }

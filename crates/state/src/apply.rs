@@ -56,11 +56,11 @@ use crate::{
     applied::{Applied, Membership},
     changes::{IsWatched, Message, Recorded},
     command::{Batch, Command, Writes},
-    feature::Feature,
     hash::StateHash,
     ids::{Position, Store},
     kv::Value,
     layout::{self, Flushed, damaged, row, twins::Twins},
+    legacy::Rules,
     moves::{Chunk, Move},
     outcome::{Done, Fault, Outcome, Rejection},
     query::Reader,
@@ -365,9 +365,9 @@ impl<'a, E: Engine> Applying<'a, E> {
         let mut open: Option<OpenScope> = None;
         self.rows.entry = self.next.point();
         for command in commands {
-            let writes = command
-                .writes()
-                .filter(|writes| self.next.has(Feature::Databases) || data::is_for_group(writes, self.next.store));
+            let writes = command.writes().filter(|writes| {
+                Rules::at(self.next.feature_level).has_databases || data::is_for_group(writes, self.next.store)
+            });
             if let Some(ended) = open.take_if(|open| writes.is_none_or(|writes| writes.scope != open.scope())) {
                 ended.close(&mut self.rows)?;
             }

@@ -45,7 +45,7 @@ pub enum Command {
     Writes(Writes),
     /// Deletes all keys of a scope.
     Flush(Flush),
-    /// Ends all keys of a scope, and leaves their rows to [`Cleanup::Reap`]. Needs feature level 7. The proposer bounds the
+    /// Ends all keys of a scope, and leaves their rows to [`Cleanup::Reap`]. The proposer bounds the
     /// bytes of the keys.
     FlushLazily(Flush),
     /// Changes API keys, aliases or limits (`values` group only).
@@ -70,13 +70,13 @@ pub enum Command {
     Reclaim(Reclaim),
     /// Records that a scheduled backup was stored (`values` group only).
     NoteBackup(LastBackup),
-    /// Records a node's settings (`values` group only). Needs feature level 9.
+    /// Records a node's settings (`values` group only).
     Declare(Box<Declare>),
     /// One step of a tenant's move between two clusters.
     Move(Box<Move>),
-    /// One step of the archive or of a scrub (`values` group only). Needs feature level 8.
+    /// One step of the archive or of a scrub (`values` group only).
     History(Box<history::Step>),
-    /// One step of a tenant's restore. Needs feature level 8.
+    /// One step of a tenant's restore.
     Restore(Box<restore::Step>),
 }
 
@@ -102,7 +102,7 @@ pub struct Expire {
     pub keys_max: u32,
 }
 
-/// Deletes all keys of a scope, or none. Needs [`Feature::BulkDeletes`](crate::feature::Feature::BulkDeletes).
+/// Deletes all keys of a scope, or none.
 ///
 /// It is refused with [`NotReady`](crate::outcome::Rejection::NotReady) if the scope's keys exceed
 /// [`DELETE_KEYS_MAX`](crate::bounds::DELETE_KEYS_MAX) or
@@ -115,10 +115,10 @@ pub struct Flush {
     pub api_key: ApiKeyId,
     /// As in [`Writes`].
     pub control_index: u64,
-    /// The space whose keys end. Any other than the home space needs feature level 8.
+    /// The space whose keys end.
     #[serde(skip)]
     pub space: Space,
-    /// The [sequenced](Once::sequenced) name under which it takes effect once. Needs feature level 9.
+    /// The [sequenced](Once::sequenced) name under which it takes effect once.
     #[serde(skip)]
     pub once: Option<Once>,
 }
@@ -194,14 +194,14 @@ pub enum Cleanup {
     /// Removes the record of the scope, once it is empty in both stores (`values` group).
     Finish(ScopeId),
     /// Removes up to `rows_max` rows of the collections and flushed keys that have ended in a scope, which need not be
-    /// deleted. Needs feature level 6, like collections.
+    /// deleted.
     Reap {
         /// The scope.
         scope: ScopeId,
         /// The most rows to remove in this step.
         rows_max: u32,
     },
-    /// One step by which a sorted set of feature level 6 gets its tree of ranks. Needs feature level 7.
+    /// One step by which a sorted set of feature level 6 gets its tree of ranks.
     Rank {
         /// The scope.
         scope: ScopeId,
@@ -210,7 +210,7 @@ pub enum Cleanup {
         /// The most rows to read in this step.
         rows_max: u32,
     },
-    /// One step by which a stream of feature level 7 gets its index of pending entries. Needs feature level 8.
+    /// One step by which a stream of feature level 7 gets its index of pending entries.
     IndexPending {
         /// The scope.
         scope: ScopeId,
@@ -219,14 +219,14 @@ pub enum Cleanup {
         /// The most rows to read in this step.
         rows_max: u32,
     },
-    /// One step of the removal of a tenant's scripts (`values` group). Needs feature level 9.
+    /// One step of the removal of a tenant's scripts (`values` group).
     ForgetScripts {
         /// The scope.
         scope: ScopeId,
         /// The [number](crate::query::Scripts::next) of the first script that stays, so that a late step removes no later one.
         before: u64,
     },
-    /// The same for the loaded scripts. Needs feature level 10.
+    /// The same for the loaded scripts.
     ForgetLoadedScripts {
         /// The scope.
         scope: ScopeId,

@@ -3,20 +3,18 @@
 //! The order of variants and fields in this file **is the format**: postcard numbers variants in order. A new variant
 //! goes to the end and needs a new feature level. Nothing is removed.
 //!
-//! In memory a tenant's writes are one command, [`Writes`], with one outcome. The format has several forms, because
-//! feature levels added options over time. A command is encoded in the oldest form that has all of its options, and
-//! [`Writes::feature_level`] tells the proposer which level the cluster needs. That can be higher than the form's level
-//! in the table, because some writes, conditions, eviction policies and listings came later.
+//! In memory a tenant's writes are one command, [`Writes`], with one outcome. The format has several forms, and a command is
+//! encoded in the shortest one that has all of its options.
 //!
-//! | mode and options | command | outcome | level |
-//! | --- | --- | --- | --- |
-//! | plain | `Data` | `Data` | 1 |
-//! | plain, with a control index | `Admitted` | `Data` | 1 |
-//! | atomic | `Transaction` | `Transaction` | 2 |
-//! | atomic, with idempotency, eviction or `reports_absence` | `Execute` | `Executed` | 3 |
-//! | independent | `Pipeline` | `Pipeline` | 4 |
-//! | atomic, with a listing | `Guarded` | `Executed` | 5 |
-//! | atomic, with receipts | `Receipted` | `Executed` | 7 |
+//! | mode and options | command | outcome |
+//! | --- | --- | --- |
+//! | plain | `Data` | `Data` |
+//! | plain, with a control index | `Admitted` | `Data` |
+//! | atomic | `Transaction` | `Transaction` |
+//! | atomic, with idempotency, eviction or `reports_absence` | `Execute` | `Executed` |
+//! | independent | `Pipeline` | `Pipeline` |
+//! | atomic, with a listing | `Guarded` | `Executed` |
+//! | atomic, with receipts | `Receipted` | `Executed` |
 //!
 //! The leader applies a command as it was proposed, and the followers apply it as it was decoded. So the encoding must
 //! keep every option that affects the state.
@@ -33,7 +31,6 @@ use crate::{
         Accessed, Admin, AdminOnce, Atomic, Cleanup, Command, Condition, Counter, Evict, Eviction, Expire, Expiry,
         Fence, Flush, LastBackup, Mode, Once, Patch, RaiseLevel, Receipt, Reclaim, Registry, Write, Writes,
     },
-    feature::{FIRST_LEVEL, Feature},
     history,
     ids::{ApiKeyId, RequestId, ScopeId},
     kv::{Key, Value},
@@ -160,69 +157,6 @@ impl Form {
             Mode::Independent(_) => Self::Pipeline,
         }
     }
-}
-
-impl Writes {
-    /// The feature level that the cluster must have before this command is proposed.
-    pub fn feature_level(&self) -> u32 {
-        let listing = if let Mode::Atomic(atomic) = &self.mode { atomic.listing.as_deref() } else { None };
-        let mut level = match (Form::of(&self.mode), listing, self.mode.eviction()) {
-            (_, Some(Listing::BulkKeys { .. }), _) => Feature::BulkDeletes.level(),
-            (_, _, Eviction::ExpiredOnly | Eviction::ByUseAndAge) => Feature::EvictionByAge.level(),
-            (_, Some(Listing::Keys { .. } | Listing::Revision(_)), _) => Feature::Listings.level(),
-            (Form::Pipeline, None, Eviction::Off | Eviction::ByUse) => Feature::Pipelines.level(),
-            (Form::Execute, None, Eviction::Off | Eviction::ByUse) => Feature::Idempotency.level(),
-            (Form::Transaction, None, _) => Feature::Expiry.level(),
-            (Form::Data, None, _) => FIRST_LEVEL,
-        };
-        if let Mode::Atomic(Atomic { once, receipts, .. }) = &self.mode {
-            if once.iter().chain(receipts.iter().map(|it| &it.once)).any(|once| once.sequence().is_some()) {
-                level = Feature::Producers.level();
-            } else if !receipts.is_empty() {
-                level = Feature::Receipts.level();
-            }
-        }
-        for write in &*self.writes {
-            level = level.max(write_level(write));
-        }
-        level
-    }
-}
-
-fn write_level(write: &Write) -> u32 {
-    let own = match write {
-        Write::Patch { .. } => Feature::Patches.level(),
-        Write::Script { is_loaded: false, .. } => Feature::Scripts.level(),
-        Write::Script { is_loaded: true, .. } => Feature::LoadedScripts.level(),
-        _ if write.key() == crate::libraries::key() => return Feature::Functions.level(),
-        Write::Edit { key, edit, .. } if key.space() != Space::HOME => {
-            edit.feature().level().max(Feature::Databases.level())
-        }
-        _ if write.key().space() != Space::HOME => Feature::Databases.level(),
-        // Earlier releases would apply such a key, and then fail to list it.
-        Write::Put { key, .. } | Write::Add { key, .. } if !is_text(key.as_bytes()) => Feature::Collections.level(),
-        Write::Put { expiry: None, .. }
-        | Write::Delete { .. }
-        | Write::Add { counter: Counter::Clamped { condition: Condition::Always, ttl_ms: None }, .. } => FIRST_LEVEL,
-        Write::Put { expiry: Some(_), .. }
-        | Write::Add { counter: Counter::Clamped { .. }, .. }
-        | Write::Touch { .. }
-        | Write::Check { .. }
-        | Write::DeleteUpTo { .. } => Feature::Expiry.level(),
-        Write::Add { counter: Counter::Signed, .. } => Feature::Pipelines.level(),
-        Write::Edit { edit, .. } => edit.feature().level(),
-        Write::Publish { .. } | Write::Rename { .. } => Feature::Collections.level(),
-    };
-    match write.condition() {
-        None | Some(Condition::Always | Condition::Absent | Condition::ValueIs(_) | Condition::RevisionIs(_)) => own,
-        Some(Condition::RevisionAmong(_) | Condition::RevisionNotAmong(_)) => own.max(Feature::Expiry.level()),
-        Some(Condition::Unchanged { .. }) => own.max(Feature::Pipelines.level()),
-        Some(Condition::Until(_)) => Feature::FieldExpiry.level(),
-    }
-}
-
-fn is_text(key: &[u8]) -> bool {
-    key.is_ascii() || str::from_utf8(key).is_ok()
 }
 
 impl Serialize for Command {
@@ -451,8 +385,7 @@ impl<'de> Deserialize<'de> for Write {
 pub struct EncodedOutcome(OutcomeForm);
 
 impl Command {
-    /// Returns the function that encodes this command's outcome. A node of an earlier release accepts only the form
-    /// that belongs to the command it sent.
+    /// Returns the function that encodes this command's outcome. The proposer expects the form that belongs to its command.
     pub fn outcome_encoder(&self) -> impl FnOnce(Outcome) -> EncodedOutcome + use<> {
         let form = self.writes().map_or(Form::Execute, |writes| Form::of(&writes.mode));
         move |outcome| {

@@ -1,7 +1,7 @@
 //! What the cluster knows of its archive: how far the log is archived, which backups begin it, and each entry's time of day.
 //!
 //! The archive is the scheduled backups and the log after them ("History" in `ARCHITECTURE.md`). The order of variants and fields
-//! here is the format of the log and of rows. All of it needs feature level 8. Times are the group's, unless they are named `unix`.
+//! here is the format of the log and of rows. Times are the group's, unless they are named `unix`.
 
 use serde::{Deserialize, Serialize};
 
@@ -38,9 +38,9 @@ pub enum Step {
     Seal,
     /// Notes that a node has finished the scrub that began at this index.
     Scrubbed(NodeId, u64),
-    /// Begins a [line](Lineage), with this random number. Needs feature level 9.
+    /// Begins a [line](Lineage), with this random number.
     Branch(u64),
-    /// Notes a stored piece. It is refused unless it is of the current line, and continues the archive or opens a span. Needs feature level 9.
+    /// Notes a stored piece. It is refused unless it is of the current line, and continues the archive or opens a span.
     ArchivedIn(LineId, Mount, Piece, Vec<(ScopeId, Activity)>),
 }
 

@@ -1,9 +1,8 @@
-//! The encodings that earlier releases gave to tenants and their limits. No other module knows them.
+//! What the state machine keeps for the logs of earlier releases: their `rules`, and their encodings of tenants and limits.
 //!
 //! 1. A *form* is one encoding of a command. The order of its variants and fields is the format of the log.
 //! 2. Decoding turns every form into today's type, which applies exactly as the form did in its release.
-//! 3. Encoding takes the oldest form that decodes to the same command, so that nodes of earlier releases can read it. No field can get
-//!    lost that way: a command that fits no earlier form gets today's, and needs today's feature level.
+//! 3. Encoding always takes the newest form.
 
 use serde::{Deserialize, Serialize};
 
@@ -32,11 +31,9 @@ macro_rules! encoded_as {
 
 mod admin;
 mod moves;
+mod rules;
 
-/// The first of `earlier` that decodes to `value`, or else `today`.
-fn oldest<T: PartialEq + From<F>, F: Clone>(value: &T, earlier: impl IntoIterator<Item = F>, today: F) -> F {
-    earlier.into_iter().find(|form| T::from(form.clone()) == *value).unwrap_or(today)
-}
+pub(crate) use self::rules::Rules;
 
 /// The limits of feature level 8.
 #[derive(Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
@@ -48,12 +45,6 @@ struct Allowances {
 }
 
 impl Allowances {
-    fn of(limits: &Limits) -> Self {
-        let [patience_ms, value_bytes_max] =
-            [Limit::PatienceMs, Limit::MaxValueSize].map(|limit| limits.get(limit).map(|it| it as u32));
-        Self { patience_ms, value_bytes_max, layout: limits.layout(), epoch: 0 }
-    }
-
     fn onto(self, limits: Limits) -> Limits {
         limits
             .with(Limit::PatienceMs, self.patience_ms.map(u64::from))
@@ -89,7 +80,7 @@ impl From<&Fit> for FitForm {
     fn from(fit: &Fit) -> Self {
         match fit {
             Fit::Keep(epoch) => Self::Keep(*epoch),
-            Fit::Adopt(it) => oldest(fit, [Self::Adopt(Basics::of(it), Allowances::of(it))], Self::Limits(it.clone())),
+            Fit::Adopt(it) => Self::Limits(it.clone()),
         }
     }
 }

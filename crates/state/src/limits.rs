@@ -65,11 +65,6 @@ impl Limits {
         self[Limit::CacheWhenFull] != 0
     }
 
-    /// The feature level that a cluster needs to know all of them.
-    pub fn level(&self) -> u32 {
-        self.iter().map(|(limit, _)| limit.spec().level).max().unwrap_or(0)
-    }
-
     /// The limits that every tenant has.
     pub fn quotas(&self) -> Quotas {
         Quotas {

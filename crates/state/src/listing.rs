@@ -23,8 +23,7 @@ pub enum Budget {
     /// [`LISTING_BYTES_MAX`](crate::bounds::LISTING_BYTES_MAX).
     Normal,
     /// [`BULK_LISTING_ROWS_MAX`](crate::bounds::BULK_LISTING_ROWS_MAX) and
-    /// [`BULK_LISTING_BYTES_MAX`](crate::bounds::BULK_LISTING_BYTES_MAX). A listing that uses it needs
-    /// [`Feature::BulkDeletes`](crate::feature::Feature::BulkDeletes).
+    /// [`BULK_LISTING_BYTES_MAX`](crate::bounds::BULK_LISTING_BYTES_MAX).
     Bulk,
 }
 

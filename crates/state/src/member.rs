@@ -38,7 +38,7 @@ pub enum Kind {
     SortedSet,
     /// Elements at consecutive positions, apart from a few [`Gaps`].
     List,
-    /// Entries with rising ids, and their consumer groups. Needs feature level 7.
+    /// Entries with rising ids, and their consumer groups.
     Stream,
 }
 

@@ -29,7 +29,6 @@ use uuid::Uuid;
 
 pub use crate::api_keys::Absence;
 use crate::{
-    feature::Feature,
     hash::StateHash,
     ids::{ApiKeyHash, ApiKeyId, RequestId, ScopeId},
     kv::{Key, Value},
@@ -38,7 +37,7 @@ use crate::{
     tenant::Tenant,
 };
 
-/// A step of a move. Needs feature level 6. `legacy/moves.rs` has its bytes. The order of fields in the types below is the
+/// A step of a move. `legacy/moves.rs` has its bytes. The order of fields in the types below is the
 /// format of the log and of rows.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(clippy::large_enum_variant, reason = "a command has its step in a box")]
@@ -66,8 +65,7 @@ pub enum Move {
     },
     /// At the source: forgets the move, and serves the tenant again.
     Stay(ApiKeyId, MoveId),
-    /// At the source: sets or removes the tenant's relay. An existing relay keeps its token. This and the next step need
-    /// feature level 7.
+    /// At the source: sets or removes the tenant's relay. An existing relay keeps its token.
     Relay(ApiKeyId, Option<Relay>),
     /// At the target: accepts the tenant's connections from the relay whose token has this hash.
     Admit(ApiKeyId, ApiKeyHash),
@@ -230,18 +228,6 @@ impl Identity {
     /// The tenant's public id, which it keeps.
     pub fn id(&self) -> ApiKeyId {
         self.0.id
-    }
-}
-
-impl Chunk {
-    /// The feature level that its keys need.
-    pub fn feature_level(&self) -> u32 {
-        let level = |item: &Item| match &item.content {
-            Content::Inline(edit) | Content::Rows(edit) => Some(edit.feature().level()),
-            Content::Value(_) if item.key == *crate::libraries::key() => Some(Feature::Functions.level()),
-            Content::Absent | Content::Value(_) => None,
-        };
-        self.items.iter().filter_map(level).fold(Feature::Moves.level(), u32::max)
     }
 }
 

@@ -15,7 +15,7 @@
 //! | [`Action::OpenCache`] | Cache | | the past, and a Cache that takes writes |
 //! | [`Action::Finish`], once the switch is archived | Value Store | `Done` | |
 //!
-//! The order of variants and fields here is the format of the log and of rows. All of it needs feature level 8.
+//! The order of variants and fields here is the format of the log and of rows.
 
 pub mod missing;
 
@@ -69,9 +69,9 @@ pub enum Action {
     Cancel,
     /// Removes up to so many rows of a spare that is no longer needed, in either store.
     Discard(u32),
-    /// Cancels a job that [is stuck](Job::is_stuck). Needs feature level 9.
+    /// Cancels a job that [is stuck](Job::is_stuck).
     GiveUp,
-    /// As [`Action::Begin`], for the two kinds that concern [absent keys](crate::restore::missing). Needs feature level 10.
+    /// As [`Action::Begin`], for the two kinds that concern [absent keys](crate::restore::missing).
     BeginMissing(Order, Box<Request>),
 }
 
@@ -90,7 +90,7 @@ pub enum Work {
     Compared(Difference),
     /// Ends the job as [`Action::Cancel`] does, for this reason.
     Fail(String),
-    /// Before the first page: gives the past revisions above this one, which a fork may have issued. Needs feature level 9.
+    /// Before the first page: gives the past revisions above this one, which a fork may have issued.
     SkipRevisions(u64),
     /// Applies the step of [`Kind::Missing`] with this number, and notes the percentage that is done. The last one ends the job.
     Merge(u64, Box<Merge>, u8),

@@ -14,6 +14,7 @@ use crate::{
     ids::{ScopeId, Store},
     kv::Key,
     layout::{self, Body, Horizon, Record, SpaceUsage, StoredValue, row, twins::Twins},
+    legacy::Rules,
     outcome::{Fault, Rejection},
     space::Space,
     usage::Usage,
@@ -128,6 +129,11 @@ impl<T: Transaction> Rows<T> {
             unpaced_bytes,
             encoded: Vec::new(),
         }
+    }
+
+    #[inline]
+    pub(crate) fn rules(&self) -> Rules {
+        Rules::at(self.level)
     }
 
     #[inline]
@@ -310,7 +316,7 @@ impl<T: Transaction> Rows<T> {
     /// The [`StoredValue::space`] of a key that is written now.
     #[inline]
     pub(crate) fn space_of(&self, key: &Key) -> Option<Space> {
-        Space::split(key.stored()).0.filter(|_| self.has(Feature::Databases))
+        Space::split(key.stored()).0.filter(|_| self.rules().has_databases)
     }
 
     /// Applies a change of keys and bytes to the usage of their space, if that is numbered.

@@ -44,7 +44,7 @@ pub struct Capacity {
     pub cache_bytes: u64,
     /// How much more than that its rows may take.
     pub overhead_bytes: Option<u64>,
-    /// The size of one command. Exactly the nodes with a budget of memory have this.
+    /// The size of one command. Only a node of 0.7.0 without `memory` lacks this.
     pub command_bytes: Option<u64>,
     /// The largest value that such a node can read.
     pub value_bytes: Option<u64>,

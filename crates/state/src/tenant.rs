@@ -8,7 +8,7 @@
 //! | a backup | nothing | |
 //! | a move | the label, if the target has given it away, or still has a label for this tenant | Labels are unique in a cluster. |
 //! | a move, and a restore as a new tenant | the limit `auto_quotas` | The tenant would take what other tenants are using. It keeps its present quotas. |
-//! | a move that involves an earlier release | see [`Tenant::for_target`] | That release cannot decode more. |
+//! | a move to a cluster at level 10 | see [`Tenant::for_target`] | That release cannot decode more. |
 //! | a rebuild at an earlier moment | what was [revoked](crate::revocation) since | |
 //! | a restore in place | all: the present record stays | A revoked secret must stay revoked. |
 //! | a restore as a new tenant | all but the limits: see [`Tenant::for_copy`] | |
@@ -117,23 +117,18 @@ impl Tenant {
         hashes.filter(|hash| **hash == from).for_each(|hash| *hash = to);
     }
 
-    /// The part that a move to a cluster of this feature level carries. `insic` sets a missing limit on connections afterwards, and
-    /// reports the rest.
+    /// The part that a move to a cluster of this feature level carries.
     #[must_use]
     pub fn for_target(mut self, level: u32) -> Self {
         self.limits = self.limits.with(Limit::AutoQuotas, None);
         if !Feature::Credentials.is_in(level) {
             self.standing = Standing::default();
         }
-        if !Feature::Records.is_in(level) {
-            (self.label, self.spent, self.limits) = (None, Vec::new(), carried(self.limits, level));
-            self.aliases.iter_mut().for_each(|alias| alias.is_declared = false);
-        }
         self
     }
 
-    /// The change that a new tenant gets together with this one's past, in a cluster of this feature level.
-    pub fn for_copy(&self, past_bytes: u64, level: u32) -> Limits {
+    /// The change that a new tenant gets together with this one's past.
+    pub fn for_copy(&self, past_bytes: u64) -> Limits {
         let Self {
             limits,
             // The original may still exist, and keeps these.
@@ -150,14 +145,9 @@ impl Tenant {
             expires_at_unix_ms: _,
             rights: _,
         } = self;
-        carried(*limits, level)
+        limits
+            .with(Limit::AutoQuotas, None)
             .with(Limit::BytesOnDisk, limits[Limit::BytesOnDisk].max(past_bytes))
             .with(Limit::CacheWhenFull, limits[Limit::CacheWhenFull])
     }
-}
-
-/// The limits that a move or a restore carries to a cluster of this feature level.
-pub fn carried(limits: Limits, level: u32) -> Limits {
-    let limits = limits.with(Limit::AutoQuotas, None);
-    if Feature::Records.is_in(level) { limits } else { limits.with(Limit::Connections, None) }
 }

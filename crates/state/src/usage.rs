@@ -54,3 +54,38 @@ pub struct Expired {
     /// The keys.
     pub keys: u64,
 }
+
+/// What a commit does to a tenant's queues. The proposer chooses its [grace](crate::bounds::grace_bytes) by that.
+#[derive(Debug, Default)]
+pub struct Intent {
+    /// What its transactions have in common.
+    pub purpose: Purpose,
+    /// The bytes that each of its pops frees.
+    pub popped_bytes: Vec<u64>,
+}
+
+/// What a transaction does to a tenant's queues.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Purpose {
+    /// It delivers or removes members.
+    Take,
+    /// It adds to a list or a stream.
+    Produce,
+    /// It adds so many bytes to other collections.
+    Record(u64),
+    /// Anything else.
+    #[default]
+    Other,
+}
+
+impl Purpose {
+    /// The purpose of a commit with both transactions.
+    #[must_use]
+    pub fn and(self, other: Self) -> Self {
+        match (self, other) {
+            (Self::Take, Self::Take) => Self::Take,
+            (Self::Produce, _) | (_, Self::Produce) => Self::Produce,
+            _ => Self::Other,
+        }
+    }
+}

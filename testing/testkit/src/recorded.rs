@@ -1,4 +1,4 @@
-//! The messages that the nodes of each release exchanged: `peers.txt` in `crates/server/tests/commands/compat`.
+//! The messages that the nodes of the last release exchanged: `peers.txt` in `crates/server/tests/commands/compat`.
 
 use std::path::Path;
 

@@ -117,7 +117,7 @@ impl<'a> Cluster<'a> {
         let (state, name) = (self.state().reader(), Names::of(&CLUSTER).backup(self.shelf.now_ms.get(), false));
         let (created, cluster_id, version, unix_offset_ms) = Default::default();
         let head = Head { created, cluster_id, version, unix_offset_ms, origin: Origin::of(&state).unwrap() };
-        let file = Writer::new(&head, 8, state.export()).unwrap().flat_map(Result::unwrap).collect();
+        let file = Writer::new(&head, state.export()).unwrap().flat_map(Result::unwrap).collect();
         self.shelf.files.borrow_mut().insert(name.clone(), Some(file));
         name
     }

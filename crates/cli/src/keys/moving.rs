@@ -12,7 +12,7 @@ use insidb_client::{
     moves::{Move, MoveState, MoveStatus, MoveStep},
 };
 use serde::Serialize;
-use state::feature::Feature;
+use state::feature::BASE_LEVEL;
 use tokio::time::{Instant, sleep};
 
 use self::standing::Standing;
@@ -96,7 +96,7 @@ pub(super) async fn run(command: Command, source: Admin, session: &mut Session) 
         stopped(format!("the target: {error}"), &hint, Failure::from(error).exit())
     })?;
     // A lower level would drop parts of the tenant's record.
-    let level = Feature::Passwords.level();
+    let level = BASE_LEVEL;
     if !command.abort && here.feature_level.min(there.feature_level) < Some(level) {
         source.admin.require_level(level).await?;
         admin.require_level(level).await?;

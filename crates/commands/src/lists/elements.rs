@@ -148,7 +148,7 @@ impl Collection<'_> {
     }
 
     /// Removes the elements at these ascending indexes.
-    pub(crate) fn remove_at(&mut self, indexes: &[u64], may_leave_gaps: bool) -> Done {
+    pub(crate) fn remove_at(&mut self, indexes: &[u64]) -> Done {
         let (Some(&first), Some(&last)) = (indexes.first(), indexes.last()) else { return Ok(()) };
         let (old, length, count) = (self.copy(), self.len(), indexes.len() as u64);
         let (end, moved, mut to) = if last + 1 < length - first {
@@ -156,7 +156,7 @@ impl Collection<'_> {
         } else {
             (End::Right, first..length, first)
         };
-        if may_leave_gaps && self.gaps_are_cheaper(count, moved.end - moved.start) {
+        if self.gaps_are_cheaper(count, moved.end - moved.start) {
             drop(old);
             return indexes.iter().rev().try_for_each(|index| self.cut(*index));
         }

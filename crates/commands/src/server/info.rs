@@ -13,7 +13,7 @@ use crate::{
     arguments::{Args, is},
     cluster,
     error::Done,
-    host::{DatabaseFigures, Figures, redis_version},
+    host::{DatabaseFigures, Figures},
     libraries::Libraries,
     transaction::{Context, Transaction},
 };
@@ -105,7 +105,7 @@ impl Lines {
 }
 
 fn server(Report { context: Context { host, caller, .. }, figures, .. }: &Report<'_>, lines: &mut Lines) {
-    lines.add("redis_version", redis_version(host.feature_level()));
+    lines.add("redis_version", resp::REDIS_VERSION);
     lines.add("redis_mode", cluster::mode(&caller.entity));
     // Redisson takes a server without `os` for Windows, and then decodes `struct.pack('L')` as four bytes.
     lines.add("os", format_args!("{} {}", platform::NAME, std::env::consts::ARCH));

@@ -81,7 +81,7 @@ impl<'c, 'a> Calls<'c, 'a> {
     fn run(&mut self, owner: u128, script: &Script<'_>) -> Replied {
         let (host, work, database) = (self.tx.context.host, self.tx.context.work, self.tx.database);
         let value_bytes_max = if work.patience.is_some() { VALUE_BYTES_MAX_LIMIT } else { self.tx.value_bytes_max() };
-        let bounds = bounds(host, work, value_bytes_max);
+        let bounds = bounds(work, value_bytes_max);
         let reply = work.in_script(|| host.caches().interpreters.run(owner, bounds, script, self))?;
         // The script may have selected another database.
         self.tx.database = database;

@@ -21,6 +21,7 @@ use state::{
     ids::{ScopeId, Store},
     kv::Key,
     listing::Listing,
+    usage::{Intent, Purpose},
 };
 
 use super::{
@@ -61,8 +62,8 @@ pub struct WriteBatch {
     /// A lower bound on the bytes that the quota has left after the writes so far. `None` if it refuses no write.
     free_bytes: Option<i64>,
     is_closed: bool,
-    /// Whether each transaction of the next commit has [taken members](Effects::has_taken), or only read.
-    only_takes: bool,
+    /// What the transactions of the next commit do to queues. `None` while they only read.
+    intent: Option<Intent>,
 }
 
 /// What one transaction adds to a batch.
@@ -74,8 +75,8 @@ pub struct Effects {
     /// An upper bound on the change of the scope's usage.
     pub(super) growth_bytes: i64,
     pub(super) renamed_bytes: usize,
-    /// Whether it has delivered or removed a member.
-    pub(super) has_taken: bool,
+    pub(super) purpose: Purpose,
+    pub(super) has_popped: bool,
     /// Whether the writes include a message.
     pub publishes: bool,
 }
@@ -106,7 +107,7 @@ impl WriteBatch {
             scripts: BTreeMap::new(),
             free_bytes,
             is_closed: false,
-            only_takes: true,
+            intent: None,
         }
     }
 
@@ -186,9 +187,14 @@ impl WriteBatch {
     /// Appends the effects of the next transaction.
     pub fn add(
         &mut self,
-        Effects { writes, changed, listing, growth_bytes, renamed_bytes, has_taken, publishes: _ }: Effects,
+        Effects { writes, changed, listing, growth_bytes, renamed_bytes, purpose, has_popped, publishes: _ }: Effects,
     ) {
-        self.only_takes &= has_taken || changed.is_empty();
+        if !changed.is_empty() {
+            let purpose = self.intent.as_ref().map_or(purpose, |earlier| earlier.purpose.and(purpose));
+            let intent = self.intent.get_or_insert_default();
+            intent.purpose = purpose;
+            intent.popped_bytes.extend((has_popped && growth_bytes < 0).then(|| growth_bytes.unsigned_abs()));
+        }
         self.is_closed |= listing.is_some() || self.may_refuse(growth_bytes);
         self.listing = self.listing.take().or(listing);
         self.free_bytes = self.free_bytes.map(|free_bytes| free_bytes.saturating_sub(growth_bytes));
@@ -252,14 +258,13 @@ impl WriteBatch {
         self.names.contains(&once)
     }
 
-    /// The writes that commit the batch, their mode, and whether they may exceed the quota by its
-    /// [grace](state::bounds::grace_bytes). `None` if no transaction needs a commit.
-    pub fn take_commit(&mut self) -> Option<(Arc<[Write]>, Mode, bool)> {
+    /// The writes that commit the batch, their mode, and their intent. `None` if no transaction needs a commit.
+    pub fn take_commit(&mut self) -> Option<(Arc<[Write]>, Mode, Intent)> {
         self.commits += 1;
         while let Some((_, source)) = self.scripts.pop_first() {
             self.writes.push(source.to_write());
         }
-        let has_grace = mem::replace(&mut self.only_takes, true);
+        let intent = self.intent.take().unwrap_or_default();
         let mode = match (self.writes.len(), self.listing.take(), self.receipts.len()) {
             (0, _, 0) => return None,
             (1, None, 0) => Mode::Plain,
@@ -269,6 +274,6 @@ impl WriteBatch {
                 ..Atomic::default()
             }),
         };
-        Some((self.writes.drain(..).collect(), mode, has_grace))
+        Some((self.writes.drain(..).collect(), mode, intent))
     }
 }

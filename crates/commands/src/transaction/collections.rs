@@ -5,8 +5,8 @@ use std::{cell::OnceCell, mem, sync::Arc};
 use state::{
     collection::{Kind, Members},
     command::Write,
-    feature::Feature,
     kv::Key,
+    usage::Purpose,
 };
 
 use super::{Base, Change, Content, Context, Entry, Row, Transaction};
@@ -104,7 +104,7 @@ impl<'a> Transaction<'a> {
         {
             return Ok(());
         }
-        self.has_taken |= self.is_taking;
+        self.edits.note(self.is_taking, edit.kind, event);
         self.count_added(edit.weight_bytes());
         self.announce(key, event);
         let Some(row) = self.rows().get_mut(key) else {
@@ -125,8 +125,7 @@ impl<'a> Transaction<'a> {
 
     /// Adds a keyspace notification to the changes of a key that was opened.
     pub(crate) fn announce(&mut self, key: &Key, event: &'static str) {
-        // Only this level has collections without events. Below it, as in a new cluster, the write waits for the level to rise.
-        if !event.is_empty() && self.context.host.feature_level() != Feature::Collections.level() {
+        if !event.is_empty() {
             self.rows().get_mut(key).into_iter().for_each(|row| row.announce(event));
         }
     }
@@ -180,5 +179,34 @@ impl<'a> Transaction<'a> {
         self.count_added(writes.iter().map(Write::weight_bytes).sum());
         self.renames.append(&mut writes);
         Ok(())
+    }
+}
+
+/// What the commands of a transaction have done to collections.
+#[derive(Default)]
+pub(super) struct Edits {
+    has_taken: bool,
+    has_produced: bool,
+    has_recorded: bool,
+    pub(super) has_popped: bool,
+}
+
+impl Edits {
+    fn note(&mut self, is_taking: bool, kind: Kind, event: &str) {
+        self.has_popped |= matches!(event, "lpop" | "rpop" | "spop" | "zpopmin" | "zpopmax");
+        *match kind {
+            _ if is_taking => &mut self.has_taken,
+            Kind::List | Kind::Stream => &mut self.has_produced,
+            _ => &mut self.has_recorded,
+        } = true;
+    }
+
+    pub(super) fn purpose(&self, growth_bytes: i64) -> Purpose {
+        match self {
+            Self { has_taken: true, .. } => Purpose::Take,
+            Self { has_produced: true, .. } => Purpose::Produce,
+            Self { has_recorded: true, .. } => Purpose::Record(growth_bytes.try_into().unwrap_or(0)),
+            _ => Purpose::Other,
+        }
     }
 }

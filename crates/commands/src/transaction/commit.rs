@@ -5,7 +5,6 @@ use std::mem;
 use smallvec::SmallVec;
 use state::{
     command::{Condition, Write},
-    feature::Feature,
     history::LARGE_DELETE_KEYS,
     ids::Store,
     listing::{Budget, Listing},
@@ -23,9 +22,7 @@ const WRITE_OVERHEAD_BYTES: usize = 64;
 impl Transaction<'_> {
     /// Builds the writes, on the condition that the keys read or listed in the written store are unchanged. A
     /// transaction may read both stores, but they are two Raft groups, so it writes to one of them only.
-    ///
-    /// The writes may use the features of `level_min`, even if the cluster's feature level is lower.
-    pub(crate) fn finish(&mut self, level_min: u32) -> Result<Effects, Abort> {
+    pub(crate) fn finish(&mut self) -> Result<Effects, Abort> {
         let store = match (self.has_changed(Store::Values), self.has_changed(Store::Cache)) {
             (false, false) if self.messages.is_empty() => return self.checks(),
             // Messages can go through either log.
@@ -81,7 +78,8 @@ impl Transaction<'_> {
             }
             effects.writes.push(write);
         }
-        (effects.publishes, effects.has_taken) = (!self.messages.is_empty(), self.has_taken);
+        (effects.publishes, effects.has_popped) = (!self.messages.is_empty(), self.edits.has_popped);
+        effects.purpose = self.edits.purpose(effects.growth_bytes);
         for message in self.messages.drain(..) {
             (keys, bytes) = (keys + 1, bytes + message.weight_bytes() + WRITE_OVERHEAD_BYTES);
             effects.writes.push(message);
@@ -93,7 +91,7 @@ impl Transaction<'_> {
         if !batch.is_new() && (is_large_delete || batch.may_refuse(effects.growth_bytes)) {
             return Err(Abort::NeedsOwnBatch);
         }
-        effects.listing = self.listing(level_min)?;
+        effects.listing = self.listing()?;
         Ok(effects)
     }
 
@@ -128,15 +126,13 @@ impl Transaction<'_> {
         self.rows[store as usize].get().is_some_and(|rows| rows.all.values().any(|row| row.change != Change::None))
     }
 
-    fn listing(&mut self, level_min: u32) -> Result<Option<Listing>, Abort> {
+    fn listing(&mut self) -> Result<Option<Listing>, Abort> {
         let listed = mem::take(self.listed());
-        let level = || self.context.host.feature_level().max(level_min);
+        if listed.is_empty() {
+            return Ok(None);
+        }
         // From `BULK_KEYS_MIN` deleted keys on, listing them again costs the state machine no more than the deletes do.
-        let budget = match (!listed.is_empty()).then(level) {
-            Some(level) if Feature::BulkDeletes.is_in(level) && self.context.work.is_bulk_delete() => Budget::Bulk,
-            Some(level) if Feature::Listings.is_in(level) => Budget::Normal,
-            Some(_) | None => return Ok(None),
-        };
+        let budget = if self.context.work.is_bulk_delete() { Budget::Bulk } else { Budget::Normal };
         self.context.views.listing(self.database.store(), self.scope(), listed, budget).map(Some)
     }
 }

@@ -5,7 +5,6 @@ use std::{borrow::Cow, ops::Range, sync::Arc};
 use state::{
     collection::Source,
     command::Patch,
-    feature::Feature,
     kv::{Invalid, Key, Value},
     pages::{Changes, Pages},
 };
@@ -142,7 +141,7 @@ impl<'a> Transaction<'a> {
             return Ok(None);
         };
         let Content::Pages(pages) = content else { return Ok(None) };
-        if Feature::Patches.is_in(host.feature_level()) && !host.has_watcher(self.database.store(), self.scope(), key) {
+        if !host.has_watcher(self.database.store(), self.scope(), key) {
             return Ok(Some(Box::new(pages.patch(self.source()?, changes)?)));
         }
         self.load(key, content).map(|()| None)

@@ -12,7 +12,7 @@
 
 use std::{
     collections::BTreeMap,
-    sync::atomic::{AtomicBool, AtomicU64, Ordering},
+    sync::atomic::{AtomicU64, Ordering},
 };
 
 use state::{
@@ -64,8 +64,6 @@ pub(crate) struct MemoryLimit {
     reserved_bytes: AtomicU64,
     /// The sum of the quotas, or 0 if they do not fit.
     promised_bytes: AtomicU64,
-    /// Whether a member has the setting `memory`. Only then are deadlines limited.
-    has_budget: AtomicBool,
 }
 
 impl MemoryLimit {
@@ -75,7 +73,6 @@ impl MemoryLimit {
             overhead_bytes_max: overhead_bytes_max.unwrap_or(0).into(),
             reserved_bytes: AtomicU64::new(0),
             promised_bytes: AtomicU64::new(0),
-            has_budget: AtomicBool::new(false),
         }
     }
 
@@ -93,7 +90,6 @@ impl MemoryLimit {
     }
 
     pub(crate) fn set_capacity(&self, capacity: Capacity) {
-        self.has_budget.store(capacity.command_bytes.is_some(), Ordering::Relaxed);
         self.bytes_max.store(capacity.cache_bytes, Ordering::Relaxed);
         self.overhead_bytes_max.store(capacity.overhead_bytes.unwrap_or(0), Ordering::Relaxed);
     }
@@ -190,7 +186,6 @@ impl MemoryLimit {
         }
         let over_bytes = state.engine().memory_bytes().saturating_sub(self.memory_bytes_max());
         if over_bytes > self.memory_bytes_max() / DEADLINES_DIVISOR
-            && self.has_budget.load(Ordering::Relaxed)
             && adds_deadline(command, &state.reader()).map_err(|_| Error::Stopped)?
         {
             return Err(Error::MemoryFull);

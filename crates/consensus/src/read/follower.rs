@@ -20,9 +20,8 @@ use crate::{
     long_entry::LongEntry,
     transport::{
         contact::Contact,
-        message::{self, Answer, Question},
+        message::{Answer, Question},
         peer_client::PeerClient,
-        wire::WireError,
     },
     types::{MemberId, Peer, TypeConfig, log_id},
 };
@@ -57,10 +56,7 @@ impl FollowerReads {
         leadership: Leadership,
     ) -> Self {
         let (reads, arriving) = mpsc::unbounded_channel();
-        tokio::spawn(
-            Follower { raft, peers, backpressure, time, contact, long_entry, leadership, of_earlier_release: None }
-                .run(arriving),
-        );
+        tokio::spawn(Follower { raft, peers, backpressure, time, contact, long_entry, leadership }.run(arriving));
         Self(reads)
     }
 
@@ -87,8 +83,6 @@ struct Follower<E: Engine> {
     contact: Arc<Contact>,
     long_entry: LongEntry,
     leadership: Leadership,
-    /// A leader that runs an earlier release, and does not support [`Question::ReadIndexAndTime`].
-    of_earlier_release: Option<MemberId>,
 }
 
 impl<E: Engine> Follower<E> {
@@ -132,31 +126,20 @@ impl<E: Engine> Follower<E> {
     /// Asks the leader for a read index, which is valid for all reads that have already begun.
     async fn ask(&mut self) -> ReadIndex {
         let (leader, peer) = self.leader().ok_or(Error::NoLeader)?;
-        loop {
-            let asks_time = self.of_earlier_release != Some(leader);
-            let question = if asks_time { Question::ReadIndexAndTime } else { Question::ReadIndex };
-            let asked_at = self.time.clock();
-            let answer = tokio::select! {
-                answer = self.peers.ask(leader, &peer, &question, INDEX_WAIT_MAX) => answer,
-                true = self.leadership.until(|(_, current)| current != Some(leader)) => return Err(Error::NoLeader),
-            };
-            return match answer {
-                // The leader has stopped, not this member.
-                Ok(Answer::ReadIndex(Err(Error::Stopped)) | Answer::ReadIndexAndTime(Err(Error::Stopped))) => {
-                    Err(Error::NoLeader)
-                }
-                Ok(Answer::ReadIndex(index)) => index,
-                Ok(Answer::ReadIndexAndTime(answer)) => answer.map(|(index, time_ms)| {
-                    // A leader's read index is always of its own term.
-                    self.time.measure(index.map_or(0, |index| index.term), time_ms, asked_at);
-                    index
-                }),
-                Err(WireError::Refused(reason)) if asks_time && reason.contains(message::UNDECODABLE) => {
-                    self.of_earlier_release = Some(leader);
-                    continue;
-                }
-                Ok(_) | Err(_) => Err(Error::NoLeader),
-            };
+        let asked_at = self.time.clock();
+        let answer = tokio::select! {
+            answer = self.peers.ask(leader, &peer, &Question::ReadIndexAndTime, INDEX_WAIT_MAX) => answer,
+            true = self.leadership.until(|(_, current)| current != Some(leader)) => return Err(Error::NoLeader),
+        };
+        match answer {
+            // The leader has stopped, not this member.
+            Ok(Answer::ReadIndexAndTime(Err(Error::Stopped))) => Err(Error::NoLeader),
+            Ok(Answer::ReadIndexAndTime(answer)) => answer.map(|(index, time_ms)| {
+                // A leader's read index is always of its own term.
+                self.time.measure(index.map_or(0, |index| index.term), time_ms, asked_at);
+                index
+            }),
+            Ok(_) | Err(_) => Err(Error::NoLeader),
         }
     }
 }

@@ -24,8 +24,8 @@ use crate::{
 /// The version of all messages between members.
 pub const VERSION: u8 = 1;
 
-/// The text that marks the refusal of an undecodable message. Senders use it to detect peers of an earlier release.
-pub(crate) const UNDECODABLE: &str = "a peer's message cannot be decoded";
+/// The text that marks the refusal of an undecodable message.
+const UNDECODABLE: &str = "a peer's message cannot be decoded";
 
 /// A request that has one response.
 #[derive(Serialize, Deserialize)]
@@ -41,16 +41,16 @@ pub(crate) enum Question {
     Transfer(TransferRequest),
     /// Commands that a follower forwards, for the leader to propose. They are never forwarded again.
     Propose(Forwarded),
-    /// Asks the leader for the read index of a linearizable read that begins now.
+    /// Retired. It keeps the numbers of the later variants.
     ReadIndex,
-    /// Asks the leader for the read index and the group's time. Releases before feature level 2 do not support it.
+    /// Asks the leader for the read index of a linearizable read that begins now, and for the group's time.
     ReadIndexAndTime,
-    /// Asks for the member's reading of the group's time. Releases before feature level 6 do not support it.
+    /// Asks for the member's reading of the group's time.
     Time {
         /// The member first waits briefly until it has saved the time of this term.
         saved_term: u64,
     },
-    /// Asks the leader to settle the present time. It needs feature level 10, like the next.
+    /// Asks the leader to settle the present time.
     SettleTime,
     /// Asks a voter to measure and save a time that is no earlier than this one.
     SaveTime(u64),
@@ -110,7 +110,7 @@ pub(crate) enum Answer {
     Transfer(Result<(), TransferError>),
     /// To [`Question::Propose`]: one result for each command, in order.
     Proposed(Vec<Result<EncodedOutcome, Error>>),
-    /// To [`Question::ReadIndex`]; none when nothing was ever committed.
+    /// Retired, like its question.
     ReadIndex(Result<Option<Position>, Error>),
     /// The group's core has stopped.
     Stopped,

@@ -2,7 +2,7 @@
 
 use api::{findings::Finding, history::HistoryStatus, operating::Attention};
 use service::history::{Health, Timeline};
-use state::{ids::NodeId, restore::Job};
+use state::ids::NodeId;
 
 /// The threshold of the alert in `deploy/monitoring`.
 const LAG_MS_MAX: u64 = 60_000;
@@ -80,16 +80,4 @@ pub(super) fn losses(node: NodeId, timeline: Option<&Timeline>) -> Option<Attent
     let message =
         format!("Node {node} finds files of the archive missing or damaged; its log names them. {consequence}.");
     Some(Finding::ArchiveIncomplete.saying(message).at(&node).error_if(is_error))
-}
-
-/// Reports the restores that wait to be cancelled.
-pub(super) fn stuck(node: NodeId, jobs: &[Job]) -> impl Iterator<Item = Attention> {
-    jobs.iter().filter(|job| job.is_stuck()).map(move |job| {
-        let message = format!(
-            "An earlier release has left the restore of tenant {} stuck. It is cancelled once all nodes are upgraded: run it again then. \
-             Upgrade the leader last, because a new leader of that release would discard the tenant's writes since.",
-            job.order.key
-        );
-        Finding::RestoreStuck.saying(message).at(&node)
-    })
 }

@@ -38,7 +38,7 @@ const PROPERTIES: [Property; 6] = [
 ];
 
 /// A warning for each property in which a node is in the minority. In a tie, the nodes that lack the property are named.
-/// Nodes that are missing from `reports`, such as those of an earlier release, are not compared.
+/// Nodes that are missing from `reports` are not compared.
 pub(super) fn differences(status: &ClusterStatus, reports: &[(NodeId, Listeners)]) -> Vec<Attention> {
     let mut found = Vec::new();
     for (property, [with, without, setting]) in PROPERTIES {

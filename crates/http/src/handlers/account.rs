@@ -1,7 +1,5 @@
 //! The routes for a caller's own API key: usage, limits and aliases.
 
-use std::time::Duration;
-
 use api::{
     access::{self, GrantAlias, GrantedAlias},
     account::{Limits, Ping},
@@ -10,12 +8,10 @@ use api::{
 use axum::response::Response;
 use state::{
     command::{Admin, KeyRef},
-    feature::Feature,
     outcome::Rejection,
     rights::Rights,
     tenant::Alias,
 };
-use tokio::time::{Instant, timeout_at};
 
 use super::{
     api_keys::id_or_hash,
@@ -25,9 +21,6 @@ use super::{
     secrets::{Issued, issue},
 };
 use crate::{KnownCall, error::Error, request::authorization::is_from_older_client, response::json::json};
-
-/// How long a ping waits for a feature level that is about to rise.
-const LEVEL_WAIT_MAX: Duration = Duration::from_millis(500);
 
 /// `GET /limits`.
 pub(crate) async fn limits(call: KnownCall<'_>) -> Result<Response, Error> {
@@ -39,9 +32,7 @@ pub(crate) async fn limits(call: KnownCall<'_>) -> Result<Response, Error> {
 
 /// `GET /ping`.
 pub(crate) async fn ping(call: KnownCall<'_>) -> Result<Response, Error> {
-    // A new cluster serves a moment before its level rises, and clients of 0.7.0 would take it for an old release.
-    let (service, until) = (&call.call.app.service, Instant::now() + LEVEL_WAIT_MAX);
-    drop(timeout_at(until, service.await_level(Feature::Idempotency.level(), until)).await);
+    let service = &call.call.app.service;
     let status = service.values().status();
     let ping = Ping::new(
         "ok".to_owned(),
@@ -93,10 +84,7 @@ async fn make_alias(call: &mut KnownCall<'_>, rights: Rights, name: Option<Strin
         return Err(Error::AliasCannotCreate);
     }
     permit_aliases(call)?;
-    // The first release names the owner by its id.
-    let is_plain =
-        rights == Rights::All && name.is_none() && !call.call.app.service.peer_service().has(Feature::Access);
-    let owner = if is_plain { KeyRef::Id(call.known.caller.entity.id) } else { KeyRef::Hash(call.known.hash) };
+    let owner = KeyRef::Hash(call.known.hash);
     let change = |&Issued { id, hash, .. }: &Issued| {
         let alias = Alias { id, hash, name: name.clone(), rights: rights.clone(), is_declared: false };
         Admin::CreateAlias(owner.clone(), alias.into())

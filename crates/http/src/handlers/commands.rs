@@ -74,13 +74,7 @@ async fn respond(
         CommandsForm::Pipeline => Layout::Pipeline(commands.commands.len()),
         CommandsForm::Transaction => Layout::Transaction,
     };
-    let Executed { replies, refusal } = call.call.app.redis.execute(commands).await.map_err(|error| match error {
-        // Clients send the request without the header after this status, which the earlier releases give too.
-        service::Error::UpgradeUnfinished(laggard) => {
-            Error::invalid(format!("Redis commands take no Idempotency-Key yet; nothing was done. {laggard}"))
-        }
-        error => error.into(),
-    })?;
+    let Executed { replies, refusal } = call.call.app.redis.execute(commands).await?;
     if form != CommandsForm::Pipeline {
         // These have the status that they have on other routes. Clients take a 400 to mean that nothing was done.
         match (refusal, first_error(replies.as_ref())) {

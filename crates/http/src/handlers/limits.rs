@@ -11,7 +11,6 @@ use state::{
     api_keys::Entity,
     command::{Admin, KeyRef},
     databases::{Layout, Numbers},
-    feature::Feature,
     ids::ApiKeyId,
     limits::{AutoQuotas, Limit, Limits},
     outcome::Rejection,
@@ -85,8 +84,8 @@ pub(crate) async fn admin_set(mut call: KnownCall<'_>) -> Result<Response, Error
 /// Completes a new layout of databases, and prepares the tenant for it. Returns it with its epoch.
 async fn vacate(call: &mut KnownCall<'_>, which: &KeyRef, given: &LimitsPatch) -> Result<(Layout, u64), Error> {
     let (service, deadline) = (&call.call.app.service, call.call.deadline());
-    // A limit that the cluster lacks must be refused before a database is closed.
-    service.await_level(Feature::Databases.level().max(parse(given)?.level()), deadline).await?;
+    // An invalid limit must be refused before a database is closed.
+    parse(given)?;
     let entity = service.entity(which, deadline).await?;
     let new = layout(given, entity.databases.layout())?;
     call.renew_caller()?;

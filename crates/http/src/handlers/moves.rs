@@ -1,6 +1,5 @@
 //! `POST /admin/api/move`: one step of a tenant's move between two clusters.
 
-use api::limits::Spec;
 use api::moves::{CA_BYTES_MAX, Move as Request, MoveState, MoveStatus, MoveStep, URLS_BYTES_MAX};
 use axum::response::Response;
 use base64::Engine as _;
@@ -28,13 +27,7 @@ use crate::{
 /// on values can have a stream's entry of twice that size.
 const CHUNK_BYTES_EXTRA: usize = 3 * state::bounds::VALUE_BYTES_MAX_LIMIT;
 
-const TARGET_LACKS_STREAMS: &str = "The tenant has a stream, which needs feature level 7, and the target's level is lower. \
-    Upgrade all nodes of the target, or delete the tenant's streams";
-const TARGET_LACKS_FUNCTIONS: &str = "The tenant has libraries of functions, which need feature level 10, and the target's level is \
-    lower. Upgrade all nodes of the target, or run FUNCTION FLUSH";
-const TARGET_LACKS_FIELD_EXPIRY: &str = "The tenant has a hash whose fields expire, which needs feature level 9, and the target's level is \
-    lower. Upgrade all nodes of the target";
-
+const OLD_TARGET: &str = "The target runs a release before 0.7.0, or is held at such a level. Upgrade all its nodes";
 const UNSEEN_PASSWORD: &str = "This node has not seen the tenant's password since it started, and so cannot give it the target's salt. \
     Log in with the password at this node once, or give the tenant an API key with `insic keys rotate`";
 const SECRET_TAKEN: &str = "This cluster has the API key already, or one of its aliases, or another tenant here has its password. \
@@ -105,13 +98,8 @@ async fn perform(
                     (status.is_current, status.parcel) = (parcel.0.is_current, Some(BASE64.encode(parcel.encode())))
                 }
                 Err(NoChunk::FellBehind) => {}
-                Err(NoChunk::TargetLacksFieldExpiry) => {
-                    return Err(Error::MoveConflict(TARGET_LACKS_FIELD_EXPIRY.into()));
-                }
-                Err(NoChunk::TargetLacksStreams) => return Err(Error::MoveConflict(TARGET_LACKS_STREAMS.into())),
-                Err(NoChunk::TargetLacksFunctions) => return Err(Error::MoveConflict(TARGET_LACKS_FUNCTIONS.into())),
+                Err(NoChunk::OldTarget) => return Err(Error::MoveConflict(OLD_TARGET.into())),
                 Err(NoChunk::UnseenPassword) => return Err(Error::MoveConflict(UNSEEN_PASSWORD.into())),
-                Err(NoChunk::TargetLacks(limit)) => return Err(lacking(limit.spec())),
             }
             return Ok(false);
         }
@@ -225,12 +213,6 @@ async fn describe(
     }
     status.move_id = move_id.map(|MoveId { cluster, index }| format!("{cluster}:{index}"));
     Ok(())
-}
-
-fn lacking(Spec { field, level, .. }: Spec) -> Error {
-    Error::MoveConflict(format!(
-        "The tenant has the limit `{field}`, which needs feature level {level}, and the target's level is lower. Upgrade all nodes of the target"
-    ))
 }
 
 fn parse_id(text: Option<&str>) -> Result<MoveId, Error> {

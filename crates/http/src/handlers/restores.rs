@@ -10,7 +10,6 @@ use state::{
     api_keys::Role,
     command::{Admin, Command, KeyRef},
     databases::DATABASES_MAX,
-    feature::Feature,
     history::Point,
     outcome::Rejection,
     query::Reader,
@@ -41,8 +40,11 @@ pub(crate) async fn begin(mut call: KnownCall<'_>) -> Result<Response, Error> {
     let kind = match (&request.r#as, request.dry_run.unwrap_or(false)) {
         (Some(_), _) if missing.is_some() => return Err(Error::invalid("Give `as` or `only_missing`, not both")),
         (None, is_dry) if missing.is_some() => {
-            app.service.await_level(Feature::OnlyMissing.level(), deadline).await?;
-            if is_dry { Kind::MissingDryRun } else { Kind::Missing }
+            if is_dry {
+                Kind::MissingDryRun
+            } else {
+                Kind::Missing
+            }
         }
         (Some(_), true) => return Err(Error::invalid("Give `as` or `dry_run`, not both")),
         (Some(name), false) => check_name("as", name).map(|()| Kind::Copy)?,

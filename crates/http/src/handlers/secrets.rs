@@ -17,7 +17,6 @@ use service::admission::callers::hash_api_key;
 use sha2::{Digest, Sha256};
 use state::{
     command::{Admin, Once, Seed},
-    feature::Feature,
     ids::{ApiKeyHash, ApiKeyId, RequestId, ScopeId},
     limits::Limits,
     tenant::Tenant,
@@ -90,7 +89,6 @@ pub(super) async fn issue(
         call.administer(change(&issued)).await?;
         return Ok(issued);
     };
-    app.service.await_level(Feature::KeyUpkeep.level(), call.call.deadline()).await?;
     call.prepare_admin(&change(&issued))?;
     let first = app.service.administer_once(once, seed, |seed| change(&derive(seed)), call.call.deadline()).await?;
     let Some(first) = first.map(derive) else { return Ok(issued) };
@@ -120,7 +118,7 @@ pub(super) async fn issue(
 pub(super) async fn administer_once(call: &mut KnownCall<'_>, once: Option<Once>, admin: Admin) -> Result<bool, Error> {
     let Some(once) = once else { return call.administer(admin).await.map(|()| false) };
     let (service, deadline) = (&call.call.app.service, call.call.deadline());
-    service.await_level(Feature::KeyUpkeep.level().max(admin.feature_level()), deadline).await?;
+    service.await_level(admin.feature_level(), deadline).await?;
     call.prepare_admin(&admin)?;
     let seed = Seed { nonce: [0; 32], unix_ms: service.env.unix_ms() };
     let first = service.administer_once(once, seed, |_| admin.clone(), deadline).await?;

@@ -158,7 +158,7 @@ fn request<'a>(call: &'a mut KnownCall<'_>, store: Store) -> WriteRequest<'a> {
         follows_redirects: !call.call.uri.path().starts_with(crate::console::API_BASE),
         hold: None,
         key_expiry: KeyExpiry::Unchecked,
-        has_grace: false,
+        intent: Default::default(),
     }
 }
 

@@ -107,9 +107,8 @@ fn read_page(
     let logged_ms = reader.time_ms()?.max(settled_ms);
     let (mut found, mut items, mut bytes, mut has_more) = (Page::default(), 0, 0, false);
     let (mut last, mut left_out, mut left_out_before_last) = (Vec::new(), 0, 0);
-    let budget = call.call.app.service.in_flight.budget.as_ref();
-    let bytes_max =
-        budget.map_or(usize::MAX, |it| it.free_bytes() / FREE_PER_BYTE).clamp(SHORT_PAGE_BYTES, ANSWER_BYTES_MAX);
+    let free_bytes = call.call.app.service.in_flight.budget.free_bytes();
+    let bytes_max = (free_bytes / FREE_PER_BYTE).clamp(SHORT_PAGE_BYTES, ANSWER_BYTES_MAX);
     let past_folder = |key: &[u8]| shape.folder(page.prefix(), key).map(|folder| PageStart::AfterPrefix(folder.into()));
     let after_folder = if let PageStart::After(after) = page.start() { past_folder(after) } else { None };
     let mut next_start = after_folder.or_else(|| Some(page.start().clone()));

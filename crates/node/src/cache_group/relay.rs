@@ -8,7 +8,7 @@
 //!    request and heartbeat directly and through every other node, and takes the first response. Raft tolerates
 //!    duplicates. Requests of clients take no detour.
 //! 2. A stream of entries takes the path on which a probe is answered first.
-//! 3. A node that receives a cache message for another node passes it on, once. Nodes of earlier releases refuse it.
+//! 3. A node that receives a cache message for another node passes it on, once.
 
 use std::{
     sync::{Arc, Weak},

@@ -8,12 +8,9 @@ use std::path::PathBuf;
 
 use parking_lot::Mutex;
 use peer::Plaintext;
-use state::feature::Feature;
+use state::feature::{BASE_LEVEL, Feature};
 
-use super::identity::{
-    FORMAT, FORMAT_WITH_COLLECTIONS, FORMAT_WITH_FUNCTIONS, FORMAT_WITH_HISTORY, FORMAT_WITH_RECEIPTS,
-    FORMAT_WITH_RECORDS, FORMAT_WITH_RIGHTS, Identity,
-};
+use super::identity::{BASE_FORMAT, FORMAT, Identity};
 
 /// The format of an open data directory.
 pub(crate) struct Format {
@@ -23,15 +20,7 @@ pub(crate) struct Format {
 }
 
 fn format_of(level: u32) -> u32 {
-    match level {
-        ..=5 => FORMAT_WITH_RIGHTS,
-        6 => FORMAT_WITH_COLLECTIONS,
-        7 => FORMAT_WITH_RECEIPTS,
-        8 => FORMAT_WITH_HISTORY,
-        9 => FORMAT_WITH_RECORDS,
-        10 => FORMAT_WITH_FUNCTIONS,
-        _ => FORMAT,
-    }
+    if level > BASE_LEVEL { FORMAT } else { BASE_FORMAT }
 }
 
 fn allows_plaintext(format: u32) -> bool {

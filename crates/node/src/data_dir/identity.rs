@@ -12,25 +12,11 @@ use serde::{Deserialize, Serialize};
 use state::ids::NodeId;
 use uuid::Uuid;
 
-/// The data directory format of this release. Format 5 introduced sorted runs, 6 expiring keys, 7 idempotency records,
-/// 9 rights of API keys, and 10 to 15 are those of feature levels 6 to 11. Formats 4 and 8 are skipped: one
-/// flipped bit would turn those digits into [`HANDOVER_UNDER_WAY`].
+/// The data directory format of this release. Formats 4 and 8 were skipped: one flipped bit would turn those digits into
+/// [`HANDOVER_UNDER_WAY`].
 pub(crate) const FORMAT: u32 = 15;
-/// The format of a cluster with feature level 10.
-pub(crate) const FORMAT_WITH_FUNCTIONS: u32 = 14;
-/// The format of a cluster with feature level 9.
-pub(crate) const FORMAT_WITH_RECORDS: u32 = 13;
-/// The format of a cluster with feature level 8.
-pub(crate) const FORMAT_WITH_HISTORY: u32 = 12;
-/// The format of a cluster with feature level 7.
-pub(crate) const FORMAT_WITH_RECEIPTS: u32 = 11;
-/// The format of a cluster with feature level 6.
-pub(crate) const FORMAT_WITH_COLLECTIONS: u32 = 10;
-/// The format of feature level 5.
-pub(crate) const FORMAT_WITH_RIGHTS: u32 = 9;
-/// Opening an older directory raises it to this format. It stays there until all nodes are upgraded, so that a node can
-/// still be downgraded.
-pub(crate) const FORMAT_DURING_UPGRADE: u32 = 7;
+/// The format of 0.7.0. A directory keeps it until all nodes are upgraded, so that a node can still be downgraded.
+pub(crate) const BASE_FORMAT: u32 = 14;
 /// The oldest format that this program reads.
 const FORMAT_MIN: u32 = 2;
 pub(crate) const IDENTITY: &str = "node.json";
@@ -142,29 +128,22 @@ pub fn is_founded_empty(cluster_id: &Uuid) -> bool {
 /// They are the last 32 bits of its id, because a node learns the id before anything else, and each backup has it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Founding {
-    /// Whether it was founded with the setting `safeguards`.
-    pub has_safeguards: bool,
     /// Whether database 1 of the root key is durable. Clusters of 0.7.0 and earlier have it in the Cache.
     pub has_durable_root: bool,
 }
 
 impl Founding {
-    /// A format. The id of a cluster with neither default ends at random.
-    const MARKS: [(u32, Self); 3] = [
-        (0x5afe_5afe, Self { has_safeguards: true, has_durable_root: false }),
-        (0x5afe_d15c, Self { has_safeguards: true, has_durable_root: true }),
-        (0xd15c_d15c, Self { has_safeguards: false, has_durable_root: true }),
-    ];
+    /// A format. The id of any other cluster ends otherwise.
+    const DURABLE_ROOT: u32 = 0xd15c_d15c;
 
     /// The defaults of the cluster with this id.
     pub fn of(cluster_id: Uuid) -> Self {
-        let found = Self::MARKS.into_iter().find(|(mark, _)| *mark == cluster_id.as_u128() as u32);
-        found.map_or_else(Self::default, |(_, founding)| founding)
+        Self { has_durable_root: cluster_id.as_u128() as u32 == Self::DURABLE_ROOT }
     }
 
     /// Marks a new id with these defaults.
     pub fn mark(self, cluster_id: Uuid) -> Uuid {
-        let found = Self::MARKS.into_iter().find(|(_, founding)| *founding == self);
-        found.map_or(cluster_id, |(mark, _)| Uuid::from_u128((cluster_id.as_u128() >> 32 << 32) | u128::from(mark)))
+        let marked = Uuid::from_u128((cluster_id.as_u128() >> 32 << 32) | u128::from(Self::DURABLE_ROOT));
+        if self.has_durable_root { marked } else { cluster_id }
     }
 }

@@ -8,7 +8,7 @@ use peer::{
     message::{Ask, Condemned, Newcomer, Told},
     turned_away::{Caller, Stage, TurnedAway},
 };
-use state::{feature::FIRST_LEVEL, ids::NodeId, registry::RegistryState};
+use state::{feature::BASE_LEVEL, ids::NodeId, registry::RegistryState};
 
 use super::admin::{Admin, NoChange};
 use crate::{
@@ -37,8 +37,8 @@ async fn admit(admin: &Admin, newcomer: Newcomer) -> Result<Told, Told> {
     if runs_elsewhere(cluster, node, &address).await {
         return Ok(Told::Condemned(Condemned::RunsTwice));
     }
-    let level = feature_level::current(cluster);
-    if !is_member && level > FIRST_LEVEL && feature_level::knows_level(cluster, &address, level).await == Some(false) {
+    let level = feature_level::current(cluster).max(BASE_LEVEL);
+    if !is_member && feature_level::knows_level(cluster, &address, level).await == Some(false) {
         return Ok(Told::Refused(format!(
             "node {node} runs an earlier release than this cluster, and could not read its log: install this release"
         )));
@@ -50,11 +50,7 @@ async fn admit(admin: &Admin, newcomer: Newcomer) -> Result<Told, Told> {
         refuse_removed(&registry, members, node)?;
         decide(values.member(), members, node, &at)
     };
-    let told = admin.carry_out(decide_now).await;
-    if matches!(told, Ok(Told::Done)) && cluster.fence.address(node).is_some_and(|known| known != address) {
-        cluster.fence.forget(node);
-    }
-    told
+    admin.carry_out(decide_now).await
 }
 
 /// Whether another process of the node still answers at the node's registered address, although the node asks to join

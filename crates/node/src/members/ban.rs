@@ -2,7 +2,7 @@
 //!
 //! The registry remembers every node that has left the cache group's node set. A learner never enters that set, and a
 //! new voter enters it late. Such a node is *banned* before its removal: it is added to the set and taken out at once,
-//! which rule 5 of the volatile group permits. Nodes of earlier releases apply and honour these commands too.
+//! which rule 5 of the volatile group permits.
 //!
 //! If the leader fails after either command, the next leader finishes the removal (`reconcile.rs`).
 

@@ -7,12 +7,13 @@ use arc_swap::ArcSwap;
 use consensus::{Group, Rest};
 use peer::message::{Ask, Renewal, Renewed, Sample, Told};
 use storage::Engine;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use crate::{
     cache_group::suspicion::SuspicionExchange,
     cluster::{Cluster, Dispatch},
     lease::held::HeldLease,
+    migration,
     shutdown_reason::ShutdownSender,
     timing::{RENEWAL_INTERVAL, RENEWAL_WAIT_MAX},
 };
@@ -36,6 +37,10 @@ impl Renewer {
             let next = match self.renew().await {
                 NextRenewal::AfterInterval => began + RENEWAL_INTERVAL,
                 NextRenewal::OnChange => began,
+                NextRenewal::AtBaseLevel => {
+                    let _ = timeout(RENEWAL_INTERVAL, migration::await_base_level(&self.cluster.values)).await;
+                    continue;
+                }
             };
             if next > Instant::now() {
                 // A solitary node has no election for which its lease must last.
@@ -80,7 +85,9 @@ impl Renewer {
         if **self.leader_url.load() != leader_public_url {
             self.leader_url.store(Arc::new(leader_public_url));
         }
-        if granted {
+        if granted && !self.cluster.values.has_base_level() {
+            return NextRenewal::AtBaseLevel;
+        } else if granted {
             self.lease.granted(asked_at);
         }
         if granted || is_doubted { NextRenewal::AfterInterval } else { NextRenewal::OnChange }
@@ -93,6 +100,8 @@ enum NextRenewal {
     AfterInterval,
     /// After a short pause, which ends early if the `values` group's leader or membership changes.
     OnChange,
+    /// Once the node may serve clients, or after the regular interval.
+    AtBaseLevel,
 }
 
 fn sample<E: Engine>(group: &Group<E>) -> Option<Sample> {

@@ -6,14 +6,13 @@
 
 use std::sync::Arc;
 
-use commands::{Args, Arguments, BULK_KEYS_MIN, Load, Outcome, Part, Sizes, delete_time, deletes};
+use commands::{Args, BULK_KEYS_MIN, Sizes, delete_time, deletes};
 use consensus::deadline::Delay;
 use executor::{Attempt, Client, Error, Flush, Policy, Time};
 use service::{AnyReader, Consistency, audit::Delete, ledger::Held};
 use state::{
     bounds::{DELETE_KEY_BYTES_MAX, DELETE_KEYS_MAX},
     command::{Atomic, Mode, Write},
-    feature::Feature,
     ids::Store,
     kv::{Page, PageStart},
     usage::Usage,
@@ -75,9 +74,8 @@ impl Pipeline<'_> {
     /// `FLUSHDB`
     pub(super) async fn flush(&mut self) -> Result<(), Error> {
         self.await_earlier().await?;
-        if self.flush_selected().await? {
-            self.reply().simple("OK");
-        }
+        self.flush_selected().await?;
+        self.reply().simple("OK");
         Ok(())
     }
 
@@ -85,47 +83,27 @@ impl Pipeline<'_> {
     pub(super) async fn flush_all(&mut self) -> Result<(), Error> {
         self.await_earlier().await?;
         self.send_replies().await;
-        let (selected, mut flushed) = (self.session.database, Ok(true));
+        let (selected, mut flushed) = (self.session.database, Ok(()));
         for database in self.session.caller()?.caller.entity.databases.layout().iter() {
             self.session.database = database;
             self.context.restart();
             flushed = self.flush_selected().await.map_err(|error| error.of_delete(database.number() > 0));
-            if !matches!(flushed, Ok(true)) {
+            if flushed.is_err() {
                 break;
             }
         }
         self.session.database = selected;
-        if flushed? {
-            self.reply().simple("OK");
-        }
-        Ok(())
+        flushed.map(|()| self.reply().simple("OK"))
     }
 
-    /// Empties the selected database. Returns false if it has answered the command with an error.
-    async fn flush_selected(&mut self) -> Result<bool, Error> {
+    /// Empties the selected database.
+    async fn flush_selected(&mut self) -> Result<(), Error> {
         let known = self.session.caller()?;
         known.caller.entity.databases.admit(self.session.database).map_err(commands::Error::from)?;
         self.views.clear();
         self.log_flush(self.session.database.store());
-        // Below this level, only a flush in a transaction can have a receipt.
-        let is_upgrading = !self.redis.service.peer_service().has(Feature::FlushReceipts);
-        if is_upgrading && self.keeps_receipts() && self.may_flush_in_transaction()? {
-            let (request, policy) =
-                (self.request(Part::Command(Arguments::new(&[b"FLUSHDB"])), Load::Scan), self.policy());
-            let response =
-                self.submit(&mut self.steps(request, policy), policy).await.map_err(|error| error.of_delete(false))?;
-            let (ended, reply) = response.first();
-            if ended.outcome != Outcome::Reply {
-                self.take_reply(ended, reply);
-            }
-            return Ok(ended.outcome == Outcome::Reply);
-        }
-        match self.redis.service.await_level(Feature::BulkDeletes.level(), self.context.deadline()).await {
-            Ok(()) if self.flush_at_once().await.map_err(|error| error.of_delete(false))? => {}
-            Ok(()) | Err(service::Error::UpgradeUnfinished(_)) => self.flush_in_steps().await?,
-            Err(error) => return Err(error.into()),
-        }
-        Ok(true)
+        let is_done = self.flush_at_once().await.map_err(|error| error.of_delete(false))?;
+        if is_done { Ok(()) } else { self.flush_in_steps().await }
     }
 
     pub(super) fn log_flush(&self, store: Store) {
@@ -170,10 +148,7 @@ impl Pipeline<'_> {
             self.delete_step(step, has_begun).await?;
             has_begun = true;
         }
-        if service.peer_service().has(Feature::Redirects) {
-            self.delete_step([Write::flushed()].into(), has_begun).await?;
-        }
-        Ok(())
+        self.delete_step([Write::flushed()].into(), has_begun).await.map(drop)
     }
 
     /// The deletes of the step that begins at `start`.
@@ -205,7 +180,7 @@ impl Pipeline<'_> {
     }
 }
 
-fn bytes_of(names: Args<'_>) -> usize {
+pub(super) fn bytes_of(names: Args<'_>) -> usize {
     names.iter().map(|name| name.len()).sum()
 }
 

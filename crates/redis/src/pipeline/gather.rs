@@ -17,10 +17,7 @@ use executor::{
     Class, Client, Ended, Error, Policy, Progress, Request, Response, Steps, Time, Writes, is_failed_condition,
 };
 use service::{Written, journal::shorten_all, stats::Refusal};
-use state::{
-    command::{Eviction, Mode, Write},
-    feature::Feature,
-};
+use state::command::{Eviction, Mode, Write};
 use tokio::time::Instant;
 
 use super::{Pipeline, order::Order};
@@ -124,7 +121,7 @@ impl<'a> Pipeline<'a> {
         if next == last {
             return;
         }
-        if next.store() == last.store() && self.redis.service.peer_service().has(Feature::SharedRequests) {
+        if next.store() == last.store() {
             databases.resize(steps.len(), last);
         } else {
             self.settle_earlier().await;

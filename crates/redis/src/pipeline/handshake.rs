@@ -120,7 +120,7 @@ impl Pipeline<'_> {
     }
 
     fn describe_server(&mut self, mode: &str) {
-        let server = commands::redis_version(self.redis.service.peer_service().level());
+        let server = resp::REDIS_VERSION;
         let (id, version, mut reply) = (self.session.connection.id, self.session.version, self.reply());
         reply.map(7);
         reply.bytes(b"server");

@@ -13,11 +13,9 @@ impl Pipeline<'_> {
     /// Queues a command after `MULTI`.
     pub(super) async fn enqueue(&mut self, command: &Command<'_>) -> Result<(), Error> {
         let service = &self.redis.service;
-        if service.in_flight.budget.is_some() {
-            self.with_memory(|it| it.session.reserve_queued(service, command.args))
-                .await
-                .inspect_err(|_| self.session.spoil_queue())?;
-        }
+        self.with_memory(|it| it.session.reserve_queued(service, command.args))
+            .await
+            .inspect_err(|_| self.session.spoil_queue())?;
         self.session.enqueue(service, command).map(|()| self.reply().simple("QUEUED"))
     }
 

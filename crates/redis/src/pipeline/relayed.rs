@@ -9,7 +9,6 @@ use service::{
     admission::{addresses::Client, callers::KnownCaller},
 };
 use state::{
-    feature::Feature,
     ids::{ApiKeyId, Store},
     moves::Absence,
 };
@@ -55,8 +54,7 @@ impl Pipeline<'_> {
         service.addresses.take(self.session.client, Class::System)?;
         let (tenant, token, peer, hops) = match args[1..] {
             [b"CLUSTER"] => {
-                service.await_level(Feature::Relays.level(), self.context.deadline()).await?;
-                return Ok(service.cluster_id.to_string());
+                return service.callers.check_lease().map(|()| service.cluster_id.to_string()).map_err(Error::from);
             }
             [b"FROM", tenant, token, peer, hops] => {
                 (ApiKeyId(parse(tenant)?), parse::<String>(token)?, parse::<SocketAddr>(peer)?, parse(hops)?)

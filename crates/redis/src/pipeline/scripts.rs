@@ -50,9 +50,7 @@ impl Pipeline<'_> {
                 Box::pin(self.with_memory(|it| it.compile(script.new_source(digest)?, flushes))).await?
             }
         };
-        if executor.shares_scripts() {
-            self.gathered.push_script(&source);
-        }
+        self.gathered.push_script(&source);
         Ok(source)
     }
 
@@ -80,7 +78,7 @@ impl Pipeline<'_> {
 
     /// Waits until this node has the scripts that any node had acknowledged when the commands arrived.
     async fn await_scripts(&mut self) -> Result<(), Error> {
-        if !self.has_all_scripts && self.redis.executor.shares_scripts() {
+        if !self.has_all_scripts {
             self.await_values().await?;
             self.has_all_scripts = true;
         }
@@ -139,10 +137,8 @@ impl Pipeline<'_> {
         }
         self.await_earlier().await?;
         self.gathered.scripts.clear();
-        if self.redis.executor.shares_scripts() {
-            self.submit(&mut FlushScripts, Policy { store: Store::Values, ..self.policy() }).await?;
-            self.context.restart();
-        }
+        self.submit(&mut FlushScripts, Policy { store: Store::Values, ..self.policy() }).await?;
+        self.context.restart();
         self.redis.executor.caches().forget_scripts(self.session.caller()?.scope());
         self.reply().simple("OK");
         Ok(())

@@ -3,14 +3,13 @@
 use std::sync::Arc;
 
 use commands::{
-    Command, Host, Load, Op, Outcome, Route, Step,
+    Command, Load, Op, Outcome, Route, Step,
     channels::Kind,
     tracking::{Reads, Tracking},
 };
 use executor::{Attempt, Attempted, Error, Operation};
 use pubsub::{Closed, Footprint};
 use resp::reply::Version;
-use state::feature::Feature;
 
 use super::Pipeline;
 use crate::session::NEEDS_RESP3;
@@ -62,11 +61,10 @@ impl Pipeline<'_> {
     /// Whether tracking needs the [`Footprint`] of a command.
     pub(super) fn observes(&self, command: &Command<'_>) -> bool {
         let Some(tracking) = &self.session.tracking else { return false };
-        let needs_footprint = match command.op {
+        match command.op {
             Op::Eval(_) | Op::Call(_) => tracking.no_loop || self.session.caches,
             _ => tracking.no_loop && command.route() != Route::Read,
-        };
-        needs_footprint && Feature::Footprints.is_in(self.redis.executor.feature_level())
+        }
     }
 
     /// Executes a step alone, and tracks what it has read. Returns its outcome.

@@ -11,6 +11,8 @@ use crate::line::{END_BYTES, LineSearch, TooLong};
 /// The limits of Redis for a client that has not authenticated.
 const UNAUTHENTICATED_ARGS_MAX: usize = 10;
 const UNAUTHENTICATED_ARG_BYTES_MAX: usize = 16 * 1024;
+/// The memory of an argument beside its bytes: its position here, and a slice for the request and for its copy.
+const ARG_MEMORY_BYTES: usize = 48;
 /// How much of the name of a skipped command is kept.
 const NAME_BYTES_MAX: usize = 128;
 
@@ -32,7 +34,7 @@ pub(super) struct Array {
 #[derive(Debug)]
 pub(super) enum Progress {
     Complete,
-    Skipped { command: Option<Vec<u8>> },
+    Skipped { command: Option<Vec<u8>>, lacks_memory: bool },
     Incomplete { missing_bytes: usize },
 }
 
@@ -115,10 +117,14 @@ impl Array {
         }
         self.parsed += line_bytes;
         self.arg_bytes_left = bytes.saturating_add(END_BYTES);
-        if self.skipped.is_none() && self.parsed.saturating_add(self.arg_bytes_left) > bounds.request_bytes_max {
+        let request_bytes = self.parsed.saturating_add(self.arg_bytes_left);
+        let memory_bytes =
+            request_bytes.saturating_mul(2).saturating_add(ARG_MEMORY_BYTES * (args.len() + self.args_left));
+        let is_too_long = request_bytes > bounds.request_bytes_max;
+        if self.skipped.is_none() && (is_too_long || memory_bytes > bounds.memory_bytes_max) {
             let name = args.first().map(|name| &received[name.clone()]);
-            self.skipped =
-                Some(Progress::Skipped { command: name.map(|name| name[..name.len().min(NAME_BYTES_MAX)].to_vec()) });
+            let command = name.map(|name| name[..name.len().min(NAME_BYTES_MAX)].to_vec());
+            self.skipped = Some(Progress::Skipped { command, lacks_memory: !is_too_long });
             args.clear();
         }
         Ok(true)

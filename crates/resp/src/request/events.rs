@@ -23,7 +23,7 @@ pub(crate) fn requests(pieces: &[&[u8]], bounds: &Bounds) -> Vec<Event> {
             let there = received.len();
             let event = match parser.next(&mut received, bounds) {
                 Ok(Next::Request(request)) => Event::Request(request.iter().map(<[u8]>::to_vec).collect()),
-                Ok(Next::TooLarge { command }) => Event::TooLarge(command),
+                Ok(Next::TooLarge { command, .. }) => Event::TooLarge(command),
                 Ok(Next::Incomplete { missing_bytes }) => {
                     assert!(
                         (1..=bounds.request_bytes_max).contains(&missing_bytes),

@@ -28,10 +28,7 @@ pub(crate) fn check_config(arguments: &CheckConfigArgs, environment: &Environmen
         let missing = missing_secret(&arguments.file);
         drop(writeln!(std::io::stderr(), "insid: warning: `insid run` will not start, because {missing}"));
     }
-    let beyond_memory = config
-        .budget()
-        .and_then(|_| checkup::memory(&config))
-        .map(|(_, text)| format!("this machine {text} Lower `memory`"));
+    let beyond_memory = checkup::memory(&config).map(|(_, text)| format!("this machine {text} Lower `memory`"));
     for warning in [
         config.warnings(),
         ineffective::warnings(&config, environment),

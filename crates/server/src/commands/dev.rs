@@ -33,7 +33,7 @@ const WITH_PASSWORD: &str = "Your password logs in to the tenant `default`, whic
 
 /// Runs the node or cluster until a signal stops it.
 pub(crate) fn dev(arguments: &DevArgs, environment: &Environment) -> Result<(), Failure> {
-    let mut config = Config::recommended();
+    let mut config = Config::default();
     config.apply_environment(environment)?;
     let flags = [("--log-level", "log_level", arguments.log_level.clone())];
     config.apply_flags(&flags)?;
@@ -72,7 +72,7 @@ pub(crate) fn dev(arguments: &DevArgs, environment: &Environment) -> Result<(), 
     }
     let env = System::new();
     if !DataDir::exists(dir) {
-        server::create_data_dir(dir, false, &env)?;
+        server::create_data_dir(dir, &env)?;
     }
     let secret = match given {
         Some(secret) => secret,

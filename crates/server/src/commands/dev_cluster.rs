@@ -145,7 +145,7 @@ fn plan(dir: &Path, arguments: &DevArgs) -> Result<Plan, Failure> {
         nodes: one_after_another(public, private, [arguments.resp, arguments.sentinel], count, &env)?,
     };
     if !DataDir::exists(&first) {
-        server::create_data_dir(&first, false, &env)?;
+        server::create_data_dir(&first, &env)?;
     }
     let json = serde_json::to_vec_pretty(&plan).context("encoding the nodes' addresses")?;
     write_durably(dir, CLUSTER_FILE, &json)?;
@@ -236,7 +236,7 @@ mod tests {
     #[test]
     fn a_first_start_that_was_cut_off_is_gone_on_with() {
         let dir = tempfile::tempdir().unwrap();
-        server::create_data_dir(&node_dir(dir.path(), 1), false, &System::new()).unwrap();
+        server::create_data_dir(&node_dir(dir.path(), 1), &System::new()).unwrap();
         plan(dir.path(), &arguments(dir.path(), 3, Some("127.0.0.1:0"))).unwrap();
         // A directory that has founded a cluster is not reused when `cluster.json` is missing.
         DataDir::open(&node_dir(dir.path(), 1)).unwrap().consume_marker().unwrap();

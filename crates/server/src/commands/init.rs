@@ -96,7 +96,7 @@ fn init_node(dir: &Path, arguments: &InitArgs, (template, files): &(Config, Outp
     prepare_data_dir(dir)?;
     let env = System::new();
     if !DataDir::is_freshly_restored(dir) {
-        server::create_data_dir(dir, false, &env)?;
+        server::create_data_dir(dir, &env)?;
     }
     files.write(dir)?;
     InstanceSecret::read_or_make(dir, &env)?;
@@ -118,7 +118,7 @@ fn settle(config: &mut Config, arguments: &InitArgs) -> Result<(), Failure> {
 
 /// Names the limits that `memory` lowers.
 fn lowered_limits(config: &Config) -> String {
-    let (lines, mib) = (config.lowered_limits().join("\n  "), config.budget().unwrap_or(0) >> 20);
+    let (lines, mib) = (config.lowered_limits().join("\n  "), config.budget() >> 20);
     if lines.is_empty() {
         lines
     } else {
@@ -290,7 +290,7 @@ fn init_cluster(
         (None, (path, _)) if members[0].host.is_some() => mark(path, founder_marker, "founds the cluster")?,
         (None, _) => {
             nodes[1..].iter().try_for_each(|(path, _)| mark(path, server::joiner_marker, "joins node1"))?;
-            server::create_data_dir(&first_data_dir, false, &env)?;
+            server::create_data_dir(&first_data_dir, &env)?;
         }
     }
     Ok(instructions(dir, members, &nodes, authority.is_some()))

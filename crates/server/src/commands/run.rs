@@ -51,8 +51,7 @@ pub(crate) fn run(arguments: &RunArgs, environment: &Environment) -> Result<(), 
     }
     // A node with a `join` list does not found a cluster here. It later asks those peers for their cluster's id.
     if !DataDir::exists(&config.data_dir) && config.join.is_empty() {
-        server::create_data_dir(&config.data_dir, config.safeguards, &System::new())
-            .map_err(|reason| needs_attention(&config, reason))?;
+        server::create_data_dir(&config.data_dir, &System::new()).map_err(|reason| needs_attention(&config, reason))?;
     }
     let manager = ServiceManager(environment.notify_socket());
     let (path, environment) = (arguments.config.clone(), environment.clone());
@@ -155,7 +154,6 @@ pub(crate) fn effective(path: &Path, environment: &Environment, flags: &Flags<'_
     if password::is_given(environment) {
         password::history::add(&mut config, environment)?;
     }
-    config.follow_cluster();
     Ok(config)
 }
 

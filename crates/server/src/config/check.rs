@@ -4,7 +4,10 @@ use std::net::SocketAddr;
 
 use axum::http::{Uri, uri::Scheme};
 use http::request::body::BodyBounds;
-use state::{bounds, feature::FEATURE_LEVEL};
+use state::{
+    bounds,
+    feature::{BASE_LEVEL, FEATURE_LEVEL},
+};
 
 use super::{Config, OnFollowerWrite};
 
@@ -12,9 +15,6 @@ use super::{Config, OnFollowerWrite};
 pub(crate) type Fault = (&'static str, String);
 
 const MIB: u64 = 1 << 20;
-/// The lowest feature level that `feature_level_max` can hold.
-const HELD_LEVEL_MIN: u32 = 8;
-
 impl Config {
     /// Checks all ranges and dependencies.
     ///
@@ -32,10 +32,10 @@ impl Config {
             .iter()
             .try_for_each(|origin| http::cors::check(origin))
             .map_err(|error| ("cors_origins", error))?;
-        if !matches!(self.feature_level_max, 0 | HELD_LEVEL_MIN..=FEATURE_LEVEL) {
+        if !matches!(self.feature_level_max, 0 | BASE_LEVEL..=FEATURE_LEVEL) {
             return Err((
                 "feature_level_max",
-                format!("it must be {HELD_LEVEL_MIN} to {FEATURE_LEVEL} to hold the level of a release, or 0"),
+                format!("it must be {BASE_LEVEL} to hold the level of 0.7.0, or 0. {}", node::migration::ADVICE),
             ));
         }
         if !matches!(self.attention_exit_code, 1 | 3..=125) {

@@ -9,7 +9,8 @@ use super::{Config, Line, Reach};
 impl Config {
     /// The values in which all nodes must agree. Those that `memory` has sized may differ.
     pub(crate) fn agreed(&self) -> BTreeMap<String, String> {
-        let agreed = self.lines().into_iter().filter(|line| line.reach == Reach::Agreed && !self.is_sized(line.name));
+        let agreed =
+            self.named_lines().into_iter().filter(|line| line.reach == Reach::Agreed && !self.is_sized(line.name));
         agreed.map(|Line { name, value, .. }| (name.to_owned(), sorted(value))).collect()
     }
 
@@ -35,8 +36,8 @@ impl Config {
             capacity: Capacity {
                 cache_bytes: self.cache_bytes_max.0,
                 overhead_bytes: bound(self.cache_overhead_bytes_max.0),
-                command_bytes: self.command_bytes_max(),
-                value_bytes: self.value_bytes_max(),
+                command_bytes: Some(self.command_bytes_max()),
+                value_bytes: Some(self.value_bytes_max()),
             },
         }
     }

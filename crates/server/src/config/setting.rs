@@ -104,18 +104,17 @@ impl<T: Setting + TryFrom<u64>> Setting for Bytes<T> {
 /// The value of the setting `memory`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Memory {
-    Unset,
     Auto,
     Bytes(u64),
 }
 
 impl Setting for Memory {
-    const EXPECTED: &'static str = "a whole number with its unit, as in \"512MiB\" or \"2GB\", or \"auto\", or empty";
+    const EXPECTED: &'static str = "a whole number with its unit, as in \"512MiB\" or \"2GB\", or \"auto\"";
 
     fn from_text(text: &str) -> Option<Self> {
         match text {
-            "" => Some(Self::Unset),
-            "auto" => Some(Self::Auto),
+            // The files of `insid init` before 0.8.0 have an empty value.
+            "auto" | "" => Some(Self::Auto),
             // Docker's `512m` and `2g` are binary, in either case.
             _ if text.ends_with(['k', 'm', 'g', 'K', 'M', 'G']) => {
                 text::size::parse(&format!("{text}i")).map(Self::Bytes)
@@ -130,7 +129,6 @@ impl Setting for Memory {
 
     fn to_toml(&self) -> String {
         match self {
-            Self::Unset => quoted(""),
             Self::Auto => quoted("auto"),
             Self::Bytes(bytes) if bytes % (1 << 20) == 0 => format!("\"{}MiB\"", bytes >> 20),
             Self::Bytes(bytes) => bytes.to_string(),

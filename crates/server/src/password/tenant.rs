@@ -27,7 +27,7 @@ use state::{
     api_keys::Entity,
     command::{Admin, KeyRef},
     databases::{Layout, Numbers},
-    feature::Feature,
+    feature::{BASE_LEVEL, Feature},
     ids::{ApiKeyHash, ApiKeyId, ScopeId},
     limits::{AutoQuotas, Limit, Limits},
     moves::Residence,
@@ -183,9 +183,7 @@ impl Admission {
 
     async fn try_settle(&self, app: &App, config: &Config) -> anyhow::Result<()> {
         let (service, is_single) = (&app.service, config.peer_address.is_none());
-        if !is_single {
-            service.await_level(Feature::Passwords.level(), deadline()).await.map_err(refused)?;
-        }
+        service.await_level(BASE_LEVEL, deadline()).await.map_err(refused)?;
         let remembered = Remembered::read(&config.data_dir)?;
         let remembered = remembered.as_ref();
         let hashes = self.hashes(service).await?;
@@ -334,8 +332,7 @@ impl Admission {
         if config.is_named("new_key_rate_per_second") {
             limits = limits.with(Limit::RatePerSecond, usual[Limit::RatePerSecond]);
         }
-        let is_held = (1..Limit::AutoQuotas.spec().level).contains(&config.feature_level_max);
-        let is_fixed = |quota: Limit| is_held || config.is_named(&format!("new_key_{}", quota.spec().field));
+        let is_fixed = |quota: Limit| config.is_named(&format!("new_key_{}", quota.spec().field));
         limits = limits.with(Limit::AutoQuotas, AutoQuotas::without(limits[Limit::AutoQuotas], is_fixed));
         if let Some((layout, numbers)) = limits.layout().zip(self.given.in_cache) {
             limits = with_cache(limits, Layout::new(layout.count(), numbers).context("the preset has all databases")?);

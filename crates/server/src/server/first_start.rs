@@ -36,9 +36,9 @@ pub(crate) fn joiner_marker(data_dir: &Path) -> PathBuf {
 }
 
 /// Makes the data directory of the first node of a new cluster.
-pub(crate) fn create_data_dir(path: &Path, has_safeguards: bool, env: &dyn Env) -> anyhow::Result<()> {
+pub(crate) fn create_data_dir(path: &Path, env: &dyn Env) -> anyhow::Result<()> {
     let cluster_id = uuid::Builder::from_random_bytes(random_bytes(env)).into_uuid();
-    let cluster_id = Founding { has_safeguards, has_durable_root: true }.mark(cluster_id);
+    let cluster_id = Founding { has_durable_root: true }.mark(cluster_id);
     DataDir::create(path, cluster_id, NodeId(env.random_u64()), Role::Founder)
 }
 
@@ -73,9 +73,14 @@ pub(crate) async fn create_joining_data_dir(
             Unjoined(Identity { cluster_id: None, node, address }).answer_during(finding, bound, serve).await?
         }
     };
+    if found.is_some() {
+        node::migration::refuse_older_peers(&peers, &config.join)
+            .await
+            .map_err(|reason| needs_attention(config, reason))?;
+    }
     let made = match found {
         Some(cluster_id) => DataDir::create(&config.data_dir, cluster_id, node, Role::Joiner),
-        None => create_data_dir(&config.data_dir, config.safeguards, env),
+        None => create_data_dir(&config.data_dir, env),
     };
     made.map_err(|reason| needs_attention(config, reason))?;
     // The markers may be missing or read-only. One that stays does no harm.

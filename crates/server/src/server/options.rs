@@ -40,9 +40,7 @@ const SUBSCRIPTION_BYTES_MAX: usize = 128 << 20;
 
 /// How many processors serve requests.
 pub(crate) fn processors(config: &Config) -> usize {
-    std::thread::available_parallelism()
-        .map_or(1, NonZero::get)
-        .min(config.threads_max().map_or(usize::MAX, |it| it as usize))
+    std::thread::available_parallelism().map_or(1, NonZero::get).min(config.threads_max() as usize)
 }
 
 /// Builds the connection limit, timeouts and TLS of a listener.
@@ -110,12 +108,9 @@ pub(crate) fn app(
         health: Default::default(),
         inventory: Default::default(),
     });
-    let budget =
-        config.budget_sizes().map(|sizes| Arc::new(Budget::new(sizes, env.clone(), node.values().scheduler().clone())));
-    if let Some(budget) = &budget {
-        node.values().engine().gate_compaction(budget.clone());
-    }
-    let bytes = |resource, ceiling, least| Pool::within(budget.clone(), resource, ceiling, least);
+    let budget = Arc::new(Budget::new(config.budget_sizes(), env.clone(), node.values().scheduler().clone()));
+    node.values().engine().gate_compaction(budget.clone());
+    let bytes = |resource, ceiling, least| Pool::within(Some(budget.clone()), resource, ceiling, least);
     let in_flight = InFlight {
         budget: budget.clone(),
         slots: Pool::new(Resource::Slots, config.requests_in_flight_max, 1),

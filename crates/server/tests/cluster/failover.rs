@@ -244,9 +244,7 @@ fn a_patient_command_over_http_waits_for_its_nodes_lease() {
     let mut cluster = Cluster::start(3);
     let (key, _) = cluster.create_key(0, "patient");
     let patience = r#"{"key_uuid":"patient","limits":{"patience_ms":30000}}"#;
-    wait_for("the feature level", || {
-        (cluster.admin(0, "POST", "/admin/limits/set", patience).status == 200).then_some(())
-    });
+    assert_eq!(cluster.admin(0, "POST", "/admin/limits/set", patience).status, 200);
     [1, 2].into_iter().for_each(|node| cluster.kill(node));
     let mut client = cluster.client(0, &key);
     wait_for("the lease to end", || (client.get("/stats").status == 503).then_some(()));

@@ -269,8 +269,7 @@ fn everything_of_the_tenant_arrives_and_clients_follow() {
     };
     let mut client = pair.client(SOURCE, &former);
     let grant = json!({"name": "reader", "read": ["flag"], "write": []});
-    let alias =
-        wait_for("level 6", || client.post("/alias/grant", grant.clone()).json()["alias"].as_str().map(str::to_owned));
+    let alias = client.post("/alias/grant", grant).json()["alias"].as_str().unwrap().to_owned();
     let bump = |client: &mut Client| {
         client.request_with("POST", "/vs/bump", "Idempotency-Key: once\r\n", br#"{"key":"n","value":"1"}"#)
     };

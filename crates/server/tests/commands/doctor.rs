@@ -63,13 +63,12 @@ impl Node {
 
 #[test]
 fn secrets_backups_memory_and_a_held_upgrade_are_found_until_they_are_mended() {
-    let (mut node, other_disk) = (Node::start("feature_level_max = 8"), tempfile::tempdir_in("/dev/shm").unwrap());
-    node.expect(true, &["backups_missing (serious)", "single_voter (serious)", "feature level 8 of 11"]);
-    assert!(node.try_run("insic redis HSETEX h EX 9 FIELDS 1 f v").1.contains("feature_level_max"));
-    assert!(node.site.text("data/node.json").contains("\"format\": 12"));
+    let (mut node, other_disk) = (Node::start("feature_level_max = 10"), tempfile::tempdir_in("/dev/shm").unwrap());
+    node.expect(true, &["backups_missing (serious)", "single_voter (serious)", "feature level 10 of 11"]);
+    assert!(node.site.text("data/node.json").contains("\"format\": 14"));
 
     node.run("mv secret long; echo guessable > secret; chmod o+r secret");
-    node.restart("feature_level_max = 8; instance_secret_previous_file = 'long'; cache_bytes_max = '9000GiB'; preferred_leader = 'db9'; backup_every = '1d'; backup_directory = 'backups'");
+    node.restart("feature_level_max = 10; instance_secret_previous_file = 'long'; memory = '9000GiB'; preferred_leader = 'db9'; backup_every = '1d'; backup_directory = 'backups'");
     let planted = [
         "upgrade_unfinished",
         "secret_short",
@@ -80,14 +79,11 @@ fn secrets_backups_memory_and_a_held_upgrade_are_found_until_they_are_mended() {
         "backups_on_data_disk",
     ];
     node.expect(true, &planted);
-    node.restart("feature_level_max = 9");
-    node.expect(true, &["feature level 9 of 11"]);
-    assert!(node.site.text("data/node.json").contains("\"format\": 13"));
     node.run("chmod o-r secret; openssl rand -base64 32 > secret");
     let mended = format!("memory = 'auto'; backup_every = '1d'; backup_directory = {:?}", other_disk.path());
     node.restart(&mended);
     node.expect(false, &[&planted[..], &["backups_missing"]].concat());
-    node.restart(&format!("{mended}; feature_level_max = 8"));
+    node.restart(&format!("{mended}; feature_level_max = 10"));
     node.expect(true, &["upgrade_not_held"]);
     node.restart(&mended);
 
@@ -292,38 +288,16 @@ fn a_node_without_join_is_named_before_and_after_it_founds_a_second_cluster() {
 }
 
 #[test]
-fn only_a_cluster_that_was_founded_with_the_safeguards_has_them_on_its_later_nodes() {
-    for is_new in [false, true] {
-        let mut cluster = Cluster::start_with(1, &format!("safeguards = {is_new}"));
-        cluster.replace_settings("safeguards = true");
-        cluster.stop(0);
-        cluster.restart(0);
-        let later = cluster.reserve();
-        cluster.restart(later);
-        for node in [0, later] {
-            let config = cluster.config(node);
-            let (_, shown, _) = crate::configuration::output(&["check-config", config.to_str().unwrap()], &[]);
-            let line = format!("\ncache_overhead_bytes_max = {}\n", u64::from(is_new) << 30);
-            assert!(shown.contains(&line), "{shown}");
-        }
-        cluster.await_finding(later, "settings_differ", false);
-    }
-}
-
-#[test]
 fn one_node_holds_the_level_and_the_formats_of_all() {
-    let mut cluster = Cluster::start_with(3, "feature_level_max = 8");
+    let mut cluster = Cluster::start_with(3, "feature_level_max = 10");
     cluster.replace_settings("");
     for node in 0..3 {
-        wait_for("the held level", || (cluster.status(0)["feature_level"] == 8).then_some(()));
-        let refusal =
-            cluster.root(0).post("/redis/0", json!(["HSETEX", "h", "EX", 9, "FIELDS", 1, "f", "v"])).text().to_owned();
-        assert!(refusal.contains("feature_level_max"), "{refusal}");
+        wait_for("the held level", || (cluster.status(0)["feature_level"] == 10).then_some(()));
         assert!(
             cluster
                 .nodes
                 .iter()
-                .all(|it| fs::read_to_string(it.dir.join("node.json")).unwrap().contains("\"format\": 12"))
+                .all(|it| fs::read_to_string(it.dir.join("node.json")).unwrap().contains("\"format\": 14"))
         );
         cluster.stop(node);
         cluster.restart(node);

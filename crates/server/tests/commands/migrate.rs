@@ -28,10 +28,7 @@ use std::{
 use serde_json::{Value, json};
 use tempfile::{TempDir, tempdir};
 
-use crate::{
-    harness::{Server, wait_for},
-    tour::programs,
-};
+use crate::{harness::Server, tour::programs};
 
 /// A node with one tenant.
 struct Tenant {
@@ -77,8 +74,6 @@ impl Tenant {
         let dir = tempdir().unwrap();
         let server = Server::start_with(&dir.path().join("node"), &[], env);
         let key = server.create_key("shop");
-        let level = || server.client(&key).get("/ping").json()["feature_level"].clone();
-        wait_for("the feature level", || (level() == state::feature::FEATURE_LEVEL).then_some(()));
         Self { server, key, dir }
     }
 

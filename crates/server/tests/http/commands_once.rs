@@ -13,7 +13,7 @@ fn send(client: &mut Client, route: &str, name: &str, body: &Value) -> Answer {
     client.request_with("POST", route, &format!("Idempotency-Key: {name}\r\n"), body.to_string().as_bytes())
 }
 
-/// Repeats a request until the cluster has the feature level, and has answered in time.
+/// Repeats a request until the cluster has answered in time.
 fn replies(client: &mut Client, route: &str, name: &str, body: &Value) -> Value {
     wait_for("the replies", || Some(send(client, route, name, body)).filter(|answer| answer.status == 200)).json()
 }

@@ -261,7 +261,7 @@ fn insic_runs_commands_and_shows_them() {
             String::from_utf8_lossy(&[output.stdout, output.stderr].concat())
         )
     };
-    wait_for("the feature level", || (insic("redis -n 1 RPUSH list -1 --json") == "0 2\n").then_some(()));
+    assert_eq!(insic("redis -n 1 RPUSH list -1 --json"), "0 2\n");
     assert_eq!(insic("redis -n 1 LRANGE list 0 -1"), "0 -1\n--json\n");
     assert_eq!(insic("--json redis LLEN list"), "0 {\"result\":0}\n");
     assert!(insic("redis -n 1 INCR list").starts_with("3 error: WRONGTYPE"));

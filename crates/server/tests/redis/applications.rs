@@ -193,9 +193,6 @@ fn at_a_full_quota_only_consumers_go_on_and_only_within_the_grace() {
     assert!(redis.pipeline(&["XREADGROUP GROUP g c COUNT 50 STREAMS jobs >"])[0].starts_with("[[jobs"));
     assert!(used() > QUOTA && redis.ask(&["XADD", "jobs", "*", "job", "1"]).starts_with("-OOM"));
     assert_eq!(server.client(&key).post("/vs", json!({"key": "k", "value": "v"})).status, 400);
-    let mut record =
-        |hash| redis.pipeline(&["MULTI", "ZADD index 1 tag", &format!("HSET {hash} tag job"), "EXEC"]).remove(3);
-    assert!(record("scheduled").starts_with("-OOM") && record("app:unacked") == "[1 1]");
     let mut take_and_store = |bytes: &str| {
         redis
             .eval("redis.call('SET', 'active', string.rep('x', ARGV[1])) return redis.call('LPOP', 'l')", &["0", bytes])
@@ -247,4 +244,36 @@ fn a_watch_notices_a_key_that_is_created_and_deleted_again_on_any_node() {
             });
         }
     }
+}
+
+#[test]
+fn a_pop_lets_any_connection_record_its_job_at_a_full_quota_and_gives_producers_nothing() {
+    let cluster = Cluster::start(3);
+    let (key, _) = cluster.create_key(0, "jobs");
+    let set_quota =
+        |bytes: u64| assert_eq!(set_cluster_limits(&cluster, &key, &json!({"bytes_on_disk": bytes})).status, 200);
+    let (mut clients, job) = ([0, 1, 2].map(|node| cluster.redis(node, &key, 0)), "j".repeat(4_000));
+    (0..30).for_each(|_| _ = clients[0].ask(&["RPUSH", "queue", &job]));
+    let record = |redis: &mut Redis, hash: &str, tag: usize| {
+        redis
+            .pipeline(&["MULTI", &format!("ZADD index 1 {tag}"), &format!("HSET {hash} {tag} {job}"), "EXEC"])
+            .remove(3)
+    };
+    // Pops leave the tenant above this quota.
+    set_quota(100_000);
+    assert!(record(&mut clients[0], "unacked", 0).starts_with("-OOM"), "no pop, no grace");
+    for node in 0..3 {
+        assert_eq!(clients[node].ask(&["LPOP", "queue"]), job);
+        let other = &mut clients[(node + 1) % 3];
+        assert!(other.ask(&["RPUSH", "queue", &job]).starts_with("-OOM"), "a producer");
+        assert!(other.ask(&["HSET", "taken", "large", &job.repeat(2)]).starts_with("-OOM"), "more than was popped");
+        assert_eq!(record(other, "taken", node), "[1 1]");
+        assert!(record(other, "taken", 9).starts_with("-OOM"), "the credit is spent");
+    }
+    set_quota(cluster.client(0, &key).get("/limits").json()["usage"]["bytes_on_disk"].as_u64().unwrap());
+    for node in 0..3 {
+        assert_eq!(clients[0].ask(&["LPOP", "queue"]), job);
+        assert_eq!(clients[node].ask(&["SET", &format!("job:{node}"), &format!("{job}{}", "+".repeat(4_000))]), "OK");
+    }
+    assert!(clients[0].ask(&["SET", "more", &job]).starts_with("-OOM"));
 }

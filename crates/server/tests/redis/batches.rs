@@ -9,7 +9,6 @@ mod generated;
 mod pipelines;
 
 use serde_json::{Value, json};
-use state::feature::FEATURE_LEVEL;
 
 pub(crate) use crate::harness::pauses::{Round, undisturbed};
 use crate::{
@@ -52,12 +51,7 @@ pub(crate) fn start() -> Cluster {
 
 pub(crate) fn start_with(settings: &str) -> Cluster {
     pauses::watch();
-    let cluster = Cluster::start_with(3, settings);
-    for node in 0..3 {
-        let level = || cluster.root(node).get("/ping").json()["feature_level"].clone();
-        wait_for("the feature level", || (level() == FEATURE_LEVEL).then_some(()));
-    }
-    cluster
+    Cluster::start_with(3, settings)
 }
 
 /// Makes a node the leader of both stores.

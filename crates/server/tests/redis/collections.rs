@@ -16,11 +16,9 @@ use crate::{
     harness::{Server, wait_for},
 };
 
-/// Waits until the node has the feature level of collections.
 fn login(server: &Server, key: &str, database: &str) -> Redis {
     let mut redis = Redis::login(server, key);
     redis.ask(&["SELECT", database]);
-    wait_for("collections", || (redis.pipeline(&["SADD probe a", "DEL probe"]) == ["1", "1"]).then_some(()));
     redis
 }
 

@@ -74,7 +74,6 @@ fn without_a_database_in_the_cache_the_memory_is_the_value_stores() {
     let limits = json!({"databases": 16, "cache_databases": [], "bytes_on_disk": 1 << 20});
     assert_eq!(crate::applications::set_limits(&server, &key, &limits).status, 200);
     let mut redis = Redis::login(&server, &key);
-    wait_for("the feature level", || (info(&mut redis)["redis_version"] == "7.4.0").then_some(()));
     redis.pipeline(&["SET a 1", "SELECT 9", "SET b 22", "SET gone 1 PX 1"]);
     let found = wait_for("the expiry", || Some(info(&mut redis)).filter(|it| it["expired_keys"] == "1"));
     let names = [

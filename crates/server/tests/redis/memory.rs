@@ -187,3 +187,17 @@ fn a_node_rejoins_a_full_cache_under_writes() {
     assert!(redis.ask(&["DBSIZE"]).parse::<u32>().unwrap() > 160_000);
     (0..3).for_each(|node| check_peak(cluster.pid(node), 192));
 }
+
+#[test]
+fn a_command_whose_arguments_can_never_fit_is_refused_before_it_is_held() {
+    let (_dir, server, _, mut redis) = start_smallest("evict");
+    redis.ask(&["SELECT", "1"]);
+    fill(&mut redis, 480);
+    let members = Vec::from_iter((0..500_000).map(|number| number.to_string()));
+    let command =
+        Vec::from_iter(["ZADD", "ranking"].into_iter().chain(members.iter().flat_map(|member| ["1", member])));
+    let refusal = redis.ask(&command);
+    assert!(refusal.starts_with("-ERR") && refusal.contains("`memory`") && !refusal.contains("again"), "{refusal}");
+    assert_eq!(redis.ask(&["ZCARD", "ranking"]), "0");
+    check_peak(server.pid(), 128);
+}

@@ -245,7 +245,6 @@ fn a_keys_rights_bind_its_aliases_and_its_open_connections() {
 fn a_key_that_only_reads_loads_scripts_for_good_at_a_full_quota() {
     let dir = tempdir().unwrap();
     let server = Server::start(dir.path());
-    crate::tracking::await_level(&server);
     let owner = server.create_key("owner");
     Redis::login(&server, &owner).ask(&["set", "full", "1"]);
     assert_eq!(crate::applications::set_limits(&server, &owner, &json!({"bytes_on_disk": 1})).status, 200);

@@ -72,10 +72,8 @@ fn a_key_may_be_any_bytes_but_not_none() {
     let dir = tempdir().unwrap();
     let server = Server::start(dir.path());
     let mut redis = Redis::login(&server, &server.root_key);
-    crate::harness::wait_for("the feature level", || {
-        redis.send(b"*3\r\n$3\r\nSET\r\n$2\r\n\xff\xfe\r\n$1\r\nv\r\n");
-        (redis.read().unwrap() == "OK").then_some(())
-    });
+    redis.send(b"*3\r\n$3\r\nSET\r\n$2\r\n\xff\xfe\r\n$1\r\nv\r\n");
+    assert_eq!(redis.read().unwrap(), "OK");
     redis.send(b"*3\r\n$4\r\nMGET\r\n$2\r\n\xff\xfe\r\n$2\r\n\xff\xff\r\n");
     assert_eq!(redis.read().unwrap(), "[v nil]");
     assert_eq!(redis.ask(&["SET", "", "v"]), "-ERR Key is empty");

@@ -16,17 +16,10 @@ fn tracking(mut redis: Redis, mode: &str) -> Redis {
     redis
 }
 
-/// Below this level, a script tracks the keys that it names, and `NOLOOP` hides nothing.
-pub(crate) fn await_level(server: &Server) {
-    let level = || server.client(&server.root_key).get("/ping").json()["feature_level"].clone();
-    wait_for("the feature level", || (level() == state::feature::FEATURE_LEVEL).then_some(()));
-}
-
 #[test]
 fn the_mode_decides_which_reads_are_invalidated_once() {
     let dir = tempdir().unwrap();
     let server = Server::start(dir.path());
-    await_level(&server);
     let (key, other) = (server.create_key("tenant"), server.create_key("other"));
     let mut writer = Redis::login(&server, &key);
     assert!(writer.pipeline(&["CLIENT TRACKING ON"])[0].contains("RESP3"));
@@ -88,7 +81,6 @@ fn noloop_hides_no_write_that_commits_beside_its_own() {
     let dir = tempdir().unwrap();
     let server = Server::start(dir.path());
     let key = server.create_key("tenant");
-    await_level(&server);
     let [mut listener, mut client, mut writer] = [(); 3].map(|()| Redis::login(&server, &key));
     let id = listener.pipeline(&["CLIENT ID", "SUBSCRIBE __redis__:invalidate"]).remove(0);
     assert_eq!(client.pipeline(&[format!("CLIENT TRACKING ON REDIRECT {id} BCAST PREFIX h PREFIX z NOLOOP")]), ["OK"]);
@@ -133,7 +125,6 @@ fn redirect_from(cluster: &Cluster, node: usize) {
 fn blocking_reads_expiring_fields_and_each_flush_reach_an_alias_over_resp2() {
     let dir = tempdir().unwrap();
     let server = Server::start(dir.path());
-    await_level(&server);
     let key = server.create_key("tenant");
     assert_eq!(crate::applications::set_limits(&server, &key, &json!({"databases": 3})).status, 200);
     let alias = grant(&server, &key, &json!({"read": ["web/"]}));

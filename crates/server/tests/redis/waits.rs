@@ -6,9 +6,9 @@ use serde_json::json;
 use socket2::SockRef;
 
 use crate::{
-    applications::{set_cluster_limits, set_limits, start},
+    applications::{set_limits, start},
     client::Redis,
-    harness::{cluster::Cluster, wait_for},
+    harness::wait_for,
 };
 
 fn reset(redis: Redis) {
@@ -104,16 +104,4 @@ fn a_single_node_keeps_a_patient_tenants_messages_out_of_the_durable_log() {
     let before = index();
     (0..200).for_each(|_| assert_eq!(redis.ask(&["PUBLISH", "channel", "message"]), "0"));
     assert!(index() - before < 100);
-}
-
-#[test]
-fn each_node_tells_a_patient_tenant_that_the_feature_level_is_held() {
-    let cluster = Cluster::start_with(3, "feature_level_max = 8");
-    let (key, _) = cluster.create_key(0, "tenant");
-    assert_eq!(set_cluster_limits(&cluster, &key, &json!({"patience_ms": 5_000})).status, 200);
-    for mut redis in (0..3).map(|node| cluster.redis(node, &key, 0)) {
-        redis.ask(&["HSET", "h", "f", "1"]);
-        let reply = redis.ask(&["HEXPIRE", "h", "100", "FIELDS", "1", "f"]);
-        assert!(reply.contains("feature_level_max"), "{reply}");
-    }
 }

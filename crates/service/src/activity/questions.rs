@@ -43,7 +43,7 @@ impl Question {
 }
 
 impl Service {
-    /// The answers of the other nodes. A node of an earlier release gives none to a question that it does not know.
+    /// The answers of the other nodes.
     pub async fn ask_others(&self, question: &Question, wait_max: Duration) -> Vec<Vec<u8>> {
         let answers = self.peer_service().ask_others(&question.to_ask(), wait_max).await.into_iter();
         answers.filter_map(|told| if let Told::Report(Opaque(bytes)) = told { Some(bytes) } else { None }).collect()

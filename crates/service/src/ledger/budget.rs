@@ -1,4 +1,4 @@
-//! The one pool of a node with the setting `memory`. Requests get what the stores and everything else leave.
+//! The one pool of a node's memory. Requests get what the stores and everything else leave.
 //!
 //! The memory in use is the process's resident memory, so it includes what nobody has reserved: connections, logs, messages of peers, and
 //! what the allocator retains. Reservations count too, because their memory may not be allocated yet.
@@ -166,7 +166,7 @@ impl Budget {
     }
 
     /// The most that one reservation gets on an idle node. The reserve above the soft limit covers the rest of its request.
-    pub(super) fn idle_bytes(&self) -> usize {
+    pub fn idle_bytes(&self) -> usize {
         let Sizes { base_bytes, request_bytes, .. } = self.sizes;
         self.sizes.soft_bytes().saturating_sub(base_bytes + self.cache_bytes.load(Relaxed)).max(request_bytes)
     }

@@ -24,16 +24,16 @@ use crate::{
     applied::Applied,
     bounds::EXPIRE_KEYS_MAX,
     command::{Atomic, Eviction, Mode, Once, Write, Writes},
-    feature::Feature,
     ids::{ApiKeyId, RequestId, ScopeId, Store},
     layout::{self, row},
+    legacy::Rules,
     outcome::{Accepted, Fault, Rejection, WriteOutcome, WritesOutcome},
     query,
     rows::{Abort, Rows},
     usage::{Account, Usage},
 };
 
-/// Whether the group of `store` applies the command at any feature level. Without [`Feature::Databases`] the Value Store refuses plain
+/// Whether the group of `store` applies the command at any feature level. Below level 8 the Value Store refuses plain
 /// writes that have a control index.
 pub(super) fn is_for_group(command: &Writes, store: Store) -> bool {
     command.control_index == 0 || store == Store::Cache || !matches!(command.mode, Mode::Plain)
@@ -143,7 +143,7 @@ impl OpenScope {
         {
             return Err(Abort::from(Rejection::RevisionDiffers).into());
         }
-        self.records().check_new(rows, &options.receipts, Feature::Producers.is_in(self.level))?;
+        self.records().check_new(rows, &options.receipts, Rules::at(self.level).has_producers)?;
         let accepted = self.within_quota(rows, writer, writes, |rows, writer| write_atomic(rows, writer, writes))?;
         for receipt in &options.receipts {
             let listed = match self.is_sequenced(receipt.once) {
@@ -234,7 +234,7 @@ impl OpenScope {
 
     /// Whether a request belongs to a [producer](producers).
     fn is_sequenced(&self, once: Once) -> bool {
-        Feature::Producers.is_in(self.level) && once.sequence().is_some()
+        Rules::at(self.level).has_producers && once.sequence().is_some()
     }
 
     /// Checks the scope and the caller, and returns the command's writer.
@@ -246,7 +246,7 @@ impl OpenScope {
             check_caller(rows.read(), store, scope, command.api_key, command.control_index)?;
             self.checked = Some((command.api_key, command.control_index));
         }
-        let stamped = command.quota_bytes.filter(|_| store == Store::Cache || Feature::QuotaGrace.is_in(self.level));
+        let stamped = command.quota_bytes.filter(|_| store == Store::Cache || Rules::at(self.level).has_quota_grace);
         let quota_bytes = account.quota_bytes(store, stamped);
         Ok(Writer {
             store,
@@ -259,7 +259,7 @@ impl OpenScope {
             usage: account.usage,
             settled: account.usage,
             excess_bytes: 0,
-            extends_lazily: Feature::LazyDeadlines.is_in(self.level),
+            extends_lazily: Rules::at(self.level).has_lazy_deadlines,
             eviction: if store == Store::Cache { command.mode.eviction() } else { Eviction::Off },
         })
     }

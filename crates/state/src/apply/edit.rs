@@ -12,7 +12,6 @@ use super::{
 use crate::{
     bounds::{MEMBERS_MAX_LEAST, PURGE_BYTES_MAX, PURGE_ROWS_MAX, QUOTA_BYTES_PER_MEMBER, UNREAPED_BYTES_MAX_LEAST},
     changes::{Effect, Removal},
-    feature::Feature,
     ids::ScopeId,
     kv::{Key, Value},
     layout::{
@@ -69,7 +68,7 @@ impl<'a, T: Transaction> Guarded<'a, T> {
             }
             let is_due = reorders.len() >= REORDERS_MAX || (changes.peek().is_none() && !reorders.is_empty());
             if let Some(id) = head.id.filter(|_| is_due) {
-                let plants = mem::replace(&mut is_empty, head.row_members() == 0) && self.rows.has(Feature::RankTrees);
+                let plants = mem::replace(&mut is_empty, head.row_members() == 0) && self.rows.rules().has_rank_trees;
                 ranks::reorder(self, Collection { scope, id, kind: edit.kind }, mem::take(&mut reorders), plants)?;
             }
         }
@@ -85,7 +84,7 @@ impl<'a, T: Transaction> Guarded<'a, T> {
 
     /// Gives a stream its whole index. Only a new stream has few enough pending entries for that.
     pub(super) fn index_new(&mut self, stream: Collection) -> Result<(), Fault> {
-        while self.rows.has(Feature::PendingIndex)
+        while self.rows.rules().has_pending_index
             && !pending::step(self, stream, |it, range| it.page(range, PURGE_ROWS_MAX))?
         {}
         Ok(())
@@ -146,7 +145,7 @@ impl<T: Transaction> MemberRows for Guarded<'_, T> {
 
 /// One step of [`Cleanup::Rank`](crate::command::Cleanup::Rank).
 pub(super) fn rank<T: Transaction>(rows: &mut Rows<T>, set: Collection, rows_max: u32) -> Result<Done, Abort> {
-    if !rows.has(Feature::RankTrees) {
+    if !rows.rules().has_rank_trees {
         return Err(Rejection::NotReady.into());
     }
     let page = |it: &Guarded<'_, T>, range| Ok(it.page(range, rows_max)?.into_iter().map(|(key, _)| key).collect());
@@ -162,7 +161,7 @@ pub(super) fn index_pending<T: Transaction>(
     stream: Collection,
     rows_max: u32,
 ) -> Result<Done, Abort> {
-    if !rows.has(Feature::PendingIndex) {
+    if !rows.rules().has_pending_index {
         return Err(Rejection::NotReady.into());
     }
     let (has_ended, mut rows) = (rows.contains(&unreaped_key(stream.scope, stream.id))?, Guarded::by_caller(rows));

@@ -19,7 +19,6 @@ use crate::{
     bounds::{DELETE_KEY_BYTES_MAX, DELETE_KEYS_MAX, PURGE_BYTES_MAX},
     changes::Removal,
     command::Flush,
-    feature::Feature,
     ids::{ScopeId, Store},
     kv::Key,
     layout::{self, Deadline, Flushed, FlushedSpaces, SpaceUsage, row, spaces::own_parts},
@@ -218,7 +217,7 @@ fn for_each_key<T: Transaction>(
     let (horizon, mark) = (rows.horizon(scope)?, rows.recorder.mark());
     let all = KeyRange::prefix(&layout::value_key(store, scope, &space.stored(b"")));
     // Earlier releases have no numbered spaces to leave out.
-    let parts = if rows.has(Feature::Databases) { own_parts(all, (store, scope), space).into() } else { vec![all] };
+    let parts = if rows.rules().has_databases { own_parts(all, (store, scope), space).into() } else { vec![all] };
     for mut range in parts {
         while !range.is_empty() {
             let page = read_page(rows.scan(range.clone()), PAGE_BYTES)?;

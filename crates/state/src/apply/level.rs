@@ -4,8 +4,8 @@
 use crate::{
     applied::Applied,
     command::RaiseLevel,
-    feature::Feature,
     ids::Store,
+    legacy::Rules,
     outcome::{Done, Rejection},
     rows::Abort,
 };
@@ -13,7 +13,7 @@ use crate::{
 /// Raises the feature level, and never lowers it. Refused if the membership has changed since the command was proposed.
 pub(super) fn apply(next: &mut Applied, raise: RaiseLevel) -> Result<Done, Abort> {
     // The Cache's state needs a level of its own only from level 6 on.
-    if next.store != Store::Values && !Feature::CacheLevel.is_in(raise.level) {
+    if next.store != Store::Values && !Rules::at(raise.level).has_cache_level {
         return Err(Rejection::WrongGroup.into());
     }
     if next.membership.as_ref().map(|membership| membership.position) != Some(raise.membership) {

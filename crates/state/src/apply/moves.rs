@@ -8,7 +8,6 @@ use super::{accounts::Opened, admin, history, receive, restore, secrets, tenant}
 use crate::{
     applied::Applied,
     command::KeyRef,
-    feature::Feature,
     ids::{ApiKeyHash, ApiKeyId, ScopeId, Store},
     labels::Carried,
     layout::{self, CachePause, EntityRow, row},
@@ -106,7 +105,7 @@ fn receive<T: Transaction>(rows: &mut Rows<T>, chunk: &Chunk, index: u64, now_ms
     tenant::forget(rows, chunk.key)?;
     let is_brought = tenant::store(rows, &handover.identity.0, scope)?;
     let carried = row::CARRIED_LABEL.key(chunk.key);
-    if rows.has(Feature::Records) && rows.contains(&row::LABEL.key(chunk.key))? && !rows.contains(&carried)? {
+    if rows.rules().has_records && rows.contains(&row::LABEL.key(chunk.key))? && !rows.contains(&carried)? {
         rows.store(&carried, &if is_brought { Carried::Brought } else { Carried::Regained })?;
     }
     history::note_created(rows, scope)?;

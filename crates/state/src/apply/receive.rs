@@ -15,7 +15,6 @@ use super::{
 use crate::{
     bounds::PURGE_BYTES_MAX,
     changes::Removal,
-    feature::Feature,
     ids::{ScopeId, Store},
     layout::{self, Head, body::INLINE_BYTES_MAX, pending},
     member::Edit,
@@ -93,7 +92,7 @@ impl Writer {
         let (edit, has_rows) = match &item.content {
             Content::Absent => return self.delete(rows, key, row, Removal::Requested),
             Content::Value(value) => {
-                let id = id(rows.has(Feature::Bodies) && value.as_bytes().len() > INLINE_BYTES_MAX);
+                let id = id(rows.rules().has_bodies && value.as_bytes().len() > INLINE_BYTES_MAX);
                 return self.put(rows, key, &row, (value.as_bytes(), || value.clone()), (expires_at_ms, id));
             }
             Content::Inline(edit) => (edit, false),

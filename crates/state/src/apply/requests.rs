@@ -15,7 +15,6 @@ use super::{producers, receipts};
 use crate::{
     bounds::{REQUEST_KEPT_MS, REQUEST_KEPT_WRITES},
     command::{Once, Receipt},
-    feature::Feature,
     ids::{RequestId, ScopeId, Slot, Store},
     layout::{self, RecordBytes, RequestCursor, RequestList, row},
     outcome::{Accepted, Fault, Rejection, RequestRecord, WriteOutcome, WritesOutcome},
@@ -38,7 +37,7 @@ impl IdempotencyRecords {
     pub(super) fn replay<T: Transaction>(&self, rows: &Rows<T>, once: Once) -> Result<Option<WritesOutcome>, Abort> {
         let record: Option<RequestRecord> = rows.load(&layout::request_record_key(self.scope, once.request))?;
         let Some(record) =
-            record.filter(|record| !self.has_expired(rows.has(Feature::History), record.at_ms, record.revision))
+            record.filter(|record| !self.has_expired(rows.rules().has_revision_gaps, record.at_ms, record.revision))
         else {
             return Ok(None);
         };
@@ -125,7 +124,7 @@ impl IdempotencyRecords {
 
     /// Deletes about `requests_max` expired records, the oldest first. Returns whether no expired record is left.
     pub(super) fn delete_expired<T: Transaction>(&self, rows: &mut Rows<T>, requests_max: u32) -> Result<bool, Fault> {
-        let has_gaps = rows.has(Feature::History);
+        let has_gaps = rows.rules().has_revision_gaps;
         delete_while(rows, self.scope, requests_max, |oldest| self.has_expired(has_gaps, oldest.at_ms, oldest.revision))
     }
 
@@ -194,7 +193,7 @@ fn counted<T: Transaction>(
 ) -> Result<(), Fault> {
     let before = rows.growth_bytes;
     change(rows)?;
-    if rows.store != Store::Cache || !rows.has(Feature::RecordBytes) {
+    if rows.store != Store::Cache || !rows.rules().has_record_bytes {
         return Ok(());
     }
     let key = row::RECORD_BYTES.key(scope);

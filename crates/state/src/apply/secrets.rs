@@ -42,7 +42,7 @@ pub(super) fn revoke<T: Transaction>(
 /// Notes a spent secret. If two tenants have brought it, it is no longer known whose it is.
 pub(super) fn spend<T: Transaction>(rows: &mut Rows<T>, tenant: ApiKeyId, hash: &ApiKeyHash) -> Result<(), Fault> {
     let (key, own) = (row::SPENT.key(hash), SpentBy(tenant));
-    let is_known = rows.has(Feature::Records) && rows.get(&key)?.is_none_or(|row| *row == layout::encode(&own));
+    let is_known = rows.rules().has_records && rows.get(&key)?.is_none_or(|row| *row == layout::encode(&own));
     if is_known { rows.store(&key, &own) } else { rows.store(&key, &Flag) }
 }
 

@@ -11,7 +11,6 @@ use super::{evict, flush, scripts};
 use crate::{
     changes::{Effect, FIELDS_EXPIRED, Message, Removal},
     command::{Condition, Counter, Eviction, Expiry, Write},
-    feature::Feature,
     ids::{ScopeId, Store},
     kv::{Key, Value},
     layout::{self, Body, Deadline, StoredValue, ValueKey, body::INLINE_BYTES_MAX},
@@ -147,7 +146,7 @@ impl Writer {
     }
 
     pub(super) fn count_expired<T: Transaction>(&self, rows: &mut Rows<T>, keys: u64) -> Result<(), Fault> {
-        if keys == 0 || !rows.has(Feature::FieldExpiry) {
+        if keys == 0 || !rows.rules().has_expiry_counts {
             return Ok(());
         }
         let key = layout::row::EXPIRED.key(self.scope);
@@ -234,7 +233,7 @@ impl Writer {
     ) -> Result<(), Abort> {
         let effect = |keeps_expiry| Effect::Set { value: shared(), expires_at_ms, keeps_expiry };
         let new = StoredValue::new(value, expires_at_ms);
-        if value.len() > INLINE_BYTES_MAX && rows.has(Feature::Bodies) {
+        if value.len() > INLINE_BYTES_MAX && rows.rules().has_bodies {
             let body = Body::of(self.scope, id, value);
             self.replace(rows, key, row, StoredValue { is_long: true, value: &body.encode(), ..new }, effect)?;
             rows.insert_body(self.scope, body, value);
@@ -299,7 +298,7 @@ impl Writer {
         let extended_from_ms =
             self.schedule(rows, key, stored.indexed_at_ms(), due_at_ms)?.filter(|at_ms| Some(*at_ms) != expires_at_ms);
         let new = StoredValue { expires_at_ms, extended_from_ms, ..stored };
-        if stored.value.len() > INLINE_BYTES_MAX && !stored.is_collection && rows.has(Feature::Bodies) {
+        if stored.value.len() > INLINE_BYTES_MAX && !stored.is_collection && rows.rules().has_bodies {
             let body = Body::of(self.scope, self.usage.revision, stored.value);
             row.rewrite(rows, StoredValue { is_long: true, value: &body.encode(), ..new });
             rows.insert_body(self.scope, body, stored.value);

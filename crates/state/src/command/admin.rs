@@ -106,7 +106,7 @@ pub enum Admin {
     },
 }
 
-/// A change that issues a secret, with the idempotency key of its request. Needs feature level 6.
+/// A change that issues a secret, with the idempotency key of its request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AdminOnce {
     /// The request's idempotency key and fingerprint.

@@ -63,7 +63,7 @@ pub enum Write {
         /// The revision.
         revision: u64,
     },
-    /// Sends a message to the scope's subscribers on all nodes, and changes no key. Needs feature level 6.
+    /// Sends a message to the scope's subscribers on all nodes, and changes no key.
     Publish {
         /// The channel. Rights treat its name like a key.
         channel: Key,
@@ -72,7 +72,7 @@ pub enum Write {
         /// As [`Message::after`](crate::changes::Message::after).
         after: u64,
     },
-    /// Creates a collection, or changes its members. Needs feature level 6.
+    /// Creates a collection, or changes its members.
     Edit {
         /// The key.
         key: Key,
@@ -83,7 +83,7 @@ pub enum Write {
         /// When the key expires; `None` if it never does.
         expiry: Option<Expiry>,
     },
-    /// Creates a string in pages, or changes some of its bytes. Needs feature level 9.
+    /// Creates a string in pages, or changes some of its bytes.
     Patch {
         /// The key.
         key: Key,
@@ -94,7 +94,7 @@ pub enum Write {
         /// When the key expires; `None` if it never does.
         expiry: Option<Expiry>,
     },
-    /// Moves a collection and its expiry to another key, which it replaces. Needs feature level 6. It also moves a
+    /// Moves a collection and its expiry to another key, which it replaces. It also moves a
     /// value that [is long](crate::query::Stored::is_long).
     Rename {
         /// The new key.
@@ -102,13 +102,13 @@ pub enum Write {
         /// The old key.
         from: Key,
     },
-    /// Keeps a script for all nodes, and changes no key. It needs no right, and counts against no quota. Needs feature level 9.
+    /// Keeps a script for all nodes, and changes no key. It needs no right, and counts against no quota.
     Script {
         /// Its SHA-1 in hexadecimal.
         digest: Key,
         /// Its text.
         text: Value,
-        /// Whether `SCRIPT LOAD` has sent it, so that no script of `EVAL` pushes it out. Needs feature level 10.
+        /// Whether `SCRIPT LOAD` has sent it, so that no script of `EVAL` pushes it out.
         is_loaded: bool,
     },
 }
@@ -160,7 +160,7 @@ pub enum Condition {
         /// When it expires, in the time of the state.
         expires_at_ms: Option<u64>,
     },
-    /// The state's time is at most this, whatever the key holds. A field that the proposer has read expires then. Needs feature level 9.
+    /// The state's time is at most this, whatever the key holds. A field that the proposer has read expires then.
     Until(u64),
 }
 

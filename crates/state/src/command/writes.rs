@@ -53,7 +53,7 @@ pub struct Atomic {
     pub once: Option<Once>,
     /// The keys that the proposer listed. The writes are refused if the same listing would now give other keys.
     pub listing: Option<Box<Listing>>,
-    /// Stored with the writes, which are refused if one of them exists already. Needs feature level 7.
+    /// Stored with the writes, which are refused if one of them exists already.
     pub receipts: Box<[Receipt]>,
     /// Which other keys are removed if the writes exceed the quota.
     pub eviction: Eviction,
@@ -91,7 +91,7 @@ pub struct Once {
 }
 
 impl Once {
-    /// A request that a node has named: the one with this number, from 1, of a producer. Needs feature level 8.
+    /// A request that a node has named: the one with this number, from 1, of a producer.
     pub fn sequenced(producer: RequestId, sequence: u64) -> Self {
         Self { request: producer, fingerprint: u128::from(sequence).to_le_bytes() }
     }

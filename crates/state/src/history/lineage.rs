@@ -1,4 +1,4 @@
-//! Tells a cluster's own files from those that a rollback has abandoned. It needs feature level 9.
+//! Tells a cluster's own files from those that a rollback has abandoned.
 //!
 //! A cluster that is rolled back to copies of its data directories uses its log indexes a second time, and cannot notice that by itself.
 //! But every rollback restarts every node. So each process begins a new *line* before it stores a file, and each file names the line

@@ -21,7 +21,7 @@ use crate::{
 /// The longest value in a key's own row. Changing it requires a new feature level.
 pub(crate) const INLINE_BYTES_MAX: usize = 4_096;
 
-/// Marks a body in pages. Needs feature level 9.
+/// Marks a body in pages.
 const PAGED: u64 = 1 << 63;
 
 /// The reference to a body.

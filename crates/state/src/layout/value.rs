@@ -26,15 +26,15 @@ const NO_FLAGS: u8 = 0;
 /// The key's deadline follows the revision. All other flags are reserved, and a row with an unknown flag is refused
 /// rather than misread.
 const EXPIRES: u8 = 1;
-/// The key expires, and the deadline index lists it under an earlier time. Needs feature level 6.
+/// The key expires, and the deadline index lists it under an earlier time.
 const EXTENDED: u8 = EXPIRES | LISTED;
-/// Alone, this is for a hash that the index lists because of its [fields](super::fields). Needs feature level 9.
+/// Alone, this is for a hash that the index lists because of its [fields](super::fields).
 const LISTED: u8 = 4;
-/// The value is a collection's [`Head`]. It combines with the other flags. Needs feature level 6.
+/// The value is a collection's [`Head`]. It combines with the other flags.
 const COLLECTION: u8 = 2;
-/// The value is the reference to a [`Body`]. It combines with the flags of an expiry. Needs feature level 8.
+/// The value is the reference to a [`Body`]. It combines with the flags of an expiry.
 const LONG: u8 = 16;
-/// The header ends with the key's space. It combines with all other flags. Needs feature level 8.
+/// The header ends with the key's space. It combines with all other flags.
 const MARKED: u8 = 32;
 
 /// The size of the header of a value that never expires.

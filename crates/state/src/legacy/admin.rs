@@ -2,12 +2,12 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Allowances, Basics, oldest};
+use super::{Allowances, Basics};
 use crate::{
     api_keys::Operator,
     command::{Admin, KeyRef},
     databases::Numbers,
-    feature::{FIRST_LEVEL, Feature},
+    feature::{BASE_LEVEL, Feature},
     ids::{ApiKeyHash, ApiKeyId, ScopeId},
     labels::DeclaredAlias,
     limits::{Limit, Limits, Quotas},
@@ -63,24 +63,19 @@ encoded_as!(Admin, Form);
 impl Admin {
     /// The feature level that the cluster needs for this change.
     pub fn feature_level(&self) -> u32 {
-        match Form::from(self) {
-            Form::CreateKey(..) | Form::DeleteKey(_) | Form::SetQuotas(..) => FIRST_LEVEL,
-            Form::CreateAlias(..) | Form::DeleteAlias { .. } => FIRST_LEVEL,
-            Form::SetCachePolicy(..) => Limit::CacheWhenFull.spec().level,
-            Form::GrantAlias(..) | Form::SetRights(..) | Form::RotateKey { .. } => Feature::Access.level(),
-            Form::CreateOperator(..) | Form::DeleteOperator(_) => Feature::Access.level(),
-            Form::SetExpiry(..) | Form::GrantNamedAlias(..) => Feature::KeyUpkeep.level(),
-            Form::SetConnections(..) => Limit::Connections.spec().level,
-            Form::SetAllowances(..) | Form::FenceDatabases(..) => Feature::Databases.level(),
-            Form::DeclareKey(..) | Form::SetLabel { .. } | Form::DeclareAlias(_) => Feature::Labels.level(),
-            Form::RenameAlias(..) => Feature::AliasRenames.level(),
-            Form::Tenant(tenant, _) => Feature::Records.level().max(tenant.limits.level()),
-            Form::Limits(_, limits, _) => Feature::Records.level().max(limits.level()),
-            Form::FitQuotas(..) => Limit::AutoQuotas.spec().level,
-            Form::Alias(..) => Feature::Records.level(),
-            Form::RotateLeakedKey { .. } | Form::RotateAlias { .. } => Feature::Credentials.level(),
-            Form::Suspend(..) | Form::NoteGrant(..) => Feature::Credentials.level(),
-            Form::DrawSalt(_) | Form::SaltPassword { .. } => Feature::Credentials.level(),
+        match self {
+            Self::RotateKey { ended_aliases: EndedAliases::Undeclared, .. }
+            | Self::RotateAlias { .. }
+            | Self::Suspend(..)
+            | Self::NoteGrant(..)
+            | Self::DrawSalt(_)
+            | Self::SaltPassword { .. } => Feature::Credentials.level(),
+            Self::CreateKey(..) | Self::DeleteKey(_) | Self::RotateKey { .. } | Self::SetExpiry(..) => BASE_LEVEL,
+            Self::SetLimits(..) | Self::FitQuotas(..) | Self::FenceDatabases(..) | Self::SetRights(..) => BASE_LEVEL,
+            Self::CreateAlias(..) | Self::DeleteAlias { .. } | Self::DeclareAlias(_) | Self::RenameAlias(..) => {
+                BASE_LEVEL
+            }
+            Self::CreateOperator(..) | Self::DeleteOperator(_) | Self::SetLabel { .. } => BASE_LEVEL,
         }
     }
 }
@@ -88,9 +83,9 @@ impl Admin {
 impl From<&Admin> for Form {
     fn from(admin: &Admin) -> Self {
         match admin.clone() {
-            Admin::CreateKey(tenant, scope) => oldest(admin, creations(&tenant, scope), Self::Tenant(tenant, scope)),
-            Admin::SetLimits(key, it, epoch) => oldest(admin, changes(&key, &it, epoch), Self::Limits(key, it, epoch)),
-            Admin::CreateAlias(owner, alias) => oldest(admin, [grant(&owner, &alias)], Self::Alias(owner, alias)),
+            Admin::CreateKey(tenant, scope) => Self::Tenant(tenant, scope),
+            Admin::SetLimits(key, it, epoch) => Self::Limits(key, it, epoch),
+            Admin::CreateAlias(owner, alias) => Self::Alias(owner, alias),
             Admin::DeleteKey(key) => Self::DeleteKey(key),
             Admin::DeleteAlias { owner, alias } => Self::DeleteAlias { owner, alias },
             Admin::SetRights(key, rights) => Self::SetRights(key, rights),
@@ -114,35 +109,6 @@ impl From<&Admin> for Form {
             Admin::DrawSalt(salt) => Self::DrawSalt(salt),
             Admin::SaltPassword { from, to } => Self::SaltPassword { from, to },
         }
-    }
-}
-
-fn creations(tenant: &Tenant, scope: ScopeId) -> [Form; 2] {
-    let Tenant { id, hash, name, label, expires_at_unix_ms: expiry, limits, rights, .. } = tenant.clone();
-    let (new, basics, connections) = ((id, scope, hash, name), Basics::of(&limits), limits.get(Limit::Connections));
-    [
-        Form::CreateKey(new.clone(), limits.quotas(), expiry),
-        Form::DeclareKey(label.unwrap_or_default(), new, expiry, rights, basics, connections, Allowances::of(&limits)),
-    ]
-}
-
-fn changes(key: &KeyRef, limits: &Limits, epoch: u64) -> [Form; 4] {
-    let (patch, connections) = (QUOTAS.map(|limit| limits.get(limit)), limits.get(Limit::Connections));
-    let evicts = limits.get(Limit::CacheWhenFull).map(|_| limits.evicts());
-    [
-        Form::SetQuotas(key.clone(), patch),
-        Form::SetCachePolicy(key.clone(), patch, limits.evicts()),
-        Form::SetConnections(key.clone(), patch, evicts, limits[Limit::Connections]),
-        Form::SetAllowances(key.clone(), patch, evicts, connections, Allowances { epoch, ..Allowances::of(limits) }),
-    ]
-}
-
-fn grant(owner: &KeyRef, alias: &Alias) -> Form {
-    let Alias { id, hash, name, rights, .. } = alias.clone();
-    match (owner, name) {
-        (KeyRef::Id(owner), _) => Form::CreateAlias(*owner, id, hash),
-        (KeyRef::Hash(owner), None) => Form::GrantAlias(*owner, id, hash, rights),
-        (KeyRef::Hash(owner), Some(name)) => Form::GrantNamedAlias(*owner, id, hash, rights, name),
     }
 }
 

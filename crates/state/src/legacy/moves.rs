@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use super::{Allowances, Basics};
 use crate::{
-    feature::Feature,
+    feature::{BASE_LEVEL, Feature},
     ids::{ApiKeyHash, ApiKeyId, ScopeId},
     limits::Limits,
     moves::{Chunk, Identity, Move, MoveId, Parcel, Relay},
@@ -77,12 +77,8 @@ impl Move {
     /// The feature level that the cluster needs for this step.
     pub fn feature_level(&self) -> u32 {
         match Form::from(self) {
-            Form::Standing(_, tenant, _) => Feature::Credentials.level().max(tenant.limits.level()),
-            Form::Record(_, tenant) => Feature::Records.level().max(tenant.limits.level()),
-            Form::TakeOver(..) => Feature::Databases.level(),
-            Form::Relay(..) | Form::Admit(..) => Feature::Relays.level(),
-            Form::Receive(chunk) => chunk.feature_level(),
-            _ => Feature::Moves.level(),
+            Form::Standing(..) => Feature::Credentials.level(),
+            _ => BASE_LEVEL,
         }
     }
 }
@@ -93,8 +89,7 @@ impl<'a> From<&'a Move> for Form<'a> {
             Move::Receive(chunk) => match rest_of(chunk) {
                 (_, Some(record), Some(standing)) => Self::Standing(Cow::Borrowed(chunk), record, standing),
                 (_, Some(record), None) => Self::Record(Cow::Borrowed(chunk), record),
-                (more, None, _) if more == Allowances::default() => Self::Receive(Cow::Borrowed(chunk)),
-                (more, None, _) => Self::TakeOver(Cow::Borrowed(chunk), more),
+                (_, None, _) => Self::Receive(Cow::Borrowed(chunk)),
             },
             Move::Expect(identity, scope) => Self::Expect(identity.clone(), *scope),
             Move::Leave(key, id) => Self::Leave(*key, *id),
@@ -134,12 +129,12 @@ impl From<Form<'_>> for Move {
 }
 
 impl Parcel {
-    /// Its bytes. A target of an earlier release ignores those after the parts that it knows.
+    /// Its bytes. A target of 0.7.0 ignores the standing.
     pub fn encode(&self) -> Vec<u8> {
         postcard::to_stdvec(&(&self.0, rest_of(&self.0))).expect("a chunk holds nothing that postcard refuses")
     }
 
-    /// Reads the parcel of a source of any release.
+    /// Reads a parcel of any release.
     pub fn decode(bytes: &[u8]) -> Option<Self> {
         let (chunk, bytes) = postcard::take_from_bytes(bytes).ok()?;
         let (more, bytes) = part(bytes)?;
@@ -148,20 +143,18 @@ impl Parcel {
     }
 }
 
-/// The next part after a chunk, and the bytes after it. An earlier release sends fewer parts.
+/// The next part after a chunk, and the bytes after it. An earlier release has written fewer parts.
 fn part<T: Default + DeserializeOwned>(bytes: &[u8]) -> Option<(T, &[u8])> {
     if bytes.is_empty() { Some(Default::default()) } else { postcard::take_from_bytes(bytes).ok() }
 }
 
-/// The parts after a chunk: the limits of level 8, the whole record if those do not complete it, and its standing if it has any.
+/// The parts after a chunk: the limits of level 8, the whole record that replaces them, and its standing if it has any.
 type Rest = (Allowances, Option<Box<Tenant>>, Option<Standing>);
 
 fn rest_of(chunk: &Chunk) -> Rest {
     let Some(Identity(tenant)) = chunk.handover.as_ref().map(|it| &it.identity) else { return Rest::default() };
-    let (more, Identity(mut earlier)) = (Allowances::of(&tenant.limits), (**tenant).clone().into());
-    earlier.limits = earlier.limits.changed_by(more.onto(Limits::default()));
     let standing = Some(tenant.standing.clone()).filter(|it| *it != Standing::default());
-    (more, (earlier != *tenant).then(|| tenant.clone()), standing)
+    (Allowances::default(), Some(tenant.clone()), standing)
 }
 
 fn completed(mut chunk: Chunk, (more, record, standing): Rest) -> Chunk {

@@ -5,7 +5,6 @@ use std::{borrow::Cow, fmt, iter, mem};
 use serde::{Deserialize, Deserializer, Serialize, de::Error};
 
 use super::{Gaps, Kind, packed};
-use crate::feature::Feature;
 
 /// Changes of members, in the order in which they take effect. It is valid only under the condition that the collection
 /// is the one that the proposer has read. The order of the fields is the format of the log.
@@ -105,17 +104,6 @@ impl Edit {
         self.changes = postcard::to_extend(&(&[0_u8; 0][..], Update::Gaps(&gaps)), mem::take(&mut self.changes))
             .expect("bytes always serialize");
         self.has_gaps = true;
-    }
-
-    /// The newest feature that the changes need.
-    pub fn feature(&self) -> Feature {
-        match self.kind {
-            _ if self.has_gaps => Feature::ListGaps,
-            _ if self.has_deadlines => Feature::FieldExpiry,
-            Kind::Stream => Feature::Streams,
-            _ if !self.events.is_empty() => Feature::CollectionEvents,
-            _ => Feature::Collections,
-        }
     }
 
     /// An edit that only names the same members. `None` if other members get another dense position too.

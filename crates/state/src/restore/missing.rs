@@ -5,7 +5,7 @@
 //!    there, and so does a later job with the same order. So no key returns twice, although clients may have deleted it again.
 //! 3. A collection that takes several steps grows under a *staging* name, and the last step renames it.
 //!
-//! The order of fields here is the format of the log and of a row. All of it needs feature level 10.
+//! The order of fields here is the format of the log and of a row.
 
 use std::fmt;
 

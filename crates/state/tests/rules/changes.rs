@@ -196,5 +196,4 @@ fn a_message_has_its_bytes_and_its_feature_level() {
     let bytes = [9, 1, b'c', 2, b'h', b'i', 0xac, 2];
     assert_eq!(postcard::to_stdvec(&publish).unwrap(), bytes);
     assert_eq!(postcard::from_bytes::<Write>(&bytes).unwrap(), publish);
-    assert_eq!(Writes::of_root([publish], Mode::Plain).feature_level(), 6);
 }

@@ -6,7 +6,6 @@ use proptest::{collection::vec, prelude::*};
 use state::{
     apply::{Payload, StateMachine},
     command::{Batch, Command, Condition, Expire, Expiry, Mode, RaiseLevel, Write, Writes},
-    feature::Feature,
     ids::{Position, ScopeId, Slot, Store},
     outcome::{Done, Outcome},
 };
@@ -73,7 +72,7 @@ impl<E: Engine> Timed<E> {
                 while matches!(self.apply(step.clone()), Outcome::Done(Done::Expired { done: false, .. })) {}
                 return;
             }
-            Step::RaiseLevel => return self.raise(Feature::LazyDeadlines.level()),
+            Step::RaiseLevel => return self.raise(6),
         };
         self.apply(Command::Writes(Writes::of_root([write], Mode::Plain)));
     }

@@ -41,8 +41,6 @@ proptest! {
         let (state, outcomes) = run::<PlainHost>(store, &entries, 1);
         prop_assert_eq!(&(state, outcomes.clone()), &run::<PlainHost>(store, &decoded, 1));
         for ((proposed, received), mut outcome) in entries.iter().flatten().zip(decoded.iter().flatten()).zip(outcomes) {
-            let level = |command: &Command| command.writes().map(Writes::feature_level);
-            prop_assert_eq!(level(proposed), level(received));
             let bytes = postcard::to_stdvec(&received.outcome_encoder()(outcome.clone())).unwrap();
             if let (Command::Writes(writes), Outcome::Writes(WritesOutcome { result: Ok(accepted), .. })) = (proposed, &mut outcome) {
                 accepted.was_absent &= writes.mode != Mode::Atomic(Atomic::default());

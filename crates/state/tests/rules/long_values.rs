@@ -4,7 +4,6 @@ use proptest::{collection::vec, option, prelude::*};
 use state::{
     collection::Source,
     command::{Cleanup, Command, Condition, Expire, Expiry, Flush, Mode, Write, Writes},
-    feature::Feature,
     ids::{ApiKeyId, ScopeId, Slot, Store},
     kv::Value,
     pages::{Changes, Pages},
@@ -85,10 +84,10 @@ proptest! {
 
     #[test]
     fn an_upgrade_changes_no_result(commands in vec(command(), 1..40), upgrade_at in 0..20_usize) {
-        let [mut old, mut new] = [Feature::Receipts.level(); 2].map(store_at);
+        let [mut old, mut new] = [7; 2].map(store_at);
         for (at, command) in commands.into_iter().enumerate() {
             if at == upgrade_at {
-                new.raise(Feature::Bodies.level());
+                new.raise(8);
             }
             (old.now_ms, new.now_ms) = (old.now_ms + 2, new.now_ms + 2);
             prop_assert_eq!(old.apply(command.clone()), new.apply(command));
@@ -98,7 +97,7 @@ proptest! {
 
     #[test]
     fn a_patch_has_the_effect_of_a_put(steps in vec((vec((0..20_000_usize, 1..6_000_usize, b'a'..=b'z'), 1..3), option::of(command())), 1..12)) {
-        let ([mut whole, mut paged], key) = ([Feature::Patches.level(); 2].map(store_at), parse_key("a"));
+        let ([mut whole, mut paged], key) = ([9; 2].map(store_at), parse_key("a"));
         for (runs, other) in steps {
             let reader = paged.machine.reader();
             let (source, stored) = (Source::new(&reader, SCOPE, &()).unwrap(), reader.get(SCOPE, &key).unwrap());
@@ -122,10 +121,10 @@ proptest! {
 
 #[test]
 fn a_new_expiry_or_name_copies_a_value_at_most_once_after_the_upgrade() {
-    let (mut store, value) = (store_at(Feature::Receipts.level()), digits(b'1', 1 << 20));
+    let (mut store, value) = (store_at(7), digits(b'1', 1 << 20));
     let [key, other] = ["a", "b"].map(parse_key);
     store.apply(writes([Write::put(key.clone(), value.clone(), Condition::Always)]));
-    store.raise(Feature::Bodies.level());
+    store.raise(8);
     let touch = |ttl_ms| Write::Touch { key: key.clone(), condition: Condition::Always, ttl_ms };
     let copies = [touch(Some(9)), touch(None), Write::Rename { key: other.clone(), from: key.clone() }].map(|write| {
         let before = store.machine.shared().footprint().replaced_bytes;

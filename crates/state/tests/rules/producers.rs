@@ -3,7 +3,6 @@
 use state::{
     bounds::{REPLIES_KEPT_BYTES, REQUEST_KEPT_MS},
     command::{Atomic, Cleanup, Command, Condition, Counter, Flush, Mode, Once, Receipt, Write, Writes},
-    feature::Feature,
     ids::{ApiKeyId, RequestId, ScopeId, Store},
     kv::Value,
     outcome::{Done, Outcome, Rejection},
@@ -53,7 +52,7 @@ fn at_level(host: &DiskHost, level: u32) -> Timed<impl Engine + use<>> {
 #[test]
 fn a_repeat_gets_the_first_result_at_any_later_time_and_an_abandoned_request_is_refused() {
     let host = DiskHost::new();
-    let mut store = at_level(&host, Feature::Producers.level());
+    let mut store = at_level(&host, 8);
     assert_eq!([request(1, 5), request(2, 3)].map(|once| sum(&mut store, plain(once))), [Ok(1), Ok(2)]);
     store.step(&Step::Wait(10 * REQUEST_KEPT_MS));
     store.step(&Step::Sweep(100));
@@ -66,7 +65,7 @@ fn a_repeat_gets_the_first_result_at_any_later_time_and_an_abandoned_request_is_
 #[test]
 fn a_delayed_attempt_does_not_succeed_after_its_repeat_was_refused() {
     let host = DiskHost::new();
-    let mut store = at_level(&host, Feature::Producers.level());
+    let mut store = at_level(&host, 8);
     let put = Write::put(parse_key("n"), parse_value("text"), Condition::Always);
     store.apply(Command::Writes(Writes::of_root([put], Mode::Plain)));
     assert_eq!(sum(&mut store, plain(request(1, 1))), Err(Rejection::NotAnInteger));
@@ -77,7 +76,7 @@ fn a_delayed_attempt_does_not_succeed_after_its_repeat_was_refused() {
 #[test]
 fn a_receipt_replaces_only_an_earlier_one_and_only_long_replies_are_pushed_out() {
     let host = DiskHost::new();
-    let mut store = at_level(&host, Feature::Producers.level());
+    let mut store = at_level(&host, 8);
     let (short, long) = (receipt(request(1, 5), 1_024), receipt(request(2, 5), 1_025));
     assert_eq!(sum(&mut store, with_receipts(&[short.clone(), long.clone()])), Ok(1));
     for late in [4, 5] {
@@ -94,7 +93,7 @@ fn a_receipt_replaces_only_an_earlier_one_and_only_long_replies_are_pushed_out()
 fn a_flush_takes_effect_once() {
     for command in [Command::Flush, Command::FlushLazily] {
         let host = DiskHost::new();
-        let mut store = at_level(&host, Feature::FlushReceipts.level());
+        let mut store = at_level(&host, 9);
         let flush = |sequence| {
             let (space, once) = (Default::default(), Some(request(1, sequence)));
             command(Flush { scope: ScopeId::ROOT, api_key: ApiKeyId::ROOT, control_index: 0, space, once })
@@ -118,12 +117,8 @@ fn a_flush_takes_effect_once() {
 
 #[test]
 fn producers_need_their_feature_level() {
-    for writes in [plain(request(1, 1)), with_receipts(&[receipt(request(1, 1), 1)])] {
-        assert_eq!(writes.feature_level(), Feature::Producers.level());
-    }
-    // The release before takes a small fingerprint like any other.
     let host = DiskHost::new();
-    let mut store = at_level(&host, Feature::Receipts.level());
+    let mut store = at_level(&host, 7);
     assert_eq!([1, 2].map(|at| sum(&mut store, plain(request(1, at)))), [Ok(1), Err(Rejection::RequestReused)]);
 }
 
@@ -131,7 +126,7 @@ fn producers_need_their_feature_level() {
 fn no_producer_outlives_its_scope() {
     let (host, scope) = (MemoryHost::new(), ScopeId(uuid::Uuid::from_u128(1)));
     let mut store = Timed::new(host.open(Store::Cache));
-    store.raise(Feature::Producers.level());
+    store.raise(8);
     for producer in 0..10 {
         sum(
             &mut store,

@@ -3,7 +3,6 @@
 use state::{
     bounds::{REPLIES_KEPT_BYTES, REQUEST_KEPT_MS},
     command::{Atomic, Command, Condition, Mode, Once, Receipt, Write, Writes},
-    feature::Feature,
     ids::{RequestId, ScopeId, Store},
     kv::Value,
     outcome::Outcome,
@@ -68,10 +67,7 @@ fn the_oldest_replies_make_room_and_all_rows_expire() {
 }
 
 #[test]
-fn receipts_go_into_the_log_and_need_their_feature_level() {
+fn receipts_go_into_the_log() {
     let with = command("v", &[receipt(1, 5), receipt(2, 0)]);
     assert_eq!(postcard::from_bytes::<Command>(&postcard::to_stdvec(&with).unwrap()).unwrap(), with);
-    let level = |command: Command| command.writes().unwrap().feature_level();
-    assert_eq!(level(with), Feature::Receipts.level());
-    assert!(level(command("v", &[])) < Feature::Receipts.level());
 }

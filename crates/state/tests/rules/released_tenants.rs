@@ -43,12 +43,11 @@ fn histories_of_tenants_have_the_same_outcomes_and_states() {
     assert_eq!(digest.digest(), 11_727_875_740_729_607_871);
 }
 
-/// A leader encodes a forwarded command again, and must not choose a later form for it.
+/// A leader encodes a forwarded command again, in the newest form, which must mean the same.
 fn decode(bytes: &[u8]) -> Command {
     let (command, rest) = postcard::take_from_bytes::<Command>(bytes).unwrap();
     let again = encode(&command);
-    assert!(rest.is_empty() && again[..2] <= bytes[..2], "{command:?}");
-    assert!(again == bytes || !matches!(command, Command::Restore(_)), "{command:?}");
+    assert!(rest.is_empty(), "{command:?}");
     assert_eq!(postcard::from_bytes::<Command>(&again).unwrap(), command);
     command
 }

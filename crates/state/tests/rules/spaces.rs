@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use proptest::{collection::vec, prelude::*, sample::select};
 use state::{
     command::{Cleanup, Command, Condition, Evict, Expiry, Flush, Mode, Write, Writes},
-    feature::Feature,
     ids::{ApiKeyId, ScopeId, Store},
     kv::{Key, Page, PageStart, Value},
     space::Space,
@@ -55,7 +54,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
 
 fn follow<H: Host>(store: Store, steps: &[Step]) {
     let (mut timed, mut model) = (Timed::new(H::new().open(store)), BTreeMap::<Place, (usize, bool)>::new());
-    timed.raise(Feature::Databases.level());
+    timed.raise(8);
     let plain = |write| Command::Writes(Writes::of_root([write], Mode::Plain));
     for step in steps.iter().cloned() {
         match step {

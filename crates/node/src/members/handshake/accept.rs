@@ -12,7 +12,7 @@ use state::ids::NodeId;
 use tokio::time::sleep;
 
 use crate::{
-    cluster::{Cluster, is_of_earlier_release},
+    cluster::Cluster,
     data_dir::starts,
     lease::leadership::Leadership,
     timing::{POLL_INTERVAL, RENEWAL_WAIT_MAX},
@@ -203,7 +203,7 @@ impl Handshakes {
         };
         match self.who_is_at(&address).await {
             Some((node, process)) if node == hello.node => {
-                if process == Some(hello.process) {
+                if process == hello.process {
                     Occupant::Caller
                 } else {
                     Occupant::Another(address)
@@ -214,19 +214,13 @@ impl Handshakes {
     }
 
     async fn is_at(&self, address: &str, hello: &Hello) -> bool {
-        self.who_is_at(address).await == Some((hello.node, Some(hello.process)))
+        self.who_is_at(address).await == Some((hello.node, hello.process))
     }
 
-    /// The ids of the node and the process at an address. Releases without handshakes report no process id.
-    async fn who_is_at(&self, address: &str) -> Option<(NodeId, Option<u64>)> {
+    /// The ids of the node and the process at an address.
+    async fn who_is_at(&self, address: &str) -> Option<(NodeId, u64)> {
         match self.cluster.peers.ask(address, &Ask::Process, PROBE_WAIT_MAX).await {
-            Ok(Told::Process { node, process }) => Some((node, Some(process))),
-            Err(error) if is_of_earlier_release(&error) => {
-                match self.cluster.peers.ask(address, &Ask::Identify, PROBE_WAIT_MAX).await {
-                    Ok(Told::Identity(identity)) => Some((identity.node, None)),
-                    _ => None,
-                }
-            }
+            Ok(Told::Process { node, process }) => Some((node, process)),
             _ => None,
         }
     }

@@ -6,16 +6,19 @@ use std::{
 };
 
 use futures_util::{StreamExt, stream::FuturesUnordered};
+use parking_lot::Mutex;
 use peer::{
-    message::{Ask, Condemned, Greeting, Hello, Told, Verdict},
+    message::{Ask, Greeting, Hello, Told, Verdict},
     starts::Starts,
 };
-use state::ids::NodeId;
+use state::{feature::FEATURE_LEVEL, ids::NodeId};
 use tokio::time::{Instant, sleep};
 
 use crate::{
-    cluster::{Cluster, is_of_earlier_release},
+    cluster::Cluster,
+    feature_level,
     lease::held::HeldLease,
+    migration,
     shutdown_reason::ShutdownSender,
     timing::{JOIN_PAUSE, STEP_WAIT_MAX},
 };
@@ -29,6 +32,8 @@ pub(crate) struct Introducer {
     /// Peer addresses of the cluster, as configured.
     pub(crate) join: Vec<String>,
     pub(crate) shutdown: ShutdownSender,
+    /// The addresses at which a node of an older release was reported.
+    pub(crate) refused: Mutex<BTreeSet<String>>,
 }
 
 impl Introducer {
@@ -76,6 +81,10 @@ impl Introducer {
 
     /// Introduces this process to the node at `address`.
     async fn call(&self, address: String) {
+        // At the highest level, every member's directory has a format that older releases refuse.
+        if feature_level::current(&self.cluster) < FEATURE_LEVEL && !self.is_supported(&address).await {
+            return self.cluster.fence.note_silence(&address);
+        }
         let hello = Hello {
             node: self.cluster.node,
             process: self.cluster.process,
@@ -86,20 +95,20 @@ impl Introducer {
         let fence = &self.cluster.fence;
         match self.cluster.peers.ask(&address, &Ask::Handshake(hello), STEP_WAIT_MAX).await {
             Ok(Told::Handshake(greeting)) => self.take(&address, greeting),
-            Err(error) if is_of_earlier_release(&error) => {
-                // A release without handshakes accepts every process. But if it answers with this node's id, it is the
-                // original and this process is a copy.
-                if let Ok(Told::Identity(it)) = self.cluster.peers.ask(&address, &Ask::Identify, STEP_WAIT_MAX).await {
-                    let verdict = if it.node == self.cluster.node {
-                        Verdict::Condemned(Condemned::Copied { address: address.clone() })
-                    } else {
-                        Verdict::Accepted
-                    };
-                    self.take(&address, Greeting { node: it.node, verdict, addresses: Vec::new() });
-                }
-            }
             Ok(_) | Err(_) => fence.note_silence(&address),
         }
+    }
+
+    /// Whether the node at `address` answers, and runs 0.7.0 or later.
+    async fn is_supported(&self, address: &str) -> bool {
+        let told = self.cluster.peers.ask(address, &Ask::Program, STEP_WAIT_MAX).await;
+        if !migration::is_too_old(&told) {
+            return told.is_ok();
+        }
+        if self.refused.lock().insert(address.to_owned()) {
+            tracing::warn!(address, "refusing a peer that runs a release before 0.7.0: install this release there");
+        }
+        false
     }
 
     fn take(&self, address: &str, greeting: Greeting) {

@@ -44,10 +44,10 @@ impl Cluster {
             peer_address: Some(node.peer),
             join: self.nodes.iter().map(|node| node.peer.to_string()).collect(),
             instance_secret_file: Some(Path::new("..").join(secret::SECRET_FILE)),
-            ..Config::recommended()
+            ..Config::default()
         };
         create_private_dir(&dir)?;
-        write_durably(&dir, CONFIG_FILE, config.to_toml().as_bytes())
+        write_durably(&dir, CONFIG_FILE, config.to_file().as_bytes())
     }
 }
 

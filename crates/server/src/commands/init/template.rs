@@ -16,7 +16,7 @@ use crate::{
 /// The settings, and copies of the files that they name.
 pub(super) fn read(arguments: &InitArgs) -> Result<(Config, Output), Failure> {
     let mut files = Output::default();
-    let Some(path) = &arguments.settings else { return Ok((Config::recommended(), files)) };
+    let Some(path) = &arguments.settings else { return Ok((Config::default(), files)) };
     let mut config = file::read(path)?;
     let is_chosen = |name: &str| {
         ["data_dir", "public_url", "join", "founder", "cluster_id"].contains(&name)
@@ -37,7 +37,6 @@ pub(super) fn read(arguments: &InitArgs) -> Result<(Config, Output), Failure> {
     backups::settings(&config)?;
     Certificates::check(&config)?;
     config.instance_secret_file.as_deref().map(InstanceSecret::read).transpose()?;
-    config.add_safeguards();
     files.copy_shared(&mut config)?;
     for (name, setting) in [
         (SECRET_FILE, &mut config.instance_secret_file),

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use state::tenant::{Standing, Tenant};
 
 use super::{Pair, SOURCE, TARGET, large_sorted_set};
-use crate::harness::{cluster::Cluster, wait_for};
+use crate::harness::cluster::Cluster;
 
 const IDS_OF_CONSUMER: &str =
     "local r = redis.call('XPENDING', 'jobs', 'g', '-', '+', 99, 'c7') for i = 1, #r do r[i] = r[i][1] end return r";
@@ -23,7 +23,7 @@ fn a_tenant_moves_to_the_release_before_and_back_with_all_that_both_releases_kno
     let earlier = std::env::var("EARLIER_INSID").unwrap();
     let mut pair = Pair::of([Cluster::start(1), Cluster::plan(3).earlier(Path::new(&earlier)).start()]);
     let (key, id) = pair.clusters[SOURCE].create_key(0, "shop");
-    wait_for("the feature level", || pair.ask(SOURCE, &key, large_sorted_set()).as_u64());
+    assert!(pair.ask(SOURCE, &key, large_sorted_set()).is_u64());
     let mut commands = vec![json!(["XGROUP", "CREATE", "jobs", "g", 0, "MKSTREAM"])];
     commands.extend((1..=600).map(|id| json!(["XADD", "jobs", id, "a", id])));
     let deliver = |n| json!(["XREADGROUP", "GROUP", "g", format!("c{}", n % 30), "COUNT", 5, "STREAMS", "jobs", ">"]);

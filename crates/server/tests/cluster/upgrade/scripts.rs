@@ -7,9 +7,6 @@ use crate::harness::{cluster::Cluster, redis::Redis, wait_for};
 const INCREMENT: &str = r#"EVAL "local n = (redis.call('GET', 'n') or 0) + 1 redis.call('SET', 'n', n) return n" 0"#;
 /// The acknowledged increments that each client waits for.
 const EACH: usize = 20;
-/// The feature level from which all nodes know a loaded script.
-const SHARED_SCRIPTS_LEVEL: u64 = 9;
-const FUNCTIONS_LEVEL: u64 = 10;
 
 /// Checks in both stores that every node's scripts succeed, and that no increment is lost or applied twice.
 pub(super) fn count_at_all_nodes(cluster: &Cluster) {
@@ -31,7 +28,7 @@ pub(super) fn count_at_all_nodes(cluster: &Cluster) {
     }
 }
 
-/// A script that is loaded at one node runs at the next. A library does too, or is refused below its level.
+/// A script that is loaded at one node runs at the next. A library does too.
 pub(super) fn load_at_all_nodes(cluster: &Cluster) {
     const LIBRARY: &str = "#!lua name=seven\nredis.register_function('seven', function() return 7 end)";
     let (key, _) = cluster.create_key(0, "loading");
@@ -43,16 +40,10 @@ pub(super) fn load_at_all_nodes(cluster: &Cluster) {
         let script = format!("return {node}");
         let digest = served(&mut here, &["SCRIPT", "LOAD", &script]);
         assert_eq!(served(&mut here, &["EVALSHA", &digest, "0"]), node.to_string());
-        if super::feature_level(cluster) >= SHARED_SCRIPTS_LEVEL {
-            assert_eq!(served(&mut next, &["EVALSHA", &digest, "0"]), node.to_string());
-        }
+        assert_eq!(served(&mut next, &["EVALSHA", &digest, "0"]), node.to_string());
         let loaded = served(&mut here, &["FUNCTION", "LOAD", "REPLACE", LIBRARY]);
         let called = served(&mut next, &["FCALL", "seven", "0"]);
-        if super::feature_level(cluster) >= FUNCTIONS_LEVEL {
-            assert_eq!([loaded, called], ["seven", "7"]);
-        } else {
-            assert!(loaded.starts_with("-ERR") && called.starts_with("-ERR"), "{loaded}, {called}");
-        }
+        assert_eq!([loaded, called], ["seven", "7"]);
     }
 }
 

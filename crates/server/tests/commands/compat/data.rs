@@ -246,54 +246,50 @@ fn a_stored_cluster_opens_whole_at_other_addresses() {
     }
 }
 
-/// A release's stored cluster in the middle of an upgrade: nodes 0 and 1 run, and node 2 has not been started.
-fn partly_upgraded(release: &str) -> (Cluster, Directory) {
-    let (version, contents) = stored().find(|(version, _)| version.ends_with(release)).unwrap();
-    let mut cluster = Cluster::plan(3).stored(unpack(&version, "cluster.tar.gz"), &contents.cluster_secret).configure();
-    (0..2).for_each(|number| cluster.spawn(number));
-    cluster.await_ready(0);
-    (cluster, contents.cluster)
-}
-
-/// Below feature level 5, a node writes backups in format 1. No stored backup has that format.
-#[test]
-fn a_backup_made_during_an_upgrade_is_restored_whole() {
-    let (cluster, directory) = partly_upgraded("b9c4c64");
-    let backup = until_served(|| cluster.admin(0, "GET", "/admin/backup", ""));
-    assert_eq!(backup.status, 200);
-    let home = tempfile::tempdir().unwrap();
-    let (file, dir) = (home.path().join("backup"), home.path().join("restored"));
-    std::fs::write(&file, &backup.body).unwrap();
-    let (code, said) = crate::backup::restore(&file, &dir);
-    assert_eq!(code, Some(0), "{said}");
-    check(&Server::start(&dir), &directory);
+fn format(dir: &Path) -> u64 {
+    serde_json::from_slice::<Value>(&std::fs::read(dir.join("node.json")).unwrap()).unwrap()["format"].as_u64().unwrap()
 }
 
 #[test]
-fn directories_keep_their_format_until_the_last_node_is_upgraded() {
-    let formats = |cluster: &Cluster| {
-        [0, 1, 2].map(|number: usize| {
-            let identity = std::fs::read(cluster.nodes[number].dir.join("node.json")).unwrap();
-            serde_json::from_slice::<Value>(&identity).unwrap()["format"].as_u64().unwrap()
-        })
-    };
-    // A start raises an older format than 7 to 7.
-    for (release, during_upgrade) in [("b9c4c64", [7, 7, 3]), ("a0312c3", [9; 3])] {
-        let (mut cluster, directory) = partly_upgraded(release);
-        // Changing an expiry needs feature level 6.
-        let body = json!({"key_uuid": directory.api_keys[0].key_uuid, "expires_at": null}).to_string();
-        let change = |cluster: &Cluster| cluster.admin(0, "POST", "/admin/api/expiry", &body);
-        wait_for("the refusal", || change(&cluster).text().contains("may run an earlier release").then_some(()));
-        assert_eq!(formats(&cluster), during_upgrade, "{release}");
-        cluster.spawn(2);
-        wait_for("the new level", || (change(&cluster).status == 200).then_some(()));
-        assert_eq!(formats(&cluster), [15; 3], "{release}");
-    }
-    for (release, format) in [("656d023", 11), ("d26d81f", 12), ("8da595f", 13), ("54c0f2a", 14)] {
-        let (mut cluster, _) = partly_upgraded(release);
-        assert_eq!(until_served(|| cluster.root(0).post("/vs", json!({"key": "k", "value": "v"}))).status, 200);
-        assert_eq!(formats(&cluster), [format; 3]);
+fn a_stored_cluster_serves_at_level_10_while_one_node_is_dead() {
+    for (version, Contents { cluster_secret, cluster: directory, .. }) in stored() {
+        let mut cluster = Cluster::plan(3).stored(unpack(&version, "cluster.tar.gz"), &cluster_secret).configure();
+        let formats = |cluster: &Cluster| [0, 1, 2].map(|number: usize| format(&cluster.nodes[number].dir));
+        let stored_format = formats(&cluster)[2];
+        (0..2).for_each(|number| cluster.spawn(number));
+        cluster.await_ready(0);
+        // The first request that is served already finds the level.
+        assert_eq!(until_served(|| cluster.root(1).get("/ping")).json()["feature_level"], 10, "{version:?}");
+        check(&(&cluster, 1), &directory);
+        write(&(&cluster, 0), &directory);
+        assert_eq!(formats(&cluster), [14, 14, stored_format]);
         cluster.spawn(2);
         wait_for("the new format", || (formats(&cluster) == [15; 3]).then_some(()));
+        cluster.await_whole();
+        check_hashes(&cluster);
     }
+}
+
+#[test]
+fn a_hold_below_level_10_is_refused_before_the_directory_is_touched() {
+    let (version, contents) = stored().find(|(version, _)| version.ends_with("8da595f")).unwrap();
+    let mut cluster = Cluster::plan(3).stored(unpack(&version, "cluster.tar.gz"), &contents.cluster_secret).configure();
+    cluster.nodes[0].environment.push(("INSIDB_FEATURE_LEVEL_MAX", "9".to_owned()));
+    let files = |cluster: &Cluster| {
+        ["node.json", "starts.json"].map(|it| std::fs::read(cluster.nodes[0].dir.join(it)).unwrap())
+    };
+    let before = files(&cluster);
+    cluster.spawn(0);
+    assert_eq!(cluster.await_end(0), Some(2));
+    assert!(cluster.log_text(0).contains("stop all nodes") && files(&cluster) == before, "{}", cluster.log_text(0));
+}
+
+/// 0.7.0 has made it of the first release's cluster, while one node was down.
+#[test]
+fn a_backup_of_format_1_is_restored_whole() {
+    let (version, contents) = stored().find(|(version, _)| version.ends_with("b9c4c64")).unwrap();
+    let home = tempfile::tempdir().unwrap();
+    let (code, said) = crate::backup::restore(&version.join("cluster.backup.zst"), home.path());
+    assert_eq!(code, Some(0), "{said}");
+    check(&Server::start(home.path()), &contents.cluster);
 }

@@ -5,6 +5,9 @@ use std::{
     process::{Command, Output},
 };
 
+/// Former settings, which are only accepted.
+const RETIRED: [&str; 2] = ["resp_strict_select", "safeguards"];
+
 fn insid(arguments: &[&str], environment: &[(String, String)]) -> String {
     let mut command = Command::new(env!("CARGO_BIN_EXE_insid"));
     command.args(arguments).env_remove("RUST_LOG").envs(environment.iter().cloned());
@@ -28,12 +31,15 @@ fn settings_are_taken_from_a_file_and_from_the_environment() {
     let check =
         |file: &Path, environment: &[(String, String)]| insid(&["check-config", file.to_str().unwrap()], environment);
     for text in super::texts("settings.toml") {
-        let text = text.replace("DIR", node.to_str().unwrap());
+        // A hold below level 10 is the one value that is refused.
+        let text =
+            text.replace("DIR", node.to_str().unwrap()).replace("feature_level_max = 9", "feature_level_max = 10");
+        // The budget must lower none of the sizes, on any machine.
+        let text = if text.contains("\nmemory =") { text } else { format!("memory = \"65536MiB\"\n{text}") };
         let file = node.join("stored.toml");
         std::fs::write(&file, &text).unwrap();
         let shown = check(&file, &[]);
-        // The one former setting is only accepted.
-        let is_taken = |setting: &(&str, &str)| setting.0 == "resp_strict_select" || settings(&shown).contains(setting);
+        let is_taken = |setting: &(&str, &str)| RETIRED.contains(&setting.0) || settings(&shown).contains(setting);
         assert!(settings(&text).iter().all(is_taken), "{text}\n{shown}");
 
         let unquoted = |value: &str| value.trim_matches('"').to_owned();

@@ -20,13 +20,7 @@ fn stuck_restores_are_cancelled_and_their_tenants_keep_their_later_writes() {
     let plan = Cluster::plan(1).settings(&in_directory(&home.path().join("archive")));
     let mut cluster = plan.stored(home, stuck["secret"].as_str().unwrap()).configure();
     cluster.environment = clock.environment().map(|(name, value)| (name.to_owned(), value.to_owned())).into();
-    cluster.nodes[0].environment.push(("INSIDB_FEATURE_LEVEL_MAX", "8".to_owned()));
     cluster.restart(0);
-    cluster.await_finding(0, "restore_stuck", true);
-    cluster.stop(0);
-    cluster.nodes[0].environment.clear();
-    cluster.restart(0);
-    cluster.await_finding(0, "restore_stuck", false);
 
     let list = || cluster.ask_admin("/admin/history/restores", &Value::Null);
     let ended = wait_for("the restores to end", || Some(list()).filter(|all| !all.text().contains("switch"))).json();

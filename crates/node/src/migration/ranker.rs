@@ -1,8 +1,8 @@
 //! Gives the collections of earlier feature levels their indexes, in bounded steps: sorted sets their trees of ranks, and
 //! streams the index of their pending entries.
 //!
-//! A new collection has the indexes of its level at once. So one pass over a store's large collections is enough for each level.
-//! Each process makes that pass when it first leads the store.
+//! A new collection has its indexes at once. So one pass over a store's large collections is enough. Each process makes that pass
+//! when it first leads the store.
 
 use std::time::Duration;
 
@@ -10,7 +10,6 @@ use consensus::{Group, Rest};
 use state::{
     bounds::PURGE_ROWS_MAX,
     command::Cleanup,
-    feature::Feature,
     ids::{ScopeId, Store},
 };
 use storage::Engine;
@@ -23,9 +22,7 @@ const PAUSE: Duration = Duration::from_millis(1);
 
 #[derive(Clone, Default)]
 pub(crate) struct Ranker {
-    /// The levels of the last complete pass, and of the running one.
-    done_level: u32,
-    level: u32,
+    is_done: bool,
     /// The last collection that the running pass has finished.
     last: Option<(ScopeId, u64)>,
     sets: u64,
@@ -36,10 +33,7 @@ impl Job for Ranker {
     const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
     async fn step<E: Engine>(&mut self, group: &Group<E>) -> anyhow::Result<Option<Rest>> {
-        if self.last.is_none() {
-            self.level = group.local().applied()?.feature_level;
-        }
-        if self.level <= self.done_level || !Feature::RankTrees.is_in(self.level) {
+        if self.is_done {
             return Ok(Some(Rest::UntilEvent));
         }
         for _ in 0..COLLECTIONS_PER_PAUSE {
@@ -50,7 +44,7 @@ impl Job for Ranker {
             if lacks_tree {
                 repeat(group, Cleanup::Rank { scope, id, rows_max: PURGE_ROWS_MAX }).await?;
                 self.sets += 1;
-            } else if Feature::PendingIndex.is_in(self.level) && group.local().lacks_pending_index(scope, id)? {
+            } else if group.local().lacks_pending_index(scope, id)? {
                 repeat(group, Cleanup::IndexPending { scope, id, rows_max: PURGE_ROWS_MAX }).await?;
                 self.streams += 1;
             }
@@ -69,6 +63,6 @@ impl Ranker {
         if self.streams > 0 {
             tracing::info!(store, streams = self.streams, "indexed the pending entries of streams");
         }
-        *self = Self { done_level: self.level, ..Self::default() };
+        self.is_done = true;
     }
 }
