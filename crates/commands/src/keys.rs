@@ -225,6 +225,7 @@ fn set_pairs(
             return Ok(false);
         }
     }
+    tx.expect_keys(pairs.len())?;
     let pairs = pairs.iter().map(|[key, value]| Ok((tx.key(key)?, tx.value(*value)?)));
     for (key, value) in pairs.collect::<Result<Vec<_>, Error>>()? {
         match expiry {

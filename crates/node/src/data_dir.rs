@@ -84,7 +84,11 @@ impl DataDir {
 
     /// Whether `path` holds a data directory from `insid restore` or `insid recover` on which no node has started yet.
     pub fn is_freshly_restored(path: &Path) -> bool {
-        Self::exists(path) && path.join(STORE).exists() && !path.join(starts::STARTS).exists()
+        // The first release has no start history at all.
+        Self::exists(path)
+            && path.join(STORE).exists()
+            && !path.join(starts::STARTS).exists()
+            && Self::of_older_release(path).is_none()
     }
 
     /// Creates a data directory. A founder's directory gets the bootstrap marker, which lets it found the cluster once.

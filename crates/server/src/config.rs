@@ -181,7 +181,8 @@ settings! {
     Agreed cache_reset_after_ms: u64 = 3_000;
 
     /// The node's memory, as in "512MiB", or "auto" for the limit of its container or else the machine's. It is one pool, and sizes
-    /// the settings that are commented out here. One that you set is a ceiling within it.
+    /// the settings that are commented out here. One that you set is a ceiling within it. In a file that sets them all, as
+    /// earlier releases wrote it, those at their defaults count as not set.
     Own memory: Memory = Memory::Auto;
     /// The maximum size of a key, and of a value: up to 16777216. To give only some API keys
     /// larger values, leave it, and run `insic limits set NAME --max-value-size 16MiB`.

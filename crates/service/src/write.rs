@@ -254,6 +254,17 @@ impl Admitted<'_> {
         quota_in_memory(self.caller).map(|bytes| bytes.saturating_add(if limits.evicts() { 0 } else { grace(bytes) }))
     }
 
+    /// Updates the scope's credits after a commit that has succeeded.
+    fn settle_credits(&self) {
+        let Some(ScopeInFlight { credits, .. }) = self.in_flight.map(Arc::as_ref) else { return };
+        let (store, Intent { purpose, popped_bytes }) = (self.store(), &self.intent);
+        credits
+            .spend(store, *purpose, || self.service.quota_left(self.caller, store).is_some_and(|(_, left)| left < 0));
+        if !popped_bytes.is_empty() {
+            credits.add(store, popped_bytes, self.service.leader_term(store).unwrap_or(0));
+        }
+    }
+
     fn store(&self) -> Store {
         if self.cache.is_some() { Store::Cache } else { Store::Values }
     }
@@ -384,8 +395,7 @@ impl Admitted<'_> {
                 return Err(WriteError { write: refusal.write, error: self.refused(refusal.rejection, revision) });
             }
         };
-        let term = || self.service.leader_term(self.store()).unwrap_or(0);
-        self.in_flight.iter().for_each(|it| it.credits.settle(self.store(), &self.intent, term));
+        self.settle_credits();
         while all.pop_if(|result| is_unfinished(result)).is_some() {}
         let mut results = Vec::with_capacity(all.len());
         for result in all {

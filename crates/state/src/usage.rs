@@ -71,8 +71,13 @@ pub enum Purpose {
     Take,
     /// It adds to a list or a stream.
     Produce,
-    /// It adds so many bytes to other collections.
-    Record(u64),
+    /// It adds to a hash or a set, as a consumer does that records its job.
+    Record {
+        /// The bytes that it adds in all.
+        bytes: u64,
+        /// Whether it changes only one key.
+        is_single: bool,
+    },
     /// Anything else.
     #[default]
     Other,

@@ -194,18 +194,22 @@ pub(super) struct Edits {
 impl Edits {
     fn note(&mut self, is_taking: bool, kind: Kind, event: &str) {
         self.has_popped |= matches!(event, "lpop" | "rpop" | "spop" | "zpopmin" | "zpopmax");
-        *match kind {
-            _ if is_taking => &mut self.has_taken,
-            Kind::List | Kind::Stream => &mut self.has_produced,
-            _ => &mut self.has_recorded,
-        } = true;
+        match kind {
+            _ if is_taking => self.has_taken = true,
+            Kind::List | Kind::Stream => self.has_produced = true,
+            Kind::Hash | Kind::Set => self.has_recorded = true,
+            // It may be a queue, or the index of a consumer's jobs.
+            Kind::SortedSet => {}
+        }
     }
 
-    pub(super) fn purpose(&self, growth_bytes: i64) -> Purpose {
+    pub(super) fn purpose(&self, growth_bytes: i64, changed_keys: usize) -> Purpose {
         match self {
             Self { has_taken: true, .. } => Purpose::Take,
             Self { has_produced: true, .. } => Purpose::Produce,
-            Self { has_recorded: true, .. } => Purpose::Record(growth_bytes.try_into().unwrap_or(0)),
+            Self { has_recorded: true, .. } => {
+                Purpose::Record { bytes: growth_bytes.try_into().unwrap_or(0), is_single: changed_keys == 1 }
+            }
             _ => Purpose::Other,
         }
     }

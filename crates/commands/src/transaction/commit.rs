@@ -79,7 +79,7 @@ impl Transaction<'_> {
             effects.writes.push(write);
         }
         (effects.publishes, effects.has_popped) = (!self.messages.is_empty(), self.edits.has_popped);
-        effects.purpose = self.edits.purpose(effects.growth_bytes);
+        effects.purpose = self.edits.purpose(effects.growth_bytes, effects.changed.len());
         for message in self.messages.drain(..) {
             (keys, bytes) = (keys + 1, bytes + message.weight_bytes() + WRITE_OVERHEAD_BYTES);
             effects.writes.push(message);

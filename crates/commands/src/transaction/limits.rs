@@ -41,6 +41,9 @@ impl Sizes {
     }
 }
 
+/// About the memory of a short key that a transaction writes.
+const KEY_MEMORY_BYTES: usize = 256;
+
 /// How much one transaction may do.
 #[derive(Clone, Copy)]
 pub struct Capacity {
@@ -80,6 +83,14 @@ impl Transaction<'_> {
             work.check_bound(bytes, [usual.bytes_max, patient.bytes_max], error)?;
         }
         work.check_bound(keys, [usual.keys_max, patient.keys_max], Error::TRANSACTION_TOO_LARGE)
+    }
+
+    /// Refuses a command with too many keys, or with more than the free memory holds, before they are copied.
+    pub(crate) fn expect_keys(&self, count: usize) -> Result<(), crate::Abort> {
+        let ([usual, patient], work) =
+            ([false, true].map(|it| Capacity::new(self.sizes(), it).keys_max), self.context.work);
+        work.check_bound(count, [usual, patient], Error::TRANSACTION_TOO_LARGE)?;
+        if count > usual { work.expect_bytes(count * KEY_MEMORY_BYTES) } else { Ok(()) }
     }
 
     pub(crate) fn sizes(&self) -> Sizes {

@@ -277,3 +277,22 @@ fn a_pop_lets_any_connection_record_its_job_at_a_full_quota_and_gives_producers_
     }
     assert!(clients[0].ask(&["SET", "more", &job]).starts_with("-OOM"));
 }
+
+#[test]
+fn producers_of_other_kinds_leave_a_consumer_its_credit() {
+    let (_dir, _server, _, mut redis) = start(&json!({"bytes_on_disk": 200_000}));
+    let job = |number: usize| format!("{number:05000}");
+    let mut next = (0..).find(|number| redis.ask(&["ZADD", "queue", "1", &job(*number)]) != "1").unwrap();
+    for round in 0..3 {
+        redis.ask(&["ZPOPMIN", "queue"]);
+        next += (next..).take_while(|number| redis.ask(&["ZADD", "queue", "1", &job(*number)]) == "1").count();
+        redis.ask(&["HSET", &format!("data:{round}"), "job", &job(0)]);
+        let record = [
+            "MULTI".to_owned(),
+            format!("ZADD index 1 {round}"),
+            format!("HSET taken {round} {}", job(0)),
+            "EXEC".to_owned(),
+        ];
+        assert_eq!(redis.pipeline(&record)[3], "[1 1]");
+    }
+}

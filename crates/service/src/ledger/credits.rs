@@ -7,10 +7,12 @@
 //! | --- | --- |
 //! | only delivers or removes members | the whole [grace](grace_bytes) |
 //! | adds to a list or a stream | nothing, because it is a producer's |
-//! | adds about a credit's size to other collections | the whole grace, and spends that credit |
+//! | adds about a credit's size to a hash or a set | the whole grace. It spends that credit if it needed it |
 //! | does anything else | the sum of the credits, up to half of the grace |
 //!
-//! So other writes can neither spend a consumer's credit nor fill the grace. The node that commits a pop keeps its credit in memory.
+//! So other writes can neither spend a consumer's credit nor fill the grace. A write to a single key spends a credit only for its
+//! like, and never for a transaction that records a job together with its index.
+//! The node that commits a pop keeps its credit in memory.
 //! A follower also keeps those of its clients' blocking pops, which a new leader would not know.
 
 use std::{
@@ -20,11 +22,7 @@ use std::{
 };
 
 use parking_lot::{Mutex, MutexGuard};
-use state::{
-    bounds::grace_bytes,
-    ids::Store,
-    usage::{Intent, Purpose},
-};
+use state::{bounds::grace_bytes, ids::Store, usage::Purpose};
 use tokio::time::Instant;
 
 const CREDIT_TIME: Duration = Duration::from_secs(5);
@@ -40,12 +38,15 @@ struct Credit {
     /// The term in which the pop was committed.
     term: u64,
     until: Instant,
+    /// Whether a write to a single key has used it.
+    is_used: bool,
 }
 
 impl Credit {
     fn covers(&self, store: Store, purpose: Purpose) -> bool {
         let sizes = self.popped_bytes / 2..=self.popped_bytes + MARGIN_BYTES;
-        self.store == store && matches!(purpose, Purpose::Record(bytes) if sizes.contains(&bytes))
+        self.store == store
+            && matches!(purpose, Purpose::Record { bytes, is_single } if sizes.contains(&bytes) && !(is_single && self.is_used))
     }
 }
 
@@ -82,33 +83,41 @@ impl Credits {
         match purpose {
             Purpose::Take => whole_bytes,
             Purpose::Produce => 0,
-            Purpose::Record(_) | Purpose::Other => self.current().map_or(0, |all| {
+            Purpose::Record { .. } | Purpose::Other => self.current().map_or(0, |all| {
                 if all.iter().any(|credit| credit.covers(store, purpose)) {
                     return whole_bytes;
                 }
-                let of_store = all.iter().filter(|credit| credit.store == store);
+                let of_store = all.iter().filter(|credit| credit.store == store && !credit.is_used);
                 of_store.map(|credit| credit.popped_bytes + MARGIN_BYTES).sum::<u64>().min(whole_bytes / 2)
             }),
         }
     }
 
-    /// Notes a commit that has succeeded. An attempt that fails spends nothing.
-    pub(crate) fn settle(&self, store: Store, Intent { purpose, popped_bytes }: &Intent, term: impl FnOnce() -> u64) {
-        if let Purpose::Record(_) = purpose
-            && let Some(mut all) = self.current()
-        {
-            // A record spends the smallest credit that covers it, and so leaves the larger ones to larger records.
-            let covering = all.iter().enumerate().filter(|(_, credit)| credit.covers(store, *purpose));
-            if let Some((at, _)) = covering.min_by_key(|(_, credit)| credit.popped_bytes) {
-                all.remove(at);
-            }
+    /// Spends a credit for a commit that has succeeded, if that `is_over` the quota. An attempt that fails spends nothing.
+    pub(crate) fn spend(&self, store: Store, purpose: Purpose, is_over: impl FnOnce() -> bool) {
+        let Purpose::Record { is_single, .. } = purpose else { return };
+        let Some(mut all) = self.current().filter(|_| is_over()) else { return };
+        // The smallest credit that covers it leaves the larger ones to larger records.
+        let covering = all.iter().enumerate().filter(|(_, credit)| credit.covers(store, purpose));
+        match covering.min_by_key(|(_, credit)| credit.popped_bytes) {
+            Some((at, _)) if is_single => all[at].is_used = true,
+            Some((at, _)) => _ = all.remove(at),
+            None => {}
         }
-        if !popped_bytes.is_empty() {
-            let (term, until, mut all) = (term(), Instant::now() + CREDIT_TIME, self.all.lock());
-            all.extend(popped_bytes.iter().map(|&popped_bytes| Credit { store, popped_bytes, term, until }));
-            let surplus = all.len().saturating_sub(CREDITS_MAX);
-            all.drain(..surplus);
-            self.has_any.store(true, Relaxed);
-        }
+    }
+
+    /// Adds the credits of committed pops.
+    pub(crate) fn add(&self, store: Store, popped_bytes: &[u64], term: u64) {
+        let (until, mut all) = (Instant::now() + CREDIT_TIME, self.all.lock());
+        all.extend(popped_bytes.iter().map(|&popped_bytes| Credit {
+            store,
+            popped_bytes,
+            term,
+            until,
+            is_used: false,
+        }));
+        let surplus = all.len().saturating_sub(CREDITS_MAX);
+        all.drain(..surplus);
+        self.has_any.store(true, Relaxed);
     }
 }
