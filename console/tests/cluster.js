@@ -27,7 +27,8 @@ export async function until(what, condition) {
 function caller(node, key) {
   async function send(path, json, method = json ? "POST" : "GET") {
     const url = `http://${path.startsWith("admin/") ? node.private : node.public}/db/api/v1/${path}`;
-    const headers = { Authorization: key, ...(!path.startsWith("redis/") && { "Idempotency-Key": randomUUID() }) };
+    const hasName = !path.startsWith("redis/") && path !== "admin/api/move";
+    const headers = { Authorization: key, ...(hasName && { "Idempotency-Key": randomUUID() }) };
     return until(`${path} to be served`, async () => {
       const response = await fetch(url, { method, headers, body: JSON.stringify(json) });
       const text = await response.text();

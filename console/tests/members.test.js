@@ -174,8 +174,6 @@ test("a long list is searched in steps, and opened at an index", async (t) => {
 /** @typedef {(route: import("playwright-core").Route) => Promise<void>} Fault */
 /** @type {Fault} */
 const loseResponse = (route) => route.fetch().then(() => route.abort());
-/** @type {Fault} */
-const refuseKey = (route) => route.fulfill({ status: 400, json: { code: "invalid_parameter", detail: "Refused" } });
 
 /**
  * Adds an element to a list of one, while the first attempts meet `faults`. `keys` gets each attempt's idempotency key.
@@ -201,21 +199,4 @@ test("an element whose response is lost is added once", async (t) => {
   const { redis, page, keys } = await push(t, [loseResponse]);
   await page.getByRole("dialog").waitFor({ state: "detached" });
   assert.deepEqual([keys, await redis("LLEN", "jobs")], [[keys[0], keys[0]], 2]);
-});
-
-test("a cluster that refuses the idempotency key gets the command without it", async (t) => {
-  const { redis, page, keys } = await push(t, [refuseKey]);
-  await page.getByRole("dialog").waitFor({ state: "detached" });
-  assert.deepEqual([keys.map(Boolean), await redis("LLEN", "jobs")], [[true, false], 2]);
-});
-
-test("a command that may have been executed is never sent without the idempotency key", async (t) => {
-  for (const faults of [
-    [loseResponse, refuseKey],
-    [refuseKey, loseResponse],
-  ]) {
-    const { page, keys } = await push(t, faults);
-    await see(page.getByRole("dialog"), "may or may not have been made");
-    assert.equal(keys.length, 2);
-  }
 });

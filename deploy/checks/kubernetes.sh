@@ -24,7 +24,8 @@ for mistake in tenants.shop.{bytes_on_disc=1GiB,bytes_on_disk=lots} storage.size
 done
 fails_with 'a Secret of its own' render --set tenants.blog.secretName=shop
 fails_with 'a Secret of its own' render --set tenants.shop.aliases.worker.secretName=shop
-grep -oP '^\w+(?= = )' config/insid.toml | diff deploy/chart/settings.txt -
+# The settings that `memory` sizes are commented out, and the retired ones are only accepted.
+{ grep -oP '^(# )?\K\w+(?= = )' config/insid.toml; printf '%s\n' resp_strict_select safeguards; } | diff deploy/chart/settings.txt -
 # Flux leaves symbolic links out.
 prints '' find deploy/chart -type l
 

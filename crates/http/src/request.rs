@@ -1,7 +1,7 @@
 //! Parses the parts of a request: its id, API key, URL parameters, conditional headers and body.
 //!
-//! A request is understood whole, or refused. Before its handler runs, [`parameters`] and [`headers`] compare it with its
-//! route's declaration, and [`json`] decodes every body. [`unknown`] words their refusals.
+//! A request is understood whole, or refused. Before its handler runs, `parameters` and `headers` compare it with its
+//! route's declaration, and `json` decodes every body. `unknown` words their refusals.
 
 pub(crate) mod authorization;
 pub mod body;

@@ -25,8 +25,7 @@ use crate::{
 };
 
 impl<E: Engine> Group<E> {
-    /// Settles the present time, and returns it. It holds for each linearizable read that begins afterwards. All members must have
-    /// [`Feature::SettledTime`](state::feature::Feature::SettledTime).
+    /// Settles the present time, and returns it. It holds for each linearizable read that begins afterwards.
     ///
     /// # Errors
     /// [`Error::DiskFull`] if an entry waits for disk space, or no quorum can save the time. Otherwise as [`Group::read`].
