@@ -11,8 +11,8 @@ use crate::line::{END_BYTES, LineSearch, TooLong};
 /// The limits of Redis for a client that has not authenticated.
 const UNAUTHENTICATED_ARGS_MAX: usize = 10;
 const UNAUTHENTICATED_ARG_BYTES_MAX: usize = 16 * 1024;
-/// The memory of an argument beside its bytes: its position here, and a slice for the request and for its copy.
-const ARG_MEMORY_BYTES: usize = 48;
+/// The memory of an argument beside its bytes: its position here, a slice for the request and for its copy, and what the allocator keeps.
+const ARG_MEMORY_BYTES: usize = 64;
 /// How much of the name of a skipped command is kept.
 const NAME_BYTES_MAX: usize = 128;
 
