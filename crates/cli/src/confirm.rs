@@ -54,7 +54,7 @@ impl Confirmation {
 
 /// Whether an interactive shell has started this program as a job. A script's commands share the script's process group.
 fn was_typed() -> bool {
-    platform::leads_process_group() && is_child_of_prompt().unwrap_or(false)
+    platform::process::leads_group() && is_child_of_prompt().unwrap_or(false)
 }
 
 /// Whether the parent is an interactive shell that has started this very program. `None` means no.

@@ -102,8 +102,3 @@ fn parse_uuid(text: &str) -> Option<u128> {
 pub fn is_root() -> bool {
     rustix::process::geteuid().is_root()
 }
-
-/// Whether this process leads its process group, as the first command of a shell's job does.
-pub fn leads_process_group() -> bool {
-    rustix::process::getpgrp() == rustix::process::getpid()
-}

@@ -2,7 +2,9 @@
 
 use std::{io, os::unix::process::ExitStatusExt, process::ExitStatus};
 
-use rustix::process::{Pid, Signal, WaitOptions, getsid, kill_process, setpgid, wait};
+// In a container, the id of a session or a group whose leader is outside is 0. `rustix` takes that for impossible.
+use nix::unistd::{self, getpgrp, getpid, getsid};
+use rustix::process::{Pid, Signal, WaitOptions, kill_process, setpgid, wait};
 use tokio::signal::unix::SignalKind;
 
 /// SIGKILL.
@@ -28,7 +30,12 @@ pub fn send(process: u32, signal: SignalKind) -> io::Result<()> {
 
 /// Whether a process is in the session of this one. A daemon is not.
 pub fn shares_session(process: u32) -> bool {
-    getsid(pid(process)) == getsid(None)
+    getsid(Some(unistd::Pid::from_raw(process.cast_signed()))) == getsid(None)
+}
+
+/// Whether this process leads its process group, as the first command of a shell's job does.
+pub fn leads_group() -> bool {
+    getpgrp() == getpid()
 }
 
 /// Moves this process into a process group of its own.

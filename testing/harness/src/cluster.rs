@@ -35,7 +35,7 @@ pub fn root_key(program: &Path, config: &Path, secret: &str) -> String {
 
 /// Returns a free port below the ephemeral range, so that no outgoing connection takes it meanwhile. Each test process
 /// starts at a different port, so that concurrent clusters do not collide.
-fn free_port() -> u16 {
+pub fn free_port() -> u16 {
     static NEXT: AtomicU32 = AtomicU32::new(0);
     const FIRST: u32 = 10_000;
     const COUNT: u32 = 20_000;

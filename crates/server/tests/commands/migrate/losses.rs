@@ -6,10 +6,10 @@ use super::{
     Tenant,
     follow::{FOLLOWING, Following, READER},
     relay::before,
-    servers::{Source, Start, free_port},
+    servers::{Source, Start},
     sources::login,
 };
-use crate::harness::{redis::Redis, wait_for};
+use crate::harness::{cluster::free_port, redis::Redis, wait_for};
 
 const FOREIGN: &str = "another client has changed";
 const EMPTY: &str = "the source has no keys";

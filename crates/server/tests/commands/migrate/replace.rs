@@ -30,7 +30,7 @@ fn replace_removes_what_the_source_lacks_within_the_prefix_and_the_pattern() {
 
     let Some((_shard, port)) = Source::redis(
         tenant.dir.path(),
-        &["--cluster-enabled", "yes", "--cluster-port", &super::servers::free_port().to_string()],
+        &["--cluster-enabled", "yes", "--cluster-port", &crate::harness::cluster::free_port().to_string()],
     ) else {
         return;
     };

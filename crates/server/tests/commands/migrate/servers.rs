@@ -2,7 +2,7 @@
 
 use std::{
     env, fs,
-    net::{TcpListener, TcpStream},
+    net::TcpStream,
     path::Path,
     process::{Child, Command, Stdio},
 };
@@ -13,7 +13,7 @@ use serde_json::json;
 use super::{Ran, Tenant};
 use crate::{
     collections::streams,
-    harness::{self_signed, skip, wait_for},
+    harness::{cluster::free_port, self_signed, skip, wait_for},
 };
 
 /// A server that is killed when it is dropped.
@@ -28,8 +28,11 @@ impl Source {
             skip(&format!("{} is not installed", command.get_program().display()));
             return None;
         };
-        let source = Self(child);
-        wait_for("the source", || TcpStream::connect(("127.0.0.1", port)).ok());
+        let mut source = Self(child);
+        wait_for("the source", || {
+            assert_eq!(source.0.try_wait().unwrap(), None, "{command:?} has exited");
+            TcpStream::connect(("127.0.0.1", port)).ok()
+        });
         Some(source)
     }
 
@@ -64,10 +67,6 @@ impl Drop for Source {
     fn drop(&mut self) {
         drop((self.0.kill(), self.0.wait()));
     }
-}
-
-pub(super) fn free_port() -> u16 {
-    TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port()
 }
 
 pub(super) fn connect(url: &str) -> Connection {

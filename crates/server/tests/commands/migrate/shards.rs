@@ -4,13 +4,8 @@ use std::fs;
 
 use serde_json::json;
 
-use super::{
-    Tenant,
-    relay::before,
-    servers::{Source, free_port},
-    sources::login,
-};
-use crate::harness::wait_for;
+use super::{Tenant, relay::before, servers::Source, sources::login};
+use crate::harness::{cluster::free_port, wait_for};
 
 #[test]
 fn one_address_leads_to_all_shards_and_a_moving_slot_is_noticed() {

@@ -12,11 +12,8 @@ use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, 
 use resp::answer::Parser;
 use serde_json::json;
 
-use super::{
-    Ran, Tenant,
-    servers::{Source, free_port},
-};
-use crate::harness::redis::Redis;
+use super::{Ran, Tenant, servers::Source};
+use crate::harness::{cluster::free_port, redis::Redis};
 
 pub(super) fn login(port: u16) -> Redis {
     Redis::connect(([127, 0, 0, 1], port).into())
