@@ -61,6 +61,35 @@ response! {
         events_omitted: u64,
         /// The last state in which the tenant existed, if it is deleted.
         deleted_after?: Point,
+        /// The tenant's last flush, if one is known.
+        last_flush?: LastFlush,
+    }
+}
+
+/// Whether a flush can be undone.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "lowercase")]
+#[non_exhaustive]
+pub enum FlushStanding {
+    /// It is not archived yet. Ask again in a moment.
+    #[default]
+    Pending,
+    /// It has emptied only databases in the Cache, which has no history.
+    Cache,
+    /// It is in the history.
+    Archived,
+}
+
+response! {
+    /// A flush, with all databases that one command has emptied.
+    LastFlush {
+        /// Whether it can be undone.
+        standing: FlushStanding,
+        /// The flush, once it is archived.
+        event?: HistoryEvent,
+        /// Whether it has emptied all durable databases.
+        is_whole: bool,
     }
 }
 

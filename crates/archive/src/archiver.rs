@@ -19,7 +19,7 @@ use backup::{
     Origin,
     piece::{self, BYTES_MAX, Head},
 };
-use consensus::{Rest, env};
+use consensus::{Rest, env, log::LocalLog as _};
 use state::{
     apply::Entry,
     history::{History, LineId, Piece, Step},
@@ -132,13 +132,18 @@ impl Archiver<'_> {
 
     fn is_due(&self, first: u64, backlog: Backlog) -> bool {
         let Keeper { values, awaited, settled, .. } = self.keeper;
+        // The log keeps only so much for the archive.
+        let is_long = || self.keeper.log.tail_start(self.keeper.volume.balance().kept_log() / 4) > first;
         let is_ripe = match backlog {
             Backlog::Quiet(index) => {
                 settled.fetch_max(index, Relaxed);
                 return self.keeper.is_leader() && index >= first + QUIET_ENTRIES_MAX;
             }
             Backlog::Change(time_ms) => {
-                time_ms + DELAY_MS <= values.now_ms() || awaited.load(Relaxed) >= first || values.is_disk_full()
+                time_ms + DELAY_MS <= values.now_ms()
+                    || awaited.load(Relaxed) >= first
+                    || values.is_disk_full()
+                    || is_long()
             }
             Backlog::Purged => true,
         };

@@ -1,12 +1,14 @@
 //! Where backups and pieces are stored. [`backup::names`] has their names.
 
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::AtomicBool;
 use std::{io, sync::Arc};
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
 use service::backups::Pieces;
 use state::applied::Totals;
+use storage::volume::{Reservation, Volume};
 
 use crate::versioning::Versioning;
 
@@ -27,6 +29,9 @@ pub trait Destination: Send + Sync {
     fn share(&self) -> Option<&Share> {
         None
     }
+
+    /// Gives it the ledger of the node's volume, on which it may lie.
+    fn attach(&self, _: &Arc<Volume>) {}
 
     /// Stores a small file. One that exists is replaced.
     fn put<'a>(&'a self, name: &'a str, bytes: Bytes) -> Answer<'a, ()>;
@@ -63,18 +68,11 @@ pub(crate) fn kind_of(error: &anyhow::Error) -> io::ErrorKind {
     }
 }
 
-/// The disk space that a history that gives way has, and may have.
+/// The state of a history that gives way. The volume's ledger has its size.
 #[derive(Default)]
 pub struct Share {
-    pub(crate) used_bytes: AtomicU64,
-    pub(crate) bytes_max: AtomicU64,
-    pub(crate) is_backing_up: AtomicBool,
-    /// Whether a backup has failed for that bound since the history last gave way.
+    /// Whether a file has not fitted since the history last gave way.
     pub(crate) is_short: AtomicBool,
-}
-
-impl Share {
-    pub(crate) fn is_exceeded(&self) -> bool {
-        self.used_bytes.load(Relaxed) > self.bytes_max.load(Relaxed)
-    }
+    /// The space of the backup that is under way.
+    pub(crate) backup: Mutex<Option<Reservation>>,
 }

@@ -5,7 +5,7 @@ use std::{
     io::{self, Read, Write},
     os::unix::fs::{MetadataExt, OpenOptionsExt},
     path::{Path, PathBuf},
-    sync::atomic::Ordering::Relaxed,
+    sync::{Arc, OnceLock, atomic::Ordering::Relaxed},
     time::Duration,
 };
 
@@ -17,20 +17,20 @@ use futures_util::{FutureExt, StreamExt, TryStreamExt, stream};
 use host::files::{create_private_dir, sync_dir};
 use service::backups::Pieces;
 use state::applied::Totals;
-use storage::fs::{Disk, OsDisk};
+use storage::{
+    fs::BLOCK_BYTES,
+    volume::{Purpose, Reservation, Volume},
+};
 use tokio::{runtime::Handle, task::block_in_place};
 
 use crate::{
     Destination, cause,
     destination::{Answer, Share},
+    space,
 };
 
 /// The file name suffix of an unfinished backup.
 const PARTIAL: &str = ".part";
-/// The disk space that backups leave free when they share a disk with the store.
-const KEPT_FREE_BYTES: u64 = 512 << 20;
-
-const BLOCK_BYTES: u64 = 4_096;
 /// The size of one read.
 const READ_BYTES: u64 = 256 << 10;
 /// An unfinished piece of this age is no other node's work in progress.
@@ -41,6 +41,7 @@ pub struct Directory {
     path: PathBuf,
     data_dir: PathBuf,
     share: Option<Share>,
+    volume: OnceLock<Arc<Volume>>,
 }
 
 impl Destination for Directory {
@@ -49,10 +50,7 @@ impl Destination for Directory {
             self.delete_unfinished(stem, Duration::ZERO);
             self.delete_unfinished(&format!("{stem}log/"), ABANDONED);
             // A failed backup is made again under a new name, so it must leave no file.
-            self.share.iter().for_each(|share| share.is_backing_up.store(true, Relaxed));
-            let written = self.write(name, PARTIAL, pieces).inspect_err(|_| drop(self.remove(name)));
-            self.share.iter().for_each(|share| share.is_backing_up.store(false, Relaxed));
-            written
+            self.write(name, PARTIAL, pieces).inspect_err(|_| drop(self.remove(name)))
         })
     }
 
@@ -62,6 +60,12 @@ impl Destination for Directory {
 
     fn share(&self) -> Option<&Share> {
         self.share.as_ref()
+    }
+
+    fn attach(&self, volume: &Arc<Volume>) {
+        self.volume.get_or_init(|| volume.clone());
+        let bytes = self.counted_bytes(&self.path);
+        volume.note(|balance| balance.history = bytes);
     }
 
     fn put<'a>(&'a self, name: &'a str, bytes: Bytes) -> Answer<'a, ()> {
@@ -112,13 +116,13 @@ impl Directory {
     pub fn new(path: &Path, data_dir: &Path) -> anyhow::Result<Self> {
         ensure!(!path.to_string_lossy().contains("s3:/"), "`backup_directory` names a bucket: set `backup_bucket`");
         ensure!(path.is_dir() || !path.exists(), "`backup_directory`: {} is no directory", path.display());
-        Ok(Self { path: path.to_owned(), data_dir: data_dir.to_owned(), share: None })
+        Ok(Self { path: path.to_owned(), data_dir: data_dir.to_owned(), share: None, volume: OnceLock::new() })
     }
 
     /// The same directory, whose files give way to the store. It must be on the disk of the data directory, and no other node's.
     #[must_use]
     pub fn yielding(self) -> Self {
-        Self { share: Some(Share { used_bytes: bytes_below(&self.path).into(), ..Share::default() }), ..self }
+        Self { share: Some(Share::default()), ..self }
     }
 
     fn write(&self, name: &str, suffix: &str, pieces: Pieces) -> anyhow::Result<u64> {
@@ -159,12 +163,15 @@ impl Directory {
     fn fill(&self, path: &Path, mut pieces: Pieces) -> anyhow::Result<u64> {
         let mut file = File::options().write(true).create_new(true).mode(0o600).open(path)?;
         let shares_disk = file.metadata()?.dev() == fs::metadata(&self.data_dir)?.dev();
+        let (volume, mut bytes) = (self.volume.get().filter(|_| shares_disk), 0);
         while let Some(piece) = Handle::current().block_on(pieces.try_next())? {
+            bytes += piece.len() as u64;
+            let reserved = volume.map(|volume| self.reserve(volume, path, piece.len() as u64, bytes)).transpose()?;
             let (before_bytes, written) = (self.counted_bytes(path), file.write_all(&piece));
             self.count(before_bytes, self.counted_bytes(path));
+            drop(reserved);
             written?;
             if shares_disk {
-                self.check_space(path)?;
                 // Sync each piece. A large amount of dirty data would delay the Raft log's next sync.
                 file.sync_data()?;
             }
@@ -173,20 +180,34 @@ impl Directory {
         Ok(file.metadata()?.len())
     }
 
-    /// A piece of the log is always stored in a share, since older files give way to it.
-    fn check_space(&self, path: &Path) -> anyhow::Result<()> {
-        match &self.share {
-            None => ensure!(OsDisk.free_bytes(&self.path)? >= KEPT_FREE_BYTES, "the store needs the room on this disk"),
-            Some(share) if path.parent() == Some(&self.path) && share.is_exceeded() => {
-                share.is_short.store(true, Relaxed);
+    /// Reserves `bytes` more for a file, which then has `file_bytes`.
+    fn reserve(&self, volume: &Arc<Volume>, path: &Path, bytes: u64, file_bytes: u64) -> anyhow::Result<Reservation> {
+        let (balance, is_backup) = (volume.reconcile(), path.parent() == Some(&self.path));
+        if let Some(share) = self.share.as_ref().filter(|_| is_backup) {
+            share.backup.lock().iter().for_each(|reserved| reserved.release(bytes));
+        }
+        let claim = || Handle::current().block_on(space::claim(volume, bytes));
+        let reserved = match &self.share {
+            None if bytes > balance.spare_for_good() => bail!("the store needs the room on this disk"),
+            None => claim(),
+            Some(_) if is_backup && file_bytes > balance.history_max() / 4 * 3 => {
                 bail!(
                     "it does not fit into the {} MiB of the volume that the history may take",
-                    share.bytes_max.load(Relaxed) >> 20
-                );
+                    balance.history_max() >> 20
+                )
             }
-            Some(_) => {}
-        }
-        Ok(())
+            Some(share) => claim().or_else(|shortage| {
+                share.is_short.store(true, Relaxed);
+                // Older files give way to a piece of the log.
+                if is_backup || balance.is_history_pinned {
+                    Err(shortage)
+                } else {
+                    volume.reserve(Purpose::Write, bytes)
+                }
+            }),
+        };
+        volume.uncover(bytes + BLOCK_BYTES);
+        reserved.context("the store needs the room on this disk")
     }
 
     fn counted_bytes(&self, file: &Path) -> u64 {
@@ -195,8 +216,9 @@ impl Directory {
 
     /// Notes that a file's size has changed.
     fn count(&self, old_bytes: u64, new_bytes: u64) {
-        if let Some(share) = &self.share {
-            share.used_bytes.update(Relaxed, Relaxed, |bytes| (bytes + new_bytes).saturating_sub(old_bytes));
+        if let Some(volume) = self.volume.get().filter(|_| self.share.is_some()) {
+            volume.note(|balance| balance.history = (balance.history + new_bytes).saturating_sub(old_bytes));
+            volume.reconcile();
         }
     }
 

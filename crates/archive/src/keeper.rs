@@ -20,6 +20,7 @@ use state::{
     command::Command,
     history::Step,
     outcome::{Done, Outcome, Rejection},
+    restore::{Kind, Stage},
     settings::Retention,
 };
 use storage::disk::DiskEngine;
@@ -28,7 +29,7 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
-use crate::{Destination, Remote, destination::Share};
+use crate::{Destination, Remote};
 
 /// The interval of each task.
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -36,6 +37,10 @@ pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(250);
 const GROUP_WAIT_MAX: Duration = Duration::from_secs(10);
 /// How long a node that stops waits for its last piece.
 const LAST_PIECE_WAIT_MAX: Duration = Duration::from_secs(2);
+
+/// For how long after its start a job pins the history, and a restore in place that has succeeded.
+const PIN_MS: u64 = 120_000;
+const UNDO_PIN_MS: u64 = 900_000;
 
 /// The settings of the table `[backup]` by which this node works alone. It [declares](state::settings) the others.
 pub struct Settings {
@@ -62,7 +67,7 @@ pub struct Keeper {
     peers: Arc<PeerService>,
     pub(crate) log: DiskLog,
     pub(crate) scratch: Scratch,
-    pub(crate) volume: Arc<node::volume::Volume>,
+    pub(crate) volume: Arc<storage::volume::Volume>,
     pub(crate) names: Names,
     /// Somebody waits for the log up to this index to be archived.
     pub(crate) awaited: AtomicU64,
@@ -82,7 +87,8 @@ impl Keeper {
     /// The keeper of a running node.
     pub fn new(settings: Settings, node: &Node, backups: Arc<Backups>) -> Arc<Self> {
         backups.health.lock().is_on = settings.has_history;
-        let keeper = Arc::new(Self {
+        settings.destination.attach(node.volume());
+        Arc::new(Self {
             volume: node.volume().clone(),
             names: Names::of(&backups.cluster_id),
             settings,
@@ -97,10 +103,7 @@ impl Keeper {
             branched_by: OnceLock::new(),
             empty_since: Mutex::default(),
             damaged: Mutex::default(),
-        });
-        // The first backup needs the bound. The task that renews it reports a failure.
-        drop(keeper.settings.destination.share().map(|share| keeper.measure(share)));
-        keeper
+        })
     }
 
     /// Archives the last writes of a leader that stops, unless that takes long. Otherwise the next leader does.
@@ -116,25 +119,28 @@ impl Keeper {
         drop(timeout(LAST_PIECE_WAIT_MAX, archived).await);
     }
 
-    /// Renews the bound of a history that gives way. Returns whether files may be deleted: a restore may be reading them, and its scratch files lower the bound.
-    pub(crate) fn measure(&self, share: &Share) -> anyhow::Result<bool> {
-        let (state, used_bytes) = (self.values.local(), share.used_bytes.load(Ordering::Relaxed));
-        let may_yield = !state.jobs()?.iter().any(|job| job.is_open());
-        share
-            .bytes_max
-            .store(self.volume.history_bytes_max(state.applied()?.totals.bytes, used_bytes)?, Ordering::Relaxed);
-        self.volume.note_yielding(if may_yield { used_bytes } else { 0 });
-        Ok(may_yield)
+    /// Whether a restore keeps the history from giving way. A job does so while it runs, and for a while from its start on: for the
+    /// person who reads a dry run or a refusal, and for taking back a restore in place.
+    pub(crate) fn is_pinned(&self) -> anyhow::Result<bool> {
+        let now_ms = self.values.now_ms();
+        Ok(self.values.local().jobs()?.iter().any(|job| {
+            let pin_ms = match (&job.stage, job.order.kind) {
+                (Stage::Done, Kind::InPlace) => UNDO_PIN_MS,
+                (Stage::Done, Kind::Copy | Kind::Missing) => 0,
+                _ => PIN_MS,
+            };
+            !job.has_ended() || now_ms < job.began.time_ms + pin_ms
+        }))
     }
 
     /// What any member would keep.
     pub(crate) fn retention(&self) -> anyhow::Result<Retention> {
         let declared = self.peers.declarations()?.retention().context("no node makes backups")?;
-        let Some(share) = self.settings.destination.share() else { return Ok(declared) };
-        // The next backup must fit beside the others.
-        let next_bytes = self.values.local().newest_base()?.map_or(0, |base| base.bytes + base.bytes / 4);
-        let bytes_max = (share.bytes_max.load(Ordering::Relaxed) / 8 * 7).saturating_sub(next_bytes);
-        Ok(Retention { bytes_max: Some(bytes_max), ..declared })
+        if self.settings.destination.share().is_none() {
+            return Ok(declared);
+        }
+        let bytes_max = if self.is_pinned()? { None } else { Some(self.volume.balance().history_max() / 16 * 15) };
+        Ok(Retention { bytes_max, ..declared })
     }
 
     /// Whether it is known what each member would keep.

@@ -32,6 +32,7 @@ mod retention;
 mod retry;
 mod schedule;
 mod source;
+mod space;
 mod trial;
 mod undo;
 mod upload;

@@ -10,8 +10,6 @@ use crate::keeper::{Keeper, POLL_INTERVAL};
 
 /// A smaller difference between the wall clock and the last mark gets no mark.
 const STEP_MS_MIN: u64 = 20;
-/// A node keeps this much log for the archive however little disk space is free.
-const KEPT_BYTES_MIN: u64 = 32 << 20;
 /// On a full disk, the archiver has this long for the entries that the log is about to drop.
 const FULL_DISK_GRACE: Duration = Duration::from_secs(5);
 
@@ -51,11 +49,8 @@ async fn bound_log(keeper: &Keeper) {
     let (mut timer, mut full_since) = (keeper.values.scheduler().timer(4 * POLL_INTERVAL), None);
     loop {
         full_since = keeper.values.is_disk_full().then(|| full_since.unwrap_or_else(Instant::now));
-        let spare_bytes = match full_since {
-            Some(since) if since.elapsed() > FULL_DISK_GRACE => 0,
-            _ => KEPT_BYTES_MIN.max(keeper.scratch.free_bytes().unwrap_or(0) / 2),
-        };
-        keeper.values.keep_unarchived(keeper.settings.unarchived_bytes_max.min(spare_bytes));
+        let must_go = full_since.is_some_and(|since: Instant| since.elapsed() > FULL_DISK_GRACE);
+        keeper.values.keep_unarchived(if must_go { 0 } else { keeper.settings.unarchived_bytes_max });
         timer.wait(Rest::Never).await;
     }
 }

@@ -4,6 +4,7 @@ use std::{io, sync::Arc};
 
 use backup::archive::{Archive, Choice, Error, Files, Tip, Wanted};
 use state::{
+    Fault,
     api_keys::Entity,
     apply::StateMachine,
     command::KeyRef,
@@ -18,14 +19,15 @@ use state::{
 use storage::{
     Engine,
     disk::{DiskEngine, DiskView},
+    volume::{Reservation, Shortage},
 };
 
-use crate::{Remote, cause, keeper::Keeper};
+use crate::{Remote, cause, keeper::Keeper, space};
 
-/// The disk space that a restore leaves to the store.
-const KEPT_FREE_BYTES: u64 = 128 << 20;
-/// The bytes that a key takes beside its name and value.
-const KEY_OVERHEAD_BYTES: u64 = 64;
+/// The bytes that a key takes beside its name and value, at least.
+const KEY_OVERHEAD_BYTES: u64 = 16;
+/// The most disk space that is claimed ahead of the scratch store's files.
+const AHEAD_BYTES_MAX: u64 = 32 << 20;
 /// The scratch store is written to its disk when so much of it waits in memory.
 const DIRTY_BYTES_MAX: u64 = 8 << 20;
 
@@ -49,7 +51,7 @@ macro_rules! failures {
     )*};
 }
 
-failures!(anyhow::Error, io::Error, state::Fault, state::outcome::Rejection, storage::Error);
+failures!(anyhow::Error, io::Error, Fault, state::outcome::Rejection, storage::Error);
 
 /// A tenant as it was.
 pub(crate) struct Built {
@@ -73,29 +75,58 @@ impl Built {
 pub(crate) fn check_disk(keeper: &Keeper, job: &Job) -> Result<(), Stop> {
     let usage = keeper.values.local().usage(job.order.source.1)?;
     let copies = if matches!(job.order.kind, Kind::Copy | Kind::InPlace) { 2 } else { 1 };
-    needs_bytes(keeper, copies * (usage.bytes + usage.keys * KEY_OVERHEAD_BYTES))
+    let needed_bytes = copies * (usage.bytes + usage.keys * KEY_OVERHEAD_BYTES);
+    match needed_bytes.saturating_sub(keeper.volume.reconcile().spare()) {
+        0 => Ok(()),
+        missing_bytes => Err(lacks(keeper, Shortage { missing_bytes })),
+    }
 }
 
-fn needs_bytes(keeper: &Keeper, bytes: u64) -> Result<(), Stop> {
-    let (needed, free, node) = (KEPT_FREE_BYTES + bytes, keeper.scratch.free_bytes()?, keeper.values.member().node);
-    if needed <= free {
-        return Ok(());
-    }
-    let (needed, free) = (needed.div_ceil(1 << 20), free >> 20);
-    Err(Stop::Refused(format!("it needs {needed} MiB of free disk space on node {node}, which has {free} MiB")))
+/// Reserves the disk space of the keys that the job will write.
+pub(crate) async fn reserve(keeper: &Keeper, job: &Job, past: Past) -> Result<Reservation, Stop> {
+    let now = keeper.values.local().usage(job.scope)?;
+    // Of absent keys, only the least is known beforehand.
+    let (bytes, keys) = if job.order.kind.is_of_missing() { (now.bytes, now.keys) } else { (0, 0) };
+    let bytes = past.bytes.saturating_sub(bytes) + past.keys.saturating_sub(keys) * KEY_OVERHEAD_BYTES;
+    let bytes = if job.order.kind.is_dry_run() { 0 } else { bytes };
+    space::claim(&keeper.volume, bytes).await.map_err(|shortage| lacks(keeper, shortage))
+}
+
+fn lacks(keeper: &Keeper, Shortage { missing_bytes }: Shortage) -> Stop {
+    let (missing, node) = (missing_bytes.div_ceil(1 << 20), keeper.values.member().node);
+    Stop::Refused(format!(
+        "it needs at least {missing} MiB more of free disk space on node {node}. Nothing was changed: enlarge the volume, and repeat it"
+    ))
 }
 
 /// Blocks for as long as it reads. It ends early once `is_over` says so.
 pub(crate) fn build(keeper: &Keeper, job: &Job, source: &Remote, is_over: impl Fn() -> bool) -> Result<Built, Stop> {
     let ((id, scope), identities) = (job.order.source, keeper.identities()?);
-    let mut machine = StateMachine::open(Arc::new(keeper.scratch.open()?), Store::Values)?;
-    let watch =
-        |_| if is_over() || needs_bytes(keeper, 0).is_err() { Err(io::ErrorKind::Interrupted.into()) } else { Ok(()) };
+    let volume = &keeper.volume;
+    let reservation = volume.claim(0).map_err(|shortage| lacks(keeper, shortage))?;
+    let mut machine = StateMachine::open(Arc::new(keeper.scratch.open(&reservation)?), Store::Values)?;
+    let watch = |_| {
+        // The space may still be garbage, as just after a flush. Claiming it makes compaction free it.
+        let balance = volume.balance();
+        _ = reservation.top_up((2 * balance.step()).min(AHEAD_BYTES_MAX).min(balance.spare()));
+        let own = volume.clone();
+        let is_covered = volume.balance().uncovered() == 0
+            || source.block_on(async move { space::covered(&own).await }) == Some(Ok(()));
+        if is_over() || !is_covered { Err(io::ErrorKind::Interrupted.into()) } else { Ok(()) }
+    };
+    // The scratch store needs more than it has, and the keys need as much again.
+    let shortage = |error: &Error| {
+        let balance = volume.reconcile();
+        let is_full =
+            matches!(error, Error::Stopped(_) | Error::State(Fault::Storage(storage::Error::DiskFull { .. })));
+        is_full.then(|| lacks(keeper, Shortage { missing_bytes: balance.step() + balance.scratch() }))
+    };
     let note = |error: &Error| keeper.damaged.lock().extend(error.damaged().iter().cloned());
     let stop = |error: Error| match note(&error) {
         () if is_over() => Stop::Over,
+        () if let Some(stop) = shortage(&error) => stop,
         () if error.may_pass() => Stop::Failed(error.to_string()),
-        () => needs_bytes(keeper, 0).err().unwrap_or_else(|| Stop::Refused(error.to_string())),
+        () => Stop::Refused(error.to_string()),
     };
     let (bases, lineage) = (keeper.values.local().bases()?, keeper.values.local().lineage()?);
     let files = Files::new(source, &identities, &keeper.backups.cluster_id.to_string());
@@ -132,7 +163,6 @@ fn expire(machine: &mut StateMachine<DiskEngine>, job: &Job, now_ms: u64) -> Res
 
 /// Checks that the past fits the tenant that gets it.
 pub(crate) fn fit(keeper: &Keeper, job: &Job, Built { reader, entity: then, past, .. }: &Built) -> Result<Fit, Stop> {
-    needs_bytes(keeper, past.bytes + past.keys * KEY_OVERHEAD_BYTES)?;
     if job.order.kind == Kind::Copy {
         return Ok(Fit::Adopt(reader.tenant(then)?.for_copy(past.bytes).into()));
     }

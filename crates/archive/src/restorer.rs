@@ -15,6 +15,7 @@ use state::{
     outcome::Rejection,
     restore::{Action, Job, Kind, Step, Work, attempt_number},
 };
+use storage::volume::Reservation;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::{
@@ -86,13 +87,14 @@ impl Attempt {
         self.await_archive().await?;
         let built = Arc::new(self.build().await?);
         self.work(Work::Found(built.past)).await?;
+        let reservation = past::reserve(&self.keeper, &self.job, built.past).await?;
         if self.job.order.kind.is_of_missing() {
-            return self.merge(built).await;
+            return self.merge(built, &reservation).await;
         } else if self.job.order.kind == Kind::DryRun {
             return self.compare(built).await;
         }
         past::fit(&self.keeper, &self.job, &built)?;
-        self.copy(built.clone()).await?;
+        self.copy(built.clone(), reservation).await?;
         if self.job.order.kind == Kind::InPlace {
             self.secure_undo().await?;
         }
@@ -170,7 +172,7 @@ impl Attempt {
     }
 
     /// Brings back the absent keys, or only counts them. [`state::restore::missing`] has the steps.
-    async fn merge(&self, built: Arc<Built>) -> Result<(), Stop> {
+    async fn merge(&self, built: Arc<Built>, reservation: &Reservation) -> Result<(), Stop> {
         let (mut job, is_dry) = (self.job.clone(), self.job.order.kind.is_dry_run());
         job.past = Some(built.past);
         let missing = self.keeper.values.local().missing(&job)?.ok_or(Stop::Over)?;
@@ -186,6 +188,7 @@ impl Attempt {
             (step, walk) = env::blocking(self.keeper.env(), read).await?;
             let (is_last, percent) = (step.is_last(), (100 * walk.passed / built.past.keys.max(1)).min(99) as u8);
             if !is_dry {
+                reservation.release(PAGE_BYTES as u64);
                 self.work(Work::Merge(number, step.into(), percent)).await?;
             }
             if is_last || self.is_over() {
@@ -195,7 +198,7 @@ impl Attempt {
         if is_dry { self.work(Work::Compared(walk.difference)).await } else { Ok(()) }
     }
 
-    async fn copy(&self, built: Arc<Built>) -> Result<(), Stop> {
+    async fn copy(&self, built: Arc<Built>, reservation: Reservation) -> Result<(), Stop> {
         while self.keeper.values.local().has_spare(self.job.scope)? {
             self.pause().await?;
         }
@@ -209,6 +212,7 @@ impl Attempt {
             let read =
                 move || built.reader.page(built.entity.scope, &mut progress, PAGE_BYTES).map(|page| (page, progress));
             let ((page, is_last), next) = env::blocking(self.keeper.env(), read).await?;
+            reservation.release(PAGE_BYTES as u64);
             self.work(Work::Fill(number, page)).await?;
             if is_last {
                 break;

@@ -9,10 +9,7 @@
 //!    counts, and the failure is reported separately.
 //! 4. A failed backup is logged, counted and retried with backoff. Writes never wait for a backup.
 
-use std::{
-    sync::{Arc, atomic::Ordering::Relaxed},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use consensus::Rest;
 use state::{
@@ -23,7 +20,7 @@ use state::{
 use storage::View;
 use tokio::time::{Instant, sleep};
 
-use crate::{cause, keeper::Keeper, line, mount, retention};
+use crate::{cause, keeper::Keeper, line, mount, retention, space};
 
 /// The first and the longest pause after a failure.
 const RETRY_MIN: Duration = Duration::from_secs(2);
@@ -53,6 +50,8 @@ pub(crate) async fn run(keeper: Arc<Keeper>) {
             }
         }
         let made = schedule.make_if_due().await.map_err(|error| cause::describe(&error));
+        keeper.volume.note(|balance| balance.is_backing_up = false);
+        settings.destination.share().iter().for_each(|share| *share.backup.lock() = None);
         *backups.failure.lock() = made.clone().err();
         match made {
             Ok(()) => retry = RETRY_MIN,
@@ -81,12 +80,12 @@ impl Schedule<'_> {
     /// Waits after a failure. A backup that has not fitted the history's share is tried again as soon as that is much larger beside the store.
     async fn pause(&self, time: Duration) {
         let (keeper, until) = (self.keeper, Instant::now() + time);
-        let Some(share) = keeper.settings.destination.share() else {
+        if keeper.settings.destination.share().is_none() {
             let is_urgent = self.is_needed(&keeper.values.local()).unwrap_or(false);
             return sleep(if is_urgent { time.min(URGENT_RETRY_MAX) } else { time }).await;
-        };
+        }
         let stored_bytes = || keeper.values.local().applied().map_or(0, |applied| applied.totals.bytes) + 1;
-        let ratio = || share.bytes_max.load(Relaxed) as f64 / stored_bytes() as f64;
+        let ratio = || keeper.volume.balance().history_max() as f64 / stored_bytes() as f64;
         let failed_at = ratio();
         while Instant::now() < until && ratio() <= 1.5 * failed_at {
             sleep(RETRY_MIN).await;
@@ -112,7 +111,12 @@ impl Schedule<'_> {
         };
         let newest = state.newest_base()?;
         let outgrows = |(newest, bytes_max): (&Base, u64)| {
-            history.log_bytes.saturating_sub(newest.log_bytes) > newest.bytes.max(bytes_max / 4)
+            let log_bytes = history.log_bytes.saturating_sub(newest.log_bytes);
+            match self.keeper.settings.destination.share() {
+                // The last quarter is for the log that comes while the next backup is made.
+                Some(_) => log_bytes > (newest.bytes / 4).max((bytes_max / 4 * 3).saturating_sub(newest.bytes)),
+                None => log_bytes > newest.bytes.max(bytes_max / 4),
+            }
         };
         // Until the current line has a file, the rebuild of a site would follow the fork. Files without a line may hide one.
         let (lineage, is_forked) = (state.lineage()?, self.keeper.backups.inventory.lock().is_forked);
@@ -142,6 +146,7 @@ impl Schedule<'_> {
             return Ok(());
         }
         mount::check(self.keeper).await?;
+        self.reserve().await;
         let turn = backups.turn.clone().acquire_owned().await?;
         // A failed read, as without a quorum, is not counted as a failed backup. The next poll tries again.
         let Ok(state) = values.read(self.keeper.deadline()).await else { return Ok(()) };
@@ -167,6 +172,19 @@ impl Schedule<'_> {
         self.record().await;
         self.prune(Some(&name)).await;
         Ok(())
+    }
+
+    /// Gets a backup in the node's own volume its space beforehand, because compaction cannot free any while the backup holds its view.
+    /// A backup that may not fit begins without. It may compress well.
+    async fn reserve(&self) {
+        let Keeper { settings, volume, .. } = self.keeper;
+        let Some(share) = settings.destination.share() else { return };
+        volume.note(|balance| balance.is_backing_up = true);
+        let balance = volume.balance();
+        if balance.stored <= balance.history_max() {
+            let reserved = space::claim(volume, balance.stored).await.ok();
+            *share.backup.lock() = reserved;
+        }
     }
 
     async fn prune(&self, newest: Option<&str>) {

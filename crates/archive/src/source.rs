@@ -50,6 +50,11 @@ impl Remote {
     pub fn new(destination: Arc<dyn Destination>, env: Arc<dyn Env>, runtime: Handle) -> Self {
         Self { destination: destination.patient().unwrap_or(destination), env, runtime, read_bytes: Arc::default() }
     }
+
+    /// Runs a future on the runtime, and blocks until it has ended. `None` if the runtime has stopped.
+    pub(crate) fn block_on<T: Send + 'static>(&self, future: impl Future<Output = T> + Send + 'static) -> Option<T> {
+        wait(&*self.env, self.runtime.spawn(future)).ok()
+    }
 }
 
 impl Source for Remote {

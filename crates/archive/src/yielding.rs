@@ -1,6 +1,7 @@
-//! Keeps a history that nobody has configured within its [part of the node's disk](node::volume), which shrinks as the store grows.
+//! Keeps a history that nobody has configured within its [part of the volume](storage::volume::Balance::history_max), which shrinks as the store grows.
 //!
 //! The oldest backups go first, with their pieces. If the newest one and the log since do not fit, all goes, and the history begins anew.
+//! Nothing goes while a restore [pins](Keeper::is_pinned) it.
 
 use std::sync::{Arc, atomic::Ordering::Relaxed};
 
@@ -10,7 +11,8 @@ use crate::{cause, destination::Share, keeper::Keeper, retention};
 
 /// Forgets the files that were deleted while the history was off. Otherwise they would count as lost.
 pub(crate) async fn forget_deleted(keeper: &Keeper) {
-    if keeper.settings.destination.share().is_some_and(|share| share.used_bytes.load(Relaxed) == 0)
+    if keeper.settings.destination.share().is_some()
+        && keeper.volume.balance().history == 0
         && keeper.values.local().newest_base().is_ok_and(|base| base.is_some())
     {
         drop(retention::trim(keeper, u64::MAX).await);
@@ -28,16 +30,24 @@ pub(crate) async fn run(keeper: Arc<Keeper>) {
 }
 
 async fn step(keeper: &Keeper, share: &Share) -> anyhow::Result<()> {
+    let (is_pinned, bases) = (keeper.is_pinned()?, keeper.values.local().bases()?);
+    keeper.volume.note(|balance| balance.is_history_pinned = is_pinned);
+    let balance = keeper.volume.balance();
     // A backup that is under way fails by itself, and its file is no reason to delete others.
-    let is_due = keeper.measure(share)? && keeper.is_leader() && !share.is_backing_up.load(Relaxed);
-    if !(is_due && (share.is_short.swap(false, Relaxed) || share.is_exceeded())) {
+    if is_pinned || balance.is_backing_up || !keeper.is_leader() {
         return Ok(());
     }
-    if let [_, second, ..] = &keeper.values.local().bases()?[..]
-        && !keeper.values.is_disk_full()
-    {
+    // Pieces without a backup restore nothing.
+    let bytes_max = balance.history_max() / if bases.is_empty() { 8 } else { 1 };
+    if !(share.is_short.swap(false, Relaxed) || balance.history > bytes_max) {
+        return Ok(());
+    }
+    if let [_, second, ..] = &bases[..] {
         retention::trim(keeper, second.point.index).await?;
         return retention::prune(keeper, None).await;
+    } else if balance.spare() > balance.history / 2 && !bases.is_empty() && keeper.backups.failure.lock().is_none() {
+        // The next backup is due, and may still fit.
+        return Ok(());
     }
     let (destination, names) = (&keeper.settings.destination, &keeper.names);
     // The listing comes first, so that it has no file of the new history.
@@ -50,7 +60,10 @@ async fn step(keeper: &Keeper, share: &Share) -> anyhow::Result<()> {
     } else if has_backup {
         tracing::warn!("the history has given way to the store, and begins anew if a backup fits");
     }
-    // On a full disk, the note may need the space of the files.
     let trimmed = retention::trim(keeper, u64::MAX).await;
+    // If not even the log has space, the note needs that of the files.
+    if trimmed.as_ref().is_err_and(|error| error.downcast_ref() != Some(&consensus::Error::DiskFull)) {
+        return trimmed;
+    }
     retention::delete(keeper, &files, "files of the history").await.and(trimmed)
 }

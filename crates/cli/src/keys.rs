@@ -4,6 +4,7 @@ pub(crate) mod history;
 mod moving;
 mod relaying;
 pub(crate) mod restoring;
+mod undo;
 
 use std::time::Duration;
 
@@ -122,6 +123,11 @@ pub(crate) enum Command {
     ///
     /// The cluster does the work, and goes on if this command is interrupted.
     Restore(restoring::Command),
+
+    /// Take back a tenant's last flush
+    ///
+    /// It brings back the absent keys of the databases that were flushed, and shows them first. Keys that were written since stay as they are.
+    Undo(undo::Command),
 
     /// List all API keys
     List {
@@ -263,6 +269,7 @@ pub(crate) async fn run(command: Command, session: &mut Session) -> Result<Exit,
             rights::print(&admin.rights(key).await?, out)?;
         }
         Command::History(command) => return history::run(command, &admin, session).await,
+        Command::Undo(command) => return undo::run(command, &admin, session).await,
         Command::Restore(command) => return restoring::run(command, admin, session).await,
         Command::Move(command) => return moving::run(command, admin, session).await,
         Command::List { format: None, .. } => print_list(&survey::all(&admin).await?, out)?,

@@ -8,6 +8,7 @@
 //! 5. A member that lags too far receives a `snapshot`, which is a view of the last checkpoint.
 
 mod membership_format;
+pub(crate) mod recent_flushes;
 pub(crate) mod recent_hashes;
 pub(crate) mod replay;
 pub(crate) mod snapshot;

@@ -7,18 +7,21 @@
 //!    waits, and the others go on.
 //! 3. Proposals resume gradually as the checkpoint progresses (`policy`).
 //! 4. On a full disk no checkpoint can finish, so waiting does not help. Waiting proposals then get
-//!    [`EngineCapacity::DiskFull`]: vital commands (`disk_space.rs`) proceed, and all others are refused.
+//!    [`EngineCapacity::DiskFull`]: commands that free space (`disk_space.rs`) proceed, and all others are refused.
 //! 5. A follower accepts no entries while its engine is at the limit, and so falls behind.
 //! 6. Proposals are rationed in the same way while a snapshot is sent from memory (`transfers`).
 
 use std::{
     future::Future,
-    sync::atomic::{AtomicU64, Ordering},
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
     time::Duration,
 };
 
 use parking_lot::Mutex;
-use storage::Backlog;
+use storage::{Backlog, volume::Volume};
 use tokio::{
     sync::{Notify, watch},
     time::Instant,
@@ -82,6 +85,12 @@ impl Backpressure {
         Self { transfers: Transfers::new(bytes_max), ..self }
     }
 
+    /// The same for an engine on this volume.
+    pub(crate) fn on(mut self, volume: Option<&Arc<Volume>>) -> Self {
+        self.disk_space.volume = volume.cloned();
+        self
+    }
+
     /// The thresholds that trigger a checkpoint and that delay proposals.
     pub(crate) fn policy(&self) -> &CheckpointPolicy {
         &self.policy
@@ -112,8 +121,13 @@ impl Backpressure {
     }
 
     /// Whether a follower must wait for a checkpoint. It waits later than a leader, because that stops the writes of all tenants.
-    pub(crate) fn is_over_limit(&self, backlog: &Backlog) -> bool {
-        backlog.active_bytes > self.policy.dirty_bytes_max && self.is_due(backlog) && !self.disk_space.is_store_full()
+    pub(crate) fn is_over_limit_with(&self, backlog: &Backlog) -> bool {
+        backlog.active_bytes > self.policy.dirty_bytes_max && self.is_due(backlog)
+    }
+
+    /// Whether the engine's memory has no room even for deletes, while no checkpoint can be made.
+    pub(crate) fn is_over_limit(&self) -> bool {
+        self.disk_space.balance().is_none_or(|balance| balance.dirty > self.policy.dirty_bytes_max)
     }
 
     /// Whether each scope gets only its ration. On a full disk, waiting for more would not help.
@@ -176,18 +190,24 @@ impl Backpressure {
     /// checked: deletes are small in the log and large in the engine, and overwrites are the reverse.
     pub(crate) fn is_due(&self, backlog: &Backlog) -> bool {
         let dirty_bytes = backlog.active_bytes + backlog.frozen_bytes;
-        self.applied_bytes.load(Ordering::Relaxed).max(dirty_bytes) >= self.policy.applied_bytes
+        let fitting_bytes =
+            self.disk_space.balance().map_or(u64::MAX, |it| it.step() / if it.is_short() { 4 } else { 1 });
+        self.applied_bytes.load(Ordering::Relaxed).max(dirty_bytes) >= self.policy.applied_bytes.min(fitting_bytes)
     }
 
     /// Whether the running checkpoint, which covers `covered` bytes of commands, may pause. It may not if it is falling
     /// behind new writes, if proposals are waiting for it, or if the disk is full.
     pub(crate) fn has_time(&self, covered: u64, backlog: &Backlog) -> bool {
         let new_bytes = self.applied_bytes().saturating_sub(covered).max(backlog.active_bytes);
-        !self.disk_space.is_full() && self.policy.has_capacity(backlog) && self.policy.has_time(new_bytes, backlog)
+        !self.disk_space.is_full()
+            && !self.disk_space.is_short()
+            && self.policy.has_capacity(backlog)
+            && self.policy.has_time(new_bytes, backlog)
     }
 
     /// Blocks or unblocks proposals according to the engine's memory use.
     pub(crate) fn update_capacity(&self, backlog: &Backlog) {
+        self.disk_space.note_dirty(backlog.active_bytes + backlog.frozen_bytes - backlog.written_bytes);
         let memory = match () {
             () if !self.policy.has_capacity(backlog) => Memory::Exhausted,
             () if self.policy.is_scarce(backlog) || self.transfers.is_any_behind() => Memory::Scarce,
@@ -206,8 +226,6 @@ impl Backpressure {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use super::*;
 
     fn backlog(active_bytes: u64, frozen_bytes: u64, written_bytes: u64) -> Backlog {

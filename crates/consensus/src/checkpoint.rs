@@ -9,7 +9,7 @@
 //! 4. The checkpoint serves as Raft's snapshot. openraft is told of it, and purges the log up to there. The log keeps a
 //!    tail for lagging members (`purge`), and the entries after a snapshot that is being sent (`log/pins.rs`).
 //! 5. A member that keeps falling further behind is sent a snapshot instead (`slow_follower`).
-//! 6. While the disk is full, any change makes a checkpoint due, and the log's tail is purged too, because it may be
+//! 6. On a small volume checkpoints and the tail are smaller. While the disk is full, any change makes a checkpoint due, and the log's tail is purged too, because it may be
 //!    what fills the disk.
 //! 7. The `compactor` merges the files that checkpoints have written, in the background.
 //!

@@ -1,10 +1,13 @@
 //! Tracks whether the disks are full, and decides which commands are accepted while they are.
 //!
-//! 1. The log is asked for disk space on every proposal. The store detects a full disk when a checkpoint or a snapshot
-//!    installation fails, and retries that operation until it succeeds.
-//! 2. Until then, writes are refused. They are also refused while a majority of the members lacks disk space, since
-//!    nothing could be committed.
-//! 3. A few small commands are [vital](is_vital), and are not refused for a full disk.
+//! 1. Each command gets its space from the volume's ledger before it enters the log (`admission`). That slows writes while space is being
+//!    taken back, and refuses them when there is none to take back.
+//! 2. The file system may refuse a write all the same. A checkpoint or the log then retries until it succeeds, and writes are refused meanwhile.
+//! 3. They are also refused while a majority of the members lacks disk space, since nothing could be committed.
+//! 4. Commands that [free space](Command::frees_space) go on in all these cases, as long as the log can take them. A few small ones are
+//!    [vital](is_vital), and may use the rest of the log too.
+
+mod admission;
 
 use std::{
     future::Future,
@@ -16,6 +19,8 @@ use std::{
 };
 
 use state::{command::Command, history::Step};
+use storage::volume::{Balance, Volume};
+use tokio::sync::Notify;
 
 use crate::log::LocalLog;
 
@@ -29,25 +34,8 @@ pub type DiskFull = Arc<dyn Fn() -> bool + Send + Sync>;
 /// reads and store backups. They normally fit: the log preallocates its next segment, so most of a segment is free when the disk fills
 /// up. On a copy-on-write file system, they may have to wait for disk space.
 pub(crate) fn is_vital(command: &Command) -> bool {
-    match command {
-        Command::Registry(_) | Command::RaiseLevel(_) => true,
-        Command::History(step) => matches!(**step, Step::Branch(_)),
-        Command::Writes(_)
-        | Command::Admin(_)
-        | Command::AdminOnce(_)
-        | Command::Cleanup(_)
-        | Command::Fence(_)
-        | Command::Expire(_)
-        | Command::Accessed(_)
-        | Command::Evict(_)
-        | Command::Reclaim(_)
-        | Command::Flush(_)
-        | Command::FlushLazily(_)
-        | Command::Move(_)
-        | Command::Restore(_)
-        | Command::Declare(_)
-        | Command::NoteBackup(_) => false,
-    }
+    matches!(command, Command::Registry(_) | Command::RaiseLevel(_))
+        || matches!(command, Command::History(step) if matches!(**step, Step::Branch(_)))
 }
 
 /// A storage error whose cause may be a full disk.
@@ -79,11 +67,42 @@ pub(crate) struct DiskSpace {
     is_store_full: AtomicBool,
     is_log_full: DiskFull,
     majority_lacks_disk_space: AtomicBool,
+    /// `None` for a group without a disk.
+    pub(crate) volume: Option<Arc<Volume>>,
+    pace: admission::Pace,
+    /// Wakes the task that takes space back.
+    pub(crate) shortage: Notify,
+    /// Wakes the compactor.
+    pub(crate) garbage: Notify,
 }
 
 impl DiskSpace {
     pub(crate) fn new(is_log_full: DiskFull) -> Self {
-        Self { is_store_full: AtomicBool::new(false), is_log_full, majority_lacks_disk_space: AtomicBool::new(false) }
+        let (is_store_full, majority_lacks_disk_space, pace, shortage, garbage) = Default::default();
+        Self { is_store_full, is_log_full, majority_lacks_disk_space, volume: None, pace, shortage, garbage }
+    }
+
+    pub(crate) fn balance(&self) -> Option<Balance> {
+        self.volume.as_ref().map(|volume| volume.balance())
+    }
+
+    /// Whether the volume needs back what nobody uses.
+    pub(crate) fn is_short(&self) -> bool {
+        self.balance().is_some_and(|balance| balance.is_short())
+    }
+
+    /// Tells the ledger what waits for a checkpoint.
+    pub(crate) fn note_dirty(&self, bytes: u64) {
+        let mut needs_care = false;
+        self.volume.iter().for_each(|volume| {
+            volume.note(|balance| {
+                balance.dirty = bytes;
+                needs_care = balance.is_short() || balance.ballast_missing() > 0;
+            });
+        });
+        if needs_care {
+            self.shortage.notify_one();
+        }
     }
 
     /// Whether the storage engine's disk is full.
@@ -91,9 +110,14 @@ impl DiskSpace {
         self.is_store_full.load(Ordering::Relaxed)
     }
 
-    /// Whether the disk of the log or of the storage engine is full.
+    /// Whether the log or the storage engine cannot write, so that this member may fall behind.
     pub(crate) fn is_full(&self) -> bool {
-        (self.is_log_full)() || self.is_store_full()
+        (self.is_log_full)() || self.is_store_full() || self.pace.is_blocked()
+    }
+
+    /// Whether that is so, or the live data leaves no space for more.
+    pub(crate) fn refuses_growth(&self) -> bool {
+        self.is_full() || self.balance().is_some_and(|balance| !balance.may_grow(0))
     }
 
     /// Whether writes must be refused because this member, or a majority of the voters, is out of disk space.
@@ -131,6 +155,7 @@ impl DiskSpace {
                 on_full();
             }
             log.release_spare_space();
+            self.garbage.notify_one();
             tokio::time::sleep(DISK_FULL_RETRY).await;
         }
     }

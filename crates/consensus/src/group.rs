@@ -10,6 +10,7 @@ pub(crate) mod linearizable;
 #[cfg(not(test))]
 mod node_groups;
 pub(crate) mod options;
+mod rebuild;
 mod scrub;
 mod settled_time;
 mod start;
@@ -42,6 +43,7 @@ use tokio::{sync::watch, task::AbortHandle, time::timeout};
 use self::fault::FirstFault;
 use crate::{
     Error,
+    apply::recent_flushes::RecentFlushes,
     apply::{
         recent_hashes::RecentHashes,
         state_machine::{Charge, Machine},
@@ -58,6 +60,7 @@ use crate::{
     long_entry::LongEntry,
     propose::{memory_limit::MemoryLimit, queues::ProposalQueues},
     read::{follower::FollowerReads, lease_read::LeaseRead, quiet_period::QuietPeriod},
+    rebuild::Rebuild,
     scheduler::Scheduler,
     stall::Stall,
     transport::{contact::Contact, peer_client::PeerClient, snapshot_streams::SnapshotStreams, wire::GroupId},
@@ -106,6 +109,8 @@ struct Inner<E: Engine> {
     /// The size of the appends that have arrived since applying fell behind.
     bytes_while_behind: AtomicU64,
     is_outgrown: AtomicBool,
+    rebuild: Arc<Rebuild>,
+    recent_flushes: Arc<RecentFlushes>,
     installs: Arc<AtomicU64>,
     charge: Arc<OnceLock<Charge>>,
     long_entry: LongEntry,
@@ -230,6 +235,11 @@ impl<E: Engine> Group<E> {
         self.inner.recent_hashes.at(index)
     }
 
+    /// The scope's last flush, if this process has applied it.
+    pub fn last_flush(&self, scope: ScopeId) -> Option<state::history::Point> {
+        self.inner.recent_flushes.of(scope)
+    }
+
     /// Returns a counter that increases before any change of API keys, aliases or limits is acknowledged.
     pub fn control_version(&self) -> u64 {
         self.inner.shared.control_version()
@@ -267,9 +277,9 @@ impl<E: Engine> Group<E> {
         self.inner.contact.log_regression_age(member)
     }
 
-    /// Whether the disk of this member's log or store is full, in which case it refuses to propose writes.
+    /// Whether the disk of this member's log or store is full, in which case it proposes only commands that free space.
     pub fn is_disk_full(&self) -> bool {
-        self.disk_space().is_full()
+        self.disk_space().refuses_growth() || !self.inner.rebuild.is_whole()
     }
 
     /// Records whether no majority can commit new data, because too many voters have full disks, or are unreachable
@@ -323,7 +333,7 @@ impl<E: Engine> Group<E> {
         &self.inner.backpressure
     }
 
-    fn shared(&self) -> &Shared<E> {
+    pub(crate) fn shared(&self) -> &Shared<E> {
         &self.inner.shared
     }
 
@@ -366,7 +376,7 @@ impl<E: Engine> Group<E> {
             checkpoint.await?;
         }
         // If the purge times out, the log only keeps some entries that the next startup does not need.
-        if let Some(upto) = self.inner.source.purge(&self.inner.raft, self.is_disk_full()).await? {
+        if let Some(upto) = self.inner.source.purge(&self.inner.raft, self.disk_space().is_full()).await? {
             let purged = |metrics: &openraft::RaftMetrics<TypeConfig>| {
                 metrics.purged.as_ref().is_some_and(|purged| purged.index >= upto)
             };

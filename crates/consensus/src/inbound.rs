@@ -25,6 +25,7 @@ use openraft::{
     EntryPayload, LogIdOptionExt as _, RaftMetrics, async_runtime::watch::WatchReceiver as _,
     raft::AppendEntriesRequest,
 };
+use state::command::Command;
 use storage::Engine;
 use timing::SLOW_DISK_WAIT_MAX;
 use tokio::{
@@ -41,7 +42,7 @@ use crate::{
         message::{self, Answer, Append, Appended, Opening, Question},
         wire::{Frames, Refusal, Route},
     },
-    types::{Entry, TypeConfig, Vote},
+    types::{Entry, TypeConfig, Vote, batch},
 };
 
 mod diverged_log;
@@ -64,6 +65,10 @@ fn is_vital(entry: &Entry) -> bool {
         EntryPayload::Blank | EntryPayload::Membership(_) => true,
         EntryPayload::Normal(proposal) => proposal.0.commands.iter().all(disk_space::is_vital),
     }
+}
+
+fn frees_space(entry: &Entry) -> bool {
+    batch(entry).is_none_or(|batch| batch.commands.iter().all(Command::frees_space))
 }
 
 /// Checks an append, and returns its request and the age of its leader's quorum.
@@ -142,7 +147,7 @@ impl<E: Engine> Group<E> {
     }
 
     async fn append(&self, (request, quorum_age_ms): (AppendEntriesRequest<TypeConfig>, Option<u64>)) -> Answer {
-        if self.has_diverged(&request).await {
+        if self.has_diverged(&request).await || self.refuses(request.prev_log_id, &request.entries) {
             return Answer::Stopped;
         }
         self.await_disk_space(&request.entries).await;
@@ -215,7 +220,7 @@ impl<E: Engine> Group<E> {
                 }
                 self.await_checkpoint(&request.entries).await;
                 self.await_disk_space(&request.entries).await;
-                Some(request)
+                (!self.refuses(request.prev_log_id, &request.entries)).then_some(request)
             }
             Err(refusal) => {
                 tracing::warn!(%refusal, "a stream of entries is given up");
@@ -241,7 +246,7 @@ impl<E: Engine> Group<E> {
 
     /// Waits until the engine has memory for the rows of `entries`.
     async fn await_checkpoint(&self, entries: &[Entry]) {
-        while !entries.iter().all(is_vital) && self.backpressure().is_over_limit(&self.engine().backlog()) {
+        while !entries.iter().all(is_vital) && self.backpressure().is_over_limit_with(&self.engine().backlog()) {
             sleep(CHECKPOINT_POLL_INTERVAL).await;
         }
     }
@@ -250,6 +255,9 @@ impl<E: Engine> Group<E> {
     async fn await_disk_space(&self, entries: &[Entry]) {
         let bytes = entries.iter().map(|entry| entry_bytes(entry) as u64).sum();
         let vital = entries.iter().all(is_vital);
+        if !vital {
+            self.disk_space().admit_entries(bytes, || entries.iter().all(frees_space)).await;
+        }
         while !entries.is_empty() && !self.log().has_space_for(bytes, vital) {
             sleep(DISK_SPACE_POLL_INTERVAL).await;
         }

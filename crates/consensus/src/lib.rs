@@ -47,6 +47,7 @@ mod membership;
 mod outbound;
 mod propose;
 mod read;
+pub mod rebuild;
 pub mod recover;
 mod scheduler;
 mod stall;

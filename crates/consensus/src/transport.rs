@@ -4,8 +4,7 @@
 //!    implements it with gRPC, and tests and the simulator have their own implementations.
 //! 2. [`message`] defines the messages: one closed enum of requests with a single response, and the frames of the
 //!    streams for entries and snapshots.
-//! 3. `peer_client` sends a single request. `snapshot_streams` chooses among incoming snapshots, and a `spool` buffers
-//!    one.
+//! 3. `peer_client` sends a single request. `snapshot_streams` chooses among incoming snapshots, and `incoming` builds one while it arrives.
 //! 4. `contact` tracks what the messages reveal about the other members.
 //!
 //! openraft sends through `outbound.rs`, and `inbound.rs` handles what arrives.
@@ -17,5 +16,4 @@ pub(crate) mod incoming;
 pub mod message;
 pub(crate) mod peer_client;
 pub(crate) mod snapshot_streams;
-pub(crate) mod spool;
 pub mod wire;

@@ -52,6 +52,7 @@ pub(crate) struct Cluster {
     pub(crate) declaration: Declaration,
     /// The highest feature level that they allow.
     pub(crate) level_max: u32,
+    pub(crate) volume: Arc<storage::volume::Volume>,
 }
 
 impl Cluster {

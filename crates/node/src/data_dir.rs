@@ -8,6 +8,7 @@
 //! DIR/starts.json  the start history, which distinguishes the directory from its copies
 //! DIR/peers.json   the process of each other node that this one has accepted
 //! DIR/time         the group time by which keys expire, with readings of the local clocks
+//! DIR/ballast      disk space that is kept for deletes, in case another program fills the volume
 //! DIR/log/         the log of the `values` group
 //! DIR/store/       its checkpoints
 //! ```
@@ -43,6 +44,8 @@ const JOINING: &str = "joining";
 pub(super) const TIME: &str = "time";
 const LOG: &str = "log";
 pub(super) const STORE: &str = "store";
+/// The disk space that the ballast gives up for the small files of a start.
+pub(crate) const SMALL_FILES_BYTES: u64 = 512 << 10;
 /// The entries that `insid init`, `restore` and `recover` write into a data directory.
 pub const WRITTEN_OFFLINE: [&str; 6] = [LOG, STORE, TIME, LOCK, BOOTSTRAP, IDENTITY];
 
@@ -177,11 +180,6 @@ impl DataDir {
 
     pub(crate) fn store(&self) -> PathBuf {
         self.path.join(STORE)
-    }
-
-    /// The directory in which incoming snapshots are staged.
-    pub(crate) fn spool(&self) -> PathBuf {
-        self.store()
     }
 
     /// Whether the next start may found the cluster.

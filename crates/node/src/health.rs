@@ -11,9 +11,10 @@ pub(crate) mod disk_full_watch;
 pub(crate) mod divergence;
 pub(crate) mod duplicate_identity;
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use parking_lot::{Mutex, MutexGuard};
+use state::ids::NodeId;
 
 use self::{
     disk_full::DiskReports,
@@ -25,6 +26,8 @@ use crate::lease::NodeProcess;
 #[derive(Debug, Default)]
 pub(crate) struct HealthReports {
     disks: Mutex<DiskReports>,
+    /// What each node's volume should hold.
+    volumes: Mutex<BTreeMap<NodeId, u64>>,
     processes: Mutex<NewestProcesses>,
 }
 
@@ -33,6 +36,10 @@ impl HealthReports {
     pub(crate) fn record(&self, process: NodeProcess, is_disk_full: bool, now: Duration) -> ProcessSeen {
         self.disks().report(process.node, is_disk_full, now);
         self.processes.lock().report(process, now)
+    }
+
+    pub(crate) fn volumes(&self) -> MutexGuard<'_, BTreeMap<NodeId, u64>> {
+        self.volumes.lock()
     }
 
     pub(crate) fn disks(&self) -> MutexGuard<'_, DiskReports> {

@@ -47,7 +47,7 @@ mod start;
 mod stepper;
 mod tasks;
 pub mod timing;
-pub mod volume;
+mod volume;
 mod watched;
 
 use std::sync::Arc;
@@ -84,7 +84,6 @@ pub struct Node {
     rates: Arc<Buckets>,
     log: DiskLog,
     scratch: Scratch,
-    volume: Arc<volume::Volume>,
     tasks: Tasks,
     end: watch::Receiver<Option<End>>,
     runtime: Handle,
@@ -105,15 +104,16 @@ impl Node {
     async fn start_on_its_runtime(options: Options) -> anyhow::Result<Self> {
         start::check_peers(&options).await?;
         let data_dir = DataDir::open(&options.data_dir)?;
-        let scratch = Scratch::new(options.disk.clone(), &options.data_dir, options.buffer_bytes / 2);
-        let volume = Arc::new(volume::Volume::new(options.disk.clone(), options.data_dir.clone()));
+        let volume = start::open_volume(&options);
+        let scratch = Scratch::new(volume.clone(), &options.data_dir, options.buffer_bytes / 2);
         scratch.clear().context("cannot remove the scratch files of an interrupted restore")?;
         let (format, is_new) = (data_dir.format(options.peer.tls.plaintext()), data_dir.is_new());
-        let (cluster, log, starts) = start::open(&options, &data_dir).await?;
+        let (cluster, log, starts) = start::open(&options, &data_dir, volume).await?;
         // A node that could not join without `feature_level_max` still has an empty log when it gets the setting.
         if is_new || !cluster.values.is_founded().await? {
             format.begin_at(options.level_max.max(feature_level::current(&cluster)))?;
         }
+        format.govern(&cluster.values);
         let has_founded = start::found_or_join(&cluster, &log, &data_dir, &options.peer.join).await?;
         let shared = Shared::new(&options, cluster.clone(), format);
         let (shutdown, end) = watch::channel(None);
@@ -131,7 +131,7 @@ impl Node {
         let rates = if has_peers { tasks.share_rate_limits(&shared) } else { Arc::new(Buckets::alone()) };
         tracing::info!(cluster = %cluster.id, node = %cluster.node, "node started");
         let runtime = options.runtimes.rest.clone();
-        Ok(Self { cluster, shared, rates, log, scratch, volume, tasks, end, runtime, _data_dir: data_dir })
+        Ok(Self { cluster, shared, rates, log, scratch, tasks, end, runtime, _data_dir: data_dir })
     }
 
     /// Waits, without a timeout, until the node can serve linearizable reads and writes of both stores. Periodically
@@ -205,9 +205,9 @@ impl Node {
         &self.log
     }
 
-    /// The disk of the data directory.
-    pub fn volume(&self) -> &Arc<volume::Volume> {
-        &self.volume
+    /// The ledger of the volume that holds the data directory.
+    pub fn volume(&self) -> &Arc<storage::volume::Volume> {
+        &self.cluster.volume
     }
 
     /// The scratch space of restores.

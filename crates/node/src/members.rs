@@ -15,7 +15,7 @@ pub(crate) mod admin;
 pub(crate) mod admission;
 mod ban;
 #[cfg(test)]
-mod cases;
+pub(crate) mod cases;
 pub(crate) mod change;
 pub(crate) mod founding;
 pub(crate) mod handshake;

@@ -42,12 +42,13 @@ use crate::{
     cluster::{Cluster, Dispatch},
     data_dir::format::Format,
     feature_level,
+    health::HealthReports,
     lease::{barrier, leadership::Leadership},
     members::{admin::Admin, admission, handshake::accept::Handshakes, preferred::Preference, removal, transfer},
     program,
     rate_shares::leader::ShareAllocator,
     renewal::leader::Renewals,
-    settings, watched,
+    settings, volume, watched,
 };
 
 /// The encoded requests that another node has forwarded, and the way back for their replies. `None` says that nothing was executed.
@@ -68,6 +69,7 @@ pub struct PeerService {
     pub(crate) leadership: Leadership,
     pub(crate) renewals: Renewals,
     pub(crate) admin: Admin,
+    pub(crate) health: Arc<HealthReports>,
     pub(crate) handshakes: Handshakes,
     pub(crate) preference: Preference,
     pub(crate) shares: ShareAllocator,
@@ -170,6 +172,11 @@ impl PeerService {
         settings::is_any_undeclared(&self.cluster)
     }
 
+    /// The most keys and values that every member's volume should hold. Only the leader knows it, and `None` says that it does not yet.
+    pub fn stored_bytes_max(&self) -> Option<u64> {
+        volume::stored_bytes_max(&self.cluster, &self.health)
+    }
+
     /// Whether the feature may be used.
     #[inline]
     pub fn has(&self, feature: Feature) -> bool {
@@ -200,7 +207,13 @@ impl PeerService {
             }),
             Ask::Status => Told::Status(Box::new(cluster.status())),
             Ask::AwaitApplied { index, wait_ms } => cluster.await_applied(index, Duration::from_millis(wait_ms)).await,
-            Ask::Join(_) | Ask::Change(_) | Ask::Prefer(_) | Ask::Renew(_) | Ask::Barrier { .. } | Ask::Shares(_)
+            Ask::Join(_)
+            | Ask::Change(_)
+            | Ask::Prefer(_)
+            | Ask::Renew(_)
+            | Ask::Barrier { .. }
+            | Ask::Shares(_)
+            | Ask::Volume(_)
                 if !cluster.values.status().is_leader =>
             {
                 cluster.not_leader()
@@ -210,6 +223,7 @@ impl PeerService {
             Ask::Change(Change::Remove { node }) => removal::remove(admin, node).await,
             Ask::Change(Change::Transfer { node }) => transfer::transfer(admin, node).await,
             Ask::Prefer(node) => self.preference.grant(admin, node).await,
+            Ask::Volume(report) => volume::receive(cluster, &self.health, report).await,
             Ask::Renew(renewal) => renewals.renew(renewal).await,
             Ask::Barrier { wait_ms } => barrier::pass(leadership, Duration::from_millis(wait_ms)).await,
             Ask::HashAt { generation, index } => Told::Hash(cluster.hash_at(generation, index)),

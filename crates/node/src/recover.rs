@@ -61,7 +61,13 @@ impl Recovery {
         ensure!(store.exists(), "{} has no data: there is no store in it", path.display());
         let options = storage::disk::Options { cache_bytes: PAGE_CACHE_BYTES };
         let engine = DiskEngine::open(Arc::new(OsDisk), &store, options).map_err(unusable)?;
+        engine.keep_format_14(true);
         let machine = StateMachine::open(Arc::new(engine), Store::Values).map_err(unusable)?;
+        ensure!(
+            !machine.reader().is_discarded().map_err(unusable)?,
+            "{} has no data: its node had discarded its store, and was waiting for a snapshot. {ELSEWHERE}",
+            path.display()
+        );
         if let (Some(successor), Some(position)) = (handover.successor, machine.applied().position)
             && recover::was_handed_to(machine.applied(), member(successor)).map_err(anyhow::Error::msg)?
         {

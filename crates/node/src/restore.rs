@@ -150,6 +150,8 @@ async fn fill(source: Origin<'_>, path: &Path, is_of_first_node: bool) -> anyhow
 
 fn open(store: &Path) -> anyhow::Result<StateMachine<DiskEngine>> {
     let engine = DiskEngine::open(Arc::new(OsDisk), store, storage::disk::Options { cache_bytes: PAGE_CACHE_BYTES })?;
+    // The first start may hold the feature level.
+    engine.keep_format_14(true);
     Ok(StateMachine::open(Arc::new(engine), Store::Values)?)
 }
 

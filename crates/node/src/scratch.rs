@@ -6,7 +6,11 @@ use std::{
     sync::Arc,
 };
 
-use storage::{disk::DiskEngine, fs::Disk};
+use storage::{
+    disk::DiskEngine,
+    fs::Disk,
+    volume::{Purpose, Reservation, Volume},
+};
 
 const CACHE_BYTES: usize = 16 << 20;
 
@@ -14,25 +18,24 @@ const CACHE_BYTES: usize = 16 << 20;
 #[derive(Clone)]
 pub struct Scratch {
     disk: Arc<dyn Disk>,
-    data_dir: PathBuf,
     dir: PathBuf,
     /// Bounds each buffer of the archive and of a restore.
     pub buffer_bytes: usize,
 }
 
 impl Scratch {
-    pub(crate) fn new(disk: Arc<dyn Disk>, data_dir: &Path, buffer_bytes: usize) -> Self {
-        Self { disk, data_dir: data_dir.to_owned(), dir: data_dir.join("scratch"), buffer_bytes }
+    pub(crate) fn new(volume: Arc<Volume>, data_dir: &Path, buffer_bytes: usize) -> Self {
+        Self { disk: volume.disk(Purpose::Job), dir: data_dir.join("scratch"), buffer_bytes }
     }
 
-    /// Opens an empty store. Only one may be open.
+    /// Opens an empty store, whose files draw on `reservation`. Only one may be open.
     ///
     /// # Errors
     /// When the disk fails or is full.
-    pub fn open(&self) -> anyhow::Result<DiskEngine> {
+    pub fn open(&self, reservation: &Reservation) -> anyhow::Result<DiskEngine> {
         self.clear()?;
         Ok(DiskEngine::open(
-            self.disk.clone(),
+            reservation.disk(),
             &self.dir,
             storage::disk::Options { cache_bytes: CACHE_BYTES.min(self.buffer_bytes) },
         )?)
@@ -44,14 +47,6 @@ impl Scratch {
     /// When the disk fails.
     pub fn clear(&self) -> io::Result<()> {
         self.files()?.iter().try_for_each(|name| self.disk.remove(&self.dir.join(name)))
-    }
-
-    /// The free bytes on the disk of the data directory.
-    ///
-    /// # Errors
-    /// When the disk fails.
-    pub fn free_bytes(&self) -> io::Result<u64> {
-        self.disk.free_bytes(&self.data_dir)
     }
 
     /// The names of its files.

@@ -14,17 +14,20 @@ use std::{
 use anyhow::{Context, bail};
 use consensus::{
     Group, Scheduler, TimeFile,
-    log::disk::{DiskLog, Setup},
+    log::disk::{DiskLog, Setup, segment_bytes},
     transport::wire::GroupId,
     types::{MemberId, Peer},
 };
 use peer::{PeerOptions, Peers, Way, fence::Fence, starts::Starts};
 use state::{apply::StateMachine, ids::Store};
-use storage::disk::DiskEngine;
+use storage::{
+    disk::DiskEngine,
+    volume::{Purpose, Volume},
+};
 
 use crate::{
     cluster::Cluster,
-    data_dir::{DataDir, damage, identity::Identity},
+    data_dir::{DataDir, SMALL_FILES_BYTES, damage, identity::Identity},
     members::founding,
     migration,
     options::Options,
@@ -51,14 +54,30 @@ fn way(options: &Options, identity: Identity, process: Option<u64>) -> Arc<dyn W
     })
 }
 
+/// Opens the volume's ledger, and makes sure of the space for the files that a start writes.
+pub(crate) fn open_volume(options: &Options) -> Arc<Volume> {
+    // Only a simulated disk lacks the directory. If the disk fails, opening the store says so.
+    let created = options.disk.create_dir(&options.data_dir);
+    let volume = Volume::new(options.disk.clone(), &options.data_dir);
+    if let Err(error) = created.and_then(|()| volume.open_ballast()) {
+        tracing::warn!(%error, "there is no ballast until the next start: deletes may fail if another program fills the volume");
+    }
+    volume.uncover(SMALL_FILES_BYTES);
+    volume
+}
+
 /// Records this start and opens the `values` group. Also returns the group's log and the directory's start history.
-pub(crate) async fn open(options: &Options, data_dir: &DataDir) -> anyhow::Result<(Arc<Cluster>, DiskLog, Starts)> {
+pub(crate) async fn open(
+    options: &Options,
+    data_dir: &DataDir,
+    volume: Arc<Volume>,
+) -> anyhow::Result<(Arc<Cluster>, DiskLog, Starts)> {
     let identity = data_dir.identity();
     let process = options.env.random_u64();
     let starts = data_dir.begin_start(process)?;
     let fence = Arc::new(Fence::new(data_dir.accepted()));
     let peers = Peers::new(way(options, identity, Some(process)), fence.clone());
-    let (values, log) = start_values(options, data_dir, peers.clone()).await?;
+    let (values, log) = start_values(options, data_dir, &volume, peers.clone()).await?;
     values.feed().set_bytes_max(options.buffer_bytes);
     let cluster = Cluster {
         id: identity.cluster_id,
@@ -72,6 +91,7 @@ pub(crate) async fn open(options: &Options, data_dir: &DataDir) -> anyhow::Resul
         env: options.env.clone(),
         declaration: options.declaration.clone(),
         level_max: options.level_max,
+        volume,
     };
     Ok((Arc::new(cluster), log, starts))
 }
@@ -121,19 +141,24 @@ pub(crate) async fn found_or_join(
 async fn start_values(
     options: &Options,
     data_dir: &DataDir,
+    volume: &Arc<Volume>,
     peers: Peers,
 ) -> anyhow::Result<(Group<DiskEngine>, DiskLog)> {
     let identity = data_dir.identity();
     let page_cache = storage::disk::Options { cache_bytes: options.page_cache_bytes };
-    let engine = DiskEngine::open(options.disk.clone(), &data_dir.store(), page_cache).map_err(damage::of_store)?;
+    let engine = DiskEngine::open_on(volume.clone(), &data_dir.store(), page_cache).map_err(damage::of_store)?;
+    // Until the directory's format is settled.
+    engine.keep_format_14(true);
+    let segment_bytes_min = segment_bytes(0, 0).min(options.log_segment_bytes);
+    let segment_bytes = volume.fit_segments(segment_bytes_min..=options.log_segment_bytes);
     let machine = StateMachine::open(Arc::new(engine), Store::Values)?;
     let log = DiskLog::open(Setup {
-        disk: options.disk.clone(),
+        disk: volume.disk(Purpose::Log),
         env: options.env.clone(),
         observer: options.log_observer.clone(),
         dir: data_dir.log(),
         identity: identity.of_log(),
-        segment_bytes: options.log_segment_bytes,
+        segment_bytes,
         cache_bytes_max: options.buffer_bytes,
         tail_bytes: options.log_tail_bytes,
     })
@@ -151,7 +176,6 @@ async fn start_values(
         checkpoints: options.checkpoints,
         log_disk_full: Arc::new(move || watched_log.disk_full()),
         quiet: Duration::ZERO,
-        spool: Some(data_dir.spool()),
         state_bytes_max: u64::MAX,
         backlog_bytes_max: options.backlog_bytes_max,
         overhead_bytes_max: None,

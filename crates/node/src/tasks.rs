@@ -60,6 +60,7 @@ impl Shared {
         let peer_service = PeerService {
             renewals: Renewals::new(leadership.clone(), lease.clone(), health.clone(), options.public_url.clone()),
             admin: Admin::new(leadership.clone(), health.clone()),
+            health: health.clone(),
             handshakes: Handshakes::new(cluster.clone(), leadership.clone(), options.data_dir.clone()),
             preference: Preference::new(options.is_preferred),
             shares: ShareAllocator::default(),
@@ -170,6 +171,7 @@ impl Tasks {
             lease: lease.clone(),
             suspicion_exchange,
             leader_url: leader_url.clone(),
+            format: peer_service.format.clone(),
             shutdown: self.shutdown.clone(),
         };
         self.spawn(renewer.run());

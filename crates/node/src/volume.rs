@@ -1,61 +1,135 @@
-//! Divides the disk of the data directory among the tenants' growth, a history that gives way, and the store's own needs.
+//! Tells the leader of each member's volume, so that quotas follow the smallest, and a member that is outgrown gets [rebuilt](consensus::rebuild).
 
-use std::{
-    io,
-    path::PathBuf,
-    sync::{
-        Arc,
-        atomic::{AtomicU64, Ordering::Relaxed},
-    },
+use std::{collections::BTreeMap, time::Duration};
+
+use consensus::{Member, MemberChange, Members, rebuild::Stage, types::MemberId};
+use peer::message::{Ask, Told, VolumeReport};
+use state::{feature::Feature, ids::NodeId, registry::RegistryState};
+use storage::volume::Balance;
+
+use crate::{
+    cluster::{Cluster, Dispatch, is_responsive},
+    feature_level,
+    health::HealthReports,
+    timing::RENEWAL_WAIT_MAX,
 };
 
-use storage::fs::Disk;
+/// An unchanged report is repeated this often, because the leader may have restarted.
+const REPEAT_INTERVAL: Duration = Duration::from_secs(10);
 
-/// The log, a checkpoint and a step of compaction need this much, or a quarter of a smaller disk.
-const RESERVE_BYTES: u64 = 384 << 20;
-/// Compaction also needs this part of the stored bytes.
-const COMPACTION_DIVISOR: u64 = 4;
-/// The history takes at most this part of the disk.
-const HISTORY_DIVISOR: u64 = 4;
+/// What this node has last told a leader: the term, the time and the size.
+#[derive(Default)]
+pub(crate) struct Reporter(Option<(u64, Duration, u64)>);
 
-/// The disk of the data directory.
-pub struct Volume {
-    disk: Arc<dyn Disk>,
-    dir: PathBuf,
-    yielding_bytes: AtomicU64,
+impl Reporter {
+    /// Sends a report if the leader needs one.
+    pub(crate) async fn report(&mut self, cluster: &Cluster, dispatch: &dyn Dispatch, stage: Stage) {
+        let (balance, status, now) = (cluster.volume.balance(), cluster.values.status(), cluster.now());
+        let is_known = self.0.is_some_and(|(term, at, bytes)| {
+            term == status.term
+                && now < at + REPEAT_INTERVAL
+                && bytes.abs_diff(balance.stored_max()) < balance.tolerance() / 4
+        });
+        // A node that was away may not know the cluster's level.
+        if stage == Stage::Whole
+            && (is_known || status.is_leader || !Feature::Volume.is_in(feature_level::current(cluster)))
+        {
+            return;
+        }
+        let report = VolumeReport {
+            node: cluster.node,
+            stored_bytes_max: balance.stored_max(),
+            rebuilt_bytes_max: (stage == Stage::Outgrown).then(|| rebuilt_bytes_max(&balance)),
+            refuses_after: if let Stage::Discarded { refused_after } = stage { refused_after } else { None },
+        };
+        let told = cluster.ask_leader(dispatch, Ask::Volume(report), RENEWAL_WAIT_MAX).await;
+        self.0 = matches!(told, Told::Done).then_some((status.term, now, report.stored_bytes_max));
+    }
 }
 
-impl Volume {
-    pub(crate) fn new(disk: Arc<dyn Disk>, dir: PathBuf) -> Self {
-        Self { disk, dir, yielding_bytes: AtomicU64::new(0) }
+fn rebuilt_bytes_max(balance: &Balance) -> u64 {
+    balance.stored_max() + 4 * balance.tolerance()
+}
+
+/// Acts on a report, on the leader.
+pub(crate) async fn receive(cluster: &Cluster, health: &HealthReports, report: VolumeReport) -> Told {
+    let (values, member) = (&cluster.values, MemberId { node: report.node, incarnation: 0 });
+    let (members, basis) = values.membership();
+    if !members.members.iter().any(|it| it.id == member) {
+        return Told::Done;
+    }
+    health.volumes().insert(report.node, report.stored_bytes_max);
+    if let Some(last_index) = report.refuses_after {
+        values.force_snapshot(member, last_index).await;
+    }
+    if report.rebuilt_bytes_max.is_some_and(|bytes_max| cluster.volume.balance().stored <= bytes_max)
+        && Feature::Volume.is_in(feature_level::current(cluster))
+        && values.local().registry().is_ok_and(|registry| may_demote(values.member(), &members, &registry, member))
+        && values.change_members(MemberChange::Demote(member), basis).await.is_ok()
+    {
+        tracing::warn!(node = %report.node, "the node does not vote until it has replaced its store with a snapshot");
+        values.request_checkpoint();
+    }
+    Told::Done
+}
+
+/// Whether the other voters are a quorum, and none of the cluster's nodes has lost its vote already.
+fn may_demote(own: MemberId, members: &Members, registry: &RegistryState, member: MemberId) -> bool {
+    let is_other = |it: &&Member| it.is_voter && it.id != member && (it.id == own || is_responsive(it));
+    members.is_settled
+        && registry.unsettled.is_none()
+        && registry.nodes.contains_key(&member.node)
+        && member != own
+        && members.voters.contains(&member)
+        && 2 * members.members.iter().filter(is_other).count() > members.voters.len()
+        && members.members.iter().all(|it| it.is_voter || !registry.nodes.contains_key(&it.id.node))
+}
+
+/// The most keys and values that every member's volume should hold, as the leader knows it. `None` while a report is due.
+pub(crate) fn stored_bytes_max(cluster: &Cluster, health: &HealthReports) -> Option<u64> {
+    let mut members = cluster.values.members().members;
+    let full = health.disks().full(cluster.now());
+    // A member that another program has filled does not count. A minority must not stop the cluster's writes, and a full member
+    // could not apply the new quotas, so it would lose its lease.
+    let (reports, balance) = (health.volumes().clone(), cluster.volume.balance());
+    let is_too_small = |node| reports.get(node).is_none_or(|bytes| *bytes < balance.stored / 16 * 15);
+    let is_full = |it: &Member| full.get(&it.id.node).is_some_and(is_too_small);
+    members.retain(|it| it.id.node != cluster.node && !is_full(it));
+    let reports_are_sent = Feature::Volume.is_in(feature_level::current(cluster));
+    smallest(balance.stored_max(), if reports_are_sent { &members } else { &[] }, &reports)
+}
+
+fn smallest(own_bytes: u64, others: &[Member], reports: &BTreeMap<NodeId, u64>) -> Option<u64> {
+    others.iter().try_fold(own_bytes, |least, member| match reports.get(&member.id.node) {
+        Some(bytes) => Some(least.min(*bytes)),
+        None => (!is_responsive(member)).then_some(least),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use state::registry::Standing;
+
+    use super::*;
+    use crate::members::cases::{HEARD, OWN, SILENT, member, members};
+
+    #[test]
+    fn one_voter_at_a_time_is_demoted_and_only_while_the_others_are_a_quorum() {
+        let nodes = (1..=5).map(|node| (NodeId(node), Standing::Unregistered)).collect();
+        let registry = RegistryState { nodes, ..RegistryState::default() };
+        let may = |others: &[_]| may_demote(OWN, &members(others), &registry, MemberId::from(2));
+        let voter = |node, contact| (node, true, "", contact);
+        assert!(may(&[voter(2, HEARD), voter(3, HEARD)]));
+        assert!(may(&[voter(2, HEARD), voter(3, HEARD), (9, false, "", HEARD)]), "a newcomer has had no vote");
+        assert!(!may(&[voter(2, HEARD)]) && !may(&[voter(2, HEARD), voter(3, SILENT)]));
+        assert!(!may(&[voter(2, HEARD), voter(3, HEARD), voter(4, HEARD), (5, false, "", HEARD)]));
     }
 
-    /// Notes the size of the files that are deleted before a write is refused.
-    pub fn note_yielding(&self, bytes: u64) {
-        self.yielding_bytes.store(bytes, Relaxed);
-    }
-
-    /// The disk space that growth may take beside `stored_bytes` of keys and values. With the rest, the node can still delete and compact.
-    ///
-    /// # Errors
-    /// When the disk fails.
-    pub fn spare_bytes(&self, stored_bytes: u64) -> io::Result<u64> {
-        Ok(self.divide(stored_bytes, self.yielding_bytes.load(Relaxed))?.0)
-    }
-
-    /// The size that a history of `history_bytes` may have.
-    ///
-    /// # Errors
-    /// When the disk fails.
-    pub fn history_bytes_max(&self, stored_bytes: u64, history_bytes: u64) -> io::Result<u64> {
-        // Half of the spare space stays free, so the history has gone before writes need it.
-        self.divide(stored_bytes, history_bytes).map(|(spare, size)| (spare / 2).min(size / HISTORY_DIVISOR))
-    }
-
-    /// The spare bytes, and the size of the disk.
-    fn divide(&self, stored_bytes: u64, yielding_bytes: u64) -> io::Result<(u64, u64)> {
-        let size_bytes = platform::disk_space(&self.dir)?.size_bytes;
-        let kept_bytes = RESERVE_BYTES.min(size_bytes / 4) + stored_bytes / COMPACTION_DIVISOR;
-        Ok((self.disk.free_bytes(&self.dir)?.saturating_add(yielding_bytes).saturating_sub(kept_bytes), size_bytes))
+    #[test]
+    fn the_smallest_volume_counts_once_all_that_answer_have_reported() {
+        let others = [member(2, true, "", HEARD), member(3, true, "", SILENT)];
+        let of =
+            |reports: &[(u64, u64)]| smallest(90, &others, &reports.iter().map(|it| (NodeId(it.0), it.1)).collect());
+        assert_eq!([of(&[]), of(&[(2, 99)]), of(&[(2, 50), (3, 40), (4, 1)])], [None, Some(90), Some(40)]);
     }
 }

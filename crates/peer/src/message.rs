@@ -87,6 +87,8 @@ pub enum Ask {
     AllowedLevel,
     /// Asks the leader to hand both groups to the sender, whose settings prefer it.
     Prefer(NodeId),
+    /// Tells the leader of the sender's volume (feature level 11).
+    Volume(VolumeReport),
 }
 
 /// A node's reply to an [`Ask`].
@@ -339,6 +341,19 @@ pub struct Renewal {
     pub applied: u64,
     /// Whether the node refuses log entries because its disk is full.
     pub is_disk_full: bool,
+}
+
+/// What a node's volume can hold, and what the node needs.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct VolumeReport {
+    /// The node.
+    pub node: NodeId,
+    /// The most keys and values that its volume should hold.
+    pub stored_bytes_max: u64,
+    /// If a snapshot has not fitted beside its store: the most keys and values that would fit without the store.
+    pub rebuilt_bytes_max: Option<u64>,
+    /// The index of its last entry, if it has discarded its store and is being sent entries.
+    pub refuses_after: Option<u64>,
 }
 
 /// A state hash, with the log index at which it was taken.

@@ -45,6 +45,11 @@ pub fn allocate(file: &File, len: u64) -> io::Result<()> {
     if file.metadata()?.len() < len { file.set_len(len) } else { Ok(()) }
 }
 
+/// Fails as `Unsupported`, because the call would need `unsafe`.
+pub fn punch_hole(_: &File, _: u64, _: u64) -> io::Result<()> {
+    Err(io::ErrorKind::Unsupported.into())
+}
+
 /// Does nothing. macOS has no call on a file that evicts its pages.
 pub fn drop_cache(_: &File) -> io::Result<()> {
     Ok(())

@@ -129,6 +129,18 @@ macro_rules! tests_of {
             }
 
             #[test]
+            fn a_hole_frees_its_blocks_or_is_unsupported() {
+                use std::os::unix::fs::MetadataExt;
+                let file = tempfile::tempfile().unwrap();
+                file.write_all_at(&[1; 1 << 20], 0).unwrap();
+                match punch_hole(&file, 0, 1 << 19) {
+                    Ok(()) => assert!(file.metadata().unwrap().blocks() * 512 < 3 << 18),
+                    Err(error) => assert_eq!(error.kind(), std::io::ErrorKind::Unsupported),
+                }
+                assert_eq!(file.metadata().unwrap().len(), 1 << 20);
+            }
+
+            #[test]
             fn a_socket_is_found_by_its_path() {
                 let dir = tempfile::tempdir().unwrap();
                 let path = dir.path().join("socket");

@@ -209,6 +209,11 @@ impl Embedded {
         &self.service.in_flight
     }
 
+    /// The figures of the volume's ledger.
+    pub fn volume(&self) -> storage::volume::Balance {
+        self.node.volume().balance()
+    }
+
     /// Serves a connection as the Redis listener would, until either side closes it.
     pub async fn serve_redis(&self, stream: impl Stream) {
         // The connection borrows the node, so it ends before any shutdown.

@@ -21,8 +21,8 @@ pub(crate) const FILE_VARIABLE: &str = "INSIDB_PASSWORD_FILE";
 pub(crate) const CACHE_VARIABLE: &str = "INSIDB_CACHE_DATABASES";
 pub(crate) const CLUSTER_VARIABLE: &str = "INSIDB_REDIS_CLUSTER";
 const REDIS_PORT: u16 = 6379;
-/// What a file system leaves of a disk of 1 GiB.
-const VOLUME_MIB_MIN: u64 = 900;
+/// What a file system leaves of a disk of 256 MiB.
+const VOLUME_MIB_MIN: u64 = 200;
 /// Many Redis applications open a connection for each of their requests.
 const LOG_LEVEL: &str = "info,server::redis::connection=warn";
 
@@ -60,9 +60,8 @@ pub(crate) fn add_defaults(config: &mut Config, is_public_chosen: bool) {
 /// The warning for a volume of which the log alone may take most.
 pub(crate) fn volume_warning(config: &Config) -> Option<String> {
     let size_mib = platform::disk_space(&config.data_dir).ok()?.size_bytes >> 20;
-    (size_mib < VOLUME_MIB_MIN).then(|| {
-        format!("the volume has only {size_mib} MiB, so it may get too full even for deletes: give it at least 1 GiB")
-    })
+    (size_mib < VOLUME_MIB_MIN)
+        .then(|| format!("the volume has only {size_mib} MiB, of which the log takes much: give it at least 256 MiB"))
 }
 
 /// Whether a listener on `[::]` takes both IPv6 and IPv4.

@@ -1,7 +1,7 @@
-//! Keeps the quotas that [follow the nodes](Limit::AutoQuotas) as large as the leader's disk and the smallest Cache allow.
+//! Keeps the quotas that [follow the nodes](Limit::AutoQuotas) as large as the smallest volume and the smallest Cache allow.
 //!
-//! They stay ordinary numbers, which the leader commits whenever they are off by much. A quota on disk is the tenant's usage and a part of the
-//! [spare space](node::volume). So it refuses growth, and nothing else, while the disk still has space for deletes and compaction.
+//! They stay ordinary numbers, which the leader commits whenever they are off by much. A quota on disk is a part of what the volumes' ledgers
+//! [allow](storage::volume::Balance::stored_max). That does not count garbage, so deleting data never lowers it.
 
 use std::time::Duration;
 
@@ -37,9 +37,9 @@ fn share(bytes: u64, promised_bytes: u128, count: usize) -> u64 {
 }
 
 /// The new quota of a tenant, unless the old one is near enough.
-fn fitted(old_bytes: u64, used_bytes: u64, room_bytes: u64) -> Option<u64> {
+fn fitted(old_bytes: u64, used_bytes: u64, room_bytes: u64, tolerance_bytes: u64) -> Option<u64> {
     let new_bytes = ((used_bytes + room_bytes) / STEP_BYTES * STEP_BYTES).max(used_bytes);
-    (new_bytes.abs_diff(old_bytes) > (room_bytes / 8).max(STEP_BYTES)).then_some(new_bytes)
+    (new_bytes.abs_diff(old_bytes) > tolerance_bytes.min(new_bytes / 8).max(STEP_BYTES)).then_some(new_bytes)
 }
 
 impl Service {
@@ -56,7 +56,7 @@ impl Service {
         }
     }
 
-    /// Fits the quotas once, to this node's disk.
+    /// Fits the quotas once, as far as this node knows the volumes.
     pub async fn fit_quotas(&self) -> Result<(), Error> {
         self.fit(&mut Survey::default()).await
     }
@@ -79,17 +79,17 @@ impl Service {
         for ((quota, bit), sum) in AutoQuotas::BITS.into_iter().zip(survey.sums) {
             let tenants = Vec::from_iter(survey.following.iter().filter(|it| it.limits[Limit::AutoQuotas] & bit != 0));
             let promised_bytes = sum.saturating_sub(tenants.iter().map(|it| u128::from(it.limits[quota])).sum());
-            let mut used = vec![0; tenants.len()];
+            let (mut used, mut tolerance_bytes) = (vec![0; tenants.len()], 0);
             let room_bytes = match (quota, self.capacity()) {
                 _ if tenants.is_empty() => continue,
                 (Limit::BytesOnDisk, _) => {
                     used = tenants.iter().map(|it| Ok(state.usage(it.scope)?.bytes)).collect::<Result<_, Error>>()?;
-                    let stored_bytes = state.applied()?.totals.bytes;
-                    let spare_bytes =
-                        self.volume.spare_bytes(stored_bytes).map_err(|it| Error::Internal(it.to_string()))?;
-                    let others_bytes = stored_bytes.saturating_sub(used.iter().sum());
-                    // A stored byte takes more than a byte of the spare space.
-                    share(spare_bytes / 4 * 3, promised_bytes.saturating_sub(others_bytes.into()), tenants.len())
+                    let Some(bytes_max) = self.peer_service().stored_bytes_max() else { continue };
+                    let used_bytes: u64 = used.iter().sum();
+                    let others_bytes = state.applied()?.totals.bytes.saturating_sub(used_bytes);
+                    let own_bytes = share(bytes_max, promised_bytes, 1).min(bytes_max.saturating_sub(others_bytes));
+                    tolerance_bytes = self.volume.balance().tolerance().min(bytes_max / 32) / tenants.len() as u64;
+                    own_bytes.saturating_sub(used_bytes) / tenants.len() as u64
                 }
                 (_, Some(capacity)) => share(capacity.cache_bytes, promised_bytes, tenants.len()),
                 (_, None) => continue,
@@ -97,7 +97,7 @@ impl Service {
             for (tenant, used_bytes) in tenants.into_iter().zip(used) {
                 // The Cache's size changes only with the settings, so that quota can be exact.
                 let new = match quota {
-                    Limit::BytesOnDisk => fitted(tenant.limits[quota], used_bytes, room_bytes),
+                    Limit::BytesOnDisk => fitted(tenant.limits[quota], used_bytes, room_bytes, tolerance_bytes),
                     _ => Some(room_bytes).filter(|bytes| *bytes != tenant.limits[quota]),
                 };
                 changes.extend(new.map(|bytes| (tenant.id, Limits::default().with(quota, bytes))));
@@ -120,8 +120,8 @@ mod tests {
     #[test]
     fn a_quota_moves_only_when_it_is_off_by_much_and_never_below_the_usage() {
         const MIB: u64 = 1 << 20;
-        let fit = |old, used, room| fitted(old * MIB, used * MIB + 1, room * MIB).map(|bytes| bytes / MIB);
+        let fit = |old, used, room| fitted(old * MIB, used * MIB + 1, room * MIB, 20 * MIB).map(|bytes| bytes / MIB);
         assert_eq!([fit(900, 100, 790), fit(900, 100, 600), fit(900, 100, 1_000)], [None, Some(700), Some(1_100)]);
-        assert_eq!(fitted(900 * MIB, MIB + 1, 0), Some(MIB + 1));
+        assert_eq!(fitted(900 * MIB, MIB + 1, 0, MIB), Some(MIB + 1));
     }
 }

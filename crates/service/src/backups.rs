@@ -20,10 +20,7 @@ use futures_util::{
 use jiff::Timestamp;
 use parking_lot::Mutex;
 use state::query::Reader;
-use storage::{
-    View,
-    fs::{Disk, OsDisk},
-};
+use storage::{View, volume::Volume};
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore, mpsc},
     time::{Instant, sleep},
@@ -55,8 +52,10 @@ pub struct Backups {
     pub turn: Arc<Semaphore>,
     /// How long a backup may take.
     pub time_max: Duration,
-    /// The data directory. The free space on its disk is monitored during a backup.
+    /// The data directory.
     pub data_dir: PathBuf,
+    /// The ledger of its volume.
+    pub volume: Arc<Volume>,
     /// The cluster's id, which is written into the header of each backup.
     pub cluster_id: Uuid,
     /// The metrics of backups.
@@ -138,11 +137,11 @@ impl Backups {
         drop(to_reader.send(sent.map(|_| None)).await);
     }
 
-    /// Returns an error as soon as the backup exceeds its time limit or the free disk space has halved.
+    /// Returns an error as soon as the backup exceeds its time limit, or writes stand still because its view keeps garbage on the disk.
     async fn watch(&self, begun: Instant) -> io::Result<Infallible> {
-        let free_bytes_min = OsDisk.free_bytes(&self.data_dir)? / 2;
+        let starved_writes = self.volume.balance().starved_writes;
         while begun.elapsed() <= self.time_max {
-            if OsDisk.free_bytes(&self.data_dir)? < free_bytes_min {
+            if self.volume.balance().starved_writes > starved_writes {
                 return Err(io::Error::other("the disk fills up, and the store needs the room"));
             }
             sleep(WATCH).await;

@@ -138,7 +138,7 @@ pub struct Service {
     pub metrics: Metrics,
     /// The cluster's id.
     pub cluster_id: uuid::Uuid,
-    volume: Arc<node::volume::Volume>,
+    volume: Arc<storage::volume::Volume>,
     /// [`Options::slow_time`] in nanoseconds.
     pub slow_ns: u64,
     /// It starts at a random number, which keeps the ids of different nodes and processes apart.

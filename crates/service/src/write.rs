@@ -141,7 +141,7 @@ impl Service {
         let Admitted { caller, control_index, .. } = admitted;
         permit(caller.rights.may_write(b""))?;
         let flush = Flush { scope: caller.entity.scope, api_key: caller.id, control_index, space, once };
-        let Some(command) = self.choose_flush(store, flush)? else { return Ok(false) };
+        let command = self.choose_flush(store, flush)?;
         match admitted.submit(command).await? {
             Outcome::Done(Done::Accepted) => Ok(true),
             Outcome::Refused(Rejection::NotReady) => Ok(false),
@@ -150,13 +150,13 @@ impl Service {
         }
     }
 
-    /// The command for a flush, or `None` if the names of the keys are too long to announce in one step.
-    fn choose_flush(&self, store: Store, flush: Flush) -> Result<Option<Command>, Error> {
+    /// The command for a flush.
+    fn choose_flush(&self, store: Store, flush: Flush) -> Result<Command, Error> {
         let reader = self.local_reader(store).ok_or(Error::NoLeader)?;
         let (usage, mut key_bytes) = (reader.usage_in(flush.scope, flush.space)?, 0);
         let is_small = usage.keys <= SMALL_FLUSH_KEYS && usage.bytes <= SMALL_FLUSH_BYTES;
         if is_small {
-            return Ok(Some(Command::Flush(flush)));
+            return Ok(Command::Flush(flush));
         }
         if usage.bytes > DELETE_KEY_BYTES_MAX as u64 {
             reader.visit_keys(
@@ -169,10 +169,11 @@ impl Service {
             )?;
         }
         if key_bytes <= DELETE_KEY_BYTES_MAX {
-            return Ok(Some(Command::FlushLazily(flush)));
+            return Ok(Command::FlushLazily(flush));
         }
-        // The state machine refuses this one too, and its receipt stops an earlier attempt.
-        Ok(flush.once.map(|_| Command::Flush(flush)))
+        // The names are too long to announce in one step, so the state machine refuses this one too. It marks the flush in the history, and
+        // its receipt stops an earlier attempt.
+        Ok(Command::Flush(flush))
     }
 
     /// Binds the request to its store's Raft group, reads the control index, and checks the caller again. The order

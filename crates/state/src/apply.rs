@@ -231,7 +231,25 @@ impl<E: Engine> Shared<E> {
         self.replace_content(|engine| snapshot::install(engine, self.store, pieces, wanted))
     }
 
-    /// As [`Shared::install`], for a snapshot that is in memory already.
+    /// Builds the rows of a snapshot beside the present state while its bytes arrive, so that the bytes are never kept.
+    pub fn stage(
+        &self,
+        pieces: impl Iterator<Item = std::io::Result<Vec<u8>>>,
+    ) -> Result<snapshot::Staged, snapshot::Error> {
+        snapshot::stage(&*self.engine, self.store, pieces)
+    }
+
+    /// Removes all scopes' data, to make space for a snapshot. The rest stays, so that the log still continues from the applied row. The
+    /// state then [says so](Reader::is_discarded), and takes no command until a snapshot is installed. Nothing may be applied meanwhile.
+    pub fn discard(&self) -> storage::Result<()> {
+        let view = self.engine.view();
+        let marker = (layout::row::DISCARDED.key().as_slice().into(), [].as_slice().into());
+        self.engine.replace(layout::row::all_but_data().flat_map(|range| view.scan(range)).chain([Ok(marker)]))?;
+        self.derived.held_bytes.store(0, Ordering::Release);
+        Ok(())
+    }
+
+    /// As [`Shared::install`], for a [staged](Shared::stage) snapshot.
     pub fn install_staged(
         &self,
         snapshot::Staged(applied, rows): snapshot::Staged,

@@ -312,6 +312,53 @@ impl Command {
         }
     }
 
+    /// Whether the command flushes a database, by itself or in a transaction.
+    pub fn is_flush(&self) -> bool {
+        match self {
+            Self::Writes(Writes { writes, mode: Mode::Atomic(Atomic { listing: Some(listing), .. }), .. }) => {
+                writes.iter().any(|write| write.is_delete() && listing.covers(write.key().space()))
+            }
+            other => matches!(other, Self::Flush(_) | Self::FlushLazily(_)),
+        }
+    }
+
+    /// Whether the command removes data, or is one of the few and small ones by which operators and nodes keep a cluster working. A full volume
+    /// does not refuse these.
+    pub fn frees_space(&self) -> bool {
+        let frees = |write: &Write| match write {
+            Write::Delete { .. } | Write::DeleteUpTo { .. } | Write::Touch { .. } | Write::Check { .. } => true,
+            Write::Edit { edit, .. } => edit.frees_space(),
+            Write::Put { .. }
+            | Write::Add { .. }
+            | Write::Publish { .. }
+            | Write::Patch { .. }
+            | Write::Rename { .. }
+            | Write::Script { .. } => false,
+        };
+        match self {
+            Self::Writes(Writes { writes, .. }) => writes.iter().all(frees),
+            Self::Cleanup(step) => !matches!(step, Cleanup::Rank { .. } | Cleanup::IndexPending { .. }),
+            Self::Move(step) => !matches!(**step, Move::Receive(_)),
+            Self::Restore(step) => {
+                !matches!(step.action, restore::Action::Work(_, restore::Work::Fill(..) | restore::Work::Merge(..)))
+            }
+            Self::Accessed(_) => false,
+            Self::Flush(_)
+            | Self::FlushLazily(_)
+            | Self::Admin(_)
+            | Self::AdminOnce(_)
+            | Self::Registry(_)
+            | Self::Fence(_)
+            | Self::RaiseLevel(_)
+            | Self::Expire(_)
+            | Self::Evict(_)
+            | Self::Reclaim(_)
+            | Self::NoteBackup(_)
+            | Self::Declare(_)
+            | Self::History(_) => true,
+        }
+    }
+
     /// Estimates the work of logging and applying the command, as the bytes of a value that would take as long.
     pub fn cost_bytes(&self) -> usize {
         const ROW_BYTES: usize = 256;

@@ -23,6 +23,8 @@ pub enum Feature {
     PeerEncryption,
     /// A restore of absent keys that resumes an earlier one counts only its own keys.
     RestoreCounts,
+    /// Members report their volumes and may discard their stores, a restore pins the history, and restored hashes expire.
+    Volume,
 }
 
 impl Feature {
@@ -30,7 +32,7 @@ impl Feature {
     #[inline]
     pub const fn level(self) -> u32 {
         match self {
-            Self::Credentials | Self::PeerEncryption | Self::RestoreCounts => 11,
+            Self::Credentials | Self::PeerEncryption | Self::RestoreCounts | Self::Volume => 11,
         }
     }
 

@@ -337,6 +337,11 @@ impl<V: View> Reader<V> {
         Ok(self.load::<EvictedKeys>(&row::EVICTED_TOTAL.key())?.unwrap_or_default().0)
     }
 
+    /// Whether this replica has [discarded](crate::apply::Shared::discard) the tenants' data.
+    pub fn is_discarded(&self) -> Result<bool, Fault> {
+        Ok(self.view.get(&row::DISCARDED.key())?.is_some())
+    }
+
     /// The ids of scopes and of twins that have rows of removed collections or of flushed keys, each with the bytes that those had.
     pub fn unreaped(&self) -> Result<Vec<(ScopeId, u64)>, Fault> {
         let members = self.member_counts()?.into_iter().map(|(scope, counts)| (scope, counts.unreaped_bytes));

@@ -104,17 +104,17 @@ pub(crate) fn install<E: Engine>(
     engine.replace(rows).map(|()| applied)
 }
 
-/// A verified snapshot, whose rows are in memory. Clones share them.
+/// A verified snapshot, whose rows an engine has staged. Clones share them.
 #[derive(Clone)]
 pub struct Staged(pub(crate) Box<Applied>, pub(crate) storage::Staged);
 
-/// Builds the rows of a snapshot of `store` while its bytes arrive, so that it is never in memory twice.
-///
-/// # Errors
-/// As [`check`].
-pub fn stage(store: Store, pieces: impl Iterator<Item = std::io::Result<Vec<u8>>>) -> Result<Staged, Error> {
+pub(crate) fn stage(
+    engine: &impl Engine,
+    store: Store,
+    pieces: impl Iterator<Item = std::io::Result<Vec<u8>>>,
+) -> Result<Staged, Error> {
     let (applied, rows) = open(store, pieces, |_| true)?;
-    Ok(Staged(applied.into(), rows.collect::<Result<_, _>>()?))
+    Ok(Staged(applied.into(), engine.stage(rows)?))
 }
 
 /// Reads the header. The rows begin with the applied row.

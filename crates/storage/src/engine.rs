@@ -8,11 +8,11 @@
 //! 3. Durability depends on the engine. A commit is never durable in [`crate::memory`]. In [`crate::disk`] it becomes
 //!    durable with the next checkpoint, and until then the Raft log is its write-ahead log.
 
-use std::{sync::Arc, task::Poll};
+use std::{any::Any, sync::Arc, task::Poll};
 
 pub use self::{prefetch::Prefetched, snapshot::Snapshot};
 pub use crate::keys::{Bytes, KeyRange};
-use crate::tree::Tree;
+use crate::{tree::Tree, volume::Volume};
 
 mod prefetch;
 mod snapshot;
@@ -105,15 +105,17 @@ pub(crate) fn copy_part(value: &[u8], offset: usize, out: &mut [u8]) -> bool {
     value.get(offset..offset + out.len()).map(|part| out.copy_from_slice(part)).is_some()
 }
 
-/// A whole map in memory, which an engine can [adopt](Engine::adopt). Clones share the rows.
-#[derive(Clone, Debug, Default)]
-pub struct Staged(pub(crate) Tree);
+/// A whole map that an engine has [staged](Engine::stage), in that engine's own form. Clones share it.
+#[derive(Clone, Debug)]
+pub struct Staged(Arc<dyn Any + Send + Sync>);
 
-impl FromIterator<Row> for Staged {
-    fn from_iter<I: IntoIterator<Item = Row>>(rows: I) -> Self {
-        let mut tree = Tree::default();
-        rows.into_iter().for_each(|(key, value)| _ = tree.insert(&key, Some(&value)));
-        Self(tree)
+impl Staged {
+    pub(crate) fn new(content: impl Any + Send + Sync) -> Self {
+        Self(Arc::new(content))
+    }
+
+    pub(crate) fn content<T: Any>(&self) -> &T {
+        self.0.downcast_ref().expect("an engine adopts only what it has staged")
     }
 }
 
@@ -199,9 +201,33 @@ pub trait Engine: Send + Sync + 'static {
         rows: impl Iterator<Item = std::result::Result<Row, E>>,
     ) -> std::result::Result<(), E>;
 
-    /// As [`Engine::replace`]. An engine without a disk takes the rows over without a copy.
+    /// The first half of [`Engine::replace`]: builds the new content beside the present one, which stays in use.
+    fn stage<E: From<Error>>(
+        &self,
+        rows: impl Iterator<Item = std::result::Result<Row, E>>,
+    ) -> std::result::Result<Staged, E> {
+        let mut tree = Tree::default();
+        for row in rows {
+            let (key, value) = row?;
+            tree.insert(&key, Some(&value));
+        }
+        Ok(Staged::new(tree))
+    }
+
+    /// The second half, for rows that this engine has staged. The call may be retried after [`Error::DiskFull`].
     fn adopt(&self, rows: Staged) -> Result<()> {
-        self.replace(rows.0.iter().filter_map(|(key, value)| Some(Ok((key, value?)))))
+        self.replace(rows.content::<Tree>().iter().filter_map(|(key, value)| Some(Ok((key, value?)))))
+    }
+
+    /// The ledger of the volume that holds the engine's files, if it has any.
+    fn volume(&self) -> Option<&Arc<Volume>> {
+        None
+    }
+
+    /// Returns a view of a recent checkpoint, and an estimate of the disk space that its rows take once they are compacted.
+    fn measure(&self, pause: Pause<'_>) -> Result<(Self::View, u64)> {
+        let _ = pause;
+        Ok((self.checkpointed(), 0))
     }
 
     /// Makes everything committed so far durable, and returns a view of exactly that state.

@@ -13,6 +13,12 @@ pub use os::OsDisk;
 /// limit one sync of the Raft log could take as long as a whole checkpoint.
 pub const UNSYNCED_BYTES_MAX: u64 = 128 << 10;
 
+/// The most disk space that is freed at once. That takes about as long as a few syncs of the log.
+pub const FREED_BYTES_MAX: u64 = 1 << 20;
+
+/// The unit in which disk space is allocated.
+pub const BLOCK_BYTES: u64 = 4096;
+
 /// Whether `error` means that the disk is full or the user's disk quota is exhausted.
 pub fn is_full(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
@@ -35,13 +41,11 @@ pub fn sync_found(file: &dyn File) -> io::Result<()> {
 /// Truncates a removed `file` by one step, and returns whether it did. A file that still has a hard link is left intact, because
 /// it belongs to a copy of the directory.
 pub fn shorten(file: &dyn File) -> io::Result<bool> {
-    /// Freeing this much takes about as long as a few syncs of the log.
-    const STEP_BYTES: u64 = 1 << 20;
     let bytes = file.len()?;
-    if bytes == 0 || file.has_name()? {
+    if file.allocated_bytes()? == 0 || bytes == 0 || file.has_name()? {
         return Ok(false);
     }
-    file.set_len(bytes.saturating_sub(STEP_BYTES))?;
+    file.set_len(bytes.saturating_sub(FREED_BYTES_MAX))?;
     // Without a sync, the file system's journal would batch the truncations and free all blocks at once.
     file.sync_data()?;
     Ok(true)
@@ -72,6 +76,11 @@ pub trait Disk: Send + Sync + std::fmt::Debug + 'static {
 pub trait File: Send + Sync + std::fmt::Debug + 'static {
     /// The file's length in bytes.
     fn len(&self) -> io::Result<u64>;
+    /// The disk space of the file's content. It is less than the length if the file has holes.
+    fn allocated_bytes(&self) -> io::Result<u64>;
+    /// Frees the disk space of a range of whole blocks, whose content is undefined afterwards. A file with a second hard link is left
+    /// intact, because it belongs to a copy of the directory. Fails as `Unsupported` if the file system has no holes.
+    fn punch_hole(&self, offset: u64, bytes: u64) -> io::Result<()>;
     /// Whether the file still has a directory entry. After [`Disk::remove`], true means that another hard link exists.
     fn has_name(&self) -> io::Result<bool>;
     /// Fills `out` from `offset`, or fails with `UnexpectedEof`.

@@ -10,6 +10,7 @@ pub mod memory;
 mod movable_lock;
 mod overlay;
 mod tree;
+pub mod volume;
 
 pub use disk::DiskEngine;
 pub use engine::{

@@ -61,13 +61,13 @@ impl Engine for MemoryEngine {
         &self,
         rows: impl Iterator<Item = std::result::Result<Row, E>>,
     ) -> std::result::Result<(), E> {
-        Ok(self.adopt(rows.collect::<std::result::Result<_, E>>()?)?)
+        Ok(self.adopt(self.stage(rows)?)?)
     }
 
     fn adopt(&self, rows: Staged) -> Result<()> {
         let _guard = self.writer.take();
         self.snapshots().iter().for_each(|snapshot| snapshot.abandon());
-        self.published.store(Arc::new(rows.0));
+        self.published.store(Arc::new(rows.content::<Tree>().clone()));
         Ok(())
     }
 

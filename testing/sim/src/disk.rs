@@ -166,7 +166,6 @@ impl Disk for Life {
     }
 
     fn free_bytes(&self, dir: &Path) -> io::Result<u64> {
-        self.begin()?;
         self.0.disk.free_bytes(dir)
     }
 }
@@ -182,6 +181,15 @@ impl File for LifeFile {
     fn len(&self) -> io::Result<u64> {
         self.life.begin()?;
         self.file.len()
+    }
+
+    fn allocated_bytes(&self) -> io::Result<u64> {
+        self.file.allocated_bytes()
+    }
+
+    fn punch_hole(&self, offset: u64, bytes: u64) -> io::Result<()> {
+        self.life.begin()?;
+        self.file.punch_hole(offset, bytes)
     }
 
     fn has_name(&self) -> io::Result<bool> {

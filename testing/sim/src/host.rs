@@ -17,6 +17,7 @@ use std::{
 use insidb_testkit::Random;
 use server::embed::{self, Embedded, World};
 use storage::fs::{Disk as _, faulty::FaultyDisk};
+use storage::volume::Balance;
 use tokio::{runtime::Runtime, sync::oneshot};
 use uuid::Uuid;
 
@@ -350,6 +351,16 @@ impl Host {
     /// Limits the disk to its present usage plus `room_bytes`. `None` lifts the limit.
     pub(crate) fn limit_disk(&self, room_bytes: Option<u64>) {
         self.disk.set_capacity(room_bytes.map(|room| self.disk.used_bytes() + room));
+    }
+
+    pub(crate) fn set_volume(&self, bytes: u64) {
+        self.disk.set_capacity(Some(bytes));
+    }
+
+    /// Whether the running node's ledger has all files on its disk, apart from the few blocks of the group's time.
+    pub(crate) fn is_ledger_right(&self) -> bool {
+        let counted = |it: Balance| it.log() + it.store() + it.scratch() + it.ballast();
+        self.look(Embedded::volume).is_none_or(|balance| self.disk.used_bytes().abs_diff(counted(balance)) <= 16 << 10)
     }
 
     /// Flips one bit in the files of the stopped node.

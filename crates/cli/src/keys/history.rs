@@ -96,5 +96,10 @@ fn event_row(event: &HistoryEvent) -> [String; 3] {
         HistoryEventKind::Arrival => return [show(&event.time), "moved here".to_owned(), String::new()],
         _ => "other".to_owned(),
     };
-    [show(&event.time), what, format!("--at {}", event.position_before)]
+    // The absent keys of other databases were deleted on purpose.
+    let selection = match event.databases.as_deref() {
+        Some([number]) => format!("--only-missing --database {number} "),
+        _ => String::new(),
+    };
+    [show(&event.time), what, format!("{selection}--at {}", event.position_before)]
 }

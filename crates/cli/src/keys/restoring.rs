@@ -143,21 +143,27 @@ async fn cancel(admin: &Admin, restores: Vec<Restore>, out: &mut Output) -> Resu
 }
 
 async fn finish(admin: &Admin, begun: Restore, out: &mut Output) -> Result<Exit, Failure> {
-    let mut restore = wait(admin, begun.clone(), out.json).await?;
-    restore.new_key = begun.new_key.filter(|_| restore.stage == RestoreStage::Done);
-    let unchanged = left(&restore);
-    match (&restore.past, restore.stage) {
-        (Some(_), RestoreStage::Done) if out.json => out.json(&restore)?,
-        (Some(past), RestoreStage::Done) => print(&restore, past, out)?,
-        (_, RestoreStage::Cancelled) => {
-            return Err(Failure::new("the restore was cancelled", unchanged, Exit::Negative));
-        }
-        _ => {
-            let reason = restore.failure.unwrap_or_default();
-            return Err(Failure::new(format!("the restore has failed: {reason}"), unchanged, Exit::Refused));
-        }
+    let mut restore = await_success(admin, begun.clone(), out).await?;
+    restore.new_key = begun.new_key;
+    match &restore.past {
+        Some(past) if !out.json => print(&restore, past, out)?,
+        _ => out.json(&restore)?,
     }
     Ok(Exit::Done)
+}
+
+/// Waits for a restore to end, and fails unless it has succeeded.
+pub(super) async fn await_success(admin: &Admin, begun: Restore, out: &Output) -> Result<Restore, Failure> {
+    let restore = wait(admin, begun, out.json).await?;
+    let unchanged = left(&restore);
+    match (&restore.past, restore.stage) {
+        (Some(_), RestoreStage::Done) => Ok(restore),
+        (_, RestoreStage::Cancelled) => Err(Failure::new("the restore was cancelled", unchanged, Exit::Negative)),
+        _ => {
+            let reason = restore.failure.unwrap_or_default();
+            Err(Failure::new(format!("the restore has failed: {reason}"), unchanged, Exit::Refused))
+        }
+    }
 }
 
 /// What is left of a restore that has ended early.
@@ -253,7 +259,7 @@ fn print_missing(restore: &Restore, difference: &Difference, out: &mut Output) -
     out.remark("keys that were deleted on purpose since that moment return too. The Cache stays as it is")
 }
 
-fn print_keys(differing: &DifferingKeys, predicate: &str, out: &mut Output) -> std::io::Result<()> {
+pub(super) fn print_keys(differing: &DifferingKeys, predicate: &str, out: &mut Output) -> std::io::Result<()> {
     out.line(&format!("{} {predicate}", keys(differing.count)))?;
     differing.first.iter().try_for_each(|key| {
         let database = if key.database == 0 { String::new() } else { format!("  (database {})", key.database) };

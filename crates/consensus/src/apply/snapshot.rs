@@ -7,7 +7,7 @@ use state::{
     snapshot::{Export, Staged},
 };
 
-use crate::{backpressure::transfers::Transfer, log::pins::LogPin, transport::spool::Spool, types::TypeConfig};
+use crate::{backpressure::transfers::Transfer, log::pins::LogPin, types::TypeConfig};
 
 /// A group's snapshot.
 pub(crate) type Snapshot = openraft::alias::SnapshotOf<TypeConfig, SnapshotData>;
@@ -17,16 +17,14 @@ pub(crate) type Snapshot = openraft::alias::SnapshotOf<TypeConfig, SnapshotData>
 pub(crate) enum SnapshotData {
     /// This member's state, exported on demand. The pin keeps the log entries that follow it from being purged.
     Own { store: Store, transfer: Arc<Transfer>, _pin: Option<Arc<LogPin>> },
-    /// A verified snapshot of another member, in a file.
-    Spooled(Arc<Spool>),
-    /// The same in memory.
+    /// A verified snapshot of another member.
     Staged(Staged),
     /// Stands for a snapshot that this member has applied already, which openraft does not read.
     Known,
 }
 
 impl SnapshotData {
-    /// The bytes of an own or a spooled snapshot, in pieces. Blocks while the disk reads.
+    /// The bytes of an own snapshot, in pieces. Blocks while the disk reads.
     pub(crate) fn pieces(self) -> Box<dyn Iterator<Item = io::Result<Vec<u8>>> + Send> {
         match self {
             Self::Own { store, transfer, .. } => {
@@ -37,7 +35,6 @@ impl SnapshotData {
                     piece.map_err(io::Error::other)
                 }))
             }
-            Self::Spooled(spool) => Box::new(spool.pieces()),
             Self::Staged(_) | Self::Known => Box::new(std::iter::empty()),
         }
     }

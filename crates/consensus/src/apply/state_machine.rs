@@ -27,6 +27,7 @@ use storage::{Engine, Prefetched};
 
 use super::{
     decode_applied, encode_membership,
+    recent_flushes::RecentFlushes,
     recent_hashes::RecentHashes,
     snapshot::{Snapshot, SnapshotData},
 };
@@ -41,6 +42,7 @@ use crate::{
         pins::LogPins,
     },
     long_entry::{LONG_COST_BYTES, LongEntry, scope_if_long},
+    rebuild::{Rebuild, Stage},
     scheduler::Scheduler,
     stall::Stall,
     types::{Entry, LogId, Reply, SnapshotMeta, StoredMembership, TypeConfig, batch, position},
@@ -82,6 +84,8 @@ pub(crate) struct Machine<E: Engine> {
     pub(crate) long_entry: LongEntry,
     pub(crate) stall: Stall,
     pub(crate) scheduler: Scheduler,
+    pub(crate) rebuild: Arc<Rebuild>,
+    pub(crate) recent_flushes: Arc<RecentFlushes>,
 }
 
 impl<E: Engine> Machine<E> {
@@ -108,9 +112,36 @@ impl<E: Engine> Machine<E> {
             long_entry: LongEntry::default(),
             stall: Stall::default(),
             scheduler: Scheduler::default(),
+            rebuild: Arc::default(),
+            recent_flushes: Arc::default(),
         };
         machine.note_time();
         machine
+    }
+
+    /// Takes up the state that a start or a snapshot has brought.
+    pub(crate) fn resume(&self) -> Result<(), Fault> {
+        let is_discarded = self.inner.reader().is_discarded()?;
+        self.rebuild.set(if is_discarded { Stage::Discarded { refused_after: None } } else { Stage::Whole });
+        self.note_stored(is_discarded);
+        self.backpressure.update_capacity(&self.inner.engine().backlog());
+        self.backpressure.disk_space().garbage.notify_one();
+        Ok(())
+    }
+
+    fn note_stored(&self, is_discarded: bool) {
+        let bytes = if is_discarded { 0 } else { self.inner.applied().totals.bytes };
+        self.inner.engine().volume().iter().for_each(|volume| volume.note(|balance| balance.stored = bytes));
+    }
+
+    /// Discards the tenants' data. Like a checkpoint, that makes the applied row durable, so the log must be durable first.
+    pub(crate) async fn discard(&mut self) -> io::Result<()> {
+        if let Some(position) = self.inner.applied().position {
+            noted(self.log.note_committed(position).await)?;
+        }
+        let shared = self.inner.shared();
+        let discarded = env::blocking(&*self.env, move || shared.discard()).await;
+        self.resume().map_err(fault).and(discarded.map_err(io::Error::other))
     }
 
     /// The group's time, as far as this member knows it.
@@ -191,7 +222,7 @@ impl<E: Engine> Machine<E> {
         self.backpressure
             .transfers
             .note_logged(|| chunk.iter().map(|(entry, _)| entry_memory_bytes(entry) as u64).sum());
-        let applying = self.feed.applying();
+        let (applying, is_discarded) = (self.feed.applying(), self.rebuild.is_discarded());
         let mut transaction = match ahead {
             Some(ahead) => self.inner.begin_with(ahead),
             None => {
@@ -212,8 +243,9 @@ impl<E: Engine> Machine<E> {
             if let EntryPayload::Membership(membership) = &entry.payload {
                 self.members = membership.nodes().count();
             }
-            let outcomes = apply_entry(&mut transaction, &entry)?;
-            applied.push((entry.log_id.index, transaction.state_hash()));
+            batch(&entry).into_iter().for_each(|batch| self.recent_flushes.note(entry.log_id.index, batch));
+            let outcomes = apply_entry(&mut transaction, &entry, is_discarded)?;
+            applied.extend((!is_discarded).then(|| (entry.log_id.index, transaction.state_hash())));
             answers.extend(responder.map(|responder| (responder, Reply(outcomes))));
         }
         let recorded = transaction.commit()?;
@@ -222,6 +254,7 @@ impl<E: Engine> Machine<E> {
         }
         applying.publish(recorded, self.inner.position());
         self.recent_hashes.extend(applied.into_iter());
+        self.note_stored(is_discarded);
         self.backpressure.applied(bytes, &self.inner.engine().backlog());
         for (responder, reply) in answers {
             responder.send(reply);
@@ -249,10 +282,15 @@ where
     Ok(chunk)
 }
 
-fn apply_entry<E: Engine>(transaction: &mut Applying<'_, E>, entry: &Entry) -> Result<Vec<Outcome>, Fault> {
+fn apply_entry<E: Engine>(
+    transaction: &mut Applying<'_, E>,
+    entry: &Entry,
+    is_discarded: bool,
+) -> Result<Vec<Outcome>, Fault> {
     let position = position(&entry.log_id);
     match &entry.payload {
         EntryPayload::Blank => transaction.apply(position, Payload::Blank),
+        EntryPayload::Normal(_) if is_discarded => transaction.apply(position, Payload::Blank),
         EntryPayload::Normal(proposal) => transaction.apply(position, Payload::Batch(&proposal.0)),
         EntryPayload::Membership(membership) => {
             transaction.apply(position, Payload::Membership(&encode_membership(membership)))
@@ -351,6 +389,7 @@ impl<E: Engine> RaftStateMachine<TypeConfig> for Machine<E> {
             .await
             .map_err(io::Error::other)?;
         self.inner.adopt(installed);
+        self.resume().map_err(fault)?;
         self.members = meta.last_membership.nodes().count();
         self.note_time();
         let state = self.inner.reader();

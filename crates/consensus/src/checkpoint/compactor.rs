@@ -3,24 +3,35 @@
 //! It runs in the background, and is [throttled](super::throttle) like a checkpoint. It neither delays checkpoints nor
 //! waits for them. On a full disk it keeps retrying, because compaction may free the needed space.
 
-use std::time::Duration;
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+    time::Duration,
+};
 
-use storage::{Engine, Error, Urgency};
+use storage::{Engine, Error, Pause, Urgency};
 use tokio::sync::watch;
 
-use super::{checkpointer::CheckpointStatus, source::CheckpointSource, throttle::Throttle};
-use crate::env;
+use super::{
+    checkpointer::CheckpointStatus,
+    source::{CheckpointSource, unreadable},
+    throttle::Throttle,
+};
+use crate::{backpressure::Backpressure, env};
 
-/// The delay before retrying on a full disk.
-const DISK_FULL_RETRY: Duration = Duration::from_secs(5);
-/// The delay before retrying to free replaced files that a reader, such as a backup, still has open.
-const READERS_RETRY: Duration = Duration::from_millis(250);
+/// The delay before retrying on a full disk, or to free replaced files that a reader, such as a backup, still has open.
+const RETRY: Duration = Duration::from_millis(250);
 
-/// Compacts after each checkpoint until no work is left. The task runs until it is aborted, or until a fault stops the
-/// node.
+/// Compacts after each checkpoint, and at each shortage of disk space, until no work is left. The task runs until it is aborted, or until a
+/// fault stops the node.
 pub(crate) struct Compactor<E: Engine> {
     pub(crate) source: CheckpointSource<E>,
     pub(crate) checkpoints: watch::Receiver<CheckpointStatus>,
+    pub(crate) backpressure: Arc<Backpressure>,
+    /// The keys and values in the checkpoint that was last measured, including those that wait for the reaper.
+    pub(crate) measured_bytes: Arc<AtomicU64>,
 }
 
 impl<E: Engine> Compactor<E> {
@@ -28,37 +39,57 @@ impl<E: Engine> Compactor<E> {
     pub(crate) async fn run(mut self) -> Error {
         loop {
             self.checkpoints.mark_unchanged();
-            match self.source.compact().await {
-                Ok(()) if self.source.engine.has_replaced_files() => tokio::time::sleep(READERS_RETRY).await,
-                Ok(()) => {
-                    if self.checkpoints.changed().await.is_err() {
-                        // The group has shut down, and will abort this task.
-                        std::future::pending::<()>().await;
-                    }
-                }
+            self.backpressure.disk_space().note_compacting(true);
+            let compacted = self.compact().await;
+            self.backpressure.disk_space().note_compacting(false);
+            let is_unfinished = match compacted {
+                Ok(()) => self.source.engine.has_replaced_files(),
                 Err(Error::DiskFull { path }) => {
                     tracing::debug!(path, "disk full: compaction waits for room");
-                    tokio::time::sleep(DISK_FULL_RETRY).await;
+                    true
                 }
+                Err(Error::Cancelled) => false,
                 Err(fault) => return fault,
+            };
+            tokio::select! {
+                biased;
+                // After an error the group has shut down, and will abort this task.
+                Ok(()) = self.checkpoints.changed() => {}
+                () = self.backpressure.disk_space().garbage.notified() => {}
+                () = tokio::time::sleep(RETRY), if is_unfinished => {}
             }
         }
     }
-}
 
-impl<E: Engine> CheckpointSource<E> {
     /// Runs compaction steps until none is due.
     async fn compact(&self) -> Result<(), Error> {
-        let source = self.clone();
+        let (source, measured_bytes) = (self.source.clone(), self.measured_bytes.clone());
         let work = move || {
             let mut throttle = Throttle::begin(source.env.clone());
             let mut pause = |urgency| {
                 throttle.pause(|| urgency == Urgency::Low);
                 !source.cancellation.is_compaction_cancelled()
             };
-            while source.engine.compact(&mut pause)? {}
-            Ok(())
+            loop {
+                measured_bytes.store(source.measure(&mut pause)?, Relaxed);
+                if !source.engine.compact(&mut pause)? {
+                    return Ok(());
+                }
+            }
         };
-        env::background(&*self.env, work).await
+        env::background(&*self.source.env, work).await
+    }
+}
+
+impl<E: Engine> CheckpointSource<E> {
+    /// Tells the ledger what the rows take beyond their keys and values, and returns the size of those.
+    fn measure(&self, pause: Pause<'_>) -> Result<u64, Error> {
+        let Some(volume) = self.engine.volume() else { return Ok(0) };
+        let (view, live_bytes) = self.engine.measure(pause)?;
+        let state = self.shared.reader_of(view);
+        let unreaped_bytes: u64 = state.unreaped().map_err(unreadable)?.iter().map(|(_, bytes)| bytes).sum();
+        let bytes = state.applied().map_err(unreadable)?.totals.bytes + unreaped_bytes;
+        volume.note(|balance| balance.overhead = live_bytes.saturating_sub(bytes));
+        Ok(bytes)
     }
 }

@@ -11,11 +11,12 @@
 //!    (`slow_follower.rs`).
 //! 4. Every member keeps the entries that are not archived yet, up to a bound that the archiver sets, because any may have to
 //!    archive them.
+//! 5. The volume's ledger lowers each of these bounds on a small volume.
 
 use std::time::Duration;
 
 use openraft::{Raft, async_runtime::watch::WatchReceiver as _};
-use storage::Engine;
+use storage::{Engine, volume::Balance};
 use tokio::time::Instant;
 
 use super::{
@@ -42,12 +43,20 @@ impl<E: Engine> CheckpointSource<E> {
         let durable = self.shared.reader_of(self.engine.checkpointed());
         let archived = match (self.pins.unarchived_bytes_max(), self.shared.reader().history().map_err(unreadable)?) {
             (0, _) | (_, None) => u64::MAX,
-            (bytes_max, Some(history)) => history.archived().max(self.log.tail_start(bytes_max).saturating_sub(1)),
+            (bytes_max, Some(history)) => {
+                let bytes_max = bytes_max.min(self.fitting(Balance::kept_log));
+                history.archived().max(self.log.tail_start(bytes_max).saturating_sub(1))
+            }
         };
         match durable.applied().map_err(unreadable)?.position {
             Some(position) => Ok(purge(raft, self, position.index, (is_disk_full, archived)).await),
             None => Ok(None),
         }
+    }
+
+    /// One of the volume's bounds.
+    fn fitting(&self, bound: fn(&Balance) -> u64) -> u64 {
+        self.engine.volume().map_or(u64::MAX, |volume| bound(&volume.balance()))
     }
 
     /// Asks openraft to purge the log up to `index`, which a checkpoint must cover. It keeps no tail.
@@ -79,8 +88,9 @@ async fn purge<E: Engine>(
     (is_disk_full, archived): (bool, u64),
 ) -> Option<u64> {
     let log = &*source.log;
-    let tail_bytes = if is_disk_full { 0 } else { log.tail_bytes() };
-    let lag_bytes = lag_bytes(tail_bytes, source.lag_bytes_max);
+    let tail_bytes = if is_disk_full { 0 } else { log.tail_bytes().min(source.fitting(|it| 2 * it.step())) };
+    let lag_bytes =
+        lag_bytes(tail_bytes, source.lag_bytes_max).min(source.fitting(|it| 2 * it.kept_log()).max(tail_bytes));
     register(raft, checkpointed).await?;
     let is_alone = raft.metrics().borrow_watched().membership_config.membership().nodes().count() <= 1;
     let upto = if is_alone {

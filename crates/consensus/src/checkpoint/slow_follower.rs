@@ -36,7 +36,7 @@ pub(crate) struct StreamCutter(watch::Sender<BTreeMap<MemberId, u64>>);
 
 impl StreamCutter {
     /// Cuts every stream to `member` that is currently open.
-    pub(super) fn cut(&self, member: MemberId) {
+    pub(crate) fn cut(&self, member: MemberId) {
         self.0.send_modify(|cuts| *cuts.entry(member).or_default() += 1);
     }
 

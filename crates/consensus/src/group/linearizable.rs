@@ -112,7 +112,7 @@ impl<E: Engine> Group<E> {
             let silence =
                 if Instant::now() + CONFIRM_TIME_MIN > deadline { Error::Overloaded } else { Error::NoLeader };
             let index = timeout_at(deadline, self.read_index()).await.map_err(|_| silence)??;
-            let applied = await_applied(self.raft(), index, || self.is_disk_full().then_some(Error::DiskFull));
+            let applied = await_applied(self.raft(), index, || self.disk_space().is_full().then_some(Error::DiskFull));
             return tokio::select! {
                 biased;
                 applied = timeout_at(deadline, applied) => applied.unwrap_or(Err(Error::Overloaded)),

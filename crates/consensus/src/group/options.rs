@@ -1,6 +1,6 @@
 //! The settings of a group.
 
-use std::{path::PathBuf, time::Duration};
+use std::time::Duration;
 
 use crate::{
     backpressure::policy::CheckpointPolicy, disk_space::DiskFull, group_time::TimeFile, scheduler::Scheduler,
@@ -25,8 +25,6 @@ pub struct Options {
     /// How long after startup this member serves nothing as the leader, because a member of an older generation may
     /// still be serving (`ARCHITECTURE.md`, "The volatile group", rule 4).
     pub quiet: Duration,
-    /// The directory that holds an incoming snapshot until it is complete. `None` keeps it in memory.
-    pub spool: Option<PathBuf>,
     /// The most bytes of keys and values in the state. Beyond that, the leader refuses writes that need more memory.
     /// `u64::MAX` means no limit.
     pub state_bytes_max: u64,
@@ -60,7 +58,6 @@ impl Options {
             },
             log_disk_full: std::sync::Arc::new(|| false),
             quiet: Duration::ZERO,
-            spool: None,
             state_bytes_max: u64::MAX,
             overhead_bytes_max: None,
             backlog_bytes_max: u64::MAX,
@@ -76,11 +73,6 @@ impl Options {
             GroupId::Values => "values",
             GroupId::Cache { .. } => "cache",
         }
-    }
-
-    /// The most memory that is kept for a member that lags.
-    pub(crate) fn lag_bytes_max(&self) -> u64 {
-        if self.spool.is_none() { self.backlog_bytes_max } else { u64::MAX }
     }
 
     /// The leader's lease: openraft takes the greatest election timeout for it.

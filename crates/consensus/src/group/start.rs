@@ -6,7 +6,11 @@
 //!    A member that has followed a leader then neither votes nor campaigns for one lease, which it may have promised.
 //! 4. The other tasks start: the disk watchdog, checkpoints, proposals, and follower reads.
 
-use std::{marker::PhantomData, sync::Arc, time::Duration};
+use std::{
+    marker::PhantomData,
+    sync::{Arc, atomic::AtomicU64},
+    time::Duration,
+};
 
 use openraft::{Config, Raft, SnapshotPolicy, storage::RaftLogStorage};
 use state::apply::StateMachine;
@@ -98,9 +102,9 @@ impl<E: Engine> Group<E> {
         join_log_and_state(options.name(), &mut log, machine.applied().position).await?;
         let shared = machine.shared();
         let engine = machine.engine().clone();
-        let backpressure = Arc::new(
-            Backpressure::new(options.checkpoints, options.log_disk_full.clone()).with_lag(options.lag_bytes_max()),
-        );
+        let lag_bytes_max = if engine.volume().is_some() { u64::MAX } else { options.backlog_bytes_max };
+        let backpressure = Backpressure::new(options.checkpoints, options.log_disk_full.clone());
+        let backpressure = Arc::new(backpressure.with_lag(lag_bytes_max).on(engine.volume()));
         let local_log: Arc<dyn LocalLog> = Arc::new(log.clone());
         let source = CheckpointSource {
             engine,
@@ -108,19 +112,21 @@ impl<E: Engine> Group<E> {
             log: local_log.clone(),
             env: env.clone(),
             pins: LogPins::default(),
-            lag_bytes_max: options.lag_bytes_max(),
+            lag_bytes_max,
             stream_cutter: streams.stream_cutter.clone(),
             cancellation: Cancellation::default(),
         };
         source.pins.keep_unarchived(options.unarchived_bytes_max);
         let mut machine =
             Machine::new(machine, backpressure.clone(), local_log.clone(), source.pins.clone(), env.clone());
+        machine.resume().map_err(|error| format!("the {} group cannot start: {error}", options.name()))?;
         replay(&mut machine, &mut log, &env)
             .await
             .map_err(|error| format!("the {} group cannot start: {error}", options.name()))?;
         let (feed, charge, long_entry) = (machine.feed(), machine.charge.clone(), machine.long_entry.clone());
         let (stall, scheduler) = (machine.stall.clone(), options.scheduler.clone());
         machine.scheduler = scheduler.clone();
+        let (rebuild, recent_flushes) = (machine.rebuild.clone(), machine.recent_flushes.clone());
         let (recent_hashes, installs, time) = (machine.recent_hashes(), machine.installs(), machine.time());
         if let Some(file) = &options.time_file {
             time.load(file, vote.as_ref().map_or(0, |vote| vote.leader_id.term));
@@ -140,8 +146,6 @@ impl<E: Engine> Group<E> {
             env: env.clone(),
             engine: PhantomData::<fn() -> E>,
         });
-        let snapshot_streams = SnapshotStreams::new(options.spool.clone())
-            .map_err(|error| format!("cannot remove an old snapshot of the {} group: {error}", options.name()))?;
         let config = raft_config(&options)?;
         let slow_votes =
             Arc::new(SlowVotes::new(options.member, options.election_timeout, peers.clone(), contact.clone()));
@@ -170,7 +174,9 @@ impl<E: Engine> Group<E> {
         let status = CheckpointStatus { at: Instant::now(), took: Duration::ZERO, count: 0 };
         let (status, checkpoints) = watch::channel(status);
         let fault = FirstFault::default();
+        let measured_bytes = Arc::<AtomicU64>::default();
         let checkpointer = Checkpointer {
+            measured_bytes: measured_bytes.clone(),
             raft: raft.clone(),
             source: source.clone(),
             backpressure: backpressure.clone(),
@@ -181,7 +187,12 @@ impl<E: Engine> Group<E> {
         let checkpointer = tokio::spawn(async move {
             of_checkpoints.note(checkpointer.run().await.to_string());
         });
-        let compactor = Compactor { source: source.clone(), checkpoints: checkpoints.clone() };
+        let compactor = Compactor {
+            source: source.clone(),
+            checkpoints: checkpoints.clone(),
+            backpressure: backpressure.clone(),
+            measured_bytes,
+        };
         let of_compaction = fault.clone();
         let compactor = tokio::spawn(async move {
             of_compaction.note(compactor.run().await.to_string());
@@ -238,7 +249,9 @@ impl<E: Engine> Group<E> {
                 leadership,
                 scheduler,
                 quiet_period,
-                snapshot_streams,
+                snapshot_streams: SnapshotStreams::default(),
+                rebuild,
+                recent_flushes,
                 raft,
                 shared,
                 source,

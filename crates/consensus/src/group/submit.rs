@@ -23,7 +23,6 @@ use tokio::time::{Instant, timeout_at};
 use super::Group;
 use crate::{
     Error, deadline,
-    disk_space::is_vital,
     propose::{
         hold::{HoldFor, HoldOffer, WriteHold},
         memory_limit::MemoryNeed,
@@ -210,9 +209,7 @@ impl<E: Engine> Group<E> {
         }
         // A member with a full disk refuses to propose, but still forwards commands. The leader also refuses when a
         // majority of the disks is full: the command could not commit, and would time out with an unknown outcome.
-        if self.disk_space().lacks_disk_space() && !is_vital(&command) {
-            return Err(Error::DiskFull.into());
-        }
+        let _admission = self.disk_space().admit(&command, self.log(), deadline).await?;
         let _reservation = self.memory_limit().reserve(&command, self.shared())?;
         self.enqueue(self.proposals().local(stamp_ms.is_some()), command, deadline, stamp_ms).await
     }

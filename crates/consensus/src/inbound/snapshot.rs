@@ -1,4 +1,4 @@
-//! Receives a snapshot: spools, verifies and installs it.
+//! Receives a snapshot: builds, verifies and installs it.
 //!
 //! 1. Only one stream is received at a time, and it keeps its turn until its snapshot is installed.
 //! 2. A new stream supersedes the current one, unless it comes from an older leader. Either the current stream's leader
@@ -6,29 +6,25 @@
 //!    received so far are kept if the new stream sends the same snapshot.
 //! 3. An installation is never interrupted. A stream that waits too long for it is told to retry.
 //! 4. A snapshot that this member has already applied is not received again.
-//! 5. If memory cannot hold the snapshot beside the member's own state, the member is [outgrown](Group::is_outgrown).
+//! 5. If memory cannot hold the snapshot beside the member's own state, the member is [outgrown](Group::is_outgrown). If the disk
+//!    cannot, the member is [rebuilt](crate::rebuild).
 
-use std::{
-    io,
-    sync::{Arc, atomic::Ordering},
-    time::Duration,
-};
+use std::{sync::atomic::Ordering, time::Duration};
 
 use bytes::Bytes;
 use futures_util::{
     StreamExt,
     stream::{self, BoxStream},
 };
-use storage::{Engine, fs::is_full};
+use storage::Engine;
 use tokio::{sync::mpsc, time::timeout};
 
 use crate::{
     apply::snapshot::{Snapshot, SnapshotData},
-    env,
+    disk_space::StoreError,
     group::Group,
-    log::LocalLog,
     transport::{
-        incoming::{Incoming, Sink},
+        incoming::Incoming,
         message::{self, SnapshotAnswer, SnapshotFrame, SnapshotOpening},
         wire::Frames,
     },
@@ -108,9 +104,7 @@ impl<E: Engine> Group<E> {
         number: u64,
     ) -> Result<Incoming, Unfinished> {
         let streams = self.snapshot_streams();
-        let mut incoming = streams
-            .resume(opening, number, self.local().store(), self.env())
-            .map_err(|error| cannot_spool(self.log(), &error))?;
+        let mut incoming = streams.resume(opening, self.shared(), self.env());
         // Ignore a send error: the incoming frames will show that the sender is gone.
         drop(answers.send(message::encode(&SnapshotAnswer::Have(incoming.bytes))).await);
         loop {
@@ -130,8 +124,9 @@ impl<E: Engine> Group<E> {
                     ));
                 }
                 SnapshotFrame::Piece(piece) => {
-                    incoming =
-                        incoming.push(&**self.env(), piece).await.map_err(|error| cannot_spool(self.log(), &error))?
+                    if !incoming.push(piece).await {
+                        return Ok(incoming);
+                    }
                 }
                 SnapshotFrame::End => return Ok(incoming),
             }
@@ -140,35 +135,20 @@ impl<E: Engine> Group<E> {
 
     /// Verifies the whole snapshot before passing it to openraft, which would treat a failed installation as a disk
     /// failure.
-    async fn check_and_install(
-        &self,
-        opening: SnapshotOpening,
-        Incoming { bytes, sink, .. }: Incoming,
-    ) -> SnapshotAnswer {
-        let store = self.local().store();
-        let checked = match sink {
-            Sink::File(spool) => {
-                let spool = Arc::new(spool);
-                let check = move || state::snapshot::check(store, spool.pieces()).map(|_| SnapshotData::Spooled(spool));
-                env::blocking(&**self.env(), check).await
-            }
-            Sink::Memory(pieces, staged) => {
-                drop(pieces);
-                staged.await.map(SnapshotData::Staged)
-            }
-        };
-        match checked.map_err(|error| error.to_string()) {
-            Ok(data) => {
+    async fn check_and_install(&self, opening: SnapshotOpening, incoming: Incoming) -> SnapshotAnswer {
+        let bytes = incoming.bytes;
+        match incoming.finish().await {
+            Ok(staged) => {
                 tracing::info!(bytes, last = ?opening.meta.last_log_id, "installing a snapshot");
-                let (answer, env) = (self.install(opening, data.clone()).await, self.env().clone());
-                if let SnapshotData::Spooled(spool) = data {
-                    tokio::spawn(async move { spool.free(&*env).await });
-                }
-                answer
+                self.install(opening, SnapshotData::Staged(staged)).await
             }
-            Err(reason) => {
-                tracing::error!(reason, "a snapshot has arrived damaged: it is thrown away, and comes again");
-                SnapshotAnswer::Failed(reason)
+            Err(error) if error.full_disk().is_some() => {
+                self.make_space_for(&opening.meta).await;
+                SnapshotAnswer::Failed("it does not fit on this member's volume".to_owned())
+            }
+            Err(error) => {
+                tracing::error!(reason = %error, "a snapshot has arrived damaged: it is thrown away, and comes again");
+                SnapshotAnswer::Failed(error.to_string())
             }
         }
     }
@@ -180,14 +160,6 @@ impl<E: Engine> Group<E> {
             Err(fault) => SnapshotAnswer::Failed(fault.to_string()),
         }
     }
-}
-
-/// Converts a spool error. On a full disk it also frees the log's spare space, so that a retry may succeed.
-fn cannot_spool(log: &dyn LocalLog, error: &io::Error) -> Unfinished {
-    if is_full(error) {
-        log.release_spare_space();
-    }
-    Unfinished::Failed(format!("cannot spool: {error}"))
 }
 
 #[cfg(test)]

@@ -78,7 +78,7 @@ impl<E: Engine> Group<E> {
 
     /// Commits the change. If that gives a joint configuration, it is the basis of a second step.
     async fn take_steps(&self, change: MemberChange, mut basis: Option<Basis>) -> Result<(), ChangeError> {
-        let retain = matches!(change, MemberChange::AddLearner(..));
+        let retain = matches!(change, MemberChange::AddLearner(..) | MemberChange::Demote(_));
         loop {
             let conditions = basis.map_or_else(Vec::new, |basis| {
                 vec![

@@ -51,6 +51,11 @@ pub struct Basis {
 }
 
 impl Basis {
+    /// The index of the membership's entry.
+    pub fn index(&self) -> u64 {
+        self.membership.map_or(0, |entry| entry.index)
+    }
+
     /// The term.
     pub fn term(&self) -> u64 {
         self.term

@@ -64,7 +64,7 @@ impl<E: Engine> Batcher<E> {
                 None => (now_ms, self.queue.take()),
             };
             if capacity == EngineCapacity::DiskFull {
-                entry = refuse_unless_vital(entry);
+                entry = refuse_writes(entry, self.backpressure.is_over_limit());
             }
             match term {
                 Some(term) => self.propose((term, stamp_ms), entry, permit, heavy).await,
@@ -159,9 +159,10 @@ fn rest_after((heavy, huge): Permits, bytes: usize) -> oneshot::Sender<()> {
     ending
 }
 
-/// Returns the vital commands, and refuses all others with `Error::DiskFull` without proposing them.
-fn refuse_unless_vital(entry: Vec<PendingCommand>) -> Vec<PendingCommand> {
-    let (rest, refused): (Vec<_>, Vec<_>) = entry.into_iter().partition(|pending| is_vital(&pending.command));
+/// Returns the vital commands, and those that free space unless memory `is_over_limit`. Refuses all others with `Error::DiskFull`.
+fn refuse_writes(entry: Vec<PendingCommand>, is_over_limit: bool) -> Vec<PendingCommand> {
+    let passes = |command: &Command| is_vital(command) || (!is_over_limit && command.frees_space());
+    let (rest, refused): (Vec<_>, Vec<_>) = entry.into_iter().partition(|pending| passes(&pending.command));
     for pending in refused {
         // The send fails only if the caller has stopped waiting.
         drop(pending.answer.send(Err(Error::DiskFull.into())));

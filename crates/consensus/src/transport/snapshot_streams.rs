@@ -1,21 +1,18 @@
 //! Chooses which incoming snapshot stream a member receives, and keeps the bytes of an interrupted one.
 
-use std::{io, path::PathBuf, sync::Arc};
+use std::sync::Arc;
 
 use parking_lot::Mutex;
-use state::ids::Store;
+use state::apply::Shared;
+use storage::Engine;
 use tokio::sync::watch;
 
-use super::{
-    incoming::{Incoming, Sink},
-    message::SnapshotOpening,
-    spool::Spool,
-};
+use super::{incoming::Incoming, message::SnapshotOpening};
 use crate::{env::Env, types::Vote};
 
 /// The streams of snapshots to one member. One at a time is received and installed.
+#[derive(Default)]
 pub(crate) struct SnapshotStreams {
-    dir: Option<PathBuf>,
     /// What an interrupted stream has received. The stream that resumes the transfer takes it out.
     left: Mutex<Option<Incoming>>,
     /// Held by the stream that is received and installed.
@@ -33,17 +30,6 @@ struct Newest {
 }
 
 impl SnapshotStreams {
-    /// Keeps spools in `dir`, or in memory for `None`.
-    ///
-    /// # Errors
-    /// If the spool files of an earlier process cannot be removed.
-    pub(crate) fn new(dir: Option<PathBuf>) -> io::Result<Self> {
-        if let Some(dir) = &dir {
-            Spool::remove_stale(dir)?;
-        }
-        Ok(Self { dir, left: Mutex::default(), turn: tokio::sync::Mutex::default(), newest: watch::Sender::default() })
-    }
-
     /// Registers a leader's stream as the newest, and returns its number. Returns `None` if a newer leader has already
     /// opened one.
     pub(crate) fn enter(&self, vote: &Vote) -> Option<u64> {
@@ -71,22 +57,15 @@ impl SnapshotStreams {
     }
 
     /// Returns an interrupted transfer of the same snapshot, or else a new one.
-    pub(crate) fn resume(
+    pub(crate) fn resume<E: Engine>(
         &self,
         opening: &SnapshotOpening,
-        number: u64,
-        store: Store,
+        state: &Shared<E>,
         env: &Arc<dyn Env>,
-    ) -> io::Result<Incoming> {
+    ) -> Incoming {
         let log_id = opening.meta.last_log_id;
-        if let Some(left) = self.left.lock().take().filter(|left| left.log_id == log_id) {
-            return Ok(left);
-        }
-        let sink = match &self.dir {
-            Some(dir) => Sink::File(Spool::new(dir, number)?),
-            None => Sink::in_memory(store, env),
-        };
-        Ok(Incoming { log_id, bytes: 0, sink })
+        let left = self.left.lock().take().filter(|left| left.log_id == log_id);
+        left.unwrap_or_else(|| Incoming::begin(log_id, state.clone(), env))
     }
 
     /// Keeps an interrupted transfer for the next stream.

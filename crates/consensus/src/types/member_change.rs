@@ -1,7 +1,8 @@
 //! A change of the members, and the membership that follows from it.
 //!
 //! openraft's own changes skip joint consensus whenever the old and the new majorities overlap. The rules of the cache group
-//! and of the nodes' leases were checked with joint consensus, so every change of voters goes through it.
+//! and of the nodes' leases were checked with joint consensus, so every change of the nodes that vote goes through it. A demotion changes neither
+//! those rules' node set nor who may hold a lease. It takes one step, so that no later leader finds it half done and drops the node.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -22,6 +23,8 @@ pub enum MemberChange {
     SetVoters(BTreeSet<MemberId>),
     /// Takes a learner out of the group.
     RemoveLearner(MemberId),
+    /// Makes one voter a learner. The membership must not be joint.
+    Demote(MemberId),
 }
 
 impl fmt::Display for MemberChange {
@@ -41,6 +44,7 @@ impl RaftMembershipEdit<Membership> for MemberChange {
         match self {
             Self::AddLearner(id, peer) => drop(peers.insert(id, peer)),
             Self::RemoveLearner(id) => drop(peers.remove(&id)),
+            Self::Demote(id) => voters.iter_mut().for_each(|voters| _ = voters.remove(&id)),
             Self::SetVoters(goal) if sets.contains(&goal) => voters = vec![goal],
             Self::SetVoters(goal) => voters.push(goal),
         }

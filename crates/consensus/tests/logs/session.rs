@@ -186,6 +186,15 @@ impl File for SessionFile {
         self.file.len()
     }
 
+    fn allocated_bytes(&self) -> io::Result<u64> {
+        self.file.allocated_bytes()
+    }
+
+    fn punch_hole(&self, offset: u64, bytes: u64) -> io::Result<()> {
+        let _alive = self.session.living()?;
+        self.file.punch_hole(offset, bytes)
+    }
+
     fn has_name(&self) -> io::Result<bool> {
         let _alive = self.session.living()?;
         self.file.has_name()

@@ -2,7 +2,8 @@
 
 use api::{findings::Finding, history::HistoryStatus, operating::Attention};
 use service::history::{Health, Timeline};
-use state::ids::NodeId;
+use state::{Fault, ids::NodeId, query::Reader};
+use storage::{View, volume::Balance};
 
 /// The threshold of the alert in `deploy/monitoring`.
 const LAG_MS_MAX: u64 = 60_000;
@@ -63,6 +64,22 @@ pub(super) fn problems(
         problems.push(finding.saying(format!("Node {node} {predicate}")).at(node));
     }
     problems
+}
+
+/// Reports a history in the node's own volume, beside which that has no space to restore the largest tenant.
+pub(super) fn no_space_to_undo(state: &Reader<impl View>, volume: &Balance) -> Result<Option<Attention>, Fault> {
+    let bytes_max = volume.restorable();
+    if volume.history == 0 || volume.stored <= bytes_max || state.newest_base()?.is_none() {
+        return Ok(None);
+    }
+    let sizes = state.entities(0, u32::MAX)?.into_iter().map(|tenant| Ok(state.usage(tenant.scope)?.bytes));
+    let largest = sizes.collect::<Result<Vec<_>, Fault>>()?.into_iter().max().filter(|bytes| *bytes > bytes_max);
+    Ok(largest.map(|bytes| {
+        let (mib, mib_max) = (bytes >> 20, bytes_max >> 20);
+        Finding::NoUndo.saying(format!(
+            "A flush cannot be undone: a tenant has {mib} MiB, and the volume has space to restore {mib_max} MiB."
+        ))
+    }))
 }
 
 /// Reports a history that has no window because the answering node's backup has failed.

@@ -1,22 +1,26 @@
 //! A tenant's history, the state of the archive, and scrubs.
 
-use api::history::{self as body, HistoryEventKind, HistoryStatus, Minute, TenantHistory, WhichHistory};
+use std::time::Duration;
+
+use api::history::{self as body, FlushStanding, HistoryEventKind, HistoryStatus, Minute, TenantHistory, WhichHistory};
 use axum::response::Response;
 use consensus::env;
 use service::history::{Inventory, Timeline};
 use state::{
     command::{Command, KeyRef},
     history::{Deleted, Event, EventKind, HOUR_MS, MINUTE_MS, Point, Step},
-    ids::{ApiKeyId, ScopeId},
+    ids::{ApiKeyId, ScopeId, Store},
     query::Reader,
 };
 use storage::View;
 use text::moment;
+use tokio::time::Instant;
 use uuid::Uuid;
 
 use crate::{App, KnownCall, error::Error, response::json::json};
 
 const DAY_MS: u64 = 24 * HOUR_MS;
+const CACHE_WAIT_MAX: Duration = Duration::from_secs(1);
 const OFF: &str = "This node keeps no history. Set `history` in the table [backup] of every node, or start `insid dev` with --history 1d. \
     With a password, set INSIDB_HISTORY=1d";
 const ROOT: &str = "The root key is no tenant: its data comes back only with the whole cluster, by `insid restore`";
@@ -121,14 +125,60 @@ pub(crate) async fn tenant(mut call: KnownCall<'_>) -> Result<Response, Error> {
             return Err(Error::invalid("Field `since` must be a time, not a position"));
         }
     };
-    let read = move || describe(&state, timeline, &Tenant::find(&state, &key_uuid)?, since_unix_ms);
+    // This node must have applied the Cache's flushes too. Without a Cache, the durable databases can still be restored.
+    let cache = app.service.cache();
+    if let Some(cache) = &cache {
+        drop(cache.group.read(deadline.min(Instant::now() + CACHE_WAIT_MAX)).await);
+    }
+    let values = app.service.values().clone();
+    let read = move || {
+        let tenant = Tenant::find(&state, &key_uuid)?;
+        let cache_age_ms =
+            cache.and_then(|it| Some(it.group.now_ms().saturating_sub(it.group.last_flush(tenant.scope)?.time_ms)));
+        let unarchived =
+            values.last_flush(tenant.scope).zip(state.history()?).filter(|(at, history)| at.index > history.archived());
+        let recent = RecentFlush {
+            is_pending: unarchived.is_some(),
+            in_values_ms: values.last_flush(tenant.scope).map(|at| at.time_ms),
+            in_cache_ms: cache_age_ms.map(|age_ms| values.now_ms().saturating_sub(age_ms)),
+        };
+        describe(&state, timeline, (&tenant, recent), since_unix_ms)
+    };
     Ok(json(&env::blocking(&*app.service.env, read).await?))
+}
+
+/// What the node knows of a tenant's flushes beyond the history.
+struct RecentFlush {
+    /// Whether the last one in the Value Store is not archived yet.
+    is_pending: bool,
+    in_values_ms: Option<u64>,
+    /// The last one in the Cache, by the Value Store's time.
+    in_cache_ms: Option<u64>,
+}
+
+fn describe_last_flush(
+    timeline: &Timeline,
+    archived: Option<Event>,
+    recent: RecentFlush,
+    durable: &[u8],
+) -> Option<body::LastFlush> {
+    let mut last = body::LastFlush::default();
+    if recent.is_pending {
+        last.standing = FlushStanding::Pending;
+    } else if recent.in_cache_ms.is_some_and(|at_ms| archived.is_none_or(|event| event.has_ended_by(at_ms))) {
+        last.standing = FlushStanding::Cache;
+    } else {
+        let event = describe_event(timeline, &archived?);
+        last.is_whole = durable.iter().all(|number| event.databases.iter().flatten().any(|it| it == number));
+        (last.standing, last.event) = (FlushStanding::Archived, Some(event));
+    }
+    Some(last)
 }
 
 fn describe(
     state: &Reader<impl View>,
     mut timeline: Timeline,
-    tenant: &Tenant,
+    (tenant, recent): (&Tenant, RecentFlush),
     since_unix_ms: u64,
 ) -> Result<TenantHistory, Error> {
     /// Bounds the lookups after a large step of the clock.
@@ -137,8 +187,10 @@ fn describe(
     timeline.narrow(state.created(tenant.scope)?, tenant.last);
     let timeline = &timeline;
     let hour = |point: Point| timeline.clock.unix_ms(point.time_ms) / HOUR_MS;
-    let (mut history, last) = (TenantHistory::default(), hour(timeline.now));
+    let (mut history, mut all_events, last) = (TenantHistory::default(), Vec::<Event>::new(), hour(timeline.now));
+    let mut omitted_hour = None;
     for activity in state.activity(tenant.scope, hour(start).max(last.saturating_sub(HOURS_MAX))..=last)? {
+        omitted_hour = activity.omits_flushes().then_some(activity.unix_hour).or(omitted_hour);
         for (minute, counts) in activity.minutes {
             let unix_ms = activity.unix_hour * HOUR_MS + u64::from(minute) * MINUTE_MS;
             let mut minute = Minute::default();
@@ -146,9 +198,19 @@ fn describe(
             history.minutes.extend((unix_ms + MINUTE_MS > since_unix_ms).then_some(minute));
         }
         let events = activity.events.iter().filter(|event| event.at.index > start.index);
-        history.events.extend(events.map(|event| describe_event(timeline, event)));
+        all_events.extend(events);
         history.events_omitted += activity.events_omitted;
     }
+    history.events = all_events.iter().map(|event| describe_event(timeline, event)).collect();
+    let layout = state.entity(&KeyRef::Id(tenant.id))?.map(|entity| entity.databases.layout());
+    let durable =
+        layout.iter().flat_map(|layout| layout.iter()).filter(|it| it.store() == Store::Values).map(|it| it.number());
+    // A later one may be among the omitted events, or in a gap.
+    let is_last = |it: &Event| {
+        omitted_hour < Some(hour(it.at)) && recent.in_values_ms.is_none_or(|at_ms| !it.has_ended_by(at_ms))
+    };
+    let archived = Event::last_flush(all_events).filter(is_last);
+    history.last_flush = describe_last_flush(timeline, archived, recent, &Vec::from_iter(durable));
     history.windows = timeline.ranges().map(|range| describe_window(timeline, range)).collect();
     (history.key_uuid, history.deleted_after) =
         (tenant.id.to_string(), tenant.last.map(|it| describe_point(timeline, it)));

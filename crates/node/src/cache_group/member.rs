@@ -74,7 +74,6 @@ pub(super) async fn start<W: Wire>(
         },
         log_disk_full: Arc::new(|| false),
         quiet: if start.former_may_serve { timing::RAFT_LEASE_AND_MARGIN } else { Duration::ZERO },
-        spool: None,
         state_bytes_max: limits.capacity.cache_bytes,
         overhead_bytes_max: limits.capacity.overhead_bytes,
         backlog_bytes_max: limits.backlog_bytes_max,

@@ -4,11 +4,13 @@
 //! The format also decides whether the node may talk to peers in plain text. Unlike the feature level, it is known before the first
 //! connection, and the leader raises it on every member before the level. A new directory begins with this release's format.
 
-use std::path::PathBuf;
+use std::{path::PathBuf, sync::OnceLock};
 
+use consensus::Group;
 use parking_lot::Mutex;
 use peer::Plaintext;
 use state::feature::{BASE_LEVEL, Feature};
+use storage::{DiskEngine, Engine};
 
 use super::identity::{BASE_FORMAT, FORMAT, Identity};
 
@@ -17,6 +19,7 @@ pub(crate) struct Format {
     dir: PathBuf,
     identity: Mutex<Identity>,
     plaintext: Plaintext,
+    values: OnceLock<Group<DiskEngine>>,
 }
 
 fn format_of(level: u32) -> u32 {
@@ -30,7 +33,16 @@ fn allows_plaintext(format: u32) -> bool {
 impl Format {
     pub(super) fn new(dir: PathBuf, identity: Identity, plaintext: Plaintext) -> Self {
         plaintext.set_allowed(allows_plaintext(identity.format));
-        Self { dir, identity: identity.into(), plaintext }
+        Self { dir, identity: identity.into(), plaintext, values: OnceLock::new() }
+    }
+
+    /// Makes the store of this group follow the format.
+    pub(crate) fn govern(&self, values: &Group<DiskEngine>) {
+        self.values.get_or_init(|| values.clone()).engine().keep_format_14(self.is_of_last_release());
+    }
+
+    pub(crate) fn is_of_last_release(&self) -> bool {
+        self.identity.lock().format < FORMAT
     }
 
     /// Lowers the format of a new directory to that of a held level, so that it can go back to the earlier release with the others.
@@ -49,7 +61,10 @@ impl Format {
     pub(crate) fn raise(&self, level: u32) -> anyhow::Result<()> {
         let (format, mut identity) = (format_of(level), self.identity.lock());
         if identity.format < format {
+            let store = self.values.get().map(Group::engine);
+            store.and_then(Engine::volume).iter().for_each(|volume| volume.uncover(super::SMALL_FILES_BYTES));
             Identity { format, ..*identity }.write(&self.dir)?;
+            store.iter().for_each(|store| store.keep_format_14(false));
             identity.format = format;
             self.plaintext.set_allowed(allows_plaintext(format));
             tracing::info!(format, "all nodes are upgraded: earlier releases refuse this data directory now");

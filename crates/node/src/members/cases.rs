@@ -36,6 +36,7 @@ pub(crate) fn said(decided: Result<MemberChange, NoChange>) -> String {
             format!("voters {:?}", voters.iter().map(|voter| voter.node.0).collect::<Vec<_>>())
         }
         Ok(MemberChange::RemoveLearner(id)) => format!("remove learner {}", id.node.0),
+        Ok(MemberChange::Demote(id)) => format!("demote {}", id.node.0),
         Err(NoChange::Done) => "done".to_owned(),
         Err(NoChange::HalfDone) => "half done".to_owned(),
         Err(NoChange::UnderWay) => super::admin::UNDER_WAY.to_owned(),

@@ -110,7 +110,7 @@ fn can_be_finished(own: MemberId, members: &Members, change: &MemberChange, with
 /// The nodes that the change removes from the membership.
 fn who_leaves(members: &Members, change: &MemberChange) -> BTreeSet<NodeId> {
     match change {
-        MemberChange::AddLearner(..) => BTreeSet::new(),
+        MemberChange::AddLearner(..) | MemberChange::Demote(_) => BTreeSet::new(),
         MemberChange::RemoveLearner(id) => [id.node].into(),
         MemberChange::SetVoters(voters) => {
             let leavers = members.members.iter().filter(|member| member.is_voter && !voters.contains(&member.id));

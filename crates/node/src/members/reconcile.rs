@@ -65,7 +65,9 @@ pub(crate) async fn run(leadership: Leadership) {
 fn next(values: &Group<DiskEngine>, members: &Members) -> Option<Step> {
     // A read error can be ignored here: the Raft group reports it and stops the node.
     let registry = values.local().registry().ok()?;
-    decide(values.member(), members, &registry, values.status().last_index)
+    // A learner must have the entry that made it one, however few entries it lacks. It may have been demoted in order to discard its store.
+    let last_index = values.status().last_index.max(values.membership().1.index() + LAG_MAX);
+    decide(values.member(), members, &registry, last_index)
 }
 
 async fn carry_out(values: &Group<DiskEngine>, leadership: &Leadership, step: Step) -> Result<(), String> {
@@ -123,6 +125,9 @@ fn next_set(members: &Members, registry: &RegistryState) -> Option<Step> {
         return None;
     }
     let voters: BTreeSet<NodeId> = members.voters.iter().map(|member| member.node).collect();
+    // A learner that is in the set has been demoted, and will vote again (`volume.rs`).
+    let is_member = |node: &NodeId| members.members.iter().any(|it| it.id.node == *node);
+    let stays = |node: &NodeId| voters.contains(node) || (is_member(node) && !registry.removed.contains(node));
     match registry.unsettled {
         None => {}
         // If the node died before it became a voter of the cache group, its addition would never settle. So an
@@ -130,7 +135,7 @@ fn next_set(members: &Members, registry: &RegistryState) -> Option<Step> {
         Some(NodeChange::Added(node)) if !voters.contains(&node) => return Some(Step::Remove(node)),
         Some(NodeChange::Added(_) | NodeChange::Removed(_)) => return None,
     }
-    let gone = registry.nodes.keys().find(|node| !voters.contains(node));
+    let gone = registry.nodes.keys().find(|node| !stays(node));
     let new = voters.iter().find(|node| !registry.nodes.contains_key(node) && !registry.removed.contains(node));
     gone.map(|node| Step::Remove(*node)).or(new.map(|node| Step::Add(*node)))
 }
@@ -225,6 +230,12 @@ mod tests {
         let mut half_banned = registry(&[1, 2, 3]);
         half_banned.unsettled = Some(NodeChange::Added(NodeId(3)));
         assert_eq!(decide(OWN, &three(HEARD, false), &half_banned, 1_000), Some(Step::Remove(NodeId(3))));
+    }
+
+    #[test]
+    fn a_demoted_node_stays_in_the_caches_node_set() {
+        let all = settled(&[member(1, true, "a", None), member(2, true, "b", HEARD), member(3, false, "c", HEARD)]);
+        assert_eq!(decide(OWN, &all, &registry(&[1, 2, 3]), 9_000), None);
     }
 
     #[test]

@@ -12,10 +12,12 @@ use tokio::time::{Instant, timeout};
 use crate::{
     cache_group::suspicion::SuspicionExchange,
     cluster::{Cluster, Dispatch},
+    data_dir::format::Format,
     lease::held::HeldLease,
     migration,
     shutdown_reason::ShutdownSender,
     timing::{RENEWAL_INTERVAL, RENEWAL_WAIT_MAX},
+    volume::Reporter,
 };
 
 /// The renewal task.
@@ -25,16 +27,23 @@ pub(crate) struct Renewer {
     pub(crate) lease: Arc<HeldLease>,
     pub(crate) suspicion_exchange: Arc<SuspicionExchange>,
     pub(crate) leader_url: Arc<ArcSwap<String>>,
+    pub(crate) format: Arc<Format>,
     pub(crate) shutdown: ShutdownSender,
 }
 
 impl Renewer {
     /// Renews the lease until the task is aborted.
     pub(crate) async fn run(self) {
-        let mut timer = self.cluster.timer(RENEWAL_INTERVAL);
+        let (mut timer, mut reporter) = (self.cluster.timer(RENEWAL_INTERVAL), Reporter::default());
         loop {
             let began = Instant::now();
-            let next = match self.renew().await {
+            let stage = self.cluster.values.poll_rebuild(|| {
+                self.lease.suspend();
+                // The last release would take a discarded store for a whole one.
+                !self.format.is_of_last_release()
+            });
+            let renewal = async { if stage.serves() { self.renew().await } else { NextRenewal::AfterInterval } };
+            let next = match tokio::join!(biased; renewal, reporter.report(&self.cluster, &*self.dispatch, stage)).0 {
                 NextRenewal::AfterInterval => began + RENEWAL_INTERVAL,
                 NextRenewal::OnChange => began,
                 NextRenewal::AtBaseLevel => {

@@ -1,13 +1,15 @@
 //! The history that a node with a password keeps unasked, in its data directory. It [gives way](archive::Share) to the store.
 //!
-//! Its directory is made together with a new data directory, and so marks the nodes that have it by default.
+//! Its directory is made together with a new or restored data directory, and so marks the nodes that have it by default.
 
 use std::{
     fs,
+    io::ErrorKind,
     path::{Path, PathBuf},
     time::Duration,
 };
 
+use consensus::env::{Env, System};
 use host::files::{create_private_dir, sync_dir};
 use node::data_dir::DataDir;
 
@@ -36,9 +38,25 @@ fn is_off(text: &str) -> bool {
     ["off", "0", "none", "no", "false"].contains(&&*text.to_lowercase())
 }
 
+fn is_new(config: &Config) -> bool {
+    !DataDir::exists(&config.data_dir) || DataDir::is_freshly_restored(&config.data_dir)
+}
+
+/// Whether `named` may be `own` or lie within it, by whatever path. A link, a second mount or a network share shows only in that a new file
+/// appears in both.
+fn may_be_within(named: &Path, own: &Path) -> bool {
+    let probe = named.join(format!("probe-{:x}.part", System::new().random_u64()));
+    let is_within = match fs::write(&probe, []) {
+        Ok(()) => files_below(own).iter().any(|file| file.file_name() == probe.file_name()),
+        Err(error) => error.kind() != ErrorKind::NotFound || named.starts_with(own),
+    };
+    drop(fs::remove_file(probe));
+    is_within
+}
+
 /// The window that the variable or the default asks for.
 fn window(config: &Config, environment: &Environment) -> Result<Option<Duration>, ConfigError> {
-    let is_default = directory(config).is_dir() || !DataDir::exists(&config.data_dir);
+    let is_default = directory(config).is_dir() || is_new(config);
     match environment.get(VARIABLE).map(str::trim).filter(|text| !text.is_empty()) {
         None => Ok((is_default && config.peer_address.is_none()).then_some(DAY)),
         Some(text) if is_off(text) => Ok(None),
@@ -64,10 +82,13 @@ pub(crate) fn add(config: &mut Config, environment: &Environment) -> Result<(), 
 /// Marks a new data directory, so call it before that is made. An existing one hands its history to a directory that is named now.
 pub(crate) fn prepare(config: &Config) -> anyhow::Result<()> {
     let own = directory(config);
-    if !DataDir::exists(&config.data_dir) {
+    if is_new(config) && !own.exists() {
         return if config.peer_address.is_none() { create_private_dir(&own) } else { Ok(()) };
     }
-    let named = config.backup_directory.as_ref().filter(|named| !named.starts_with(&own));
+    let named = config
+        .backup_directory
+        .as_ref()
+        .filter(|named| !files_below(&own).is_empty() && !is_in_use(config) && !may_be_within(named, &own));
     if let Some(named) = named.filter(|_| config.backup_history.is_some() && config.backup_recipients.is_empty()) {
         // After a failure the history reports the files that it lacks, and goes on from a new backup.
         drop(host::files::lock(&config.data_dir).and_then(|_lock| move_files(&own, named)));
@@ -112,14 +133,16 @@ pub(crate) async fn tend(config: Config) {
             window,
             "the node keeps a history in its own volume, so a flush can be undone; {VARIABLE} changes that"
         );
-    } else if config.backup_directory.as_ref().is_some_and(|named| named.starts_with(&path)) {
-        return;
     }
+    let is_named = || config.backup_directory.as_ref().is_some_and(|named| may_be_within(named, &path));
     let ages = files_below(&path).into_iter().filter_map(|file| file.metadata().ok()?.modified().ok()?.elapsed().ok());
     let Some(age) = ages.min() else { return };
     // A single node without any history has had it turned off, and gets the space back at once.
     if config.peer_address.is_some() || config.backup_every.is_some() {
         tokio::time::sleep(DAY.saturating_sub(age)).await;
+    }
+    if is_named() {
+        return;
     }
     // The folders stay. Without them, a history that is turned on again would wait for a share to be mounted.
     let deleted = files_below(&path).iter().try_for_each(fs::remove_file);

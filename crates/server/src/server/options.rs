@@ -103,6 +103,7 @@ pub(crate) fn app(
         turn: Arc::new(Semaphore::new(1)),
         time_max: Duration::from_millis(config.backup_time_max_ms),
         data_dir: config.data_dir.clone(),
+        volume: node.volume().clone(),
         cluster_id: node.cluster_id(),
         counted: metrics.backups(),
         health: Default::default(),

@@ -12,6 +12,7 @@ mod rollback;
 mod secrecy;
 mod tenant;
 mod together;
+mod undo;
 
 use std::{
     fs,

@@ -17,7 +17,7 @@ use crate::{
 };
 
 #[test]
-fn a_stalled_backup_ends_when_the_disk_fills_up() {
+fn a_stalled_backup_outlasts_a_full_disk_until_it_stops_the_writes() {
     let dir = tempdir().unwrap();
     let Some(disk) = SmallDisk::mount(dir.path(), "1g") else { return };
     let an_hour = [("INSIDB_BACKUP_TIME_MAX_MS", "3600000"), ("INSIDB_WRITE_TIMEOUT_MS", "3600000")];
@@ -26,9 +26,16 @@ fn a_stalled_backup_ends_when_the_disk_fills_up() {
     let mut stalled = begin(&server).unwrap();
     assert!(begin(&server).is_none(), "the backup has ended with room to spare");
 
-    let ballast = vec![0; usize::try_from(disk.free_bytes() / 4 * 3).unwrap()];
-    fs::write(dir.path().join("ballast"), ballast).unwrap();
-    wait_for("its end", || (metric(server.private, CUT_OFF) == 1.0).then_some(()));
+    fs::write(dir.path().join("other"), vec![0; usize::try_from(disk.free_bytes()).unwrap() - (50 << 20)]).unwrap();
+    std::thread::park_timeout(std::time::Duration::from_millis(1_500));
+    assert!(begin(&server).is_none(), "another program has ended the backup");
+    wait_for("its end", || {
+        let overwrite = |n| {
+            server.client(&server.root_key).request_with("PUT", &format!("/vs/raw?key=noise{n}"), "", &[0; 1 << 20])
+        };
+        (0..8).for_each(|n| assert_eq!(overwrite(n).status, 204));
+        (metric(server.private, CUT_OFF) == 1.0).then_some(())
+    });
     assert!(!stalled.read_to_close().ends_with(b"\r\n0\r\n\r\n"), "the part looks whole");
     assert_eq!(server.client(&server.root_key).post("/vs", json!({"key": "k", "value": "v"})).status, 200);
 }
@@ -36,7 +43,7 @@ fn a_stalled_backup_ends_when_the_disk_fills_up() {
 #[test]
 fn a_schedule_leaves_the_last_room_of_a_shared_disk_to_the_store() {
     let dir = tempdir().unwrap();
-    let Some(_disk) = SmallDisk::mount(dir.path(), "320m") else { return };
+    let Some(_disk) = SmallDisk::mount(dir.path(), "40m") else { return };
     let [data, backups, log] = ["data", "backups", "log"].map(|name| dir.path().join(name));
     let settings = [("INSIDB_BACKUP_EVERY", "1s"), ("INSIDB_BACKUP_DIRECTORY", backups.to_str().unwrap())];
     let server = Server::start_with_log(&data, &log, &settings);
@@ -56,7 +63,7 @@ fn a_full_disk_refuses_a_restore_and_leaves_no_gap() {
     cluster.history("shop");
     cluster.set_until_done(0, &key, "/vs", "k", "before");
     let (at, ballast) = (cluster.position("shop"), dir.path().join("some"));
-    fs::write(&ballast, vec![0; usize::try_from(disk.free_bytes()).unwrap() - (120 << 20)]).unwrap();
+    fs::write(&ballast, vec![0; usize::try_from(disk.free_bytes()).unwrap() - (1 << 20)]).unwrap();
     let refusal = cluster.restore_refusal(&json!({"key_uuid": "shop", "at": at}));
     assert!(refusal.contains("of free disk space"), "{refusal}");
 

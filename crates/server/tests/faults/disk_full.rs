@@ -48,8 +48,7 @@ fn a_full_disk_refuses_writes_and_serves_reads_until_there_is_room() {
     // A node that starts on a full disk serves what it has.
     let listeners = [server.public, server.private, server.resp.unwrap()];
     server.kill();
-    // Start twice with no free space: first with the address file from the last run, then without it, so that it cannot
-    // be written.
+    // Start twice with no free space: first with the address file from the last run, then without it. The ballast gives the space for it.
     for is_written_down in [true, false] {
         if !is_written_down {
             std::fs::remove_file(data.join("addresses.json")).unwrap();
@@ -58,7 +57,7 @@ fn a_full_disk_refuses_writes_and_serves_reads_until_there_is_room() {
         assert_eq!(disk.free_bytes(), 0);
         let server = Server::start_at(&data, listeners);
         assert_eq!(server.client(&key).get("/vs?key=before").json(), json!({"data": "kept"}));
-        assert_eq!(data.join("addresses.json").exists(), is_written_down);
+        assert!(data.join("addresses.json").exists());
         server.kill();
         std::fs::remove_file(rest).unwrap();
     }
@@ -100,7 +99,7 @@ fn a_low_disk_is_a_finding_until_other_files_are_removed() {
 }
 
 /// Moves a stopped node's data to another place.
-fn move_data(cluster: &mut Cluster, number: usize, to: &Path) {
+pub(crate) fn move_data(cluster: &mut Cluster, number: usize, to: &Path) {
     let from = cluster.nodes[number].dir.clone();
     let copied = Command::new("cp").arg("-a").arg(&from).arg(to).status().unwrap();
     assert!(copied.success());
@@ -114,7 +113,7 @@ fn move_data(cluster: &mut Cluster, number: usize, to: &Path) {
 #[test]
 fn a_full_disk_on_one_of_three_costs_no_acknowledged_write() {
     let dir = tempfile::tempdir().unwrap();
-    // Once the ballast is gone there is room for all that is written: 80 MB of values, in the store and in the log.
+    // Once the ballast is gone there is room for all that is written.
     let Some(disk) = SmallDisk::mount(dir.path(), "320m") else { return };
     let mut cluster = Cluster::start(3);
     let (key, _) = cluster.create_key(0, "tenant");
@@ -158,10 +157,11 @@ fn a_full_disk_on_one_of_three_costs_no_acknowledged_write() {
 fn assert_a_client_reads_on(cluster: &Cluster, key: &str, full: usize, led: bool) {
     let name = format!("kon{led}");
     let mut client = cluster.client((full + 1) % 3, key).problems();
-    let set = json!({"key": name, "value": "x".repeat(500_000)});
-    // The node first uses up the space that it preallocated before the disk filled.
+    cluster.set_until_done((full + 1) % 3, key, "/vs", &name, "v");
+    // The node first uses up its ballast, and the space that it preallocated before the disk filled.
+    let mut more = 0..;
     let answer = wait_for("the full node to fall behind", || {
-        let set = client.post("/vs", set.clone());
+        let set = client.post("/vs", json!({"key": format!("{name}{:?}", more.next()), "value": "x".repeat(500_000)}));
         assert!(matches!(set.status, 200 | 503), "{}", set.text());
         Some(cluster.client(full, key).problems().get("/vs?key=nothing")).filter(|answer| answer.status != 404)
     });

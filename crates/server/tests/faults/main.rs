@@ -8,6 +8,7 @@ mod backup_room;
 mod disk_full;
 mod network;
 mod small_disk;
+mod small_volume;
 mod under_traffic;
 mod whole_node;
 

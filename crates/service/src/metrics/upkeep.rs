@@ -64,6 +64,8 @@ pub struct Upkeep<'a> {
     pub is_ready: bool,
     /// The directory whose disk is reported.
     pub data_dir: &'a Path,
+    /// What the node uses that disk for.
+    pub volume: storage::volume::Balance,
     /// When each listener's TLS certificate expires, in seconds since the Unix epoch.
     pub certificate_expiries: Vec<(&'static str, i64)>,
     /// Whether the last reload of settings and certificates failed.
@@ -123,6 +125,11 @@ impl Upkeep<'_> {
         for (listener, unix_s) in self.certificate_expiries {
             expiries.get_or_create(&[("listener", listener)]).set(unix_s);
         }
+        let volume = Family::<Label, Gauge>::default();
+        for (purpose, bytes) in volume_uses(&self.volume) {
+            volume.get_or_create(&[("use", purpose)]).set(bytes.cast_signed());
+        }
+        registry.register("volume_bytes", "What the node uses the disk of its data directory for", volume);
         let findings = Family::<[(&str, String); 2], Gauge>::default();
         for Attention { name, severity, .. } in self.findings {
             findings.get_or_create(&[("name", name), ("severity", severity)]).inc();
@@ -132,6 +139,19 @@ impl Upkeep<'_> {
         registry.register("certificate_expiry_timestamp_seconds", "When the certificate in use ends", expiries);
         registry
     }
+}
+
+/// The disk space that a node takes, by its use.
+fn volume_uses(balance: &storage::volume::Balance) -> [(&'static str, u64); 6] {
+    let data_bytes = (balance.stored + balance.overhead).min(balance.store());
+    [
+        ("data", data_bytes),
+        ("garbage", balance.store() - data_bytes),
+        ("log", balance.log()),
+        ("history", balance.history),
+        ("restore", balance.scratch()),
+        ("ballast", balance.ballast()),
+    ]
 }
 
 /// The free bytes and the size of the disk that holds `dir`.

@@ -4,6 +4,7 @@ use storage::{KeyRange, Transaction};
 
 use crate::{
     applied::Applied,
+    feature::Feature,
     history::{Activity, Base, Clock, Deleted, HOUR_MS, History, LineId, Lineage, Piece, Point, Scrub, Span, Step},
     ids::{ApiKeyId, ScopeId, Store},
     layout::{self, EntityRow, activity_key, all, base_key, row},
@@ -39,6 +40,7 @@ pub(super) fn apply<T: Transaction>(rows: &mut Rows<T>, next: &Applied, step: &S
             history(rows)?;
             rows.store(&base_key(base.point.index), base)?;
         }
+        Step::Trim(_) if rows.has(Feature::Volume) && is_read(rows)? => return Err(Rejection::NotReady.into()),
         Step::Trim(index) => return Ok(Done::Purged { rows: 0, done: trim(rows, *index)? }),
         Step::Scrub => {
             // The result of a dry run names keys.
@@ -60,6 +62,11 @@ pub(super) fn apply<T: Transaction>(rows: &mut Rows<T>, next: &Applied, step: &S
         }
     }
     Ok(Done::Accepted)
+}
+
+/// Whether a restore may be reading the history. It may have begun after the proposer of a step has looked.
+fn is_read<T: Transaction>(rows: &Rows<T>) -> Result<bool, Fault> {
+    Ok(all::<Job>(rows.read(), row::JOB.all())?.iter().any(|(_, job)| job.is_open()))
 }
 
 fn history<T: Transaction>(rows: &Rows<T>) -> Result<History, Abort> {

@@ -153,6 +153,10 @@ fn stage<T: Transaction>(
 
 fn store<T: Transaction>(rows: &mut Rows<T>, writer: &mut Writer, item: &Item) -> Result<(), Abort> {
     // At the time 0, an item's time to live is its deadline.
+    if rows.has(Feature::Volume) {
+        return writer.receive_from(0, rows, item, None);
+    }
+    // Level 10 also writes as of that time. A hash with a field that has expired is then listed where expiry has passed already.
     let now_ms = std::mem::take(&mut writer.now_ms);
     let stored = writer.receive(rows, item, None);
     writer.now_ms = now_ms;

@@ -78,6 +78,17 @@ impl Writer {
         &mut self,
         rows: &mut Rows<T>,
         item: &Item,
+        ids: Option<&mut u64>,
+    ) -> Result<(), Abort> {
+        self.receive_from(self.now_ms, rows, item, ids)
+    }
+
+    /// The same for an item whose times to live count from `origin_ms`.
+    pub(super) fn receive_from<T: Transaction>(
+        &mut self,
+        origin_ms: u64,
+        rows: &mut Rows<T>,
+        item: &Item,
         mut ids: Option<&mut u64>,
     ) -> Result<(), Abort> {
         let next_id = self.next_id();
@@ -88,7 +99,7 @@ impl Writer {
             })
         };
         let (key, row) = (&item.key, Target::read(rows.read(), self.store, self.scope, &item.key)?);
-        let expires_at_ms = item.ttl_ms.map(|ttl_ms| self.now_ms.saturating_add(ttl_ms));
+        let expires_at_ms = item.ttl_ms.map(|ttl_ms| origin_ms.saturating_add(ttl_ms));
         let (edit, has_rows) = match &item.content {
             Content::Absent => return self.delete(rows, key, row, Removal::Requested),
             Content::Value(value) => {
@@ -112,7 +123,7 @@ impl Writer {
             .large_stream(self.scope)
             .map_or(Ok(false), |it| pending::has_counters(&guarded, it))
             .map(|has| !has)?;
-        guarded.apply(&mut head, (self.scope, new_id), edit, self.now_ms)?;
+        guarded.apply(&mut head, (self.scope, new_id), edit, origin_ms)?;
         guarded.settle(&mut head, self.scope, self.now_ms)?;
         match head.large_stream(self.scope) {
             Some(stream) if head.summary.length == 0 => pending::remove(&mut guarded, stream)?,

@@ -70,7 +70,7 @@ impl Event {
     /// Adds `next` to this event if it is the same deletion going on, or the flush of a further database. Returns whether it did.
     pub fn absorb(&mut self, next: Self) -> bool {
         self.kind = match (self.kind, next.kind) {
-            _ if next.at.time_ms > self.until_ms.saturating_add(PAUSE_MS) => return false,
+            _ if self.has_ended_by(next.at.time_ms) => return false,
             (EventKind::Delete, EventKind::Delete) => EventKind::Delete,
             (EventKind::Flush(earlier), EventKind::Flush(later)) if earlier & later == 0 => {
                 EventKind::Flush(earlier | later)
@@ -79,6 +79,23 @@ impl Event {
         };
         (self.until_ms, self.keys) = (next.until_ms, self.keys.saturating_add(next.keys));
         true
+    }
+
+    /// The last flush among a tenant's events, which are in order. A flush of very many keys goes on as deletes, after which `FLUSHALL` comes
+    /// to its next database.
+    pub fn last_flush(events: impl IntoIterator<Item = Self>) -> Option<Self> {
+        events.into_iter().fold(None, |mut last, next| {
+            let goes_on = last.as_mut().is_some_and(|last: &mut Self| match next.kind {
+                EventKind::Delete => last.absorb(Self { kind: EventKind::Flush(0), ..next }),
+                _ => last.absorb(next),
+            });
+            if !goes_on && matches!(next.kind, EventKind::Flush(_)) { Some(next) } else { last }
+        })
+    }
+
+    /// Whether something at `time_ms` comes too late to be part of this event.
+    pub fn has_ended_by(&self, time_ms: u64) -> bool {
+        time_ms > self.until_ms.saturating_add(PAUSE_MS)
     }
 }
 
@@ -95,6 +112,12 @@ impl Activity {
         }
     }
 
+    /// Whether the hour may have had further flushes.
+    pub fn omits_flushes(&self) -> bool {
+        self.events_omitted > 0
+            && self.events.iter().filter(|it| matches!(it.kind, EventKind::Flush(_))).count() >= EVENTS_MAX
+    }
+
     /// Adds a later part of the same hour.
     pub(crate) fn extend(&mut self, later: &Self) {
         for (minute, counts) in &later.minutes {
@@ -103,5 +126,31 @@ impl Activity {
         }
         later.events.iter().for_each(|event| self.push(*event));
         self.events_omitted = self.events_omitted.saturating_add(later.events_omitted);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_flush_in_steps_is_one_with_the_databases_after_it() {
+        use EventKind::{Delete, Flush};
+        let last = |events: &[(EventKind, u64, u64)]| {
+            let event = |&(kind, from, to)| Event {
+                kind,
+                at: Point { index: from, time_ms: from * 1_000 },
+                until_ms: to * 1_000,
+                keys: 0,
+            };
+            Event::last_flush(events.iter().map(event)).map(|event| (event.kind, event.at.index))
+        };
+        assert_eq!(last(&[(Delete, 1, 9)]), None);
+        assert_eq!(
+            last(&[(Flush(1), 1, 1), (Delete, 1, 9), (Flush(6), 10, 10), (Delete, 20, 20)]),
+            Some((Flush(7), 1))
+        );
+        assert_eq!(last(&[(Flush(1), 1, 1), (Flush(1), 2, 2)]), Some((Flush(1), 2)));
+        assert_eq!(last(&[(Flush(1), 1, 1), (Flush(2), 9, 9)]), Some((Flush(2), 9)));
     }
 }

@@ -94,6 +94,7 @@ kinds! {
     0x4c GRANT           Id     ApiKey  "[`Grant`](crate::revocation::Grant), once a file was applied"
     0x4d SALTS           Single Cluster "[`Salts`](crate::salts::Salts)"
     0x4e SALTED          Id     ApiKey  "[`Salted`](super::Salted), if its password has had no salt"
+    0x4f DISCARDED       Single Cluster "Empty. This replica has discarded the tenants' data, and waits for a snapshot. No snapshot has this row."
 }
 
 /// [`CacheStart`](super::CacheStart), under the bare tag of another kind.
@@ -119,6 +120,11 @@ enum Owner {
 /// The keys of all settings that an entity key or an alias can have.
 pub(crate) fn of_api_key(id: ApiKeyId) -> impl Iterator<Item = IdKey> {
     (0..=u8::MAX).filter(|tag| owner(*tag) == Some(Owner::ApiKey)).map(move |tag| tagged(tag, id.0.as_bytes()))
+}
+
+/// The ranges of all rows but the scopes' data, in order. They end before [`DISCARDED`].
+pub(crate) fn all_but_data() -> impl Iterator<Item = KeyRange> {
+    (0..DISCARDED.0).filter(|tag| owner(*tag) != Some(Owner::Data)).map(|tag| KeyRange::prefix(&[tag]))
 }
 
 /// Whether replaying one scope's past needs a row.

@@ -67,6 +67,13 @@ impl Edit {
         self.is_new && self.is_empty() && !self.events.is_empty()
     }
 
+    /// Whether it removes members, and sets no more than a stream's counters.
+    pub(crate) fn frees_space(&self) -> bool {
+        const SET_BYTES_MAX: usize = 256;
+        let set_bytes: usize = self.changes().filter_map(|(name, value)| Some(name.len() + value?.len())).sum();
+        self.is_empty() || (set_bytes <= SET_BYTES_MAX && self.changes().any(|(_, value)| value.is_none()))
+    }
+
     /// The size of the changes. It is at least the bytes by which they raise the usage.
     pub fn weight_bytes(&self) -> usize {
         self.changes.len()

@@ -1,7 +1,7 @@
 //! The durable part of the store: a log-structured merge (LSM) tree of immutable sorted [runs](run).
 //!
 //! 1. Each checkpoint writes its rows into a new *upper* run, which shadows all older runs. A deleted key is written as
-//!    a tombstone.
+//!    a tombstone, and many adjacent ones as a [range tombstone](ranges).
 //! 2. The *bottom* level is a sequence of runs with disjoint key ranges and no tombstones. It holds most of the rows.
 //! 3. A lookup searches the runs from the newest to the oldest. Bloom filters let it skip most upper runs. A scan
 //!    merges all runs ([`merge`]).
@@ -22,12 +22,13 @@ mod long_values;
 mod manifest;
 mod merge;
 mod output;
+mod ranges;
 mod run;
 mod scan;
 pub(super) mod store;
 mod upper_run;
 mod varint;
-mod write;
+pub(super) mod write;
 
 use std::{collections::BTreeMap, path::Path, sync::Arc, task::Poll};
 
@@ -48,13 +49,15 @@ use crate::engine::{Bytes, KeyRange, Result, copy_part};
 #[derive(Clone, Debug, Default)]
 pub(super) struct Levels {
     /// The upper runs, newest first. Their key ranges may overlap.
-    upper: Vec<Arc<Run>>,
+    upper: Vec<Run>,
     /// The runs of the bottom level, in ascending key order. Their key ranges are disjoint.
-    bottom: Vec<Arc<Run>>,
+    bottom: Vec<Run>,
     /// The value files, by file number.
     long_values: BTreeMap<u64, Arc<LongValues>>,
     /// Identifies the logical content: it changes when the rows change, and compaction preserves it.
     content: u64,
+    /// Shared with every later version, up to the next step of a pass. So it tells whether anybody still reads what that step has merged.
+    readers: Arc<()>,
 }
 
 impl Levels {
@@ -100,11 +103,11 @@ impl Levels {
         mut read: impl FnMut(Payload<'_>) -> Result<Option<Bytes>>,
     ) -> Result<Poll<Option<Bytes>>> {
         let hash = KeyHash::of(key);
-        let bottom = self.bottom_run(key).map(|at| &self.bottom[at]);
         // The Bloom filters are probed twice. The first loop has no branches, so the CPU loads all their cache lines in
         // parallel.
-        let candidates = self.upper.iter().map(|run| usize::from(run.may_have(hash))).sum();
-        for run in self.upper.iter().filter(|run| run.may_have(hash)).take(candidates).chain(bottom) {
+        let (upper, bottom) = self.runs_for(key, 0);
+        let candidates = upper.iter().map(|run| usize::from(run.may_have(hash))).sum();
+        for run in upper.iter().filter(|run| run.may_have(hash)).take(candidates).chain(bottom) {
             match run.get(key, wait, &mut read)? {
                 Poll::Ready(Some(value)) => return value.map(Poll::Ready),
                 Poll::Ready(None) => {}
@@ -114,13 +117,23 @@ impl Levels {
         Ok(Poll::Ready(None))
     }
 
+    /// The upper runs from `first` on, and the bottom run, in which no range tombstone has deleted `key`.
+    #[inline]
+    fn runs_for(&self, key: &[u8], first: usize) -> (&[Run], Option<&Run>) {
+        let upper = &self.upper[first..];
+        match upper.iter().position(|run| run.removes(key)) {
+            Some(last) => (&upper[..=last], None),
+            None => (upper, self.bottom_run(key).map(|at| &self.bottom[at])),
+        }
+    }
+
     /// Whether the run files together are at most `bytes` long.
     pub(super) fn fits_into(&self, bytes: u64) -> bool {
         self.upper.iter().chain(&self.bottom).try_fold(bytes, |left, run| left.checked_sub(run.info.bytes)).is_some()
     }
 
     fn bottom_bytes(&self) -> u64 {
-        self.bottom.iter().map(|run| run.bytes()).sum()
+        self.bottom.iter().map(Run::bytes).sum()
     }
 
     /// Returns the index of the only bottom run that can contain `key`.
@@ -143,7 +156,7 @@ impl Levels {
 
     fn value(&self, key: &[u8], payload: Payload<'_>) -> Result<Option<Bytes>> {
         match payload {
-            Payload::Removed | Payload::Gap { .. } => Ok(None),
+            Payload::Removed => Ok(None),
             Payload::Inline(value) => Ok(Some(value.into())),
             Payload::Long(value) => self.long_value(key, &value).map(Some),
         }

@@ -43,14 +43,16 @@ use self::{
     lsm::{
         Levels, Store,
         compaction::{self, Compaction},
-        store::Change,
+        store::{Change, NewFiles},
+        write::StagedFiles,
     },
     pace::Pace,
 };
 use crate::{
-    engine::{Backlog, Engine, Error, Pause, Prefetched, Result, Row, Urgency},
+    engine::{Backlog, Engine, Error, Pause, Prefetched, Result, Row, Staged, Urgency},
     fs::Disk,
     movable_lock::MovableLock,
+    volume::{Purpose, Volume},
 };
 
 /// The settings of a [`DiskEngine`].
@@ -104,7 +106,13 @@ impl DiskEngine {
     /// Opens the store in `dir` at its last checkpoint, or creates an empty one. The caller must sync the parent
     /// directory of `dir`.
     pub fn open(disk: Arc<dyn Disk>, dir: &Path, options: Options) -> Result<Self> {
-        let (store, levels) = Store::open(disk, dir, options.cache_bytes)?;
+        disk.create_dir(dir).map_err(error::refused("create", dir))?;
+        Self::open_on(Volume::new(disk, dir), dir, options)
+    }
+
+    /// As [`DiskEngine::open`], for a store that shares its volume.
+    pub fn open_on(volume: Arc<Volume>, dir: &Path, options: Options) -> Result<Self> {
+        let (store, levels) = Store::open(volume, dir, options.cache_bytes)?;
         let levels = Arc::new(levels);
         Ok(Self {
             compaction: Compaction::new(levels.clone())?,
@@ -120,6 +128,12 @@ impl DiskEngine {
             installer: Mutex::default(),
             written_bytes: AtomicU64::new(0),
         })
+    }
+
+    /// Says whether the release with data directory 14 must be able to open what is written from now on. Deletes and compaction then
+    /// need more disk space.
+    pub fn keep_format_14(&self, is_kept: bool) {
+        self.store.has_format_14.store(is_kept, Relaxed);
     }
 
     /// The memory that the block cache uses now.
@@ -170,10 +184,20 @@ impl DiskEngine {
         Change { mut files, apply }: Change,
         above: impl FnOnce(&Layers) -> (Layer, Option<Layer>),
     ) -> Result<Option<Arc<Levels>>> {
+        self.publish(&mut files, apply, above)
+    }
+
+    /// As [`DiskEngine::install`], but the caller keeps the `files` after a failure, and can try again.
+    fn publish(
+        &self,
+        files: &mut NewFiles,
+        apply: impl FnOnce(&Levels) -> Option<Levels>,
+        above: impl FnOnce(&Layers) -> (Layer, Option<Layer>),
+    ) -> Result<Option<Arc<Levels>>> {
         let _one_at_a_time = self.installer.lock().unwrap_or_else(PoisonError::into_inner);
         let former = self.published.load().levels.clone();
         let Some(levels) = apply(&former).map(Arc::new) else { return Ok(None) };
-        self.store.commit(&former, &levels, &mut files)?;
+        self.store.commit(&former, &levels, files)?;
         let _guard = self.writer.take();
         let (active, frozen) = above(&self.published.load());
         self.published.store(Arc::new(Layers { active, frozen, levels: levels.clone() }));
@@ -182,6 +206,15 @@ impl DiskEngine {
 
     fn is_compaction_overdue(&self) -> bool {
         compaction::is_overdue(&self.published.load().levels)
+    }
+
+    /// Compaction is not throttled while checkpoints or writes may have to wait for it.
+    fn urgency(&self) -> Urgency {
+        if self.store.volume.balance().is_short() || self.is_compaction_overdue() {
+            Urgency::High
+        } else {
+            Urgency::Low
+        }
     }
 
     /// Writes the frozen layer as a new run, and publishes the result.
@@ -212,10 +245,32 @@ impl Engine for DiskEngine {
         &self,
         rows: impl Iterator<Item = std::result::Result<Row, E>>,
     ) -> std::result::Result<(), E> {
+        Ok(self.adopt(Staged::new(self.store.write_all(Purpose::Store, rows)?))?)
+    }
+
+    fn stage<E: From<Error>>(
+        &self,
+        rows: impl Iterator<Item = std::result::Result<Row, E>>,
+    ) -> std::result::Result<Staged, E> {
+        self.store.write_all(Purpose::Snapshot, rows).map(Staged::new)
+    }
+
+    fn adopt(&self, rows: Staged) -> Result<()> {
         let _one_at_a_time = self.checkpointer.take();
-        let change = self.store.write_all(rows)?;
-        self.install(change, |_| (Layer::default(), None))?;
-        Ok(())
+        let StagedFiles { levels, files } = rows.content();
+        let files = &mut files.lock().unwrap_or_else(PoisonError::into_inner);
+        let published = self.publish(files, |_| Some(levels.clone()), |_| (Layer::default(), None));
+        published.map(drop).inspect_err(|_| self.store.keep_maybe_listed())
+    }
+
+    fn volume(&self) -> Option<&Arc<Volume>> {
+        Some(&self.store.volume)
+    }
+
+    fn measure(&self, pause: Pause<'_>) -> Result<(DiskView, u64)> {
+        let levels = || self.published.load().levels.clone();
+        let (levels, live_bytes) = self.compaction.measure(levels, &mut Pace::new(pause, &|| self.urgency()))?;
+        Ok((DiskView(Arc::new(durable(levels))), live_bytes))
     }
 
     fn checkpoint_when(&self, ready: impl FnOnce(&DiskView) -> Result<()>, pause: Pause<'_>) -> Result<DiskView> {
@@ -257,7 +312,7 @@ impl Engine for DiskEngine {
         let levels = || self.published.load().levels.clone();
         let install = |change| self.install(change, |now| (now.active.clone(), now.frozen.clone()));
         let is_late = compaction::is_late(&levels());
-        let urgency = || if is_late || self.is_compaction_overdue() { Urgency::High } else { Urgency::Low };
+        let urgency = || if is_late { Urgency::High } else { self.urgency() };
         match self.compaction.step(&self.store, levels, install, &mut Pace::new(pause, &urgency)) {
             Err(Error::Cancelled) => Ok(false),
             done => done,

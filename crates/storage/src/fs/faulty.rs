@@ -20,10 +20,7 @@ use std::{
 };
 
 use self::inode::Inode;
-use super::{Disk, File};
-
-/// The unit in which disk space is allocated.
-const BLOCK_BYTES: u64 = 4096;
+use super::{BLOCK_BYTES, Disk, File};
 
 /// An in-memory disk. Clones share the same disk.
 #[derive(Clone, Debug, Default)]
@@ -114,7 +111,7 @@ impl FaultyDisk {
         self.lock().keeps_caches = true;
     }
 
-    /// The number of operations started so far, which is also the number of the next one.
+    /// The number of operations started so far, which is also the number of the next one. Measuring disk space is no operation.
     pub fn operations(&self) -> u64 {
         self.lock().operations
     }
@@ -235,7 +232,7 @@ impl Disk for FaultyDisk {
     }
 
     fn free_bytes(&self, _: &Path) -> io::Result<u64> {
-        let state = self.begin()?;
+        let state = self.lock();
         Ok(state.capacity_bytes.map_or(u64::MAX, |bytes| bytes.saturating_sub(state.used_bytes())))
     }
 }
@@ -324,6 +321,15 @@ fn crashed() -> io::Error {
 impl File for FaultyFile {
     fn len(&self) -> io::Result<u64> {
         Ok(self.begin()?.inode(self.number).content().len() as u64)
+    }
+
+    fn allocated_bytes(&self) -> io::Result<u64> {
+        Ok(self.disk.lock().inodes.get(&self.number).map_or(0, Inode::blocks) * BLOCK_BYTES)
+    }
+
+    fn punch_hole(&self, offset: u64, bytes: u64) -> io::Result<()> {
+        self.begin()?.inode(self.number).punch_hole(offset, bytes);
+        Ok(())
     }
 
     fn has_name(&self) -> io::Result<bool> {

@@ -71,6 +71,14 @@ impl File for OsFile {
         Ok(self.0.metadata()?.len())
     }
 
+    fn allocated_bytes(&self) -> io::Result<u64> {
+        Ok(self.0.metadata()?.blocks() * 512)
+    }
+
+    fn punch_hole(&self, offset: u64, bytes: u64) -> io::Result<()> {
+        if self.0.metadata()?.nlink() > 1 { Ok(()) } else { platform::punch_hole(&self.0, offset, bytes) }
+    }
+
     fn has_name(&self) -> io::Result<bool> {
         Ok(self.0.metadata()?.nlink() > 0)
     }

@@ -74,7 +74,7 @@ mod tests {
     fn a_snapshot_outlasts_every_kind_of_change_and_keeps_only_the_changed_rows() {
         let engine = MemoryEngine::new();
         let row = |number: u32| (number.to_be_bytes().into(), [1; 100].into());
-        engine.adopt((0..40_000).step_by(2).map(row).collect()).unwrap();
+        engine.replace((0..40_000).step_by(2).map(row).map(Ok::<_, crate::Error>)).unwrap();
         let (snapshot, expected) = (engine.snapshot(), rows(&engine.view()).unwrap());
         for first in (0..80_000_u32).step_by(200) {
             let (key, mut transaction) = (|offset: u32| (first % 40_000 + offset).to_be_bytes(), engine.begin());
@@ -91,7 +91,7 @@ mod tests {
         assert!(rows(&*snapshot).unwrap() == expected);
         assert!(snapshot.retained_bytes() < engine.memory_bytes() / 10);
 
-        engine.adopt([row(0)].into_iter().collect()).unwrap();
+        engine.replace([row(0)].into_iter().map(Ok::<_, crate::Error>)).unwrap();
         assert!(matches!(rows(&*snapshot), Err(Error::Cancelled)));
     }
 }

@@ -76,6 +76,14 @@ impl File for WatchedFile {
         self.0.len()
     }
 
+    fn allocated_bytes(&self) -> io::Result<u64> {
+        self.0.allocated_bytes()
+    }
+
+    fn punch_hole(&self, offset: u64, bytes: u64) -> io::Result<()> {
+        self.0.punch_hole(offset, bytes)
+    }
+
     fn has_name(&self) -> io::Result<bool> {
         self.0.has_name()
     }

@@ -51,9 +51,10 @@ fn runs(disk: &FaultyDisk) -> [usize; 2] {
 }
 
 /// Imports 140 values next to those of `former_keys`. Returns the numbers of runs after the first compaction step.
-fn import_beside(former_keys: &[u8]) -> [usize; 2] {
+fn import_beside(former_keys: &[u8], has_format_14: bool) -> [usize; 2] {
     let (disk, mut model) = (FaultyDisk::new(), Model::new());
     let engine = open(&disk);
+    engine.keep_format_14(has_format_14);
     write(&engine, &mut model, former_keys.iter().copied(), Some(1));
     while engine.compact(&mut |_| true).unwrap() {}
     write(&engine, &mut model, 10..150, Some(2));
@@ -72,11 +73,11 @@ fn import_beside(former_keys: &[u8]) -> [usize; 2] {
 }
 
 #[test]
-fn a_step_ends_after_four_runs() {
-    assert_eq!(import_beside(&[0]), [2, 4]);
+fn a_step_ends_after_one_run_or_in_format_14_after_four() {
+    assert_eq!([false, true].map(|has_format_14| import_beside(&[0], has_format_14)), [[2, 2], [2, 4]]);
 }
 
 #[test]
 fn former_rows_after_the_end_of_a_step_are_kept_overwritten_and_removed_by_the_next() {
-    assert_eq!(import_beside(&[145, 200, 255]), [2, 5]);
+    assert_eq!([false, true].map(|has_format_14| import_beside(&[145, 200, 255], has_format_14)), [[2, 2], [2, 5]]);
 }

@@ -14,6 +14,7 @@ mod promises;
 mod reclaim;
 mod removed_ranges;
 mod replaced_files;
+mod small_volume;
 mod space;
 mod suite;
 mod upgrade;

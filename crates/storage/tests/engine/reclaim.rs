@@ -98,7 +98,7 @@ fn key(prefix: &str, number: u32) -> Bytes {
 
 #[test]
 fn a_trickle_of_long_values_leaves_few_files_and_does_not_rewrite_the_store() {
-    // Compaction reserves 128 MiB for the log. It must bound the number of files even when less is free.
+    // Compaction must bound the number of files even when little is free.
     for (free_bytes, files_max) in [(1 << 40, 15), (16 * MIB, 40)] {
         let mut store = Store::with_short_rows(80_000);
         store.disk.set_capacity(Some(store.disk.used_bytes() + free_bytes));
@@ -127,12 +127,13 @@ fn checkpoints_merge_runs_when_compaction_is_far_behind() {
 #[test]
 fn many_small_files_make_a_pass_due() {
     let mut store = Store::with_short_rows(80_000);
-    for number in 0..100 {
+    for number in 0..140 {
         store.put("trickle", number..number + 1, 4 * LONG_BYTES);
         if number % 3 == 0 {
-            // The 128 MiB that compaction leaves to the log, and enough for the runs alone.
-            store.disk.set_capacity(Some(store.disk.used_bytes() + 128 * MIB + 30_000));
-            store.compact();
+            // Enough for the runs alone.
+            store.disk.set_capacity(Some(store.disk.used_bytes() + 40_000));
+            while matches!(store.step(), Ok(true)) {}
+            store.disk.set_capacity(None);
         }
     }
     assert!(store.files().len() > 100);

@@ -35,16 +35,16 @@ fn a_page_after_many_removals_reads_little() {
     // Delete in two checkpoints, so that the second run's range tombstones shadow the first's.
     commit(&|rows| (0..ROWS / 3).for_each(|number| rows.delete(&key(number))));
     commit(&|rows| (0..ROWS - 100).for_each(|number| rows.delete(&key(number))));
-    // Reading all rows would take about 2,000 blocks of the bottom level and 500 of the upper runs.
-    assert!(reads(0) < 600, "{}", reads(0));
-    assert!(reads(ROWS - 2_000) < 150, "{}", reads(ROWS - 2_000));
+    // Reading all rows would take about 2,000 blocks of the bottom level.
+    assert!(reads(0) < 20, "{}", reads(0));
+    assert!(reads(ROWS - 2_000) < 20, "{}", reads(ROWS - 2_000));
 }
 
 /// A small random generator (splitmix64).
-struct Random(u64);
+pub(crate) struct Random(pub(crate) u64);
 
 impl Random {
-    fn below(&mut self, bound: u64) -> u64 {
+    pub(crate) fn below(&mut self, bound: u64) -> u64 {
         self.0 = self.0.wrapping_add(0x9E37_79B9_7F4A_7C15);
         let mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
         let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB);

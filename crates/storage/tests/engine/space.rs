@@ -9,9 +9,6 @@ use storage::{
 };
 
 const BLOCK_BYTES: u64 = 4096;
-/// The disk space that compaction leaves free for the log and for checkpoints.
-const KEPT_FREE_BYTES: u64 = 128 << 20;
-
 fn open(disk: &FaultyDisk) -> Result<DiskEngine, Error> {
     DiskEngine::open(Arc::new(disk.clone()), Path::new("/store"), Options { cache_bytes: 1 << 20 })
 }
@@ -199,7 +196,7 @@ fn opening_and_replacing_on_a_full_disk_are_refused_and_leave_no_trace() {
     let (used, files) = (disk.used_bytes(), disk.list(Path::new("/store")).unwrap());
     let rows = || (0..5000).map(|number| Ok::<_, Error>((key(number), vec![2; 500].into())));
     let mut refusals = 0;
-    for capacity in (used..).step_by(64 * BLOCK_BYTES as usize) {
+    for capacity in (used..).step_by(32 * BLOCK_BYTES as usize) {
         disk.set_capacity(Some(capacity));
         match engine.replace(rows()) {
             Ok(()) => break,
@@ -400,43 +397,6 @@ fn a_checkpoint_syncs_what_it_writes_bit_by_bit() {
     assert_eq!(disk.unsynced_bytes_most(), UNSYNCED_BYTES_MAX);
 }
 
-/// Compaction needs disk space in order to free some. It must not use the space that the log and the next checkpoint
-/// may need.
-#[test]
-fn compaction_is_suspended_on_a_nearly_full_disk_unless_it_frees_space() {
-    let disk = FaultyDisk::new();
-    let engine = open(&disk).unwrap();
-    put(&engine, 0..20_000, 1, 200);
-    engine.checkpoint().unwrap();
-    compact(&engine);
-    for round in 2..6 {
-        put(&engine, 0..20_000, round, 200);
-        engine.checkpoint().unwrap();
-    }
-    disk.set_capacity(Some(disk.used_bytes() + KEPT_FREE_BYTES));
-    let used_bytes = disk.used_bytes();
-    compact(&engine);
-    assert_eq!(disk.used_bytes(), used_bytes);
-
-    let mut transaction = engine.begin();
-    (100..20_000).for_each(|number| transaction.delete(&key(number)));
-    transaction.commit().unwrap();
-    engine.checkpoint().unwrap();
-    disk.set_capacity(None);
-    compact(&engine);
-    put(&engine, 0..20_000, 7, 200);
-    engine.checkpoint().unwrap();
-    compact(&engine);
-    let mut transaction = engine.begin();
-    (100..20_000).for_each(|number| transaction.delete(&key(number)));
-    transaction.commit().unwrap();
-    engine.checkpoint().unwrap();
-    disk.set_capacity(Some(disk.used_bytes() + (1 << 20)));
-    compact(&engine);
-    assert!(disk.used_bytes() < used_bytes / 50, "{} of {used_bytes}", disk.used_bytes());
-    assert_round(&engine.view(), 0..100, 7);
-}
-
 #[test]
 fn removals_free_space_though_there_is_none_to_merge_their_runs_with_each_other() {
     let disk = FaultyDisk::new();
@@ -467,7 +427,7 @@ fn runs_that_have_gathered_are_merged_a_few_at_a_time_where_space_is_short() {
         engine.checkpoint().unwrap();
     }
     let used_bytes = disk.used_bytes();
-    disk.set_capacity(Some(used_bytes + KEPT_FREE_BYTES + used_bytes / 2));
+    disk.set_capacity(Some(used_bytes + used_bytes / 2));
     compact(&engine);
     assert!(disk.used_bytes() < used_bytes / 3, "{} of {used_bytes}", disk.used_bytes());
     assert_round(&engine.view(), 0..1_000, 12);

@@ -94,6 +94,10 @@ enum Command {
     Reboot,
     /// Leaves no free space on any disk.
     Fill,
+    /// Gives a node a volume of so many MiB.
+    Volume(String, u64),
+    /// Prints the nodes whose ledgers miss a file on their disks.
+    Ledgers,
     /// Sets the round trip between all machines, in milliseconds.
     Distance(u64),
     /// Sets the time of each sync, in milliseconds.
@@ -280,6 +284,11 @@ impl goldenscript::Runner for Runner<'_> {
                 (0..NODES.len()).for_each(|place| self.world.start(place));
             }
             Command::Fill => self.world.hosts.iter().for_each(|host| host.limit_disk(Some(0))),
+            Command::Volume(node, mib) => self.world.hosts[place(node)?].set_volume(mib << 20),
+            Command::Ledgers => {
+                let wrong = NODES.iter().zip(&self.world.hosts).filter(|(_, host)| !host.is_ledger_right());
+                return Ok(format!("ledgers that miss a file: {:?}", Vec::from_iter(wrong.map(|(node, _)| node))));
+            }
             Command::Distance(ms) => net.set_weather(Weather {
                 delay_us: (500 * ms, 500 * ms + 100),
                 loss_per_mille: 0,

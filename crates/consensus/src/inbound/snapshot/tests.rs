@@ -1,6 +1,6 @@
 //! Tests of snapshot streams that stall, overlap and are retried.
 
-use std::{path::PathBuf, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use openraft::{async_runtime::watch::WatchReceiver as _, vote::leader_id_std::LeaderId};
 use state::{
@@ -16,7 +16,7 @@ use super::*;
 use crate::{
     Options,
     env::System,
-    log::{counting_log::CountingLog, memory::MemoryLog},
+    log::memory::MemoryLog,
     transport::wire::Solitary,
     types::{MemberId, Peer, SnapshotMeta, Vote},
 };
@@ -25,8 +25,8 @@ type Member = Group<MemoryEngine>;
 
 const WAIT_MAX: Duration = Duration::from_secs(30);
 
-async fn start(id: u64, spool: Option<PathBuf>) -> Member {
-    let options = Options { spool, ..Options::for_tests(id) };
+async fn start(id: u64) -> Member {
+    let options = Options::for_tests(id);
     let machine = StateMachine::open(Arc::new(MemoryEngine::new()), Store::Values).unwrap();
     Group::start(options, MemoryLog::default(), Solitary, machine, Arc::new(System::new())).await.unwrap()
 }
@@ -40,7 +40,7 @@ struct Source {
 
 impl Source {
     async fn new(values: usize) -> Self {
-        let leader = start(1, None).await;
+        let leader = start(1).await;
         leader.found([(leader.member(), Peer::default())].into()).await.unwrap();
         leader.await_serving(WAIT_MAX).await.unwrap();
         for n in 0..values {
@@ -141,7 +141,7 @@ async fn eventually(mut holds: impl FnMut() -> bool) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_stream_that_has_halted_keeps_no_newer_leader_out() {
     let source = Source::new(20).await;
-    let receiver = start(2, None).await;
+    let receiver = start(2).await;
     let half = source.bytes.len() / 2;
     let mut halted = source.open(&receiver, source.vote());
     assert_eq!(halted.have().await, 0);
@@ -159,7 +159,7 @@ async fn a_stream_that_has_halted_keeps_no_newer_leader_out() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_same_leaders_next_stream_takes_over_from_one_that_has_halted() {
     let source = Source::new(20).await;
-    let receiver = start(2, None).await;
+    let receiver = start(2).await;
     let mut halted = source.open(&receiver, source.vote());
     assert_eq!(halted.have().await, 0);
     let mut next = source.open(&receiver, source.vote());
@@ -173,7 +173,7 @@ async fn the_same_leaders_next_stream_takes_over_from_one_that_has_halted() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_older_leaders_stream_disturbs_no_newer_ones() {
     let source = Source::new(20).await;
-    let receiver = start(2, None).await;
+    let receiver = start(2).await;
     let mut newer = source.open(&receiver, source.next_vote());
     assert_eq!(newer.have().await, 0);
     let mut older = source.open(&receiver, source.vote());
@@ -190,10 +190,9 @@ async fn an_older_leaders_stream_disturbs_no_newer_ones() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_second_stream_does_no_harm_to_what_is_being_installed() {
-    let dir = tempfile::tempdir().unwrap();
     // The snapshot is large enough that it is still being verified when the second stream opens.
     let source = Source::new(300).await;
-    let receiver = start(2, Some(dir.path().to_owned())).await;
+    let receiver = start(2).await;
     let mut first = source.open(&receiver, source.vote());
     assert_eq!(first.have().await, 0);
     first.send(&source.bytes).await;
@@ -214,13 +213,12 @@ async fn a_second_stream_does_no_harm_to_what_is_being_installed() {
         Some(SnapshotAnswer::Have(_) | SnapshotAnswer::Failed(_)) | None => panic!("the second was not served"),
     }
     assert!(source.is_equal(&receiver));
-    eventually(|| std::fs::read_dir(dir.path()).unwrap().count() == 0).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_is_applied_is_not_received_again() {
     let source = Source::new(20).await;
-    let receiver = start(2, None).await;
+    let receiver = start(2).await;
     let mut first = source.open(&receiver, source.vote());
     assert_eq!(first.have().await, 0);
     first.send(&source.bytes).await;
@@ -236,7 +234,7 @@ async fn what_is_applied_is_not_received_again() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_damaged_snapshot_is_thrown_away_and_comes_again() {
     let source = Source::new(20).await;
-    let receiver = start(2, None).await;
+    let receiver = start(2).await;
     let mut damaged = source.bytes.clone();
     damaged[source.bytes.len() / 2] ^= 1;
     let mut first = source.open(&receiver, source.vote());
@@ -251,14 +249,4 @@ async fn a_damaged_snapshot_is_thrown_away_and_comes_again() {
     second.end().await;
     second.done().await;
     assert!(source.is_equal(&receiver));
-}
-
-#[test]
-fn a_spool_that_finds_the_disk_full_asks_the_log_for_space() {
-    let log = CountingLog::default();
-    for (kind, times) in [(io::ErrorKind::PermissionDenied, 0), (io::ErrorKind::StorageFull, 1)] {
-        let unfinished = cannot_spool(&log, &kind.into());
-        assert!(matches!(unfinished, Unfinished::Failed(reason) if reason.starts_with("cannot spool: ")));
-        assert_eq!(log.times(), times, "{kind}");
-    }
 }

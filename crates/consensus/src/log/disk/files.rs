@@ -43,12 +43,17 @@ const FULL_RETRY: Duration = Duration::from_secs(1);
 /// The maximum total size of the spare segments. One spare is always allowed.
 const SPARE_BYTES_MAX: u64 = 256 << 20;
 
+/// Segments grow for large commands up to this part of the free space. Beyond that, such a command gets a segment of its own size.
+const GROWN_DIVISOR: u64 = 64;
+
 /// Manages the segments that are not in use: the next one, the spares and the retired ones.
 pub(super) struct Files {
     disk: Arc<dyn Disk>,
     dir: PathBuf,
     identity: Identity,
-    /// The size of new segments. It only grows.
+    /// The size of new segments, unless commands need larger ones.
+    usual_bytes: u64,
+    /// The size of new segments.
     segment_bytes: AtomicU64,
     full: AtomicBool,
     /// Whether a write of the sync thread has failed for lack of disk space.
@@ -68,6 +73,8 @@ struct Pool {
     spares: Vec<Segment>,
     /// The target number of spares.
     spares_wanted: usize,
+    /// The size of the segment for which the sync thread waits.
+    needed_bytes: u64,
     /// Whether the next segment was removed to free space for the current one.
     gave_up: bool,
     retired: VecDeque<Arc<Segment>>,
@@ -101,7 +108,18 @@ impl Files {
         let wanted = if next.is_some() { None } else { Some(active + 1) };
         let pool = Mutex::new(Pool { next, wanted, ..Pool::default() });
         let (full, starved) = (AtomicBool::new(false), AtomicBool::new(false));
-        Self { disk, dir, identity, segment_bytes: segment_bytes.into(), full, starved, pool, work, ready }
+        Self {
+            disk,
+            dir,
+            identity,
+            usual_bytes: segment_bytes,
+            segment_bytes: segment_bytes.into(),
+            full,
+            starved,
+            pool,
+            work,
+            ready,
+        }
     }
 
     /// The size of new segments.
@@ -109,9 +127,10 @@ impl Files {
         self.segment_bytes.load(Ordering::Relaxed)
     }
 
-    /// Raises that size. A next segment that is smaller is made anew.
+    /// Raises that size, if it is a small part of the free space. A next segment that is smaller is made anew.
     pub(super) fn grow(&self, bytes: u64) {
-        if self.segment_bytes.fetch_max(bytes, Ordering::Relaxed) < bytes {
+        let fits = || self.disk.free_bytes(&self.dir).is_ok_and(|free_bytes| bytes <= free_bytes / GROWN_DIVISOR);
+        if bytes > self.segment_bytes() && fits() && self.segment_bytes.fetch_max(bytes, Ordering::Relaxed) < bytes {
             self.work.raise();
         }
     }
@@ -163,7 +182,12 @@ impl Files {
     /// Takes the next segment, or returns `None` if none of at least `bytes` is ready.
     pub(super) fn try_next(&self, bytes: u64) -> Option<Segment> {
         let pool = &mut *self.pool.lock();
-        pool.next.take_if(|next| next.bytes >= bytes && (pool.is_next_new || !pool.is_scrubbing))
+        let next = pool.next.take_if(|next| next.bytes >= bytes && (pool.is_next_new || !pool.is_scrubbing));
+        pool.needed_bytes = if next.is_some() { 0 } else { bytes.next_multiple_of(segment::PAGE_BYTES) };
+        if pool.needed_bytes > self.segment_bytes() {
+            self.work.raise();
+        }
+        next
     }
 
     /// Whether the next segment is ready.
@@ -202,8 +226,9 @@ impl Files {
         self.work.raise();
     }
 
-    /// Removes all spares, to free their disk space.
+    /// Removes all spares, and returns to segments of the usual size, to free their disk space.
     pub(super) fn release_spare_space(&self) {
+        self.segment_bytes.store(self.usual_bytes, Ordering::Relaxed);
         self.pool.lock().spares_wanted = 0;
         self.work.raise();
     }
@@ -235,19 +260,22 @@ impl Files {
         self.ready.raise();
     }
 
+    fn next_bytes(&self, pool: &Pool) -> u64 {
+        self.segment_bytes().max(pool.needed_bytes)
+    }
+
     fn task(&self) -> Task {
         let mut pool = self.pool.lock();
         if pool.stopped {
             return Task::Stop;
         }
         let (is_scrubbing, is_next_new) = (pool.is_scrubbing, pool.is_next_new);
-        if let Some(unfit) =
-            pool.next.take_if(|next| next.bytes < self.segment_bytes() || (is_scrubbing && !is_next_new))
-        {
+        let bytes = self.next_bytes(&pool);
+        if let Some(unfit) = pool.next.take_if(|next| next.bytes < bytes || (is_scrubbing && !is_next_new)) {
             // Its file stays until the new one replaces it.
             pool.wanted = Some(unfit.seq);
         }
-        if let Some(unfit) = pool.spares.iter().position(|spare| is_scrubbing || spare.bytes < self.segment_bytes()) {
+        if let Some(unfit) = pool.spares.iter().position(|spare| is_scrubbing || spare.bytes < bytes) {
             return Task::Remove(pool.spares.remove(unfit));
         }
         match pool.wanted {
@@ -263,16 +291,16 @@ impl Files {
     }
 
     fn make(&self, seq: u64) -> io::Result<()> {
-        let (spare, gave_up) = {
+        let (spare, gave_up, bytes) = {
             let mut pool = self.pool.lock();
-            (pool.spares.pop(), pool.gave_up)
+            (pool.spares.pop(), pool.gave_up, self.next_bytes(&pool))
         };
         if spare.is_none() && gave_up {
             segment::probe(&*self.disk, &self.dir, seq, 2 * self.segment_bytes())?;
         }
         let is_new = spare.is_none();
         let next = match spare {
-            None => segment::create(&*self.disk, &self.dir, &self.identity, seq, self.segment_bytes())?,
+            None => segment::create(&*self.disk, &self.dir, &self.identity, seq, bytes)?,
             Some(spare) => self.revive(seq, spare)?,
         };
         {

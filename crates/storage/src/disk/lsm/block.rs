@@ -43,12 +43,6 @@ const WIDE: u16 = 1 << 15;
 pub(super) enum Payload<'a> {
     /// A tombstone: the key is deleted.
     Removed,
-    /// A range tombstone: every key from this one up to `end` is deleted, unless a newer run has it. The deleted keys
-    /// keep their own tombstones, so point lookups need not check ranges.
-    Gap {
-        /// The first key after the gap.
-        end: &'a [u8],
-    },
     /// The value, stored in the block.
     Inline(&'a [u8]),
     /// The address of a value in a value file.
@@ -58,22 +52,19 @@ pub(super) enum Payload<'a> {
 // The tag that starts a payload. These numbers are part of the disk format. New tags must be below `TAG_INLINE`.
 const TAG_REMOVED: u64 = 0;
 const TAG_LONG: u64 = 1;
+/// Earlier releases wrote this for a tombstone with a hint for scans, which is ignored.
 const TAG_GAP: u64 = 2;
 /// The tag of an inline value is this number plus the value's length.
 const TAG_INLINE: u64 = 8;
 
 impl<'a> Payload<'a> {
     pub(super) fn is_removal(&self) -> bool {
-        matches!(self, Self::Removed | Self::Gap { .. })
+        matches!(self, Self::Removed)
     }
 
     fn write(&self, out: &mut Vec<u8>) {
         match self {
             Self::Removed => varint::write(TAG_REMOVED, out),
-            Self::Gap { end } => {
-                varint::write(TAG_GAP, out);
-                out.extend_from_slice(end);
-            }
             Self::Inline(value) => {
                 varint::write(TAG_INLINE + value.len() as u64, out);
                 out.extend_from_slice(value);
@@ -90,7 +81,7 @@ impl<'a> Payload<'a> {
     fn read(mut bytes: &'a [u8]) -> Option<Self> {
         match varint::read(&mut bytes)? {
             TAG_REMOVED if bytes.is_empty() => Some(Self::Removed),
-            TAG_GAP => Some(Self::Gap { end: bytes }),
+            TAG_GAP => Some(Self::Removed),
             TAG_LONG => LongValue::from_bytes(bytes).map(Self::Long),
             tag => (tag.checked_sub(TAG_INLINE)? == bytes.len() as u64).then_some(Self::Inline(bytes)),
         }
@@ -249,6 +240,19 @@ impl<B: Deref<Target = [u8]>> Block<B> {
         self.try_row(at).expect("all rows were checked when the block was read")
     }
 
+    /// About the disk space of a row, with its long value.
+    pub(super) fn row_bytes(&self, at: usize) -> u64 {
+        /// Its offset, the length of its suffix, and its tag.
+        const FRAME_BYTES: usize = 5;
+        let (suffix, payload) = self.row(at);
+        let payload_bytes = match payload {
+            Payload::Removed => 0,
+            Payload::Inline(value) => value.len(),
+            Payload::Long(value) => value.to_bytes().len() + value.bytes as usize,
+        };
+        (FRAME_BYTES + suffix.len() + payload_bytes) as u64
+    }
+
     /// Returns the payload of `key`, if the block has a row for it.
     pub(super) fn get(&self, key: &[u8]) -> Option<Payload<'_>> {
         let (at, is_there) = self.search(key);
@@ -323,7 +327,6 @@ mod tests {
     #[derive(Clone, Debug, PartialEq)]
     enum Owned {
         Removed,
-        Gap(Vec<u8>),
         Inline(Vec<u8>),
         Long(LongValue),
     }
@@ -332,7 +335,6 @@ mod tests {
         fn payload(&self) -> Payload<'_> {
             match self {
                 Self::Removed => Payload::Removed,
-                Self::Gap(end) => Payload::Gap { end },
                 Self::Inline(value) => Payload::Inline(value),
                 Self::Long(value) => Payload::Long(*value),
             }
@@ -342,7 +344,6 @@ mod tests {
     fn payloads() -> impl Strategy<Value = Owned> {
         prop_oneof![
             Just(Owned::Removed),
-            vec(any::<u8>(), 0..9).prop_map(Owned::Gap),
             vec(any::<u8>(), 0..200).prop_map(Owned::Inline),
             any::<(u64, u64, u32, u32)>().prop_map(|(file, offset, bytes, checksum)| Owned::Long(LongValue {
                 file,

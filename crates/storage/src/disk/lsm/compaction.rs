@@ -5,31 +5,31 @@
 //!
 //! - **[Upper runs](upper)** of similar size are merged into one.
 //! - A **[pass](pass)** is a major compaction. It starts when the upper runs have grown to a fraction of the bottom
-//!   level, or when deletions and shorter values have [shrunk](shrinkage) the data by as much. It goes through the
-//!   bottom level in key order, and each step merges some bottom runs with the upper runs' rows in that range. The
-//!   upper runs are dropped when the pass ends. Until then they shadow identical rows in the new bottom runs.
+//!   level, when deletions and shorter values have [shrunk](shadow) the data by as much, or when the volume needs the space of the garbage.
+//!   It goes through the bottom level in key order, and each step merges some bottom runs with the upper runs' rows in that range. The
+//!   step then trims its inputs, so the whole pass needs only the disk space of one step.
 //! - Both kinds of merge rewrite some [value files](value_files), so that these stay few and mostly in use.
 //! - A **scrub** forces a pass, and then further passes until all value files from before it are rewritten.
 //! - After startup, all existing runs are [verified](verify) before the bottom level changes.
-//! - Files that a step has replaced are [freed gradually](replaced) before the next step.
+//! - Files that a step has replaced or trimmed are [freed gradually](replaced) before the next step.
 
 mod pass;
 mod policy;
 mod replaced;
-mod shrinkage;
+mod shadow;
 mod upper;
 mod value_files;
 mod verify;
 
 use std::{
     collections::BTreeSet,
-    sync::{Arc, Mutex, MutexGuard, PoisonError, TryLockError},
+    sync::{Arc, Mutex, MutexGuard, PoisonError, TryLockError, atomic::Ordering::Relaxed},
 };
 
 pub(in crate::disk) use self::policy::{is_late, is_overdue};
-use self::{pass::Pass, replaced::ReplacedFiles, verify::Unverified};
+use self::{pass::Pass, policy::Space, replaced::ReplacedFiles, verify::Unverified};
 use super::{Levels, Store, store::Change};
-use crate::{disk::pace::Pace, engine::Result};
+use crate::{disk::pace::Pace, engine::Result, volume::Purpose};
 
 /// The minimum target size of a bottom run, including its long values.
 const BOTTOM_RUN_BYTES_MIN: u64 = 32 << 20;
@@ -37,8 +37,7 @@ const BOTTOM_RUN_BYTES_MIN: u64 = 32 << 20;
 /// The approximate number of runs in a large bottom level. Each run is an open file.
 const BOTTOM_RUNS: u64 = 500;
 
-/// Returns the target size of a run, including its long values, in a bottom level of `bytes`. Most compaction steps
-/// need about this much free disk space.
+/// Returns the target size of a run, including its long values, in a bottom level of `bytes` on a large volume.
 pub(super) fn bottom_run_bytes(bytes: u64) -> u64 {
     BOTTOM_RUN_BYTES_MIN.max(bytes / BOTTOM_RUNS)
 }
@@ -73,7 +72,7 @@ enum Scrub {
 
 impl Scrub {
     /// The next pass of a scrub, if it fits on the disk. Ends a scrub that needs none.
-    fn pass(scrub: &mut Option<Self>, levels: &Levels, free_bytes: u64) -> Option<Pass> {
+    fn pass(scrub: &mut Option<Self>, levels: &Levels, space: &Space) -> Option<Pass> {
         let mut files: BTreeSet<u64> = levels.long_values.keys().copied().collect();
         let is_first = match scrub.as_ref()? {
             Self::Wanted => !levels.upper.is_empty(),
@@ -86,7 +85,7 @@ impl Scrub {
             *scrub = None;
             return None;
         }
-        let plan = policy::scrub(levels, &files, free_bytes).filter(|plan| is_first || !plan.emptied.is_empty())?;
+        let plan = Some(policy::scrub(levels, &files, space)).filter(|plan| is_first || !plan.emptied.is_empty())?;
         *scrub = Some(Self::Running(files));
         Some(Pass::begin(levels, plan))
     }
@@ -96,8 +95,9 @@ impl Compaction {
     /// Sets up compaction for a store that is being opened, and verifies its first runs.
     pub(in crate::disk) fn new(levels: Arc<Levels>) -> Result<Self> {
         let last_shared = levels.bottom.iter().map(|run| run.info.number).max().unwrap_or(0);
+        let replaced = ReplacedFiles::at_start(&levels);
         let unverified = Unverified::after_first(levels)?;
-        let state = Mutex::new(State { pass: None, scrub: None, unverified, replaced: ReplacedFiles::default() });
+        let state = Mutex::new(State { pass: None, scrub: None, unverified, replaced });
         Ok(Self { state, queue: Mutex::default(), last_shared })
     }
 
@@ -124,6 +124,19 @@ impl Compaction {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Returns the `current` levels, and an estimate of the disk space that their rows take without any garbage.
+    pub(in crate::disk) fn measure(
+        &self,
+        current: impl FnOnce() -> Arc<Levels>,
+        pace: &mut Pace<'_>,
+    ) -> Result<(Arc<Levels>, u64)> {
+        let (state, levels) = (self.state(), current());
+        shadow::estimate(&levels, pace)?;
+        let pass = state.pass.as_ref().filter(|pass| pass.is_of(&levels));
+        let live_bytes = pass.map_or_else(|| shadow::live_bytes(&levels), |pass| pass.live_bytes(&levels));
+        Ok((levels, live_bytes))
+    }
+
     /// Runs one step if any is due, and returns whether it did. The step reads the `current` levels, and `install`
     /// makes its result durable. Blocks while another step runs.
     pub(in crate::disk) fn step(
@@ -135,29 +148,40 @@ impl Compaction {
     ) -> Result<bool> {
         let mut state = self.state();
         let State { pass, scrub, unverified, replaced } = &mut *state;
-        replaced.free_unread(pace)?;
+        let held_bytes = replaced.free_unread(pace)?;
+        store.volume.note(|balance| balance.held = held_bytes);
         let levels = &*current();
-        let install = |change| Ok(install(change)?.inspect(|durable| replaced.add(levels, durable)).is_some());
+        let frees_ranges = !store.has_format_14.load(Relaxed) && replaced.has_holes();
+        let space = Space { balance: store.volume.reconcile(), frees_ranges };
         // Abandon the pass if its inputs are gone, which happens when the whole content was replaced.
         pass.take_if(|pass| !pass.is_of(levels));
+        if space.waits_for_readers() {
+            // Verification is such a reader.
+            return unverified.verify_next(pace);
+        }
         let newer = levels.upper.len() - pass.as_ref().map_or(0, Pass::inputs);
-        let free_bytes = store.free_bytes()?;
-        if let Some(merge) = policy::upper_merge(levels, newer, free_bytes) {
-            return install(upper::merge(store, levels, merge, self.last_shared, pace)?).map(|_| true);
+        if let Some(merge) = policy::upper_merge(levels, newer, &space)
+            && let Ok(reserved) = store.reserve(Purpose::Merge, merge.bytes)
+        {
+            let merged = upper::merge((store, &reserved.disk()), levels, merge, self.last_shared, pace)?;
+            install(merged)?.inspect(|durable| replaced.add(levels, durable, &[]));
+            return Ok(true);
         }
         if unverified.verify_next(pace)? {
             return Ok(true);
         }
-        shrinkage::estimate(levels, pace)?;
+        shadow::estimate(levels, pace)?;
         if pass.is_none() {
-            let due = || policy::pass(levels, free_bytes).map(|plan| Pass::begin(levels, plan));
-            *pass = Scrub::pass(scrub, levels, free_bytes).or_else(due);
+            let due = || policy::pass(levels, &space).map(|plan| Pass::begin(levels, plan));
+            *pass = Scrub::pass(scrub, levels, &space).or_else(due);
         }
         // Work on a copy, so that the pass resumes at the same position after an error or a cancellation.
-        let Some(mut next) = pass.clone().filter(|pass| pass.plan.may_continue(levels, free_bytes)) else {
-            return Ok(false);
-        };
-        if install(next.step(store, levels, pace)?)? {
+        let Some(mut next) = pass.clone() else { return Ok(false) };
+        let run_bytes = space.run_bytes(levels);
+        let reserved = store.reserve(Purpose::Store, run_bytes)?;
+        let (change, copied) = next.step((store, &reserved.disk()), levels, run_bytes, pace)?;
+        if let Some(durable) = install(change)? {
+            replaced.add(levels, &durable, &copied);
             *pass = Some(next).filter(|pass| !pass.has_ended());
         }
         Ok(true)

@@ -43,7 +43,7 @@ pub(super) fn convert(store: &Store, mut levels: Levels, redb: &RedbReader, star
         };
         let run = match &mut run {
             Some(run) => run,
-            None => run.insert(store.new_bottom_run(floor)?),
+            None => run.insert(store.new_bottom_run(&store.disk, floor)?),
         };
         run.put(&key, &value, &mut || ())?;
     }

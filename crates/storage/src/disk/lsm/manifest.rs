@@ -6,15 +6,17 @@
 //! upper 57 1048576 9000 12 0 2 1040000:4096:1a2b3c4d 1044096:4480:5e6f7a8b
 //! bottom 12 67108864 560000 0 0 2 67100000:4096:0badcafe -
 //! values 57 8000000 7000000                          number, bytes, bytes in use
+//! floor 12 10aa                                      the run with this number is trimmed below this key
 //! redb 10ff                                          the first unmigrated key of `floor.redb`
 //! checksum 9abcdef0                                  CRC-32C of all preceding lines
 //! ```
 //!
-//! A run's line has its number, bytes, rows, tombstones, bytes of long values, height, root and filter ([`RunInfo`]).
+//! A run's line has its number, bytes, rows, tombstones, bytes of long values, height, root and filter, and its range tombstones if it has any ([`RunInfo`]).
+//! Those and floors are written only from data directory 15 on.
 //! Upper runs are listed newest first, and bottom runs in key order. Numbers are decimal, and keys and checksums are
 //! hexadecimal. The file is never modified in place, only replaced.
 
-use std::{fmt::Write as _, str::SplitAsciiWhitespace};
+use std::{collections::BTreeMap, fmt::Write as _, str::SplitAsciiWhitespace};
 
 use super::run::{Address, RunInfo};
 
@@ -35,6 +37,8 @@ pub(super) struct Manifest {
     pub(super) upper: Vec<RunInfo>,
     pub(super) bottom: Vec<RunInfo>,
     pub(super) long_values: Vec<LongValuesInfo>,
+    /// The floors of trimmed runs, by file number.
+    pub(super) floors: BTreeMap<u64, Vec<u8>>,
     /// The first key of the legacy redb file that has not been migrated yet.
     pub(super) redb_start: Option<Vec<u8>>,
 }
@@ -44,16 +48,22 @@ impl Manifest {
         let mut text = format!("{HEADER}\nnext {}\n", self.next_number);
         let levels = [("upper", &self.upper), ("bottom", &self.bottom)];
         for (level, run) in levels.iter().flat_map(|(level, runs)| runs.iter().map(move |run| (level, run))) {
-            let RunInfo { number, bytes, rows, removals, long_bytes, height, root, filter } = run;
+            let RunInfo { number, bytes, rows, removals, long_bytes, height, root, filter, ranges } = run;
+            let ranges = ranges.map_or_else(String::new, |ranges| format!(" {}", encode_address(ranges)));
             let (root, filter) = (encode_address(*root), filter.map_or_else(|| "-".to_owned(), encode_address));
-            let _ = writeln!(text, "{level} {number} {bytes} {rows} {removals} {long_bytes} {height} {root} {filter}");
+            let _ = writeln!(
+                text,
+                "{level} {number} {bytes} {rows} {removals} {long_bytes} {height} {root} {filter}{ranges}"
+            );
         }
         for LongValuesInfo { number, bytes, used_bytes } in &self.long_values {
             let _ = writeln!(text, "values {number} {bytes} {used_bytes}");
         }
+        for (number, floor) in &self.floors {
+            let _ = writeln!(text, "floor {number} {}", encode_key(floor));
+        }
         if let Some(start) = &self.redb_start {
-            let start: String = start.iter().map(|byte| format!("{byte:02x}")).collect();
-            let _ = writeln!(text, "redb {start}");
+            let _ = writeln!(text, "redb {}", encode_key(start));
         }
         let checksum = crc32c::crc32c(text.as_bytes());
         let _ = writeln!(text, "{CHECKSUM}{checksum:08x}");
@@ -88,11 +98,16 @@ impl Manifest {
                 bytes: number(&mut words)?,
                 used_bytes: number(&mut words)?,
             }),
+            "floor" => drop(self.floors.insert(number(&mut words)?, key(words.next()?)?)),
             "redb" => self.redb_start = Some(key(words.next().unwrap_or_default())?),
             _ => return None,
         }
         words.next().is_none().then_some(())
     }
+}
+
+fn encode_key(key: &[u8]) -> String {
+    key.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 fn encode_address(Address { offset, bytes, checksum }: Address) -> String {
@@ -111,6 +126,10 @@ fn run(words: &mut SplitAsciiWhitespace<'_>) -> Option<RunInfo> {
         filter: match words.next()? {
             "-" => None,
             filter => Some(address(filter)?),
+        },
+        ranges: match words.next() {
+            None => None,
+            Some(ranges) => Some(address(ranges)?),
         },
     })
 }
@@ -146,12 +165,14 @@ mod tests {
             height: 1,
             root,
             filter,
+            ranges: (number == 55).then_some(root),
         };
         Manifest {
             next_number: 58,
             upper: vec![run(57, Some(Address { offset: 44_100, ..root })), run(55, Some(root))],
             bottom: vec![run(12, None), run(13, None)],
             long_values: vec![LongValuesInfo { number: 57, bytes: 9_000, used_bytes: 8_000 }],
+            floors: [(12, vec![0x10, 0xAA])].into(),
             redb_start: Some(vec![0x10, 0x00, 0xFF]),
         }
     }
@@ -163,7 +184,7 @@ mod tests {
             "insidb store 1\nnext 58\nupper 57 50000 400 7 9000 1 40000:4100:0000beef 44100:4100:0000beef\n"
         ));
         assert!(encoded.contains(
-            "\nbottom 13 50000 400 7 9000 1 40000:4100:0000beef -\nvalues 57 9000 8000\nredb 1000ff\nchecksum "
+            "\nbottom 13 50000 400 7 9000 1 40000:4100:0000beef -\nvalues 57 9000 8000\nfloor 12 10aa\nredb 1000ff\nchecksum "
         ));
         assert_eq!(Manifest::decode(encoded.as_bytes()), Ok(manifest()));
         for redb_start in [None, Some(Vec::new())] {

@@ -1,8 +1,7 @@
-//! Merges runs into one ascending sequence of rows. Each key appears once, with its row from the newest run.
+//! Merges runs into one ascending sequence of rows. Each key appears once, with its row from the newest run. The rows that a
+//! newer run's range tombstone deletes are skipped without being read.
 //!
 //! Only the source of the current row keeps a long key in memory. The others are [parked](RunCursor::park).
-
-use std::sync::Arc;
 
 use super::{
     Levels,
@@ -27,7 +26,7 @@ impl<'a> Source<'a> {
     }
 
     /// Returns a source over bottom runs, positioned at `start`. It does not fill the block cache.
-    pub(super) fn bottom(runs: &'a [Arc<Run>], start: &[u8]) -> Result<Self> {
+    pub(super) fn bottom(runs: &'a [Run], start: &[u8]) -> Result<Self> {
         BottomCursor::seek(runs, start, false).map(Self::Bottom)
     }
 
@@ -51,6 +50,14 @@ impl<'a> Source<'a> {
         match self {
             Self::Run(rows) => ValueRef::Row(rows.row()),
             Self::Bottom(rows) => ValueRef::Row(rows.current.as_ref().expect("a row was found").row()),
+        }
+    }
+
+    /// The first range tombstone that ends after `key`.
+    fn range_from(&self, key: &[u8]) -> Option<(&'a [u8], &'a [u8])> {
+        match self {
+            Self::Run(rows) if rows.run().has_ranges() => rows.run().ranges_from(key).next(),
+            Self::Run(_) | Self::Bottom(_) => None,
         }
     }
 
@@ -99,7 +106,7 @@ impl<'a> Source<'a> {
 
 /// A cursor over the runs of the bottom level.
 pub(super) struct BottomCursor<'a> {
-    runs: &'a [Arc<Run>],
+    runs: &'a [Run],
     /// The run after the current one.
     next: usize,
     current: Option<RunCursor<'a>>,
@@ -108,7 +115,7 @@ pub(super) struct BottomCursor<'a> {
 
 impl<'a> BottomCursor<'a> {
     /// Returns a cursor at the first row of `runs` whose key is at least `start`.
-    fn seek(runs: &'a [Arc<Run>], start: &[u8], fills_cache: bool) -> Result<Self> {
+    fn seek(runs: &'a [Run], start: &[u8], fills_cache: bool) -> Result<Self> {
         let mut cursor = Self { runs, next: 0, current: None, fills_cache };
         cursor.move_to(start)?;
         Ok(cursor)
@@ -155,6 +162,8 @@ pub(super) struct Merge<'a> {
     current: Option<usize>,
     /// The index of the source with the smallest key or bound among the other sources.
     following: Option<usize>,
+    /// The start of the next range tombstone of a newer source than the current one.
+    next_range: Option<&'a [u8]>,
     /// The merge ends before this key.
     end: Option<Bytes>,
     /// Whether it ends early instead of loading a long key.
@@ -168,7 +177,7 @@ impl<'a> Merge<'a> {
     }
 
     fn begin(sources: Vec<Source<'a>>, end: Option<Bytes>, avoids_long: bool) -> Result<Self> {
-        let mut merge = Self { sources, current: None, following: None, end, avoids_long };
+        let mut merge = Self { sources, current: None, following: None, next_range: None, end, avoids_long };
         merge.select()?;
         Ok(merge)
     }
@@ -213,7 +222,9 @@ impl<'a> Merge<'a> {
         let Some(current) = self.current else { return Ok(()) };
         let following = self.following.and_then(|at| self.sources[at].key());
         let is_still_least = match self.sources[current].key() {
-            Some(key) => following.into_iter().chain(self.end.as_deref()).all(|bound| key < bound),
+            Some(key) => {
+                following.into_iter().chain(self.next_range).chain(self.end.as_deref()).all(|bound| key < bound)
+            }
             None => false,
         };
         if is_still_least && !self.sources[current].is_parked() { Ok(()) } else { self.select() }
@@ -228,24 +239,35 @@ impl<'a> Merge<'a> {
         let Some((Source::Bottom(rows), older)) = rest.split_first_mut() else { return self.advance().map(|()| 1) };
         let following =
             self.following.and_then(|at| if at < current { &former[at] } else { &older[at - current - 1] }.key());
-        let passed = rows.skip_rows(most, following.into_iter().chain(below).chain(self.end.as_deref()).min())?;
+        let bounds = [following, self.next_range, below, self.end.as_deref()];
+        let passed = rows.skip_rows(most, bounds.into_iter().flatten().min())?;
         self.settle()?;
         Ok(passed)
     }
 
-    /// Skips the current row. If it is a range tombstone, also skips its range in its own run and in all older runs.
-    pub(super) fn skip_gap(&mut self) -> Result<()> {
-        let Some(current) = self.current else { return Ok(()) };
-        let end = match self.sources[current].payload() {
-            Some(Payload::Gap { end }) if self.sources[current].key() < Some(end) => end.to_vec(),
-            _ => return self.advance(),
-        };
-        self.sources[current..].iter_mut().try_for_each(|source| source.skip_to(&end))?;
-        self.select()
+    /// Selects the first row that no range tombstone deletes.
+    fn select(&mut self) -> Result<()> {
+        loop {
+            self.select_least()?;
+            self.next_range = None;
+            let Some((current, key)) = self.current.and_then(|at| Some((at, self.sources[at].key()?))) else {
+                return Ok(());
+            };
+            let mut deleted = None;
+            for (at, source) in self.sources[..current].iter().enumerate() {
+                match source.range_from(key) {
+                    Some((start, end)) if start <= key => deleted = deleted.or(Some((at, end))),
+                    Some((start, _)) => self.next_range = Some(self.next_range.map_or(start, |next| next.min(start))),
+                    None => {}
+                }
+            }
+            let Some((newer, end)) = deleted else { return Ok(()) };
+            self.sources[newer + 1..].iter_mut().try_for_each(|source| source.skip_to(end))?;
+        }
     }
 
     /// Selects the source with the smallest key, and skips the shadowed rows with that key in older sources.
-    fn select(&mut self) -> Result<()> {
+    fn select_least(&mut self) -> Result<()> {
         let former = self.current.take();
         if self.avoids_long && self.is_blocked() {
             return Ok(());

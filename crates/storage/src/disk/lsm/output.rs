@@ -6,10 +6,10 @@ use std::{path::PathBuf, sync::Arc};
 use crate::{
     disk::error::refused,
     engine::Result,
-    fs::{Disk, File, UNSYNCED_BYTES_MAX},
+    fs::{Disk, File, UNSYNCED_BYTES_MAX, is_full},
 };
 
-/// Disk space is preallocated in steps of this size, because syncing a file that has grown is slower.
+/// Disk space is preallocated in steps that grow to this size, because syncing a file that has grown is slower.
 const PREALLOCATION_BYTES: u64 = 4 << 20;
 
 #[derive(Debug)]
@@ -61,8 +61,12 @@ impl Output {
 
     fn reserve(&mut self) -> Result<()> {
         if self.bytes() > self.reserved_bytes {
-            let allocated_bytes = self.bytes() + PREALLOCATION_BYTES;
-            self.file.allocate(allocated_bytes).map_err(refused("reserve space for", &self.path))?;
+            let allocated_bytes = self.bytes() + self.bytes().min(PREALLOCATION_BYTES);
+            match self.file.allocate(allocated_bytes) {
+                // The file may end before it needs that space.
+                Err(error) if is_full(&error) => {}
+                allocated => allocated.map_err(refused("reserve space for", &self.path))?,
+            }
             self.reserved_bytes = allocated_bytes;
         }
         Ok(())

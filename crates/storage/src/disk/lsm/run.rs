@@ -5,8 +5,10 @@
 //!    keys, and at most the child's first key.
 //! 2. An address includes the checksum of its block, and the [manifest](super::manifest) has the address of the root.
 //!    So a reader detects corruption anywhere, and also a file that belongs to another version of the store.
-//! 3. The root and the run's Bloom filter, if any, stay in memory. All other blocks are read through the block cache.
+//! 3. The root, and an upper run's Bloom filter and [range tombstones](super::ranges), stay in memory. All other blocks are read through the block cache.
 //! 4. Lookups build [summaries](summary) of the index blocks, in memory reserved from the block cache.
+//! 5. Compaction *trims* a run as it merges it: the rows below a *floor* no longer count. Every block is written after its children, so
+//!    the start of the file is then never read again, and its disk space is freed.
 
 mod cursor;
 mod look_up;
@@ -25,6 +27,7 @@ use super::{
     block::{Block, LONG_BYTES, Payload},
     cache::{Admission, BlockCache, BlockId, CacheReservation},
     filter::{Filter, KeyHash},
+    ranges::Ranges,
 };
 use crate::{
     disk::error::{corrupt, unreadable},
@@ -100,18 +103,44 @@ pub(super) struct RunInfo {
     pub(super) height: u32,
     pub(super) root: Address,
     pub(super) filter: Option<Address>,
+    pub(super) ranges: Option<Address>,
 }
 
-/// An open run.
-#[derive(Debug)]
+/// A run as one version of the tree has it.
+#[derive(Clone, Debug)]
 pub(super) struct Run {
+    content: Arc<RunFile>,
+    /// At most the first key. In the bottom level, it is above all keys of the run before.
+    pub(super) start: Arc<[u8]>,
+    /// If the run is trimmed, `start` is its floor, and so many bytes at the start of the file are never read.
+    pub(super) trimmed_bytes: Option<u64>,
+}
+
+impl Deref for Run {
+    type Target = RunFile;
+
+    fn deref(&self) -> &RunFile {
+        &self.content
+    }
+}
+
+/// What an upper run does to the older runs' data, as compaction has estimated it.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Shadow {
+    /// The bytes by which tombstones and shorter values shrink the data.
+    pub(super) shrinkage_bytes: u64,
+    /// The bytes of the older rows that it hides, and of its own tombstones.
+    pub(super) garbage_bytes: u64,
+}
+
+/// The open file of a run.
+#[derive(Debug)]
+pub(super) struct RunFile {
     pub(super) info: RunInfo,
     pub(super) path: PathBuf,
-    /// At most the first key. In the bottom level, it is above all keys of the run before.
-    pub(super) start: Vec<u8>,
     pub(super) file: Arc<dyn File>,
-    /// How many bytes this upper run removes from the older runs' data. Set once compaction has estimated it.
-    pub(super) shrinkage_bytes: OnceLock<u64>,
+    pub(super) shadow: OnceLock<Shadow>,
+    ranges: Ranges,
     root: Block,
     summary: summary::SummaryCell,
     filter: Option<Filter>,
@@ -131,6 +160,11 @@ impl FoundRow {
     pub(super) fn payload(&self) -> Payload<'_> {
         self.block.row(self.at).1
     }
+
+    /// As [`Block::row_bytes`].
+    pub(super) fn bytes(&self) -> u64 {
+        self.block.row_bytes(self.at)
+    }
 }
 
 impl Run {
@@ -146,15 +180,47 @@ impl Run {
             let filter = Filter::from_bytes(&read(address)?);
             filter.ok_or_else(|| corrupt(&path, "its filter is none"))
         });
-        let start = [root.prefix(), root.row(0).0].concat();
+        let ranges = info.ranges.map(|address| {
+            let ranges = Ranges::from_bytes(&read(address)?);
+            ranges.ok_or_else(|| corrupt(&path, "its range tombstones are cut short"))
+        });
+        let start = [root.prefix(), root.row(0).0].concat().into();
         let (summary, reservation) = (summary::SummaryCell::new(), CacheReservation::new(cache.clone()));
-        let (filter, shrinkage_bytes) = (filter.transpose()?, OnceLock::new());
-        Ok(Self { info, filter, path, start, file, shrinkage_bytes, root, summary, cache, reservation })
+        let (filter, ranges, shadow) = (filter.transpose()?, ranges.transpose()?.unwrap_or_default(), OnceLock::new());
+        let content = RunFile { info, filter, path, file, shadow, ranges, root, summary, cache, reservation };
+        Ok(Self { content: Arc::new(content), start, trimmed_bytes: None })
     }
 
-    /// Returns the size of the run, including its long values.
+    /// The same run without the rows below `floor`.
+    pub(super) fn trimmed(&self, floor: &[u8]) -> Result<Self> {
+        let floor = floor.max(self.floor());
+        Ok(Self { content: self.content.clone(), start: floor.into(), trimmed_bytes: Some(self.offset_of(floor)?) })
+    }
+
+    /// No row below this key counts.
+    pub(super) fn floor(&self) -> &[u8] {
+        if self.trimmed_bytes.is_some() { &self.start } else { &[] }
+    }
+
+    /// Returns the size of the run, including its long values. For a trimmed run it is an estimate.
     pub(super) fn bytes(&self) -> u64 {
-        self.info.bytes + self.info.long_bytes
+        let left_bytes = self.info.bytes - self.trimmed_bytes.unwrap_or(0);
+        left_bytes + (u128::from(self.info.long_bytes) * u128::from(left_bytes) / u128::from(self.info.bytes)) as u64
+    }
+
+    pub(super) fn has_ranges(&self) -> bool {
+        !self.ranges.is_empty()
+    }
+
+    /// The range tombstones that end after `key`, without what lies below the floor.
+    pub(super) fn ranges_from(&self, key: &[u8]) -> impl Iterator<Item = (&[u8], &[u8])> + use<'_> {
+        let ranges = self.ranges.ending_after(key.max(self.floor()));
+        ranges.iter().map(|(start, end)| (self.floor().max(start), &end[..]))
+    }
+
+    /// Whether a range tombstone deletes `key` from the older runs.
+    pub(super) fn removes(&self, key: &[u8]) -> bool {
+        self.has_ranges() && self.ranges_from(key).next().is_some_and(|(start, _)| start <= key)
     }
 
     /// Whether the run may contain the key. There are no false negatives.

@@ -86,7 +86,7 @@ impl<'a> LevelsScan<'a> {
             if !row.payload().is_some_and(|payload| payload.is_removal()) {
                 break Ok(true);
             }
-            if let Err(error) = rows.skip_gap() {
+            if let Err(error) = rows.advance() {
                 break Err(error);
             }
         };

@@ -19,6 +19,7 @@ use super::{
     long_values::{self, INLINE_BYTES_MAX, LongValue, LongValues},
     manifest::{LongValuesInfo, Manifest},
     output::Output,
+    ranges::Ranges,
     run::{Run, RunInfo, RunWriter},
 };
 use crate::{
@@ -28,6 +29,7 @@ use crate::{
     },
     engine::{Error, Result},
     fs::{Disk, File, sync_found},
+    volume::{Purpose, Reservation, Volume},
 };
 
 const MANIFEST: &str = "manifest";
@@ -38,8 +40,12 @@ const LONG_VALUES_SUFFIX: &str = ".values";
 
 #[derive(Debug)]
 pub(in crate::disk) struct Store {
-    disk: Arc<dyn Disk>,
+    pub(in crate::disk) volume: Arc<Volume>,
+    /// The disk for checkpoints.
+    pub(super) disk: Arc<dyn Disk>,
     dir: PathBuf,
+    /// Whether the last release must be able to open the store. It knows neither range tombstones nor trimmed runs.
+    pub(in crate::disk) has_format_14: AtomicBool,
     pub(in crate::disk) cache: Arc<BlockCache>,
     next_number: AtomicU64,
     /// The number of content changes since startup.
@@ -54,13 +60,16 @@ pub(in crate::disk) struct Store {
 
 impl Store {
     /// Opens the store in `dir`, or creates an empty one. The caller must sync the parent directory of `dir`.
-    pub(in crate::disk) fn open(disk: Arc<dyn Disk>, dir: &Path, cache_bytes: usize) -> Result<(Self, Levels)> {
+    pub(in crate::disk) fn open(volume: Arc<Volume>, dir: &Path, cache_bytes: usize) -> Result<(Self, Levels)> {
+        let disk = volume.disk(Purpose::Store);
         disk.create_dir(dir).map_err(refused("create", dir))?;
         let files = disk.list(dir).map_err(failed("list", dir))?;
         let manifest = read_manifest(&*disk, dir, &files)?;
         let store = Self {
+            volume,
             disk,
             dir: dir.to_owned(),
+            has_format_14: AtomicBool::new(false),
             cache: Arc::new(BlockCache::new(cache_bytes)),
             next_number: AtomicU64::new(manifest.as_ref().map_or(1, |manifest| manifest.next_number)),
             contents: AtomicU64::new(0),
@@ -103,7 +112,8 @@ impl Store {
     fn open_levels(&self, manifest: &Manifest) -> Result<Levels> {
         let open_run = |info: RunInfo| {
             let path = self.path(info.number, RUN_SUFFIX);
-            Run::open(info, self.open_file(&path)?, path, self.cache.clone()).map(Arc::new)
+            let run = Run::open(info, self.open_file(&path)?, path, self.cache.clone())?;
+            manifest.floors.get(&info.number).map_or(Ok(run.clone()), |floor| run.trimmed(floor))
         };
         let open_values = |info: &LongValuesInfo| {
             let path = self.path(info.number, LONG_VALUES_SUFFIX);
@@ -118,7 +128,7 @@ impl Store {
             upper: manifest.upper.iter().copied().map(open_run).collect::<Result<_>>()?,
             bottom: manifest.bottom.iter().copied().map(open_run).collect::<Result<_>>()?,
             long_values: manifest.long_values.iter().map(open_values).collect::<Result<_>>()?,
-            content: 0,
+            ..Levels::default()
         })
     }
 
@@ -134,23 +144,23 @@ impl Store {
     }
 
     /// Starts writing a bottom run. `floor` must be above all keys of the run before it, and at most its own first key.
-    pub(super) fn new_bottom_run(&self, floor: &[u8]) -> Result<NewRun<'_>> {
-        self.new_run(None, floor)
+    pub(super) fn new_bottom_run(&self, disk: &Arc<dyn Disk>, floor: &[u8]) -> Result<NewRun<'_>> {
+        self.new_run(disk, None, floor)
     }
 
     /// Starts writing an upper run, with a Bloom filter sized for `rows`.
-    pub(super) fn new_upper_run(&self, rows: u64) -> Result<NewRun<'_>> {
-        self.new_run(Some(Filter::for_keys(rows)), &[])
+    pub(super) fn new_upper_run(&self, disk: &Arc<dyn Disk>, rows: u64) -> Result<NewRun<'_>> {
+        self.new_run(disk, Some(Filter::for_keys(rows)), &[])
     }
 
-    fn new_run(&self, filter: Option<Filter>, floor: &[u8]) -> Result<NewRun<'_>> {
+    fn new_run(&self, disk: &Arc<dyn Disk>, filter: Option<Filter>, floor: &[u8]) -> Result<NewRun<'_>> {
         self.check()?;
         let mut files = NewFiles::none(&self.disk);
         let number = self.next_number.fetch_add(1, Ordering::Relaxed);
         let path = self.path(number, RUN_SUFFIX);
         files.paths.push(path.clone());
-        let run = self.record_failure(RunWriter::create(&*self.disk, path, number, filter, floor))?;
-        Ok(NewRun { store: self, run, long_values: None, number, files })
+        let run = self.record_failure(RunWriter::create(&**disk, path, number, filter, floor))?;
+        Ok(NewRun { store: self, disk: disk.clone(), run, long_values: None, number, files })
     }
 
     /// Makes `next` durable by replacing the manifest, then deletes the files that only `former` needs. After
@@ -168,6 +178,11 @@ impl Store {
         Ok(())
     }
 
+    /// Leaves the files that a failed commit may have listed to the next start, because the commit will be tried again.
+    pub(in crate::disk) fn keep_maybe_listed(&self) {
+        self.maybe_listed.lock().unwrap_or_else(PoisonError::into_inner).clear();
+    }
+
     pub(super) fn replace_manifest(
         &self,
         levels: &Levels,
@@ -179,7 +194,7 @@ impl Store {
         self.disk.sync_dir(&self.dir).map_err(refused("sync", &self.dir))?;
         let text = levels.manifest(self.next_number.load(Ordering::Relaxed), redb_start).encode();
         let mut temporary = NewFiles { disk: self.disk.clone(), paths: vec![unfinished.clone()] };
-        let mut output = Output::create(&*self.disk, unfinished.clone())?;
+        let mut output = Output::create(&*self.volume.disk(Purpose::Manifest), unfinished.clone())?;
         output.append(text.as_bytes(), &mut || ())?;
         output.finish()?;
         self.disk.rename(&unfinished, &path).map_err(refused("rename to", &path))?;
@@ -188,9 +203,9 @@ impl Store {
         self.disk.sync_dir(&self.dir).map_err(refused("sync", &self.dir))
     }
 
-    /// Returns the free disk space.
-    pub(super) fn free_bytes(&self) -> Result<u64> {
-        self.disk.free_bytes(&self.dir).map_err(failed("measure the room for", &self.dir))
+    /// Reserves the disk space for a step of compaction.
+    pub(super) fn reserve(&self, purpose: Purpose, bytes: u64) -> Result<Reservation> {
+        self.volume.reserve(purpose, bytes).map_err(|shortage| refused("compact", &self.dir)(shortage.into()))
     }
 
     /// Returns an empty set of new files.
@@ -249,6 +264,8 @@ fn is_ours(name: &str) -> bool {
     [MANIFEST_UNFINISHED, REDB, REDB_UNFINISHED].contains(&name)
         || is_numbered(RUN_SUFFIX)
         || is_numbered(LONG_VALUES_SUFFIX)
+        // Earlier releases kept an arriving snapshot in such a file.
+        || (name.starts_with("snapshot") && name.ends_with(".part"))
 }
 
 impl Levels {
@@ -268,12 +285,17 @@ impl Levels {
         self.long_values.values().map(info).collect()
     }
 
+    pub(super) fn trimmed_runs(&self) -> impl Iterator<Item = &Run> {
+        self.upper.iter().chain(&self.bottom).filter(|run| run.trimmed_bytes.is_some())
+    }
+
     fn manifest(&self, next_number: u64, redb_start: Option<&[u8]>) -> Manifest {
         Manifest {
             next_number,
             upper: self.upper.iter().map(|run| run.info).collect(),
             bottom: self.bottom.iter().map(|run| run.info).collect(),
             long_values: self.long_values_info(),
+            floors: self.trimmed_runs().map(|run| (run.info.number, run.floor().to_vec())).collect(),
             redb_start: redb_start.map(<[u8]>::to_vec),
         }
     }
@@ -319,6 +341,7 @@ pub(in crate::disk) struct Change {
 #[derive(Debug)]
 pub(super) struct NewRun<'a> {
     store: &'a Store,
+    disk: Arc<dyn Disk>,
     run: RunWriter,
     long_values: Option<Output>,
     number: u64,
@@ -328,7 +351,7 @@ pub(super) struct NewRun<'a> {
 /// A run whose files are synced but not yet listed in the manifest.
 #[derive(Debug)]
 pub(super) struct Written {
-    pub(super) run: Arc<Run>,
+    pub(super) run: Run,
     pub(super) long_values: Option<Arc<LongValues>>,
     pub(super) files: NewFiles,
 }
@@ -361,8 +384,16 @@ impl NewRun<'_> {
 
     /// Finishes and syncs the files. The run must have at least one row.
     pub(super) fn finish(self, pause: &mut dyn FnMut()) -> Result<Written> {
-        let Self { store, run, long_values, number, files } = self;
-        let run = Arc::new(store.record_failure(run.finish(store.cache.clone(), pause))?);
+        self.finish_with(&Ranges::default(), pause)
+    }
+
+    pub(super) fn has_format_14(&self) -> bool {
+        self.store.has_format_14.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn finish_with(self, ranges: &Ranges, pause: &mut dyn FnMut()) -> Result<Written> {
+        let Self { store, disk: _, run, long_values, number, files } = self;
+        let run = store.record_failure(run.finish(ranges, store.cache.clone(), pause))?;
         let long_values = long_values.map(|output| {
             let bytes = output.bytes();
             let (file, path) = store.record_failure(output.finish())?;
@@ -377,7 +408,7 @@ impl NewRun<'_> {
             None => {
                 let path = self.store.path(self.number, LONG_VALUES_SUFFIX);
                 self.files.paths.push(path.clone());
-                self.long_values.insert(Output::create(&*self.store.disk, path)?)
+                self.long_values.insert(Output::create(&*self.disk, path)?)
             }
         };
         Ok(LongValue {

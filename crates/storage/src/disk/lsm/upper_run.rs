@@ -1,23 +1,25 @@
-//! Writes an upper run, and adds range tombstones for long sequences of deleted keys.
+//! Writes an upper run, with a [range tombstone](super::ranges) in place of each long sequence of tombstones.
 //!
-//! A tenant that uses its keys as a queue leaves tombstones at the queue's front. Every scan that starts there would
-//! have to skip them and the rows that they shadow. So when many tombstones are adjacent and older runs have no other
-//! live row among them, the first tombstone also records where the gap ends ([`Payload::Gap`]). A scan then seeks to
-//! that end.
+//! A flush, a large collection that ends and the front of a queue all delete adjacent rows. If older runs have no other live row among them,
+//! only the first tombstone is written. So deleting takes next to no disk space, and scans and compaction skip the rows without reading them.
 
 use super::{
     Levels,
     block::{LONG_BYTES, Payload},
     merge::Merge,
+    ranges::{Range, Ranges},
     store::{NewRun, Written},
 };
 use crate::engine::{KeyRange, Result};
 
-/// The fewest adjacent tombstones that get a range tombstone. A scan skips fewer one by one.
-const GAP_ROWS_MIN: usize = 64;
-/// The most tombstones in one gap. This bounds the work of a scan that starts inside a gap and must skip the rest of it
-/// row by row.
-const GAP_ROWS_MAX: usize = 1024;
+/// The fewest adjacent tombstones that become a range tombstone.
+const RANGE_ROWS_MIN: usize = 64;
+/// The most tombstones that are compared with the older runs at a time.
+const BATCH_ROWS_MAX: usize = 1024;
+/// So many are written one by one after a sequence has turned out too short. That bounds the cost of scattered deletes.
+const SCATTERED_ROWS: usize = 256;
+/// The most memory of the range tombstones that one run adds.
+const RANGE_BYTES_MAX: usize = 256 << 10;
 
 #[derive(Debug)]
 pub(super) struct UpperRun<'a> {
@@ -27,16 +29,22 @@ pub(super) struct UpperRun<'a> {
     /// The keys of the most recent adjacent tombstones, not yet written to the run.
     removed: Vec<Vec<u8>>,
     removed_bytes: usize,
+    ranges: Vec<Range>,
+    range_bytes_left: usize,
+    /// Whether the next tombstones may extend the last range.
+    is_range_open: bool,
 }
 
 impl<'a> UpperRun<'a> {
     pub(super) fn new(run: NewRun<'a>, below: &'a Levels) -> Self {
-        Self { run, below, removed: Vec::new(), removed_bytes: 0 }
+        let range_bytes_left = if run.has_format_14() { 0 } else { RANGE_BYTES_MAX };
+        let (removed, ranges) = Default::default();
+        Self { run, below, removed, removed_bytes: 0, ranges, range_bytes_left, is_range_open: false }
     }
 
     /// Appends a row with its value. Keys must be added in ascending order.
     pub(super) fn put(&mut self, key: &[u8], value: &[u8], pause: &mut dyn FnMut()) -> Result<()> {
-        self.push_removed(pause)?;
+        self.end_sequence(pause)?;
         self.run.put(key, value, pause)
     }
 
@@ -45,56 +53,83 @@ impl<'a> UpperRun<'a> {
         if payload.is_removal() && key.len() <= LONG_BYTES {
             self.removed.push(key.to_vec());
             self.removed_bytes += key.len();
-            let is_full = self.removed.len() == GAP_ROWS_MAX || self.removed_bytes > GAP_ROWS_MIN * LONG_BYTES;
+            let is_full = self.removed.len() == BATCH_ROWS_MAX || self.removed_bytes > RANGE_ROWS_MIN * LONG_BYTES;
             return if is_full { self.push_removed(pause) } else { Ok(()) };
         }
-        self.push_removed(pause)?;
-        // The gap of a merged run may hide rows of the newer runs that it is merged with.
-        self.run.push(key, if payload.is_removal() { Payload::Removed } else { payload }, pause)
+        self.end_sequence(pause)?;
+        self.run.push(key, payload, pause)
     }
 
-    /// Finishes and syncs the files. The run must have at least one row.
-    pub(super) fn finish(mut self, pause: &mut dyn FnMut()) -> Result<Written> {
-        self.push_removed(pause)?;
-        self.run.finish(pause)
+    /// Finishes and syncs the files. The run must have at least one row. It also gets the `inherited` range tombstones.
+    pub(super) fn finish(mut self, inherited: Vec<Range>, pause: &mut dyn FnMut()) -> Result<Written> {
+        self.end_sequence(pause)?;
+        self.ranges.extend(inherited);
+        self.run.finish_with(&Ranges::of(self.ranges), pause)
     }
 
-    fn push_removed(&mut self, pause: &mut dyn FnMut()) -> Result<()> {
-        let end = self.gap_end()?;
-        for (at, key) in self.removed.iter().enumerate() {
-            let payload = match &end {
-                Some(end) if at == 0 => Payload::Gap { end },
-                _ => Payload::Removed,
-            };
-            self.run.push(key, payload, pause)?;
-        }
-        self.removed.clear();
-        self.removed_bytes = 0;
+    fn end_sequence(&mut self, pause: &mut dyn FnMut()) -> Result<()> {
+        self.push_removed(pause)?;
+        self.is_range_open = false;
         Ok(())
     }
 
-    /// Returns the end of the gap that the buffered tombstones form. Returns `None` if they are too few, or if an older
-    /// run has a live row among them that they do not shadow. No gap is worth the memory for a long key among them.
-    fn gap_end(&self) -> Result<Option<Vec<u8>>> {
-        let [first, .., last] = &*self.removed else { return Ok(None) };
-        if self.removed.len() < GAP_ROWS_MIN {
-            return Ok(None);
+    fn push_removed(&mut self, pause: &mut dyn FnMut()) -> Result<()> {
+        let mut removed = std::mem::take(&mut self.removed);
+        let mut rest = &removed[..];
+        while !rest.is_empty() {
+            let (covered, written) = match self.cover(rest)? {
+                Cover::Extended(count) => (count, 0),
+                Cover::Begun(count) => (count, 1),
+                Cover::None => (rest.len().min(SCATTERED_ROWS), SCATTERED_ROWS),
+            };
+            rest.iter().take(written).try_for_each(|key| self.run.push(key, Payload::Removed, pause))?;
+            rest = &rest[covered..];
         }
-        let end = [&last[..], &[0]].concat();
-        let mut removed = self.removed.iter();
-        let range = KeyRange { start: first.as_slice().into(), end: Some(end.as_slice().into()) };
-        let mut rows = Merge::of_levels(self.below, &range, true)?;
-        while let Some(row) = rows.current() {
-            if row.payload().is_some_and(|payload| payload.is_removal()) {
-                rows.skip_gap()?;
-                continue;
-            }
-            // Both sequences ascend, so the whole loop visits each tombstone once.
-            if removed.find(|key| Some(&key[..]) >= row.key()).map(|key| &key[..]) != row.key() {
-                return Ok(None);
-            }
-            rows.advance()?;
-        }
-        Ok((!rows.is_blocked()).then_some(end))
+        removed.clear();
+        (self.removed, self.removed_bytes) = (removed, 0);
+        Ok(())
     }
+
+    /// Lets a range tombstone delete as many of the first `keys` as it can.
+    fn cover(&mut self, keys: &[Vec<u8>]) -> Result<Cover> {
+        let end = |count: usize| [&keys[count - 1][..], &[0]].concat();
+        if let Some((_, open_end)) = self.ranges.last_mut().filter(|_| self.is_range_open)
+            && let count @ 1.. = count_adjacent(self.below, open_end, keys)?
+        {
+            *open_end = end(count);
+            return Ok(Cover::Extended(count));
+        }
+        let bytes = size_of::<Range>() + 2 * keys[0].len();
+        let may_begin = keys.len() >= RANGE_ROWS_MIN && bytes <= self.range_bytes_left;
+        let count = if may_begin { count_adjacent(self.below, &keys[0], keys)? } else { 0 };
+        self.is_range_open = count >= RANGE_ROWS_MIN;
+        if !self.is_range_open {
+            return Ok(Cover::None);
+        }
+        self.range_bytes_left -= bytes;
+        self.ranges.push((keys[0].clone(), end(count)));
+        Ok(Cover::Begun(count))
+    }
+}
+
+/// What a range tombstone has done for so many keys.
+enum Cover {
+    Extended(usize),
+    Begun(usize),
+    None,
+}
+
+/// Counts the first `keys` before which `levels` has no other live row from `start` on. No range is worth the memory for a long key.
+fn count_adjacent(levels: &Levels, start: &[u8], keys: &[Vec<u8>]) -> Result<usize> {
+    let range = KeyRange { start: start.into(), end: keys.last().map(|last| last.as_slice().into()) };
+    let (mut rows, mut count) = (Merge::of_levels(levels, &range, true)?, 0);
+    while let Some((key, payload)) = rows.row() {
+        // Both sequences ascend, so the whole loop visits each tombstone once.
+        count += keys[count..].iter().take_while(|removed| ***removed < *key).count();
+        if !payload.is_removal() && keys[count] != key {
+            return Ok(count);
+        }
+        rows.advance()?;
+    }
+    Ok(if rows.is_blocked() { count } else { keys.len() })
 }

@@ -1,22 +1,32 @@
 //! Writes new runs from memory, for a checkpoint or to replace the whole content.
 
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{
+    Mutex,
+    atomic::{AtomicU64, Ordering::Relaxed},
+};
 
 use super::{
     Levels, Store,
     block::Payload,
     compaction::bottom_run_bytes,
-    store::{Change, NewRun, with_values},
+    store::{Change, NewFiles, NewRun, with_values},
     upper_run::UpperRun,
 };
 use crate::{
     disk::{layers::Layer, pace::Pace},
     engine::{Error, Result, Row},
+    volume::Purpose,
 };
 
 /// The final size is unknown while the whole content is replaced, so runs are sized for this many times the bytes
 /// written so far. That gives a terabyte about 800 runs.
 const EXPECTED_GROWTH: u64 = 4;
+
+/// A whole content, in files that no manifest lists yet.
+pub(in crate::disk) struct StagedFiles {
+    pub(in crate::disk) levels: Levels,
+    pub(in crate::disk) files: Mutex<NewFiles>,
+}
 
 impl Store {
     /// Writes an in-memory layer as the newest upper run.
@@ -27,7 +37,7 @@ impl Store {
         written_bytes: &AtomicU64,
         pace: &mut Pace<'_>,
     ) -> Result<Change> {
-        let mut run = UpperRun::new(self.new_upper_run(layer.rows())?, below);
+        let mut run = UpperRun::new(self.new_upper_run(&self.disk, layer.rows())?, below);
         let mut changes = layer.changes();
         while let Some((key, change)) = changes.next_borrowed() {
             match &change {
@@ -37,7 +47,7 @@ impl Store {
             written_bytes.fetch_add((key.len() + change.map_or(0, |value| value.len())) as u64, Relaxed);
             pace.row_done()?;
         }
-        let written = run.finish(&mut || pace.pause())?;
+        let written = run.finish(Vec::new(), &mut || pace.pause())?;
         let content = self.new_content();
         let apply = move |levels: &Levels| {
             let mut next = levels.clone();
@@ -52,19 +62,21 @@ impl Store {
     /// Writes `rows`, which must be in ascending key order, as a bottom level that replaces the whole content.
     pub(in crate::disk) fn write_all<E: From<Error>>(
         &self,
+        purpose: Purpose,
         rows: impl Iterator<Item = std::result::Result<Row, E>>,
-    ) -> std::result::Result<Change, E> {
-        let mut pause = || ();
+    ) -> std::result::Result<StagedFiles, E> {
+        let (disk, mut pause) = (self.volume.disk(purpose), || ());
+        let run_bytes_max = self.volume.balance().step().max(1 << 20);
         let (mut files, mut done, mut done_bytes, mut current) = (self.no_files(), Vec::new(), 0, None);
         for row in rows {
             let (key, value) = row?;
-            let run_bytes = bottom_run_bytes(EXPECTED_GROWTH * done_bytes);
+            let run_bytes = bottom_run_bytes(EXPECTED_GROWTH * done_bytes).min(run_bytes_max);
             let run: &mut NewRun<'_> = match &mut current {
                 Some(run) => run,
-                None => current.insert(self.new_bottom_run(&[])?),
+                None => current.insert(self.new_bottom_run(&disk, &[])?),
             };
             if let Some(floor) = run.end_before(&key, run_bytes) {
-                let full = std::mem::replace(run, self.new_bottom_run(&floor)?);
+                let full = std::mem::replace(run, self.new_bottom_run(&disk, &floor)?);
                 done_bytes += full.bytes();
                 done.push(full.finish(&mut pause)?);
             }
@@ -79,6 +91,6 @@ impl Store {
             levels.bottom.push(written.run);
             levels.long_values = with_values(&levels.long_values, written.long_values.as_ref());
         }
-        Ok(Change { files, apply: Box::new(|_| Some(levels)) })
+        Ok(StagedFiles { levels, files: files.into() })
     }
 }

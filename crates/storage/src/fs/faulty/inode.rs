@@ -92,6 +92,14 @@ impl Inode {
         self.blocks.retain(|block| block * BLOCK_BYTES < len);
     }
 
+    pub(super) fn punch_hole(&mut self, offset: u64, bytes: u64) {
+        let bytes = bytes.min((self.content.len() as u64).saturating_sub(offset));
+        if bytes > 0 {
+            self.change(Change::Write(offset, vec![0; bytes as usize]));
+            self.blocks.retain(|block| !(offset..offset + bytes).contains(&(block * BLOCK_BYTES)));
+        }
+    }
+
     pub(super) fn sync(&mut self) {
         self.unsynced_bytes = 0;
         for change in self.unsynced.drain(..) {

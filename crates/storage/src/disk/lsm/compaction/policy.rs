@@ -2,8 +2,11 @@
 
 use std::{collections::BTreeSet, ops::Range};
 
-use super::{bottom_run_bytes, value_files};
-use crate::disk::lsm::Levels;
+use super::{bottom_run_bytes, shadow, value_files};
+use crate::{
+    disk::lsm::{Levels, run::Run},
+    volume::{Balance, Purpose},
+};
 
 /// This many upper runs of similar size are merged into one. A higher number increases read amplification, and a lower
 /// one increases write amplification.
@@ -20,8 +23,8 @@ const SMALL_RUN_BYTES: u64 = 1 << 20;
 /// space, and a larger one rewrites each row more often.
 const UPPER_PART_OF_BOTTOM: u64 = 4;
 
-/// The disk space that compaction leaves free for the log and for checkpoints.
-const KEPT_FREE_BYTES: u64 = 128 << 20;
+/// A step of a pass may write this much, however little disk space is left.
+const RUN_BYTES_MIN: u64 = 64 << 10;
 
 /// With this many upper runs, compaction is no longer throttled. That is rare, because each size class normally has
 /// fewer than [`RUNS_MERGED`] runs.
@@ -43,6 +46,8 @@ const EXCESS_FILES_MAX: usize = 64;
 pub(super) struct UpperMerge {
     /// The indexes of the runs to merge. The newest run has index 0.
     pub(super) runs: Range<usize>,
+    /// Their size.
+    pub(super) bytes: u64,
     /// The disk space that the merge may use for copies of long values.
     pub(super) spare_bytes: u64,
 }
@@ -52,70 +57,91 @@ pub(super) struct UpperMerge {
 pub(super) struct PassPlan {
     /// The value files that the pass empties.
     pub(super) emptied: BTreeSet<u64>,
-    /// Whether the pass frees more disk space than it uses. Such a pass also runs on a nearly full disk.
-    frees_space: bool,
 }
 
-/// Returns the merge of upper runs that is due and fits on the disk. Only the first `newer` runs may be merged, because
-/// the running pass needs the others.
-pub(super) fn upper_merge(levels: &Levels, newer: usize, free_bytes: u64) -> Option<UpperMerge> {
-    // With many runs, merge even on a nearly full disk. Otherwise small checkpoints would keep adding files for weeks.
-    let kept_bytes = if newer >= LATE_RUNS { KEPT_FREE_BYTES.min(free_bytes / 2) } else { KEPT_FREE_BYTES };
-    let sizes: Vec<u64> = levels.upper[..newer].iter().map(|run| run.info.bytes).collect();
+/// The volume, as compaction finds it.
+pub(super) struct Space {
+    pub(super) balance: Balance,
+    /// Whether a pass frees its inputs range by range, and not only at its end.
+    pub(super) frees_ranges: bool,
+}
+
+impl Space {
+    /// Whether a step would only add to the garbage that a long reader keeps, and take the space from writes.
+    pub(super) fn waits_for_readers(&self) -> bool {
+        self.balance.held > self.balance.headroom() / 4
+    }
+
+    /// The size of the bottom runs that the next step writes, including their long values.
+    pub(super) fn run_bytes(&self, levels: &Levels) -> u64 {
+        let fitting_bytes = self.balance.step().min(self.balance.available(Purpose::Store) / 2);
+        bottom_run_bytes(levels.bottom_bytes()).min(fitting_bytes).max(RUN_BYTES_MIN)
+    }
+
+    /// The most bytes of long values that a pass may copy.
+    fn copied_bytes_max(&self) -> u64 {
+        if self.frees_ranges { u64::MAX } else { self.balance.available(Purpose::Store) / 2 }
+    }
+
+    /// Whether so much garbage is worth a pass for the sake of its disk space. A later pass costs less for each byte that it frees, but
+    /// writes must be able to go on meanwhile.
+    fn needs(&self, garbage_bytes: u64) -> bool {
+        let least_bytes = (self.balance.step() / 4).min(self.balance.available(Purpose::Store) / 2);
+        garbage_bytes > least_bytes.max(2 * self.balance.headroom().saturating_sub(self.balance.wanted))
+    }
+}
+
+/// Returns the merge of upper runs that is due, and takes at most half of the headroom. Only the first `newer` runs may be merged, because
+/// the running pass needs the others. Trimmed runs belong to a pass too.
+pub(super) fn upper_merge(levels: &Levels, newer: usize, space: &Space) -> Option<UpperMerge> {
+    let whole = levels.upper[..newer].iter().take_while(|run| run.trimmed_bytes.is_none());
+    let sizes: Vec<u64> = whole.map(|run| run.info.bytes).collect();
     let all = similar(&sizes)?;
     [all.clone(), all.end - RUNS_MERGED..all.end].into_iter().find_map(|runs| {
-        let spare_bytes = free_bytes.checked_sub(kept_bytes + sizes[runs.clone()].iter().sum::<u64>())?;
-        Some(UpperMerge { runs, spare_bytes })
+        let bytes = sizes[runs.clone()].iter().sum();
+        Some(UpperMerge { runs, bytes, spare_bytes: (space.balance.headroom() / 2).checked_sub(bytes)? })
     })
 }
 
-/// The pass that is due and fits on the disk.
-pub(super) fn pass(levels: &Levels, free_bytes: u64) -> Option<PassPlan> {
+/// The pass that is due.
+pub(super) fn pass(levels: &Levels, space: &Space) -> Option<PassPlan> {
     let (weight, files) = (Weight::of(levels), levels.long_values_info());
-    let mut emptied = value_files::emptied(&files, free_bytes / 2);
-    let frees_space = weight.removed + value_files::waste_bytes(&files, &emptied) > weight.upper;
-    if !frees_space {
-        // The upper runs keep their disk space until the pass ends.
-        let upper_bytes: u64 = levels.upper.iter().map(|run| run.info.bytes).sum();
-        emptied = value_files::emptied(&files, spare_bytes(levels, free_bytes)?.checked_sub(upper_bytes)?);
-    }
-    let changed_bytes = weight.upper + weight.removed + value_files::waste_bytes(&files, &emptied);
-    let has_changed = changed_bytes >= (weight.bottom / UPPER_PART_OF_BOTTOM).max(1);
-    let has_excess_files = emptied.len() > levels.bottom.len() + EXCESS_FILES_MAX;
-    (has_changed || has_excess_files).then_some(PassPlan { emptied, frees_space })
+    let counted_bytes = levels.upper.iter().chain(&levels.bottom).map(Run::bytes).sum::<u64>() + weight.dropped;
+    let hidden_bytes = counted_bytes.saturating_sub(shadow::live_bytes(levels));
+    let needs_space = space.needs(hidden_bytes + value_files::all_waste_bytes(&files));
+    let wasteful = if needs_space { value_files::least_used(&files) } else { value_files::mostly_unused(&files) };
+    let emptied = value_files::emptied(&files, &wasteful, space.copied_bytes_max());
+    // A pass that empties none of the wasteful files would free nothing of them, and be due again at once.
+    let makes_progress = wasteful.iter().any(|file| emptied.contains(&file.number));
+    let waste_bytes = if makes_progress { value_files::waste_bytes(&wasteful) } else { 0 };
+    let changed_bytes = weight.upper + weight.removed + weight.dropped + waste_bytes;
+    let is_due = changed_bytes >= (weight.bottom / UPPER_PART_OF_BOTTOM).max(1)
+        || (needs_space && (makes_progress || !levels.upper.is_empty() || weight.dropped > 0))
+        || emptied.len() > levels.bottom.len() + EXCESS_FILES_MAX
+        // Runs have gathered for lack of space to merge them, or a restart has interrupted a pass.
+        || (levels.upper.len() >= LATE_RUNS && space.balance.is_short())
+        || levels.trimmed_runs().next().is_some();
+    is_due.then_some(PassPlan { emptied })
 }
 
 /// A pass that empties as many of these value files as fit on the disk.
-pub(super) fn scrub(levels: &Levels, files: &BTreeSet<u64>, free_bytes: u64) -> Option<PassPlan> {
-    let upper_bytes: u64 = levels.upper.iter().map(|run| run.info.bytes).sum();
-    let mut left_bytes = spare_bytes(levels, free_bytes)?.checked_sub(upper_bytes)?;
-    let mut fitting = levels.long_values_info();
+pub(super) fn scrub(levels: &Levels, files: &BTreeSet<u64>, space: &Space) -> PassPlan {
+    let (mut fitting, mut left_bytes) = (levels.long_values_info(), space.copied_bytes_max());
     fitting.retain(|file| {
         let fits = files.contains(&file.number) && file.used_bytes <= left_bytes;
         left_bytes -= if fits { file.used_bytes } else { 0 };
         fits
     });
-    Some(PassPlan { emptied: fitting.iter().map(|file| file.number).collect(), frees_space: false })
-}
-
-impl PassPlan {
-    /// Whether the pass may take its next step. It is suspended on a nearly full disk, unless it frees disk space.
-    pub(super) fn may_continue(&self, levels: &Levels, free_bytes: u64) -> bool {
-        let weight = Weight::of(levels);
-        self.frees_space || weight.removed > weight.upper || spare_bytes(levels, free_bytes).is_some()
-    }
-}
-
-/// Returns the disk space left for compaction after it writes one bottom run, or `None` if that run does not fit.
-pub(super) fn spare_bytes(levels: &Levels, free_bytes: u64) -> Option<u64> {
-    free_bytes.checked_sub(KEPT_FREE_BYTES + bottom_run_bytes(levels.bottom_bytes()))
+    PassPlan { emptied: fitting.iter().map(|file| file.number).collect() }
 }
 
 /// The sizes, in bytes, that decide whether a pass is due.
 struct Weight {
     upper: u64,
-    /// Garbage: rows shadowed by tombstones or shorter values, and long values that merges of upper runs have dropped.
+    /// Rows shadowed by tombstones or shorter values.
     removed: u64,
+    /// Long values that merges of upper runs have dropped.
+    dropped: u64,
     bottom: u64,
 }
 
@@ -125,12 +151,12 @@ impl Weight {
     }
 
     fn of(levels: &Levels) -> Self {
-        let hidden_bytes: u64 = levels.upper.iter().filter_map(|run| run.shrinkage_bytes.get()).sum();
         let counted_bytes: u64 = levels.long_values.values().map(|file| file.used_bytes).sum();
         let referenced_bytes: u64 = levels.upper.iter().chain(&levels.bottom).map(|run| run.info.long_bytes).sum();
         Self {
-            upper: levels.upper.iter().map(|run| run.bytes()).sum(),
-            removed: hidden_bytes + counted_bytes.saturating_sub(referenced_bytes),
+            upper: levels.upper.iter().map(Run::bytes).sum(),
+            removed: levels.upper.iter().filter_map(|run| Some(run.shadow.get()?.shrinkage_bytes)).sum(),
+            dropped: counted_bytes.saturating_sub(referenced_bytes),
             bottom: levels.bottom_bytes(),
         }
     }
@@ -190,7 +216,8 @@ mod tests {
 
     #[test]
     fn upper_runs_that_take_much_space_are_merged_without_pauses() {
-        let is_late = |upper, bottom| Weight { upper: upper * MIB, removed: 0, bottom: bottom * MIB }.is_late();
+        let is_late =
+            |upper, bottom| Weight { upper: upper * MIB, removed: 0, dropped: 0, bottom: bottom * MIB }.is_late();
         assert!(!is_late(96, 10), "two checkpoints of a small store");
         assert!(!is_late(400, 1_200), "a pass is under way");
         assert!(is_late(600, 1_200));

@@ -16,14 +16,15 @@ use crate::{
     },
     disk::pace::Pace,
     engine::Result,
+    fs::Disk,
 };
 
 /// Merges the given upper runs. Value files with numbers up to `last_shared` are kept, because the bottom level may
 /// refer to them too.
 pub(super) fn merge(
-    store: &Store,
+    (store, disk): (&Store, &Arc<dyn Disk>),
     levels: &Levels,
-    UpperMerge { runs, spare_bytes }: UpperMerge,
+    UpperMerge { runs, bytes: _, spare_bytes }: UpperMerge,
     last_shared: u64,
     pace: &mut Pace<'_>,
 ) -> Result<Change> {
@@ -35,7 +36,7 @@ pub(super) fn merge(
     let cursors = inputs.iter().map(|run| Source::run(run, &[], false));
     let mut rows = Merge::new(cursors.collect::<Result<_>>()?, None)?;
     let rows_max = inputs.iter().map(|run| run.info.rows).sum();
-    let mut merged = UpperRun::new(store.new_upper_run(rows_max)?, &below);
+    let mut merged = UpperRun::new(store.new_upper_run(disk, rows_max)?, &below);
     while let Some((key, payload)) = rows.row() {
         let pause = &mut || pace.pause();
         match payload {
@@ -46,12 +47,13 @@ pub(super) fn merge(
                 unused.remove(&value.file);
                 merged.push(key, payload, pause)?;
             }
-            Payload::Inline(_) | Payload::Removed | Payload::Gap { .. } => merged.push(key, payload, pause)?,
+            Payload::Inline(_) | Payload::Removed => merged.push(key, payload, pause)?,
         }
         rows.advance()?;
         pace.row_done()?;
     }
-    let written = merged.finish(&mut || pace.pause())?;
+    let ranges = inputs.iter().flat_map(|run| run.ranges_from(&[])).map(|(start, end)| (start.to_vec(), end.to_vec()));
+    let written = merged.finish(ranges.collect(), &mut || pace.pause())?;
     let inputs: Vec<u64> = inputs.iter().map(|run| run.info.number).collect();
     let apply = move |levels: &Levels| {
         let start = levels.upper.iter().position(|run| run.info.number == inputs[0])?;
@@ -65,7 +67,7 @@ pub(super) fn merge(
 }
 
 /// Returns the value files that `runs` refer to. No other upper run refers to these files.
-fn value_files_of(runs: &[Arc<Run>], pace: &mut Pace<'_>) -> Result<BTreeSet<u64>> {
+fn value_files_of(runs: &[Run], pace: &mut Pace<'_>) -> Result<BTreeSet<u64>> {
     let mut files = BTreeSet::new();
     for run in runs.iter().filter(|run| run.info.long_bytes > 0) {
         let mut rows = RunCursor::seek(run, &[], false)?;

@@ -1,7 +1,7 @@
 //! Chooses the value files that compaction rewrites, so that these files stay few and mostly in use.
 //!
 //! Each checkpoint with a long value adds a file. A merge of upper runs combines their small files. A pass empties the
-//! remaining small files, and the files that are mostly unused.
+//! remaining small files, and the files that are mostly unused. If the volume needs the space, it empties the least used ones.
 
 use std::collections::BTreeSet;
 
@@ -9,6 +9,9 @@ use crate::disk::lsm::manifest::LongValuesInfo;
 
 /// A file is emptied when less than three fifths of it are in use.
 const USED_FIFTHS_MIN: u64 = 3;
+
+/// Even on a full volume, a file stays if less than this part of it is unused.
+const WASTE_DIVISOR: u64 = 32;
 
 /// A file with fewer bytes in use than this counts as small, whatever the size of the store.
 const SMALL_BYTES_MIN: u64 = 8 << 20;
@@ -38,14 +41,11 @@ pub(super) fn joined(files: &[LongValuesInfo], owns: &BTreeSet<u64>, spare_bytes
     small[..count].iter().map(|file| file.number).collect()
 }
 
-/// Chooses the files that a pass empties, starting with the least used. The pass copies at most `spare_bytes`, because
-/// the old files stay until it ends.
-pub(super) fn emptied(files: &[LongValuesInfo], mut spare_bytes: u64) -> BTreeSet<u64> {
-    let mut wasteful: Vec<_> = files.iter().filter(|file| is_wasteful(file)).collect();
-    wasteful.sort_by_key(|file| file.used_bytes * 100 / file.bytes);
+/// Chooses the files that a pass empties: the `wasteful` ones in their order, and the small ones. The pass copies at most `spare_bytes`.
+pub(super) fn emptied(files: &[LongValuesInfo], wasteful: &[&LongValuesInfo], mut spare_bytes: u64) -> BTreeSet<u64> {
     let small = Some(small(files)).filter(|small| small.len() > 1).unwrap_or_default();
     let mut emptied = BTreeSet::new();
-    for file in wasteful.into_iter().chain(small) {
+    for file in wasteful.iter().chain(&small) {
         if file.used_bytes <= spare_bytes && emptied.insert(file.number) {
             spare_bytes -= file.used_bytes;
         }
@@ -53,16 +53,44 @@ pub(super) fn emptied(files: &[LongValuesInfo], mut spare_bytes: u64) -> BTreeSe
     emptied
 }
 
-/// Returns the unused bytes in all mostly unused files. Returns 0 if `emptied` has none of these files, because the
-/// pass would then free nothing and be due again at once.
-pub(super) fn waste_bytes(files: &[LongValuesInfo], emptied: &BTreeSet<u64>) -> u64 {
-    let wasteful = || files.iter().filter(|file| is_wasteful(file));
-    let makes_progress = wasteful().any(|file| emptied.contains(&file.number));
-    if makes_progress { wasteful().map(|file| file.bytes - file.used_bytes).sum() } else { 0 }
+/// The mostly unused files, least used first.
+pub(super) fn mostly_unused(files: &[LongValuesInfo]) -> Vec<&LongValuesInfo> {
+    let mut wasteful = by_use(files);
+    wasteful.retain(|file| is_mostly_unused(file));
+    wasteful
 }
 
-fn is_wasteful(file: &LongValuesInfo) -> bool {
+/// The same, and further files until they have half of the unused bytes.
+pub(super) fn least_used(files: &[LongValuesInfo]) -> Vec<&LongValuesInfo> {
+    let (mut wasteful, mut wanted_bytes) = (by_use(files), all_waste_bytes(files).div_ceil(2));
+    wasteful.retain(|file| {
+        let is_wanted = wanted_bytes > 0 || is_mostly_unused(file);
+        wanted_bytes = wanted_bytes.saturating_sub(file.bytes - file.used_bytes);
+        is_wanted
+    });
+    wasteful
+}
+
+/// The unused bytes of these files.
+pub(super) fn waste_bytes(files: &[&LongValuesInfo]) -> u64 {
+    files.iter().map(|file| file.bytes - file.used_bytes).sum()
+}
+
+/// The unused bytes that passes can free.
+pub(super) fn all_waste_bytes(files: &[LongValuesInfo]) -> u64 {
+    waste_bytes(&by_use(files))
+}
+
+fn is_mostly_unused(file: &LongValuesInfo) -> bool {
     file.used_bytes * 5 < file.bytes * USED_FIFTHS_MIN
+}
+
+/// The files that are worth emptying at all, least used first.
+fn by_use(files: &[LongValuesInfo]) -> Vec<&LongValuesInfo> {
+    let mut wasteful: Vec<_> =
+        files.iter().filter(|file| file.used_bytes < file.bytes - file.bytes / WASTE_DIVISOR).collect();
+    wasteful.sort_by_key(|file| file.used_bytes * 100 / file.bytes);
+    wasteful
 }
 
 /// The files with fewer bytes in use than `SMALL_BYTES_MIN` or a thousandth of all bytes in use, fewest first.
@@ -115,12 +143,18 @@ mod tests {
     }
 
     #[test]
+    fn a_full_volume_has_the_files_emptied_that_hold_half_of_the_garbage() {
+        let files = [99, 90, 70, 80, 85].map(|used| file(used, 100 * MIB, used * MIB));
+        assert!(mostly_unused(&files).is_empty());
+        assert_eq!(Vec::from_iter(least_used(&files).iter().map(|file| file.number)), [70, 80]);
+    }
+
+    #[test]
     fn copies_fit_into_the_spare_disk_space() {
         let files = [file(1, 100 * MIB, 50 * MIB), file(2, 100 * MIB, 10 * MIB), file(3, MIB, MIB), file(4, MIB, MIB)];
-        assert_eq!(emptied(&files, u64::MAX), [1, 2, 3, 4].into());
-        assert_eq!(emptied(&files, 55 * MIB), [2, 3, 4].into());
-        assert_eq!(waste_bytes(&files, &emptied(&files, 55 * MIB)), 140 * MIB);
-        assert_eq!(waste_bytes(&files, &emptied(&files, 5 * MIB)), 0);
+        assert_eq!(emptied(&files, &mostly_unused(&files), u64::MAX), [1, 2, 3, 4].into());
+        assert_eq!(emptied(&files, &mostly_unused(&files), 55 * MIB), [2, 3, 4].into());
+        assert_eq!(waste_bytes(&mostly_unused(&files)), 140 * MIB);
         assert_eq!(joined(&files, &[3, 4].into(), 2 * MIB), [3, 4].into());
         assert_eq!(joined(&files, &[3, 4].into(), MIB), [].into());
     }

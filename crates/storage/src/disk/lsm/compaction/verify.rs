@@ -33,11 +33,11 @@ impl Unverified {
         let runs = levels.upper.iter().chain(&levels.bottom);
         let mut bytes = 0;
         let first = runs.take_while(|run| {
-            bytes += run.info.bytes + run.info.long_bytes;
+            bytes += run.bytes();
             bytes <= READ_FIRST_BYTES
         });
         let first = first.count();
-        let mut unverified = Self { levels: Some(levels), read: 0 };
+        let mut unverified = Self { levels: Some(levels).filter(|it| !it.files().is_empty()), read: 0 };
         while unverified.read < first {
             unverified.verify_next(&mut Pace::new(&mut |_| true, &|| Urgency::High))?;
         }
@@ -47,12 +47,12 @@ impl Unverified {
     /// Verifies the next run. Returns false if none was left.
     pub(super) fn verify_next(&mut self, pace: &mut Pace<'_>) -> Result<bool> {
         let Some(levels) = &self.levels else { return Ok(false) };
-        let Some(run) = levels.upper.iter().chain(&levels.bottom).nth(self.read) else {
-            self.levels = None;
-            return Ok(false);
-        };
-        verify(levels, run, pace)?;
+        let mut runs = levels.upper.iter().chain(&levels.bottom).skip(self.read);
+        runs.next().map_or(Ok(()), |run| verify(levels, run, pace))?;
         self.read += 1;
+        if runs.next().is_none() {
+            self.levels = None;
+        }
         Ok(true)
     }
 }

@@ -48,6 +48,7 @@ impl<'a> RunCursor<'a> {
 
     /// Moves to the first row whose key is at least `start`.
     pub(in crate::disk::lsm) fn move_to(&mut self, start: &[u8]) -> Result<()> {
+        let start = start.max(self.run.floor());
         self.path.clear();
         self.dropped.clear();
         let mut block = self.run.root.clone();
@@ -74,6 +75,10 @@ impl<'a> RunCursor<'a> {
     /// Reads the current row if the cursor is parked. Only [`RunCursor::key`] and [`RunCursor::move_to`] work without that.
     pub(in crate::disk::lsm) fn load(&mut self) -> Result<()> {
         if self.is_parked { self.descend(false) } else { Ok(()) }
+    }
+
+    pub(in crate::disk::lsm) fn run(&self) -> &'a Run {
+        self.run
     }
 
     pub(in crate::disk::lsm) fn is_parked(&self) -> bool {

@@ -2,7 +2,7 @@
 
 use std::task::Poll;
 
-use super::{Address, Run, Wait, parse, read_into, summary::Summary};
+use super::{Address, Run, Wait, parse, read_into, summary::Summary, waited};
 use crate::{
     disk::lsm::{
         block::{BLOCK_BYTES, Payload},
@@ -22,6 +22,9 @@ impl Run {
         wait: Wait,
         take: impl FnOnce(Payload<'_>) -> T,
     ) -> Result<Poll<Option<T>>> {
+        if self.trimmed_bytes.is_some() && *key < *self.start {
+            return Ok(Poll::Ready(None));
+        }
         let Poll::Ready(address) = self.rows_address(key, wait)? else { return Ok(Poll::Pending) };
         if address.bytes as usize > ON_STACK_BYTES {
             return Ok(self.block(address, Admission::WhenReadAgain, wait)?.map(|block| block.get(key).map(take)));
@@ -36,6 +39,24 @@ impl Run {
         let block = parse(&*bytes, &self.path)?;
         self.cache.offer(self.block_id(address), Admission::WhenReadAgain, &block);
         Ok(Poll::Ready(block.get(key).map(take)))
+    }
+
+    /// The disk space of the row for `key`, with its long value, and whether the row is a tombstone. A block above `bytes_max` counts as
+    /// not having the key.
+    pub(in crate::disk::lsm) fn row_bytes(&self, key: &[u8], bytes_max: u32) -> Result<Option<(u64, bool)>> {
+        let wait = Wait::UpTo(bytes_max);
+        if key < self.floor() {
+            return Ok(None);
+        }
+        let Poll::Ready(address) = self.rows_address(key, wait)? else { return Ok(None) };
+        let Poll::Ready(block) = self.block(address, Admission::Never, wait)? else { return Ok(None) };
+        let (at, is_there) = block.search(key);
+        Ok(is_there.then(|| (block.row_bytes(at), block.row(at).1.is_removal())))
+    }
+
+    /// The offset of the first block that a read of `key` or of a later key needs.
+    pub(in crate::disk::lsm) fn offset_of(&self, key: &[u8]) -> Result<u64> {
+        Ok(waited(self.rows_address(key, Wait::Yes)?).offset)
     }
 
     /// Returns the address of the only data block that can contain `key`. Builds missing index summaries on the way

@@ -9,6 +9,7 @@ use crate::{
         cache::BlockCache,
         filter::{Filter, KeyHash},
         output::Output,
+        ranges::Ranges,
     },
     engine::Result,
     fs::Disk,
@@ -95,7 +96,12 @@ impl RunWriter {
     }
 
     /// Writes the remaining blocks and syncs the file, but not its directory. The run must have at least one row.
-    pub(in crate::disk::lsm) fn finish(mut self, cache: Arc<BlockCache>, pause: &mut dyn FnMut()) -> Result<Run> {
+    pub(in crate::disk::lsm) fn finish(
+        mut self,
+        ranges: &Ranges,
+        cache: Arc<BlockCache>,
+        pause: &mut dyn FnMut(),
+    ) -> Result<Run> {
         let mut height = 0;
         while height + 1 < self.levels.len() {
             self.close(height, pause)?;
@@ -111,6 +117,7 @@ impl RunWriter {
             Some(filter) => Some(append(&mut self.output, [filter.into_bytes()], pause)?),
             None => None,
         };
+        let ranges = (!ranges.is_empty()).then(|| append(&mut self.output, [ranges.to_bytes()], pause)).transpose()?;
         let info = RunInfo {
             number: self.number,
             bytes: self.output.bytes(),
@@ -120,6 +127,7 @@ impl RunWriter {
             height: u32::try_from(height).expect("each level is at most half of the one below"),
             root,
             filter,
+            ranges,
         };
         let (file, path) = self.output.finish()?;
         Run::open(info, file, path, cache)

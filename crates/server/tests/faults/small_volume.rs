@@ -1,0 +1,127 @@
+//! Tests that a small volume never needs an operator: at its quota, after another program has filled it, and for a node that was away.
+
+use std::{net::SocketAddr, path::Path};
+
+use serde_json::json;
+
+use crate::{
+    disk_full::move_data,
+    harness::{Server, cluster::Cluster, metric, redis::Redis, wait_for},
+    small_disk::SmallDisk,
+};
+
+const PASSWORD: &str = "a-long-password-only-for-tests";
+const MIB: f64 = 1_048_576.0;
+/// The keys of one command, and their size together.
+const BATCH_KEYS: usize = 256;
+const BATCH_MIB: f64 = 0.25;
+
+fn start(dir: &Path, password: &str) -> Server {
+    Server::start_with(&dir.join("data"), &[], &[("INSIDB_PASSWORD", password), ("INSIDB_MEMORY", "512MiB")])
+}
+
+/// Sets keys of 1 KiB, which lie among those of all other batches.
+fn set(redis: &mut Redis, batch: usize) -> String {
+    let (keys, value) = (Vec::from_iter((0..BATCH_KEYS).map(|key| format!("{key:03}:{batch:04}"))), "x".repeat(1_016));
+    redis.ask(&Vec::from_iter(["MSET"].into_iter().chain(keys.iter().flat_map(|key| [&**key, &*value]))))
+}
+
+/// Writes until a refusal with this code. Returns the number of batches.
+fn fill(redis: &mut Redis, code: &str) -> usize {
+    let (batches, refusal) = (0..).map(|batch| (batch, set(redis, batch))).find(|(_, reply)| reply != "OK").unwrap();
+    assert!(refusal.contains(code), "{refusal}");
+    batches
+}
+
+fn store_mib(private: SocketAddr) -> f64 {
+    ["data", "garbage"]
+        .map(|name| metric(private, &format!("insidb_volume_bytes{{use=\"{name}\"}}")))
+        .iter()
+        .sum::<f64>()
+        / MIB
+}
+
+#[test]
+fn overwrites_at_the_quota_go_on_and_a_flush_frees_the_volume() {
+    let dir = tempfile::tempdir().unwrap();
+    // Ext4 offers this much of 256 MiB.
+    let Some(_disk) = SmallDisk::mount(dir.path(), "207m") else { return };
+    let server = start(dir.path(), PASSWORD);
+    let mut redis = Redis::login(&server, PASSWORD);
+    let batches = fill(&mut redis, "OOM");
+    assert!(batches as f64 * BATCH_MIB >= 80.0, "{batches}");
+    (0..batches).for_each(|batch| assert_eq!(set(&mut redis, batch), "OK", "{batch}"));
+
+    assert_eq!(redis.ask(&["FLUSHALL"]), "OK");
+    wait_for("the space", || (store_mib(server.private) < 5.0).then_some(()));
+    let again = fill(&mut redis, "OOM");
+    assert!(again >= batches * 9 / 10, "{again} after {batches}");
+}
+
+#[test]
+fn whatever_frees_space_works_after_another_program_has_filled_the_volume() {
+    let dir = tempfile::tempdir().unwrap();
+    let Some(disk) = SmallDisk::mount(dir.path(), "400m") else { return };
+    let server = start(dir.path(), PASSWORD);
+    let (mut redis, (revoked, id)) = (Redis::login(&server, PASSWORD), server.create_key_with_id("other"));
+    (0..160).for_each(|batch| assert_eq!(set(&mut redis, batch), "OK"));
+    assert_eq!(redis.ask(&["RPUSH", "jobs", "a", "b", "c"]), "3");
+    let mut fillings = 0..;
+    let mut fill_disk = || disk.fill_with(&format!("other-{}", fillings.next().unwrap()));
+    wait_for("a refusal", || {
+        fill_disk();
+        (set(&mut redis, 0) != "OK" || set(&mut redis, 9_999) != "OK").then_some(())
+    });
+    for (command, reply) in
+        [("LPOP jobs", "a"), ("LTRIM jobs 1 -1", "OK"), ("DEL 000:0000", "1"), ("EXPIRE jobs 99", "1")]
+    {
+        fill_disk();
+        assert_eq!(redis.pipeline(&[command]), [reply]);
+    }
+    let deleted = server.admin("POST", "/admin/api/delete", &json!({"key_uuid": id}).to_string());
+    assert_eq!((deleted.status, server.client(&revoked).get("/vs?key=k").status), (200, 401), "{}", deleted.text());
+
+    server.kill();
+    fill_disk();
+    let server = start(dir.path(), "another-password-only-for-tests");
+    let mut redis = Redis::login(&server, "another-password-only-for-tests");
+    assert_eq!(redis.pipeline(&["LRANGE jobs 0 -1", "FLUSHALL"])[1], "OK");
+    wait_for("writes to go on", || (set(&mut redis, 0) == "OK").then_some(()));
+}
+
+#[test]
+fn quotas_follow_the_smallest_volume_whose_node_catches_up_without_a_second_copy() {
+    let dir = tempfile::tempdir().unwrap();
+    let Some(_disk) = SmallDisk::mount(dir.path(), "128m") else { return };
+    let mut cluster = Cluster::start_with(3, "log_tail_bytes = 1048576\ncheckpoint_bytes = 8388608");
+    let (key, id) = cluster.create_key(0, "tenant");
+    let (leader, small) = (cluster.leader(), (cluster.leader() + 1) % 3);
+    cluster.kill(small);
+    move_data(&mut cluster, small, &dir.path().join("data"));
+    cluster.restart(small);
+    cluster.await_voters();
+    for limits in [json!({"bytes_on_disk": 1, "rate_per_second_data_limit": 1_000_000}), json!({"auto_quotas": "disk"})]
+    {
+        let set =
+            cluster.admin(leader, "POST", "/admin/limits/set", &json!({"key_uuid": id, "limits": limits}).to_string());
+        assert_eq!(set.status, 200, "{}", set.text());
+    }
+    let mut redis = cluster.redis(leader, &key, 0);
+    wait_for("the quota", || (set(&mut redis, 0) == "OK").then_some(()));
+    let batches = fill(&mut redis, "OOM");
+    assert!((60.0..80.0).contains(&(batches as f64 * BATCH_MIB)), "{batches}");
+
+    cluster.kill(small);
+    (0..batches / 2).for_each(|batch| assert_eq!(set(&mut redis, batch), "OK"));
+    cluster.spawn(small);
+    wait_for("the rebuild", || cluster.log_text(small).contains("has discarded its store").then_some(()));
+    // It goes on from there after a crash.
+    cluster.kill(small);
+    cluster.restart(small);
+    cluster.await_voters();
+    let keys = (batches * BATCH_KEYS).to_string();
+    assert_eq!(cluster.redis(small, &key, 0).ask(&["DBSIZE"]), keys);
+    cluster.kill(leader);
+    cluster.set_until_done(small, &key, "/vs", "000:0000", "shorter");
+    drop(cluster);
+}

@@ -1,0 +1,71 @@
+//! The ballast: a file without content, which keeps the floors from other programs.
+//!
+//! The ledger counts it as free space. A file that needs more than the file system has takes the rest from the ballast, at the moment
+//! of its write, so that a program that keeps filling the volume gets little of it.
+
+use std::{
+    io,
+    sync::{Arc, Mutex, PoisonError},
+};
+
+use super::{Balance, Purpose, Volume};
+use crate::fs::{BLOCK_BYTES, File};
+
+const NAME: &str = "ballast";
+
+/// The file, unless it is not open or another thread is resizing it.
+#[derive(Default)]
+pub(super) struct Ballast(Mutex<Option<Arc<dyn File>>>);
+
+impl Balance {
+    /// What the ballast lacks, as far as the free space has it.
+    pub fn ballast_missing(&self) -> u64 {
+        let wanted = self.floor(Purpose::Write).next_multiple_of(self.floor(Purpose::Log).max(1) * 16);
+        let missing = wanted.saturating_sub(self.ballast).min(self.free.saturating_sub(self.floor(Purpose::Log)));
+        missing / BLOCK_BYTES * BLOCK_BYTES
+    }
+}
+
+impl Volume {
+    /// Opens the ballast, or creates it empty.
+    pub fn open_ballast(&self) -> io::Result<()> {
+        let path = self.dir.join(NAME);
+        let file = self.disk.open(&path).or_else(|_| self.disk.create(&path))?;
+        // A copy of the directory may have a hole in its place.
+        if file.allocated_bytes()? < file.len()? {
+            file.set_len(0)?;
+        }
+        self.put_ballast(file);
+        Ok(())
+    }
+
+    /// Lets the ballast take the free space that it lacks. Blocks meanwhile.
+    pub fn fill_ballast(&self) {
+        self.resize_ballast(|file, balance| file.allocate(balance.ballast + balance.ballast_missing()));
+    }
+
+    /// Shrinks the ballast until the file system has `bytes` free.
+    pub fn uncover(&self, bytes: u64) {
+        let missing = |balance: &Balance| bytes.saturating_sub(balance.free).next_multiple_of(BLOCK_BYTES);
+        if missing(&self.reconcile()) > 0 {
+            self.resize_ballast(|file, balance| file.set_len(balance.ballast.saturating_sub(missing(balance))));
+        }
+    }
+
+    /// A failure is ignored: the next write to the volume reports it.
+    fn resize_ballast(&self, resize: impl FnOnce(&dyn File, &Balance) -> io::Result<()>) {
+        let taken = self.ballast.0.lock().unwrap_or_else(PoisonError::into_inner).take();
+        if let Some(file) = taken {
+            drop(resize(&*file, &self.reconcile()));
+            self.put_ballast(file);
+        }
+    }
+
+    /// The length counts, and not the blocks. On a file system that does not allocate ahead, the ballast is then no reserve, but is not
+    /// filled again and again either.
+    fn put_ballast(&self, file: Arc<dyn File>) {
+        let bytes = file.len().unwrap_or(0);
+        self.measured().ballast = bytes;
+        *self.ballast.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(file);
+    }
+}
