@@ -30,7 +30,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 const FLOOR_WAIT_MAX: Duration = Duration::from_millis(250);
 /// A write that has waited this long while nothing was being freed finds the disk full, whatever the estimate of the live data says.
 const IDLE_WAIT_MAX: Duration = Duration::from_secs(1);
-/// A write that has waited this long is starved, and a follower blocked.
+/// A write that has waited this long for a reader is starved. The rest of its time must suffice to end that reader and to compact.
+const STARVED_WAIT: Duration = Duration::from_secs(1);
+/// A follower that has waited this long is blocked.
 const LONG_WAIT: Duration = Duration::from_secs(2);
 
 /// The pace of one member's writes.
@@ -157,7 +159,7 @@ impl DiskSpace {
                     !self.pace.is_compacting.load(Relaxed) && balance.held == 0 && balance.dirty < balance.step();
                 idle += if is_idle { POLL_INTERVAL } else { Duration::ZERO };
                 balance.wanted = balance.wanted.max(disk_bytes(bytes));
-                balance.starved_writes += u64::from(balance.held > 0 && began.elapsed() > LONG_WAIT);
+                balance.starved_writes += u64::from(balance.held > 0 && began.elapsed() > STARVED_WAIT);
             });
             self.shortage.notify_one();
             sleep(POLL_INTERVAL).await;
@@ -202,7 +204,7 @@ impl DiskSpace {
             {
                 return;
             }
-            if blocked.is_none() && began.elapsed() > LONG_WAIT {
+            if blocked.is_none() && (began.elapsed() > LONG_WAIT || !volume.balance().may_grow(bytes)) {
                 self.pace.blocked_appends.fetch_add(1, Relaxed);
                 blocked = Some(Blocked(&self.pace.blocked_appends));
             }

@@ -118,10 +118,13 @@ impl<E: Engine> Group<E> {
                 applied = timeout_at(deadline, applied) => applied.unwrap_or(Err(Error::Overloaded)),
                 true = async { self.inner.long_entry.at(index).await(scope) } => Ok(()),
             };
+        } else if !self.inner.rebuild.is_whole() {
+            return Err(Error::DiskFull);
         }
         let done = self.follower_reads().enqueue(scope)?;
         match timeout_at(deadline, done).await {
             Ok(done) => done.unwrap_or(Err(Error::Stopped)),
+            Err(_) if self.is_disk_full() => Err(Error::DiskFull),
             Err(_) if self.quorum_age().is_some_and(|age| age < QUORUM_AGE_MAX) => Err(Error::Overloaded),
             Err(_) => Err(Error::NoLeader),
         }

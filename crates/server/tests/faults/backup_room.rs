@@ -29,13 +29,13 @@ fn a_stalled_backup_outlasts_a_full_disk_until_it_stops_the_writes() {
     fs::write(dir.path().join("other"), vec![0; usize::try_from(disk.free_bytes()).unwrap() - (50 << 20)]).unwrap();
     std::thread::park_timeout(std::time::Duration::from_millis(1_500));
     assert!(begin(&server).is_none(), "another program has ended the backup");
-    wait_for("its end", || {
-        let overwrite = |n| {
-            server.client(&server.root_key).request_with("PUT", &format!("/vs/raw?key=noise{n}"), "", &[0; 1 << 20])
-        };
-        (0..8).for_each(|n| assert_eq!(overwrite(n).status, 204));
-        (metric(server.private, CUT_OFF) == 1.0).then_some(())
+    let mut client = server.client(&server.root_key);
+    let has_ended = (0..300).any(|n| {
+        let answer = client.request_with("PUT", &format!("/vs/raw?key=noise{}", n % 8), "", &[0; 1 << 20]);
+        assert_eq!(answer.status, 204, "{}", answer.text());
+        metric(server.private, CUT_OFF) == 1.0
     });
+    assert!(has_ended, "the volume has taken more than it holds");
     assert!(!stalled.read_to_close().ends_with(b"\r\n0\r\n\r\n"), "the part looks whole");
     assert_eq!(server.client(&server.root_key).post("/vs", json!({"key": "k", "value": "v"})).status, 200);
 }

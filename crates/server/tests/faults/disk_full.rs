@@ -103,6 +103,8 @@ pub(crate) fn move_data(cluster: &mut Cluster, number: usize, to: &Path) {
     let from = cluster.nodes[number].dir.clone();
     let copied = Command::new("cp").arg("-a").arg(&from).arg(to).status().unwrap();
     assert!(copied.success());
+    // It has the size that suits the other volume.
+    std::fs::remove_file(to.join("ballast")).unwrap();
     std::fs::remove_dir_all(&from).unwrap();
     cluster.nodes[number].dir = to.to_owned();
 }
@@ -202,7 +204,8 @@ fn full_disks_on_two_of_three_leave_the_reads_and_the_cache_and_refuse_writes_in
         if leads {
             // Wait for this report. Otherwise the leader would transfer the leadership before it knows that the
             // majority is full.
-            let says_so = |cluster: &Cluster| cluster.log_text(2).contains("no room");
+            let says_so =
+                |cluster: &Cluster| ["no room", "does not fit"].iter().any(|it| cluster.log_text(2).contains(it));
             write_until(&cluster, &key, &mut taken, |_| says_so(&cluster));
         }
         ballast.push(disks[0].fill());
@@ -272,7 +275,8 @@ fn refuse_removal(cluster: &Cluster, node: usize) {
 /// to `taken`.
 fn write_until(cluster: &Cluster, key: &str, taken: &mut Vec<String>, is_enough: impl Fn(Option<&str>) -> bool) {
     let value = "x".repeat(500_000);
-    wait_for("enough to be written", || {
+    // Writes get slower as the disk fills, so the time limit is for each of them. The disk's size limits their number.
+    while !wait_for("a write, or its refusal", || {
         let name = format!("large{}", taken.len());
         let answer = cluster.client(cluster.leader(), key).problems().post("/vs", json!({"key": name, "value": value}));
         let code = match answer.status {
@@ -283,8 +287,9 @@ fn write_until(cluster: &Cluster, key: &str, taken: &mut Vec<String>, is_enough:
             503 => answer.json()["code"].as_str().map(str::to_owned),
             status => panic!("answered {status}: {}", answer.text()),
         };
-        is_enough(code.as_deref()).then_some(())
-    });
+        let is_enough = is_enough(code.as_deref());
+        (is_enough || code.is_none()).then_some(is_enough)
+    }) {}
 }
 
 fn transfer(cluster: &Cluster, to: usize) {

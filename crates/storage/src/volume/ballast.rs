@@ -5,17 +5,31 @@
 
 use std::{
     io,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError},
+    time::Duration,
 };
 
 use super::{Balance, Purpose, Volume};
-use crate::fs::{BLOCK_BYTES, File};
+use crate::fs::{BLOCK_BYTES, File, is_full};
 
 const NAME: &str = "ballast";
+/// How often a write is tried again while the ballast has its space.
+const RETRIES: u32 = 3;
+/// How long it waits each time for another thread that is resizing the ballast.
+const RESIZE_WAIT_MAX: Duration = Duration::from_millis(100);
 
-/// The file, unless it is not open or another thread is resizing it.
 #[derive(Default)]
-pub(super) struct Ballast(Mutex<Option<Arc<dyn File>>>);
+pub(super) struct Ballast {
+    /// The file, unless it is not open or another thread is resizing it.
+    file: Mutex<Option<Arc<dyn File>>>,
+    resized: Condvar,
+}
+
+impl Ballast {
+    fn file(&self) -> MutexGuard<'_, Option<Arc<dyn File>>> {
+        self.file.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
 
 impl Balance {
     /// What the ballast lacks, as far as the free space has it.
@@ -52,9 +66,27 @@ impl Volume {
         }
     }
 
+    /// Runs a write that needs `bytes`. Another thread may be resizing the ballast, or take the space that it has given up.
+    pub(super) fn write_uncovered(&self, bytes: u64, write: impl Fn() -> io::Result<()>) -> io::Result<()> {
+        let mut retries = 0..RETRIES;
+        loop {
+            self.uncover(bytes);
+            match write() {
+                Err(error) if is_full(&error) && self.balance().ballast > 0 && retries.next().is_some() => {
+                    drop(
+                        self.ballast
+                            .resized
+                            .wait_timeout_while(self.ballast.file(), RESIZE_WAIT_MAX, |it| it.is_none()),
+                    );
+                }
+                written => return written,
+            }
+        }
+    }
+
     /// A failure is ignored: the next write to the volume reports it.
     fn resize_ballast(&self, resize: impl FnOnce(&dyn File, &Balance) -> io::Result<()>) {
-        let taken = self.ballast.0.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let taken = self.ballast.file().take();
         if let Some(file) = taken {
             drop(resize(&*file, &self.reconcile()));
             self.put_ballast(file);
@@ -66,6 +98,34 @@ impl Volume {
     fn put_ballast(&self, file: Arc<dyn File>) {
         let bytes = file.len().unwrap_or(0);
         self.measured().ballast = bytes;
-        *self.ballast.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(file);
+        *self.ballast.file() = Some(file);
+        self.ballast.resized.notify_all();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{cell::Cell, path::Path};
+
+    use super::*;
+    use crate::fs::{Disk, faulty::FaultyDisk};
+
+    #[test]
+    fn a_write_gets_its_space_although_the_ballast_has_grown_meanwhile() {
+        let disk = FaultyDisk::new();
+        disk.set_capacity(Some(8 << 20));
+        let file = disk.create(Path::new("/file")).unwrap();
+        let volume = Volume::new(Arc::new(disk), Path::new("/"));
+        volume.fit_segments(4 << 20..=4 << 20);
+        volume.open_ballast().unwrap();
+        let is_first = Cell::new(true);
+        let write = || {
+            if is_first.replace(false) {
+                volume.fill_ballast();
+            }
+            file.allocate(4 << 20)
+        };
+        volume.write_uncovered(4 << 20, write).unwrap();
+        assert_eq!(volume.balance().ballast(), 4 << 20);
     }
 }

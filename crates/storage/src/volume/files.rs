@@ -119,7 +119,7 @@ struct ReservingFile {
 
 impl ReservingFile {
     /// Runs `write`, after which the file has at least `len` bytes.
-    fn grow_to(&self, len: u64, write: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
+    fn grow_to(&self, len: u64, write: impl Fn() -> io::Result<()>) -> io::Result<()> {
         let blocks = |len: u64| len.next_multiple_of(BLOCK_BYTES);
         let bytes = blocks(len).saturating_sub(blocks(self.counted.len.load(Relaxed)));
         if bytes == 0 {
@@ -134,8 +134,8 @@ impl ReservingFile {
             balance.floor(Purpose::Log)
         };
         // The margin is for the file system's own blocks, and for other threads that write at this moment.
-        volume.uncover(bytes + margin_bytes);
-        let written = write().inspect(|()| _ = self.counted.len.fetch_max(len, Relaxed));
+        let written = volume.write_uncovered(bytes + margin_bytes, write);
+        let written = written.inspect(|()| _ = self.counted.len.fetch_max(len, Relaxed));
         self.recount();
         volume.lock().release(*purpose, bytes);
         written
