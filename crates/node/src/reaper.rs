@@ -18,9 +18,14 @@ use crate::stepper::{Job, submit};
 
 /// The least rows of a step, however many scopes share a round.
 const ROWS_MIN: u32 = 16;
+/// The rows of a round while nobody else writes, or while writes wait for the space.
+const URGENT_ROWS_MAX: u32 = 16 * PURGE_ROWS_MAX;
 
-#[derive(Clone)]
-pub(crate) struct Reaper;
+#[derive(Clone, Default)]
+pub(crate) struct Reaper {
+    /// The applied index when the last round began.
+    began_at: u64,
+}
 
 impl Job for Reaper {
     const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -31,11 +36,15 @@ impl Job for Reaper {
         if unreaped.is_empty() && spares.is_empty() {
             return Ok(Some(Rest::UntilEvent));
         }
+        let index = group.local().applied()?.point().index;
+        let is_alone = index == std::mem::replace(&mut self.began_at, index) + 1;
+        let is_short = group.engine().volume().is_some_and(|volume| volume.balance().is_short());
+        let round_rows_max = if is_alone || is_short { URGENT_ROWS_MAX } else { PURGE_ROWS_MAX };
         let (mut rest, mut goes_on) = (&unreaped[..], true);
         while !(rest.is_empty() && spares.is_empty()) {
             let together;
             (together, rest) = rest.split_at(count_together(rest));
-            let rows_max = ROWS_MIN.max(PURGE_ROWS_MAX / u32::try_from(together.len() + spares.len())?);
+            let rows_max = ROWS_MIN.max(round_rows_max / u32::try_from(together.len() + spares.len())?);
             let reaps = together.iter().map(|&(scope, _)| Command::Cleanup(Cleanup::Reap { scope, rows_max }));
             let discard = |scope| Command::Restore(Step { scope, job: 0, action: Action::Discard(rows_max) }.into());
             let steps = reaps.chain(std::mem::take(&mut spares).into_iter().map(discard));

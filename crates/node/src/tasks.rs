@@ -187,7 +187,7 @@ impl Tasks {
             self.spawn(preferred::claim(cluster.clone(), peer_service.clone(), lease.clone()));
         }
         self.step_both(cluster, Ranker::default());
-        self.step_both(cluster, Reaper);
+        self.step_both(cluster, Reaper::default());
         self.step_both(cluster, Expiry::default());
         let joining = join::join(cluster.clone(), peer_service.clone(), options.peer.join.clone());
         let (lease, shutdown) = (lease.clone(), self.shutdown.clone());

@@ -16,6 +16,7 @@ use state::{
     api_keys::Caller,
     bounds::{DELETE_KEY_BYTES_MAX, DELETE_KEYS_MAX},
     command::{Command, Eviction, Flush, Mode, Once, Write, Writes},
+    feature::Feature,
     ids::Store,
     kv::{Page, PageStart},
     limits::Limit,
@@ -131,7 +132,7 @@ impl Service {
         Box::pin(admitted.write_those_that_fit(&command)).await
     }
 
-    /// Deletes all keys of one space of the caller's scope. Returns false, with nothing done, if they are too many for one log entry.
+    /// Deletes all keys of one space of the caller's scope. Returns false, with nothing done, if they are too many for level 10.
     /// `once` is as in [`Flush`].
     ///
     /// # Errors
@@ -154,11 +155,12 @@ impl Service {
     fn choose_flush(&self, store: Store, flush: Flush) -> Result<Command, Error> {
         let reader = self.local_reader(store).ok_or(Error::NoLeader)?;
         let (usage, mut key_bytes) = (reader.usage_in(flush.scope, flush.space)?, 0);
+        // An eager flush would have to skip all rows that an earlier one has left.
         let is_small = usage.keys <= SMALL_FLUSH_KEYS && usage.bytes <= SMALL_FLUSH_BYTES;
-        if is_small {
+        if is_small && reader.flushed_keys(flush.scope)? <= DELETE_KEYS_MAX as u64 {
             return Ok(Command::Flush(flush));
         }
-        if usage.bytes > DELETE_KEY_BYTES_MAX as u64 {
+        if usage.bytes > DELETE_KEY_BYTES_MAX as u64 && !Feature::Volume.is_in(reader.feature_level()?) {
             reader.visit_keys(
                 flush.scope,
                 &Page::unbounded([], PageStart::Offset(0), DELETE_KEYS_MAX as u32).within(flush.space),

@@ -86,6 +86,7 @@ pub struct Shared<E: Engine> {
     engine: Arc<E>,
     store: Store,
     derived: Arc<Derived>,
+    pace: fn(),
 }
 
 /// Bounds the memory that an older view keeps alive.
@@ -111,7 +112,7 @@ impl<E: Engine> StateMachine<E> {
             }
             None => Applied::new(store),
         };
-        let shared = Shared { engine, store, derived: Arc::default() };
+        let shared = Shared { engine, store, derived: Arc::default(), pace: || () };
         shared.derived.set_may_have_flushed(true);
         shared.derived.set_twins(Twins::of(&view)?);
         shared.derived.held_bytes.store(applied.totals.bytes, Ordering::Release);
@@ -143,13 +144,13 @@ impl<E: Engine> StateMachine<E> {
 
     /// Begins one engine transaction for any number of entries.
     pub fn begin(&mut self) -> Applying<'_, E> {
-        Applying::new(self.shared.engine.begin(), self.first_revision, &self.shared.derived, &mut self.applied)
+        Applying::new(self.shared.engine.begin(), self.first_revision, &self.shared, &mut self.applied)
     }
 
     /// As [`StateMachine::begin`], with the rows that [`Shared::prefetch_durable`] has prefetched.
     pub fn begin_with(&mut self, ahead: Prefetched<E::View>) -> Applying<'_, E> {
         let transaction = self.shared.engine.begin_with(ahead);
-        Applying::new(transaction, self.first_revision, &self.shared.derived, &mut self.applied)
+        Applying::new(transaction, self.first_revision, &self.shared, &mut self.applied)
     }
 
     /// Replaces the whole state by a snapshot's, whose bytes come in pieces of any size. After an error the state is
@@ -182,6 +183,12 @@ impl<E: Engine> StateMachine<E> {
         &self.shared.engine
     }
 
+    /// Has `pace` called after every few hundred rows that a transaction changes or a reader skips, so that the caller notices long work while it runs.
+    /// Earlier [handles](StateMachine::shared) do not call it.
+    pub fn pace(&mut self, pace: fn()) {
+        self.shared.pace = pace;
+    }
+
     /// A handle for readers on other threads.
     pub fn shared(&self) -> Shared<E> {
         self.shared.clone()
@@ -192,12 +199,12 @@ impl<E: Engine> Shared<E> {
     /// A reader of the newest commit. It waits for no transaction.
     pub fn reader(&self) -> Reader<E::View> {
         let (view, may_have_flushed) = self.derived.view(|| self.engine.view());
-        Reader::new(view, self.store, may_have_flushed, self.derived.twins())
+        Reader::new(view, self.store, may_have_flushed, self.derived.twins(), self.pace)
     }
 
     /// A reader of a view of this state's engine.
     pub fn reader_of(&self, view: E::View) -> Reader<E::View> {
-        Reader::new(view, self.store, true, Twins::ANY)
+        Reader::new(view, self.store, true, Twins::ANY, self.pace)
     }
 
     /// Prefetches up to `bytes_max` of the rows that `batches` write, from the last checkpoint. It can run on another
@@ -303,7 +310,7 @@ impl<E: Engine> Shared<E> {
 // A derived `Clone` would require `E: Clone`.
 impl<E: Engine> Clone for Shared<E> {
     fn clone(&self) -> Self {
-        Self { engine: Arc::clone(&self.engine), store: self.store, derived: Arc::clone(&self.derived) }
+        Self { engine: Arc::clone(&self.engine), derived: Arc::clone(&self.derived), ..*self }
     }
 }
 
@@ -332,22 +339,17 @@ impl<'a, E: Engine> Applying<'a, E> {
     fn new(
         transaction: E::Transaction<'a>,
         first_revision: u64,
-        derived: &'a Derived,
+        Shared { derived, pace, .. }: &'a Shared<E>,
         applied: &'a mut Applied,
     ) -> Self {
         let mut rows = Rows::new(transaction, applied);
-        (rows.may_have_flushed, rows.twins) = (derived.may_have_flushed(), derived.twins());
+        (rows.may_have_flushed, rows.twins, rows.pace) = (derived.may_have_flushed(), derived.twins(), *pace);
         Self { first_revision, rows, next: applied.clone(), control_changed: false, derived, applied }
     }
 
     /// Records the changes of the watched scopes, for [`Applying::commit`] to return.
     pub fn record(&mut self, is_watched: Option<IsWatched>) {
         self.rows.recorder.is_watched = is_watched;
-    }
-
-    /// Has `pace` called after every few hundred rows, so that the caller notices a long transaction while it runs.
-    pub fn pace(&mut self, pace: fn()) {
-        self.rows.pace = pace;
     }
 
     /// Prefetches up to `bytes_max` of the rows that `batches` write.

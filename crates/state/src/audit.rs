@@ -1,4 +1,4 @@
-//! Checks the stored usage, totals and indexes against the rows. Used by tests and fuzz targets.
+//! Checks the stored usage, totals and indexes against the rows. Tests and fuzz targets use all of it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -49,7 +49,8 @@ impl<V: View> Reader<V> {
         Ok(Recount { state_hash: self.rehash()?, totals })
     }
 
-    fn rehash(&self) -> Result<StateHash, Fault> {
+    /// The hash part of [`Reader::recount`], which takes no memory.
+    pub fn rehash(&self) -> Result<StateHash, Fault> {
         let mut hash = StateHash::default();
         for row in self.view().scan(KeyRange::prefix(&[])) {
             let (key, value) = row?;

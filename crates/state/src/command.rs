@@ -106,7 +106,7 @@ pub struct Expire {
 ///
 /// It is refused with [`NotReady`](crate::outcome::Rejection::NotReady) if the scope's keys exceed
 /// [`DELETE_KEYS_MAX`](crate::bounds::DELETE_KEYS_MAX) or
-/// [`DELETE_KEY_BYTES_MAX`](crate::bounds::DELETE_KEY_BYTES_MAX).
+/// [`DELETE_KEY_BYTES_MAX`](crate::bounds::DELETE_KEY_BYTES_MAX). A [lazy](Command::FlushLazily) one at level 11 is not.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Flush {
     /// The scope.

@@ -23,7 +23,7 @@ pub enum Feature {
     PeerEncryption,
     /// A restore of absent keys that resumes an earlier one counts only its own keys.
     RestoreCounts,
-    /// Members report their volumes and may discard their stores, a restore pins the history, and restored hashes expire.
+    /// Members report their volumes and may discard their stores, a flush takes any number of keys, a restore pins the history, and restored hashes expire.
     Volume,
 }
 

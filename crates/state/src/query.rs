@@ -76,11 +76,12 @@ pub struct Reader<V: View> {
     /// False if no scope has [flushed](Flushed) rows, which saves a lookup for each read.
     may_have_flushed: bool,
     twins: Twins,
+    pace: fn(),
 }
 
 impl<V: View> Reader<V> {
-    pub(crate) fn new(view: V, store: Store, may_have_flushed: bool, twins: Twins) -> Self {
-        Self { view, store, may_have_flushed, twins }
+    pub(crate) fn new(view: V, store: Store, may_have_flushed: bool, twins: Twins, pace: fn()) -> Self {
+        Self { view, store, may_have_flushed, twins, pace }
     }
 
     /// The id under which a scope's keys are stored.
@@ -91,7 +92,20 @@ impl<V: View> Reader<V> {
 
     #[inline]
     pub(crate) fn horizon(&self, scope: ScopeId) -> Result<Horizon, Fault> {
-        if self.may_have_flushed { Horizon::of(&self.view, scope) } else { Ok(Horizon::default()) }
+        if self.may_have_flushed {
+            Ok(Horizon::of(&self.view, scope)?.paced(self.pace))
+        } else {
+            Ok(Horizon::default())
+        }
+    }
+
+    /// The parts of a range that may have keys of a space. An empty space has none, however many flushed rows are left.
+    fn parts(&self, (scope, space): (ScopeId, Space), mut range: KeyRange) -> Result<(Horizon, [KeyRange; 2]), Fault> {
+        let horizon = self.horizon(scope)?;
+        if horizon.hides_any() && self.usage_in(scope, space)?.keys == 0 {
+            range.end = Some(range.start.clone());
+        }
+        Ok((horizon, own_parts(range, (self.store, scope), space)))
     }
 
     pub(crate) fn view(&self) -> &V {
@@ -158,7 +172,7 @@ impl<V: View> Reader<V> {
         mut visit: impl FnMut(&[u8], Stored) -> Result<bool, E>,
     ) -> Result<(), E> {
         let scope = self.live(scope)?;
-        let ((mut range, skip), horizon) = (self.range_of(scope, page), self.horizon(scope)?);
+        let (mut range, skip) = self.range_of(scope, page);
         if skip > 0 {
             // Skipping keys is faster than skipping whole rows.
             match self.row_keys((scope, page.space()), range.clone(), skip)?.next() {
@@ -166,7 +180,8 @@ impl<V: View> Reader<V> {
                 None => return Ok(()),
             }
         }
-        let parts = own_parts(range, (self.store, scope), page.space()).into_iter().filter(|part| !part.is_empty());
+        let (horizon, parts) = self.parts((scope, page.space()), range)?;
+        let parts = parts.into_iter().filter(|part| !part.is_empty());
         for row in parts.flat_map(|part| horizon.scan(&self.view, part)).take(page.limit() as usize) {
             let (row_key, row) = row.map_err(Fault::from)?;
             if !visit(Space::split(layout::client_key(&row_key)?).1, Stored::of(row)?)? {
@@ -183,7 +198,7 @@ impl<V: View> Reader<V> {
         range: KeyRange,
         skip: u64,
     ) -> Result<impl Iterator<Item = storage::Result<Bytes>>, Fault> {
-        let (horizon, [below, above]) = (self.horizon(scope)?, own_parts(range, (self.store, scope), space));
+        let (horizon, [below, above]) = self.parts((scope, space), range)?;
         let keys = move |part: &KeyRange, skip| {
             (!part.is_empty()).then(|| horizon.keys(&self.view, part.clone(), skip)).into_iter().flatten()
         };
@@ -257,12 +272,12 @@ impl<V: View> Reader<V> {
         let row_of = move |row_key: &[u8]| -> Result<_, Fault> {
             Ok(self.view.get(&layout::value_key(self.store, scope, layout::deadline_of(row_key)?.key))?)
         };
-        let horizon = self.horizon(scope)?;
-        let is_flushed = move |row_key: &Bytes| {
-            horizon.hides_any() && matches!(row_of(row_key), Ok(Some(row)) if horizon.hides(&row))
+        let mut horizon = self.horizon(scope)?;
+        let mut is_flushed = move |row_key: &Bytes| {
+            horizon.hides_any() && matches!(row_of(row_key), Ok(Some(row)) if horizon.skips(&row))
         };
         let row_keys = self.view.keys(layout::deadlines_left(&self.view, scope)?, 0);
-        let row_keys = row_keys.filter(move |row_key| !row_key.as_ref().is_ok_and(is_flushed));
+        let row_keys = row_keys.filter(move |row_key| !row_key.as_ref().is_ok_and(&mut is_flushed));
         // The index also lists the hashes whose fields expire. Once one has been met, every key is looked up.
         let mut has_fields = false;
         let mut expiry = move |number: u64, row_key: storage::Result<Bytes>| {
@@ -299,6 +314,11 @@ impl<V: View> Reader<V> {
     /// Returns a scope's usage, which is zero if the scope does not exist.
     pub fn usage(&self, scope: ScopeId) -> Result<Usage, Fault> {
         Ok(self.account(scope)?.map_or_else(Usage::default, |account| account.usage))
+    }
+
+    /// The number of the scope's keys that flushes have left to the reaper.
+    pub fn flushed_keys(&self, scope: ScopeId) -> Result<u64, Fault> {
+        Ok(layout::load::<Flushed>(&self.view, &row::FLUSHED.key(self.live(scope)?))?.map_or(0, |it| it.keys))
     }
 
     /// The part of [`Reader::usage`] that one space has.

@@ -91,7 +91,7 @@ pub(crate) struct Rows<T: Transaction> {
     pub(crate) growth_bytes: i64,
     /// See [`Footprint::replaced_bytes`](crate::apply::Footprint::replaced_bytes).
     pub(crate) replaced_bytes: u64,
-    /// See [`Applying::pace`](crate::apply::Applying::pace).
+    /// See [`StateMachine::pace`](crate::apply::StateMachine::pace).
     pub(crate) pace: fn(),
     unpaced_bytes: u64,
     /// The buffer in which values are encoded.

@@ -232,7 +232,6 @@ impl<E: Engine> Machine<E> {
             }
         };
         transaction.record(applying.is_watched());
-        transaction.pace(|| _ = fair::checkpoint());
         let mut answers = Vec::with_capacity(chunk.len());
         let mut applied = Vec::with_capacity(chunk.len());
         let mut bytes = 0;

@@ -90,7 +90,7 @@ impl<E: Engine> Group<E> {
         options: Options,
         mut log: L,
         clients: PeerClients,
-        machine: StateMachine<E>,
+        mut machine: StateMachine<E>,
         env: Arc<dyn Env>,
     ) -> Result<Self, String>
     where
@@ -100,6 +100,7 @@ impl<E: Engine> Group<E> {
         let vote = startup_check::vote(&options, &mut log).await?;
         check_that_state_is_ours(&options, machine.applied(), vote.as_ref(), &mut log).await?;
         join_log_and_state(options.name(), &mut log, machine.applied().position).await?;
+        machine.pace(|| _ = fair::checkpoint());
         let shared = machine.shared();
         let engine = machine.engine().clone();
         let lag_bytes_max = if engine.volume().is_some() { u64::MAX } else { options.backlog_bytes_max };

@@ -2,7 +2,8 @@
 //!
 //! They read nothing first, so concurrent writes cannot make them run again. Up to [`DELETE_KEYS_MAX`] keys are deleted
 //! by one log entry. More keys, or keys whose names exceed `DELETE_KEY_BYTES_MAX`, are deleted in small steps. That is
-//! not atomic: other writes run between the steps, and a failure can leave some of the keys deleted.
+//! not atomic: other writes run between the steps, and a failure can leave some of the keys deleted. A flush needs such steps only at
+//! feature level 10.
 
 use std::sync::Arc;
 

@@ -34,16 +34,16 @@ fn del(redis: &mut Redis, names: &[String]) -> String {
     redis.ask(&["DEL"].into_iter().chain(names.iter().map(String::as_str)).collect::<Vec<_>>())
 }
 
-/// Fills the database to the bound, and checks that `delete` empties it in one step.
-fn assert_atomic(database: &str, delete: impl FnOnce(&mut Redis, &[String])) {
+/// Fills the database with so many keys, and checks that `delete` empties it in one step.
+fn assert_atomic(database: &str, keys: usize, delete: impl FnOnce(&mut Redis, &[String])) {
     let dir = tempdir().unwrap();
     let server = Server::start(dir.path());
-    let (key, names) = (server.create_key("tenant"), names(DELETE_KEYS_MAX));
+    let (key, names) = (server.create_key("tenant"), names(keys));
     let [mut redis, mut observer] = [(); 2].map(|()| login(&server, &key, database));
     fill(&mut redis, &names);
     let observe = || {
         let left = count(&mut observer);
-        assert!(left == 0 || left == DELETE_KEYS_MAX, "{left} keys");
+        assert!(left == 0 || left == keys, "{left} keys");
     };
     meanwhile(observe, || delete(&mut redis, &names));
     assert_eq!(count(&mut redis), 0);
@@ -51,17 +51,20 @@ fn assert_atomic(database: &str, delete: impl FnOnce(&mut Redis, &[String])) {
 
 #[test]
 fn del_is_atomic_up_to_the_bound() {
-    assert_atomic("0", |redis, names| assert_eq!(del(redis, names), names.len().to_string()));
+    assert_atomic("0", DELETE_KEYS_MAX, |redis, names| assert_eq!(del(redis, names), names.len().to_string()));
 }
 
 #[test]
-fn flushdb_is_atomic_up_to_the_bound() {
-    assert_atomic("0", |redis, _| assert_eq!(redis.ask(&["FLUSHDB"]), "OK"));
+fn flushdb_is_atomic_above_the_bound() {
+    assert_atomic("0", DELETE_KEYS_MAX + 10_000, |redis, _| {
+        assert_eq!(redis.pipeline(&["FLUSHDB", "KEYS *"]), ["OK", "[]"]);
+        assert_eq!(redis.pipeline(&["SELECT 1", "SET a 1", "KEYS *", "FLUSHALL", "SELECT 0"])[2..4], ["[a]", "OK"]);
+    });
 }
 
 #[test]
 fn a_transaction_of_single_deletes_is_atomic_up_to_the_bound() {
-    assert_atomic("1", |redis, names| {
+    assert_atomic("1", DELETE_KEYS_MAX, |redis, names| {
         assert_eq!(redis.ask(&["MULTI"]), "OK");
         for names in names.chunks(2_000) {
             let commands: Vec<_> = names.iter().map(|name| format!("DEL {name}")).collect();

@@ -5,6 +5,7 @@
 //!
 //! A lazy flush changes no key's row. It subtracts the space's usage from the account, and stores the revision up to which keys have ended
 //! ([`Flushed`]). Readers skip those rows. A write removes the one that it meets, and the reaper removes the rest.
+//! From [`Feature::Volume`] on, it takes any number of keys.
 
 use storage::{KeyRange, Row, Transaction};
 
@@ -19,6 +20,7 @@ use crate::{
     bounds::{DELETE_KEY_BYTES_MAX, DELETE_KEYS_MAX, PURGE_BYTES_MAX},
     changes::Removal,
     command::Flush,
+    feature::Feature,
     ids::{ScopeId, Store},
     kv::Key,
     layout::{self, Deadline, Flushed, FlushedSpaces, SpaceUsage, row, spaces::own_parts},
@@ -65,14 +67,10 @@ pub(super) fn at_once<T: Transaction>(
     now_ms: u64,
     flush: Flush,
 ) -> Result<Done, Abort> {
-    let Some((mut opened, _)) = open(rows, store, flush)? else { return Ok(Done::Accepted) };
-    let mut writer = Writer::unlimited(store, flush.scope, now_ms, opened.account.usage);
-    let (savepoint, mut key_bytes) = (rows.savepoint(), 0);
-    let deleted = for_each_key(rows, store, flush, |rows, key, (row_key, row)| {
-        key_bytes += key.stored().len();
-        if key_bytes > DELETE_KEY_BYTES_MAX {
-            return Err(Rejection::NotReady.into());
-        }
+    let Some((mut opened, ended)) = open(rows, store, flush)? else { return Ok(Done::Accepted) };
+    let (mut writer, savepoint) =
+        (Writer::unlimited(store, flush.scope, now_ms, opened.account.usage), rows.savepoint());
+    let deleted = for_each_key(rows, store, (flush, ended), |rows, key, (row_key, row)| {
         writer.delete(rows, key, Target::found(&row_key, row), Removal::Requested)
     });
     deleted.inspect_err(|_| rows.rollback(savepoint))?;
@@ -93,15 +91,23 @@ pub(super) fn lazily<T: Transaction>(
     let start = space.stored(b"");
     let mut flushed =
         rows.load(&row::FLUSHED.key(scope))?.unwrap_or(Flushed { cursor: start.clone(), ..Flushed::default() });
-    // This bounds the rows that a scan must skip.
-    if flushed.keys > DELETE_KEYS_MAX as u64 {
-        return Err(Rejection::EvictionUnfinished.into());
+    match Feature::Volume.is_in(rows.level) {
+        false if ended.keys > DELETE_KEYS_MAX as u64 => return Err(Rejection::NotReady.into()),
+        false if flushed.keys > DELETE_KEYS_MAX as u64 => return Err(Rejection::EvictionUnfinished.into()),
+        false | true => {}
     }
     if rows.recorder.watches(scope) {
-        let mut writer = Writer::unlimited(store, scope, now_ms, usage);
-        for_each_key(rows, store, flush, |rows, key, (_, row)| {
+        let (mut writer, mark) = (Writer::unlimited(store, scope, now_ms, usage), rows.recorder.mark());
+        let announced = for_each_key(rows, store, (flush, ended), |rows, key, (_, row)| {
             writer.announce_end(rows, key, layout::decode_value(&row)?, Removal::Requested)
-        })?;
+        });
+        // Replicas watch different scopes, so the size of the record must not decide the outcome.
+        if let Err(Abort::Refused(Rejection::NotReady)) = announced {
+            rows.recorder.rollback(mark);
+            rows.recorder.recorded.resets.push((scope.owner(), usage.revision + ended.keys));
+        } else {
+            announced?;
+        }
     }
     match space.number() {
         None => flushed.revision = usage.revision,
@@ -195,26 +201,26 @@ pub(super) fn count_removed<T: Transaction>(
     if store == Store::Cache { rows.count_unreaped(scope, -bytes.cast_signed()) } else { Ok(()) }
 }
 
-/// Checks the caller and the number of keys. Returns the scope's account if it has one, and the usage of the space.
+/// Checks the caller. Returns the scope's account if it has one, and the usage of the space.
 fn open<T: Transaction>(rows: &Rows<T>, store: Store, flush: Flush) -> Result<Option<(Opened, Usage)>, Abort> {
     let Flush { scope, api_key, control_index, space, .. } = flush;
     check_caller(rows.read(), store, scope, api_key, control_index)?;
     let Some(opened) = Opened::find(rows, scope)? else { return Ok(None) };
-    match SpaceUsage::part(rows.read(), scope, space, opened.account.usage)? {
-        _ if opened.account.closed => Err(super::moves::why_closed(rows.read(), scope)),
-        usage if usage.keys > DELETE_KEYS_MAX as u64 => Err(Rejection::NotReady.into()),
-        usage => Ok(Some((opened, usage))),
-    }
+    let usage = SpaceUsage::part(rows.read(), scope, space, opened.account.usage)?;
+    if opened.account.closed { Err(super::moves::why_closed(rows.read(), scope)) } else { Ok(Some((opened, usage))) }
 }
 
-/// Visits each key of the space, and makes one batch of the changes that are recorded meanwhile.
+/// Visits each key of the space, and makes one batch of the changes that are recorded meanwhile. Refuses more keys than one command may delete.
 fn for_each_key<T: Transaction>(
     rows: &mut Rows<T>,
     store: Store,
-    Flush { scope, space, .. }: Flush,
+    (Flush { scope, space, .. }, usage): (Flush, Usage),
     mut visit: impl FnMut(&mut Rows<T>, &Key, Row) -> Result<(), Abort>,
 ) -> Result<(), Abort> {
-    let (horizon, mark) = (rows.horizon(scope)?, rows.recorder.mark());
+    if usage.keys > DELETE_KEYS_MAX as u64 {
+        return Err(Rejection::NotReady.into());
+    }
+    let (horizon, mark, mut key_bytes) = (rows.horizon(scope)?, rows.recorder.mark(), 0);
     let all = KeyRange::prefix(&layout::value_key(store, scope, &space.stored(b"")));
     // Earlier releases have no numbered spaces to leave out.
     let parts = if rows.rules().has_databases { own_parts(all, (store, scope), space).into() } else { vec![all] };
@@ -225,7 +231,12 @@ fn for_each_key<T: Transaction>(
             range.start = [last, &[0][..]].concat().into();
             for row in page.into_iter().filter(|(_, row)| !horizon.hides(row)) {
                 let key = Key::of_stored(layout::client_key(&row.0)?);
-                visit(rows, &key.map_err(|error| layout::damaged("a value's key", error))?, row)?;
+                let key = key.map_err(|error| layout::damaged("a value's key", error))?;
+                key_bytes += key.stored().len();
+                if key_bytes > DELETE_KEY_BYTES_MAX {
+                    return Err(Rejection::NotReady.into());
+                }
+                visit(rows, &key, row)?;
             }
             (rows.pace)();
         }

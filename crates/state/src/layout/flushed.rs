@@ -54,21 +54,34 @@ impl FlushedSpaces {
 
 /// Tells a scope's flushed rows from those of its keys. The default is for a scope without flushed rows.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Horizon(Option<(u64, FlushedSpaces)>);
+pub(crate) struct Horizon {
+    revisions: Option<(u64, FlushedSpaces)>,
+    pace: Option<fn()>,
+    skipped: u8,
+}
 
 impl Horizon {
     pub(crate) fn of(read: &impl Read, scope: ScopeId) -> Result<Self, Fault> {
-        let Some(Flushed { revision, .. }) = load(read, &row::FLUSHED.key(scope))? else { return Ok(Self(None)) };
-        Ok(Self(Some((revision, load(read, &FlushedSpaces::key(scope))?.unwrap_or_default()))))
+        let Some(Flushed { revision, .. }) = load(read, &row::FLUSHED.key(scope))? else { return Ok(Self::default()) };
+        Ok(Self::at(revision, load(read, &FlushedSpaces::key(scope))?.unwrap_or_default()))
+    }
+
+    fn at(home: u64, numbered: FlushedSpaces) -> Self {
+        Self { revisions: Some((home, numbered)), ..Self::default() }
+    }
+
+    /// Has `pace` called now and then while rows are [skipped](Horizon::skips). Their number has no bound.
+    pub(crate) fn paced(self, pace: fn()) -> Self {
+        Self { pace: Some(pace), ..self }
     }
 
     /// Adds a row to the horizons of all scopes, if it is part of one. The rows must come in order.
     pub(crate) fn collect(all: &mut BTreeMap<ScopeId, Self>, key: &[u8], row: &[u8]) -> Result<(), Fault> {
         if let Some((scope, flushed)) = Flushed::of_row(key, row)? {
-            all.insert(scope, Self(Some((flushed.revision, FlushedSpaces::default()))));
+            all.insert(scope, Self::at(flushed.revision, FlushedSpaces::default()));
         } else if row::FLUSHED.has(key)
             && key != row::CACHE_START.key()
-            && let Some(Self(Some((_, spaces)))) = all.get_mut(&ScopeId(row_id(key)?))
+            && let Some(Self { revisions: Some((_, spaces)), .. }) = all.get_mut(&ScopeId(row_id(key)?))
         {
             *spaces = decode(row)?;
         }
@@ -76,7 +89,7 @@ impl Horizon {
     }
 
     pub(crate) fn hides_any(&self) -> bool {
-        self.0.is_some()
+        self.revisions.is_some()
     }
 
     /// Whether a value's row is flushed. A damaged row is not hidden, so that its reader reports it.
@@ -85,8 +98,19 @@ impl Horizon {
         self.hides_any() && decode_value(row).is_ok_and(|stored| self.hides_value(&stored))
     }
 
+    /// As [`Horizon::hides`], for a scan.
+    #[inline]
+    pub(crate) fn skips(&mut self, row: &[u8]) -> bool {
+        let hides = self.hides(row);
+        self.skipped = self.skipped.wrapping_add(hides.into());
+        if let Some(pace) = self.pace.filter(|_| hides && self.skipped == 0) {
+            pace();
+        }
+        hides
+    }
+
     pub(crate) fn hides_value(&self, stored: &StoredValue<'_>) -> bool {
-        let Some((home, FlushedSpaces(numbered))) = &self.0 else { return false };
+        let Some((home, FlushedSpaces(numbered))) = &self.revisions else { return false };
         stored.revision <= stored.space.and_then(Space::number).map_or(*home, |number| numbered[usize::from(number)])
     }
 
@@ -105,7 +129,7 @@ impl Horizon {
     }
 
     /// Scans a range of the scope's values, without the flushed ones.
-    pub(crate) fn scan(self, read: &impl Read, range: KeyRange) -> impl Iterator<Item = storage::Result<Row>> {
-        read.scan(range).filter(move |row| !row.as_ref().is_ok_and(|(_, row)| self.hides(row)))
+    pub(crate) fn scan(mut self, read: &impl Read, range: KeyRange) -> impl Iterator<Item = storage::Result<Row>> {
+        read.scan(range).filter(move |row| !row.as_ref().is_ok_and(|(_, row)| self.skips(row)))
     }
 }

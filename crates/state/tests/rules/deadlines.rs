@@ -32,7 +32,7 @@ pub(crate) enum Step {
 
 pub(crate) struct Timed<E: Engine> {
     pub(crate) machine: StateMachine<E>,
-    index: u64,
+    pub(crate) index: u64,
     pub(crate) now_ms: u64,
 }
 

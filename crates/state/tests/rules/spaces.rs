@@ -1,12 +1,21 @@
 //! Random histories in several spaces of one scope, against a map. After each step, usage equals a recount.
 
-use std::collections::BTreeMap;
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering::Relaxed},
+    },
+};
 
 use proptest::{collection::vec, prelude::*, sample::select};
 use state::{
-    command::{Cleanup, Command, Condition, Evict, Expiry, Flush, Mode, Write, Writes},
-    ids::{ApiKeyId, ScopeId, Store},
+    apply::Payload,
+    bounds::DELETE_KEYS_MAX,
+    command::{Batch, Cleanup, Command, Condition, Evict, Expiry, Flush, Mode, Write, Writes},
+    ids::{ApiKeyId, Position, ScopeId, Store},
     kv::{Key, Page, PageStart, Value},
+    outcome::{Done, Outcome, Rejection},
     space::Space,
 };
 use storage::Engine;
@@ -122,4 +131,38 @@ proptest! {
         follow::<DiskHost>(Store::Values, &steps);
         follow::<MemoryHost>(Store::Cache, &steps);
     }
+}
+
+#[test]
+fn from_level_11_a_flush_takes_any_number_of_keys_and_its_watchers_are_reset() {
+    static PACES: AtomicUsize = AtomicUsize::new(0);
+    let mut timed = Timed::new(MemoryHost::new().open(Store::Values));
+    let put = |name: Vec<u8>| Write::put(key(&(0, name)), Value::default(), Condition::Always);
+    let (keys, page) = (DELETE_KEYS_MAX as u64 + 1, Page::new("", PageStart::Offset(0), 9).unwrap());
+    let flush = Flush { scope: SCOPE, api_key: ApiKeyId::ROOT, control_index: 0, space: Space::HOME, once: None };
+    timed.raise(10);
+    let all = Vec::from_iter((0..keys).map(|number| put(number.to_be_bytes().into())));
+    timed.apply(Command::Writes(Writes::of_root(all, Mode::Plain)));
+    assert_eq!(timed.apply(Command::FlushLazily(flush)), Outcome::Refused(Rejection::NotReady));
+
+    timed.raise(11);
+    timed.machine.pace(|| _ = PACES.fetch_add(1, Relaxed));
+    let mut applying = timed.machine.begin();
+    applying.record(Some(Arc::new(|_| true)));
+    let batch = Batch { time_unix_ms: 1, commands: vec![Command::FlushLazily(flush)] };
+    let outcomes = applying.apply(Position { term: 1, index: timed.index + 1 }, Payload::Batch(&batch)).unwrap();
+    let (recorded, reader) = (applying.commit().unwrap(), timed.machine.reader());
+    timed.index += 1;
+    assert_eq!((outcomes, recorded.changes.len()), (vec![Outcome::Done(Done::Accepted)], 0));
+    assert_eq!(recorded.resets, [(SCOPE, reader.usage(SCOPE).unwrap().revision)]);
+    assert_eq!((reader.keys(SCOPE, &page).count(), PACES.load(Relaxed)), (0, 0), "an empty space is not scanned");
+
+    timed.apply(Command::Writes(Writes::of_root([put(b"last".into())], Mode::Plain)));
+    assert_eq!(timed.machine.reader().keys(SCOPE, &page).count(), 1);
+    assert!(PACES.load(Relaxed) >= DELETE_KEYS_MAX / 256);
+    assert_eq!(timed.apply(Command::FlushLazily(flush)), Outcome::Done(Done::Accepted));
+    while timed.machine.reader().flushed_keys(SCOPE).unwrap() > 0 {
+        timed.apply(Command::Cleanup(Cleanup::Reap { scope: SCOPE, rows_max: 1 << 16 }));
+    }
+    check(&timed, &BTreeMap::new());
 }
