@@ -6,7 +6,7 @@ _default:
 test *STAGE:
     ./test.sh {{STAGE}}
 
-# The last stage of CI, after the gate and as root: package, image, manifests, alerts, drill. See deploy/README.md.
+# The last stage of CI, after the gate and as root: package, image, manifests, alerts. See deploy/README.md.
 test-deploy *CHECKS:
     deploy/install-tools.sh
     deploy/test.sh {{CHECKS}}
@@ -20,11 +20,6 @@ release KEY DIR="target/dist" PROGRAMS="":
 # All that is too long for CI: planted bugs, 1,000 seeds, fuzzers, the rolling upgrade and the SDK's interface. It resumes.
 release-check *WORDS:
     testing/release-check.sh {{WORDS}}
-
-# Restore a backup, or the newest of a directory, on loopback and compare it. Builds the programs unless they are installed.
-restore-drill BACKUP:
-    @command -v insid >/dev/null || cargo build --release --bin insid --bin insic
-    @PATH="$PATH:${CARGO_TARGET_DIR:-target}/release" deploy/restore-drill.sh {{quote(BACKUP)}}
 
 # A node to try things on: data in ./insidb-data.
 dev *ARGS:

@@ -40,7 +40,6 @@ if [[ $(readelf --dynamic "$work/$name"/*) = *NEEDED* ]]; then
 fi
 
 mkdir -p "$out"
-install deploy/restore-drill.sh "$work/$name/insidb-restore-drill"
 deploy/docs.py "$work/$name"
 deploy/components.py licenses >"$work/$name/THIRD-PARTY-LICENSES"
 tar -C "$work" --sort=name --owner=0 --group=0 --mtime="@$SOURCE_DATE_EPOCH" -czf "$out/$name.tar.gz" "$name"

@@ -12,7 +12,7 @@ PROGRAMS=$(realpath -e "${PROGRAMS:-$target/debug}")
 OLD_PROGRAMS=$(realpath -e "${OLD_PROGRAMS:-$PROGRAMS}")
 export TOOLS PROGRAMS OLD_PROGRAMS PATH=$PROGRAMS:$TOOLS/bin:$TOOLS/conda/bin:$TOOLS/python/bin:$PATH
 if [ $# = 0 ]; then
-    set -- lint crates release package production container life kubernetes monitoring drill
+    set -- lint crates release package production container life kubernetes monitoring
     for named in rollout chart; do testing/skip.sh deploy::$named "it runs only when it is named; see deploy/README.md"; done
 fi
 export DPKG_DEB_COMPRESSOR_LEVEL=1

@@ -47,6 +47,9 @@ eventually podman healthcheck run job-redis-1
 INSIDB_API_KEY=for-tests prints OK redis insidb-node2-1 job-redis-1 6379 set found yes
 INSIDB_API_KEY=for-tests prints yes client job-redis-1 get found
 
+echo "Its history passes the check in the image."
+eventually prints '*1 keys*passed*' podman exec job-redis-1 insid restore --check /var/lib/insidb/data/history
+
 echo "What is left over from Redis is refused."
 for_redis=(env -u DOCKER_CONFIG podman run --rm --network none -e INSIDB_PASSWORD=for-tests)
 fails_with 'a new volume at /var/lib/insidb' "${for_redis[@]}" -v redis:/data insidb

@@ -75,7 +75,7 @@ echo damaged >"$root/var/lib/insidb/node.json"
 ends_for_good 3
 
 echo "A backup is restored as docs/install.md says."
-TMPDIR=$WORK "$root/usr/bin/insidb-restore-drill" "$root/var/backups/insidb"
+TMPDIR=$WORK "$root/usr/bin/insid" restore --check "$root/var/backups/insidb"
 inside find /var/lib/insidb -mindepth 1 -delete
 inside insid restore - --data-dir /var/lib/insidb <"$(has_backup | tail -n 1)"
 inside systemctl start insid

@@ -22,7 +22,6 @@ prints "insid $version" ./insid --version
 prints "insic $version" ./insic --version
 grep -q '^====.* tokio' THIRD-PARTY-LICENSES
 test -s LICENSE
-fails_with usage ./insidb-restore-drill
 prints "*\"docker.io/library/insidb:$version\"*" tar -xOf ./*.image.tar manifest.json
 
 prints "$version-1" dpkg --field ./*.deb Version

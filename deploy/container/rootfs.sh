@@ -9,6 +9,7 @@ umask 022
 mkdir "$rootfs"
 # A new volume takes the owner of its mount point. Several nodes share the second one.
 mkdir -p "$rootfs"/state/{insidb,insidb-history}
+install -d -m 1777 "$system/tmp"
 install -D -t "$system/usr/bin" "$programs"/{insid,insic}
 strip --strip-debug "$system"/usr/bin/*
 # Static programs need none. Since version 2.34, glibc looks up names without further modules.

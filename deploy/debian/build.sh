@@ -13,7 +13,6 @@ docs=$root/usr/share/doc/insidb
 
 install -D -t "$root/usr/bin" "$programs"/{insid,insic}
 strip --strip-debug "$root"/usr/bin/*
-install deploy/restore-drill.sh "$root/usr/bin/insidb-restore-drill"
 install -D -m 644 -t "$root/lib/systemd/system" deploy/debian/insid.service
 install -D -m 644 -t "$root/usr/share/insidb" deploy/debian/insid.toml deploy/haproxy.cfg
 install -m 644 config/insid.toml "$root/usr/share/insidb/defaults.toml"
@@ -34,7 +33,6 @@ Section: database
 Priority: optional
 Installed-Size: $(du -sk --apparent-size "$root" | cut -f 1)
 Depends: adduser, ca-certificates, procps${libraries/shlibs:Depends=/, }
-Recommends: jq
 Description: replicated key-value service for many tenants
  This package has the InsiDB server, insid, and the command line, insic.
 END

@@ -241,8 +241,11 @@ pub(crate) struct RestoreArgs {
     #[arg(long, value_name = "FILE")]
     pub(crate) identity: Option<PathBuf>,
     /// The data directory to restore into. It must be missing, empty, or created by `insid init` and never started
-    #[arg(long, value_name = "DIR")]
-    pub(crate) data_dir: PathBuf,
+    #[arg(long, value_name = "DIR", required_unless_present = "check")]
+    pub(crate) data_dir: Option<PathBuf>,
+    /// Only prove that the restore works: restore below TMPDIR, start a node there without ports, verify its data, and remove it
+    #[arg(long, conflicts_with = "data_dir")]
+    pub(crate) check: bool,
 }
 
 /// The arguments of `insid recover`.

@@ -28,6 +28,8 @@ pub(crate) use dev::dev;
 pub(crate) use health::health;
 pub(crate) use init::init;
 pub(crate) use recover::recover;
+#[cfg(not(test))]
+pub(crate) use restore::check::check_restore;
 pub(crate) use restore::restore;
 pub(crate) use rollout::rollout;
 pub(crate) use root_key::root_key;

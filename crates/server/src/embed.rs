@@ -1,4 +1,4 @@
-//! A node embedded in another program, without sockets, signal handlers or logging. The simulator uses it.
+//! A node embedded in another program, without sockets, signal handlers or logging. The simulator and `insid restore --check` use it.
 //!
 //! [`World`] replaces the operating system: the disk, time, threads, randomness, and the network between nodes.
 //! HTTP requests and Redis connections pass the same layers and handlers as in a real server. Sockets, TLS, gRPC and
@@ -268,6 +268,11 @@ impl Embedded {
         let mut slots = Reservation::new(&self.service.in_flight.slots, None);
         while slots.add(1).is_ok() {}
         slots
+    }
+
+    /// A view of the node's Value Store.
+    pub fn values_view(&self) -> Reader<impl View + use<>> {
+        self.node.values().local()
     }
 
     /// A view of the node's Cache, if it is a member of that group.

@@ -51,7 +51,10 @@ fn run(command: Command) -> Result<(), Failure> {
         Command::Run(arguments) => commands::run(&arguments, &environment),
         Command::Init(arguments) => commands::init(&arguments, &environment),
         Command::Recover(arguments) => commands::recover(&arguments),
-        Command::Restore(arguments) => commands::restore(&arguments, &environment),
+        Command::Restore(arguments) => match &arguments.data_dir {
+            Some(dir) => commands::restore(dir, &arguments, &environment),
+            None => commands::check_restore(&arguments, &environment),
+        },
         Command::Rollout(arguments) => commands::rollout(&arguments),
         Command::Health(arguments) => commands::health(&arguments, &environment),
         Command::RootKey(arguments) => commands::root_key(&arguments, &environment),

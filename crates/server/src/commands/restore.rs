@@ -34,23 +34,14 @@ use crate::{
     server::joiner_marker,
 };
 
+#[cfg(not(test))]
+pub(super) mod check;
+
 /// Restores into the data directory, and prints how to start the node.
-pub(crate) fn restore(arguments: &RestoreArgs, environment: &Environment) -> Result<(), Failure> {
-    let dir = std::path::absolute(&arguments.data_dir).context("cannot find the data directory")?;
+pub(crate) fn restore(dir: &Path, arguments: &RestoreArgs, environment: &Environment) -> Result<(), Failure> {
+    let dir = std::path::absolute(dir).context("cannot find the data directory")?;
     refuse_joiner(&dir)?;
-    let config = arguments.config.as_deref().map(|file| effective(file, environment, &[])).transpose()?;
-    let identity_file =
-        arguments.identity.as_deref().or(config.as_ref().and_then(|it| it.backup_identity_file.as_deref()));
-    let identities = identity_file.map(archive::read_identities).transpose();
-    let identities = identities.map_err(|error| Failure::Usage(format!("{error:#}")))?.unwrap_or_default();
-    let (Restored { head, totals, identity, .. }, as_of, notes) =
-        match arguments.file.to_str().filter(|it| it.starts_with("s3://")) {
-            Some(location) => from_bucket(location, config.as_ref(), &identities, arguments, &dir)?,
-            None if arguments.file.is_dir() => {
-                from_archive(&Folder(arguments.file.clone()), &identities, arguments, &dir)?
-            }
-            None => from_file(&identities, arguments, &dir)?,
-        };
+    let (Restored { head, totals, identity, .. }, as_of, notes) = restore_into(&dir, arguments, environment)?;
     let next_steps = if is_recovered(&identity.cluster_id) {
         instructions(&dir, identity)
     } else {
@@ -78,6 +69,19 @@ pub(crate) fn restore(arguments: &RestoreArgs, environment: &Environment) -> Res
 
 /// What was restored, up to when, and what else the operator should know.
 type Done = Result<(Restored, String, Vec<String>), Failure>;
+
+fn restore_into(dir: &Path, arguments: &RestoreArgs, environment: &Environment) -> Done {
+    let config = arguments.config.as_deref().map(|file| effective(file, environment, &[])).transpose()?;
+    let identity_file =
+        arguments.identity.as_deref().or(config.as_ref().and_then(|it| it.backup_identity_file.as_deref()));
+    let identities = identity_file.map(archive::read_identities).transpose();
+    let identities = identities.map_err(|error| Failure::Usage(format!("{error:#}")))?.unwrap_or_default();
+    match arguments.file.to_str().filter(|it| it.starts_with("s3://")) {
+        Some(location) => from_bucket(location, config.as_ref(), &identities, arguments, dir),
+        None if arguments.file.is_dir() => from_archive(&Folder(arguments.file.clone()), &identities, arguments, dir),
+        None => from_file(&identities, arguments, dir),
+    }
+}
 
 fn from_file(identities: &Identities, arguments: &RestoreArgs, dir: &Path) -> Done {
     if arguments.at.is_some() || arguments.cluster.is_some() || arguments.line.is_some() {

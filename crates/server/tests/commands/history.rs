@@ -3,6 +3,7 @@
 #![allow(clippy::print_stdout)]
 
 mod bank;
+mod check;
 mod destination;
 mod kills;
 mod losses;
