@@ -18,10 +18,10 @@ class Node:
 class Cluster:
     """Nodes that found a cluster at its begin, and end with it."""
 
-    def __init__(self, scratch, count, settings=None):
+    def __init__(self, scratch, count, settings=None, has_tenant=True):
         self.nodes = [Node(scratch, number) for number in range(1, count + 1)]
         self.environment = ENVIRONMENT | SECRET | {f"INSIDB_{name.upper()}": str(value) for name, value in (settings or {}).items()}
-        self.has_founded = False
+        self.has_founded, self.has_tenant = False, has_tenant
 
     def begin(self):
         try:
@@ -32,7 +32,8 @@ class Cluster:
                     self.has_founded = True
             self.root = output([program("insid"), "root-key", "--config", self.nodes[0].config], 10, environment=self.environment).strip()
             self.await_whole()
-            [self.key] = admin.create_keys(self.nodes[0].private, self.root, 1)
+            if self.has_tenant:
+                [self.key] = admin.create_keys(self.nodes[0].private, self.root, 1)
         except BaseException:
             self.end()
             raise

@@ -19,7 +19,7 @@ SETTINGS = {"INSIDB_LOG_LEVEL": "warn", "INSIDB_NEW_KEY_CACHE_DATABASES": "1"}
 ENVIRONMENT = {name: value for name, value in os.environ.items() if name not in NO_SETTINGS} | SETTINGS
 
 # How to get what is not there.
-INSTALL = {"cc": "Debian's package gcc", "node": "Debian's package nodejs",
+INSTALL = {"cc": "Debian's package gcc", "mkfs.ext4": "Debian's package e2fsprogs", "node": "Debian's package nodejs",
            "wrk": "Debian's package wrk", "redis-server": "Debian's package redis-server",
            "redis-benchmark": "Debian's package redis-tools", "etcd": "Debian's package etcd-server",
            "insid": "cargo build --release --bin insid", "insic": "cargo build --release --bin insic",

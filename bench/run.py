@@ -76,6 +76,7 @@ def parse():
     add("--tenants", type=at_least(1), default=10_000, help="of the suite tenants [10000]")
     add("--open-seconds", type=at_least(1), help="of the open loop of the suite latency [60]")
     add("--isolation-seconds", type=at_least(1), default=600, help="of the careless loads of the suite isolation, at most 3300 [600]")
+    add("--unattended-seconds", type=at_least(1), default=1800, help="of each row of the suite unattended [1800]")
     add("--trials", type=at_least(1), help="of the suite failover [20]")
     add("--batch", action="store_true", help="start what is measured under Linux's policy for batch work (chrt --batch 0); not the clients")
     add("--minutes", type=float, default=120, help="the most that all of it may take; what is found by then is reported [120]")

@@ -175,6 +175,7 @@ interface Health {
   is_ready: boolean;
   disk_free_bytes?: number;
   disk_size_bytes?: number;
+  volume?: { used: Record<string, number> } | null;
   memory?: { used: Record<string, number>; limits: Record<string, number | undefined> } | null;
   certificates: { listener: string; expires_at: string }[];
 }

@@ -120,6 +120,14 @@ function memory(health) {
   ];
 }
 
+/** @type {(health?: Health) => [string, Child][]} */
+function volume(health) {
+  if (!health?.volume) return [];
+  const uses = Object.entries(health.volume.used).filter(([, size]) => size > 0);
+  uses.sort(([, one], [, other]) => other - one);
+  return [["Disk in use", uses.map(([use, size]) => div("", span("hint", `${words(use)} `), bytes(size)))]];
+}
+
 /** @param {Health} [health] */
 function disk(health) {
   const [free, size] = [health?.disk_free_bytes, health?.disk_size_bytes];
@@ -164,6 +172,7 @@ function nodeCard(status, node) {
       ["Value Store", membership(node.values, node.reachable)],
       ["Cache", membership(node.cache, node.reachable)],
       ["Free disk", disk(health)],
+      ...volume(health),
       ...memory(health),
       [
         "Version",

@@ -62,6 +62,16 @@ answer! {
     } added {
         /// Its memory.
         memory: Option<NodeMemory>,
+        /// Its volume.
+        volume: Option<NodeVolume>,
+    }
+}
+
+response! {
+    /// The disk of one node's data directory. All sizes are in bytes.
+    NodeVolume {
+        /// What the node uses it for: `data`, `garbage`, `log`, `history`, `restore` and `ballast`.
+        used: BTreeMap<String, u64>,
     }
 }
 

@@ -2,7 +2,7 @@
 
 mod scrub;
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use clap::Subcommand;
 use indicatif::HumanBytes;
@@ -131,11 +131,16 @@ fn print(status: &ClusterStatus, out: &mut Output) -> std::io::Result<()> {
             history.lag_ms / 1_000
         ))?;
     }
+    let in_mib = |sizes: &BTreeMap<String, u64>| {
+        Vec::from_iter(sizes.iter().map(|(name, bytes)| format!("{name} {}", bytes >> 20))).join(", ")
+    };
     for health in &status.health {
+        if let Some((volume, free_bytes)) = health.volume.as_ref().zip(health.disk_free_bytes) {
+            let (used, free) = (in_mib(&volume.used), free_bytes >> 20);
+            out.remark(&format!("volume of {} in MiB: {used}; free: {free}", health.node))?;
+        }
         if let Some(memory) = health.memory.as_ref().filter(|it| it.limits.contains_key("budget")) {
-            let [used, limits] = [&memory.used, &memory.limits].map(|sizes| {
-                Vec::from_iter(sizes.iter().map(|(name, bytes)| format!("{name} {}", bytes >> 20))).join(", ")
-            });
+            let [used, limits] = [&memory.used, &memory.limits].map(in_mib);
             out.remark(&format!("memory of {} in MiB: {used}; limits: {limits}", health.node))?;
         }
     }

@@ -8,7 +8,7 @@ use std::{
 
 use api::{
     findings::Finding,
-    operating::{Attention, Endpoints, NodeMemory},
+    operating::{Attention, Endpoints, NodeMemory, NodeVolume},
 };
 use consensus::env;
 use futures_util::{FutureExt, future::BoxFuture};
@@ -57,6 +57,7 @@ pub(crate) struct Checkup {
     /// Each message is the end of a sentence about the node.
     pub(crate) findings: Vec<Attention>,
     pub(crate) memory: Option<NodeMemory>,
+    pub(crate) volume: Option<NodeVolume>,
 }
 
 /// The checkups of the nodes that answer.
@@ -79,12 +80,15 @@ async fn own_checkup(app: &App) -> Checkup {
     findings.extend(failure.map(|reason| (Finding::BackupFailed, format!("cannot store a backup: {reason}"))));
     let tried = app.backups.findings.lock().clone();
     let findings = findings.into_iter().map(|(finding, text)| finding.saying(text)).chain(tried).collect();
+    let mut volume = NodeVolume::default();
+    volume.used.extend(app.backups.volume.balance().uses().map(|(name, bytes)| (name.to_owned(), bytes)));
     Checkup {
         node: app.service.values().member().node.to_string(),
         agreed,
         would_found,
         findings,
         memory: Some(app.service.memory()),
+        volume: Some(volume),
     }
 }
 

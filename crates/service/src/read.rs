@@ -45,6 +45,21 @@ impl AnyReader {
         }
     }
 
+    /// See [`Reader::flushed_keys`].
+    pub(crate) fn flushed_keys(&self, scope: ScopeId) -> Result<u64, Error> {
+        match self {
+            Self::Values(reader) => Ok(reader.flushed_keys(scope)?),
+            Self::Cache(reader) => Ok(reader.flushed_keys(scope)?),
+        }
+    }
+
+    pub(crate) fn feature_level(&self) -> Result<u32, Error> {
+        match self {
+            Self::Values(reader) => Ok(reader.applied()?.feature_level),
+            Self::Cache(reader) => Ok(reader.applied()?.feature_level),
+        }
+    }
+
     /// The rows from which the members of collections are read.
     pub fn rows(&self) -> &dyn RowSource {
         match self {

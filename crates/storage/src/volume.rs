@@ -102,6 +102,7 @@ impl Volume {
     }
 
     /// The present figures.
+    #[inline]
     pub fn balance(&self) -> Balance {
         *self.lock()
     }
@@ -135,6 +136,7 @@ impl Volume {
     }
 
     /// As [`Volume::reserve`], by the last measurement of the free space.
+    #[inline]
     pub fn admit(&self, purpose: Purpose, bytes: u64) -> Result<Admission<'_>, Shortage> {
         self.lock().reserve(purpose, bytes).map(|()| Admission(self, bytes))
     }
@@ -143,6 +145,7 @@ impl Volume {
         Reservation(Arc::new(Budget { volume: self.clone(), purpose, left_bytes: bytes.into() }))
     }
 
+    #[inline]
     fn lock(&self) -> MutexGuard<'_, Balance> {
         self.balance.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -78,6 +78,8 @@ pub(crate) struct Host {
     /// How often its address has changed.
     moves: u64,
     pub(crate) disk: FaultyDisk,
+    /// The size of the disk, if it has one.
+    volume_bytes: Option<u64>,
     pub(crate) sync_time: SyncTime,
     home: PathBuf,
     /// The id of the node on its disk.
@@ -112,6 +114,7 @@ impl Host {
             address: format!("node{place}:8082"),
             moves: 0,
             disk: FaultyDisk::new(),
+            volume_bytes: None,
             sync_time: SyncTime::new(random.fork("syncs")),
             home: home.to_owned(),
             node: 1 + place as u64,
@@ -163,7 +166,6 @@ impl Host {
     /// Makes the data directory of the node that the host will run.
     pub(crate) fn format(&self, founds: bool) {
         embed::create_data_dir(&self.data_dir(), Uuid::from_u128(7), self.node(), founds).expect("an empty directory");
-        // Incoming snapshots are written to the real file system, not to the simulated disk.
         std::fs::create_dir_all(self.data_dir().join("store")).expect("an empty directory");
         self.disk.create_dir(&self.data_dir()).expect("an empty disk");
     }
@@ -350,11 +352,13 @@ impl Host {
 
     /// Limits the disk to its present usage plus `room_bytes`. `None` lifts the limit.
     pub(crate) fn limit_disk(&self, room_bytes: Option<u64>) {
-        self.disk.set_capacity(room_bytes.map(|room| self.disk.used_bytes() + room));
+        let limit = room_bytes.map(|room| self.disk.used_bytes() + room);
+        self.disk.set_capacity(limit.into_iter().chain(self.volume_bytes).min());
     }
 
-    pub(crate) fn set_volume(&self, bytes: u64) {
-        self.disk.set_capacity(Some(bytes));
+    pub(crate) fn set_volume(&mut self, bytes: u64) {
+        self.volume_bytes = Some(bytes);
+        self.limit_disk(None);
     }
 
     /// Whether the running node's ledger has all files on its disk, apart from the few blocks of the group's time.

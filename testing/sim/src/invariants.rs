@@ -53,6 +53,8 @@ pub enum Invariant {
     History,
     /// After the faults, the cluster serves again within a bound.
     ServesAgain,
+    /// After any fill and any fault, deleting everything lets writes in again, unaided. Each ledger has all files of its volume.
+    Volume,
     /// During a lasting fault, a majority that can talk serves both stores and keeps the Cache. No client waits in
     /// silence, and the status names the nodes that do not serve.
     Live,

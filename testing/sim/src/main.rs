@@ -13,7 +13,7 @@ use std::{
 };
 
 use clap::{Parser, ValueEnum};
-use sim::{Fault, Options, Trace, run, run_history, run_slow, run_transcript};
+use sim::{Fault, Options, Trace, run, run_history, run_slow, run_transcript, run_volumes};
 
 /// Runs seeds until one shows a fault.
 #[derive(Clone, Parser)]
@@ -49,6 +49,9 @@ struct Arguments {
     /// Runs a patient tenant's workers on slow disks and links, instead of the random clients. No command may fail.
     #[arg(long, conflicts_with_all = ["transcript", "history", "faults", "patience_ms"])]
     slow: bool,
+    /// Fills small volumes of different sizes, instead of running the random clients. Deleting everything must let writes in again.
+    #[arg(long, conflicts_with_all = ["transcript", "history", "slow", "patience_ms"])]
+    volumes: bool,
     /// Continues after a seed that fails.
     #[arg(long)]
     keep_going: bool,
@@ -79,6 +82,7 @@ fn run_one(arguments: &Arguments) -> ExitCode {
         Some(path) => run_transcript(options, path),
         None if arguments.history => run_history(options),
         None if arguments.slow => run_slow(options),
+        None if arguments.volumes => run_volumes(options),
         None => run(options),
     };
     match report {
@@ -148,6 +152,7 @@ fn run_in_a_process(arguments: &Arguments, seed: u64) -> Result<BTreeMap<String,
         None => command.args(["--duration-ms", &arguments.duration_ms.to_string()]),
     };
     command.args(arguments.history.then_some("--history")).args(arguments.slow.then_some("--slow"));
+    command.args(arguments.volumes.then_some("--volumes"));
     if let Some(nodes) = arguments.nodes {
         command.args(["--nodes", &nodes.to_string()]);
     }

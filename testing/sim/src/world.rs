@@ -39,6 +39,7 @@ mod newcomer;
 mod reboot;
 pub(crate) mod slow;
 pub(crate) mod transcript;
+pub(crate) mod volumes;
 
 const MS_NS: u64 = 1_000_000;
 /// The simulation's time step: the minimum interval between two external events at a node.

@@ -77,6 +77,14 @@ impl Pace {
     }
 }
 
+/// What becomes of a command that is not refused.
+enum Decision<'a> {
+    Admitted(Option<Admission<'a>>),
+    WaitsAsDelete(&'a Volume),
+    /// It waits for its slot, if it has one, and then for the space.
+    WaitsAsWrite(&'a Volume, Option<Instant>),
+}
+
 /// Counts an append as blocked until it is dropped.
 struct Blocked<'a>(&'a AtomicUsize);
 
@@ -111,27 +119,34 @@ impl DiskSpace {
         log: &dyn LocalLog,
         deadline: Instant,
     ) -> Result<Option<Admission<'_>>, Error> {
-        let (bytes, lacks_space) = (command.weight_bytes() as u64, self.lacks_disk_space());
+        let bytes = command.weight_bytes() as u64;
+        match self.decide(command, bytes, deadline)? {
+            Decision::Admitted(admission) => Ok(admission),
+            Decision::WaitsAsDelete(volume) => Box::pin(self.admit_delete(volume, log, bytes, deadline)).await,
+            Decision::WaitsAsWrite(volume, slot) => {
+                Box::pin(self.admit_write(volume, bytes, slot, deadline)).await.map(Some)
+            }
+        }
+    }
+
+    fn decide(&self, command: &Command, bytes: u64, deadline: Instant) -> Result<Decision<'_>, Error> {
+        let lacks_space = self.lacks_disk_space();
         let volume = match &self.volume {
-            _ if is_vital(command) => return Ok(None),
+            _ if is_vital(command) => return Ok(Decision::Admitted(None)),
             Some(volume) => volume,
             None if lacks_space && !command.frees_space() => return Err(Error::DiskFull),
-            None => return Ok(None),
+            None => return Ok(Decision::Admitted(None)),
         };
-        let balance = volume.balance();
+        let balance = &volume.balance();
         let may_grow = !lacks_space && balance.may_grow(bytes);
         if (balance.is_short() || !may_grow) && command.frees_space() {
-            return Box::pin(self.admit_delete(volume, log, bytes, deadline)).await;
+            return Ok(Decision::WaitsAsDelete(volume));
         } else if !may_grow {
             return Err(Error::DiskFull);
         }
-        let slot = self.pace.slot(&balance, disk_bytes(bytes), deadline)?;
-        if slot.is_none()
-            && let Ok(admission) = volume.admit(Purpose::Write, disk_bytes(bytes))
-        {
-            return Ok(Some(admission));
-        }
-        Box::pin(self.admit_write(volume, bytes, slot, deadline)).await.map(Some)
+        let slot = self.pace.slot(balance, disk_bytes(bytes), deadline)?;
+        let admission = if slot.is_none() { volume.admit(Purpose::Write, disk_bytes(bytes)).ok() } else { None };
+        Ok(admission.map_or(Decision::WaitsAsWrite(volume, slot), |it| Decision::Admitted(Some(it))))
     }
 
     async fn admit_write<'a>(

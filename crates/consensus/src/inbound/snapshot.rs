@@ -144,7 +144,7 @@ impl<E: Engine> Group<E> {
             }
             Err(error) if error.full_disk().is_some() => {
                 self.make_space_for(&opening.meta).await;
-                SnapshotAnswer::Failed("it does not fit on this member's volume".to_owned())
+                SnapshotAnswer::Failed(message::NO_DISK_SPACE.to_owned())
             }
             Err(error) => {
                 tracing::error!(reason = %error, "a snapshot has arrived damaged: it is thrown away, and comes again");

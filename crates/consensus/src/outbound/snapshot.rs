@@ -6,6 +6,7 @@
 //!    a short queue. Frames are small even for large values, so that every attempt makes progress.
 //! 3. A stream that breaks, or makes no progress for [`PROGRESS_WAIT_MAX`], is reopened and resumes where it stopped.
 //!    openraft cancels the transfer if the snapshot is no longer needed.
+//! 4. A snapshot keeps garbage on the disk, and so slows writes. One that does not fit at the receiver is dropped, and the next one waits.
 
 use std::{sync::Arc, time::Duration};
 
@@ -39,6 +40,8 @@ const QUEUED_FRAMES_MAX: usize = 2;
 const TRIES_MAX: u32 = 20;
 /// The pause before a broken stream is opened anew.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
+/// The pause after a snapshot has not fitted at the receiver.
+const OUTGROWN_PAUSE: Duration = Duration::from_secs(3);
 /// The most bytes that one frame carries.
 const FRAME_BYTES_MAX: usize = 262_144;
 /// The longest time in which the wire may accept no frame before the stream is abandoned.
@@ -92,6 +95,11 @@ pub(crate) async fn send(
         match end {
             End::Answered(vote) => return Ok(SnapshotResponse::new(vote)),
             End::Broken { error, .. } if snapshot.snapshot.is_abandoned() => return Err(streaming_error(error)),
+            End::Broken { error: WireError::Broken(reason), .. } if reason == message::NO_DISK_SPACE => {
+                drop(snapshot);
+                tokio::time::sleep(OUTGROWN_PAUSE).await;
+                return Err(streaming_error(WireError::Broken(reason)));
+            }
             End::Broken { progress: true, .. } => tries = 0,
             End::Broken { progress: false, error } if tries >= TRIES_MAX => return Err(streaming_error(error)),
             End::Broken { progress: false, .. } => tries += 1,

@@ -200,6 +200,9 @@ pub(crate) enum SnapshotFrame {
     End,
 }
 
+/// The reason of a [`SnapshotAnswer::Failed`] that another try would get too.
+pub(crate) const NO_DISK_SPACE: &str = "it does not fit on this member's volume";
+
 /// A response of a snapshot's receiver.
 #[derive(Serialize, Deserialize)]
 #[cfg_attr(test, derive(Debug))]

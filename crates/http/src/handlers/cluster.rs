@@ -101,7 +101,9 @@ pub(super) async fn collect(app: &App) -> Result<ClusterStatus, Error> {
     status.attention = judge(&status, &health, &checkups, timeline.as_ref())?;
     status.health = health.into_iter().map(describe_health).collect();
     for health in &mut status.health {
-        health.memory = checkups.iter().find(|it| it.node == health.node).and_then(|it| it.memory.clone());
+        if let Some(checkup) = checkups.iter().find(|it| it.node == health.node) {
+            (health.memory, health.volume) = (checkup.memory.clone(), checkup.volume.clone());
+        }
     }
     Ok(status)
 }

@@ -47,13 +47,12 @@ fn the_history_gives_way_before_a_write_is_refused_and_the_tenant_gets_out_by_it
     assert!(disk.free_bytes() > 16 * MIB);
     assert_eq!(redis.ask(&["LPOP", "list0"]), noise(0));
     assert_eq!(redis.pipeline(&["EXPIRE list1 100", "DEL list2", "FLUSHALL"]), ["1", "1", "OK"]);
-    wait_for("the space", || (quota_bytes() > whole_bytes / 3).then_some(()));
+    wait_for("the space", || (disk.free_bytes() > whole_bytes).then_some(()));
     wait_for("an undo", || has_undo().then_some(()));
 
     // Another program takes space, and then an admin sets the quota.
-    let before_bytes = quota_bytes();
-    fs::write(dir.path().join("ballast"), vec![1; usize::try_from(before_bytes / 2).unwrap()]).unwrap();
-    wait_for("a smaller quota", || (quota_bytes() < before_bytes).then_some(()));
+    fs::write(dir.path().join("ballast"), vec![1; usize::try_from(whole_bytes / 2).unwrap()]).unwrap();
+    wait_for("a smaller quota", || (quota_bytes() < whole_bytes * 3 / 4).then_some(()));
     let fixed = json!({"key_uuid": "default", "limits": {"bytes_on_disk": 5}}).to_string();
     assert_eq!(server.admin("POST", "/admin/limits/set", &fixed).status, 200);
     assert_eq!((quota_bytes(), &limits()["max_limits"]["auto_quotas"]), (5, &json!(null)));

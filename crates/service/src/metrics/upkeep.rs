@@ -126,7 +126,7 @@ impl Upkeep<'_> {
             expiries.get_or_create(&[("listener", listener)]).set(unix_s);
         }
         let volume = Family::<Label, Gauge>::default();
-        for (purpose, bytes) in volume_uses(&self.volume) {
+        for (purpose, bytes) in self.volume.uses() {
             volume.get_or_create(&[("use", purpose)]).set(bytes.cast_signed());
         }
         registry.register("volume_bytes", "What the node uses the disk of its data directory for", volume);
@@ -139,19 +139,6 @@ impl Upkeep<'_> {
         registry.register("certificate_expiry_timestamp_seconds", "When the certificate in use ends", expiries);
         registry
     }
-}
-
-/// The disk space that a node takes, by its use.
-fn volume_uses(balance: &storage::volume::Balance) -> [(&'static str, u64); 6] {
-    let data_bytes = (balance.stored + balance.overhead).min(balance.store());
-    [
-        ("data", data_bytes),
-        ("garbage", balance.store() - data_bytes),
-        ("log", balance.log()),
-        ("history", balance.history),
-        ("restore", balance.scratch()),
-        ("ballast", balance.ballast()),
-    ]
 }
 
 /// The free bytes and the size of the disk that holds `dir`.

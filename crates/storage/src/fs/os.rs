@@ -59,7 +59,8 @@ impl Disk for OsDisk {
     }
 
     fn free_bytes(&self, dir: &Path) -> io::Result<u64> {
-        Ok(platform::disk_space(dir)?.free_bytes)
+        // Some file systems, such as those of FUSE without `statfs`, report no size.
+        platform::disk_space(dir).map(|space| if space.size_bytes == 0 { u64::MAX } else { space.free_bytes })
     }
 }
 

@@ -66,8 +66,9 @@ pub struct Balance {
 
 impl Balance {
     /// The disk space that this node could use.
+    #[inline]
     pub fn capacity(&self) -> u64 {
-        self.free + self.ballast + self.history + self.files.iter().sum::<u64>()
+        self.free + self.ballast + self.history + self.log() + self.store() + self.scratch()
     }
 
     /// The most keys and values that the tenants should have together.
@@ -77,17 +78,20 @@ impl Balance {
 
     /// Whether a command of this size fits once everything is taken back. Beyond the store's limit, three quarters of the slack are a margin for
     /// quotas that are late or too large.
+    #[inline]
     pub fn may_grow(&self, bytes: u64) -> bool {
         let pinned = if self.is_history_pinned { self.history } else { 0 };
         self.live() + pinned + self.files[2] <= self.beside((self.slack() / 4).max(3 * bytes))
     }
 
     /// The free space above the floor of tenants' writes.
+    #[inline]
     pub fn headroom(&self) -> u64 {
         self.above(Purpose::Write).max(0).unsigned_abs()
     }
 
     /// Whether everything that nobody needs should be given back now.
+    #[inline]
     pub fn is_short(&self) -> bool {
         self.headroom() <= (self.slack() / 4).max(self.wanted)
     }
@@ -133,6 +137,19 @@ impl Balance {
         self.slack() / 8
     }
 
+    /// The disk space that the node takes, by the names under which operators see it.
+    pub fn uses(&self) -> [(&'static str, u64); 6] {
+        let data_bytes = self.live().min(self.store());
+        [
+            ("data", data_bytes),
+            ("garbage", self.store() - data_bytes),
+            ("log", self.log()),
+            ("history", self.history),
+            ("restore", self.scratch()),
+            ("ballast", self.ballast),
+        ]
+    }
+
     /// The disk space of the log's files.
     pub fn log(&self) -> u64 {
         self.files[0]
@@ -163,6 +180,7 @@ impl Balance {
         self.above(purpose).max(0).unsigned_abs()
     }
 
+    #[inline]
     pub(super) fn floor(&self, purpose: Purpose) -> u64 {
         match purpose {
             Purpose::Manifest => 0,
@@ -178,6 +196,7 @@ impl Balance {
         self.segment
     }
 
+    #[inline]
     pub(super) fn reserve(&mut self, purpose: Purpose, bytes: u64) -> Result<(), Shortage> {
         require(bytes, self.above(purpose))?;
         if purpose == Purpose::Job {
@@ -193,6 +212,7 @@ impl Balance {
         Ok(())
     }
 
+    #[inline]
     pub(super) fn release(&mut self, purpose: Purpose, bytes: u64) {
         self.reserved -= bytes;
         self.claimed -= if purpose == Purpose::Job { bytes } else { 0 };
@@ -206,6 +226,7 @@ impl Balance {
         }]
     }
 
+    #[inline]
     fn above(&self, purpose: Purpose) -> i64 {
         (self.free + self.ballast).cast_signed() - (self.reserved + self.floor(purpose)).cast_signed()
     }
@@ -215,20 +236,24 @@ impl Balance {
         self.capacity().cast_signed() - (self.working_reserve() + self.slack() / 2 + taken).cast_signed()
     }
 
+    #[inline]
     fn live(&self) -> u64 {
         self.stored + self.overhead
     }
 
+    #[inline]
     fn slack(&self) -> u64 {
         self.capacity() / 8 + (self.capacity() / 8).min(64 << 20)
     }
 
     /// The floor of writes, and a log that is purged up to its tail: that, a segment that is partly purged, the current one and the next.
+    #[inline]
     fn working_reserve(&self) -> u64 {
         6 * self.segment
     }
 
     /// The capacity that remains beside the working reserve and `bytes`.
+    #[inline]
     fn beside(&self, bytes: u64) -> u64 {
         self.capacity().saturating_sub(self.working_reserve() + bytes)
     }

@@ -122,3 +122,11 @@ fn a_cluster_that_is_slow_everywhere_commits_and_loses_no_job() {
         assert!(count(&said, what) >= least, "{said}");
     }
 }
+
+#[test]
+fn after_any_fill_and_any_fault_deleting_everything_lets_writes_in_again() {
+    let said = sim(&["--volumes", "--seeds", "6", "--duration-ms", "15000"]);
+    for (what, least) in [(" writes refused for space", 20), (" volumes filled for good", 1), (" fault Kill", 1)] {
+        assert!(count(&said, what) >= least, "{said}");
+    }
+}
