@@ -1,6 +1,6 @@
 //! A member whose volume cannot hold a snapshot beside its store discards that store, and so needs space for only one copy.
 //!
-//! 1. A snapshot does not fit. The member is [outgrown](Stage::Outgrown), and its node tells the leader.
+//! 1. A snapshot does not fit. A member that has no space for entries asks for one too, if the leader has less data. The member is [outgrown](Stage::Outgrown), and its node tells the leader.
 //! 2. The leader makes it a learner, if the other voters are a quorum and no other member is being rebuilt.
 //! 3. A snapshot whose own membership has that change proves that it is committed. If that one does not fit either, the node
 //!    stops serving, and the member [discards](state::apply::Shared::discard) the tenants' data.

@@ -207,13 +207,7 @@ impl PeerService {
             }),
             Ask::Status => Told::Status(Box::new(cluster.status())),
             Ask::AwaitApplied { index, wait_ms } => cluster.await_applied(index, Duration::from_millis(wait_ms)).await,
-            Ask::Join(_)
-            | Ask::Change(_)
-            | Ask::Prefer(_)
-            | Ask::Renew(_)
-            | Ask::Barrier { .. }
-            | Ask::Shares(_)
-            | Ask::Volume(_)
+            Ask::Join(_) | Ask::Change(_) | Ask::Prefer(_) | Ask::Renew(_) | Ask::Barrier { .. } | Ask::Shares(_)
                 if !cluster.values.status().is_leader =>
             {
                 cluster.not_leader()

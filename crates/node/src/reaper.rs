@@ -18,7 +18,7 @@ use crate::stepper::{Job, submit};
 
 /// The least rows of a step, however many scopes share a round.
 const ROWS_MIN: u32 = 16;
-/// The rows of a round while nobody else writes, or while writes wait for the space.
+/// The rows of a round with a large backlog, while nobody else writes, or while writes wait for the space.
 const URGENT_ROWS_MAX: u32 = 16 * PURGE_ROWS_MAX;
 
 #[derive(Clone, Default)]
@@ -38,8 +38,9 @@ impl Job for Reaper {
         }
         let index = group.local().applied()?.point().index;
         let is_alone = index == std::mem::replace(&mut self.began_at, index) + 1;
+        let is_large = unreaped.iter().any(|(_, bytes)| *bytes > PURGE_BYTES_MAX as u64 / 4);
         let is_short = group.engine().volume().is_some_and(|volume| volume.balance().is_short());
-        let round_rows_max = if is_alone || is_short { URGENT_ROWS_MAX } else { PURGE_ROWS_MAX };
+        let round_rows_max = if is_large && (is_alone || is_short) { URGENT_ROWS_MAX } else { PURGE_ROWS_MAX };
         let (mut rest, mut goes_on) = (&unreaped[..], true);
         while !(rest.is_empty() && spares.is_empty()) {
             let together;

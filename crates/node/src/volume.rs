@@ -1,8 +1,8 @@
-//! Tells the leader of each member's volume, so that quotas follow the smallest, and a member that is outgrown gets [rebuilt](consensus::rebuild).
+//! Tells the other members of this node's volume, so that quotas follow the smallest, and a member that is outgrown gets [rebuilt](consensus::rebuild).
 
 use std::{collections::BTreeMap, time::Duration};
 
-use consensus::{Member, MemberChange, Members, rebuild::Stage, types::MemberId};
+use consensus::{Member, MemberChange, Members, Rest, rebuild::Stage, types::MemberId};
 use peer::message::{Ask, Told, VolumeReport};
 use state::{feature::Feature, ids::NodeId, registry::RegistryState};
 use storage::volume::Balance;
@@ -11,47 +11,63 @@ use crate::{
     cluster::{Cluster, Dispatch, is_responsive},
     feature_level,
     health::HealthReports,
-    timing::RENEWAL_WAIT_MAX,
+    timing::{RENEWAL_INTERVAL, RENEWAL_WAIT_MAX},
 };
 
-/// An unchanged report is repeated this often, because the leader may have restarted.
+/// An unchanged size is announced again this often, because members may have restarted.
 const REPEAT_INTERVAL: Duration = Duration::from_secs(10);
+/// The same if a member has not answered.
+const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 
-/// What this node has last told a leader: the term, the time and the size.
-#[derive(Default)]
-pub(crate) struct Reporter(Option<(u64, Duration, u64)>);
-
-impl Reporter {
-    /// Sends a report if the leader needs one.
-    pub(crate) async fn report(&mut self, cluster: &Cluster, dispatch: &dyn Dispatch, stage: Stage) {
-        let (balance, status, now) = (cluster.volume.balance(), cluster.values.status(), cluster.now());
-        let is_known = self.0.is_some_and(|(term, at, bytes)| {
-            term == status.term
-                && now < at + REPEAT_INTERVAL
-                && bytes.abs_diff(balance.stored_max()) < balance.tolerance() / 4
-        });
-        // A node that was away may not know the cluster's level.
-        if stage == Stage::Whole
-            && (is_known || status.is_leader || !Feature::Volume.is_in(feature_level::current(cluster)))
-        {
-            return;
-        }
-        let report = VolumeReport {
-            node: cluster.node,
-            stored_bytes_max: balance.stored_max(),
-            rebuilt_bytes_max: (stage == Stage::Outgrown).then(|| rebuilt_bytes_max(&balance)),
-            refuses_after: if let Stage::Discarded { refused_after } = stage { refused_after } else { None },
-        };
-        let told = cluster.ask_leader(dispatch, Ask::Volume(report), RENEWAL_WAIT_MAX).await;
-        self.0 = matches!(told, Told::Done).then_some((status.term, now, report.stored_bytes_max));
+fn report(cluster: &Cluster, balance: &Balance) -> VolumeReport {
+    VolumeReport {
+        node: cluster.node,
+        stored_bytes_max: balance.stored_max(),
+        rebuilt_bytes_max: None,
+        refuses_after: None,
     }
 }
 
-fn rebuilt_bytes_max(balance: &Balance) -> u64 {
-    balance.stored_max() + 4 * balance.tolerance()
+fn has_reports(cluster: &Cluster) -> bool {
+    Feature::Volume.is_in(feature_level::current(cluster))
 }
 
-/// Acts on a report, on the leader.
+/// Announces this node's size until the task is aborted. All members get it, because any may lead while this node is away.
+pub(crate) async fn announce(cluster: &Cluster) {
+    let (mut timer, mut told) = (cluster.timer(RENEWAL_INTERVAL), None::<(u64, Duration, u64)>);
+    loop {
+        let (balance, term, now) = (cluster.volume.balance(), cluster.values.status().term, cluster.now());
+        let is_known = told.is_some_and(|(told_term, until, bytes)| {
+            told_term == term && now < until && bytes.abs_diff(balance.stored_max()) < balance.tolerance() / 4
+        });
+        if !is_known && has_reports(cluster) {
+            let replies = cluster.ask_others(&Ask::Volume(report(cluster, &balance)), RENEWAL_WAIT_MAX).await;
+            let is_complete = replies.len() + 1 >= cluster.values.members().members.len();
+            told = Some((term, now + if is_complete { REPEAT_INTERVAL } else { RETRY_INTERVAL }, balance.stored_max()));
+        }
+        timer.wait(Rest::UntilEvent.only_if(cluster.values.is_solitary())).await;
+    }
+}
+
+/// Tells the leader what this node needs to catch up, if its volume keeps it from that.
+pub(crate) async fn ask_for_help(cluster: &Cluster, dispatch: &dyn Dispatch, stage: Stage) {
+    let (balance, status) = (cluster.volume.balance(), cluster.values.status());
+    let fitting_bytes = balance.stored_max() + 4 * balance.tolerance();
+    let (rebuilt_bytes_max, refuses_after) = match stage {
+        // The deletes that would make space may be behind writes in the log, which only a snapshot can skip.
+        Stage::Whole if cluster.values.is_log_blocked() && !status.is_leader && has_reports(cluster) => {
+            (Some(fitting_bytes.min(balance.stored.saturating_sub(balance.tolerance()))), Some(status.last_index))
+        }
+        Stage::Whole | Stage::Demoted | Stage::Discarded { refused_after: None } => return,
+        // A node that was away may not know the cluster's level.
+        Stage::Outgrown => (Some(fitting_bytes), None),
+        Stage::Discarded { refused_after } => (None, refused_after),
+    };
+    let report = VolumeReport { rebuilt_bytes_max, refuses_after, ..report(cluster, &balance) };
+    cluster.ask_leader(dispatch, Ask::Volume(report), RENEWAL_WAIT_MAX).await;
+}
+
+/// Notes a member's size. A leader also acts on its needs.
 pub(crate) async fn receive(cluster: &Cluster, health: &HealthReports, report: VolumeReport) -> Told {
     let (values, member) = (&cluster.values, MemberId { node: report.node, incarnation: 0 });
     let (members, basis) = values.membership();
@@ -59,11 +75,16 @@ pub(crate) async fn receive(cluster: &Cluster, health: &HealthReports, report: V
         return Told::Done;
     }
     health.volumes().insert(report.node, report.stored_bytes_max);
-    if let Some(last_index) = report.refuses_after {
-        values.force_snapshot(member, last_index).await;
+    if !values.status().is_leader {
+        return Told::Done;
     }
-    if report.rebuilt_bytes_max.is_some_and(|bytes_max| cluster.volume.balance().stored <= bytes_max)
-        && Feature::Volume.is_in(feature_level::current(cluster))
+    let fits = report.rebuilt_bytes_max.map(|bytes_max| cluster.volume.balance().stored <= bytes_max);
+    if let Some(last_index) = report.refuses_after {
+        if fits != Some(false) {
+            values.force_snapshot(member, last_index).await;
+        }
+    } else if fits == Some(true)
+        && has_reports(cluster)
         && values.local().registry().is_ok_and(|registry| may_demote(values.member(), &members, &registry, member))
         && values.change_members(MemberChange::Demote(member), basis).await.is_ok()
     {
@@ -95,8 +116,7 @@ pub(crate) fn stored_bytes_max(cluster: &Cluster, health: &HealthReports) -> Opt
     let is_too_small = |node| reports.get(node).is_none_or(|bytes| *bytes < balance.stored / 16 * 15);
     let is_full = |it: &Member| full.get(&it.id.node).is_some_and(is_too_small);
     members.retain(|it| it.id.node != cluster.node && !is_full(it));
-    let reports_are_sent = Feature::Volume.is_in(feature_level::current(cluster));
-    smallest(balance.stored_max(), if reports_are_sent { &members } else { &[] }, &reports)
+    smallest(balance.stored_max(), if has_reports(cluster) { &members } else { &[] }, &reports)
 }
 
 fn smallest(own_bytes: u64, others: &[Member], reports: &BTreeMap<NodeId, u64>) -> Option<u64> {

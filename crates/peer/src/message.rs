@@ -350,9 +350,9 @@ pub struct VolumeReport {
     pub node: NodeId,
     /// The most keys and values that its volume should hold.
     pub stored_bytes_max: u64,
-    /// If a snapshot has not fitted beside its store: the most keys and values that would fit without the store.
+    /// If it has no space for a snapshot or for entries: the most keys and values of a snapshot that would help.
     pub rebuilt_bytes_max: Option<u64>,
-    /// The index of its last entry, if it has discarded its store and is being sent entries.
+    /// The index of its last entry, if it is being sent entries that it cannot take: it has discarded its store, or has no space.
     pub refuses_after: Option<u64>,
 }
 

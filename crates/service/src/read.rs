@@ -178,7 +178,9 @@ impl Service {
         deadline: Instant,
     ) -> Result<AnyReader, Error> {
         if consistency == Consistency::Linearizable {
-            self.check_may_wait(store)?;
+            let is_disk_full = || store == Store::Values && self.values().is_disk_full();
+            self.check_may_wait(store)
+                .map_err(|error| if is_disk_full() { consensus::Error::DiskFull.into() } else { error })?;
         }
         match (store, consistency) {
             (Store::Values, Consistency::Linearizable) => {

@@ -40,11 +40,7 @@ impl Service {
     pub fn check_may_wait(&self, store: Store) -> Result<(), Error> {
         let is_lost = self.lost_touch.0[usize::from(store == Store::Cache)].load(Ordering::Relaxed);
         // The flag lags by one poll, which must not refuse the clients of a node that has just become ready.
-        match is_lost && !self.is_in_touch(store) {
-            true if store == Store::Values && self.values.is_disk_full() => Err(consensus::Error::DiskFull.into()),
-            true => Err(Error::NoLeader),
-            false => Ok(()),
-        }
+        if is_lost && !self.is_in_touch(store) { Err(Error::NoLeader) } else { Ok(()) }
     }
 
     /// Updates and returns, for each store, whether the node has lost touch with it.

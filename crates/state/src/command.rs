@@ -361,6 +361,11 @@ impl Command {
 
     /// Estimates the work of logging and applying the command, as the bytes of a value that would take as long.
     pub fn cost_bytes(&self) -> usize {
+        self.weight_bytes() + self.row_cost_bytes()
+    }
+
+    /// The part of that cost beyond its [size](Command::weight_bytes).
+    pub fn row_cost_bytes(&self) -> usize {
         const ROW_BYTES: usize = 256;
         /// Members are not counted, because that means decoding them. Short ones cost the most for their size.
         const MEMBER_BYTES: usize = 16;
@@ -383,7 +388,7 @@ impl Command {
             Self::Restore(step) if let restore::Action::Discard(rows_max) = step.action => rows_max as usize,
             other => other.writes().map_or(0, |writes| writes.writes.iter().map(rows).sum()),
         };
-        self.weight_bytes() + ROW_BYTES * rows
+        ROW_BYTES * rows
     }
 
     /// The approximate size of the command in memory and in the log, in bytes. Queues and batches are bounded by it.

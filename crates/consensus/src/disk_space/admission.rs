@@ -109,17 +109,16 @@ impl DiskSpace {
         self.pace.missing_bytes.update(Relaxed, Relaxed, |missing| if missing <= bytes { 0 } else { missing });
     }
 
-    /// Waits until the leader may propose a command. The caller keeps the result until the command is applied.
+    /// Waits until the leader may propose a command of this size. The caller keeps the result until the command is applied.
     ///
     /// # Errors
     /// [`Error::DiskFull`], and [`Error::Overloaded`] if the space is not there by the deadline.
     pub(crate) async fn admit(
         &self,
-        command: &Command,
+        (command, bytes): (&Command, u64),
         log: &dyn LocalLog,
         deadline: Instant,
     ) -> Result<Option<Admission<'_>>, Error> {
-        let bytes = command.weight_bytes() as u64;
         match self.decide(command, bytes, deadline)? {
             Decision::Admitted(admission) => Ok(admission),
             Decision::WaitsAsDelete(volume) => Box::pin(self.admit_delete(volume, log, bytes, deadline)).await,
@@ -261,7 +260,9 @@ mod tests {
             None => Write::Delete { key, condition },
         };
         let (command, began) = (Command::Writes(Writes::of_root([write], Mode::Plain)), Instant::now());
-        space.admit(&command, &MemoryLog::default(), began + Duration::from_secs(5)).await?;
+        space
+            .admit((&command, command.weight_bytes() as u64), &MemoryLog::default(), began + Duration::from_secs(5))
+            .await?;
         Ok(began.elapsed().as_millis())
     }
 

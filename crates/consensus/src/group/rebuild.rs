@@ -24,6 +24,9 @@ impl<E: Engine> Group<E> {
 
     /// Makes a leader send a snapshot to a member whose log ends at `last_index`, by purging the entry after that.
     pub async fn force_snapshot(&self, member: MemberId, last_index: u64) {
+        if self.raft().metrics().borrow_watched().purged.is_some_and(|purged| purged.index > last_index) {
+            return;
+        }
         let source = &self.inner.source;
         let checkpointed =
             self.shared().reader_of(source.engine.checkpointed()).applied().map_or(0, |it| it.point().index);
@@ -33,6 +36,11 @@ impl<E: Engine> Group<E> {
         } else {
             self.request_checkpoint();
         }
+    }
+
+    /// Whether this member lacks the disk space for further entries.
+    pub fn is_log_blocked(&self) -> bool {
+        self.disk_space().is_full()
     }
 
     /// Whether an append must not reach this member's log.

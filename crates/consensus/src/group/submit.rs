@@ -90,7 +90,8 @@ impl<E: Engine> Group<E> {
                 Leader::Other(id, _) if on_follower == OnFollower::Refuse => return Err(Error::NotLeader(Some(id))),
                 Leader::Other(id, peer) => {
                     let queue = self.proposals().to_leader(id, &peer, &command);
-                    self.enqueue(&queue, command, deadline, None).await
+                    let bytes = command.weight_bytes();
+                    self.enqueue(&queue, (command, bytes), deadline, None).await
                 }
                 Leader::Nobody => Err(Failed { error: Error::NoLeader, command: Some(Box::new(command)) }),
             };
@@ -209,9 +210,10 @@ impl<E: Engine> Group<E> {
         }
         // A member with a full disk refuses to propose, but still forwards commands. The leader also refuses when a
         // majority of the disks is full: the command could not commit, and would time out with an unknown outcome.
-        let _admission = self.disk_space().admit(&command, self.log(), deadline).await?;
+        let bytes = command.weight_bytes();
+        let _admission = self.disk_space().admit((&command, bytes as u64), self.log(), deadline).await?;
         let _reservation = self.memory_limit().reserve(&command, self.shared())?;
-        self.enqueue(self.proposals().local(stamp_ms.is_some()), command, deadline, stamp_ms).await
+        self.enqueue(self.proposals().local(stamp_ms.is_some()), (command, bytes), deadline, stamp_ms).await
     }
 
     /// Refuses a conditional write if a lease read shows that its condition fails, so that clients which wait for a
@@ -236,7 +238,7 @@ impl<E: Engine> Group<E> {
     async fn enqueue(
         &self,
         queue: &CommandQueue,
-        command: Command,
+        command: (Command, usize),
         deadline: Instant,
         stamp_ms: Option<u64>,
     ) -> CommandResult {

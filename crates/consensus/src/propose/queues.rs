@@ -96,16 +96,16 @@ impl ProposalQueues {
         self.forwarder.queue(leader, peer, CommandSize::of(command.cost_bytes()))
     }
 
-    /// Queues `command` and waits for its outcome. If the future is dropped, the command may or may not be applied.
+    /// Queues `command`, which has this [size](Command::weight_bytes), and waits for its outcome. If the future is dropped, the command may or may not be applied.
     pub(crate) async fn enqueue(
         &self,
         queue: &CommandQueue,
-        command: Command,
+        (command, weight_bytes): (Command, usize),
         deadline: Instant,
         stamp_ms: Option<u64>,
     ) -> CommandResult {
-        let (bytes, is_landmark) = (command.cost_bytes(), command.is_landmark());
-        let _place = self.limit.take(command.scope(), command.weight_bytes()).ok_or(Error::Overloaded)?;
+        let (bytes, is_landmark) = (weight_bytes + command.row_cost_bytes(), command.is_landmark());
+        let _place = self.limit.take(command.scope(), weight_bytes).ok_or(Error::Overloaded)?;
         let (answer, outcome) = oneshot::channel();
         match queue.try_send(PendingCommand { command, bytes, is_landmark, deadline, stamp_ms, answer }) {
             Ok(()) => outcome.await.unwrap_or(Err(Error::OutcomeUnknown.into())),

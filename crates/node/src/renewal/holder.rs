@@ -17,7 +17,7 @@ use crate::{
     migration,
     shutdown_reason::ShutdownSender,
     timing::{RENEWAL_INTERVAL, RENEWAL_WAIT_MAX},
-    volume::Reporter,
+    volume,
 };
 
 /// The renewal task.
@@ -34,7 +34,11 @@ pub(crate) struct Renewer {
 impl Renewer {
     /// Renews the lease until the task is aborted.
     pub(crate) async fn run(self) {
-        let (mut timer, mut reporter) = (self.cluster.timer(RENEWAL_INTERVAL), Reporter::default());
+        tokio::join!(biased; self.keep_lease(), volume::announce(&self.cluster));
+    }
+
+    async fn keep_lease(&self) {
+        let mut timer = self.cluster.timer(RENEWAL_INTERVAL);
         loop {
             let began = Instant::now();
             let stage = self.cluster.values.poll_rebuild(|| {
@@ -43,14 +47,15 @@ impl Renewer {
                 !self.format.is_of_last_release()
             });
             let renewal = async { if stage.serves() { self.renew().await } else { NextRenewal::AfterInterval } };
-            let next = match tokio::join!(biased; renewal, reporter.report(&self.cluster, &*self.dispatch, stage)).0 {
-                NextRenewal::AfterInterval => began + RENEWAL_INTERVAL,
-                NextRenewal::OnChange => began,
-                NextRenewal::AtBaseLevel => {
-                    let _ = timeout(RENEWAL_INTERVAL, migration::await_base_level(&self.cluster.values)).await;
-                    continue;
-                }
-            };
+            let next =
+                match tokio::join!(biased; renewal, volume::ask_for_help(&self.cluster, &*self.dispatch, stage)).0 {
+                    NextRenewal::AfterInterval => began + RENEWAL_INTERVAL,
+                    NextRenewal::OnChange => began,
+                    NextRenewal::AtBaseLevel => {
+                        let _ = timeout(RENEWAL_INTERVAL, migration::await_base_level(&self.cluster.values)).await;
+                        continue;
+                    }
+                };
             if next > Instant::now() {
                 // A solitary node has no election for which its lease must last.
                 timer.wait(Rest::Second.only_if(self.cluster.values.is_solitary())).await;

@@ -186,6 +186,7 @@ impl Write {
     }
 
     /// The key that it writes or checks, or the channel of its message.
+    #[inline]
     pub fn key(&self) -> &Key {
         match self {
             Self::Put { key, .. }
@@ -223,6 +224,7 @@ impl Write {
     }
 
     /// Its condition, unless that always holds.
+    #[inline]
     pub fn condition(&self) -> Option<&Condition> {
         let condition = match self {
             Self::Put { condition, .. }
@@ -242,6 +244,7 @@ impl Write {
     }
 
     /// The bytes of its key, its value and its condition.
+    #[inline]
     pub fn weight_bytes(&self) -> usize {
         let value_bytes = match self {
             Self::Put { value, .. } | Self::Publish { payload: value, .. } | Self::Script { text: value, .. } => {
