@@ -45,4 +45,4 @@ for program in "$insid" "$older"; do
     [[ -f $program && -x $program ]] || fail "$program is not a program. Pass the path of an insid."
 done
 
-EARLIER_INSID=$insid OLDER_INSID=$older cargo test --workspace --locked --test cluster -- upgrade:: --ignored --test-threads 1
+EARLIER_INSID=$insid OLDER_INSID=$older cargo test --workspace --locked --test cluster --test faults -- upgrade:: after_the_upgrade --ignored --test-threads 1

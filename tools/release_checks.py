@@ -36,7 +36,7 @@ def with_real_nodes() -> Iterator[Check]:
     command = f'{BUILD} && crates/server/tests/redis/clients/n8n/run.sh "$CARGO_TARGET_DIR"/{{n8n,debug}}'
     yield Check("n8n", Lane.FOREGROUND, clients, command)
     yield Check("arm64", Lane.FOREGROUND, Inputs(PROGRAMS, files=("testing/smoke*.sh",)), "testing/smoke-arm64.sh")
-    upgrade = Inputs(PROGRAMS, ("cluster",), ("testing/upgrade.sh",))
+    upgrade = Inputs(PROGRAMS, ("cluster", "faults"), ("testing/upgrade.sh",))
     yield Check("upgrade", Lane.FOREGROUND, upgrade, f"{BUILD} && testing/upgrade.sh")
 
 

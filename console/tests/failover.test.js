@@ -23,6 +23,7 @@ test("the console goes on after the leader of three is lost, and reports the los
     await link(page, "Cluster").click();
     await see(page, "All responding");
   }
+  await see(cluster.getByRole("region", { name: `Node ${leader.peer}` }), "Ballast");
   await audit(cluster);
 
   leader.kill();

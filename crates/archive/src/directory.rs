@@ -186,7 +186,10 @@ impl Directory {
         if let Some(share) = self.share.as_ref().filter(|_| is_backup) {
             share.backup.lock().iter().for_each(|reserved| reserved.release(bytes));
         }
-        let claim = || Handle::current().block_on(space::claim(volume, bytes));
+        let claim = || match is_backup {
+            true => Handle::current().block_on(space::claim_for_backup(volume, bytes)),
+            false => Handle::current().block_on(space::claim(volume, bytes)),
+        };
         let reserved = match &self.share {
             None if bytes > balance.spare_for_good() => bail!("the store needs the room on this disk"),
             None => claim(),

@@ -135,6 +135,13 @@ impl Schedule<'_> {
         Ok(self.keeper.backups.inventory.lock().correct(&mut history, &mut vec![newest]))
     }
 
+    /// Whether a backup in the node's own volume would be mostly flushed rows. It would also keep them on the disk while it runs.
+    fn waits_for_reaper(&self) -> anyhow::Result<bool> {
+        let unreaped_bytes: u64 = self.keeper.values.local().unreaped()?.iter().map(|(_, bytes)| bytes).sum();
+        let balance = self.keeper.volume.balance();
+        Ok(self.keeper.settings.destination.share().is_some() && unreaped_bytes > balance.stored.max(balance.step()))
+    }
+
     fn makes_bases(&self) -> bool {
         let health = self.keeper.backups.health.lock();
         health.is_on && !health.is_stranger
@@ -142,7 +149,7 @@ impl Schedule<'_> {
 
     async fn make_if_due(&mut self) -> anyhow::Result<()> {
         let Keeper { settings, backups, values, names, .. } = self.keeper;
-        if !self.is_due(&values.local(), backups.env.unix_ms())? {
+        if !self.is_due(&values.local(), backups.env.unix_ms())? || self.waits_for_reaper()? {
             return Ok(());
         }
         mount::check(self.keeper).await?;

@@ -52,6 +52,9 @@ fn overwrites_at_the_quota_go_on_and_a_flush_frees_the_volume() {
     assert!(batches as f64 * BATCH_MIB >= 80.0, "{batches}");
     (0..batches).for_each(|batch| assert_eq!(set(&mut redis, batch), "OK", "{batch}"));
 
+    let status = server.admin("GET", "/admin/cluster/status", "").json();
+    assert!(status["health"][0]["volume"]["used"]["data"].as_f64().unwrap() >= 80.0 * MIB, "{status}");
+
     assert_eq!(redis.ask(&["FLUSHALL"]), "OK");
     wait_for("the space", || (store_mib(server.private) < 5.0).then_some(()));
     let again = fill(&mut redis, "OOM");
@@ -123,5 +126,30 @@ fn quotas_follow_the_smallest_volume_whose_node_catches_up_without_a_second_copy
     assert_eq!(cluster.redis(small, &key, 0).ask(&["DBSIZE"]), keys);
     cluster.kill(leader);
     cluster.set_until_done(small, &key, "/vs", "000:0000", "shorter");
+    drop(cluster);
+}
+
+#[test]
+#[ignore = "needs the insid of the release before, in EARLIER_INSID: run `just upgrade`"]
+fn a_volume_that_the_last_release_has_filled_gets_out_after_the_upgrade() {
+    let dir = tempfile::tempdir().unwrap();
+    let Some(_disk) = SmallDisk::mount(dir.path(), "207m") else { return };
+    let earlier = std::env::var("EARLIER_INSID").unwrap();
+    let mut cluster = Cluster::plan(1).program(earlier.as_ref()).configure();
+    cluster.nodes[0].dir = dir.path().join("data");
+    cluster.configure(0);
+    cluster.start_all();
+    let (key, _) = cluster.create_key(0, "tenant");
+    let mut redis = cluster.redis(0, &key, 0);
+    let refusal = (0..100_000).map(|number| set(&mut redis, number % 160)).find(|reply| reply != "OK").unwrap();
+    assert!(refusal.contains("disk") && redis.ask(&["FLUSHDB"]).contains("disk"), "{refusal}");
+
+    cluster.kill(0);
+    cluster.program = env!("CARGO_BIN_EXE_insid").into();
+    cluster.restart(0);
+    let mut redis = cluster.redis(0, &key, 0);
+    assert_eq!(redis.ask(&["DBSIZE"]), (160 * BATCH_KEYS).to_string());
+    wait_for("writes to go on", || (set(&mut redis, 0) == "OK").then_some(()));
+    (0..800).for_each(|number| assert_eq!(set(&mut redis, number % 160), "OK"));
     drop(cluster);
 }
