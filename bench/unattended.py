@@ -109,7 +109,7 @@ def run(context: Any) -> list[Table]:
                     it.round()
             except (Failed, OSError, SystemExit) as error:
                 context.fail(f"{name}, round {it.rounds + 1}: `{error}`")
-                for log in it.home.glob("**/*.log"):
+                for log in (*it.home.glob("*.log"), *it.home.glob("*/data.log")):
                     context.picture(f"{name}-{log.name}", log.read_text(errors="replace"))
             rows.append({"name": name, "minutes": (time.monotonic() - began) / 60, "rounds": it.rounds, "stored": it.stored_mib,
                          "written": it.written_mib, "slowest": it.tenant.slowest_s, "undo": it.undo_s, "return": it.return_s or None,

@@ -12,7 +12,10 @@ use std::{
 use anyhow::{Context, bail, ensure};
 use backup::archive::{Folder, Source};
 use bytes::Bytes;
-use consensus::env::{Env, System};
+use consensus::{
+    claim::{self, STANDSTILL_MAX},
+    env::{Env, System},
+};
 use futures_util::{FutureExt, StreamExt, TryStreamExt, stream};
 use host::files::{create_private_dir, sync_dir};
 use service::backups::Pieces;
@@ -26,7 +29,6 @@ use tokio::{runtime::Handle, task::block_in_place};
 use crate::{
     Destination, cause,
     destination::{Answer, Share},
-    space,
 };
 
 /// The file name suffix of an unfinished backup.
@@ -186,10 +188,9 @@ impl Directory {
         if let Some(share) = self.share.as_ref().filter(|_| is_backup) {
             share.backup.lock().iter().for_each(|reserved| reserved.release(bytes));
         }
-        let claim = || match is_backup {
-            true => Handle::current().block_on(space::claim_for_backup(volume, bytes)),
-            false => Handle::current().block_on(space::claim(volume, bytes)),
-        };
+        // A backup's own view may keep the space that it would wait for.
+        let standstill_max = if is_backup { STANDSTILL_MAX / 20 } else { STANDSTILL_MAX };
+        let claim = || Handle::current().block_on(claim::claim(volume, bytes, standstill_max));
         let reserved = match &self.share {
             None if bytes > balance.spare_for_good() => bail!("the store needs the room on this disk"),
             None => claim(),

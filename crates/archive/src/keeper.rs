@@ -41,6 +41,8 @@ const LAST_PIECE_WAIT_MAX: Duration = Duration::from_secs(2);
 /// For how long after its start a job pins the history, and a restore in place that has succeeded.
 const PIN_MS: u64 = 120_000;
 const UNDO_PIN_MS: u64 = 900_000;
+/// For how long after its end any job does. Its record goes with the history, and its client has yet to read the result.
+const RESULT_PIN_MS: u64 = 3_000;
 
 /// The settings of the table `[backup]` by which this node works alone. It [declares](state::settings) the others.
 pub struct Settings {
@@ -79,6 +81,8 @@ pub struct Keeper {
     pub(crate) branched_by: OnceLock<u64>,
     /// Since when the directory has had none of the cluster's files.
     pub(crate) empty_since: Mutex<Option<Instant>>,
+    /// The group's time at which this node has last seen a job under way.
+    job_seen_ms: AtomicU64,
     /// The files that a restore has found to be damaged.
     pub(crate) damaged: Mutex<BTreeSet<String>>,
 }
@@ -102,6 +106,7 @@ impl Keeper {
             unnoted: AtomicU64::new(0),
             branched_by: OnceLock::new(),
             empty_since: Mutex::default(),
+            job_seen_ms: AtomicU64::new(0),
             damaged: Mutex::default(),
         })
     }
@@ -122,14 +127,18 @@ impl Keeper {
     /// Whether a restore keeps the history from giving way. A job does so while it runs, and for a while from its start on: for the
     /// person who reads a dry run or a refusal, and for taking back a restore in place.
     pub(crate) fn is_pinned(&self) -> anyhow::Result<bool> {
-        let now_ms = self.values.now_ms();
-        Ok(self.values.local().jobs()?.iter().any(|job| {
+        let (now_ms, jobs) = (self.values.now_ms(), self.values.local().jobs()?);
+        if jobs.iter().any(|job| !job.has_ended()) {
+            self.job_seen_ms.store(now_ms, Ordering::Relaxed);
+        }
+        let seen_until_ms = self.job_seen_ms.load(Ordering::Relaxed) + RESULT_PIN_MS;
+        Ok(jobs.iter().any(|job| {
             let pin_ms = match (&job.stage, job.order.kind) {
                 (Stage::Done, Kind::InPlace) => UNDO_PIN_MS,
-                (Stage::Done, Kind::Copy | Kind::Missing) => 0,
+                (Stage::Done, Kind::Copy | Kind::Missing) => RESULT_PIN_MS,
                 _ => PIN_MS,
             };
-            !job.has_ended() || now_ms < job.began.time_ms + pin_ms
+            now_ms < seen_until_ms.max(job.began.time_ms + pin_ms)
         }))
     }
 

@@ -32,7 +32,6 @@ mod retention;
 mod retry;
 mod schedule;
 mod source;
-mod space;
 mod trial;
 mod undo;
 mod upload;

@@ -3,6 +3,7 @@
 use std::{io, sync::Arc};
 
 use backup::archive::{Archive, Choice, Error, Files, Tip, Wanted};
+use consensus::claim::{self, STANDSTILL_MAX};
 use state::{
     Fault,
     api_keys::Entity,
@@ -22,7 +23,7 @@ use storage::{
     volume::{Reservation, Shortage},
 };
 
-use crate::{Remote, cause, keeper::Keeper, space};
+use crate::{Remote, cause, keeper::Keeper};
 
 /// The bytes that a key takes beside its name and value, at least.
 const KEY_OVERHEAD_BYTES: u64 = 16;
@@ -89,7 +90,7 @@ pub(crate) async fn reserve(keeper: &Keeper, job: &Job, past: Past) -> Result<Re
     let (bytes, keys) = if job.order.kind.is_of_missing() { (now.bytes, now.keys) } else { (0, 0) };
     let bytes = past.bytes.saturating_sub(bytes) + past.keys.saturating_sub(keys) * KEY_OVERHEAD_BYTES;
     let bytes = if job.order.kind.is_dry_run() { 0 } else { bytes };
-    space::claim(&keeper.volume, bytes).await.map_err(|shortage| lacks(keeper, shortage))
+    claim::claim(&keeper.volume, bytes, STANDSTILL_MAX).await.map_err(|shortage| lacks(keeper, shortage))
 }
 
 fn lacks(keeper: &Keeper, Shortage { missing_bytes }: Shortage) -> Stop {
@@ -111,7 +112,7 @@ pub(crate) fn build(keeper: &Keeper, job: &Job, source: &Remote, is_over: impl F
         _ = reservation.top_up((2 * balance.step()).min(AHEAD_BYTES_MAX).min(balance.spare()));
         let own = volume.clone();
         let is_covered = volume.balance().uncovered() == 0
-            || source.block_on(async move { space::covered(&own).await }) == Some(Ok(()));
+            || source.block_on(async move { claim::covered(&own, STANDSTILL_MAX).await }) == Some(Ok(()));
         if is_over() || !is_covered { Err(io::ErrorKind::Interrupted.into()) } else { Ok(()) }
     };
     // The scratch store needs more than it has, and the keys need as much again.

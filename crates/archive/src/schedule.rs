@@ -11,7 +11,10 @@
 
 use std::{sync::Arc, time::Duration};
 
-use consensus::Rest;
+use consensus::{
+    Rest,
+    claim::{self, STANDSTILL_MAX},
+};
 use state::{
     command::{Command, LastBackup},
     history::{Base, LineId, Step},
@@ -20,7 +23,7 @@ use state::{
 use storage::View;
 use tokio::time::{Instant, sleep};
 
-use crate::{cause, keeper::Keeper, line, mount, retention, space};
+use crate::{cause, keeper::Keeper, line, mount, retention};
 
 /// The first and the longest pause after a failure.
 const RETRY_MIN: Duration = Duration::from_secs(2);
@@ -189,7 +192,7 @@ impl Schedule<'_> {
         volume.note(|balance| balance.is_backing_up = true);
         let balance = volume.balance();
         if balance.stored <= balance.history_max() {
-            let reserved = space::claim(volume, balance.stored).await.ok();
+            let reserved = claim::claim(volume, balance.stored, STANDSTILL_MAX).await.ok();
             *share.backup.lock() = reserved;
         }
     }

@@ -24,6 +24,7 @@
 mod apply;
 mod backpressure;
 mod checkpoint;
+pub mod claim;
 mod clock;
 pub mod deadline;
 mod disk_space;

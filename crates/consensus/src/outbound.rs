@@ -25,7 +25,7 @@ use openraft::{
     },
 };
 use parking_lot::Mutex;
-use storage::Engine;
+use storage::{Engine, volume::Volume};
 use tokio::{
     sync::oneshot,
     time::{Instant, timeout},
@@ -39,6 +39,7 @@ use self::{
 use crate::{
     apply::snapshot::{Snapshot, SnapshotData},
     checkpoint::slow_follower::CuttableStreams,
+    claim::claim,
     encoding::AppendResponse,
     env::Env,
     log::entry_size::entry_bytes,
@@ -61,6 +62,10 @@ mod snapshot;
 /// The delay before an unreachable peer is retried. It is short, so that a returning peer is found quickly.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
+/// How long a snapshot waits for headroom while nothing is freed, and in all.
+const HEADROOM_STANDSTILL_MAX: Duration = Duration::from_secs(3);
+const HEADROOM_WAIT_MAX: Duration = Duration::from_secs(120);
+
 /// Makes a [`Link`] for each member that openraft wants to reach.
 pub(crate) struct Network<E> {
     pub(crate) group: GroupId,
@@ -71,6 +76,7 @@ pub(crate) struct Network<E> {
     pub(crate) lease_read: Arc<LeaseRead>,
     pub(crate) heartbeat_wait_max: Duration,
     pub(crate) env: Arc<dyn Env>,
+    pub(crate) volume: Option<Arc<Volume>>,
     pub(crate) engine: PhantomData<fn() -> E>,
 }
 
@@ -79,7 +85,7 @@ impl<E: Engine> RaftNetworkFactory<TypeConfig> for Arc<Network<E>> {
 
     async fn new_client(&mut self, to: MemberId, peer: &Peer) -> Link<E> {
         let route = Route { group: self.group, from: self.member, to };
-        Link { network: self.clone(), route, peer: peer.clone(), is_for_heartbeats: false }
+        Link { network: self.clone(), route, peer: peer.clone(), is_for_heartbeats: false, has_made_headroom: false }
     }
 
     async fn new_heartbeat_client(&mut self, to: MemberId, peer: &Peer) -> Link<E> {
@@ -93,6 +99,8 @@ pub(crate) struct Link<E> {
     route: Route,
     peer: Peer,
     is_for_heartbeats: bool,
+    /// Whether the last snapshot was put off to free disk space. The next one is sent in any case.
+    has_made_headroom: bool,
 }
 
 impl<E: Engine> Network<E> {
@@ -230,7 +238,20 @@ impl<E: Engine> RaftNetworkV2<TypeConfig> for Link<E> {
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         _: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
-        let sending = snapshot::send(&self.network.streams, &self.peer, &self.route, vote, snapshot, &self.network.env);
+        let (network, may_wait) = (&self.network, !self.has_made_headroom);
+        let missing =
+            network.volume.as_ref().and_then(|volume| Some((volume, volume.balance().headroom_for_reader()?)));
+        let missing = missing.filter(|_| may_wait);
+        self.has_made_headroom = missing.is_some();
+        let sending = async {
+            // The writes during the transfer need their space beforehand. This snapshot would keep it.
+            let Some((volume, bytes)) = missing else {
+                return snapshot::send(&network.streams, &self.peer, &self.route, vote, snapshot, &network.env).await;
+            };
+            drop(snapshot);
+            drop(timeout(HEADROOM_WAIT_MAX, claim(volume, bytes, HEADROOM_STANDSTILL_MAX)).await);
+            Err(StreamingError::Network(broken("the snapshot has waited for disk space")))
+        };
         tokio::select! {
             closed = cancel => Err(closed.into()),
             sent = sending => sent,

@@ -9,7 +9,10 @@ use std::{
 };
 
 use openraft::Raft;
-use storage::{Engine, volume::Volume};
+use storage::{
+    Engine,
+    volume::{Purpose, Volume},
+};
 use tokio::{
     sync::watch,
     time::{Instant, timeout},
@@ -144,7 +147,7 @@ impl<E: Engine> Checkpointer<E> {
 
     async fn take_space_back(&self, volume: &Arc<Volume>) {
         let balance = volume.reconcile();
-        self.backpressure.disk_space().note_headroom(balance.headroom());
+        self.backpressure.disk_space().note_headroom(balance.available(Purpose::Write));
         if balance.is_short() {
             self.source.log.release_spare_space();
             self.backpressure.wake_checkpointer();

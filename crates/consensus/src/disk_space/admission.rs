@@ -18,12 +18,14 @@ use crate::{Error, log::LocalLog};
 
 /// The shortest time in which writes may take all of the headroom.
 const DRAIN_TIME: Duration = Duration::from_secs(1);
-/// The same while nothing can be freed, because a backup or a snapshot is being read.
+/// The same while nothing can be freed, because a backup or a snapshot is being read. It then grows with the reader's time, so that the
+/// headroom outlasts a long one.
 const HELD_DRAIN_TIME: Duration = Duration::from_secs(8);
 /// Writes may be this far ahead of their pace.
 const BURST: Duration = Duration::from_millis(50);
-/// The most that one command delays the next.
+/// The most that one command delays the next, and the same while nothing can be freed.
 const SLOT_MAX: Duration = Duration::from_millis(500);
+const HELD_SLOT_MAX: Duration = Duration::from_millis(1_500);
 /// How often a command that waits asks for its space again.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// After this long, a command takes the space of the next higher priority, if it may.
@@ -56,7 +58,7 @@ impl Pace {
 
     /// When a command of this size may go on. `None` if it need not wait.
     fn slot(&self, balance: &Balance, bytes: u64, deadline: Instant) -> Result<Option<Instant>, Error> {
-        /// Nothing writes this much in [`HELD_DRAIN_TIME`], so a large volume costs no reading of the clock.
+        /// Nothing writes this much in a few seconds, so a large volume costs no reading of the clock.
         const AMPLE_BYTES: u64 = 8 << 30;
         let spare_bytes = if balance.is_backing_up { balance.spare().max(balance.headroom() / 2) } else { u64::MAX };
         let left_bytes = balance.headroom().min(spare_bytes).max(1);
@@ -65,14 +67,18 @@ impl Pace {
         }
         let (now, mut held_since) = (Instant::now(), self.held_since.lock());
         *held_since = (balance.held > 0).then(|| held_since.unwrap_or(now));
-        let is_held = held_since.is_some_and(|since| now - since > DRAIN_TIME) || spare_bytes == left_bytes;
-        let slot = if is_held { HELD_DRAIN_TIME } else { DRAIN_TIME }.mul_f64(bytes as f64 / left_bytes as f64);
+        let held = held_since.map_or(Duration::ZERO, |since| now - since);
+        let (drain_time, slot_max) = match held > DRAIN_TIME || spare_bytes == left_bytes {
+            true => (HELD_DRAIN_TIME + 2 * held, HELD_SLOT_MAX),
+            false => (DRAIN_TIME, SLOT_MAX),
+        };
+        let slot = drain_time.mul_f64(bytes as f64 / left_bytes as f64).min(slot_max);
         let mut next_slot = self.next_slot.lock();
         let start = next_slot.map_or(now, |next| next.max(now));
         if start > deadline.max(now + BURST) {
             return Err(Error::Overloaded);
         }
-        *next_slot = Some(start + slot.min(SLOT_MAX));
+        *next_slot = Some(start + slot);
         Ok((start > now + BURST).then(|| start - BURST))
     }
 }

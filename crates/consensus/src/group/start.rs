@@ -136,6 +136,7 @@ impl<E: Engine> Group<E> {
         let contact = Arc::new(Contact::new(clock.clone()));
         let lease_read = Arc::new(LeaseRead::new(options.lease(), clock.clone()));
         let network = Arc::new(Network {
+            volume: source.engine.volume().cloned(),
             group: options.group,
             member: options.member,
             streams,

@@ -84,10 +84,16 @@ impl Balance {
         self.live() + pinned + self.files[2] <= self.beside((self.slack() / 4).max(3 * bytes))
     }
 
-    /// The free space above the floor of tenants' writes.
+    /// The free space above the floor of tenants' writes. Of the space that jobs have claimed, writes get a trickle, so that they never stand still.
     #[inline]
     pub fn headroom(&self) -> u64 {
-        self.above(Purpose::Write).max(0).unsigned_abs()
+        let bytes = self.available(Purpose::Write);
+        bytes.saturating_sub(self.claimed).max(bytes.min(self.slack() / 128))
+    }
+
+    /// The headroom with which a long reader should begin, if there is much less. Compaction frees nothing while it reads.
+    pub fn headroom_for_reader(&self) -> Option<u64> {
+        (self.headroom() < self.slack() / 3).then(|| self.spare().min(self.slack() / 2))
     }
 
     /// Whether everything that nobody needs should be given back now.
@@ -98,7 +104,7 @@ impl Balance {
 
     /// What must be taken back before every reservation is backed by free space. A job that is under way may use the floor of writes.
     pub fn uncovered(&self) -> u64 {
-        self.above(Purpose::Delete).min(0).unsigned_abs()
+        (self.above(Purpose::Delete) - self.claimed.cast_signed()).min(0).unsigned_abs()
     }
 
     /// What jobs can still claim.
@@ -228,7 +234,12 @@ impl Balance {
 
     #[inline]
     fn above(&self, purpose: Purpose) -> i64 {
-        (self.free + self.ballast).cast_signed() - (self.reserved + self.floor(purpose)).cast_signed()
+        // A claim may be far larger than the free space, and must not stop what comes before it.
+        let outranked = match purpose {
+            Purpose::Manifest | Purpose::Log | Purpose::Store | Purpose::Delete | Purpose::Write => self.claimed,
+            Purpose::Merge | Purpose::Snapshot | Purpose::Job => 0,
+        };
+        (self.free + self.ballast).cast_signed() - (self.reserved - outranked + self.floor(purpose)).cast_signed()
     }
 
     fn spare_or_excess(&self) -> i64 {
@@ -319,5 +330,16 @@ mod tests {
         assert!(littered.is_short() && littered.may_grow(MIB) && !compacted.is_short());
         littered.claim(200 * MIB).unwrap();
         assert_eq!(littered.uncovered(), 206 * MIB);
+    }
+
+    #[test]
+    fn a_claim_that_is_not_covered_yet_slows_writes_and_stops_nothing_before_it() {
+        let mut balance = Balance { stored: 100 * MIB, free: 56 * MIB, files: [0, 850 * MIB, 0], ..empty(906) };
+        balance.claim(200 * MIB).unwrap();
+        assert!(balance.is_short() && (MIB..2 * MIB).contains(&balance.headroom()));
+        for purpose in [Purpose::Write, Purpose::Delete, Purpose::Store, Purpose::Log] {
+            balance.reserve(purpose, 8 * MIB).unwrap();
+        }
+        assert!(balance.reserve(Purpose::Merge, 1).is_err());
     }
 }
