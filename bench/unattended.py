@@ -53,6 +53,18 @@ class Run:
     def insic(self, *words: str | Path) -> None:
         output([program("insic"), *words], WAIT_MAX_S, ENVIRONMENT | {"INSIDB_ADMIN_URL": f"http://{self.private}", "INSIDB_API_KEY": self.root})
 
+    def back_up(self) -> bool:
+        """Returns False while the node makes a scheduled backup."""
+        try:
+            self.insic("backup", self.home / "backup.zst")
+        except SystemExit as failure:
+            if "one backup at a time" not in str(failure):
+                raise
+            time.sleep(1)
+            return False
+        (self.home / "backup.zst").unlink()
+        return True
+
     def has_undo(self) -> bool:
         status, body = admin.request(self.private, "GET", "/admin/cluster/status", self.root)
         return status == 200 and b"no_undo" not in body and b'"windows":[{' in body
@@ -88,8 +100,7 @@ class Run:
         self.tenant.fill()
         self.stored_mib = min(self.stored_mib or self.tenant.stored_mib(), self.tenant.stored_mib())
         self.written_mib += self.tenant.overwrite(OVERWRITE_S)
-        self.overwrite_during(self.insic, "backup", self.home / "backup.zst")
-        (self.home / "backup.zst").unlink()
+        self.overwrite_during(await_within, WAIT_MAX_S, "a backup", self.back_up)
         if self.cluster:
             self.stay_away(self.cluster)
         self.tenant.verify(self.resp)

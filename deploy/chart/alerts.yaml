@@ -47,16 +47,14 @@ groups:
           summary: "Syncs on {{ $labels.instance }} take more than 250 ms. Check its disk."
 
       - alert: InsiDBDiskLow
-        expr: |
-          insidb_disk_free_bytes < insidb_disk_size_bytes * 0.15
-            or insidb_disk_free_bytes < ignoring (store) insidb_stored_bytes{store="vs"} / 4 + 256 * 2^20
+        expr: insidb_disk_free_bytes < insidb_disk_size_bytes * 0.15
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} is running out of disk. Make room."
 
       - alert: InsiDBDiskFull
-        expr: insidb_disk_free_bytes < 256 * 2^20
+        expr: insidb_disk_free_bytes < 256 * 2^20 unless insidb_disk_free_bytes > insidb_disk_size_bytes / 32 unless insidb_disk_free_bytes > insidb_disk_size_bytes / 32
         for: 1m
         labels: {severity: critical}
         annotations:

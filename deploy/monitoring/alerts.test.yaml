@@ -92,11 +92,11 @@ tests:
         exp_samples:
           - {labels: '{alertname="InsiDBDiskLow"}', value: 1}
 
-  - name: the store outgrows its room to merge
+  - name: a small volume at its quota is low, and not full
     interval: 1m
     input_series:
-      - {series: 'insidb_disk_free_bytes{job="insidb", instance="a"}', values: 18e9x240}
-      - {series: 'insidb_stored_bytes{job="insidb", instance="a", store="vs"}', values: 60e9x60 80e9x180}
+      - {series: 'insidb_disk_size_bytes{job="insidb", instance="a"}', values: 1e9x240}
+      - {series: 'insidb_disk_free_bytes{job="insidb", instance="a"}', values: 2e8x60 1e8x180}
     promql_expr_test:
       - *quiet
       - expr: *firing

@@ -142,7 +142,7 @@ findings! {
         "Whoever guesses it has the tenant's data."
         "Set `INSIDB_PASSWORD` to the output of `openssl rand -hex 16`, and restart the node."
     DiskLow "disk_low" Warning
-        "A full disk takes no write."
+        "A full disk takes only deletes."
         "Enlarge the disk, or remove other files from it."
     QuotasBeyondDisk "quotas_beyond_disk" Warning
         "Tenants within their quotas can fill the disk, which stops everybody's writes."

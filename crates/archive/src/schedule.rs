@@ -11,6 +11,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use anyhow::ensure;
 use consensus::{
     Rest,
     claim::{self, STANDSTILL_MAX},
@@ -30,6 +31,8 @@ const RETRY_MIN: Duration = Duration::from_secs(2);
 const RETRY_MAX: Duration = Duration::from_secs(1_800);
 /// The longest pause while no second can be restored for lack of a backup.
 const URGENT_RETRY_MAX: Duration = Duration::from_secs(30);
+/// How long a backup waits for compaction to free disk space.
+const HEADROOM_WAIT_MAX: Duration = Duration::from_secs(120);
 /// How often the leader checks whether the window has moved past a backup.
 const RETENTION_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -156,7 +159,7 @@ impl Schedule<'_> {
             return Ok(());
         }
         mount::check(self.keeper).await?;
-        self.reserve().await;
+        self.reserve().await?;
         let turn = backups.turn.clone().acquire_owned().await?;
         // A failed read, as without a quorum, is not counted as a failed backup. The next poll tries again.
         let Ok(state) = values.read(self.keeper.deadline()).await else { return Ok(()) };
@@ -184,17 +187,22 @@ impl Schedule<'_> {
         Ok(())
     }
 
-    /// Gets a backup in the node's own volume its space beforehand, because compaction cannot free any while the backup holds its view.
-    /// A backup that may not fit begins without. It may compress well.
-    async fn reserve(&self) {
+    /// Gets the writes during a backup their space beforehand, because compaction cannot free any while the backup holds its view. So does a
+    /// backup in the node's own volume. One that may not fit is tried only if that costs the writes nothing. It may compress well.
+    async fn reserve(&self) -> anyhow::Result<()> {
         let Keeper { settings, volume, .. } = self.keeper;
-        let Some(share) = settings.destination.share() else { return };
-        volume.note(|balance| balance.is_backing_up = true);
-        let balance = volume.balance();
-        if balance.stored <= balance.history_max() {
+        if let Some(share) = settings.destination.share() {
+            volume.note(|balance| balance.is_backing_up = true);
+            let balance = volume.balance();
+            if balance.stored > balance.history_max() {
+                ensure!(balance.headroom_for_reader().is_none(), "the store needs the room on this disk");
+                return Ok(());
+            }
             let reserved = claim::claim(volume, balance.stored, STANDSTILL_MAX).await.ok();
             *share.backup.lock() = reserved;
         }
+        claim::make_headroom(volume, HEADROOM_WAIT_MAX).await;
+        Ok(())
     }
 
     async fn prune(&self, newest: Option<&str>) {

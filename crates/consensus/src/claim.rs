@@ -3,12 +3,19 @@
 use std::{sync::Arc, time::Duration};
 
 use storage::volume::{Reservation, Shortage, Volume};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 /// How often a claim checks whether compaction has freed its space.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// How long a job usually waits while nothing is freed.
 pub const STANDSTILL_MAX: Duration = Duration::from_secs(20);
+
+/// Has compaction free the space for the writes during a backup or a snapshot, whose view will keep it from freeing more. Gives up after `wait_max`.
+pub async fn make_headroom(volume: &Arc<Volume>, wait_max: Duration) {
+    if let Some(bytes) = volume.balance().headroom_for_reader() {
+        drop(timeout(wait_max, claim(volume, bytes, STANDSTILL_MAX / 4)).await);
+    }
+}
 
 /// Claims `bytes`, and waits until they are free.
 ///

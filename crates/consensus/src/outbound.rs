@@ -39,7 +39,7 @@ use self::{
 use crate::{
     apply::snapshot::{Snapshot, SnapshotData},
     checkpoint::slow_follower::CuttableStreams,
-    claim::claim,
+    claim::make_headroom,
     encoding::AppendResponse,
     env::Env,
     log::entry_size::entry_bytes,
@@ -62,8 +62,7 @@ mod snapshot;
 /// The delay before an unreachable peer is retried. It is short, so that a returning peer is found quickly.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
-/// How long a snapshot waits for headroom while nothing is freed, and in all.
-const HEADROOM_STANDSTILL_MAX: Duration = Duration::from_secs(3);
+/// How long a snapshot waits for headroom.
 const HEADROOM_WAIT_MAX: Duration = Duration::from_secs(120);
 
 /// Makes a [`Link`] for each member that openraft wants to reach.
@@ -239,17 +238,15 @@ impl<E: Engine> RaftNetworkV2<TypeConfig> for Link<E> {
         _: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
         let (network, may_wait) = (&self.network, !self.has_made_headroom);
-        let missing =
-            network.volume.as_ref().and_then(|volume| Some((volume, volume.balance().headroom_for_reader()?)));
-        let missing = missing.filter(|_| may_wait);
-        self.has_made_headroom = missing.is_some();
+        let short = network.volume.as_ref().filter(|it| may_wait && it.balance().headroom_for_reader().is_some());
+        self.has_made_headroom = short.is_some();
         let sending = async {
             // The writes during the transfer need their space beforehand. This snapshot would keep it.
-            let Some((volume, bytes)) = missing else {
+            let Some(volume) = short else {
                 return snapshot::send(&network.streams, &self.peer, &self.route, vote, snapshot, &network.env).await;
             };
             drop(snapshot);
-            drop(timeout(HEADROOM_WAIT_MAX, claim(volume, bytes, HEADROOM_STANDSTILL_MAX)).await);
+            make_headroom(volume, HEADROOM_WAIT_MAX).await;
             Err(StreamingError::Network(broken("the snapshot has waited for disk space")))
         };
         tokio::select! {

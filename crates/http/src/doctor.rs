@@ -50,7 +50,9 @@ pub(crate) async fn examine(
         found.extend(
             weak.map(|_| Finding::PasswordWeak.saying("The password has fewer than 16 characters, or repeats a few.")),
         );
-        found.extend(archive::no_undo(status.history.as_ref(), app.backups.failure.lock().as_deref()));
+        if app.backups.health.lock().is_on {
+            found.extend(archive::no_undo(status.history.as_ref(), app.backups.failure.lock().as_deref()));
+        }
         found.extend(archive::no_space_to_undo(&service.values().local(), &app.backups.volume.balance())?);
         found.extend(archive::losses(node, timeline));
         found.extend(archive::problems(status.history.as_ref(), clock_ahead_ms, &archives));

@@ -37,7 +37,7 @@ const WAIT_MAX: Duration = Duration::from_secs(1);
 const SYNC_TIME_MAX: Duration = Duration::from_millis(20);
 
 /// A node's operational state. The order of fields is a format.
-#[derive(Serialize, Deserialize)]
+#[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct Health {
     pub(crate) node: NodeId,
     pub(crate) is_ready: bool,

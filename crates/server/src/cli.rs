@@ -217,6 +217,7 @@ pub(crate) struct HealthArgs {
 
 /// The arguments of `insid restore`.
 #[derive(Debug, Args)]
+#[command(group = clap::ArgGroup::new("target").required(true).args(["data_dir", "check"]))]
 pub(crate) struct RestoreArgs {
     /// A backup, or `-` for standard input. Or an archive: its directory, or its bucket as s3://name/folder
     #[arg(value_name = "FILE|DIRECTORY|BUCKET")]
@@ -241,10 +242,10 @@ pub(crate) struct RestoreArgs {
     #[arg(long, value_name = "FILE")]
     pub(crate) identity: Option<PathBuf>,
     /// The data directory to restore into. It must be missing, empty, or created by `insid init` and never started
-    #[arg(long, value_name = "DIR", required_unless_present = "check")]
+    #[arg(long, value_name = "DIR")]
     pub(crate) data_dir: Option<PathBuf>,
     /// Only prove that the restore works: restore below TMPDIR, start a node there without ports, verify its data, and remove it
-    #[arg(long, conflicts_with = "data_dir")]
+    #[arg(long)]
     pub(crate) check: bool,
 }
 

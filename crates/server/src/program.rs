@@ -53,7 +53,7 @@ fn run(command: Command) -> Result<(), Failure> {
         Command::Recover(arguments) => commands::recover(&arguments),
         Command::Restore(arguments) => match &arguments.data_dir {
             Some(dir) => commands::restore(dir, &arguments, &environment),
-            None => commands::check_restore(&arguments, &environment),
+            None => commands::check_restore(arguments, environment),
         },
         Command::Rollout(arguments) => commands::rollout(&arguments),
         Command::Health(arguments) => commands::health(&arguments, &environment),

@@ -35,7 +35,9 @@ pub enum Error {
         nearest: Point,
     },
     /// The destination has no backup of the cluster.
-    #[error("it holds no scheduled backup; those of --history are in the directory `archive`")]
+    #[error(
+        "it holds no scheduled backup; name a backup by its file. A node's own history is in its directory `history`, or `archive` with --history"
+    )]
     NoBackup,
     /// The destination has no backup of the cluster's own history.
     #[error("the backups on which the history rests are missing at the destination")]

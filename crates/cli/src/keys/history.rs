@@ -72,7 +72,7 @@ pub(super) async fn run(command: Command, admin: &Admin, session: &mut Session) 
     }
     if !events.is_empty() {
         out.line("")?;
-        out.table(["TIME", "EVENT", "TO UNDO IT"], events.iter().map(event_row).collect())?;
+        out.table(["TIME", "EVENT", "TO UNDO IT"], events.iter().flat_map(event_rows).collect())?;
     }
     if events_omitted > 0 {
         out.remark(&format!("{events_omitted} further events are not listed, in hours that have very many"))?;
@@ -85,21 +85,24 @@ fn minute_row(Minute { time, writes, deletes, .. }: &Minute, most: u64) -> [Stri
     [show(time.strip_suffix(":00.000Z").unwrap_or(time)), writes.to_string(), deletes.to_string(), bar]
 }
 
-fn event_row(event: &HistoryEvent) -> [String; 3] {
+/// A flush has a row for each database, because the absent keys of other databases were deleted on purpose.
+fn event_rows(event: &HistoryEvent) -> Vec<[String; 3]> {
+    let (time, at) = (show(&event.time), event.position_before);
     let what = match event.kind {
-        HistoryEventKind::Flush => match event.databases.as_deref().unwrap_or_default() {
-            [number] => format!("flush of database {number}"),
-            several => format!("flush of {} databases", several.len()),
-        },
+        HistoryEventKind::Flush => {
+            let row = |number| {
+                [
+                    time.clone(),
+                    format!("flush of database {number}"),
+                    format!("--only-missing --database {number} --at {at}"),
+                ]
+            };
+            return event.databases.iter().flatten().map(row).collect();
+        }
         HistoryEventKind::Delete => format!("{} deleted", keys(event.keys.unwrap_or(0))),
         HistoryEventKind::Restore => "restore".to_owned(),
-        HistoryEventKind::Arrival => return [show(&event.time), "moved here".to_owned(), String::new()],
+        HistoryEventKind::Arrival => return vec![[time, "moved here".to_owned(), String::new()]],
         _ => "other".to_owned(),
     };
-    // The absent keys of other databases were deleted on purpose.
-    let selection = match event.databases.as_deref() {
-        Some([number]) => format!("--only-missing --database {number} "),
-        _ => String::new(),
-    };
-    [show(&event.time), what, format!("{selection}--at {}", event.position_before)]
+    vec![[time, what, format!("--at {at}")]]
 }

@@ -44,7 +44,10 @@ pub(super) async fn run(command: Command, admin: &Admin, session: &mut Session) 
     let (selections, what) = match &numbers[..] {
         [number] => (vec![Some(*number)], format!("database {number}")),
         _ if flush.is_whole => (vec![None], "all databases".to_owned()),
-        _ => (numbers.iter().copied().map(Some).collect(), format!("the databases {numbers:?}")),
+        _ => (
+            numbers.iter().copied().map(Some).collect(),
+            format!("the databases {}", Vec::from_iter(numbers.iter().map(u8::to_string)).join(", ")),
+        ),
     };
     let flush = format!("the flush of {what} at {} UTC", show(&event.time));
     let request = |database, is_dry: bool| {
@@ -55,7 +58,7 @@ pub(super) async fn run(command: Command, admin: &Admin, session: &mut Session) 
         request
     };
 
-    out.remark(&format!("undoing {flush}"))?;
+    out.remark(&format!("planning to undo {flush}"))?;
     let mut plans = Vec::new();
     // The cluster remembers only the last restore, which is that of the last database.
     for database in selections.iter().rev() {
@@ -98,7 +101,11 @@ async fn last_flush(admin: &Admin, tenant: &str) -> Result<LastFlush, Failure> {
     (which.key_uuid, which.since) = (tenant.to_owned(), Some("now".to_owned()));
     loop {
         match admin.history(&which).await?.last_flush {
-            None => return Err(nothing("the history has no last flush of this tenant")),
+            None => {
+                let hint = "nothing was changed. `insic keys history` shows how far back the history reaches, and \
+                    `insic doctor` whether it lacks disk space";
+                return Err(Failure::new("the history has no last flush of this tenant", hint, Exit::Negative));
+            }
             Some(flush) if flush.standing != FlushStanding::Pending => return Ok(flush),
             Some(_) if began.elapsed() > ARCHIVE_WAIT_MAX => {
                 let hint = "nothing was changed. `insic doctor` says what is wrong with the history";

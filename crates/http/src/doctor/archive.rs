@@ -82,9 +82,9 @@ pub(super) fn no_space_to_undo(state: &Reader<impl View>, volume: &Balance) -> R
     }))
 }
 
-/// Reports a history that has no window because the answering node's backup has failed.
+/// For a node that keeps a history: reports that it has no window because the answering node's backup has failed.
 pub(super) fn no_undo(history: Option<&HistoryStatus>, failure: Option<&str>) -> Option<Attention> {
-    let (_, failure) = history.filter(|history| history.windows.is_empty()).zip(failure)?;
+    let failure = failure.filter(|_| history.is_none_or(|history| history.windows.is_empty()))?;
     Some(Finding::NoUndo.saying(format!("There is no undo, because the history has no backup: {failure}.")))
 }
 

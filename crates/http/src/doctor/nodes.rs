@@ -26,7 +26,7 @@ pub(super) fn find(status: &ClusterStatus, health: &[Health], now_unix_s: i64) -
             problems.push(Finding::UpgradeUnfinished.saying("runs an outdated program. Upgrade it, or restart it."));
         }
         let health = health.iter().filter(|health| health.node.to_string() == node.node);
-        problems.extend(health.flat_map(|health| upkeep(health, now_unix_s)));
+        problems.extend(health.flat_map(|health| upkeep(health, reclaimable_bytes(status, node), now_unix_s)));
         found.extend(problems.into_iter().map(|problem| about(node, problem)));
     }
     found.sort_by_key(|attention| attention.level);
@@ -121,8 +121,14 @@ fn replication(node: &ClusterNode) -> Vec<Attention> {
     unheard.chain(lagging).collect()
 }
 
+/// The disk space that a node would take back for its data.
+fn reclaimable_bytes(status: &ClusterStatus, node: &ClusterNode) -> u64 {
+    let volumes = status.health.iter().filter(|it| it.node == node.node).flat_map(|it| &it.volume);
+    volumes.flat_map(|volume| ["garbage", "history"].map(|name| volume.used.get(name))).flatten().sum()
+}
+
 /// The problems that a node reports itself, as the ends of sentences about it.
-fn upkeep(health: &Health, now_unix_s: i64) -> Vec<Attention> {
+fn upkeep(health: &Health, reclaimable_bytes: u64, now_unix_s: i64) -> Vec<Attention> {
     let mut problems = Vec::new();
     if !health.is_ready {
         problems.push(
@@ -130,13 +136,12 @@ fn upkeep(health: &Health, now_unix_s: i64) -> Vec<Attention> {
         );
     }
 
-    if let Some((free, _)) =
-        health.disk.filter(|(free, size)| *free < DISK_FULL_BYTES.max(size / 100 * DISK_LOW_PERCENT))
-    {
+    let disk = health.disk.map(|(free, size)| (free + reclaimable_bytes, size));
+    if let Some((free, size)) = disk.filter(|(free, size)| *free < size / 100 * DISK_LOW_PERCENT) {
         problems.push(
             Finding::DiskLow
                 .saying(format!("has only {} MiB of free disk space. Enlarge the disk.", free >> 20))
-                .error_if(free < DISK_FULL_BYTES),
+                .error_if(free < DISK_FULL_BYTES.min(size / 32)),
         );
     }
     for (listener, expires_unix_s) in &health.certificates {

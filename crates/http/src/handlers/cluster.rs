@@ -98,13 +98,13 @@ pub(super) async fn collect(app: &App) -> Result<ClusterStatus, Error> {
     let timeline;
     (status.history, timeline) = super::history::status(app)?.unzip();
     (status.endpoints, status.feature_level) = (endpoints, service.peer_service().level());
-    status.attention = judge(&status, &health, &checkups, timeline.as_ref())?;
-    status.health = health.into_iter().map(describe_health).collect();
+    status.health = health.iter().cloned().map(describe_health).collect();
     for health in &mut status.health {
         if let Some(checkup) = checkups.iter().find(|it| it.node == health.node) {
             (health.memory, health.volume) = (checkup.memory.clone(), checkup.volume.clone());
         }
     }
+    status.attention = judge(&status, &health, &checkups, timeline.as_ref())?;
     Ok(status)
 }
 

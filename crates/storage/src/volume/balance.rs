@@ -93,7 +93,7 @@ impl Balance {
 
     /// The headroom with which a long reader should begin, if there is much less. Compaction frees nothing while it reads.
     pub fn headroom_for_reader(&self) -> Option<u64> {
-        (self.headroom() < self.slack() / 3).then(|| self.spare().min(self.slack() / 2))
+        Some(self.spare().min(self.slack() / 2)).filter(|bytes| self.headroom() < bytes / 3 * 2)
     }
 
     /// Whether everything that nobody needs should be given back now.

@@ -3,6 +3,7 @@
 //! The node that starts there has no port, no peer, no destination and a secret of its own, so it cannot touch a real cluster.
 
 use std::{
+    fs,
     io::{Write, stderr, stdout},
     path::Path,
     sync::Arc,
@@ -10,7 +11,7 @@ use std::{
 };
 
 use anyhow::{Context, anyhow, ensure};
-use consensus::env::{Env, System};
+use consensus::env::{self, Env, System};
 use node::restore::Restored;
 use peer::Grpc;
 use storage::fs::OsDisk;
@@ -25,25 +26,52 @@ use crate::{
     commands::Failure,
     config::Environment,
     embed::{Embedded, World},
+    server::signals::{Signals, hangups},
 };
 
 /// The check may share its machine with a real node.
 const SETTINGS: &str = "memory = '128MiB'";
+const NEEDS_SPACE: &str = "Set TMPDIR to a directory with disk space for the restored data, and 100 MiB more";
 const READY_WAIT_MAX: Duration = Duration::from_secs(600);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Runs the check, and prints what it has restored.
-pub(crate) fn check_restore(arguments: &RestoreArgs, environment: &Environment) -> Result<(), Failure> {
-    let scratch = tempfile::tempdir().map_err(|error| {
-        Failure::Usage(format!("{error}: set TMPDIR to a directory with disk space for the restored data"))
-    })?;
-    let (dir, began) = (scratch.path().join("data"), Instant::now());
-    let (Restored { head, totals, passed, .. }, as_of, notes) = restore_into(&dir, arguments, environment)?;
+/// Runs the check, and removes its files, also after a signal. They may hold what the backup has encrypted.
+pub(crate) fn check_restore(arguments: RestoreArgs, environment: Environment) -> Result<(), Failure> {
+    let runtime = Builder::new_current_thread().enable_all().build().context("cannot start a runtime")?;
+    runtime.block_on(async {
+        let (mut signals, mut hangups) = (Signals::new(None)?, hangups()?);
+        let scratch = tempfile::tempdir().map_err(|error| Failure::Usage(format!("{error}. {NEEDS_SPACE}")))?;
+        let (env, dir) = (System::new(), scratch.path().join("data"));
+        tokio::select! {
+            checked = env::blocking(&env, move || check(&dir, &arguments, &environment)) => return checked.map_err(with_advice),
+            () = signals.next() => {}
+            _ = hangups.recv() => {}
+        }
+        // The other thread still makes files, and must not find the directory.
+        let abandoned = scratch.path().with_added_extension("abandoned");
+        drop(fs::rename(scratch.path(), &abandoned).and_then(|()| fs::remove_dir_all(abandoned)));
+        Err(anyhow!("the check was interrupted").into())
+    })
+}
+
+/// A lack of disk space says nothing about the backup.
+fn with_advice(failure: Failure) -> Failure {
+    let line = failure.line();
+    if line.to_lowercase().contains("no space left") {
+        Failure::Usage(format!("{line}. {NEEDS_SPACE}"))
+    } else {
+        failure
+    }
+}
+
+fn check(dir: &Path, arguments: &RestoreArgs, environment: &Environment) -> Result<(), Failure> {
+    let began = Instant::now();
+    let (Restored { head, totals, passed, .. }, as_of, notes) = restore_into(dir, arguments, environment)?;
     if let Some(error) = passed.first() {
         return Err(anyhow!("a restore reaches {as_of}, but has to pass over a file: {error}").into());
     }
     let runtime = Builder::new_current_thread().enable_all().build().context("cannot start a runtime")?;
-    let ready_at = runtime.block_on(start_and_verify(&dir)).context("the restored node does not work")?;
+    let ready_at = runtime.block_on(start_and_verify(dir)).context("the restored node does not work")?;
     let said = format!(
         "Restored {} keys, {} bytes and {} API keys of cluster {}, as of {as_of}.\n\
          The check has passed. A node was ready after {:.1} s, and its data matches the hash.\n",

@@ -1,10 +1,15 @@
 //! `insid restore --check`.
 
-use std::{fs, path::Path};
+use std::{
+    fs,
+    path::Path,
+    process::{Command, Stdio},
+};
 
 use tempfile::tempdir;
 
 use super::{backups, files, path_text, run, start};
+use crate::{harness::wait_for, tour::programs};
 
 #[test]
 fn a_check_restores_to_the_end_and_leaves_nothing() {
@@ -23,6 +28,14 @@ fn a_check_restores_to_the_end_and_leaves_nothing() {
     check(&backup, 0, "Restored 0 keys");
     assert_eq!(files(archive.path()), before);
 
+    let mut command = Command::new(programs().join("insid"));
+    let waiting = command.args(["restore", "--check", "-"]).env("TMPDIR", scratch.path()).stdin(Stdio::piped());
+    let mut waiting = waiting.spawn().unwrap();
+    let _input = waiting.stdin.take();
+    wait_for("its directory", || fs::read_dir(scratch.path()).unwrap().next());
+    assert!(Command::new("kill").arg(waiting.id().to_string()).status().unwrap().success());
+    assert_eq!((waiting.wait().unwrap().code(), fs::read_dir(scratch.path()).unwrap().count()), (Some(1), 0));
+
     let cut = |file: &Path| {
         let bytes = fs::read(file).unwrap();
         fs::write(file, &bytes[..bytes.len() - 5]).unwrap();
@@ -31,5 +44,5 @@ fn a_check_restores_to_the_end_and_leaves_nothing() {
     check(archive.path(), 1, "Nothing was restored");
     cut(&backup);
     check(&backup, 1, "cannot be used");
-    check(scratch.path(), 2, "no backup");
+    check(tempdir().unwrap().path(), 1, "no scheduled backup");
 }
