@@ -11,7 +11,7 @@ use std::{
     time::Duration,
 };
 
-use storage::{Engine, Error, Pause, Urgency};
+use storage::{Engine, Error, Pause, Urgency, volume::Purpose};
 use tokio::sync::watch;
 
 use super::{
@@ -43,7 +43,7 @@ impl<E: Engine> Compactor<E> {
             let compacted = self.compact().await;
             self.backpressure.disk_space().note_compacting(false);
             let is_unfinished = match compacted {
-                Ok(()) => self.source.engine.has_replaced_files(),
+                Ok(is_done) => !is_done || self.source.engine.has_replaced_files(),
                 Err(Error::DiskFull { path }) => {
                     tracing::debug!(path, "disk full: compaction waits for room");
                     true
@@ -61,9 +61,10 @@ impl<E: Engine> Compactor<E> {
         }
     }
 
-    /// Runs compaction steps until none is due.
-    async fn compact(&self) -> Result<(), Error> {
+    /// Runs compaction steps until none is due. Returns false if it has stopped earlier, to wait for the reaper.
+    async fn compact(&self) -> Result<bool, Error> {
         let (source, measured_bytes) = (self.source.clone(), self.measured_bytes.clone());
+        let backpressure = self.backpressure.clone();
         let work = move || {
             let mut throttle = Throttle::begin(source.env.clone());
             let mut pause = |urgency| {
@@ -72,8 +73,10 @@ impl<E: Engine> Compactor<E> {
             };
             loop {
                 measured_bytes.store(source.measure(&mut pause)?, Relaxed);
-                if !source.engine.compact(&mut pause)? {
-                    return Ok(());
+                if !backpressure.disk_space().is_full() && source.is_mostly_unreaped()? {
+                    return Ok(false);
+                } else if !source.engine.compact(&mut pause)? {
+                    return Ok(true);
                 }
             }
         };
@@ -82,6 +85,15 @@ impl<E: Engine> Compactor<E> {
 }
 
 impl<E: Engine> CheckpointSource<E> {
+    /// Whether compaction would rewrite mostly rows that the reaper is about to remove, while no command waits for disk space.
+    fn is_mostly_unreaped(&self) -> Result<bool, Error> {
+        let Some(balance) = self.engine.volume().map(|volume| volume.balance()) else { return Ok(false) };
+        let unreaped_bytes: u64 =
+            self.shared.reader().unreaped().map_err(unreadable)?.iter().map(|(_, bytes)| bytes).sum();
+        let is_needed = balance.wanted > 0 || balance.uncovered() > 0 || balance.available(Purpose::Write) == 0;
+        Ok(unreaped_bytes / 16 > balance.stored + (1 << 20) && !is_needed)
+    }
+
     /// Tells the ledger what the rows take beyond their keys and values, and returns the size of those.
     fn measure(&self, pause: Pause<'_>) -> Result<u64, Error> {
         let Some(volume) = self.engine.volume() else { return Ok(0) };

@@ -163,3 +163,28 @@ fn rows_outlast_crashes_and_older_views_stay_whole_while_runs_are_trimmed() {
     }
     assert!(trimmed > 50, "{trimmed}");
 }
+
+#[test]
+fn a_pass_does_not_go_on_to_rewrite_rows_that_were_deleted_meanwhile() {
+    for value_bytes in [1_000, 9_000] {
+        let (mut store, keys) = (Store::new(), 8 * MIB / value_bytes as u64);
+        store.disk.set_capacity(Some(24 * MIB));
+        store.change(0..keys, Some((value_bytes, 0)));
+        store.compact();
+        store.change((0..keys).step_by(2), Some((value_bytes, 1)));
+        assert!((0..3).all(|_| store.step()));
+        store.change(10..keys, None);
+        let bottom = |store: &Store| {
+            Vec::from_iter(store.manifest().lines().filter(|line| line.starts_with("bottom")).map(str::to_owned))
+        };
+        let (mut seen, mut written_runs) = (bottom(&store), 0);
+        assert!(seen.len() > 8, "{seen:?}");
+        while store.step() {
+            let new = Vec::from_iter(bottom(&store).into_iter().filter(|line| !seen.contains(line)));
+            written_runs += new.len();
+            seen.extend(new);
+        }
+        assert!(written_runs <= 3 && store.disk.used_bytes() < MIB, "{written_runs}: {}", store.manifest());
+        assert_has(&store.engine.view(), &store.model);
+    }
+}

@@ -32,7 +32,7 @@ fn a_check_restores_to_the_end_and_leaves_nothing() {
     let waiting = command.args(["restore", "--check", "-"]).env("TMPDIR", scratch.path()).stdin(Stdio::piped());
     let mut waiting = waiting.spawn().unwrap();
     let _input = waiting.stdin.take();
-    wait_for("its directory", || fs::read_dir(scratch.path()).unwrap().next());
+    wait_for("its directory", || fs::read_dir(scratch.path()).unwrap().next()).unwrap();
     assert!(Command::new("kill").arg(waiting.id().to_string()).status().unwrap().success());
     assert_eq!((waiting.wait().unwrap().code(), fs::read_dir(scratch.path()).unwrap().count()), (Some(1), 0));
 

@@ -171,6 +171,7 @@ impl Compaction {
             return Ok(true);
         }
         shadow::estimate(levels, pace)?;
+        pass.iter_mut().for_each(|pass| pass.restart_if_outdated(levels));
         if pass.is_none() {
             let due = || policy::pass(levels, &space).map(|plan| Pass::begin(levels, plan));
             *pass = Scrub::pass(scrub, levels, &space).or_else(due);

@@ -68,6 +68,13 @@ impl Pass {
         }
     }
 
+    /// Begins again with all upper runs if the newer ones have deleted an eighth of the rows, which this pass would still rewrite.
+    pub(super) fn restart_if_outdated(&mut self, levels: &Levels) {
+        if self.live_bytes(levels) < self.live_bytes / 8 * 7 {
+            *self = Self::begin(levels, self.plan.clone());
+        }
+    }
+
     /// Returns the number of upper runs that the pass merges.
     pub(super) fn inputs(&self) -> usize {
         self.inputs.len()
