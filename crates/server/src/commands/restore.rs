@@ -76,11 +76,22 @@ fn restore_into(dir: &Path, arguments: &RestoreArgs, environment: &Environment) 
         arguments.identity.as_deref().or(config.as_ref().and_then(|it| it.backup_identity_file.as_deref()));
     let identities = identity_file.map(archive::read_identities).transpose();
     let identities = identities.map_err(|error| Failure::Usage(format!("{error:#}")))?.unwrap_or_default();
-    match arguments.file.to_str().filter(|it| it.starts_with("s3://")) {
+    let done = match arguments.file.to_str().filter(|it| it.starts_with("s3://")) {
         Some(location) => from_bucket(location, config.as_ref(), &identities, arguments, dir),
         None if arguments.file.is_dir() => from_archive(&Folder(arguments.file.clone()), &identities, arguments, dir),
         None => from_file(&identities, arguments, dir),
-    }
+    };
+    done.map_err(|failure| match failure {
+        Failure::Other(error) if is_encrypted(&error) => {
+            anyhow!("{error:#}. Give --identity with a recipient's secret key").into()
+        }
+        failure => failure,
+    })
+}
+
+fn is_encrypted(error: &anyhow::Error) -> bool {
+    matches!(error.downcast_ref(), Some(backup::Error::Encrypted { .. }))
+        || matches!(error.downcast_ref(), Some(files::Error::File { error: backup::Error::Encrypted { .. }, .. }))
 }
 
 fn from_file(identities: &Identities, arguments: &RestoreArgs, dir: &Path) -> Done {

@@ -38,7 +38,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Runs the check, and removes its files, also after a signal. They may hold what the backup has encrypted.
 pub(crate) fn check_restore(arguments: RestoreArgs, environment: Environment) -> Result<(), Failure> {
     let runtime = Builder::new_current_thread().enable_all().build().context("cannot start a runtime")?;
-    runtime.block_on(async {
+    let checked = runtime.block_on(async {
         let (mut signals, mut hangups) = (Signals::new(None)?, hangups()?);
         let scratch = tempfile::tempdir().map_err(|error| Failure::Usage(format!("{error}. {NEEDS_SPACE}")))?;
         let (env, dir) = (System::new(), scratch.path().join("data"));
@@ -51,7 +51,10 @@ pub(crate) fn check_restore(arguments: RestoreArgs, environment: Environment) ->
         let abandoned = scratch.path().with_added_extension("abandoned");
         drop(fs::rename(scratch.path(), &abandoned).and_then(|()| fs::remove_dir_all(abandoned)));
         Err(anyhow!("the check was interrupted").into())
-    })
+    });
+    // That thread may wait for standard input for ever.
+    runtime.shutdown_background();
+    checked
 }
 
 /// A lack of disk space says nothing about the backup.

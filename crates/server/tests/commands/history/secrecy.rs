@@ -60,6 +60,8 @@ fn the_age_program_opens_an_encrypted_archive_and_nothing_else_does() {
         "{:?}",
         check(&[])
     );
+    let (code, said) = run("insid", &["restore", "--check", path_text(archive.path())], &[]);
+    assert!(code == 1 && said.contains("Give --identity"), "{said}");
     cluster.restart(0);
     cluster.await_problem("`backup_identity_file` is not set");
     assert!(
