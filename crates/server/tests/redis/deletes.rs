@@ -58,7 +58,7 @@ fn del_is_atomic_up_to_the_bound() {
 fn flushdb_is_atomic_above_the_bound() {
     assert_atomic("0", DELETE_KEYS_MAX + 10_000, |redis, _| {
         assert_eq!(redis.pipeline(&["FLUSHDB", "KEYS *"]), ["OK", "[]"]);
-        assert_eq!(redis.pipeline(&["SELECT 1", "SET a 1", "KEYS *", "FLUSHALL", "SELECT 0"])[2..4], ["[a]", "OK"]);
+        assert_eq!(redis.pipeline(&["SELECT 1", "SET a 1", "KEYS *", "FLUSHDB", "SELECT 0"])[2..4], ["[a]", "OK"]);
     });
 }
 

@@ -114,6 +114,7 @@ mod tests {
     fn a_write_gets_its_space_although_the_ballast_has_grown_meanwhile() {
         let disk = FaultyDisk::new();
         disk.set_capacity(Some(8 << 20));
+        disk.create_dir(Path::new("/")).unwrap();
         let file = disk.create(Path::new("/file")).unwrap();
         let volume = Volume::new(Arc::new(disk), Path::new("/"));
         volume.fit_segments(4 << 20..=4 << 20);
