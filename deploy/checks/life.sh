@@ -60,8 +60,8 @@ prints OK cli flushall
 cp orders flushed
 prints OK cli set mylist written-since
 goes_on
-eventually prints '*flush*' step 2 1
-AT=$(step 2 1 | grep -oP 'flush.*--at \K\d+' | head -n 1) step 2 2 | tee undone
+step 2 1 | tee undone
+prints '*flush*' step 2 2
 prints imported cli get catalog
 prints written-since cli get mylist
 grep -x '  mylist' undone
@@ -101,7 +101,7 @@ INSIDB_API_KEY=$blog prints 0 cli exists catalog
 
 echo "Three nodes outlive their leader, and keep the undo."
 echo "INSIDB_INSTANCE_SECRET=$(openssl rand -base64 32)" >>.env
-eventually prints '*restorable from*' step 2 1
+eventually prints '*restorable from*' step 2 2
 prints OK cli set before-growth kept
 AT=$(operator keys history default --json | jq '.windows[-1].to.position')
 prints 1 cli del before-growth

@@ -68,12 +68,15 @@ pub(super) async fn run(command: Command, admin: &Admin, session: &mut Session) 
         }
         plans.insert(0, plan);
     }
-    let returning = plans.iter().filter_map(|plan| Some(&plan.difference.as_ref()?.returning));
-    let count: u64 = returning.clone().map(|keys| keys.count).sum();
+    let planned = plans.iter().filter_map(|plan| plan.difference.as_ref());
+    let count: u64 = planned.clone().map(|it| it.returning.count).sum();
     if count == 0 {
         return Err(nothing(&format!("{flush} has deleted no key that is absent now")));
     } else if !out.json {
-        returning.filter(|keys| keys.count > 0).try_for_each(|keys| print_keys(keys, "would come back", out))?;
+        planned
+            .flat_map(|it| [(&it.returning, "would come back"), (&it.changing, "would keep what was written since")])
+            .filter(|(keys, _)| keys.count > 0)
+            .try_for_each(|(keys, predicate)| print_keys(keys, predicate, out))?;
     }
     if command.dry_run {
         return Ok(if out.json { out.json(&plans) } else { Ok(()) }.map(|()| Exit::Done)?);

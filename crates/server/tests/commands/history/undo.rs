@@ -24,7 +24,8 @@ fn the_last_flush_is_undone_once_and_only_in_its_databases() {
     undo(&[], 1, "is undone already");
 
     redis.pipeline(&["RPUSH jobs a", "SELECT 2", "MSET a 1 b 2", "FLUSHDB", "SET b new", "SELECT 0", "LPOP jobs"]);
-    undo(&["--dry-run"], 0, "1 key would come back\n  a  (database 2)");
+    let plan = "1 key would come back\n  a  (database 2)\n1 key would keep what was written since\n  b  (database 2)";
+    undo(&["--dry-run"], 0, plan);
     undo(&[], 0, "left as they are: 1 key");
     assert_eq!(redis.pipeline(&["DBSIZE", "SELECT 2", "MGET a b", "FLUSHDB"]), ["0", "OK", "[1 new]", "OK"]);
 
