@@ -13,7 +13,7 @@ pub const STANDSTILL_MAX: Duration = Duration::from_secs(20);
 /// Has compaction free the space for the writes during a backup or a snapshot, whose view will keep it from freeing more. Gives up after `wait_max`.
 pub async fn make_headroom(volume: &Arc<Volume>, wait_max: Duration) {
     if let Some(bytes) = volume.balance().headroom_for_reader() {
-        drop(timeout(wait_max, claim(volume, bytes, STANDSTILL_MAX / 4)).await);
+        drop(timeout(wait_max, claim(volume, bytes, STANDSTILL_MAX)).await);
     }
 }
 

@@ -23,9 +23,10 @@ const DRAIN_TIME: Duration = Duration::from_secs(1);
 const HELD_DRAIN_TIME: Duration = Duration::from_secs(8);
 /// Writes may be this far ahead of their pace.
 const BURST: Duration = Duration::from_millis(50);
-/// The most that one command delays the next, and the same while nothing can be freed.
+/// The most that one command delays the next.
 const SLOT_MAX: Duration = Duration::from_millis(500);
-const HELD_SLOT_MAX: Duration = Duration::from_millis(1_500);
+/// The same while nothing can be freed, or while a job waits for what is freed. It is half of an application's usual patience.
+const LONG_SLOT_MAX: Duration = Duration::from_millis(2_500);
 /// How often a command that waits asks for its space again.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// After this long, a command takes the space of the next higher priority, if it may.
@@ -69,7 +70,8 @@ impl Pace {
         *held_since = (balance.held > 0).then(|| held_since.unwrap_or(now));
         let held = held_since.map_or(Duration::ZERO, |since| now - since);
         let (drain_time, slot_max) = match held > DRAIN_TIME || spare_bytes == left_bytes {
-            true => (HELD_DRAIN_TIME + 2 * held, HELD_SLOT_MAX),
+            true => (HELD_DRAIN_TIME + 2 * held, LONG_SLOT_MAX),
+            false if balance.uncovered() > 0 => (DRAIN_TIME, LONG_SLOT_MAX),
             false => (DRAIN_TIME, SLOT_MAX),
         };
         let slot = drain_time.mul_f64(bytes as f64 / left_bytes as f64).min(slot_max);
@@ -292,6 +294,16 @@ mod tests {
         assert_eq!((admit(&space, Some(9)).await, space.is_full()), (Err(Error::DiskFull), true));
         space.note_headroom(MIB);
         assert!(!space.is_full());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn large_writes_get_only_a_trickle_of_the_space_that_a_job_waits_for() {
+        let (space, volume) = space();
+        let _garbage = volume.reserve(Purpose::Store, volume.balance().headroom() - 10 * MIB).unwrap();
+        let _job = volume.claim(30 * MIB).unwrap();
+        assert_eq!(volume.balance().headroom(), MIB / 2);
+        admit(&space, Some(1 << 19)).await.unwrap();
+        assert_eq!(admit(&space, Some(1 << 19)).await.unwrap() / 100, 19);
     }
 
     #[tokio::test(start_paused = true)]
