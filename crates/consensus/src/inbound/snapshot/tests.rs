@@ -239,8 +239,10 @@ async fn a_damaged_snapshot_is_thrown_away_and_comes_again() {
     damaged[source.bytes.len() / 2] ^= 1;
     let mut first = source.open(&receiver, source.vote());
     assert_eq!(first.have().await, 0);
-    first.send(&damaged).await;
-    first.end().await;
+    // The receiver may close the stream as soon as it has met the damage.
+    for frame in damaged.chunks(1_000_000).map(|it| SnapshotFrame::Piece(it.to_vec())).chain([SnapshotFrame::End]) {
+        drop(first.frames.send(message::encode(&frame)).await);
+    }
     assert!(matches!(first.answer().await, Some(SnapshotAnswer::Failed(_))));
 
     let mut second = source.open(&receiver, source.vote());
