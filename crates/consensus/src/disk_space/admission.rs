@@ -2,6 +2,7 @@
 //!
 //! A writer can outrun compaction. Writes are therefore paced: together they may take the volume's headroom no faster than within a second, so
 //! the less is left, the slower they get. That settles at the rate at which compaction frees space, without a write ever standing still.
+//! The pace takes at most half of a write's time, so only a real lack of space refuses it.
 
 use std::{
     sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed},
@@ -58,13 +59,13 @@ impl Pace {
     }
 
     /// When a command of this size may go on. `None` if it need not wait.
-    fn slot(&self, balance: &Balance, bytes: u64, deadline: Instant) -> Result<Option<Instant>, Error> {
+    fn slot(&self, balance: &Balance, bytes: u64, deadline: Instant) -> Option<Instant> {
         /// Nothing writes this much in a few seconds, so a large volume costs no reading of the clock.
         const AMPLE_BYTES: u64 = 8 << 30;
         let spare_bytes = if balance.is_backing_up { balance.spare().max(balance.headroom() / 2) } else { u64::MAX };
         let left_bytes = balance.headroom().min(spare_bytes).max(1);
         if left_bytes >= AMPLE_BYTES {
-            return Ok(None);
+            return None;
         }
         let (now, mut held_since) = (Instant::now(), self.held_since.lock());
         *held_since = (balance.held > 0).then(|| held_since.unwrap_or(now));
@@ -76,12 +77,10 @@ impl Pace {
         };
         let slot = drain_time.mul_f64(bytes as f64 / left_bytes as f64).min(slot_max);
         let mut next_slot = self.next_slot.lock();
-        let start = next_slot.map_or(now, |next| next.max(now));
-        if start > deadline.max(now + BURST) {
-            return Err(Error::Overloaded);
-        }
-        *next_slot = Some(start + slot);
-        Ok((start > now + BURST).then(|| start - BURST))
+        let next = next_slot.map_or(now, |next| next.max(now));
+        let start = next.min(now + deadline.saturating_duration_since(now) / 2);
+        *next_slot = Some(next.max(start + slot));
+        (start > now + BURST).then(|| start - BURST)
     }
 }
 
@@ -151,7 +150,7 @@ impl DiskSpace {
         } else if !may_grow {
             return Err(Error::DiskFull);
         }
-        let slot = self.pace.slot(balance, disk_bytes(bytes), deadline)?;
+        let slot = self.pace.slot(balance, disk_bytes(bytes), deadline);
         let admission = if slot.is_none() { volume.admit(Purpose::Write, disk_bytes(bytes)).ok() } else { None };
         Ok(admission.map_or(Decision::WaitsAsWrite(volume, slot), |it| Decision::Admitted(Some(it))))
     }
@@ -262,15 +261,17 @@ mod tests {
 
     /// Admits a put of so many bytes, or a delete. Returns the milliseconds that it has waited.
     async fn admit(space: &DiskSpace, bytes: Option<usize>) -> Result<u128, Error> {
+        admit_within(space, bytes, Duration::from_secs(5)).await
+    }
+
+    async fn admit_within(space: &DiskSpace, bytes: Option<usize>, time: Duration) -> Result<u128, Error> {
         let (key, condition) = (Key::new("k", 9).unwrap(), Condition::Always);
         let write = match bytes {
             Some(bytes) => Write::put(key, Value::new(vec![0; bytes], bytes).unwrap(), condition),
             None => Write::Delete { key, condition },
         };
         let (command, began) = (Command::Writes(Writes::of_root([write], Mode::Plain)), Instant::now());
-        space
-            .admit((&command, command.weight_bytes() as u64), &MemoryLog::default(), began + Duration::from_secs(5))
-            .await?;
+        space.admit((&command, command.weight_bytes() as u64), &MemoryLog::default(), began + time).await?;
         Ok(began.elapsed().as_millis())
     }
 
@@ -304,6 +305,8 @@ mod tests {
         assert_eq!(volume.balance().headroom(), MIB / 2);
         admit(&space, Some(1 << 19)).await.unwrap();
         assert_eq!(admit(&space, Some(1 << 19)).await.unwrap() / 100, 19);
+        let impatient = admit_within(&space, Some(9), timing::REQUEST_TIME_MAX).await;
+        assert_eq!(impatient, Ok(325), "a write that cannot wait for its slot is slowed, and not refused");
     }
 
     #[tokio::test(start_paused = true)]
