@@ -147,6 +147,14 @@ pub trait Transaction: Read + Send {
         keys.iter().for_each(|key| self.delete(key.as_ref()));
     }
 
+    /// Removes all keys from `start` up to, but not including, `end`. A durable engine does not read them.
+    fn delete_range(&mut self, start: &[u8], end: &[u8]) -> Result<()> {
+        let rows = self.scan(KeyRange { start: start.into(), end: Some(end.into()) });
+        let keys: Vec<Bytes> = rows.map(|row| Ok(row?.0)).collect::<Result<_>>()?;
+        self.delete_sorted(&keys);
+        Ok(())
+    }
+
     /// Captures the current state of the transaction. The cost does not depend on the transaction's size.
     fn savepoint(&self) -> Self::Savepoint;
 

@@ -13,7 +13,7 @@ pub use os::OsDisk;
 /// limit one sync of the Raft log could take as long as a whole checkpoint.
 pub const UNSYNCED_BYTES_MAX: u64 = 128 << 10;
 
-/// The most disk space that is freed at once. That takes about as long as a few syncs of the log.
+/// The disk space that is usually freed at once. That takes about as long as a few syncs of the log.
 pub const FREED_BYTES_MAX: u64 = 1 << 20;
 
 /// The unit in which disk space is allocated.
@@ -38,14 +38,14 @@ pub fn sync_found(file: &dyn File) -> io::Result<()> {
     Ok(())
 }
 
-/// Truncates a removed `file` by one step, and returns whether it did. A file that still has a hard link is left intact, because
+/// Truncates a removed `file` by `step_bytes`, and returns whether it did. A file that still has a hard link is left intact, because
 /// it belongs to a copy of the directory.
-pub fn shorten(file: &dyn File) -> io::Result<bool> {
+pub fn shorten(file: &dyn File, step_bytes: u64) -> io::Result<bool> {
     let bytes = file.len()?;
     if file.allocated_bytes()? == 0 || bytes == 0 || file.has_name()? {
         return Ok(false);
     }
-    file.set_len(bytes.saturating_sub(FREED_BYTES_MAX))?;
+    file.set_len(bytes.saturating_sub(step_bytes))?;
     // Without a sync, the file system's journal would batch the truncations and free all blocks at once.
     file.sync_data()?;
     Ok(true)

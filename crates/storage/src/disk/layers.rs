@@ -3,7 +3,10 @@
 
 use std::{iter::Peekable, sync::Arc, task::Poll};
 
-use super::lsm::{Found, Levels, LevelsScan, ValueRef};
+use super::lsm::{
+    Found, Levels, LevelsScan, ValueRef,
+    ranges::{self, Ranges},
+};
 use crate::{
     engine::{Bytes, Error, KeyRange, Read, Result, Row, View, copy_part},
     tree::{Change, Mark, Range, Tree},
@@ -22,6 +25,8 @@ const TOMBSTONES_MAX: usize = 64;
 #[derive(Clone, Debug, Default)]
 pub(super) struct Layer {
     changes: Tree,
+    /// Range tombstones. They hide the rows of the layers below, and not those of `changes`.
+    ranges: Option<Arc<Ranges>>,
     /// A Bloom filter over the keys of `changes`.
     filter: Option<KeyFilter>,
     /// The number of rows in `changes`, including tombstones.
@@ -41,7 +46,40 @@ impl Layer {
     }
 
     fn get(&self, key: &[u8]) -> Option<Change> {
-        if self.may_have(key) { self.changes.get(key) } else { None }
+        let own = if self.may_have(key) { self.changes.get(key) } else { None };
+        own.or_else(|| self.range_at(key).map(|_| None))
+    }
+
+    /// The range tombstones that end after `key`.
+    #[inline]
+    pub(super) fn ranges_from(&self, key: &[u8]) -> &[ranges::Range] {
+        self.ranges.as_ref().map_or(&[], |ranges| ranges.ending_after(key))
+    }
+
+    /// The range tombstone that covers `key`.
+    #[inline]
+    pub(super) fn range_at(&self, key: &[u8]) -> Option<&ranges::Range> {
+        self.ranges_from(key).first().filter(|(start, _)| **start <= *key)
+    }
+
+    /// Deletes a range from this layer and from all below. Its start gets a tombstone, so that the layer and its run are not empty.
+    pub(super) fn remove_range(&mut self, start: &[u8], end: &[u8]) {
+        let own = self.changes.range(&KeyRange { start: start.into(), end: Some(end.into()) });
+        let own: Vec<Bytes> = own.filter_map(|(key, change)| change.map(|_| key)).collect();
+        self.mark_sorted(&own, Mark::Removed);
+        self.set(start, None);
+        self.ranges = Some(Arc::new(Ranges::of([self.ranges_from(&[]), &[(start.into(), end.into())]].concat())));
+    }
+
+    /// Ends `range` at the next bound of a range tombstone. Returns whether the layers below are hidden within it.
+    fn cut(&self, range: &mut KeyRange) -> bool {
+        let Some((start, end)) = self.ranges_from(&range.start).first() else { return false };
+        let hides = **start <= *range.start;
+        let bound = if hides { end } else { start };
+        if range.end.as_ref().is_none_or(|end| **bound < **end) {
+            range.end = Some(bound.as_slice().into());
+        }
+        hides
     }
 
     /// Returns to an earlier clone.
@@ -129,7 +167,7 @@ impl Layers {
     /// As [`Layers::change`], for the writer.
     pub(super) fn change_to_put(&self, key: &[u8]) -> Option<Change> {
         let active = if self.active.may_have(key) { self.active.changes.get_to_put(key) } else { None };
-        active.or_else(|| self.frozen.as_ref()?.get(key))
+        active.or_else(|| self.active.range_at(key).map(|_| None)).or_else(|| self.frozen.as_ref()?.get(key))
     }
 
     /// Returns the live rows of `range` in key order.
@@ -144,17 +182,28 @@ impl Layers {
         })
     }
 
+    /// As [`View::keys`].
+    pub(super) fn keys<'a>(&'a self, range: &KeyRange, offset: u64) -> impl Iterator<Item = Result<Bytes>> + use<'a> {
+        self.merge(range, offset).map(|row| row.map(|(key, _)| key))
+    }
+
     /// Merges all layers over `range`, and skips the first `offset` rows. Long values are not read.
     fn merge(&self, range: &KeyRange, offset: u64) -> Merge<'_> {
         let (layers, range_end) = (self, range.end.clone());
-        let nothing = Merge { layers, range_end, active: None, frozen: None, levels: None, offset: 0, removals: 0 };
+        let (active, frozen, levels, next_part) = (None, None, None, None);
+        let nothing = Merge { layers, range_end, next_part, active, frozen, levels, offset: 0, removals: 0 };
         if range.is_empty() {
             return nothing;
         }
+        let mut part = range.clone();
+        let hides_frozen = self.active.cut(&mut part);
+        let frozen = self.frozen.as_ref().filter(|_| !hides_frozen);
+        let hides_levels = hides_frozen || frozen.is_some_and(|frozen| frozen.cut(&mut part));
         Merge {
-            active: Some(self.active.scan(range)),
-            frozen: self.frozen.as_ref().map(|frozen| frozen.scan(range)),
-            levels: Some(self.levels.scan(range)),
+            active: Some(self.active.scan(&part)),
+            frozen: frozen.map(|frozen| frozen.scan(&part)),
+            levels: (!hides_levels).then(|| self.levels.scan(&part)),
+            next_part: part.end.filter(|end| Some(end) != range.end.as_ref()),
             offset,
             ..nothing
         }
@@ -187,7 +236,8 @@ impl Read for DiskView {
 
 impl View for DiskView {
     fn visit(&self, key: &[u8], visit: &mut dyn FnMut(&[u8])) -> Result<()> {
-        let mut has = |layer: &Layer| layer.may_have(key) && layer.changes.visit(key, visit);
+        let mut has =
+            |layer: &Layer| layer.may_have(key) && layer.changes.visit(key, visit) || layer.range_at(key).is_some();
         if has(&self.0.active) || self.0.frozen.as_ref().is_some_and(has) {
             Ok(())
         } else {
@@ -207,7 +257,7 @@ impl View for DiskView {
     }
 
     fn keys(&self, range: KeyRange, offset: u64) -> impl Iterator<Item = Result<Bytes>> + Send + '_ {
-        self.0.merge(&range, offset).map(|row| row.map(|(key, _)| key))
+        self.0.keys(&range, offset)
     }
 }
 
@@ -217,6 +267,8 @@ type LayerScan<'a> = Peekable<Range<'a>>;
 struct Merge<'a> {
     layers: &'a Layers,
     range_end: Option<Bytes>,
+    /// Where a range tombstone begins or ends, so that other layers are visible from there on.
+    next_part: Option<Bytes>,
     active: Option<LayerScan<'a>>,
     frozen: Option<LayerScan<'a>>,
     levels: Option<LevelsScan<'a>>,
@@ -255,7 +307,11 @@ impl Merge<'_> {
             };
             let active = self.active.as_mut().and_then(Peekable::peek).map(|(key, _)| key);
             let frozen = self.frozen.as_mut().and_then(Peekable::peek).map(|(key, _)| key);
-            let least = [active, frozen, levels].into_iter().flatten().min()?.clone();
+            let Some(least) = [active, frozen, levels].into_iter().flatten().min().cloned() else {
+                let rest = KeyRange { start: self.next_part.take()?, end: self.range_end.take() };
+                *self = self.layers.merge(&rest, self.offset);
+                continue;
+            };
             if let Some(value_ref) = self.take(&least) {
                 return Some(Ok((least, value_ref)));
             }
@@ -319,6 +375,6 @@ impl Merge<'_> {
     }
 
     fn end(&mut self) {
-        (self.active, self.frozen, self.levels, self.offset) = (None, None, None, 0);
+        (self.active, self.frozen, self.levels, self.next_part, self.offset) = (None, None, None, None, 0);
     }
 }

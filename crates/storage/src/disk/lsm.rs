@@ -22,7 +22,7 @@ mod long_values;
 mod manifest;
 mod merge;
 mod output;
-mod ranges;
+pub(super) mod ranges;
 mod run;
 mod scan;
 pub(super) mod store;

@@ -171,6 +171,7 @@ impl DiskEngine {
         let _guard = self.writer.take();
         let now = self.published.load();
         let mut active = now.frozen.clone().unwrap_or_default();
+        now.active.ranges_from(&[]).iter().for_each(|(start, end)| active.remove_range(start, end));
         for (key, change) in now.active.changes() {
             active.set(&key, change.as_deref());
         }

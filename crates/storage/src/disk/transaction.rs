@@ -6,6 +6,7 @@ use std::sync::Arc;
 use super::{
     DiskEngine, durable,
     layers::{DiskView, Layer, Layers},
+    lsm::ranges::RANGE_ROWS_MIN,
 };
 use crate::{
     engine::{Bytes, KeyRange, Prefetched, Read, Result, Row, Transaction},
@@ -80,6 +81,16 @@ impl Transaction for DiskTransaction<'_> {
 
     fn delete_sorted<K: AsRef<[u8]>>(&mut self, keys: &[K]) {
         self.layers.active.mark_sorted(keys, Mark::Removed);
+    }
+
+    fn delete_range(&mut self, start: &[u8], end: &[u8]) -> Result<()> {
+        let range = KeyRange { start: start.into(), end: Some(end.into()) };
+        let first: Vec<Bytes> = self.layers.keys(&range, 0).take(RANGE_ROWS_MIN).collect::<Result<_>>()?;
+        match first.len() {
+            RANGE_ROWS_MIN => self.layers.active.remove_range(start, end),
+            _ => self.delete_sorted(&first),
+        }
+        Ok(())
     }
 
     fn savepoint(&self) -> DiskSavepoint {

@@ -11,6 +11,7 @@
 use std::ops::RangeInclusive;
 
 use super::Shortage;
+use crate::fs::FREED_BYTES_MAX;
 
 /// What disk space is reserved for, in the order of priority.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -131,6 +132,12 @@ impl Balance {
     /// The size of a checkpoint, and of a step of compaction.
     pub fn step(&self) -> u64 {
         (self.capacity() / 64).max(self.segment / 2)
+    }
+
+    /// How much of a replaced file is freed at once. That is more when much of the store is garbage, so that a flush of any size takes only
+    /// some hundred syncs.
+    pub fn freed_at_once(&self) -> u64 {
+        (self.store().saturating_sub(self.live() / 2 * 3) / 128).max(FREED_BYTES_MAX)
     }
 
     /// The most bytes of log that are kept for the archive. Twice as much is kept for a member that catches up.
@@ -328,6 +335,7 @@ mod tests {
         let mut littered = Balance { free: 6 * MIB, files: [50 * MIB, 850 * MIB, 0], ..compacted };
         assert_eq!((littered.stored_max(), littered.spare()), (compacted.stored_max(), compacted.spare()));
         assert!(littered.is_short() && littered.may_grow(MIB) && !compacted.is_short());
+        assert_eq!([compacted, littered].map(|balance| balance.freed_at_once() / MIB), [1, 5]);
         littered.claim(200 * MIB).unwrap();
         assert_eq!(littered.uncovered(), 206 * MIB);
     }

@@ -109,3 +109,89 @@ fn what_is_between_removed_ranges_is_found() {
         }
     }
 }
+
+/// Deletes a range, and writes a few rows. One time in four, it takes both back.
+fn delete_range(engine: &DiskEngine, random: &mut Random, model: &mut BTreeMap<Bytes, Bytes>) {
+    let (mut transaction, before) = (engine.begin(), model.clone());
+    let (savepoint, start) = (transaction.savepoint(), random.below(KEYS));
+    let range = key(start)..key(start + random.below(900));
+    transaction.delete_range(&range.start, &range.end).unwrap();
+    model.retain(|key, _| !range.contains(key));
+    let (step, value) = (1 + random.below(9), random.below(1 << 40).to_be_bytes());
+    for number in (random.below(KEYS)..KEYS).step_by(step as usize).take(random.below(400) as usize) {
+        transaction.put(&key(number), &value);
+        model.insert(key(number), value.into());
+    }
+    if random.below(4) == 0 {
+        transaction.rollback(savepoint);
+        *model = before;
+    }
+    for key in (0..KEYS).step_by(37).map(key) {
+        assert_eq!(transaction.get(&key).unwrap().as_ref(), model.get(&key));
+    }
+    transaction.commit().unwrap();
+}
+
+fn assert_same(view: &impl View, random: &mut Random, model: &BTreeMap<Bytes, Bytes>) {
+    assert!(view.scan(KeyRange::prefix(b"")).map(Result::unwrap).eq(model.clone()));
+    for _ in 0..20 {
+        let (first, offset) = (random.below(KEYS), random.below(300));
+        let (start, end) = (key(first), key(first + random.below(KEYS)));
+        let found = view.keys(KeyRange { start: start.clone(), end: Some(end.clone()) }, offset).take(50);
+        let expected = model.range(start.clone()..end).skip(offset as usize).take(50);
+        assert!(found.map(Result::unwrap).eq(expected.map(|(key, _)| key.clone())));
+        let mut visited = None;
+        view.visit(&start, &mut |value| visited = Some(Bytes::from(value))).unwrap();
+        assert_eq!([view.get(&start).unwrap().as_ref(), visited.as_ref()], [model.get(&start); 2]);
+    }
+}
+
+/// Ranges are deleted before and during checkpoints, some of which fail. An older view keeps its rows.
+#[test]
+fn a_deleted_range_hides_exactly_the_older_rows() {
+    for seed in 0..30 {
+        let (random, disk, mut model) = (&mut Random(seed), FaultyDisk::new(), BTreeMap::new());
+        let engine = open(&disk);
+        change(&engine, random, &mut model);
+        for _ in 0..8 {
+            let (older, then) = (engine.view(), model.clone());
+            (0..random.below(3)).for_each(|_| delete_range(&engine, random, &mut model));
+            let beside = |_: &_| {
+                for _ in 0..random.below(3) {
+                    delete_range(&engine, random, &mut model);
+                    assert_same(&engine.view(), random, &model);
+                }
+                if random.below(3) == 0 { Err(storage::Error::Cancelled) } else { Ok(()) }
+            };
+            drop(engine.checkpoint_when(beside, &mut |_| true));
+            engine.compact(&mut |_| true).unwrap();
+            assert_same(&engine.view(), random, &model);
+            assert_same(&older, random, &then);
+        }
+        engine.checkpoint().unwrap();
+        disk.crash();
+        drop(engine);
+        assert_same(&open(&disk).view(), random, &model);
+    }
+}
+
+#[test]
+fn a_range_is_deleted_without_reading_it() {
+    let disk = FaultyDisk::new();
+    let engine = open(&disk);
+    let mut transaction = engine.begin();
+    (0..60_000).for_each(|number| transaction.put(&key(number), &[7; 100]));
+    transaction.commit().unwrap();
+    engine.checkpoint().unwrap();
+    while engine.compact(&mut |_| true).unwrap() {}
+    let (before, mut transaction) = (disk.operations(), engine.begin());
+    transaction.delete_range(&key(1), &key(60_000)).unwrap();
+    transaction.commit().unwrap();
+    assert!(engine.dirty_bytes() < 100);
+    engine.checkpoint().unwrap();
+    while engine.compact(&mut |_| true).unwrap() {}
+    // Reading all rows would take about 2,000 blocks.
+    assert!(disk.operations() - before < 200, "{}", disk.operations() - before);
+    assert!(disk.used_bytes() < 100_000, "{}", disk.used_bytes());
+    assert_eq!(engine.view().keys(KeyRange::prefix(b""), 0).count(), 1);
+}

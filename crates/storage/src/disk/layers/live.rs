@@ -10,7 +10,8 @@
 //!    tree together.
 //!
 //! The rows below a layer never change during the layer's lifetime, because a checkpoint only moves the frozen layer
-//! into the LSM tree. So a mark is valid in every view that shares the leaf.
+//! into the LSM tree. So a mark is valid in every view that shares the leaf. For the same reason the layers' range tombstones
+//! are ignored here: an older view may lack them. The scan skips the rows that they hide.
 
 use super::Layers;
 use crate::{

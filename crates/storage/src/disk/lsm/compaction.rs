@@ -148,7 +148,7 @@ impl Compaction {
     ) -> Result<bool> {
         let mut state = self.state();
         let State { pass, scrub, unverified, replaced } = &mut *state;
-        let held_bytes = replaced.free_unread(pace)?;
+        let held_bytes = replaced.free_unread(store.volume.balance().freed_at_once(), pace)?;
         store.volume.note(|balance| balance.held = held_bytes);
         let levels = &*current();
         let frees_ranges = !store.has_format_14.load(Relaxed) && replaced.has_holes();

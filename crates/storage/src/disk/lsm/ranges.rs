@@ -1,19 +1,22 @@
-//! Range tombstones: the ranges of keys that an upper run deletes from all older runs. They do not affect its own rows.
+//! Range tombstones: the ranges of keys that an upper run or a layer in memory deletes from all older ones. They do not affect its own rows.
 //!
 //! They stay in memory. In the run's file, each bound is its length as a [varint] and its bytes.
 
 use super::varint;
 
+/// The fewest rows that are worth a range tombstone.
+pub(in crate::disk) const RANGE_ROWS_MIN: usize = 64;
+
 /// The keys from the first up to, but not including, the second.
-pub(super) type Range = (Vec<u8>, Vec<u8>);
+pub(in crate::disk) type Range = (Vec<u8>, Vec<u8>);
 
 /// Ascending ranges that neither overlap nor touch.
 #[derive(Default)]
-pub(super) struct Ranges(Vec<Range>);
+pub(in crate::disk) struct Ranges(Vec<Range>);
 
 impl Ranges {
     /// The union of any ranges.
-    pub(super) fn of(mut ranges: Vec<Range>) -> Self {
+    pub(in crate::disk) fn of(mut ranges: Vec<Range>) -> Self {
         ranges.sort_unstable();
         ranges.dedup_by(|next, kept| {
             let overlaps = next.0 <= kept.1;
@@ -30,7 +33,7 @@ impl Ranges {
     }
 
     /// The ranges that end after `key`.
-    pub(super) fn ending_after(&self, key: &[u8]) -> &[Range] {
+    pub(in crate::disk) fn ending_after(&self, key: &[u8]) -> &[Range] {
         &self.0[self.0.partition_point(|(_, end)| **end <= *key)..]
     }
 

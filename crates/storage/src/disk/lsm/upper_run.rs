@@ -1,19 +1,17 @@
 //! Writes an upper run, with a [range tombstone](super::ranges) in place of each long sequence of tombstones.
 //!
-//! A flush, a large collection that ends and the front of a queue all delete adjacent rows. If older runs have no other live row among them,
+//! The reaper and the front of a queue delete adjacent rows. If older runs have no other live row among them,
 //! only the first tombstone is written. So deleting takes next to no disk space, and scans and compaction skip the rows without reading them.
 
 use super::{
     Levels,
     block::{LONG_BYTES, Payload},
     merge::Merge,
-    ranges::{Range, Ranges},
+    ranges::{RANGE_ROWS_MIN, Range, Ranges},
     store::{NewRun, Written},
 };
 use crate::engine::{KeyRange, Result};
 
-/// The fewest adjacent tombstones that become a range tombstone.
-const RANGE_ROWS_MIN: usize = 64;
 /// The most tombstones that are compared with the older runs at a time.
 const BATCH_ROWS_MAX: usize = 1024;
 /// So many are written one by one after a sequence has turned out too short. That bounds the cost of scattered deletes.

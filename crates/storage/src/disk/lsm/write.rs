@@ -42,12 +42,13 @@ impl Store {
         while let Some((key, change)) = changes.next_borrowed() {
             match &change {
                 Some(value) => run.put(key, value, &mut || pace.pause())?,
+                None if layer.range_at(key).is_some_and(|(start, _)| start != key) => {}
                 None => run.push(key, Payload::Removed, &mut || pace.pause())?,
             }
             written_bytes.fetch_add((key.len() + change.map_or(0, |value| value.len())) as u64, Relaxed);
             pace.row_done()?;
         }
-        let written = run.finish(Vec::new(), &mut || pace.pause())?;
+        let written = run.finish(layer.ranges_from(&[]).to_vec(), &mut || pace.pause())?;
         let content = self.new_content();
         let apply = move |levels: &Levels| {
             let mut next = levels.clone();

@@ -80,14 +80,14 @@ impl ReplacedFiles {
         !self.lacks_holes
     }
 
-    /// Frees what no reader needs. Returns the size of the rest.
-    pub(super) fn free_unread(&mut self, pace: &mut Pace<'_>) -> Result<u64> {
+    /// Frees what no reader needs, and files in steps of `step_bytes`. Returns the size of the rest.
+    pub(super) fn free_unread(&mut self, step_bytes: u64, pace: &mut Pace<'_>) -> Result<u64> {
         while let Some((_, holes)) = self.steps.pop_front_if(|(readers, _)| readers.strong_count() == 0) {
             holes.iter().try_for_each(|hole| self.punch(hole, pace))?;
         }
         while let Some(at) = self.files.iter_mut().position(|file| Arc::get_mut(file).is_some()) {
             // After an error, closing the file frees the rest.
-            while shorten(&*self.files[at]).unwrap_or(false) {
+            while shorten(&*self.files[at], step_bytes).unwrap_or(false) {
                 pace.step_done()?;
             }
             self.files.swap_remove(at);
