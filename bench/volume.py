@@ -19,7 +19,7 @@ from resp import Failed, Target
 from tenants import MIB
 
 # The size of each volume and the least that it must hold, in MiB.
-FLOORS = {"256M": (256, 80), "1G": (1_024, 600), "8G": (8_192, 6_144)}
+FLOORS = {"256M": (256, 80), "1G": (1_024, 600), "1G-shared": (1_024, 600), "8G": (8_192, 6_144)}
 SETTINGS = {"password": PASSWORD, "memory": f"{BUDGET_MIB}MiB"}
 KEY_BYTES, VALUE_BYTES, COMMAND_KEYS, OVERWRITE_S = 12, 1_000, 250, 30
 needs = ("mkfs.ext4",)
@@ -107,10 +107,10 @@ class Tenant:
                 if value[:-2] != self.noise[self.offsets[number]:self.offsets[number] + VALUE_BYTES]:
                     raise Failed(f"key {number} has another value")
 
-    def flush(self, private: str) -> float:
+    def flush(self, private: str, command: str = "FLUSHALL") -> float:
         """Returns the seconds until the store has given back nineteen twentieths of the data's size."""
         began, left_mib = time.monotonic(), self.stored_mib() / 20
-        ask(self.client, "FLUSHALL")
+        ask(self.client, command)
         self.offsets = []
         await_within(600, "the space", lambda: sum(uses_mib(private)[use] for use in ("data", "garbage")) < left_mib)
         return time.monotonic() - began
@@ -122,13 +122,18 @@ def measure(context: Any, name: str) -> dict[str, Any]:
         process, addresses = peers.insid_dev(volume / "data", SETTINGS)
         stack.callback(process.kill)
         tenant, began = Tenant(addresses["resp"]), time.monotonic()
+        # The flush then leaves a key in another database, so the node must read the rows that it removes.
+        if is_shared := name.endswith("-shared"):
+            for command in ("SELECT 1", "SET other 1", "SELECT 0"):
+                ask(tenant.client, *command.split())
         tenant.fill()
         stored_mib = tenant.stored_mib()
-        row = {"size": size_mib, "stored": stored_mib, "floor": floor_mib, "fill": stored_mib / (time.monotonic() - began)}
+        row: dict[str, Any] = {"name": name, "stored": stored_mib, "floor": floor_mib, "fill": stored_mib / (time.monotonic() - began)}
         row |= {"overwrite": tenant.overwrite(OVERWRITE_S) / OVERWRITE_S, "slowest": tenant.slowest_s}
         tenant.verify(addresses["resp"])
         written = process.written_bytes()
-        row |= {"freed": tenant.flush(addresses["private"]), "written": (process.written_bytes() - written) / MIB}
+        freed_s = tenant.flush(addresses["private"], "FLUSHDB" if is_shared else "FLUSHALL")
+        row |= {"freed": freed_s, "written": (process.written_bytes() - written) / MIB}
         if stored_mib < floor_mib:
             context.fail(f"{name} holds {stored_mib:,.0f} MiB, and must hold {floor_mib:,}")
         return row | {"peak": process.resident_bytes("VmHWM") / MIB}
@@ -143,7 +148,7 @@ def run(context: Any) -> list[Table]:
             rows.append(measure(context, name))
         except Failed as refusal:
             context.fail(f"{name}: `{refusal}`")
-    columns = [("volume MiB", "size", 0), ("stored MiB", "stored", 0), ("floor", "floor", 0), ("fill MiB/s", "fill", 1),
+    columns = [("volume", "name", None), ("stored MiB", "stored", 0), ("floor", "floor", 0), ("fill MiB/s", "fill", 1),
                ("overwrites at the quota MiB/s", "overwrite", 1), ("slowest write s", "slowest", 2),
                ("flush frees in s", "freed", 1), ("MiB written meanwhile", "written", 0), ("peak memory MiB", "peak", 0)]
     return [Table(f"Values of {VALUE_BYTES:,} bytes on small volumes", columns, rows)]

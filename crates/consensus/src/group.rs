@@ -211,6 +211,11 @@ impl<E: Engine> Group<E> {
         self.inner.shared.reader()
     }
 
+    /// Returns the group's threads, clocks and randomness.
+    pub fn env(&self) -> &Arc<dyn Env> {
+        &self.inner.source.env
+    }
+
     /// Returns the feed of the changes and messages that this member applies.
     pub fn feed(&self) -> &Arc<Feed> {
         &self.inner.feed
@@ -400,11 +405,6 @@ impl<E: Engine> Group<E> {
 impl<E: Engine> Group<E> {
     pub(crate) fn raft(&self) -> &Raft<TypeConfig, Machine<E>> {
         &self.inner.raft
-    }
-
-    /// Returns the group's threads, clocks and randomness.
-    pub(crate) fn env(&self) -> &Arc<dyn Env> {
-        &self.inner.source.env
     }
 
     pub(crate) fn log(&self) -> &dyn LocalLog {

@@ -29,7 +29,7 @@ use crate::{
         preferred::{self, Preference},
         reconcile,
     },
-    migration::ranker::Ranker,
+    migration::{hasher::Hasher, ranker::Ranker},
     options::Options,
     peer_probe,
     peer_service::PeerService,
@@ -187,6 +187,7 @@ impl Tasks {
             self.spawn(preferred::claim(cluster.clone(), peer_service.clone(), lease.clone()));
         }
         self.step_both(cluster, Ranker::default());
+        self.step_values(cluster, Hasher::default());
         self.step_both(cluster, Reaper::default());
         self.step_both(cluster, Expiry::default());
         let joining = join::join(cluster.clone(), peer_service.clone(), options.peer.join.clone());

@@ -11,7 +11,7 @@ use crate::{
     ids::{ScopeId, Slot, Store},
     layout::{self, Body, Deadline, Flushed, Horizon, RequestList, SpaceUsage, row},
     outcome::{Fault, RequestRecord},
-    query::Reader,
+    query::{HashScan, Reader},
     space::Space,
     usage::{Account, Usage},
 };
@@ -166,7 +166,11 @@ impl<V: View> Reader<V> {
         for row in self.view().scan(row::ACCOUNT.all()) {
             let (key, value) = row?;
             let scope = ScopeId(layout::row_id(&key)?);
-            let kept = layout::decode::<Account>(&value)?.usage;
+            let Account { usage: kept, keys_hash, .. } = layout::decode(&value)?;
+            let mut scan = HashScan::new(scope, keys_hash);
+            if keys_hash.is_complete && scan.step(self, usize::MAX).map(|_| scan.rest)? != StateHash::default() {
+                return Err(Fault::Unbalanced { scope });
+            }
             let found = recounted.remove(&scope).unwrap_or_default();
             if (kept.bytes, kept.keys) != (found.bytes, found.keys) || kept.revision < found.revision {
                 return Err(Fault::Unbalanced { scope });

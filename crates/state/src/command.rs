@@ -45,7 +45,7 @@ pub enum Command {
     Writes(Writes),
     /// Deletes all keys of a scope.
     Flush(Flush),
-    /// Ends all keys of a scope, and leaves their rows to [`Cleanup::Reap`]. The proposer bounds the
+    /// Ends all keys of a scope, and may leave their rows to [`Cleanup::Reap`]. The proposer bounds the
     /// bytes of the keys.
     FlushLazily(Flush),
     /// Changes API keys, aliases or limits (`values` group only).
@@ -232,6 +232,13 @@ pub enum Cleanup {
         scope: ScopeId,
         /// As in [`Cleanup::ForgetScripts`].
         before: u64,
+    },
+    /// Completes the hash of the keys of a scope from before feature level 11 (`values` group). A second one has no effect.
+    CompleteHash {
+        /// The scope, or its twin.
+        scope: ScopeId,
+        /// The [rest](crate::query::HashScan) of the hash, which no later write changes.
+        rest: crate::hash::StateHash,
     },
 }
 

@@ -1,6 +1,9 @@
 //! The state's hash. Two nodes that applied the same entries have the same hash.
 
-use std::fmt;
+use std::{
+    fmt,
+    ops::{Add, Neg},
+};
 
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_128_with_seed};
@@ -11,6 +14,12 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_128_with_seed};
 pub struct StateHash(pub(crate) u128);
 
 impl StateHash {
+    /// The hash of one row.
+    #[inline]
+    pub(crate) fn of_row(key: &[u8], value: &[u8]) -> Self {
+        Self(row_hash(key, value))
+    }
+
     /// Adds a row to the set.
     pub fn insert(&mut self, key: &[u8], value: &[u8]) {
         self.0 = self.0.wrapping_add(row_hash(key, value));
@@ -20,6 +29,32 @@ impl StateHash {
     pub fn remove(&mut self, key: &[u8], value: &[u8]) {
         self.0 = self.0.wrapping_sub(row_hash(key, value));
     }
+}
+
+impl Add for StateHash {
+    type Output = Self;
+
+    fn add(self, other: Self) -> Self {
+        Self(self.0.wrapping_add(other.0))
+    }
+}
+
+impl Neg for StateHash {
+    type Output = Self;
+
+    fn neg(self) -> Self {
+        Self(self.0.wrapping_neg())
+    }
+}
+
+/// The part of the state's hash that the [rows of one scope's keys](crate::layout::row::OF_KEYS) make up. With it, a flush deletes those
+/// rows without reading them. The Value Store keeps it from [`Feature::Volume`](crate::feature::Feature::Volume) on.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct KeysHash {
+    pub(crate) sum: StateHash,
+    /// False for a scope from an earlier level, until [`Cleanup::CompleteHash`](crate::command::Cleanup::CompleteHash). Its sum has only the
+    /// changes since that level.
+    pub(crate) is_complete: bool,
 }
 
 /// Seeding with the key's hash binds the value to its key without copying either.

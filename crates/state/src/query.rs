@@ -33,6 +33,7 @@ pub use crate::{layout::scripts::Scripts, usage::Usage};
 
 mod api_keys;
 mod history;
+mod keys_hash;
 mod labels;
 mod listing;
 pub(crate) mod moves;
@@ -41,7 +42,10 @@ mod scripts;
 mod stored;
 
 pub(crate) use self::receipts::last_receipt;
-pub use self::stored::{Borrowed, Stored};
+pub use self::{
+    keys_hash::HashScan,
+    stored::{Borrowed, Stored},
+};
 
 /// The result of [`Reader::expiries_due`].
 #[derive(Clone, Debug, PartialEq, Eq)]

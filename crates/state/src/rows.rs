@@ -1,10 +1,14 @@
 //! Wraps an engine's transaction, and keeps the state's hash and totals up to date with every changed row.
 
 mod deadlines;
+mod keys_hash;
 
 use storage::{Bytes, KeyRange, Row, Transaction};
 
-use self::deadlines::{Deadlines, Queue};
+use self::{
+    deadlines::{Deadlines, Queue},
+    keys_hash::HashChanges,
+};
 use crate::{
     applied::{Applied, Totals},
     changes::{Mark, Recorded, Recorder},
@@ -74,6 +78,7 @@ impl From<storage::Error> for Abort {
 pub(crate) struct Rows<T: Transaction> {
     transaction: T,
     hash: StateHash,
+    hash_changes: HashChanges,
     totals: Totals,
     deadlines: Deadlines,
     pub(crate) recorder: Recorder,
@@ -102,6 +107,7 @@ pub(crate) struct Rows<T: Transaction> {
 pub(crate) struct Savepoint<T: Transaction> {
     transaction: T::Savepoint,
     hash: StateHash,
+    hash_changes: HashChanges,
     totals: Totals,
     deadlines: Queue,
     recorded: Mark,
@@ -114,6 +120,7 @@ impl<T: Transaction> Rows<T> {
         Self {
             transaction,
             hash: applied.state_hash,
+            hash_changes: HashChanges::new(),
             totals: applied.totals,
             deadlines,
             recorder,
@@ -212,14 +219,14 @@ impl<T: Transaction> Rows<T> {
     /// Adds the row of a long value.
     pub(crate) fn insert_body(&mut self, scope: ScopeId, body: Body, value: &[u8]) {
         let key = Body::key(scope, body.id);
-        self.hash.0 = self.hash.0.wrapping_add(body.hash.0);
+        self.change_hash(Some(scope), body.hash);
         self.count_growth(row_bytes(&key, value));
         self.transaction.put(&key, value);
     }
 
     /// Removes the rows of a long value, without reading them.
     pub(crate) fn remove_body(&mut self, scope: ScopeId, body: Body) {
-        self.hash.0 = self.hash.0.wrapping_sub(body.hash.0);
+        self.change_hash(Some(scope), -body.hash);
         if body.is_paged {
             let keys = Vec::from_iter(body.page_keys(scope));
             self.count_shrinkage(keys.iter().map(|key| row_bytes(key, &[])).sum::<u64>() + body.bytes);
@@ -246,13 +253,13 @@ impl<T: Transaction> Rows<T> {
 
     #[inline]
     fn count_inserted(&mut self, key: &[u8], value: &[u8]) {
-        self.hash.insert(key, value);
+        self.change_hash(row::scope_of_keys(key), StateHash::of_row(key, value));
         self.count_growth(row_bytes(key, value));
     }
 
     #[inline]
     fn count_removed(&mut self, key: &[u8], value: &[u8]) {
-        self.hash.remove(key, value);
+        self.change_hash(row::scope_of_keys(key), -StateHash::of_row(key, value));
         self.count_shrinkage(row_bytes(key, value));
     }
 
@@ -367,12 +374,14 @@ impl<T: Transaction> Rows<T> {
     pub(crate) fn savepoint(&self) -> Savepoint<T> {
         let (transaction, deadlines) = (self.transaction.savepoint(), self.deadlines.savepoint());
         let Self { hash, totals, growth_bytes, .. } = *self;
-        Savepoint { transaction, hash, totals, deadlines, recorded: self.recorder.mark(), growth_bytes }
+        let (hash_changes, recorded) = (HashChanges::from_slice(&self.hash_changes), self.recorder.mark());
+        Savepoint { transaction, hash, hash_changes, totals, deadlines, recorded, growth_bytes }
     }
 
     pub(crate) fn rollback(&mut self, savepoint: Savepoint<T>) {
         self.transaction.rollback(savepoint.transaction);
         self.hash = savepoint.hash;
+        self.hash_changes = savepoint.hash_changes;
         self.totals = savepoint.totals;
         self.growth_bytes = savepoint.growth_bytes;
         self.deadlines.rollback(savepoint.deadlines);

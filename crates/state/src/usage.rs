@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{ids::Store, limits::Quotas};
+use crate::{hash::KeysHash, ids::Store, limits::Quotas};
 
 /// The jump of a scope's revision at a restore. It exceeds what the scope can have written meanwhile. It is small enough
 /// that a revision is still exact as a JSON number after a million of them.
@@ -35,6 +35,9 @@ pub(crate) struct Account {
     pub(crate) limits: Option<Quotas>,
     /// Whether the scope refuses writes, because it is being removed, [moved](crate::moves) or [restored](crate::restore).
     pub(crate) closed: bool,
+    /// It is stored as the record's [suffix](crate::layout::Record::write_suffix).
+    #[serde(skip)]
+    pub(crate) keys_hash: KeysHash,
 }
 
 impl Account {

@@ -61,7 +61,7 @@ impl<E: Engine> Compactor<E> {
         }
     }
 
-    /// Runs compaction steps until none is due. Returns false if it has stopped earlier, to wait for the reaper.
+    /// Runs compaction steps until none is due. Returns false if it has stopped earlier, to wait for the reaper or for a checkpoint.
     async fn compact(&self) -> Result<bool, Error> {
         let (source, measured_bytes) = (self.source.clone(), self.measured_bytes.clone());
         let backpressure = self.backpressure.clone();
@@ -72,8 +72,9 @@ impl<E: Engine> Compactor<E> {
                 !source.cancellation.is_compaction_cancelled()
             };
             loop {
-                measured_bytes.store(source.measure(&mut pause)?, Relaxed);
-                if !backpressure.disk_space().is_full() && source.is_mostly_unreaped()? {
+                let bytes = source.measure(&mut pause)?;
+                measured_bytes.store(bytes, Relaxed);
+                if !backpressure.disk_space().is_full() && source.is_mostly_deleted(bytes) {
                     return Ok(false);
                 } else if !source.engine.compact(&mut pause)? {
                     return Ok(true);
@@ -85,13 +86,11 @@ impl<E: Engine> Compactor<E> {
 }
 
 impl<E: Engine> CheckpointSource<E> {
-    /// Whether compaction would rewrite mostly rows that the reaper is about to remove, while no command waits for disk space.
-    fn is_mostly_unreaped(&self) -> Result<bool, Error> {
-        let Some(balance) = self.engine.volume().map(|volume| volume.balance()) else { return Ok(false) };
-        let unreaped_bytes: u64 =
-            self.shared.reader().unreaped().map_err(unreadable)?.iter().map(|(_, bytes)| bytes).sum();
+    /// Whether most of the checkpoint's `bytes` are deleted by now, while no command waits for disk space. Compaction would still rewrite them.
+    fn is_mostly_deleted(&self, bytes: u64) -> bool {
+        let Some(balance) = self.engine.volume().map(|volume| volume.balance()) else { return false };
         let is_needed = balance.wanted > 0 || balance.uncovered() > 0 || balance.available(Purpose::Write) == 0;
-        Ok(unreaped_bytes / 16 > balance.stored + (1 << 20) && !is_needed)
+        bytes / 16 > balance.stored + (2 << 20) && !is_needed
     }
 
     /// Tells the ledger what the rows take beyond their keys and values, and returns the size of those.

@@ -3,9 +3,10 @@
 use storage::{Bytes, Transaction};
 
 use crate::{
+    hash::{KeysHash, StateHash},
     ids::ScopeId,
     layout::{self, row},
-    outcome::{Fault, Rejection},
+    outcome::{Done, Fault, Rejection},
     rows::{Abort, Rows},
     usage::{Account, Usage},
 };
@@ -56,7 +57,10 @@ impl Opened {
     }
 
     /// Writes the account back, and applies its change of usage to the totals.
-    pub(super) fn store<T: Transaction>(self, rows: &mut Rows<T>) -> Result<(), Fault> {
+    pub(super) fn store<T: Transaction>(mut self, rows: &mut Rows<T>) -> Result<(), Fault> {
+        let KeysHash { sum, is_complete } = &mut self.account.keys_hash;
+        *sum = *sum + rows.take_hash_change(self.scope);
+        *is_complete |= self.read.is_none() && rows.has_keys_hashes();
         rows.count(self.scope, self.before, self.account.usage)?;
         rows.replace(&row::ACCOUNT.key(self.scope), self.read.as_deref(), &layout::encode(&self.account));
         Ok(())
@@ -73,10 +77,40 @@ impl Opened {
         if usage.bytes != 0 || usage.keys != 0 {
             return Err(Fault::Unbalanced { scope: self.scope });
         }
+        rows.take_hash_change(self.scope);
         if let Some(old_row) = self.read {
             rows.count(self.scope, self.before, usage)?;
             rows.remove(&row::ACCOUNT.key(self.scope), &old_row);
         }
         Ok(())
     }
+}
+
+/// Stores the changes of hashes that no account has got. No account may be open.
+#[inline]
+pub(super) fn store_hashes<T: Transaction>(rows: &mut Rows<T>) -> Result<(), Fault> {
+    while let Some(scope) = rows.scope_with_hash_change() {
+        match Opened::find(rows, scope)? {
+            Some(opened) => opened.store(rows)?,
+            None if rows.take_hash_change(scope) == StateHash::default() => {}
+            None => return Err(Fault::Unbalanced { scope }),
+        }
+    }
+    Ok(())
+}
+
+/// Applies [`Cleanup::CompleteHash`](crate::command::Cleanup::CompleteHash).
+pub(super) fn complete_hash<T: Transaction>(
+    rows: &mut Rows<T>,
+    scope: ScopeId,
+    rest: StateHash,
+) -> Result<Done, Abort> {
+    if !rows.has_keys_hashes() {
+        return Err(Rejection::NotReady.into());
+    }
+    if let Some(mut opened) = Opened::find(rows, scope)?.filter(|opened| !opened.account.keys_hash.is_complete) {
+        opened.account.keys_hash = KeysHash { sum: opened.account.keys_hash.sum + rest, is_complete: true };
+        opened.store(rows)?;
+    }
+    Ok(Done::Accepted)
 }

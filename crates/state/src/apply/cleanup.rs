@@ -8,7 +8,10 @@
 
 use storage::{Bytes, KeyRange, Transaction};
 
-use super::{accounts::Opened, edit, flush, reap, requests, scripts, spare};
+use super::{
+    accounts::{self, Opened},
+    edit, flush, reap, requests, scripts, spare,
+};
 use crate::{
     bounds::PURGE_BYTES_MAX,
     command::Cleanup,
@@ -42,6 +45,9 @@ pub(super) fn apply<T: Transaction>(rows: &mut Rows<T>, store: Store, cleanup: &
         }
         (&Cleanup::ForgetLoadedScripts { scope, before }, Store::Values) => {
             Ok(scripts::flush(rows, Queue { scope, is_loaded: true }, before)?)
+        }
+        (&Cleanup::CompleteHash { scope, rest }, Store::Values | Store::Cache) => {
+            accounts::complete_hash(rows, scope, rest)
         }
         (Cleanup::Finish(scope), Store::Values) => finish(rows, *scope),
         (Cleanup::CloseScope(_), Store::Values)

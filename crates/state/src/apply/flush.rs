@@ -5,7 +5,8 @@
 //!
 //! A lazy flush changes no key's row. It subtracts the space's usage from the account, and stores the revision up to which keys have ended
 //! ([`Flushed`]). Readers skip those rows. A write removes the one that it meets, and the reaper removes the rest.
-//! From [`Feature::Volume`] on, it takes any number of keys.
+//! From [`Feature::Volume`] on, it takes any number of keys. If it ends all keys of a scope in the Value Store, it also deletes their rows at
+//! once, as ranges. The deadlines, members and long values of a scope's spaces are interleaved, so one space of several has no such ranges.
 
 use storage::{KeyRange, Row, Transaction};
 
@@ -21,6 +22,7 @@ use crate::{
     changes::Removal,
     command::Flush,
     feature::Feature,
+    hash::{KeysHash, StateHash},
     ids::{ScopeId, Store},
     kv::Key,
     layout::{self, Deadline, Flushed, FlushedSpaces, SpaceUsage, row, spaces::own_parts},
@@ -88,12 +90,12 @@ pub(super) fn lazily<T: Transaction>(
     let opened = open(rows, store, flush)?.filter(|(_, ended)| ended.keys > 0);
     let Some((mut opened, ended)) = opened else { return Ok(Done::Accepted) };
     let (Flush { scope, space, .. }, usage) = (flush, opened.account.usage);
-    let start = space.stored(b"");
-    let mut flushed =
-        rows.load(&row::FLUSHED.key(scope))?.unwrap_or(Flushed { cursor: start.clone(), ..Flushed::default() });
+    let flushed: Option<Flushed> = rows.load(&row::FLUSHED.key(scope))?;
     match Feature::Volume.is_in(rows.level) {
         false if ended.keys > DELETE_KEYS_MAX as u64 => return Err(Rejection::NotReady.into()),
-        false if flushed.keys > DELETE_KEYS_MAX as u64 => return Err(Rejection::EvictionUnfinished.into()),
+        false if flushed.as_ref().is_some_and(|flushed| flushed.keys > DELETE_KEYS_MAX as u64) => {
+            return Err(Rejection::EvictionUnfinished.into());
+        }
         false | true => {}
     }
     if rows.recorder.watches(scope) {
@@ -109,17 +111,10 @@ pub(super) fn lazily<T: Transaction>(
             announced?;
         }
     }
-    match space.number() {
-        None => flushed.revision = usage.revision,
-        Some(number) => {
-            let mut spaces: FlushedSpaces = rows.load(&FlushedSpaces::key(scope))?.unwrap_or_default();
-            spaces.0[usize::from(number)] = usage.revision;
-            rows.store(&FlushedSpaces::key(scope), &spaces)?;
-        }
+    match opened.account.keys_hash {
+        KeysHash { sum, is_complete: true } if ended.keys == usage.keys => delete_rows(rows, scope, sum, usage)?,
+        _ => hide_rows(rows, flush, flushed, ended)?,
     }
-    let (keys, bytes, cursor) = (flushed.keys + ended.keys, flushed.bytes + ended.bytes, flushed.cursor.min(start));
-    rows.store(&row::FLUSHED.key(scope), &Flushed { revision: flushed.revision, keys, bytes, cursor })?;
-    rows.may_have_flushed = true;
     rows.count_in_space(scope, Some(space), (-ended.keys.cast_signed(), -ended.bytes.cast_signed()))?;
     opened.account.usage = Usage {
         bytes: usage.bytes - ended.bytes,
@@ -131,6 +126,38 @@ pub(super) fn lazily<T: Transaction>(
         rows.count_unreaped(scope, ended.bytes.cast_signed())?;
     }
     Ok(Done::Accepted)
+}
+
+/// Deletes the rows of all keys, including those that wait for the reaper.
+fn delete_rows<T: Transaction>(rows: &mut Rows<T>, scope: ScopeId, hash: StateHash, usage: Usage) -> Result<(), Fault> {
+    rows.delete_keys(scope, hash)?;
+    rows.replaced_bytes += usage.bytes;
+    rows.discard(&row::FLUSHED.key(scope))?;
+    rows.discard(&FlushedSpaces::key(scope))?;
+    rows.discard(&row::MEMBER_COUNTS.key(scope))
+}
+
+/// Adds the `ended` keys of a space to those that wait for the reaper.
+fn hide_rows<T: Transaction>(
+    rows: &mut Rows<T>,
+    Flush { scope, space, .. }: Flush,
+    earlier: Option<Flushed>,
+    ended: Usage,
+) -> Result<(), Fault> {
+    let start = space.stored(b"");
+    let mut flushed = earlier.unwrap_or(Flushed { cursor: start.clone(), ..Flushed::default() });
+    match space.number() {
+        None => flushed.revision = ended.revision,
+        Some(number) => {
+            let mut spaces: FlushedSpaces = rows.load(&FlushedSpaces::key(scope))?.unwrap_or_default();
+            spaces.0[usize::from(number)] = ended.revision;
+            rows.store(&FlushedSpaces::key(scope), &spaces)?;
+        }
+    }
+    let (keys, bytes, cursor) = (flushed.keys + ended.keys, flushed.bytes + ended.bytes, flushed.cursor.min(start));
+    rows.store(&row::FLUSHED.key(scope), &Flushed { revision: flushed.revision, keys, bytes, cursor })?;
+    rows.may_have_flushed = true;
+    Ok(())
 }
 
 /// Removes the flushed rows among the scope's next keys. Returns their number, or `None` if it has no flushed row.

@@ -54,7 +54,7 @@ impl Writer {
             page[start..][..bytes.len()].copy_from_slice(bytes);
             rows.replace(&page_key, former.as_deref(), &page);
         }
-        let hash = StateHash(old.hash.0.wrapping_add(rows.hash().0).wrapping_sub(before.0));
+        let hash = old.hash + rows.hash() + -before;
         let body = Body { bytes: patch.length.into(), hash, ..old }.encode();
         let new = StoredValue { is_long: true, ..StoredValue::new(&body, expires_at_ms) };
         self.replace(rows, key, row, new, |keeps_expiry| Effect::Patch { expires_at_ms, keeps_expiry })?;

@@ -23,7 +23,7 @@ pub(super) fn begin<T: Transaction>(rows: &mut Rows<T>, scope: ScopeId, floor: u
     }
     let revision = raised_to(floor, account_of(rows, scope)?.account.usage.revision) + REVISION_GAP / 2;
     let usage = Usage { revision, ..Usage::default() };
-    Opened::new(spare, Account { usage, limits: None, closed: true }).store(rows)?;
+    Opened::new(spare, Account { usage, closed: true, ..Account::default() }).store(rows)?;
     rows.store(&row::SPARE.key(scope), &Spare::Filling { pages: 0, collections: 0 })
 }
 
@@ -71,7 +71,8 @@ pub(super) fn swap<T: Transaction>(
     let (live, mut former) = (rows.live(scope)?.twin(), account_of(rows, scope)?);
     let mut next = Opened::find(rows, live)?.unwrap_or_else(|| Opened::new(live, Account::default()));
     let revision = raised_to(next.account.usage.revision, former.account.usage.revision + gap);
-    next.account = Account { usage: Usage { revision, ..next.account.usage }, limits: former.account.limits, closed };
+    let usage = Usage { revision, ..next.account.usage };
+    next.account = Account { usage, limits: former.account.limits, closed, ..next.account };
     former.account = Account { limits: None, closed: true, ..former.account };
     next.store(rows)?;
     former.store(rows)?;

@@ -8,6 +8,7 @@ use crate::{
     api_keys::{Operator, Seed},
     applied::Applied,
     command::LastBackup,
+    hash::{KeysHash, StateHash},
     history::{Activity, Base, Deleted, History, Lineage, Mount, Point, Scrub},
     ids::{ApiKeyHash, ApiKeyId, RequestId, ScopeId},
     moves::Residence,
@@ -220,6 +221,32 @@ pub(crate) trait Record: Serialize + DeserializeOwned {
     const WHAT: &'static str;
     /// The format version. No record has a second one yet.
     const VERSION: u8 = 1;
+
+    /// Appends what a later feature level has added to the record.
+    fn write_suffix(&self, _row: &mut Vec<u8>) {}
+
+    /// Adopts the bytes after the postcard encoding. Returns false if they are no suffix of this record.
+    fn read_suffix(&mut self, suffix: &[u8]) -> bool {
+        suffix.is_empty()
+    }
+}
+
+/// The suffix is the sum of the [`KeysHash`] (16 bytes, little-endian) and 1 if it is complete, or nothing for the default.
+impl Record for Account {
+    const WHAT: &'static str = "a scope's account";
+
+    fn write_suffix(&self, row: &mut Vec<u8>) {
+        if self.keys_hash != KeysHash::default() {
+            row.extend_from_slice(&self.keys_hash.sum.0.to_le_bytes());
+            row.push(self.keys_hash.is_complete.into());
+        }
+    }
+
+    fn read_suffix(&mut self, suffix: &[u8]) -> bool {
+        let Some((sum, [flag @ (0 | 1)])) = suffix.split_first_chunk() else { return suffix.is_empty() };
+        self.keys_hash = KeysHash { sum: StateHash(u128::from_le_bytes(*sum)), is_complete: *flag == 1 };
+        self.keys_hash != KeysHash::default()
+    }
 }
 
 macro_rules! records {
@@ -230,7 +257,6 @@ macro_rules! records {
 
 records! {
     Applied => "the applied row",
-    Account => "a scope's account",
     EntityRow => "an entity key",
     Credential => "a credential",
     AliasName => "an alias's name",
@@ -297,7 +323,9 @@ pub(crate) fn encode<R: Record>(record: &R) -> Vec<u8> {
     // accounts.
     let mut row = Vec::with_capacity(512);
     row.push(R::VERSION);
-    postcard::to_extend(record, row).expect("our records hold nothing that postcard refuses, and a Vec grows")
+    row = postcard::to_extend(record, row).expect("our records hold nothing that postcard refuses, and a Vec grows");
+    record.write_suffix(&mut row);
+    row
 }
 
 /// Decodes a record, and refuses an unknown version or trailing bytes.
@@ -306,11 +334,8 @@ pub(crate) fn decode<R: Record>(row: &[u8]) -> Result<R, Fault> {
     if *version != R::VERSION {
         return Err(damaged(R::WHAT, format!("its format is version {version}; this program reads {}", R::VERSION)));
     }
-    match postcard::take_from_bytes(body) {
-        Ok((record, [])) => Ok(record),
-        Ok((_, rest)) => Err(damaged(R::WHAT, format!("{} bytes follow it", rest.len()))),
-        Err(error) => Err(damaged(R::WHAT, error)),
-    }
+    let (mut record, rest): (R, _) = postcard::take_from_bytes(body).map_err(|error| damaged(R::WHAT, error))?;
+    if record.read_suffix(rest) { Ok(record) } else { Err(damaged(R::WHAT, format!("{} bytes follow it", rest.len()))) }
 }
 
 /// The record at `key`, if there is one.

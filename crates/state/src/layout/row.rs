@@ -102,6 +102,23 @@ pub(crate) const CACHE_START: Kind<Single> = Kind(FLUSHED.0, PhantomData);
 /// The [`EvictedKeys`](super::EvictedKeys) of all scopes together, deleted ones included.
 pub(crate) const EVICTED_TOTAL: Kind<Single> = Kind(EVICTED.0, PhantomData);
 
+/// The tags of the rows that belong to the keys of a scope in the Value Store.
+pub(crate) const OF_KEYS: [u8; 5] = [DEADLINE.0, VALUE.0, MEMBER.0, UNREAPED.0, BODY.0];
+
+/// The id in the key of a row of [`OF_KEYS`].
+#[inline]
+pub(crate) fn scope_of_keys(row_key: &[u8]) -> Option<ScopeId> {
+    match row_key {
+        [tag, rest @ ..] if OF_KEYS.contains(tag) => Some(ScopeId(uuid::Uuid::from_bytes(*rest.first_chunk()?))),
+        _ => None,
+    }
+}
+
+/// The rows of [`OF_KEYS`] under one id, in order.
+pub(crate) fn of_keys(scope: ScopeId) -> [KeyRange; 5] {
+    OF_KEYS.map(|tag| KeyRange::prefix(&tagged::<{ size_of::<IdKey>() }>(tag, scope.0.as_bytes())))
+}
+
 /// Whose a row is.
 #[derive(PartialEq)]
 enum Owner {

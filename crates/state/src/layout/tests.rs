@@ -73,7 +73,15 @@ fn records_come_back_and_nothing_else_passes_for_them() {
     round_trip(applied());
     round_trip(Applied::new(Store::Values));
     let usage = Usage { bytes: 1 << 40, keys: 2, revision: 3 };
-    round_trip(Account { usage, limits: Some(Quotas::default()), closed: true });
+    round_trip(Account { usage, limits: Some(Quotas::default()), closed: true, ..Account::default() });
+    for (sum, is_complete) in [(0, true), (u128::MAX, false)] {
+        let keys_hash = crate::hash::KeysHash { sum: crate::hash::StateHash(sum), is_complete };
+        let (earlier, account) =
+            (Account { usage, ..Account::default() }, Account { usage, keys_hash, ..Account::default() });
+        let row = [&encode(&earlier)[..], &sum.to_le_bytes(), &[is_complete.into()]].concat();
+        assert_eq!((encode(&account), decode::<Account>(&row).unwrap()), (row.clone(), account));
+        assert!(decode::<Account>(&row[..row.len() - 1]).is_err());
+    }
     round_trip(entity());
     round_trip(Credential { id: ApiKeyId(id(1)), alias_of: Some(ApiKeyId(id(2))) });
     round_trip(AliasRow { hash: ApiKeyHash([3; 32]), owner: ApiKeyId(id(4)) });
@@ -128,7 +136,7 @@ fn formats_stand_as_they_are() {
     let slot_key = slot_key(Slot::of(0x0102 << 14), ScopeId(id(7)));
     assert_eq!(slot_key, [[9].as_slice(), &[0, 0, 0, 0, 0, 0, 1, 2], &[7; 16]].concat());
     let usage = Usage { bytes: 300, keys: 2, revision: 3 };
-    assert_eq!(encode(&Account { usage, limits: None, closed: true })[..], [1, 0xac, 2, 2, 3, 0, 1]);
+    assert_eq!(encode(&Account { usage, closed: true, ..Account::default() })[..], [1, 0xac, 2, 2, 3, 0, 1]);
 }
 
 #[test]

@@ -48,7 +48,7 @@ pub fn contents(pieces: impl Iterator<Item = io::Result<Vec<u8>>>) -> Result<Con
     for row in with_whole_bodies(without_flushed(import)) {
         let (key, row) = row?;
         if row::ACCOUNT.has(&key) {
-            if let Account { usage, limits: None, closed: true } = layout::decode(&row)? {
+            if let Account { usage, limits: None, closed: true, .. } = layout::decode(&row)? {
                 spares.insert(layout::row_id(&key)?);
                 contents.totals.keys = contents.totals.keys.saturating_sub(usage.keys);
                 contents.totals.bytes = contents.totals.bytes.saturating_sub(usage.bytes);

@@ -40,6 +40,12 @@ enum Step {
     Reap(u32),
     ExpireAll,
     Evict(u64),
+    /// Raises the level to 11.
+    Upgrade,
+    /// Scans the keys in pages of this size, if their hash is incomplete.
+    Hash(usize),
+    /// Applies the result of the last scan, however late and however often.
+    CompleteHash,
 }
 
 fn key((space, name): &Place) -> Key {
@@ -57,12 +63,16 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
         2 => (1..9_u32).prop_map(Step::Reap),
         1 => Just(Step::ExpireAll),
         1 => (1..9_u64).prop_map(Step::Evict),
+        2 => Just(Step::Upgrade),
+        2 => (1..99_usize).prop_map(Step::Hash),
+        2 => Just(Step::CompleteHash),
     ];
     vec(step, 1..60)
 }
 
 fn follow<H: Host>(store: Store, steps: &[Step]) {
     let (mut timed, mut model) = (Timed::new(H::new().open(store)), BTreeMap::<Place, (usize, bool)>::new());
+    let mut completion = None;
     timed.raise(8);
     let plain = |write| Command::Writes(Writes::of_root([write], Mode::Plain));
     for step in steps.iter().cloned() {
@@ -83,6 +93,9 @@ fn follow<H: Host>(store: Store, steps: &[Step]) {
                 model.retain(|place, _| place.0 != space);
             }
             Step::Reap(rows_max) => drop(timed.apply(Command::Cleanup(Cleanup::Reap { scope: SCOPE, rows_max }))),
+            Step::Upgrade => timed.raise(11),
+            Step::Hash(page_bytes) => completion = hash(&timed, page_bytes).or(completion),
+            Step::CompleteHash => drop(completion.clone().map(|step| timed.apply(step))),
             Step::ExpireAll => {
                 [deadlines::Step::Wait(10), deadlines::Step::Sweep(3)].iter().for_each(|step| timed.step(step));
                 model.retain(|_, (_, expires)| !*expires);
@@ -101,9 +114,17 @@ fn follow<H: Host>(store: Store, steps: &[Step]) {
     }
 }
 
+/// The command that completes the scope's hash, if it needs one.
+fn hash<E: Engine>(timed: &Timed<E>, page_bytes: usize) -> Option<Command> {
+    let reader = timed.machine.reader();
+    let mut scan = reader.incomplete_hash(SCOPE).unwrap().filter(|_| reader.applied().unwrap().feature_level >= 11)?;
+    std::iter::repeat_with(|| scan.step(&reader, page_bytes).unwrap()).flatten().next().map(Command::Cleanup)
+}
+
 fn check<E: Engine>(timed: &Timed<E>, model: &BTreeMap<Place, (usize, bool)>) {
     let reader = timed.machine.reader();
-    assert_eq!(reader.recount().unwrap().totals, reader.totals().unwrap());
+    let (recount, applied) = (reader.recount().unwrap(), timed.machine.applied());
+    assert_eq!((recount.totals, recount.state_hash), (applied.totals, applied.state_hash));
     let mut bytes = 0;
     for (at, space) in SPACES.into_iter().enumerate() {
         let expected = Vec::from_iter(model.iter().filter(|(place, _)| place.0 == at));
@@ -112,7 +133,7 @@ fn check<E: Engine>(timed: &Timed<E>, model: &BTreeMap<Place, (usize, bool)>) {
         assert_eq!((usage.keys, usage.bytes), (expected.len() as u64, recount as u64));
         bytes += usage.bytes;
         for offset in 0..3 {
-            let page = Page::new("", PageStart::Offset(offset), 100).unwrap().within(space);
+            let page = Page::new("", PageStart::Offset(offset), 1_000).unwrap().within(space);
             let listed = Vec::from_iter(reader.keys(SCOPE, &page).map(|key| key.unwrap().as_bytes().to_vec()));
             assert!(listed.iter().eq(expected.iter().skip(offset as usize).map(|(place, _)| &place.1)), "{listed:?}");
         }
@@ -165,4 +186,42 @@ fn from_level_11_a_flush_takes_any_number_of_keys_and_its_watchers_are_reset() {
         timed.apply(Command::Cleanup(Cleanup::Reap { scope: SCOPE, rows_max: 1 << 16 }));
     }
     check(&timed, &BTreeMap::new());
+}
+
+#[test]
+fn a_flush_of_the_last_keys_leaves_nothing_to_the_reaper() {
+    let (mut timed, mut model) = (Timed::new(DiskHost::new().open(Store::Values)), BTreeMap::new());
+    let fill = |timed: &mut Timed<storage::DiskEngine>, model: &mut BTreeMap<_, _>| {
+        let places = (0..600_usize).map(|number| (number % 2, number.to_be_bytes().to_vec()));
+        model.extend(places.zip([3, 3, 5_000].into_iter().cycle()).map(|(place, size)| (place, (size, true))));
+        let puts = model.iter().map(|(place, (size, _))| Write::Put {
+            key: key(place),
+            value: Value::new(vec![7; *size], *size).unwrap(),
+            condition: Condition::Always,
+            expiry: Some(Expiry::After(9)),
+        });
+        timed.apply(Command::Writes(Writes::of_root(Vec::from_iter(puts), Mode::Plain)));
+        timed.machine.engine().checkpoint().unwrap();
+    };
+    // Returns the number of keys that wait for the reaper after each flush.
+    let flush_both = |timed: &mut Timed<_>, model: &mut BTreeMap<Place, _>| {
+        [0, 1].map(|at| {
+            let flush =
+                Flush { scope: SCOPE, api_key: ApiKeyId::ROOT, control_index: 0, space: SPACES[at], once: None };
+            assert_eq!(timed.apply(Command::FlushLazily(flush)), Outcome::Done(Done::Accepted));
+            model.retain(|place, _| place.0 != at);
+            check(timed, model);
+            timed.machine.reader().flushed_keys(SCOPE).unwrap()
+        })
+    };
+    timed.raise(10);
+    fill(&mut timed, &mut model);
+    timed.raise(11);
+    let completion = hash(&timed, 10_000).unwrap();
+    assert_eq!(flush_both(&mut timed, &mut model), [300, 600], "the hash is incomplete");
+    fill(&mut timed, &mut model);
+    timed.apply(completion);
+    assert!(hash(&timed, 1).is_none());
+    assert_eq!(flush_both(&mut timed, &mut model), [300, 0]);
+    assert_eq!(timed.machine.reader().unreaped().unwrap(), []);
 }
