@@ -1,6 +1,9 @@
 //! Unions, intersections and differences of sets and sorted sets.
 
-use std::collections::{BTreeMap, btree_map::Entry};
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, HashSet, btree_map::Entry},
+};
 
 use resp::reply::Sink;
 use state::collection::{Kind, Member, Score, cursor};
@@ -16,6 +19,8 @@ use crate::{
 
 /// The bytes that a member of a result takes beside its name, rounded up.
 const MEMBER_OVERHEAD_BYTES: usize = 16;
+/// An input of a difference is small if the first has so many times its members.
+const SMALL_RATIO: u64 = 4;
 
 /// A command that combines collections.
 pub struct Op<'a> {
@@ -152,11 +157,14 @@ impl Op<'_> {
         }
         let Settings { output, weights, aggregate } = self.options.clone()?;
         inputs.iter_mut().zip(weights).for_each(|(input, weight)| input.weight = weight);
-        if self.operation != Operation::Difference {
+        let mut subtracted = HashSet::new();
+        if self.operation == Operation::Difference {
+            subtracted = read_small(&mut inputs, tx.reply_bytes_max())?;
+        } else {
             // Redis adds the scores in this order too, which matters for rounding.
             inputs.sort_by_key(|input| input.collection.len());
         }
-        let found = candidates(self.operation, &inputs, aggregate);
+        let found = candidates(self.operation, &inputs, &subtracted, aggregate);
         match output {
             Output::Count(limit) => {
                 reply.count(found.take(limit as usize).try_fold(0_u64, |count, it| it.map(|_| count + 1))?)
@@ -190,15 +198,38 @@ impl Op<'_> {
     }
 }
 
+/// Removes the small inputs of a difference, and returns their names, up to `bytes_max`. Looking each member of the first input up in each of
+/// them would take quadratic time.
+fn read_small(inputs: &mut Vec<Input<'_>>, bytes_max: usize) -> Result<HashSet<Vec<u8>>, Abort> {
+    inputs[1..].sort_by_key(|input| Reverse(input.collection.len()));
+    let (mut names, mut bytes) = (HashSet::new(), 0);
+    while let [first, .., Input { collection: last, .. }] = &inputs[..]
+        && last.len() * SMALL_RATIO <= first.collection.len()
+        && bytes + last.bytes() as usize + last.len() as usize * MEMBER_OVERHEAD_BYTES <= bytes_max
+    {
+        for member in last.all() {
+            let name = member?.name.into_owned();
+            let name_bytes = MEMBER_OVERHEAD_BYTES + name.len();
+            bytes += if names.insert(name) { name_bytes } else { 0 };
+        }
+        inputs.pop();
+    }
+    Ok(names)
+}
+
 /// The members of the result, with their scores. A union yields a member once for each input that has it. An intersection or a
 /// difference reads only its first input as a whole.
 fn candidates<'i>(
     operation: Operation,
     inputs: &'i [Input<'i>],
+    subtracted: &'i HashSet<Vec<u8>>,
     aggregate: Aggregate,
 ) -> impl Iterator<Item = Result<(Vec<u8>, f64), Abort>> {
     let (walked, others) = inputs.split_at(if operation == Operation::Union { inputs.len() } else { 1 });
     let examine = move |input: &Input<'_>, Member { name, value }: Member<'_>| {
+        if subtracted.contains(&*name) {
+            return Ok(None);
+        }
         let mut score = zero_if_nan(input.score(&value));
         for other in others {
             match (other.collection.get(&name)?, operation) {

@@ -58,6 +58,11 @@ impl<'a> Collection<'a> {
         self.members.summary().length - self.moment.map_or(0, |moment| moment.expired)
     }
 
+    /// The size of its members, as the quota counts it.
+    pub(crate) fn bytes(&self) -> u64 {
+        self.members.summary().bytes
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         self.len() == 0
     }
@@ -173,7 +178,7 @@ impl<'a> Collection<'a> {
         const SCORED_MAX: u64 = 128;
         const SCORED_BYTES_MAX: u64 = SCORED_MAX * (64 + 8);
         match self.kind() {
-            Kind::SortedSet if self.len() <= SCORED_MAX && self.members.summary().bytes <= SCORED_BYTES_MAX => {
+            Kind::SortedSet if self.len() <= SCORED_MAX && self.bytes() <= SCORED_BYTES_MAX => {
                 self.all().collect::<Result<_, _>>().map(Some)
             }
             Kind::Set if self.len() <= INTEGERS_MAX as u64 => {
