@@ -1,7 +1,8 @@
 //! `SCAN` cursors, which are valid on any connection and any node.
 //!
 //! A cursor is the hash of the next key. The node that issued it caches the key after which the scan resumes, and so
-//! continues at once. Any other node searches for the key with that hash. A long search takes several `SCAN` calls,
+//! continues at once. Any other node searches for the key with that hash. It looks first where its own recent calls have ended,
+//! because a pool of connections spreads one scan over the nodes. A long search takes several `SCAN` calls,
 //! each of which returns the same cursor and no keys. If the key has been deleted, the scan restarts: it may return
 //! keys twice, but misses none.
 
@@ -9,7 +10,7 @@ use state::ids::{ScopeId, Store};
 use state::space::Space;
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::fair_cache::FairCache;
+use crate::fair_cache::{FairCache, Weighed};
 
 /// The width of a cursor. Some clients store cursors in a double, which holds 53 bits exactly.
 const BITS: u32 = 53;
@@ -17,6 +18,8 @@ const BITS: u32 = 53;
 const CACHE_BYTES_MAX: usize = 4 << 20;
 /// A cursor is not cached if its key is longer than this, in bytes.
 const KEY_BYTES_MAX: usize = 1_024;
+/// The node remembers how far so many scans of one database have come.
+const SCANS_MAX: usize = 8;
 
 /// The cursor for a scan that continues at `key`. It is never 0, which marks the start and the end of a scan.
 pub(crate) fn leading_to(key: &[u8]) -> u64 {
@@ -43,24 +46,54 @@ impl AsRef<[u8]> for Resume {
     }
 }
 
+/// The last key that this node has passed in each recent scan of one database, the latest first.
+#[derive(Clone, Default)]
+struct Positions(Vec<Vec<u8>>);
+
+impl Weighed for Positions {
+    fn bytes(&self) -> usize {
+        self.0.iter().map(|key| size_of_val(key) + key.len()).sum()
+    }
+}
+
 /// The node's cache of recent cursors.
-pub(crate) struct Cursors(FairCache<((Store, Space), u64), Resume>);
+pub(crate) struct Cursors {
+    issued: FairCache<((Store, Space), u64), Resume>,
+    positions: FairCache<(Store, Space), Positions>,
+}
 
 impl Default for Cursors {
     fn default() -> Self {
-        Self(FairCache::new(CACHE_BYTES_MAX, CACHE_BYTES_MAX))
+        Self {
+            issued: FairCache::new(CACHE_BYTES_MAX, CACHE_BYTES_MAX),
+            positions: FairCache::new(CACHE_BYTES_MAX / 8, CACHE_BYTES_MAX),
+        }
     }
 }
 
 impl Cursors {
     /// Caches the position of a cursor. Returns false if the key is too long to be cached.
     pub(crate) fn remember(&self, (scope, database, cursor): CursorId, resume: Resume) -> bool {
-        (resume.as_ref().len() <= KEY_BYTES_MAX).then(|| self.0.remember(scope, (database, cursor), resume)).is_some()
+        (resume.as_ref().len() <= KEY_BYTES_MAX)
+            .then(|| self.issued.remember(scope, (database, cursor), resume))
+            .is_some()
     }
 
     /// Returns the cached position of a cursor.
     pub(crate) fn find(&self, (scope, database, cursor): CursorId) -> Option<Resume> {
-        self.0.get(scope, (database, cursor))
+        self.issued.get(scope, (database, cursor))
+    }
+
+    /// The keys at which this node has last seen the recent scans of the cursor's database.
+    pub(crate) fn positions(&self, (scope, database, _): CursorId) -> Vec<Vec<u8>> {
+        self.positions.get(scope, database).unwrap_or_default().0
+    }
+
+    /// Notes that a scan has advanced. `from` is empty at its start, and `to` at its end.
+    pub(crate) fn advance(&self, id @ (scope, database, _): CursorId, from: &[u8], to: &[u8]) {
+        let others = self.positions(id).into_iter().filter(|key| key != from);
+        let own = (1..=KEY_BYTES_MAX).contains(&to.len()).then(|| to.to_vec());
+        self.positions.remember(scope, database, Positions(own.into_iter().chain(others).take(SCANS_MAX).collect()));
     }
 }
 

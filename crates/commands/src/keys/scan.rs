@@ -1,5 +1,7 @@
 //! The commands that list keys: `KEYS`, `SCAN`, `RANDOMKEY`, and the flushes inside a transaction.
 
+use std::collections::VecDeque;
+
 use resp::reply::Sink;
 use state::kv::{Key, PageStart};
 
@@ -17,6 +19,8 @@ use crate::{
 const PAGE_KEYS: u32 = 1_000;
 /// The number of pages that one `SCAN` call searches for a cursor that this node has not cached.
 const SEARCH_PAGES_MAX: usize = 50;
+/// The keys that it examines before that, after the positions of recent scans.
+const NEARBY_KEYS_MAX: u32 = 30_000;
 /// `RANDOMKEY` picks among at most this many keys from the start, because skipping a key costs as much as reading it.
 const RANDOM_OFFSET_MAX: u64 = 10_000;
 
@@ -102,20 +106,26 @@ impl Scan<'_> {
     /// needs few calls. The work per call is bounded, and expired keys count towards it. So a reply may be empty although
     /// more keys follow.
     pub(super) fn run(self, cursor: u64, tx: &mut Transaction<'_>, reply: &mut dyn Sink) -> Done {
-        let (next, found) = match resume(tx, cursor, glob::literal_prefix(self.0.pattern))? {
-            Some(start) => self.page(start, tx)?,
-            None => (cursor, Vec::new()),
-        };
+        let (prefix, mut next, mut found) = (glob::literal_prefix(self.0.pattern), cursor, Vec::new());
+        if let Some(after) = resume(tx, cursor, prefix)? {
+            let last = self.page(&after, &mut found, tx)?;
+            tx.context.host.caches().cursors.advance(
+                cursor_id(tx, cursor),
+                &after,
+                last.as_deref().unwrap_or_default(),
+            );
+            next = last.map_or(Ok(0), |last| cursor_after(tx, prefix, last))?;
+        }
         reply.array(2);
         reply.bytes(next.to_string().as_bytes());
         write_keys(&found, reply);
         Ok(())
     }
 
-    /// The next cursor, and the keys before it.
-    fn page(self, mut start: PageStart, tx: &mut Transaction<'_>) -> Result<(u64, Vec<Vec<u8>>), Abort> {
+    /// Collects the keys of one call. Returns the last key that it has examined, unless the scan has ended.
+    fn page(self, after: &[u8], found: &mut Vec<Vec<u8>>, tx: &mut Transaction<'_>) -> Result<Option<Vec<u8>>, Abort> {
         let ScanOptions { pattern, count, type_name, .. } = self.0;
-        let (prefix, mut found, mut examined) = (glob::literal_prefix(pattern), Vec::new(), 0);
+        let (prefix, mut start, mut examined) = (glob::literal_prefix(pattern), PageStart::After(after.to_vec()), 0);
         loop {
             let wanted = count.saturating_sub(found.len()).clamp(COUNT_DEFAULT, PAGE_KEYS as usize) as u32;
             let (keys, last) = tx.keys(prefix, start, wanted)?;
@@ -125,9 +135,9 @@ impl Scan<'_> {
                     found.push(key);
                 }
             }
-            let Some(last) = last else { return Ok((0, found)) };
+            let Some(last) = last else { return Ok(None) };
             if found.len() >= count || examined >= EXAMINED_MAX || tx.context.work.is_late() {
-                return Ok((cursor_after(tx, prefix, last)?, found));
+                return Ok(Some(last));
             }
             start = PageStart::After(last);
         }
@@ -161,29 +171,25 @@ fn cursor_id(tx: &Transaction<'_>, cursor: u64) -> cursors::CursorId {
     (tx.scope(), (tx.database.store(), tx.database.space()), cursor)
 }
 
-/// Finds the position at which a scan continues: see [`cursors`]. Returns `None` if the search for the cursor needs
+/// Finds the key after which a scan continues, which is empty at the start: see [`cursors`]. Returns `None` if the search for the cursor needs
 /// another `SCAN` call.
-fn resume(tx: &mut Transaction<'_>, cursor: u64, prefix: &[u8]) -> Result<Option<PageStart>, Abort> {
+fn resume(tx: &mut Transaction<'_>, cursor: u64, prefix: &[u8]) -> Result<Option<Vec<u8>>, Abort> {
     if cursor == 0 {
-        return Ok(Some(PageStart::Offset(0)));
+        return Ok(Some(Vec::new()));
     }
     let (cursors, id) = (&tx.context.host.caches().cursors, cursor_id(tx, cursor));
     let mut after = match cursors.find(id) {
-        Some(Resume::Scan(key)) => return Ok(Some(PageStart::After(key))),
+        Some(Resume::Scan(key)) => return Ok(Some(key)),
         Some(Resume::Search(key)) => key,
+        None if let Some(key) = search_nearby(tx, cursor, prefix)? => return Ok(Some(key)),
         None => Vec::new(),
     };
     for pages in 1.. {
-        let (keys, last) = tx.keys(prefix, PageStart::After(after.clone()), PAGE_KEYS)?;
-        for key in keys {
-            if cursors::leading_to(&key) == cursor {
-                cursors.remember(id, Resume::Scan(after.clone()));
-                return Ok(Some(PageStart::After(after)));
-            }
-            after = key;
+        match search(tx, cursor, prefix, after, PAGE_KEYS)? {
+            Some(Resume::Scan(key)) => return Ok(Some(key)),
+            Some(Resume::Search(key)) => after = key,
+            None => break,
         }
-        let Some(last) = last else { break };
-        after = last;
         if (pages >= SEARCH_PAGES_MAX || tx.context.work.is_late())
             && cursors.remember(id, Resume::Search(after.clone()))
         {
@@ -192,5 +198,47 @@ fn resume(tx: &mut Transaction<'_>, cursor: u64, prefix: &[u8]) -> Result<Option
     }
     // The cursor's key was not found, so the scan restarts. Reset the search too, because the key may be created again.
     cursors.remember(id, Resume::Search(Vec::new()));
-    Ok(Some(PageStart::Offset(0)))
+    Ok(Some(Vec::new()))
+}
+
+/// Searches after the positions of all recent scans, and from the start, in turn and in growing pages.
+fn search_nearby(tx: &mut Transaction<'_>, cursor: u64, prefix: &[u8]) -> Result<Option<Vec<u8>>, Abort> {
+    let (cursors, id) = (&tx.context.host.caches().cursors, cursor_id(tx, cursor));
+    let positions = cursors.positions(id).into_iter().chain([Vec::new()]);
+    let mut searches = VecDeque::from_iter(positions.map(|key| (key.clone(), key, 4 * COUNT_DEFAULT as u32)));
+    let mut examined = 0;
+    while examined < NEARBY_KEYS_MAX
+        && !tx.context.work.is_late()
+        && let Some((position, after, keys)) = searches.pop_front()
+    {
+        match search(tx, cursor, prefix, after, keys)? {
+            Some(Resume::Scan(key)) => {
+                cursors.advance(id, &position, &key);
+                return Ok(Some(key));
+            }
+            Some(Resume::Search(last)) => searches.push_back((position, last, PAGE_KEYS.min(2 * keys))),
+            None => {}
+        }
+        examined += keys;
+    }
+    Ok(None)
+}
+
+/// Searches one page for the cursor's key, and caches its position. Returns `None` after the last key.
+fn search(
+    tx: &mut Transaction<'_>,
+    cursor: u64,
+    prefix: &[u8],
+    mut after: Vec<u8>,
+    keys_max: u32,
+) -> Result<Option<Resume>, Abort> {
+    let (keys, last) = tx.keys(prefix, PageStart::After(after.clone()), keys_max)?;
+    for key in keys {
+        if cursors::leading_to(&key) == cursor {
+            tx.context.host.caches().cursors.remember(cursor_id(tx, cursor), Resume::Scan(after.clone()));
+            return Ok(Some(Resume::Scan(after)));
+        }
+        after = key;
+    }
+    Ok(last.map(Resume::Search))
 }

@@ -137,3 +137,42 @@ fn the_pages_of_an_unsorted_collection_make_up_the_whole() {
         assert_eq!(strings(client, "LRANGE to 0 -1"), ["1", "10", "100"]);
     }
 }
+
+#[test]
+fn a_difference_reads_each_small_input_once() {
+    let node = Node::new(1);
+    let client = &mut Client::new(&node, false);
+    let numbers = |range: std::ops::Range<usize>| String::from_iter(range.map(|number| format!(" {number}")));
+    ask(client, &format!("SADD all{}", numbers(0..3_000)));
+    ask(client, &format!("SADD large{}", numbers(1_005..2_990)));
+    (0..100).for_each(|team| drop(ask(client, &format!("SADD {team}{}", numbers(10 * team..10 * team + 10)))));
+    ask(client, &format!("SUNION all large{}", numbers(0..200)));
+    let union_bytes = client.spent_bytes;
+    for command in ["SDIFF", "ZDIFF 202"] {
+        let left = strings(client, &format!("{command} all{} large", numbers(0..200)));
+        assert_eq!(left, Vec::from_iter((1_000..1_005).chain(2_990..3_000).map(|number: u32| number.to_string())));
+        assert!(client.spent_bytes < 2 * union_bytes, "{} against {union_bytes}", client.spent_bytes);
+    }
+}
+
+/// Three scans are at different places. The calls of each go to three nodes in turn.
+#[test]
+fn a_scan_over_several_nodes_searches_only_the_keys_that_the_others_have_returned() {
+    let (nodes, keys) = ([1, 2, 3].map(Node::new), Vec::from_iter((0..9_000).map(|number| format!("k{number:04}"))));
+    let mut clients = nodes.each_ref().map(|node| Client::new(node, false));
+    for (client, keys) in keys.chunks(1_000).flat_map(|keys| [(0, keys), (1, keys), (2, keys)]) {
+        ask(&mut clients[client], &format!("MSET {} v", keys.join(" v ")));
+    }
+    ask(&mut clients[0], "KEYS *");
+    let (all_bytes, mut scans) = (clients[0].spent_bytes, [0, 200, 400].map(|delay| (delay, "0".to_owned(), vec![])));
+    for round in 0..1_300 {
+        for (_, cursor, found) in scans.iter_mut().filter(|(delay, ..)| (*delay..delay + 900).contains(&round)) {
+            let client = &mut clients[round % 3];
+            let mut reply = strings(client, &format!("SCAN {cursor}"));
+            assert!(client.spent_bytes < all_bytes / 20, "{} of {all_bytes} in round {round}", client.spent_bytes);
+            *cursor = reply.remove(0);
+            found.extend(reply);
+        }
+    }
+    assert!(scans.iter().all(|(_, cursor, found)| cursor == "0" && *found == keys));
+}
