@@ -14,6 +14,7 @@ use tokio::time::Instant;
 
 use crate::{
     LARGE_BYTES, Prefixes, SCOPE_BYTES_MAX,
+    ranks::Ranks,
     waiters::{Waiter, Waiters, wake},
 };
 
@@ -27,6 +28,7 @@ pub struct History {
     pub(crate) cursors: AtomicUsize,
     /// The keys whose watchers need whole values.
     pub prefixes: Prefixes,
+    pub(crate) ranks: Ranks,
 }
 
 pub(crate) struct Ring {
@@ -53,6 +55,7 @@ impl Default for History {
             bytes: AtomicUsize::new(0),
             cursors: AtomicUsize::new(0),
             prefixes: Prefixes::default(),
+            ranks: Ranks::default(),
         }
     }
 }

@@ -7,6 +7,7 @@
 //!    slow one holds no memory and slows no writer. Once the history has dropped its next change, it must start again.
 //! 4. Messages go into the [`Inbox`] of their scope, if it has one on this node. They have no history.
 //! 5. An [`AbsentKey`] has its scope recorded too, and keeps only whether the key has appeared.
+//! 6. A history also keeps a few [ranks](Rank) of its scope's keys exact.
 
 use std::{
     collections::BTreeMap,
@@ -35,6 +36,7 @@ pub use self::{
     history::History,
     inbox::Inbox,
     prefixes::Prefixes,
+    ranks::Rank,
     waiters::Filter,
 };
 
@@ -43,6 +45,7 @@ mod cursor;
 mod history;
 mod inbox;
 mod prefixes;
+mod ranks;
 #[cfg(test)]
 mod tests;
 mod waiters;

@@ -47,6 +47,7 @@ fn batch(before: u64, keys: &[&str], value: &Value) -> Vec<Change> {
         effect: Effect::Set { value: value.clone(), expires_at_ms: None, keeps_expiry: true },
         events: "".into(),
         concerns_value: true,
+        is_creation: false,
         revision,
         before_batch: before,
         ends_batch: revision == before + keys.len() as u64,

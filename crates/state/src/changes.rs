@@ -26,6 +26,8 @@ pub struct Change {
     pub events: Cow<'static, str>,
     /// Whether the key held a value before or holds one now, as opposed to a collection.
     pub concerns_value: bool,
+    /// Whether the key did not exist before.
+    pub is_creation: bool,
     /// The scope's revision after this change.
     pub revision: u64,
     /// The scope's revision before the batch of this change. A batch is the changes of one atomic command.
@@ -143,7 +145,7 @@ pub(crate) struct Mark {
 }
 
 impl Recorder {
-    /// Records a change as a batch of its own, if the scope is watched.
+    /// Records a change as a batch of its own, if the scope is watched. Returns that record.
     #[inline]
     pub(crate) fn change(
         &mut self,
@@ -151,19 +153,20 @@ impl Recorder {
         revision: u64,
         (key, concerns_value): (&Key, bool),
         effect: impl FnOnce() -> Effect,
-    ) {
-        if self.is_watched.is_some() && self.watches(scope) {
-            let change = Change {
-                key: key.clone(),
-                effect: effect(),
-                events: Cow::Borrowed(""),
-                concerns_value,
-                revision,
-                before_batch: revision - 1,
-                ends_batch: true,
-            };
-            self.recorded.changes.push((scope.owner(), change));
-        }
+    ) -> Option<&mut Change> {
+        (self.is_watched.is_some() && self.watches(scope)).then_some(())?;
+        let change = Change {
+            key: key.clone(),
+            effect: effect(),
+            events: Cow::Borrowed(""),
+            concerns_value,
+            is_creation: false,
+            revision,
+            before_batch: revision - 1,
+            ends_batch: true,
+        };
+        self.recorded.changes.push((scope.owner(), change));
+        self.recorded.changes.last_mut().map(|(_, change)| change)
     }
 
     /// Gives the change that was just made its events, if it was recorded.

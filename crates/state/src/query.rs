@@ -258,6 +258,31 @@ impl<V: View> Reader<V> {
         self.is_due(self.live(scope)?, now_ms)
     }
 
+    /// The number of keys that `counts` and that have expired at `now_ms`, but are not removed yet. `None` if more than `due_max` of
+    /// the scope's keys are due.
+    pub fn count_expired(
+        &self,
+        scope: ScopeId,
+        now_ms: u64,
+        due_max: usize,
+        counts: impl Fn(&Key) -> bool,
+    ) -> Result<Option<u64>, Fault> {
+        let mut expired = 0;
+        for (due, row_key) in self.view.keys(layout::deadlines_left(&self.view, self.live(scope)?)?, 0).enumerate() {
+            let row_key = row_key?;
+            let deadline = layout::deadline_of(&row_key)?;
+            if !layout::has_passed(deadline.at_ms, now_ms) {
+                break;
+            } else if due == due_max {
+                return Ok(None);
+            }
+            (self.pace)();
+            let key = Key::of_stored(deadline.key).map_err(|error| layout::damaged("a deadline's key", error))?;
+            expired += u64::from(counts(&key) && self.peek(scope, &key)?.is_some_and(|it| it.has_expired(now_ms)));
+        }
+        Ok(Some(expired))
+    }
+
     fn is_due(&self, scope: ScopeId, now_ms: u64) -> Result<bool, Fault> {
         match self.view.keys(layout::deadlines_left(&self.view, scope)?, 0).next() {
             Some(row_key) => Ok(layout::has_passed(layout::deadline_of(&row_key?)?.at_ms, now_ms)),

@@ -13,7 +13,7 @@ use axum::{body::Body, response::Response};
 use bytes::Bytes;
 use futures_util::stream;
 use service::{
-    AnyReader, KeptView, Service,
+    AnyReader, KeptView, Offsets, Service,
     admission::callers::KnownCaller,
     ledger::{Held, Reservation, count_answer},
 };
@@ -57,6 +57,8 @@ struct Scan {
     time_ms: u64,
     /// Where the next piece begins. `None` after the last.
     next: Option<PageStart>,
+    /// The key with which the last piece became full.
+    last: Option<Vec<u8>>,
     /// The keys that the offset still skips, and the deadline for that.
     skipped: u64,
     deadline: Instant,
@@ -75,7 +77,7 @@ struct Scan {
 pub(crate) async fn respond(
     call: KnownCall<'_>,
     (reader, settled_ms): (AnyReader, u64),
-    page: Page,
+    (page, offsets): (Page, Option<Offsets>),
     form: IterateForm,
 ) -> Result<Response, Error> {
     let (service, caller, deadline) = (call.call.app.service.clone(), call.known.clone(), call.call.deadline());
@@ -92,17 +94,24 @@ pub(crate) async fn respond(
         IterateForm::LegacyData => (b"{\"data\":[", b"]}"),
     };
     // Keys that are not UTF-8, or have expired, count neither for the offset nor for the limit.
-    let (start, skipped) = match page.start() {
-        PageStart::Offset(offset) => (PageStart::Offset(0), *offset),
-        start => (start.clone(), 0),
-    };
     let time_ms = reader.time_ms()?.max(settled_ms);
+    let offset = if let PageStart::Offset(offset) = page.start() { *offset } else { 0 };
+    let known = match &offsets {
+        Some(offsets) => Box::pin(offsets.seek((&reader, time_ms), &page, offset)).await?,
+        None => None,
+    };
+    let (start, skipped) = match (known, page.start()) {
+        (Some((key, keys)), _) => (PageStart::After(key.as_bytes().to_vec()), offset - keys),
+        (None, PageStart::Offset(_)) => (PageStart::Offset(0), offset),
+        (None, start) => (start.clone(), 0),
+    };
     let mut scan = Scan {
         service,
         caller,
         page,
         time_ms,
         next: None,
+        last: None,
         skipped,
         deadline,
         keys: 0,
@@ -111,6 +120,9 @@ pub(crate) async fn respond(
         _slot: slot,
     };
     let first = scan.piece(&reader, start)?;
+    if let Some((offsets, last)) = offsets.zip(scan.last.take()) {
+        offsets.note((&reader, time_ms), &scan.page, &last, offset + scan.keys as u64)?;
+    }
     let body = if scan.next.is_none() {
         Body::from(first)
     } else {
@@ -175,7 +187,11 @@ impl Scan {
             long_texts::work(key.len(), || serde_json::to_writer(&mut json, text)).expect("text always serializes");
             let has_more = self.keys < self.page.limit() as usize;
             self.next = (has_more && json.len() >= PIECE_BYTES).then(|| PageStart::After(key.to_vec()));
-            Ok(has_more && self.next.is_none())
+            let goes_on = has_more && self.next.is_none();
+            if !goes_on && !long_texts::is_long(key.len()) {
+                self.last = Some(key.to_vec());
+            }
+            Ok(goes_on)
         };
         let mut goes_on = Ok(true);
         reader.visit_live_keys(scope, &page, time_ms, |key| {

@@ -21,6 +21,7 @@ mod late_body;
 mod many;
 mod misspelled;
 mod mistakes;
+mod offsets;
 mod older_client;
 mod operators;
 mod parameters;

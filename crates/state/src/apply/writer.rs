@@ -270,7 +270,9 @@ impl Writer {
         self.advance()?;
         let keeps_expiry = stored.and_then(|stored| stored.expires_at_ms) == new.expires_at_ms;
         let concerns_value = !new.is_collection || stored.is_some_and(|stored| !stored.is_collection);
-        rows.recorder.change(self.scope, self.usage.revision, (key, concerns_value), || effect(keeps_expiry));
+        let change =
+            rows.recorder.change(self.scope, self.usage.revision, (key, concerns_value), || effect(keeps_expiry));
+        change.into_iter().for_each(|change| change.is_creation = stored.is_none());
         let extended_from_ms = self
             .schedule(rows, key, stored.and_then(|stored| stored.indexed_at_ms()), new.due_at_ms(self.now_ms))?
             .filter(|at_ms| Some(*at_ms) != new.expires_at_ms);
