@@ -1,4 +1,4 @@
-"""Job libraries and the shapes of real clients, on a disk that takes 2 ms for a sync: one node and three, beside Valkey"""
+"""Job libraries and the shapes of real clients, on a disk that takes 1 ms for a request: one node and three, beside Valkey. Needs root"""
 
 import os
 from contextlib import ExitStack
@@ -8,12 +8,13 @@ from typing import Any
 
 import admin
 import peers
+import slow_disk
 from hits import Redis
 from local import Cluster
-from processes import ENVIRONMENT, ROOT, output, preloading, program
+from processes import ENVIRONMENT, ROOT, output, program
 from report import Table
 
-needs = ("cc", "node", "redis-server")
+needs = (*slow_disk.needs, "node", "redis-server")
 
 PROGRAMS = ROOT / "crates/server/tests/redis/clients"
 LIBRARIES = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")).resolve() / "redis-clients"
@@ -28,11 +29,7 @@ LOADS: dict[str, list[str | Path]] = {
     "bursts for 50 workers in BRPOP": [*NODE, "bursts"],
     "a script with 1,000 calls": [*NODE, "script"],
 }
-SLOW_DISK = """#include <sys/syscall.h>
-#include <unistd.h>
-int fsync(int file) { usleep(2000); return syscall(SYS_fsync, file); }
-int fdatasync(int file) { usleep(2000); return syscall(SYS_fdatasync, file); }
-"""
+LATENCY_US = 1_000
 
 
 def estimate(arguments: Any) -> float:
@@ -47,18 +44,17 @@ def client(command: list[str | Path], address: str, password: str) -> str:
 
 def start(scratch: Path, stack: ExitStack) -> dict[str, tuple[str, str]]:
     """The address and the password of each server."""
-    servers = {}
-    with preloading(scratch, SLOW_DISK):
-        for name, nodes in {"one": 1, "three": 3}.items():
-            (scratch / name).mkdir()
-            cluster = stack.enter_context(Cluster(scratch / name, nodes))
-            admin.set_limits(cluster.nodes[0].private, cluster.root, cluster.key, admin.FOR_REDIS)
-            servers[name] = cluster.leader().resp, cluster.key
-        for sync in ("always", "everysec"):
-            settings = "--appendonly", "yes", "--appendfsync", sync, "--requirepass", sync
-            [peer] = peers.redis(sync, scratch, *settings, server=peers.valkey_or_redis())
-            stack.callback(peer.processes[0].kill)
-            servers[sync] = peer.address, sync
+    servers, disk = {}, stack.enter_context(slow_disk.mounted(scratch, LATENCY_US))
+    for name, nodes in {"one": 1, "three": 3}.items():
+        (disk / name).mkdir()
+        cluster = stack.enter_context(Cluster(disk / name, nodes))
+        admin.set_limits(cluster.nodes[0].private, cluster.root, cluster.key, admin.FOR_REDIS)
+        servers[name] = cluster.leader().resp, cluster.key
+    for sync in ("always", "everysec"):
+        settings = "--appendonly", "yes", "--appendfsync", sync, "--requirepass", sync
+        [peer] = peers.redis(sync, disk, *settings, server=peers.valkey_or_redis())
+        stack.callback(peer.processes[0].kill)
+        servers[sync] = peer.address, sync
     return servers
 
 
@@ -72,7 +68,7 @@ def rate(command: list[str | Path], address: str, password: str) -> float:
 def run(context: Any) -> list[Table]:
     if not LIBRARIES.is_dir() or not program("sidekiq"):
         raise SystemExit(f"the libraries are missing: install Debian's ruby-sidekiq, and run {PROGRAMS}/install.sh {LIBRARIES}")
-    context.note(f"The peer is {peers.valkey_or_redis()}. Each sync of each server takes 2 ms longer. Clients use the leader.")
+    context.note(f"The peer is {peers.valkey_or_redis()}. Each request of the disk takes {LATENCY_US} us. Clients use the leader.")
     rows = []
     with ExitStack() as stack:
         servers = start(context.scratch, stack)

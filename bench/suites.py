@@ -1,6 +1,6 @@
 """The suites by name. Those that are rounds (`matrix.py`) are made here; each of the others has a file of its own."""
 
-import applications, backlog, backup, bulky, capacity, distances, expiry, failover, heavy, history, hits, isolation, large, latency, many, members, memory, moving, patience, pipelines, ranks, rebuild, relay, replicated, small, startup, streams, unattended, volume, watch
+import applications, backlog, backup, bulky, capacity, commits, distances, expiry, failover, heavy, history, hits, isolation, large, latency, many, members, memory, moving, patience, pipelines, ranks, rebuild, relay, replicated, small, startup, streams, unattended, volume, watch
 from matrix import Dataset, Matrix
 from peers import build
 from report import Table
@@ -138,4 +138,4 @@ def goals(rows):
 TAKE_BUILDS = ("table", "sizes", "connections", "keys", "mixes", "hot", "iterate", "startup", "ranks")
 ROUNDS = {plan.__name__: Matrix(plan) for plan in (sizes, connections, keys, mixes, hot, iterate, tenants, cluster)}
 SUITES = {"table": Matrix(table, goals), **ROUNDS, "memory": memory, "hits": hits, "redis": pipelines, "collections": members, "moving": moving, "relay": relay, "expiry": expiry, "backup": backup, "latency": latency, "startup": startup, "large": large,
-          "applications": applications, "heavy": heavy, "small": small, "capacity": capacity, "volume": volume, "unattended": unattended, "backlog": backlog, "distances": distances, "ranks": ranks, "streams": streams, "replicated": replicated, "patience": patience, "many": many, "watch": watch, "isolation": isolation, "bulky": bulky, "history": history, "failover": failover, "rebuild": rebuild}
+          "applications": applications, "commits": commits, "heavy": heavy, "small": small, "capacity": capacity, "volume": volume, "unattended": unattended, "backlog": backlog, "distances": distances, "ranks": ranks, "streams": streams, "replicated": replicated, "patience": patience, "many": many, "watch": watch, "isolation": isolation, "bulky": bulky, "history": history, "failover": failover, "rebuild": rebuild}
