@@ -38,6 +38,14 @@ pub trait LocalLog: Send + Sync + 'static {
     /// Prepares for commands of this size, so that the first of them does not wait for that.
     fn expect_commands(&self, _bytes: u64) {}
 
+    /// Lets the log keep several writes in flight from now on. Directory format 14 lacks their records.
+    fn allow_overlap(&self) {}
+
+    /// Whether the log now begins a write without waiting for the earlier ones.
+    fn overlaps(&self) -> bool {
+        false
+    }
+
     /// Frees the disk space that the log has preallocated only for speed. Called when another writer finds the disk
     /// full.
     fn release_spare_space(&self);

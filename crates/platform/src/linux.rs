@@ -4,7 +4,7 @@ use std::{
     fs::{self, File},
     io::{self, IoSliceMut},
     os::{
-        fd::OwnedFd,
+        fd::{AsRawFd, OwnedFd},
         linux::net::SocketAddrExt,
         unix::{
             fs::{FileExt, MetadataExt},
@@ -18,7 +18,7 @@ use std::{
 };
 
 use rustix::{
-    fs::{Advice, FallocateFlags, fadvise, fallocate},
+    fs::{Advice, FallocateFlags, Mode, OFlags, fadvise, fallocate},
     io::{Errno, ReadWriteFlags, preadv2, retry_on_intr},
     param::{clock_ticks_per_second, page_size},
     process::Signal,
@@ -51,6 +51,12 @@ pub fn poll_read_exact_at(file: &File, out: &mut [u8], offset: u64) -> io::Resul
         // Some file systems do not support non-blocking reads. A real error will recur in the blocking read.
         Err(_) => file.read_exact_at(out, offset).map(Poll::Ready),
     }
+}
+
+/// Opens a file again, for writes that bypass the page cache. Fails if the file system has none.
+pub fn reopen_direct(file: &File) -> io::Result<File> {
+    let flags = OFlags::WRONLY | OFlags::DIRECT | OFlags::CLOEXEC;
+    Ok(rustix::fs::open(format!("/proc/self/fd/{}", file.as_raw_fd()), flags, Mode::empty())?.into())
 }
 
 /// Allocates disk space for the first `len` bytes. Keeps the content, and extends the file to at least `len`.

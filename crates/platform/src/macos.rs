@@ -39,6 +39,11 @@ pub fn poll_read_exact_at(file: &File, out: &mut [u8], offset: u64) -> io::Resul
     file.read_exact_at(out, offset).map(Poll::Ready)
 }
 
+/// Fails as `Unsupported`. macOS has no `O_DIRECT`.
+pub fn reopen_direct(_: &File) -> io::Result<File> {
+    Err(io::ErrorKind::Unsupported.into())
+}
+
 /// Extends the file to at least `len`. APFS copies on write, so reserved space would not keep a write from failing.
 pub fn allocate(file: &File, len: u64) -> io::Result<()> {
     // rustix has a `fallocate` for macOS, but it cuts off a longer file.

@@ -129,6 +129,18 @@ macro_rules! tests_of {
             }
 
             #[test]
+            fn a_file_that_is_reopened_for_direct_writes_is_the_same_file() {
+                let file = tempfile::tempfile().unwrap();
+                match reopen_direct(&file) {
+                    Ok(direct) => assert_eq!(direct.set_len(5).and(file.metadata()).unwrap().len(), 5),
+                    Err(error) => {
+                        use std::io::ErrorKind::{InvalidInput, Unsupported};
+                        assert!(matches!(error.kind(), InvalidInput | Unsupported), "{error}");
+                    }
+                }
+            }
+
+            #[test]
             fn a_hole_frees_its_blocks_or_is_unsupported() {
                 use std::os::unix::fs::MetadataExt;
                 let file = tempfile::tempfile().unwrap();

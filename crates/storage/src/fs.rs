@@ -92,6 +92,11 @@ pub trait File: Send + Sync + std::fmt::Debug + 'static {
     }
     /// Writes all of `data` at `offset`.
     fn write_all_at(&self, data: &[u8], offset: u64) -> io::Result<()>;
+    /// Overwrites whole blocks and makes them durable, without the page cache. Unlike buffered ones, several such writes do not wait for each
+    /// other. Fails as `Unsupported` if the file system has no direct writes.
+    fn write_direct_at(&self, _data: &[u8], _offset: u64) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
     /// Truncates or extends the file. New bytes read as zero, and have no disk space allocated.
     fn set_len(&self, len: u64) -> io::Result<()>;
     /// Allocates disk space so that writes below `len` cannot fail with `StorageFull`, except on copy-on-write file

@@ -18,27 +18,66 @@ use crate::threads::await_sync;
 
 /// How long the syncs of a machine's disk take. Clones share it.
 #[derive(Clone, Debug)]
-pub(crate) struct SyncTime(Arc<Mutex<((u64, u64), Random)>>);
+pub(crate) struct SyncTime(Arc<Mutex<Syncs>>);
+
+#[derive(Debug)]
+struct Syncs {
+    /// The least and the most milliseconds, and those of a disk that no fault has slowed.
+    range_ms: (u64, u64),
+    usual_ms: (u64, u64),
+    random: Random,
+    /// How many direct writes have begun, the highest number of one that has completed, and how many have completed after a later one.
+    begun: u64,
+    completed: u64,
+    overtaken: u64,
+}
 
 impl SyncTime {
     /// Syncs that take no time.
     pub(crate) fn new(random: Random) -> Self {
-        Self(Arc::new(Mutex::new(((0, 0), random))))
+        let syncs = Syncs { range_ms: (0, 0), usual_ms: (0, 0), random, begun: 0, completed: 0, overtaken: 0 };
+        Self(Arc::new(Mutex::new(syncs)))
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Syncs> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Sets the least and the most milliseconds.
     pub(crate) fn set(&self, range_ms: (u64, u64)) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).0 = range_ms;
+        self.lock().range_ms = range_ms;
+    }
+
+    /// Makes every sync take a few milliseconds, so that the log's writes overlap.
+    pub(crate) fn rent(&self) {
+        self.lock().usual_ms = (2, 6);
+    }
+
+    /// How many direct writes have completed after a later one.
+    pub(crate) fn overtaken_writes(&self) -> u64 {
+        self.lock().overtaken
     }
 
     /// Waits for a sync at `path`. The store's syncs take no time: it holds locks meanwhile, on which other threads would block for real.
     fn pass(&self, path: &Path) {
-        let time_ms = match &mut *self.0.lock().unwrap_or_else(PoisonError::into_inner) {
-            ((_, 0), _) => return,
-            _ if path.iter().any(|part| part == "store") => return,
-            ((least_ms, most_ms), random) => random.between(*least_ms, *most_ms),
+        let time_ms = {
+            let Syncs { range_ms, usual_ms, random, .. } = &mut *self.lock();
+            match (*range_ms).max(*usual_ms) {
+                (_, 0) => return,
+                _ if path.iter().any(|part| part == "store") => return,
+                (least_ms, most_ms) => random.between(least_ms, most_ms),
+            }
         };
         await_sync(Duration::from_millis(time_ms));
+    }
+
+    fn pass_direct_write(&self, path: &Path) {
+        self.lock().begun += 1;
+        let number = self.lock().begun;
+        self.pass(path);
+        let syncs = &mut *self.lock();
+        syncs.overtaken += u64::from(syncs.completed > number);
+        syncs.completed = syncs.completed.max(number);
     }
 }
 
@@ -210,6 +249,14 @@ impl File for LifeFile {
     fn write_all_at(&self, data: &[u8], offset: u64) -> io::Result<()> {
         self.life.begin()?;
         self.file.write_all_at(data, offset)
+    }
+
+    /// The blocks stay unsynced for a random time, so writes complete in any order, and a crash tears or loses any of them.
+    fn write_direct_at(&self, data: &[u8], offset: u64) -> io::Result<()> {
+        self.write_all_at(data, offset)?;
+        self.life.0.sync_time.pass_direct_write(&self.path);
+        self.life.begin()?;
+        self.file.write_direct_at(data, offset)
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {

@@ -40,6 +40,9 @@ struct Arguments {
     /// The patience of the tenants in milliseconds, or 0 for none; drawn from the seed without it.
     #[arg(long)]
     patience_ms: Option<u64>,
+    /// Makes every sync of a log take 2 to 6 ms, so that its writes overlap and complete in any order.
+    #[arg(long)]
+    rented_disks: bool,
     /// Runs this transcript instead of random clients and faults. UPDATE_GOLDENFILES=1 rewrites its expected output.
     #[arg(long, conflicts_with_all = ["duration_ms", "nodes", "faults", "patience_ms"])]
     transcript: Option<PathBuf>,
@@ -75,9 +78,17 @@ fn print_counts(counts: &BTreeMap<String, u64>) {
 
 #[expect(clippy::print_stdout, reason = "a program's output")]
 fn run_one(arguments: &Arguments) -> ExitCode {
-    let Arguments { seed, duration_ms, nodes, patience_ms, trace, .. } = *arguments;
+    let Arguments { seed, duration_ms, nodes, patience_ms, rented_disks: has_rented_disks, trace, .. } = *arguments;
     let (trace, faults) = (if trace { Trace::shown() } else { Trace::default() }, arguments.faults.clone());
-    let options = Options { seed, duration: Duration::from_millis(duration_ms), nodes, faults, patience_ms, trace };
+    let options = Options {
+        seed,
+        duration: Duration::from_millis(duration_ms),
+        nodes,
+        faults,
+        patience_ms,
+        has_rented_disks,
+        trace,
+    };
     let report = match arguments.transcript.clone() {
         Some(path) => run_transcript(options, path),
         None if arguments.history => run_history(options),
@@ -156,6 +167,7 @@ fn run_in_a_process(arguments: &Arguments, seed: u64) -> Result<BTreeMap<String,
     if let Some(nodes) = arguments.nodes {
         command.args(["--nodes", &nodes.to_string()]);
     }
+    command.args(arguments.rented_disks.then_some("--rented-disks"));
     if let Some(patience_ms) = arguments.patience_ms {
         command.args(["--patience-ms", &patience_ms.to_string()]);
     }

@@ -76,6 +76,8 @@ pub struct Options {
     pub faults: Vec<Fault>,
     /// The patience of the tenants, in milliseconds; drawn from the seed when none is given. 0 is no patience.
     pub patience_ms: Option<u64>,
+    /// Whether every sync of a log takes a few milliseconds.
+    pub has_rented_disks: bool,
     /// Receives the run's events.
     pub trace: Trace,
 }
@@ -179,6 +181,9 @@ impl World {
                 let drift_ppm = i64::try_from(own.below(2_000)).expect("small") - 1_000;
                 let host = Host::new(place, home.path(), random.fork(&format!("host {place}")), drift_ppm);
                 net.name(host.address(), place);
+                if options.has_rented_disks {
+                    host.sync_time.rent();
+                }
                 host
             })
             .collect();
@@ -224,6 +229,9 @@ impl World {
         }
         done?;
         self.clients.counts.insert("Redis messages forwarded", self.net.forwarded());
+        if let overtaken @ 1.. = self.hosts.iter().map(|host| host.sync_time.overtaken_writes()).sum() {
+            self.clients.counts.insert("writes of the log overtaken", overtaken);
+        }
         Ok(Report {
             nodes: self.hosts.len(),
             simulated_ms: self.now_ns / MS_NS,

@@ -31,6 +31,12 @@ impl Group<DiskEngine> {
         let clients = PeerClients::over(&options, wire);
         start_on_disk(options, log, clients, machine, env).await
     }
+
+    /// Lets the store and the log write what directory format 14 lacks.
+    pub fn leave_format_14(&self) {
+        self.engine().keep_format_14(false);
+        self.log().allow_overlap();
+    }
 }
 
 impl Group<MemoryEngine> {

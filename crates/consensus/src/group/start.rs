@@ -166,7 +166,7 @@ impl<E: Engine> Group<E> {
         });
         let watchdog = DiskWatchdog::new(
             raft.clone(),
-            local_log,
+            local_log.clone(),
             Backoff::new(options.election_timeout),
             slow_votes,
             options.name(),
@@ -202,6 +202,7 @@ impl<E: Engine> Group<E> {
         let forwarder = Forwarder::new(peers.clone(), leadership.clone(), stall.clone());
         let proposals = ProposalQueues::start(
             raft.clone(),
+            local_log,
             forwarder,
             backpressure.clone(),
             time.clone(),

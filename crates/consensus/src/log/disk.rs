@@ -3,7 +3,7 @@
 //! 1. openraft appends to and reads from [`DiskLog`] (`raft`). Each operation updates the in-memory log (`shared`,
 //!    `cache`) immediately, and is queued for writing.
 //! 2. The sync thread (`writer`) encodes the queued operations as records (`record`), makes them durable with one
-//!    `fdatasync` (group commit), and notifies the waiters.
+//!    `fdatasync` (group commit), and notifies the waiters. On a slow disk it keeps several such batches in flight (`overlap`, `pace`).
 //! 3. Records go into fixed-size segments (`segment`). A second thread preallocates segments and removes purged ones
 //!    (`files`). A third reads back entries that are no longer cached (`reader`).
 //! 4. When the log is opened, `recovery` reads all records. It truncates a tail that a crash has torn, and refuses a
@@ -19,6 +19,8 @@ mod error;
 mod files;
 mod identity;
 mod observer;
+mod overlap;
+mod pace;
 mod raft;
 mod reader;
 mod record;
@@ -33,7 +35,7 @@ use std::{
     collections::BTreeMap,
     fmt, io,
     path::{Path, PathBuf},
-    sync::Arc,
+    sync::{Arc, atomic::Ordering::Relaxed},
     time::Duration,
 };
 
@@ -164,7 +166,8 @@ impl DiskLog {
             (identity, witness),
             (active, offset),
             state,
-        );
+        )
+        .map_err(|source| Error::io("read the last page in", &dir, source))?;
         let threads = Arc::new(Threads { shared: Arc::clone(&shared), running: Mutex::default() });
         let log = Self { shared, threads, env: Arc::clone(&env), tail_bytes };
         log.start(&*env, writer).map_err(|source| {
@@ -176,6 +179,7 @@ impl DiskLog {
 
     fn start(&self, env: &dyn Env, writer: Writer) -> io::Result<()> {
         let (files, reader) = (Arc::clone(&self.shared), Arc::clone(&self.shared));
+        let direct = writer.direct_threads().map(|body| ("log-direct", body));
         let bodies: [(&str, Body); 3] = [
             ("log-sync", Box::new(move || writer.run())),
             ("log-files", Box::new(move || run_thread(&files, |shared| files::run(&shared.files)))),
@@ -189,7 +193,7 @@ impl DiskLog {
                 }),
             ),
         ];
-        for (name, body) in bodies {
+        for (name, body) in bodies.into_iter().chain(direct) {
             let thread = env.spawn(name, body)?;
             self.threads.running.lock().push(thread);
         }
@@ -295,6 +299,14 @@ impl LocalLog for DiskLog {
         self.shared.files.grow(segment_bytes(0, bytes));
     }
 
+    fn allow_overlap(&self) {
+        self.shared.may_overlap.store(true, Relaxed);
+    }
+
+    fn overlaps(&self) -> bool {
+        self.shared.overlaps.load(Relaxed)
+    }
+
     fn release_spare_space(&self) {
         self.shared.files.release_spare_space();
     }
@@ -304,8 +316,7 @@ impl LocalLog for DiskLog {
     }
 
     fn tail_start(&self, bytes: u64) -> u64 {
-        let live = self.shared.live();
-        live.span.tail_start(bytes, |index, slot| live.entry_bytes(index, slot))
+        self.shared.live().tail_start(bytes)
     }
 
     fn note_committed(&self, position: Position) -> oneshot::Receiver<io::Result<()>> {

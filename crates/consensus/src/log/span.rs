@@ -72,8 +72,8 @@ impl<T: HasTerm> Span<T> {
     }
 
     /// Returns the first index of the longest tail whose total `weight` is at most `max`. If the last item alone weighs
-    /// more, returns the index after it.
-    pub(super) fn tail_start(&self, max: u64, weight: impl Fn(u64, &T) -> u64) -> u64 {
+    /// more, returns the index after it. The items are weighed from the last one back.
+    pub(super) fn tail_start(&self, max: u64, mut weight: impl FnMut(u64, &T) -> u64) -> u64 {
         let mut start = self.end();
         let mut left = max;
         for item in self.items.iter().rev() {

@@ -2,7 +2,7 @@
 //!
 //! 1. While earlier entries are in flight, commands queue up. The next entry takes up to `BATCH_COMMANDS_MAX` commands
 //!    or `BATCH_BYTES_MAX` bytes, and scopes take turns (`fair_queue.rs`). There is no timer: an idle group proposes a
-//!    single command immediately.
+//!    single command immediately. Three entries may be in flight, and more small ones while the log's writes overlap.
 //! 2. The entry is stamped with the group's time (`group_time.rs`). A new leader first waits until it knows the time.
 //! 3. When the entry is applied, each proposer gets the outcome of its own command.
 //!    No entry follows a long one before that (`long_entry.rs`).
@@ -32,16 +32,24 @@ use crate::{
     backpressure::{Backpressure, EngineCapacity},
     disk_space::is_vital,
     group_time::GroupTime,
+    log::LocalLog,
     long_entry::scope_if_long,
     types::{Callback, CommittedLeaderId, Proposal, TypeConfig},
 };
 
+/// An entry in flight holds this many permits. While the log's writes overlap, a small one holds one for each of its commands, or pages.
+const ENTRY_PERMITS: u32 = 16;
+const PERMIT_BYTES: usize = 4096;
+/// The permits of all entries that have been proposed but not yet applied.
+pub(super) const PERMITS: u32 = 3 * ENTRY_PERMITS;
+
 /// The task that proposes entries.
 pub(crate) struct Batcher<E: Engine> {
     pub(crate) raft: Raft<TypeConfig, Machine<E>>,
+    pub(crate) log: Arc<dyn LocalLog>,
     pub(crate) queue: FairQueue,
     pub(crate) appointments: Appointments,
-    /// Limits the entries in flight. Each entry holds a permit until its result arrives.
+    /// Limits the entries in flight. Each entry holds its permits until its result arrives.
     pub(crate) in_flight: Arc<Semaphore>,
     pub(crate) backpressure: Arc<Backpressure>,
     pub(crate) time: Arc<GroupTime>,
@@ -51,7 +59,8 @@ impl<E: Engine> Batcher<E> {
     /// Runs until the queue is empty and all its senders are dropped.
     pub(crate) async fn run(mut self) {
         while self.wait().await {
-            let permit = self.in_flight.clone().acquire_owned().await.expect("the semaphore is never closed");
+            let permit = self.in_flight.clone().acquire_many_owned(ENTRY_PERMITS).await;
+            let mut permit = permit.expect("the semaphore is never closed");
             let capacity = self.backpressure.await_capacity().await;
             let term = self.stamping_term().await;
             self.queue.ration(self.backpressure.is_rationed());
@@ -65,6 +74,10 @@ impl<E: Engine> Batcher<E> {
             };
             if capacity == EngineCapacity::DiskFull {
                 entry = refuse_writes(entry, self.backpressure.is_over_limit());
+            }
+            if self.log.overlaps() {
+                let needed: usize = entry.iter().map(|pending| pending.bytes.div_ceil(PERMIT_BYTES).max(1)).sum();
+                drop(permit.split(permit.num_permits().saturating_sub(needed)));
             }
             match term {
                 Some(term) => self.propose((term, stamp_ms), entry, permit, heavy).await,

@@ -12,7 +12,7 @@ use tokio::{
 
 use super::{
     appointments::Appointments,
-    batcher::Batcher,
+    batcher::{Batcher, PERMITS},
     fair_queue::FairQueue,
     forward::Forwarder,
     hold::Holds,
@@ -24,11 +24,10 @@ use crate::{
     apply::state_machine::Machine,
     backpressure::Backpressure,
     group_time::GroupTime,
+    log::LocalLog,
     types::{MemberId, Peer, TypeConfig},
 };
 
-/// The maximum number of entries that have been proposed but not yet applied.
-const ENTRIES_IN_FLIGHT_MAX: usize = 3;
 /// The capacity of the local batcher's queue, in commands.
 const QUEUED_COMMANDS_MAX: usize = 16_384;
 
@@ -44,7 +43,7 @@ pub(crate) struct ProposalQueues {
     /// For the commands of other members, for which no request on this node has reserved memory.
     pub(crate) forwarded_limit: QueueLimit,
     holds: Holds,
-    /// Limits the entries in flight. The batcher holds one permit per entry until the entry's result is known.
+    /// Limits the entries in flight. Each holds its permits until its result is known.
     in_flight: Arc<Semaphore>,
 }
 
@@ -52,17 +51,18 @@ impl ProposalQueues {
     /// Starts the batcher of `raft` on the current runtime.
     pub(crate) fn start<E: Engine>(
         raft: Raft<TypeConfig, Machine<E>>,
+        log: Arc<dyn LocalLog>,
         forwarder: Forwarder,
         backpressure: Arc<Backpressure>,
         time: Arc<GroupTime>,
         forwarded_bytes_max: u64,
     ) -> Self {
         let (local, queue) = mpsc::channel(QUEUED_COMMANDS_MAX);
-        let in_flight = Arc::new(Semaphore::new(ENTRIES_IN_FLIGHT_MAX));
+        let in_flight = Arc::new(Semaphore::new(PERMITS as usize));
         let queue = FairQueue::new(queue);
         let (appointed, appointments) = mpsc::channel(QUEUED_COMMANDS_MAX);
         let appointments = Appointments::new(appointments);
-        let batcher = Batcher { raft, queue, appointments, in_flight: in_flight.clone(), backpressure, time };
+        let batcher = Batcher { raft, log, queue, appointments, in_flight: in_flight.clone(), backpressure, time };
         tokio::spawn(batcher.run());
         Self {
             local,
@@ -77,8 +77,7 @@ impl ProposalQueues {
 
     /// Waits, for at most `wait_max`, until every entry that this member has proposed has a result. Returns whether they have.
     pub(crate) async fn drain(&self, wait_max: Duration) -> bool {
-        let all = u32::try_from(ENTRIES_IN_FLIGHT_MAX).expect("they are few");
-        timeout(wait_max, self.in_flight.acquire_many(all)).await.is_ok()
+        timeout(wait_max, self.in_flight.acquire_many(PERMITS)).await.is_ok()
     }
 
     /// The queue of this member's own batcher.

@@ -6,10 +6,13 @@ use std::{
 };
 
 use consensus::{
-    log::disk::{DiskLog, Setup},
+    log::{
+        LocalLog as _,
+        disk::{DiskLog, Setup},
+    },
     types::Entry,
 };
-use openraft::RaftLogReader as _;
+use openraft::{RaftLogReader as _, storage::RaftLogStorage as _};
 use storage::fs::{Disk as _, faulty::FaultyDisk};
 
 use crate::logs::{self, session::Session};
@@ -23,6 +26,30 @@ pub(crate) fn session_log(disk: &FaultyDisk) -> (Session, DiskLog) {
 
 pub(crate) fn patient(session: &Session) -> Setup {
     Setup { env: Arc::new(logs::Patient::default()), ..logs::setup(session.clone(), &logs::dir()) }
+}
+
+/// Lets a write arrive during another. Both only repeat the committed position.
+pub(crate) async fn contend(session: &Session, log: &mut DiskLog) {
+    let mut write = async || {
+        let committed = log.read_committed().await.unwrap();
+        log.save_committed(committed).await.unwrap();
+        logs::start_append(log, Vec::new()).await.unwrap()
+    };
+    let syncs = session.syncs();
+    session.hold_syncs();
+    drop(write().await);
+    session.wait_for_held_sync(syncs);
+    let second = write().await;
+    session.release_syncs();
+    second.await.unwrap().unwrap();
+}
+
+/// Keeps a log on a slow disk busy until its writes overlap.
+pub(crate) async fn make_overlap(session: &Session, log: &mut DiskLog) {
+    log.allow_overlap();
+    while !log.overlaps() {
+        contend(session, log).await;
+    }
 }
 
 pub(crate) async fn entries(log: &mut DiskLog) -> Vec<Entry> {

@@ -11,6 +11,7 @@ mod full_disk;
 #[path = "../logs/mod.rs"]
 mod logs;
 mod model;
+mod overlap;
 mod segments;
 mod speed;
 mod suite;

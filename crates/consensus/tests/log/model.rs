@@ -3,17 +3,23 @@
 //! The log writes all operations to one stream. So after a crash it must equal the model at some past moment, no
 //! earlier than the last acknowledged operation.
 
-use std::{collections::BTreeMap, io::ErrorKind};
+use std::{collections::BTreeMap, io::ErrorKind, sync::Arc};
 
 use consensus::{
-    log::{disk::DiskLog, memory::MemoryLog},
+    log::{
+        disk::{DiskLog, Setup},
+        memory::MemoryLog,
+    },
     types::{Entry, LogId, TypeConfig, Vote},
 };
 use openraft::{RaftLogReader, storage::RaftLogStorage};
 use proptest::prelude::*;
 use storage::fs::faulty::FaultyDisk;
 
-use crate::logs::{self, Synced, session::Session};
+use crate::{
+    files::make_overlap,
+    logs::{self, Synced, session::Session},
+};
 
 #[derive(Clone, Debug)]
 enum Step {
@@ -171,18 +177,30 @@ struct Simulation {
     log: DiskLog,
     history: History,
     waiting: Option<(Synced, usize)>,
+    is_slow: bool,
+}
+
+/// Opens a log. On a slow disk it goes on until its writes overlap.
+async fn open(session: &Session, is_slow: bool) -> DiskLog {
+    let usual = logs::setup(session.clone(), &logs::dir());
+    if !is_slow {
+        return DiskLog::open(usual).unwrap();
+    }
+    let mut log = DiskLog::open(Setup { env: Arc::new(logs::Altered::<false, true>::default()), ..usual }).unwrap();
+    make_overlap(session, &mut log).await;
+    log
 }
 
 impl Simulation {
-    fn start(keeps_caches: bool) -> Self {
+    async fn start(keeps_caches: bool, is_slow: bool) -> Self {
         let disk = FaultyDisk::new();
         if keeps_caches {
             disk.keep_caches();
         }
         let session = Session::new(&disk);
-        let log = DiskLog::open(logs::setup(session.clone(), &logs::dir())).unwrap();
+        let log = open(&session, is_slow).await;
         let history = History { moments: vec![Picture::default()], promised: 0, committed: vec![None], term: 1 };
-        Self { disk, session, log, history, waiting: None }
+        Self { disk, session, log, history, waiting: None, is_slow }
     }
 
     async fn step(&mut self, step: Step) {
@@ -191,6 +209,8 @@ impl Simulation {
                 let entries = self.history.append(&sizes);
                 let synced = logs::start_append(&mut self.log, entries).await.unwrap();
                 self.waiting = Some((synced, self.history.moments.len() - 1));
+                // The next step may then find this write in flight.
+                std::thread::yield_now();
             }
             Step::Wait => {
                 if let Some((synced, moment)) = self.waiting.take() {
@@ -264,7 +284,7 @@ impl Simulation {
     async fn open(&mut self) {
         self.waiting = None;
         self.session = Session::new(&self.disk);
-        self.log = DiskLog::open(logs::setup(self.session.clone(), &logs::dir())).unwrap();
+        self.log = open(&self.session, self.is_slow).await;
         let found = Picture::read(&mut self.log).await;
         let committed = self.log.read_committed().await.unwrap();
         self.history.recover(found, committed);
@@ -288,9 +308,10 @@ proptest! {
     fn a_crash_leaves_a_moment_of_the_past_and_nothing_promised_is_lost(
         steps in prop::collection::vec(step(), 1..120),
         keeps_caches: bool,
+        is_slow: bool,
     ) {
         logs::runtime().block_on(async {
-            let mut run = Simulation::start(keeps_caches);
+            let mut run = Simulation::start(keeps_caches, is_slow).await;
             for step in steps {
                 run.step(step).await;
             }

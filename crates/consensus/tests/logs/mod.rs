@@ -5,6 +5,7 @@
 pub mod session;
 
 use std::{
+    cell::Cell,
     path::{Path, PathBuf},
     sync::{
         Arc,
@@ -44,11 +45,14 @@ impl disk::Observer for Counter {
     }
 }
 
-/// A real environment in which timeouts never fire, so a log never becomes idle.
+/// A real environment. If it is patient, timeouts never fire, so a log never becomes idle. If it is slow, each reading of a thread's clock
+/// is a millisecond after the last, so every write seems to take that long.
 #[derive(Debug, Default)]
-pub struct Patient(env::System);
+pub struct Altered<const IS_PATIENT: bool, const IS_SLOW: bool>(env::System);
 
-impl env::Env for Patient {
+pub type Patient = Altered<true, false>;
+
+impl<const IS_PATIENT: bool, const IS_SLOW: bool> env::Env for Altered<IS_PATIENT, IS_SLOW> {
     fn spawn(&self, name: &str, body: env::Body) -> std::io::Result<Box<dyn env::Join>> {
         self.0.spawn(name, body)
     }
@@ -62,11 +66,12 @@ impl env::Env for Patient {
     }
 
     fn signal(&self) -> Arc<dyn env::Signal> {
-        Arc::new(PatientSignal(self.0.signal()))
+        if IS_PATIENT { Arc::new(PatientSignal(self.0.signal())) } else { self.0.signal() }
     }
 
     fn monotonic(&self) -> Duration {
-        self.0.monotonic()
+        thread_local!(static READINGS: Cell<u64> = const { Cell::new(0) });
+        if IS_SLOW { Duration::from_millis(READINGS.replace(READINGS.get() + 1)) } else { self.0.monotonic() }
     }
 
     fn boottime(&self) -> Duration {

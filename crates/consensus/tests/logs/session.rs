@@ -39,6 +39,12 @@ struct SyncState {
     held: bool,
     fail: bool,
     begun: usize,
+    direct_writes: usize,
+    refuses_direct_writes: bool,
+    holds_direct_writes: bool,
+    /// The offsets of the direct writes that are held, in the order in which they began, and that of one which may complete.
+    held_writes: Vec<u64>,
+    completing: Option<u64>,
 }
 
 impl Session {
@@ -65,6 +71,7 @@ impl Session {
             Some(seed) => self.disk.crash_torn(seed),
             None => self.disk.crash(),
         }
+        self.syncs.state.lock().unwrap().holds_direct_writes = false;
         self.release_syncs();
     }
 
@@ -96,7 +103,7 @@ impl Session {
         self.syncs.state.lock().unwrap().fail = fail;
     }
 
-    /// How many syncs have begun.
+    /// How many syncs and direct writes have begun.
     pub fn syncs(&self) -> usize {
         self.syncs.state.lock().unwrap().begun
     }
@@ -105,6 +112,32 @@ impl Session {
     pub fn wait_for_held_sync(&self, syncs_before: usize) {
         let state = self.syncs.state.lock().unwrap();
         drop(self.syncs.changed.wait_while(state, |state| state.begun == syncs_before).unwrap());
+    }
+
+    /// Keeps each direct write in flight from now on, where a crash may tear or lose it.
+    pub fn hold_direct_writes(&self) {
+        self.syncs.state.lock().unwrap().holds_direct_writes = true;
+    }
+
+    pub fn held_writes(&self) -> Vec<u64> {
+        self.syncs.state.lock().unwrap().held_writes.clone()
+    }
+
+    /// Lets the held write at `offset` become durable, and waits for that.
+    pub fn complete_write(&self, offset: u64) {
+        let mut state = self.syncs.state.lock().unwrap();
+        state.completing = Some(offset);
+        self.syncs.changed.notify_all();
+        drop(self.syncs.changed.wait_while(state, |state| state.held_writes.contains(&offset)).unwrap());
+    }
+
+    pub fn refuse_direct_writes(&self) {
+        self.syncs.state.lock().unwrap().refuses_direct_writes = true;
+    }
+
+    /// How many direct writes were tried.
+    pub fn direct_writes(&self) -> usize {
+        self.syncs.state.lock().unwrap().direct_writes
     }
 
     fn burn(&self) {
@@ -208,6 +241,26 @@ impl File for SessionFile {
     fn write_all_at(&self, data: &[u8], offset: u64) -> io::Result<()> {
         let _alive = self.session.living()?;
         self.file.write_all_at(data, offset)
+    }
+
+    fn write_direct_at(&self, data: &[u8], offset: u64) -> io::Result<()> {
+        let Syncs { state, changed } = &*self.session.syncs;
+        state.lock().unwrap().direct_writes += 1;
+        state.lock().unwrap().begun += 1;
+        changed.notify_all();
+        if state.lock().unwrap().refuses_direct_writes {
+            return Err(io::ErrorKind::Unsupported.into());
+        }
+        self.write_all_at(data, offset)?;
+        // Other writes may pass this one, even if none is held.
+        std::thread::yield_now();
+        state.lock().unwrap().held_writes.push(offset);
+        let is_held = |state: &mut SyncState| state.holds_direct_writes && state.completing != Some(offset);
+        changed.wait_while(state.lock().unwrap(), is_held).unwrap().completing.take_if(|it| *it == offset);
+        let written = self.session.living().and_then(|_alive| self.file.write_direct_at(data, offset));
+        state.lock().unwrap().held_writes.retain(|held| *held != offset);
+        changed.notify_all();
+        written
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {

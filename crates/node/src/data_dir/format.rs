@@ -36,9 +36,12 @@ impl Format {
         Self { dir, identity: identity.into(), plaintext, values: OnceLock::new() }
     }
 
-    /// Makes the store of this group follow the format.
+    /// Makes the store and the log of this group follow the format.
     pub(crate) fn govern(&self, values: &Group<DiskEngine>) {
-        self.values.get_or_init(|| values.clone()).engine().keep_format_14(self.is_of_last_release());
+        let values = self.values.get_or_init(|| values.clone());
+        if !self.is_of_last_release() {
+            values.leave_format_14();
+        }
     }
 
     pub(crate) fn is_of_last_release(&self) -> bool {
@@ -61,10 +64,13 @@ impl Format {
     pub(crate) fn raise(&self, level: u32) -> anyhow::Result<()> {
         let (format, mut identity) = (format_of(level), self.identity.lock());
         if identity.format < format {
-            let store = self.values.get().map(Group::engine);
-            store.and_then(Engine::volume).iter().for_each(|volume| volume.uncover(super::SMALL_FILES_BYTES));
+            let values = self.values.get();
+            values
+                .and_then(|it| it.engine().volume())
+                .iter()
+                .for_each(|volume| volume.uncover(super::SMALL_FILES_BYTES));
             Identity { format, ..*identity }.write(&self.dir)?;
-            store.iter().for_each(|store| store.keep_format_14(false));
+            values.into_iter().for_each(Group::leave_format_14);
             identity.format = format;
             self.plaintext.set_allowed(allows_plaintext(format));
             tracing::info!(format, "all nodes are upgraded: earlier releases refuse this data directory now");

@@ -7,7 +7,8 @@
 //! 3. A failed sync loses the writes since the last sync, as on Linux. Their pages stay readable and are marked clean,
 //!    so the next sync succeeds without writing them. A crash reveals the loss, as do [`FaultyDisk::drop_caches`] and
 //!    [`File::drop_cache`]. Only a new write to such a page makes a sync write it.
-//! 4. Handles that were open at a crash stop working, because a crashed process writes nothing more.
+//! 4. A direct write counts as a sync, of its own blocks alone.
+//! 5. Handles that were open at a crash stop working, because a crashed process writes nothing more.
 
 mod inode;
 
@@ -312,6 +313,24 @@ impl FaultyFile {
         let state = self.disk.begin()?;
         if state.crashes == self.born { Ok(state) } else { Err(crashed()) }
     }
+
+    /// Counts a sync, and either fails it or calls `persist`.
+    fn sync(&self, persist: impl FnOnce(&mut Inode)) -> io::Result<()> {
+        let begun = self.begin().map(drop);
+        let mut state = self.disk.lock();
+        if state.crashes != self.born {
+            return Err(crashed());
+        }
+        let syncs = state.syncs;
+        let failure = state.sync_failure.take_if(|(at, _)| *at <= syncs);
+        state.syncs += 1;
+        let synced = begun.and_then(|()| failure.map_or(Ok(()), |(_, error)| Err(error.into())));
+        match synced {
+            Ok(()) => persist(state.inode(self.number)),
+            Err(_) => state.inode(self.number).fail_sync(),
+        }
+        synced
+    }
 }
 
 fn crashed() -> io::Error {
@@ -361,6 +380,12 @@ impl File for FaultyFile {
         Ok(())
     }
 
+    fn write_direct_at(&self, data: &[u8], offset: u64) -> io::Result<()> {
+        assert!((offset | data.len() as u64).is_multiple_of(BLOCK_BYTES), "a direct write has whole blocks");
+        self.write_all_at(data, offset)?;
+        self.sync(|inode| inode.sync_blocks(data, offset))
+    }
+
     fn set_len(&self, len: u64) -> io::Result<()> {
         self.begin()?.inode(self.number).set_len(len);
         Ok(())
@@ -377,20 +402,7 @@ impl File for FaultyFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        let begun = self.begin().map(drop);
-        let mut state = self.disk.lock();
-        if state.crashes != self.born {
-            return Err(crashed());
-        }
-        let syncs = state.syncs;
-        let failure = state.sync_failure.take_if(|(at, _)| *at <= syncs);
-        state.syncs += 1;
-        let synced = begun.and_then(|()| failure.map_or(Ok(()), |(_, error)| Err(error.into())));
-        match synced {
-            Ok(()) => state.inode(self.number).sync(),
-            Err(_) => state.inode(self.number).fail_sync(),
-        }
-        synced
+        self.sync(Inode::sync)
     }
 
     fn drop_cache(&self) -> io::Result<()> {

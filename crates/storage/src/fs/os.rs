@@ -5,11 +5,11 @@ use std::{
     io,
     os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt},
     path::Path,
-    sync::Arc,
+    sync::{Arc, OnceLock},
     task::Poll,
 };
 
-use super::{Disk, File};
+use super::{BLOCK_BYTES, Disk, File};
 
 /// The operating system's own files and directories.
 #[derive(Clone, Copy, Debug, Default)]
@@ -18,12 +18,12 @@ pub struct OsDisk;
 impl Disk for OsDisk {
     fn open(&self, path: &Path) -> io::Result<Arc<dyn File>> {
         let file = OpenOptions::new().read(true).write(true).open(path)?;
-        Ok(Arc::new(OsFile(file)))
+        Ok(Arc::new(OsFile(file, OnceLock::new())))
     }
 
     fn create(&self, path: &Path) -> io::Result<Arc<dyn File>> {
         let file = OpenOptions::new().read(true).write(true).create(true).truncate(true).mode(0o600).open(path)?;
-        Ok(Arc::new(OsFile(file)))
+        Ok(Arc::new(OsFile(file, OnceLock::new())))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
@@ -64,8 +64,9 @@ impl Disk for OsDisk {
     }
 }
 
+/// A file, and its descriptor for direct writes once one was tried.
 #[derive(Debug)]
-struct OsFile(fs::File);
+struct OsFile(fs::File, OnceLock<Option<fs::File>>);
 
 impl File for OsFile {
     fn len(&self) -> io::Result<u64> {
@@ -94,6 +95,21 @@ impl File for OsFile {
 
     fn write_all_at(&self, data: &[u8], offset: u64) -> io::Result<()> {
         self.0.write_all_at(data, offset)
+    }
+
+    fn write_direct_at(&self, data: &[u8], offset: u64) -> io::Result<()> {
+        let direct = self.1.get_or_init(|| platform::reopen_direct(&self.0).ok());
+        let direct = direct.as_ref().ok_or(io::ErrorKind::Unsupported)?;
+        let mut buffer = Vec::<u8>::with_capacity(BLOCK_BYTES as usize + data.len());
+        let start = buffer.as_ptr().addr().wrapping_neg() % BLOCK_BYTES as usize;
+        buffer.resize(start, 0);
+        buffer.extend_from_slice(data);
+        match direct.write_all_at(&buffer[start..], offset) {
+            // The file system needs larger blocks.
+            Err(error) if error.kind() == io::ErrorKind::InvalidInput => Err(io::ErrorKind::Unsupported.into()),
+            // This only flushes the device's cache. `O_DSYNC` would do that too, but FUSE leaves it to each file system.
+            written => written.and_then(|()| direct.sync_data()),
+        }
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
@@ -148,6 +164,23 @@ mod tests {
         file.read_exact_at(&mut out, 0).unwrap();
         assert_eq!(&out, b"content\0\0");
         assert_eq!(file.read_exact_at(&mut out, 4999).unwrap_err().kind(), io::ErrorKind::UnexpectedEof);
+    }
+
+    #[test]
+    fn a_direct_write_replaces_what_the_page_cache_has_or_is_refused_whole() {
+        let root = tempfile::tempdir().unwrap();
+        let file = OsDisk.create(&root.path().join("file")).unwrap();
+        file.write_all_at(&[1; 16_384], 0).unwrap();
+        file.sync_data().unwrap();
+        OsDisk.rename(&root.path().join("file"), &root.path().join("renamed")).unwrap();
+        let written = match file.write_direct_at(&[2; 8_192], 4_096).map_err(|error| error.kind()) {
+            Ok(()) => 2,
+            Err(io::ErrorKind::Unsupported) => 1,
+            Err(kind) => panic!("{kind}"),
+        };
+        let mut out = [0; 16_384];
+        file.read_exact_at(&mut out, 0).unwrap();
+        assert!(out.chunks(4_096).eq([1, written, written, 1].map(|byte| [byte; 4_096])));
     }
 
     #[test]

@@ -177,6 +177,10 @@ impl File for ReservingFile {
         self.grow_to(offset + data.len() as u64, || self.file.write_all_at(data, offset))
     }
 
+    fn write_direct_at(&self, data: &[u8], offset: u64) -> io::Result<()> {
+        self.grow_to(offset + data.len() as u64, || self.file.write_direct_at(data, offset))
+    }
+
     fn set_len(&self, len: u64) -> io::Result<()> {
         self.file.set_len(len)?;
         self.counted.len.fetch_min(len, Relaxed);

@@ -100,6 +100,13 @@ fn keys_expire_on_time_through_restarts_and_pauses() {
 }
 
 #[test]
+fn writes_of_the_log_that_overlap_lose_nothing_in_crashes() {
+    let faults = "--faults=crash,crash-all,crash-while-writing";
+    let said = sim(&["--rented-disks", "--seeds=4", "--duration-ms=4000", faults]);
+    assert!(count(&said, " writes of the log overtaken") > 20, "{said}");
+}
+
+#[test]
 fn votes_and_acknowledgements_that_arrive_late() {
     let faults = "delay-transfer-votes,delay-acks";
     let said = sim(&["--seeds", "4", "--nodes", "3", "--duration-ms", "4000", "--faults", faults]);

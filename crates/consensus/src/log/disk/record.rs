@@ -35,6 +35,7 @@ const COMMITTED: u8 = 5;
 const SYNCED: u8 = 6;
 const STATE: u8 = 7;
 const SEALED: u8 = 8;
+const CONTINUED: u8 = 9;
 
 /// A byte position in the log, across segments.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -110,6 +111,24 @@ pub(super) enum Record<'a> {
     State(State),
     /// The end of the segment. The log continues in the next one.
     Sealed,
+    /// Begins a page whose write began while the page before it was still being written. Directory format 14 lacks it.
+    Continued(FrameEnd),
+}
+
+/// Identifies the last frame of a write.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct FrameEnd {
+    /// The offset at which it ends in its segment.
+    offset: u64,
+    crc: u32,
+}
+
+impl FrameEnd {
+    /// That of a whole `frame` at `offset`.
+    pub(super) fn of(frame: &[u8], offset: u64) -> Self {
+        let crc = frame[4..FRAME_HEAD_BYTES].try_into().map(u32::from_le_bytes).expect("a CRC has four bytes");
+        Self { offset: offset + frame.len() as u64, crc }
+    }
 }
 
 /// An entry's payload, checked for damage but not yet decoded.
@@ -219,6 +238,12 @@ pub(super) fn put_sealed(out: &mut Vec<u8>) {
     out.extend_from_slice(&[SEALED, VERSION]);
 }
 
+/// Appends the body of a [`Record::Continued`].
+pub(super) fn put_continued(out: &mut Vec<u8>, previous: FrameEnd) {
+    out.extend_from_slice(&[CONTINUED, VERSION]);
+    put(out, &previous);
+}
+
 fn put<T: Serialize>(out: &mut Vec<u8>, value: &T) {
     postcard::to_io(value, out).expect("every stored type has an encoding, and memory takes it");
 }
@@ -285,6 +310,7 @@ fn record(body: &[u8]) -> Result<Record<'_>, Malformed> {
         }
         STATE => Ok(Record::State(read.all()?)),
         SEALED => read.empty(Record::Sealed),
+        CONTINUED => Ok(Record::Continued(read.all()?)),
         unknown => Err(Malformed::Kind(unknown)),
     }
 }

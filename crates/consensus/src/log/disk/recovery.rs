@@ -2,7 +2,8 @@
 //!
 //! 1. The segments are read in order, and their records are replayed: entries, truncations, purges and votes.
 //! 2. Reading stops at the first incomplete or invalid frame. That is either a **torn tail**, left by a crash during a
-//!    batch that was never acknowledged, or **corruption** of records that were durable.
+//!    batch that was never acknowledged, or **corruption** of records that were durable. Reading goes on at the next page only if a
+//!    record there names the last valid frame. So whole batches after a torn or lost one belong to the torn tail.
 //! 3. Only the bytes *after* the frame can tell which. Every batch starts with a sync mark that says how far the log
 //!    was durable when the batch was written, and a segment is started only once all earlier ones are durable. A later
 //!    mark that covers the bad frame proves corruption, and the log is refused. Without such a mark it is a torn tail.
@@ -13,9 +14,9 @@
 //!    no later sync will write. A mark is written only after a successful sync, so everything before the highest mark
 //!    is durable. The records after it are written again and synced.
 //!
-//! One case cannot be detected: corruption of the last batch before a crash, if the mark after it never reached the
-//! disk, or was destroyed with the batch before the witness was updated. That mark is written with the next batch, or
-//! shortly after the log becomes idle. Such a batch looks torn, and is truncated.
+//! One case cannot be detected: corruption of one of the last batches before a crash, if no mark that covers it has reached the
+//! disk, or the mark was destroyed with the batch before the witness was updated. That mark is written with the first batch that begins
+//! after this one is durable, or shortly after the log becomes idle. Such a batch looks torn, and is truncated.
 
 use std::{cmp::Ordering, collections::BTreeMap, io, path::Path, sync::Arc};
 
@@ -25,7 +26,7 @@ use storage::fs::{Disk, is_full, sync_found};
 use super::{
     error::Error,
     identity::{ChecksumSeed, Identity},
-    record::{self, LogOffset, Malformed, Record, SYNCED_FRAME_BYTES, State},
+    record::{self, FrameEnd, LogOffset, Malformed, Record, SYNCED_FRAME_BYTES, State},
     segment::{self, FIRST_SEGMENT, HEADER_BYTES, Header, Name, PAGE_BYTES, SEGMENT_BYTES_MAX, Segment},
     slot::{EntryState, Location, Slot},
     witness,
@@ -325,11 +326,15 @@ impl Replay {
         if !begins(segment, content, identity)? {
             return Ok(End::At(0));
         }
-        let mut at = HEADER_BYTES;
+        let (mut at, mut last) = (HEADER_BYTES, None);
         loop {
             let parsed = record::parse(content, at, segment.seed, at as u64);
             let parsed = parsed.map_err(|error| unreadable(segment, at as u64, &error))?;
             let Some((record, end)) = parsed else {
+                if let Some(page) = last.take().and_then(|last| continuation(segment, content, at, last)) {
+                    at = page;
+                    continue;
+                }
                 // A segment without its state record counts as unused. Its header and state are written again.
                 return Ok(End::At(if at == HEADER_BYTES { 0 } else { at }));
             };
@@ -339,7 +344,7 @@ impl Replay {
             let location = Location { segment: segment.seq, offset: at as u32, length: (end - at) as u32 };
             let opens = at == HEADER_BYTES;
             self.record(record, location, opens).map_err(|detail| Error::corrupt(&segment.path, at as u64, detail))?;
-            at = end;
+            (at, last) = (end, Some(FrameEnd::of(&content[at..end], at as u64)));
         }
     }
 
@@ -369,7 +374,7 @@ impl Replay {
             }
             Record::Committed(upto) => state.committed = upto,
             Record::Synced(durable) => self.marked = self.marked.max(durable),
-            Record::State(_) | Record::Sealed => {}
+            Record::State(_) | Record::Sealed | Record::Continued(_) => {}
         }
         if self.span.last() == state.last { Ok(()) } else { Err("the entries do not add up".to_owned()) }
     }
@@ -402,6 +407,13 @@ impl Replay {
         );
         Err(Error::corrupt(&first.path, 0, detail))
     }
+}
+
+/// The start of the page after `end`, if the records go on there from the frame `last`.
+fn continuation(segment: &Segment, content: &[u8], end: usize, last: FrameEnd) -> Option<usize> {
+    let page = end.next_multiple_of(PAGE_BYTES as usize);
+    let (record, _) = record::parse(content, page, segment.seed, page as u64).ok()??;
+    (record == Record::Continued(last)).then_some(page)
 }
 
 /// Converts the error of an intact but unreadable frame. It has a later format version, or else is corrupt.

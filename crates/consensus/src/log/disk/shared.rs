@@ -6,7 +6,7 @@ use std::{
     ops::Range,
     sync::{
         Arc,
-        atomic::{AtomicU64, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::Duration,
 };
@@ -23,7 +23,7 @@ use super::{
     reader::{Frame, Reader},
     record::StoredVote,
     segment::Segment,
-    slot::{EntryState, Slot},
+    slot::{EntryState, Location, Slot},
 };
 use crate::{
     env::Signal,
@@ -150,12 +150,16 @@ impl Live {
         }
     }
 
-    /// Returns the size of the entry at `index`, whose slot is `slot`.
-    pub(super) fn entry_bytes(&self, index: u64, slot: &Slot) -> u64 {
-        match slot.state {
-            EntryState::Written(location) => u64::from(location.length),
+    /// As [`LocalLog::tail_start`](crate::log::LocalLog::tail_start). An entry's size includes all that its segment has before the next entry.
+    pub(super) fn tail_start(&self, bytes: u64) -> u64 {
+        let mut later = None::<Location>;
+        self.span.tail_start(bytes, |index, slot| match slot.state {
+            EntryState::Written(location) => {
+                let next = later.replace(location).filter(|next| next.segment == location.segment);
+                next.map_or(location.length, |next| next.offset - location.offset).into()
+            }
             EntryState::Queued(_) => self.cache.get(index).map_or(0, |(_, bytes)| bytes as u64),
-        }
+        })
     }
 
     /// Selects the entries of `range` that fit into `bytes_max`, and at least one. Cached entries are cloned, and the
@@ -220,6 +224,9 @@ pub(super) struct Shared {
     live: Mutex<Live>,
     /// The sync thread's current operation, for the disk watchdog.
     pub(super) busy: Busy,
+    /// Whether the data directory's format allows writes to [overlap](super::overlap), and whether the last one could.
+    pub(super) may_overlap: AtomicBool,
+    pub(super) overlaps: AtomicBool,
     /// Wakes the sync thread.
     pub(super) work: Arc<dyn Signal>,
     /// The segments that are made ahead of need and removed after a purge.
@@ -231,7 +238,8 @@ pub(super) struct Shared {
 impl Shared {
     /// Puts the parts together.
     pub(super) fn new(live: Live, work: Arc<dyn Signal>, files: Files, reader: Reader) -> Self {
-        Self { live: Mutex::new(live), busy: Busy::default(), work, files, reader }
+        let (busy, may_overlap, overlaps) = Default::default();
+        Self { live: Mutex::new(live), busy, may_overlap, overlaps, work, files, reader }
     }
 
     /// The log in memory.

@@ -12,8 +12,16 @@
 //! 5. On a full disk, the write and its sync are retried until they succeed. Any other error stops the log. A failed
 //!    sync is never retried without the write, because the kernel may have dropped the data, and a second sync would
 //!    falsely succeed.
+//! 6. On a slow disk, a small batch is a direct write that [overlaps](super::overlap) with others. Batches are published in order, so none is
+//!    acknowledged before all earlier ones are durable. No two writes in flight share a page: the later one skips to the next page,
+//!    and names the frame that it follows. Any other batch first waits for all writes in flight.
 
-use std::{collections::VecDeque, io, sync::Arc, time::Duration};
+use std::{
+    collections::VecDeque,
+    io, mem,
+    sync::{Arc, atomic::Ordering::Relaxed},
+    time::Duration,
+};
 
 use openraft::storage::IOFlushed;
 use state::ids::Position;
@@ -24,19 +32,24 @@ use super::{
     ended::again,
     identity::Identity,
     observer::Observer,
-    record::{self, LogOffset, SEALED_FRAME_BYTES, State},
+    overlap::{Completed, Overlap, Pages},
+    pace::WRITES_MAX,
+    record::{self, FrameEnd, LogOffset, SEALED_FRAME_BYTES, State},
     segment::{Header, PAGE_BYTES, SEGMENT_BYTES_MAX, Segment},
     shared::{Live, Op, PoisonOnPanic, Queue, Shared},
     slot::{EntryState, Location},
     witness::Witness,
 };
 use crate::{
-    env::Env,
+    env::{Body, Env},
     types::{Entry, TypeConfig},
 };
 
 /// The capacity that the buffer keeps after a large batch.
 const BUFFER_BYTES_KEPT: usize = 4 << 20;
+
+/// The most bytes of a batch that overlaps with others. A larger one takes longer for its size than for the disk's latency.
+const SMALL_BATCH_BYTES: usize = 128 << 10;
 
 /// How long the log must be idle before it writes the operations that nobody waits for.
 const IDLE: Duration = Duration::from_millis(100);
@@ -50,7 +63,7 @@ pub(super) struct Writer {
     witness: Witness,
     /// The segment that is written to.
     active: Arc<Segment>,
-    /// The position up to which the log is durable. The batch in `buffer` will be written there.
+    /// The position up to which the log is durable.
     synced: LogOffset,
     /// The position that the last durable sync mark confirms.
     marked: LogOffset,
@@ -60,13 +73,20 @@ pub(super) struct Writer {
     purge: Option<(LogOffset, u64)>,
     /// The log's metadata after the last record in `buffer`.
     state: State,
+    /// The earlier records of the page in which the next batch begins, and that batch. Every write has whole pages.
     buffer: Vec<u8>,
+    /// The offset of that page.
+    page: u64,
+    last_frame: FrameEnd,
     batch: Batch,
+    overlap: Overlap<Batch>,
 }
 
 /// The bookkeeping for the records in the buffer, published once they are durable.
 #[derive(Default)]
 struct Batch {
+    /// The offset at which the records end, once they are being written.
+    end: u64,
     mark: Option<LogOffset>,
     records: usize,
     /// The oldest segment that the batch's last purge keeps, if it has one.
@@ -76,6 +96,14 @@ struct Batch {
     /// The index, ticket and future location of each entry.
     entries: Vec<(u64, u64, Location)>,
     waiting: Vec<Waiting>,
+}
+
+impl Batch {
+    /// Tells the waiters of an error, and returns it.
+    fn fail(self, error: io::Error) -> io::Error {
+        self.waiting.into_iter().for_each(|waiting| waiting.tell(Err(again(&error))));
+        error
+    }
 }
 
 /// A caller to notify once the batch is durable.
@@ -104,10 +132,13 @@ impl Writer {
         (identity, witness): (Identity, Witness),
         (active, offset): (Arc<Segment>, u64),
         state: State,
-    ) -> Self {
+    ) -> io::Result<Self> {
         let synced = LogOffset { segment: active.seq, offset };
         let keep = shared.live().oldest_needed_segment();
-        Self {
+        let (mut buffer, page) = (vec![0; (offset % PAGE_BYTES) as usize], offset - offset % PAGE_BYTES);
+        active.file.read_exact_at(&mut buffer, page)?;
+        Ok(Self {
+            overlap: Overlap::new(&*env),
             shared,
             env,
             observer,
@@ -120,54 +151,86 @@ impl Writer {
             // The previous process may have stopped before it retired all purged segments.
             purge: state.purged.map(|_| (synced, keep)),
             state,
-            buffer: Vec::new(),
+            buffer,
+            page,
+            last_frame: FrameEnd::default(),
             batch: Batch::default(),
-        }
+        })
+    }
+
+    /// The bodies of the threads for direct writes. They end with the writer.
+    pub(super) fn direct_threads(&self) -> [Body; WRITES_MAX] {
+        self.overlap.bodies(&self.shared, &self.env)
     }
 
     /// The body of the sync thread.
     pub(super) fn run(mut self) {
         let shared = Arc::clone(&self.shared);
         let _guard = PoisonOnPanic(&shared);
+        let mut queue = Queue::default();
+        match self.serve(&mut queue) {
+            Ok(()) => shared.stop(),
+            Err(error) => self.fail(queue.ops, &error),
+        }
+    }
+
+    /// Writes until the log is closed. After an error, the unprocessed operations remain in `queue`.
+    fn serve(&mut self, queue: &mut Queue) -> io::Result<()> {
         loop {
-            let (mut queue, closing) = self.await_work();
-            let mut done = self.write(&mut queue);
-            if closing && done.is_ok() && self.unmarked {
-                done = self.write(&mut Queue::default());
+            let closing = self.await_work(queue)?;
+            let overlaps = queue.urgent && !closing && self.may_overlap();
+            self.shared.overlaps.store(overlaps, Relaxed);
+            self.write(queue, overlaps)?;
+            if closing && self.unmarked {
+                self.write(&mut Queue::default(), false)?;
             }
-            if let Err(error) = done.and_then(|()| self.witness()) {
-                self.fail(queue.ops, &error);
-                return;
-            }
+            self.witness()?;
             if closing {
-                shared.stop();
-                return;
+                return Ok(());
             }
         }
     }
 
-    /// Waits until a caller needs a sync, the log becomes idle with unwritten operations, or the log is closed.
-    fn await_work(&self) -> (Queue, bool) {
+    /// Takes the queue once a caller needs a write and one may begin, the log becomes idle with unwritten operations, or the log is
+    /// closed. Returns whether it is closed.
+    fn await_work(&mut self, queue: &mut Queue) -> io::Result<bool> {
+        let mut is_idle = false;
         loop {
+            self.publish_completed()?;
+            let is_writing = self.overlap.since().is_some();
+            let delay =
+                self.overlap.next_at().map(|at| if is_writing { at.saturating_sub(self.env.monotonic()) } else { at });
             let timeout = {
                 let mut live = self.shared.live();
                 live.asleep = false;
-                if live.queue.urgent || live.closing {
-                    return (std::mem::take(&mut live.queue), live.closing);
+                if is_idle || live.closing || (live.queue.urgent && delay == Some(Duration::ZERO)) {
+                    *queue = mem::take(&mut live.queue);
+                    return Ok(live.closing);
+                } else if is_writing {
+                    delay.filter(|_| live.queue.urgent)
+                } else {
+                    let left = self.unmarked || !live.queue.ops.is_empty() || live.queue.committed.is_some();
+                    live.asleep = !left;
+                    left.then_some(IDLE)
                 }
-                let left = self.unmarked || !live.queue.ops.is_empty() || live.queue.committed.is_some();
-                live.asleep = !left;
-                left.then_some(IDLE)
             };
-            if !self.shared.work.wait(timeout) {
-                let mut live = self.shared.live();
-                return (std::mem::take(&mut live.queue), live.closing);
-            }
+            is_idle = !self.shared.work.wait(timeout) && !is_writing;
         }
     }
 
-    /// Writes the queued operations and makes them durable. After an error, the unprocessed ones remain in `queue`.
-    fn write(&mut self, queue: &mut Queue) -> io::Result<()> {
+    /// Whether the next batch may overlap with others. The rest of a page that it skips must not be the last free space.
+    fn may_overlap(&self) -> bool {
+        self.shared.may_overlap.load(Relaxed)
+            && self.overlap.pace.overlaps(self.env.monotonic())
+            && self.page + 2 * PAGE_BYTES <= self.active.bytes
+            && self.shared.files.has_next()
+    }
+
+    /// Writes the queued operations. Unless they `overlap`, they are durable afterwards.
+    fn write(&mut self, queue: &mut Queue, overlaps: bool) -> io::Result<()> {
+        if !overlaps {
+            self.await_writes()?;
+        }
         self.begin()?;
         while let Some(op) = queue.ops.pop_front() {
             self.op(op)?;
@@ -176,12 +239,16 @@ impl Writer {
             self.push(|out| record::put_committed(out, committed))?;
             self.state.committed = committed;
         }
+        if overlaps && self.buffer.len() <= SMALL_BATCH_BYTES {
+            self.begin_direct_write();
+            return Ok(());
+        }
         self.flush()
     }
 
     /// Updates the witness, if a sync mark covers all records and the witness is behind that mark.
     fn witness(&mut self) -> io::Result<()> {
-        if self.unmarked || !self.witness.is_behind(self.marked) {
+        if self.unmarked || self.overlap.since().is_some() || !self.witness.is_behind(self.marked) {
             return Ok(());
         }
         self.shared.busy.begin(self.env.monotonic());
@@ -247,12 +314,24 @@ impl Writer {
         }
     }
 
-    /// Starts a batch with a sync mark, preceded in a new segment by the header and the log's metadata.
+    /// Starts a batch with a sync mark. Before it come the header and the log's metadata in a new segment, and the link to the last frame
+    /// in a new page.
     fn begin(&mut self) -> io::Result<()> {
-        if self.synced.offset > 0 || !self.buffer.is_empty() {
-            return self.mark(self.synced);
+        if self.end() == 0 {
+            return self.open_segment(self.synced);
         }
-        self.open_segment(self.synced)
+        if self.overlap.since().is_some() && !self.buffer.is_empty() {
+            self.buffer.clear();
+            self.page += PAGE_BYTES;
+            let previous = self.last_frame;
+            self.push(|out| record::put_continued(out, previous))?;
+        }
+        self.mark(self.synced)
+    }
+
+    /// The offset after the last record.
+    fn end(&self) -> u64 {
+        self.page + self.buffer.len() as u64
     }
 
     fn open_segment(&mut self, synced: LogOffset) -> io::Result<()> {
@@ -275,7 +354,7 @@ impl Writer {
         body(&mut self.buffer);
         if !self.fits() {
             // The record may be large, so it stays in its buffer.
-            let mut frame = std::mem::take(&mut self.buffer);
+            let mut frame = mem::take(&mut self.buffer);
             self.buffer.extend(frame.drain(..begin));
             self.rotate(frame.len() as u64)?;
             begin = self.buffer.len();
@@ -287,8 +366,9 @@ impl Writer {
                 return Err(io::Error::new(io::ErrorKind::FileTooLarge, what));
             }
         }
-        let offset = self.synced.offset + begin as u64;
+        let offset = self.page + begin as u64;
         record::close(&mut self.buffer, begin, self.active.seed, offset);
+        self.last_frame = FrameEnd::of(&self.buffer[begin..], offset);
         self.batch.records += 1;
         Ok(Location {
             segment: self.active.seq,
@@ -299,7 +379,7 @@ impl Writer {
 
     /// Whether the buffer and a sealing record fit into the rest of the segment.
     fn fits(&self) -> bool {
-        self.synced.offset + (self.buffer.len() + SEALED_FRAME_BYTES) as u64 <= self.active.bytes
+        self.end() + SEALED_FRAME_BYTES as u64 <= self.active.bytes
     }
 
     /// Seals and syncs the active segment, and starts the next one. It seals only once the next segment exists, and can take
@@ -324,7 +404,7 @@ impl Writer {
         };
         let begin = record::open(&mut self.buffer);
         record::put_sealed(&mut self.buffer);
-        record::close(&mut self.buffer, begin, self.active.seed, self.synced.offset + begin as u64);
+        record::close(&mut self.buffer, begin, self.active.seed, self.page + begin as u64);
         self.batch.records += 1;
         self.flush()?;
 
@@ -333,6 +413,8 @@ impl Writer {
         let sealed = self.synced;
         self.active = Arc::new(next);
         self.synced = LogOffset { segment: self.active.seq, offset: 0 };
+        self.page = 0;
+        self.buffer.clear();
         {
             let mut live = self.shared.live();
             live.segments.insert(self.active.seq, Arc::clone(&self.active));
@@ -341,50 +423,109 @@ impl Writer {
         self.open_segment(sealed)
     }
 
-    /// Writes and syncs the buffer, then notifies the waiters.
+    /// Writes and syncs the buffer after the writes in flight, then notifies the waiters.
     fn flush(&mut self) -> io::Result<()> {
-        let end = self.synced.offset + self.buffer.len() as u64;
-        // Pad to whole pages, so that the kernel never has to read a page in order to modify it.
-        let padded = end.next_multiple_of(PAGE_BYTES).min(self.active.bytes);
-        let bytes = usize::try_from(padded - self.synced.offset).expect("a segment fits memory");
-        self.buffer.resize(bytes, 0);
-
-        let mut began = self.env.monotonic();
-        self.shared.busy.begin(began);
-        while let Err(error) = self.write_buffer() {
-            if !is_full(&error) {
-                return Err(error);
-            }
-            self.shared.files.await_disk_space(&error)?;
-            began = self.env.monotonic();
-            self.shared.busy.begin(began);
+        self.await_writes()?;
+        self.pad();
+        let (bytes, took) = (self.buffer.len(), self.write_and_sync(&self.buffer, self.page)?);
+        if bytes <= SMALL_BATCH_BYTES {
+            self.overlap.pace.note_lone(took);
         }
-        self.shared.files.clear_starved();
-        self.shared.busy.end();
-        self.observer.synced(self.env.monotonic().saturating_sub(began), bytes, self.batch.records);
-
-        self.buffer.clear();
-        self.buffer.shrink_to(BUFFER_BYTES_KEPT);
-        self.synced.offset = end;
-        self.publish();
+        let batch = self.end_batch();
+        self.publish(batch, took, bytes);
         Ok(())
     }
 
-    fn write_buffer(&self) -> io::Result<()> {
-        let (file, path) = (&self.active.file, self.active.path.display());
-        let named = |what: &str, error: io::Error| io::Error::new(error.kind(), format!("{what} {path}: {error}"));
-        file.write_all_at(&self.buffer, self.synced.offset).map_err(|error| named("write to", error))?;
-        file.sync_data().map_err(|error| named("sync", error))
+    fn begin_direct_write(&mut self) {
+        self.pad();
+        let pages = Pages { file: Arc::clone(&self.active.file), offset: self.page, bytes: self.buffer.clone() };
+        let batch = self.end_batch();
+        self.overlap.begin(pages, batch, self.env.monotonic());
+        self.overlap.since().into_iter().for_each(|since| self.shared.busy.begin(since));
     }
 
-    /// Publishes the batch that has just become durable to readers and waiters.
-    fn publish(&mut self) {
-        let batch = std::mem::take(&mut self.batch);
+    /// Fills the buffer's last page with zeros, so that the kernel never has to read a page in order to modify it.
+    fn pad(&mut self) {
+        self.batch.end = self.end();
+        self.buffer.resize(self.buffer.len().next_multiple_of(PAGE_BYTES as usize), 0);
+    }
+
+    /// Takes the batch, and leaves only the records of its last page in the buffer.
+    fn end_batch(&mut self) -> Batch {
+        let (end, last_page) = (self.batch.end, self.batch.end - self.batch.end % PAGE_BYTES);
+        self.buffer.truncate((end - self.page) as usize);
+        self.buffer.drain(..(last_page - self.page) as usize);
+        self.buffer.shrink_to(BUFFER_BYTES_KEPT);
+        self.page = last_page;
+        mem::take(&mut self.batch)
+    }
+
+    /// Waits until all writes in flight are published.
+    fn await_writes(&mut self) -> io::Result<()> {
+        loop {
+            self.publish_completed()?;
+            if self.overlap.since().is_none() {
+                return Ok(());
+            }
+            self.shared.live().failure().map_or(Ok(()), Err)?;
+            self.shared.work.wait(None);
+        }
+    }
+
+    /// Publishes the direct writes that have completed, up to the first that has not.
+    fn publish_completed(&mut self) -> io::Result<()> {
+        while let Some((Completed { pages, result, took }, batch)) = self.overlap.take_oldest() {
+            let written = match result {
+                Ok(()) => Ok(took),
+                Err(error) if is_full(&error) || error.kind() == io::ErrorKind::Unsupported => {
+                    self.write_and_sync(&pages.bytes, pages.offset)
+                }
+                Err(error) => Err(self.named("write to", &error)),
+            };
+            match written {
+                Ok(took) => self.publish(batch, took, pages.bytes.len()),
+                Err(error) => return Err(batch.fail(error)),
+            }
+        }
+        Ok(())
+    }
+
+    /// Makes pages of the active segment durable through the page cache, and returns the time of the attempt that succeeded.
+    fn write_and_sync(&self, pages: &[u8], offset: u64) -> io::Result<Duration> {
+        loop {
+            let began = self.env.monotonic();
+            self.shared.busy.begin(began);
+            match self.write_pages(pages, offset) {
+                Ok(()) => {
+                    self.shared.files.clear_starved();
+                    return Ok(self.env.monotonic().saturating_sub(began));
+                }
+                Err(error) if is_full(&error) => self.shared.files.await_disk_space(&error)?,
+                Err(error) => return Err(error),
+            }
+        }
+    }
+
+    fn write_pages(&self, pages: &[u8], offset: u64) -> io::Result<()> {
+        self.active.file.write_all_at(pages, offset).map_err(|error| self.named("write to", &error))?;
+        self.active.file.sync_data().map_err(|error| self.named("sync", &error))
+    }
+
+    fn named(&self, what: &str, error: &io::Error) -> io::Error {
+        io::Error::new(error.kind(), format!("{what} {}: {error}", self.active.path.display()))
+    }
+
+    /// Publishes a batch to readers and waiters, once it and all earlier ones are durable.
+    fn publish(&mut self, batch: Batch, took: Duration, bytes: usize) {
+        self.overlap.since().map_or_else(|| self.shared.busy.end(), |since| self.shared.busy.begin(since));
+        self.observer.synced(took, bytes, batch.records);
         self.marked = self.marked.max(batch.mark.unwrap_or_default());
-        self.unmarked = batch.records > 0;
+        self.unmarked = batch.records > 0 || self.marked < self.synced;
+        self.synced.offset = batch.end;
         let shared = Arc::clone(&self.shared);
         let (retired, old_entries) = {
             let mut live = shared.live();
+            self.overlap.pace.note_arrivals(live.queue.urgent || self.overlap.since().is_some());
             live.queued_bytes -= batch.queued_bytes;
             live.free_bytes = self.active.bytes - self.synced.offset;
             let Live { span, cache, .. } = &mut *live;
@@ -415,14 +556,14 @@ impl Writer {
     fn retire(&mut self, live: &mut Live) -> Vec<Arc<Segment>> {
         let Some((_, keep)) = self.purge.take_if(|(purge, _)| *purge <= self.marked) else { return Vec::new() };
         let kept = live.segments.split_off(&keep);
-        std::mem::replace(&mut live.segments, kept).into_values().collect()
+        mem::replace(&mut live.segments, kept).into_values().collect()
     }
 
     fn fail(mut self, left: VecDeque<Op>, error: &io::Error) {
         tracing::error!(%error, "the log has failed: this node can no longer promise anything");
         self.shared.poison(error);
-        for waiting in std::mem::take(&mut self.batch.waiting) {
-            waiting.tell(Err(again(error)));
+        for batch in self.overlap.abandon().chain([self.batch]) {
+            batch.fail(again(error));
         }
         for op in left {
             op.fail(again(error));

@@ -107,6 +107,15 @@ impl Inode {
         }
     }
 
+    /// Makes the blocks of one write durable, and leaves the other writes unsynced.
+    pub(super) fn sync_blocks(&mut self, data: &[u8], offset: u64) {
+        let blocks = pages(offset, data.len());
+        self.unsynced.retain(|change| !matches!(change, Change::Write(at, _) if blocks.contains(&(at / BLOCK_BYTES))));
+        self.stale_pages.retain(|page| !blocks.contains(page));
+        self.unsynced_bytes = 0;
+        Change::Write(offset, data.to_vec()).apply(&mut self.synced);
+    }
+
     /// Marks the unsynced writes as clean without making them durable. Length changes stay pending, because the file
     /// system does not discard its own metadata.
     pub(super) fn fail_sync(&mut self) {

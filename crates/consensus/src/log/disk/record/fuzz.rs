@@ -89,6 +89,7 @@ fn put_record(out: &mut Vec<u8>, record: &Record<'_>) {
         Record::Synced(durable) => put_synced(out, *durable),
         Record::State(state) => put_state(out, state),
         Record::Sealed => put_sealed(out),
+        Record::Continued(previous) => put_continued(out, *previous),
     }
 }
 
@@ -112,6 +113,7 @@ fn seeds() -> Vec<Vec<u8>> {
         Record::Synced(LogOffset { segment: 3, offset: 77 }),
         Record::State(State { vote: Some(vote), purged: None, committed: Some(position), last: Some(position) }),
         Record::Sealed,
+        Record::Continued(FrameEnd { offset: 300, crc: 0xdead_beef }),
     ];
     let body = |put: &dyn Fn(&mut Vec<u8>)| {
         let mut out = Vec::new();

@@ -59,6 +59,7 @@ fn stream() -> Vec<u8> {
     put(&|out| put_truncated(out, Some(position)));
     put(&|out| put_purged(out, position));
     put(&|out| put_committed(out, None));
+    put(&|out| put_continued(out, FrameEnd { offset: 300, crc: 7 }));
     put(&|out| put_sealed(out));
     out
 }
@@ -81,7 +82,8 @@ fn records(bytes: &[u8], seed: ChecksumSeed) -> Vec<Record<'_>> {
 fn every_kind_is_read_as_it_was_written() {
     let stream = stream();
     let records = records(&stream, seed(4));
-    assert_eq!(records.len(), 8);
+    assert_eq!(records.len(), 9);
+    assert_eq!(records[7], Record::Continued(FrameEnd { offset: 300, crc: 7 }));
     let Record::Entry(position, payload) = records[2] else { panic!("{records:?}") };
     assert_eq!(payload.decode(position).unwrap(), entry());
     assert_eq!(records[1], Record::Synced(LogOffset { segment: 3, offset: 77 }));
