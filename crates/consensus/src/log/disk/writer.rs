@@ -23,30 +23,28 @@ use std::{
     time::Duration,
 };
 
-use openraft::storage::IOFlushed;
 use state::ids::Position;
-use storage::fs::is_full;
-use tokio::sync::oneshot;
 
+use self::batch::{Batch, Waiting};
 use super::{
     ended::again,
     identity::Identity,
     observer::Observer,
-    overlap::{Completed, Overlap, Pages},
+    overlap::Overlap,
     pace::WRITES_MAX,
     record::{self, FrameEnd, LogOffset, SEALED_FRAME_BYTES, State},
     segment::{Header, PAGE_BYTES, SEGMENT_BYTES_MAX, Segment},
-    shared::{Live, Op, PoisonOnPanic, Queue, Shared},
-    slot::{EntryState, Location},
+    shared::{Op, PoisonOnPanic, Queue, Shared},
+    slot::Location,
     witness::Witness,
 };
 use crate::{
     env::{Body, Env},
-    types::{Entry, TypeConfig},
+    types::Entry,
 };
 
-/// The capacity that the buffer keeps after a large batch.
-const BUFFER_BYTES_KEPT: usize = 4 << 20;
+mod batch;
+mod flush;
 
 /// The most bytes of a batch that overlaps with others. A larger one takes longer for its size than for the disk's latency.
 const SMALL_BATCH_BYTES: usize = 128 << 10;
@@ -80,48 +78,6 @@ pub(super) struct Writer {
     last_frame: FrameEnd,
     batch: Batch,
     overlap: Overlap<Batch>,
-}
-
-/// The bookkeeping for the records in the buffer, published once they are durable.
-#[derive(Default)]
-struct Batch {
-    /// The offset at which the records end, once they are being written.
-    end: u64,
-    mark: Option<LogOffset>,
-    records: usize,
-    /// The oldest segment that the batch's last purge keeps, if it has one.
-    keep: Option<u64>,
-    /// The batch's share of [`Live::queued_bytes`].
-    queued_bytes: u64,
-    /// The index, ticket and future location of each entry.
-    entries: Vec<(u64, u64, Location)>,
-    waiting: Vec<Waiting>,
-}
-
-impl Batch {
-    /// Tells the waiters of an error, and returns it.
-    fn fail(self, error: io::Error) -> io::Error {
-        self.waiting.into_iter().for_each(|waiting| waiting.tell(Err(again(&error))));
-        error
-    }
-}
-
-/// A caller to notify once the batch is durable.
-enum Waiting {
-    Append(IOFlushed<TypeConfig>),
-    Other(oneshot::Sender<io::Result<()>>),
-}
-
-impl Waiting {
-    fn tell(self, result: io::Result<()>) {
-        match self {
-            Self::Append(done) => done.io_completed(result),
-            Self::Other(done) => {
-                // The requester may have stopped waiting.
-                let _ = done.send(result);
-            }
-        }
-    }
 }
 
 impl Writer {
@@ -421,142 +377,6 @@ impl Writer {
             live.free_bytes = self.active.bytes;
         }
         self.open_segment(sealed)
-    }
-
-    /// Writes and syncs the buffer after the writes in flight, then notifies the waiters.
-    fn flush(&mut self) -> io::Result<()> {
-        self.await_writes()?;
-        self.pad();
-        let (bytes, took) = (self.buffer.len(), self.write_and_sync(&self.buffer, self.page)?);
-        if bytes <= SMALL_BATCH_BYTES {
-            self.overlap.pace.note_lone(took);
-        }
-        let batch = self.end_batch();
-        self.publish(batch, took, bytes);
-        Ok(())
-    }
-
-    fn begin_direct_write(&mut self) {
-        self.pad();
-        let pages = Pages { file: Arc::clone(&self.active.file), offset: self.page, bytes: self.buffer.clone() };
-        let batch = self.end_batch();
-        self.overlap.begin(pages, batch, self.env.monotonic());
-        self.overlap.since().into_iter().for_each(|since| self.shared.busy.begin(since));
-    }
-
-    /// Fills the buffer's last page with zeros, so that the kernel never has to read a page in order to modify it.
-    fn pad(&mut self) {
-        self.batch.end = self.end();
-        self.buffer.resize(self.buffer.len().next_multiple_of(PAGE_BYTES as usize), 0);
-    }
-
-    /// Takes the batch, and leaves only the records of its last page in the buffer.
-    fn end_batch(&mut self) -> Batch {
-        let (end, last_page) = (self.batch.end, self.batch.end - self.batch.end % PAGE_BYTES);
-        self.buffer.truncate((end - self.page) as usize);
-        self.buffer.drain(..(last_page - self.page) as usize);
-        self.buffer.shrink_to(BUFFER_BYTES_KEPT);
-        self.page = last_page;
-        mem::take(&mut self.batch)
-    }
-
-    /// Waits until all writes in flight are published.
-    fn await_writes(&mut self) -> io::Result<()> {
-        loop {
-            self.publish_completed()?;
-            if self.overlap.since().is_none() {
-                return Ok(());
-            }
-            self.shared.live().failure().map_or(Ok(()), Err)?;
-            self.shared.work.wait(None);
-        }
-    }
-
-    /// Publishes the direct writes that have completed, up to the first that has not.
-    fn publish_completed(&mut self) -> io::Result<()> {
-        while let Some((Completed { pages, result, took }, batch)) = self.overlap.take_oldest() {
-            let written = match result {
-                Ok(()) => Ok(took),
-                Err(error) if is_full(&error) || error.kind() == io::ErrorKind::Unsupported => {
-                    self.write_and_sync(&pages.bytes, pages.offset)
-                }
-                Err(error) => Err(self.named("write to", &error)),
-            };
-            match written {
-                Ok(took) => self.publish(batch, took, pages.bytes.len()),
-                Err(error) => return Err(batch.fail(error)),
-            }
-        }
-        Ok(())
-    }
-
-    /// Makes pages of the active segment durable through the page cache, and returns the time of the attempt that succeeded.
-    fn write_and_sync(&self, pages: &[u8], offset: u64) -> io::Result<Duration> {
-        loop {
-            let began = self.env.monotonic();
-            self.shared.busy.begin(began);
-            match self.write_pages(pages, offset) {
-                Ok(()) => {
-                    self.shared.files.clear_starved();
-                    return Ok(self.env.monotonic().saturating_sub(began));
-                }
-                Err(error) if is_full(&error) => self.shared.files.await_disk_space(&error)?,
-                Err(error) => return Err(error),
-            }
-        }
-    }
-
-    fn write_pages(&self, pages: &[u8], offset: u64) -> io::Result<()> {
-        self.active.file.write_all_at(pages, offset).map_err(|error| self.named("write to", &error))?;
-        self.active.file.sync_data().map_err(|error| self.named("sync", &error))
-    }
-
-    fn named(&self, what: &str, error: &io::Error) -> io::Error {
-        io::Error::new(error.kind(), format!("{what} {}: {error}", self.active.path.display()))
-    }
-
-    /// Publishes a batch to readers and waiters, once it and all earlier ones are durable.
-    fn publish(&mut self, batch: Batch, took: Duration, bytes: usize) {
-        self.overlap.since().map_or_else(|| self.shared.busy.end(), |since| self.shared.busy.begin(since));
-        self.observer.synced(took, bytes, batch.records);
-        self.marked = self.marked.max(batch.mark.unwrap_or_default());
-        self.unmarked = batch.records > 0 || self.marked < self.synced;
-        self.synced.offset = batch.end;
-        let shared = Arc::clone(&self.shared);
-        let (retired, old_entries) = {
-            let mut live = shared.live();
-            self.overlap.pace.note_arrivals(live.queue.urgent || self.overlap.since().is_some());
-            live.queued_bytes -= batch.queued_bytes;
-            live.free_bytes = self.active.bytes - self.synced.offset;
-            let Live { span, cache, .. } = &mut *live;
-            let new = batch.entries.first().map(|(index, ..)| *index);
-            for (index, ticket, location) in batch.entries {
-                if let Some(slot) = span.get_mut(index).filter(|slot| slot.state == EntryState::Queued(ticket)) {
-                    slot.state = EntryState::Written(location);
-                }
-            }
-            let old_entries = cache.shrink(span, new);
-            (self.retire(&mut live), old_entries)
-        };
-        if !retired.is_empty() {
-            shared.files.retire(retired);
-        }
-        if let Some(keep) = batch.keep {
-            self.purge = Some((self.synced, keep));
-        }
-        for waiting in batch.waiting {
-            waiting.tell(Ok(()));
-        }
-        drop(old_entries); // Freeing is slow, so it comes after the waiters are notified.
-    }
-
-    /// Removes and returns the fully purged segments, once a durable sync mark covers the purge.
-    ///
-    /// The entries in memory cannot tell which those are: they reflect later purges and truncations, which a crash may undo.
-    fn retire(&mut self, live: &mut Live) -> Vec<Arc<Segment>> {
-        let Some((_, keep)) = self.purge.take_if(|(purge, _)| *purge <= self.marked) else { return Vec::new() };
-        let kept = live.segments.split_off(&keep);
-        mem::replace(&mut live.segments, kept).into_values().collect()
     }
 
     fn fail(mut self, left: VecDeque<Op>, error: &io::Error) {
