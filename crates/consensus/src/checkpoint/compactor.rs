@@ -100,7 +100,7 @@ impl<E: Engine> CheckpointSource<E> {
         let state = self.shared.reader_of(view);
         let unreaped_bytes: u64 = state.unreaped().map_err(unreadable)?.iter().map(|(_, bytes)| bytes).sum();
         let bytes = state.applied().map_err(unreadable)?.totals.bytes + unreaped_bytes;
-        volume.note(|balance| balance.overhead = live_bytes.saturating_sub(bytes));
+        volume.note(|balance| (balance.overhead, balance.measured) = (live_bytes.saturating_sub(bytes), bytes));
         Ok(bytes)
     }
 }

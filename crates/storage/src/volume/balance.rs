@@ -41,8 +41,10 @@ pub struct Balance {
     pub dirty: u64,
     /// The tenants' keys and values.
     pub stored: u64,
-    /// What the store's live rows take beyond `stored`, as compaction has last measured it.
+    /// What the store's live rows take beyond their keys and values, as compaction has last measured it.
     pub overhead: u64,
+    /// Those keys and values.
+    pub measured: u64,
     /// The files of a history that gives way to the store.
     pub history: u64,
     /// Whether a restore keeps that history from giving way.
@@ -72,9 +74,12 @@ impl Balance {
         self.free + self.ballast + self.history + self.log() + self.store() + self.scratch()
     }
 
-    /// The most keys and values that the tenants should have together.
+    /// The most keys and values that the tenants should have together. The overhead is measured late, and only roughly after a flush. So
+    /// it counts in proportion to what is still stored, or a delete could lower this limit.
     pub fn stored_max(&self) -> u64 {
-        self.beside(self.slack()).saturating_sub(self.overhead)
+        let whole = self.measured.max(self.overhead / 16).max(1);
+        let overhead = u128::from(self.overhead) * u128::from(self.stored.min(whole)) / u128::from(whole);
+        self.beside(self.slack()).saturating_sub(overhead as u64)
     }
 
     /// Whether a command of this size fits once everything is taken back. Beyond the store's limit, three quarters of the slack are a margin for
@@ -301,9 +306,20 @@ mod tests {
     #[test]
     fn small_volumes_hold_what_is_promised() {
         for (free_mib, promised_mib) in [(207, 80), (906, 600), (7_540, 6_144)] {
-            let balance = Balance { overhead: promised_mib * MIB / 25, ..empty(free_mib) };
+            let stored = promised_mib * MIB;
+            let balance = Balance { stored, measured: stored, overhead: stored / 25, ..empty(free_mib) };
             assert!(balance.stored_max() >= promised_mib * MIB, "{} of {free_mib}", balance.stored_max() / MIB);
         }
+    }
+
+    #[test]
+    fn the_overhead_of_deleted_data_does_not_lower_the_limit() {
+        let lost_mib = |stored, measured| {
+            let balance = Balance { stored: stored * MIB, measured: measured * MIB, overhead: 8 * MIB, ..empty(207) };
+            (empty(207).stored_max() - balance.stored_max()) / MIB
+        };
+        assert_eq!([lost_mib(130, 120), lost_mib(120, 120), lost_mib(30, 120), lost_mib(0, 120)], [8, 8, 2, 0]);
+        assert_eq!([lost_mib(0, 0), lost_mib(1, 0)], [0, 8], "a rough estimate after a flush");
     }
 
     #[test]
