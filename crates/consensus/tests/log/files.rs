@@ -33,13 +33,13 @@ pub(crate) async fn contend(session: &Session, log: &mut DiskLog) {
     let mut write = async || {
         let committed = log.read_committed().await.unwrap();
         log.save_committed(committed).await.unwrap();
-        logs::start_append(log, Vec::new()).await.unwrap()
+        logs::start_append(log, Vec::new()).await
     };
     let syncs = session.syncs();
     session.hold_syncs();
-    drop(write().await);
+    drop(write().await.unwrap());
     session.wait_for_held_sync(syncs);
-    let second = write().await;
+    let second = write().await.unwrap();
     session.release_syncs();
     second.await.unwrap().unwrap();
 }
