@@ -17,8 +17,6 @@ use super::{AnyReader, Error, Service};
 const OFFSET_MIN: u64 = 256;
 /// The most ranks that one page tries.
 const RANKS_TRIED_MAX: usize = 4;
-/// Ranks are not used while more expired keys than this wait for their removal.
-const EXPIRED_KEYS_MAX: usize = 4_096;
 /// A view shows a transaction a moment before the history does. So many pauses wait for that.
 const PAUSES_MAX: usize = 10;
 const PAUSE: Duration = Duration::from_millis(1);
@@ -57,7 +55,7 @@ impl Offsets {
         for rank in ranks.into_iter().take(RANKS_TRIED_MAX) {
             fair::checkpoint();
             let Some(rank) = self.history.update_rank(rank, revision) else { continue };
-            let Some(expired) = self.count_expired((reader, time_ms), &rank)? else { break };
+            let Some(expired) = reader.count_expired(self.scope, time_ms, |key| rank.counts(key))? else { break };
             if rank.keys - expired <= offset {
                 return Ok(Some((rank.key, rank.keys - expired)));
             }
@@ -66,20 +64,12 @@ impl Offsets {
     }
 
     /// Remembers that the page's listing has so many `keys` up to and including `name`, without those that have expired at `time_ms`.
-    pub fn note(&self, view: (&AnyReader, u64), page: &Page, name: &[u8], keys: u64) -> Result<(), Error> {
+    pub fn note(&self, (reader, time_ms): (&AnyReader, u64), page: &Page, name: &[u8], keys: u64) -> Result<(), Error> {
         let Ok(key) = Key::within(page.space(), name, usize::MAX) else { return Ok(()) };
-        let rank = Rank { key, prefix_bytes: page.prefix().len(), keys, revision: view.0.usage(self.scope)?.revision };
-        if let Some(expired) = self.count_expired(view, &rank)? {
+        let rank = Rank { key, prefix_bytes: page.prefix().len(), keys, revision: reader.usage(self.scope)?.revision };
+        if let Some(expired) = reader.count_expired(self.scope, time_ms, |key| rank.counts(key))? {
             self.history.add_rank(Rank { keys: keys + expired, ..rank });
         }
         Ok(())
-    }
-
-    fn count_expired(&self, (reader, time_ms): (&AnyReader, u64), rank: &Rank) -> Result<Option<u64>, Error> {
-        let counts = |key: &Key| rank.counts(key);
-        Ok(match reader {
-            AnyReader::Values(reader) => reader.count_expired(self.scope, time_ms, EXPIRED_KEYS_MAX, counts)?,
-            AnyReader::Cache(reader) => reader.count_expired(self.scope, time_ms, EXPIRED_KEYS_MAX, counts)?,
-        })
     }
 }

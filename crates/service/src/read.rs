@@ -121,6 +121,20 @@ impl AnyReader {
         self.visit_entries(scope, page, |key, stored| Ok(stored.has_expired(now_ms) || visit(key)))
     }
 
+    /// As [`Reader::count_expired`].
+    pub(crate) fn count_expired(
+        &self,
+        scope: ScopeId,
+        now_ms: u64,
+        counts: impl Fn(&Key) -> bool,
+    ) -> Result<Option<u64>, Error> {
+        const DUE_KEYS_MAX: usize = 4_096;
+        match self {
+            Self::Values(reader) => Ok(reader.count_expired(scope, now_ms, DUE_KEYS_MAX, counts)?),
+            Self::Cache(reader) => Ok(reader.count_expired(scope, now_ms, DUE_KEYS_MAX, counts)?),
+        }
+    }
+
     /// As [`Reader::load_value`].
     pub fn load_value(&self, scope: ScopeId, stored: Stored) -> Result<Stored, Error> {
         match self {

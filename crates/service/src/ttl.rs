@@ -5,7 +5,7 @@ use state::{
     bounds::EXPIRE_KEYS_MAX,
     command::{Command, Expire},
     ids::{ScopeId, Slot, Store},
-    kv::Key,
+    kv::{Key, Page},
     query::Stored,
 };
 use tokio::time::{Instant, sleep};
@@ -90,11 +90,23 @@ impl Service {
         }
     }
 
-    /// The time by which a listing hides keys although it is not logged, or 0. While the disk is full, nothing removes expired keys.
-    pub async fn time_for_listing(&self, store: Store, consistency: Consistency, deadline: Instant) -> u64 {
-        let is_stuck =
-            store == Store::Values && consistency == Consistency::Linearizable && self.values().is_disk_full();
-        if is_stuck { self.settle_time(deadline).await.unwrap_or(0) } else { 0 }
+    /// A view for a page of keys, and a time by which the page hides keys although that time is not logged, or 0. As in
+    /// [`Service::unless_expired`], the current time is committed first if a key with the page's prefix has expired.
+    pub async fn listing_reader(
+        &self,
+        (store, scope): (Store, ScopeId),
+        page: &Page,
+        consistency: Consistency,
+        deadline: Instant,
+    ) -> Result<(AnyReader, u64), Error> {
+        let (reader, now_ms) = (self.reader(store, scope, consistency, deadline).await?, self.now_ms(store)?);
+        let is_listed = |key: &Key| key.space() == page.space() && key.as_bytes().starts_with(page.prefix());
+        if consistency == Consistency::Stale || reader.count_expired(scope, now_ms, is_listed)? == Some(0) {
+            return Ok((reader, 0));
+        }
+        drop(reader);
+        let settled_ms = Box::pin(self.log_time(store, scope, Slot::of(now_ms), deadline)).await?;
+        Ok((self.reader(store, scope, consistency, deadline).await?, settled_ms))
     }
 
     async fn settle_time(&self, deadline: Instant) -> Result<u64, Error> {

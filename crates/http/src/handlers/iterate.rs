@@ -62,9 +62,9 @@ async fn respond_page(
     }
     let staleness = staleness(&call, store, consistency)?;
     let (service, deadline) = (&call.call.app.service, call.call.deadline());
-    let settled_ms = service.time_for_listing(store, consistency, deadline).await;
     let offsets = if shape.is_none() { service.offsets(store, call.known.scope(), &page).await } else { None };
-    let reader = service.reader(store, call.known.scope(), consistency, deadline).await?;
+    let (reader, settled_ms) =
+        service.listing_reader((store, call.known.scope()), &page, consistency, deadline).await?;
     call.renew_caller()?;
     call.permit_read(page.prefix())?;
     let mut response = match shape {

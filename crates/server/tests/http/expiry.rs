@@ -243,3 +243,20 @@ fn time_goes_on_while_the_node_is_down() {
     assert_eq!(client.get("/vs?key=short").status, 404);
     assert!(ttl_ms(&mut client, "/vs?key=long").is_some_and(|left_ms| left_ms < 600_000));
 }
+
+/// Nothing else reads or writes, so the log has no later time than the key's own.
+#[test]
+fn a_key_is_in_no_listing_from_the_moment_it_expires() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = Server::start(dir.path());
+    let mut client = server.client(&server.create_key("tenant"));
+    for store in ["vs", "cache"] {
+        assert_eq!(client.post(&format!("/{store}"), json!({"key": "a2", "value": "v"})).status, 200);
+        for options in ["", "&entries=true"] {
+            assert_eq!(client.post(&format!("/{store}"), json!({"key": "a1", "value": "v", "ttl_ms": 1})).status, 200);
+            std::thread::sleep(Duration::from_millis(5));
+            let page = client.get(&format!("/{store}/iterate?prefix=a{options}"));
+            assert!(page.text().contains("a2") && !page.text().contains("a1"), "{store}: {}", page.text());
+        }
+    }
+}
