@@ -150,7 +150,7 @@ impl<E: Engine> Group<E> {
         if self.has_diverged(&request).await || self.refuses(request.prev_log_id, &request.entries) {
             return Answer::Stopped;
         }
-        self.await_disk_space(&request.entries).await;
+        self.await_disk_space(&request).await;
         let (vote, is_heartbeat) = (request.vote, request.entries.is_empty());
         let response = tokio::select! {
             biased;
@@ -219,7 +219,7 @@ impl<E: Engine> Group<E> {
                     self.contact().heard(quorum_age_ms);
                 }
                 self.await_checkpoint(&request.entries).await;
-                self.await_disk_space(&request.entries).await;
+                self.await_disk_space(&request).await;
                 (!self.refuses(request.prev_log_id, &request.entries)).then_some(request)
             }
             Err(refusal) => {
@@ -251,8 +251,24 @@ impl<E: Engine> Group<E> {
         }
     }
 
-    /// Waits until the log has disk space for `entries`.
-    async fn await_disk_space(&self, entries: &[Entry]) {
+    /// Waits until the log has disk space for an append, unless that begins after the log's end. Its refusal takes no space, and without
+    /// it the leader would never learn that this member needs a snapshot.
+    async fn await_disk_space(&self, request: &AppendEntriesRequest<TypeConfig>) {
+        tokio::select! {
+            biased;
+            () = self.await_space_for(&request.entries) => {}
+            true = async { Box::pin(self.ends_before(request.prev_log_id.next_index())).await } => {}
+        }
+    }
+
+    /// Whether the log ends before this index, once openraft has handled the earlier appends.
+    async fn ends_before(&self, index: u64) -> bool {
+        sleep(DISK_SPACE_POLL_INTERVAL).await;
+        self.raft().with_raft_state(|_| ()).await.is_ok()
+            && self.raft().metrics().borrow_watched().last_log_index.map_or(0, |last| last + 1) < index
+    }
+
+    async fn await_space_for(&self, entries: &[Entry]) {
         let bytes = entries.iter().map(|entry| entry_bytes(entry) as u64).sum();
         let vital = entries.iter().all(is_vital);
         if !vital {
