@@ -14,12 +14,15 @@ use tokio::time::Instant;
 
 use crate::{
     LARGE_BYTES, Prefixes, SCOPE_BYTES_MAX,
-    ranks::Ranks,
+    ranks::{Rank, Ranks},
     waiters::{Waiter, Waiters, wake},
 };
 
 /// The memory of a change beside its key and value: its place in the ring, which may be half empty, and its allocations.
 const CHANGE_OVERHEAD_BYTES: usize = 2 * size_of::<Change>() + 64;
+
+/// So many changes are applied to a rank under the ring's lock, for which the state machine may wait.
+const CHANGES_PER_LOCK: usize = 1_024;
 
 /// A scope's changes since some revision, without a gap.
 pub struct History {
@@ -28,7 +31,8 @@ pub struct History {
     pub(crate) cursors: AtomicUsize,
     /// The keys whose watchers need whole values.
     pub prefixes: Prefixes,
-    pub(crate) ranks: Ranks,
+    /// The places of the keys with which pages have ended.
+    pub ranks: Ranks,
 }
 
 pub(crate) struct Ring {
@@ -69,6 +73,22 @@ impl History {
     /// Up to `count_max` changes after `revision`. `None` if the history no longer has the first of them.
     pub fn changes_after(&self, revision: u64, count_max: usize) -> Option<Vec<Change>> {
         Some(self.ring().after(revision)?.take(count_max).cloned().collect())
+    }
+
+    /// The same rank at a later revision. `None` if the history lacks a change up to there.
+    pub fn update_rank(&self, mut rank: Rank, revision: u64) -> Option<Rank> {
+        while rank.revision < revision {
+            let (before, ring) = (rank.revision, self.ring());
+            let changes = ring.after(before)?.take_while(|change| change.revision <= revision);
+            changes.take(CHANGES_PER_LOCK).for_each(|change| rank.apply(change));
+            (rank.revision > before).then_some(())?;
+        }
+        Some(rank)
+    }
+
+    /// Whether the transaction that has made this revision has been published.
+    pub fn has_reached(&self, revision: u64) -> bool {
+        self.ring().last() >= Some(revision)
     }
 
     pub(crate) fn ring(&self) -> MutexGuard<'_, Ring> {

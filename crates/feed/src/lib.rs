@@ -36,7 +36,7 @@ pub use self::{
     history::History,
     inbox::Inbox,
     prefixes::Prefixes,
-    ranks::Rank,
+    ranks::{Rank, Ranks},
     waiters::Filter,
 };
 

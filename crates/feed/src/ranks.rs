@@ -1,6 +1,6 @@
 //! Remembers how many keys come before a few keys of a scope, so that a page at an offset need not count them again.
 //!
-//! The state has no such counts. A [`Rank`] is exact at one revision, and the scope's [`History`] brings it to a later one.
+//! The state has no such counts. A [`Rank`] is exact at one revision, and the scope's [`History`](crate::History) brings it to a later one.
 
 use std::collections::VecDeque;
 
@@ -10,14 +10,10 @@ use state::{
     kv::{Key, Page},
 };
 
-use crate::History;
-
 /// The memory of one scope's ranks. The oldest make room for new ones.
 const RANKS_BYTES_MAX: usize = 16 << 10;
 /// A longer key gets no rank.
 const KEY_BYTES_MAX: usize = 1 << 10;
-/// So many changes are read under the history's lock, for which the state machine may wait.
-const CHANGES_PER_LOCK: usize = 1_024;
 
 /// The place of a key among the keys in UTF-8 that have its space and a prefix of it. The key itself need not exist.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -46,7 +42,7 @@ impl Rank {
             && str::from_utf8(name).is_ok()
     }
 
-    fn apply(&mut self, change: &Change) {
+    pub(crate) fn apply(&mut self, change: &Change) {
         if self.counts(&change.key) {
             self.keys =
                 self.keys + u64::from(change.is_creation) - u64::from(matches!(change.effect, Effect::Delete(_)));
@@ -61,13 +57,13 @@ impl Rank {
 
 /// A scope's ranks, the newest first.
 #[derive(Default)]
-pub(crate) struct Ranks(Mutex<VecDeque<Rank>>);
+pub struct Ranks(Mutex<VecDeque<Rank>>);
 
-impl History {
+impl Ranks {
     /// Keeps a rank for later pages.
-    pub fn add_rank(&self, rank: Rank) {
+    pub fn add(&self, rank: Rank) {
         if rank.key.as_bytes().len() <= KEY_BYTES_MAX {
-            let (mut ranks, mut bytes) = (self.ranks.0.lock(), 0);
+            let (mut ranks, mut bytes) = (self.0.lock(), 0);
             ranks.push_front(rank);
             ranks.retain(|rank| {
                 bytes += rank.bytes();
@@ -77,27 +73,11 @@ impl History {
     }
 
     /// The ranks in a page's listing that are no newer than `revision`, the nearest to `offset` first.
-    pub fn ranks_near(&self, page: &Page, offset: u64, revision: u64) -> Vec<Rank> {
+    pub fn near(&self, page: &Page, offset: u64, revision: u64) -> Vec<Rank> {
         let is_of_page = |rank: &&Rank| (rank.key.space(), rank.prefix()) == (page.space(), page.prefix());
-        let ranks = self.ranks.0.lock();
+        let ranks = self.0.lock();
         let mut found = Vec::from_iter(ranks.iter().filter(is_of_page).filter(|it| it.revision <= revision).cloned());
         found.sort_by_key(|rank| rank.keys.abs_diff(offset));
         found
-    }
-
-    /// The same rank at a later revision. `None` if the history lacks a change up to there.
-    pub fn update_rank(&self, mut rank: Rank, revision: u64) -> Option<Rank> {
-        while rank.revision < revision {
-            let (before, ring) = (rank.revision, self.ring());
-            let changes = ring.after(before)?.take_while(|change| change.revision <= revision);
-            changes.take(CHANGES_PER_LOCK).for_each(|change| rank.apply(change));
-            (rank.revision > before).then_some(())?;
-        }
-        Some(rank)
-    }
-
-    /// Whether the transaction that has made this revision has been published.
-    pub fn has_reached(&self, revision: u64) -> bool {
-        self.ring().last() >= Some(revision)
     }
 }

@@ -45,7 +45,7 @@ impl Offsets {
         offset: u64,
     ) -> Result<Option<(Key, u64)>, Error> {
         let revision = reader.usage(self.scope)?.revision;
-        let ranks = self.history.ranks_near(page, offset, revision);
+        let ranks = self.history.ranks.near(page, offset, revision);
         for _ in 0..PAUSES_MAX {
             if ranks.is_empty() || self.history.has_reached(revision) {
                 break;
@@ -68,7 +68,7 @@ impl Offsets {
         let Ok(key) = Key::within(page.space(), name, usize::MAX) else { return Ok(()) };
         let rank = Rank { key, prefix_bytes: page.prefix().len(), keys, revision: reader.usage(self.scope)?.revision };
         if let Some(expired) = reader.count_expired(self.scope, time_ms, |key| rank.counts(key))? {
-            self.history.add_rank(Rank { keys: keys + expired, ..rank });
+            self.history.ranks.add(Rank { keys: keys + expired, ..rank });
         }
         Ok(())
     }
