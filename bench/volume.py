@@ -19,7 +19,7 @@ from resp import Failed, Target
 from tenants import MIB
 
 # The size of each volume and the least that it must hold, in MiB.
-FLOORS = {"256M": (256, 80), "1G": (1_024, 600), "1G-shared": (1_024, 600), "8G": (8_192, 6_144)}
+FLOORS = {"256M": (256, 80), "1G": (1_024, 600), "1G-shared": (1_024, 600), "8G": (8_192, 6_144), "8G-shared": (8_192, 6_144)}
 SETTINGS = {"password": PASSWORD, "memory": f"{BUDGET_MIB}MiB"}
 KEY_BYTES, VALUE_BYTES, COMMAND_KEYS, OVERWRITE_S = 12, 1_000, 250, 30
 needs = ("mkfs.ext4",)
