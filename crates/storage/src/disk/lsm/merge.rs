@@ -3,6 +3,8 @@
 //!
 //! Only the source of the current row keeps a long key in memory. The others are [parked](RunCursor::park).
 
+use std::cmp::Reverse;
+
 use super::{
     Levels,
     block::Payload,
@@ -160,8 +162,8 @@ pub(super) struct Merge<'a> {
     sources: Vec<Source<'a>>,
     /// The index of the source that has the current row, or `None` at the end.
     current: Option<usize>,
-    /// The index of the source with the smallest key or bound among the other sources.
-    following: Option<usize>,
+    /// The indexes of the other sources, in descending [`order`]. So choosing a row compares only a few keys, even among a hundred runs.
+    waiting: Vec<usize>,
     /// The start of the next range tombstone of a newer source than the current one.
     next_range: Option<&'a [u8]>,
     /// The merge ends before this key.
@@ -177,7 +179,9 @@ impl<'a> Merge<'a> {
     }
 
     fn begin(sources: Vec<Source<'a>>, end: Option<Bytes>, avoids_long: bool) -> Result<Self> {
-        let mut merge = Self { sources, current: None, following: None, next_range: None, end, avoids_long };
+        let waiting = Vec::from_iter(0..sources.len());
+        let mut merge = Self { sources, current: None, waiting, next_range: None, end, avoids_long };
+        merge.sort();
         merge.select()?;
         Ok(merge)
     }
@@ -220,7 +224,7 @@ impl<'a> Merge<'a> {
     /// Selects a new current source if the one that just advanced no longer has the smallest key.
     fn settle(&mut self) -> Result<()> {
         let Some(current) = self.current else { return Ok(()) };
-        let following = self.following.and_then(|at| self.sources[at].key());
+        let following = self.waiting.last().and_then(|at| self.sources[*at].key());
         let is_still_least = match self.sources[current].key() {
             Some(key) => {
                 following.into_iter().chain(self.next_range).chain(self.end.as_deref()).all(|bound| key < bound)
@@ -238,7 +242,7 @@ impl<'a> Merge<'a> {
         let (former, rest) = self.sources.split_at_mut(current);
         let Some((Source::Bottom(rows), older)) = rest.split_first_mut() else { return self.advance().map(|()| 1) };
         let following =
-            self.following.and_then(|at| if at < current { &former[at] } else { &older[at - current - 1] }.key());
+            self.waiting.last().and_then(|&at| if at < current { &former[at] } else { &older[at - current - 1] }.key());
         let bounds = [following, self.next_range, below, self.end.as_deref()];
         let passed = rows.skip_rows(most, bounds.into_iter().flatten().min())?;
         self.settle()?;
@@ -263,6 +267,8 @@ impl<'a> Merge<'a> {
             }
             let Some((newer, end)) = deleted else { return Ok(()) };
             self.sources[newer + 1..].iter_mut().try_for_each(|source| source.skip_to(end))?;
+            self.waiting.extend(self.current.take());
+            self.sort();
         }
     }
 
@@ -272,25 +278,29 @@ impl<'a> Merge<'a> {
         if self.avoids_long && self.is_blocked() {
             return Ok(());
         }
-        let least = self.least(None).filter(|at| self.is_before_end(*at));
-        if let Some(former) = former.filter(|former| Some(*former) != least) {
-            self.sources[former].park();
-        }
-        let Some(first) = least else { return Ok(()) };
-        self.sources[first].load()?;
-        let mut current = first;
-        for other in (0..self.sources.len()).filter(|at| *at != first) {
-            if self.sources[other].key().is_some_and(|bound| Some(bound) <= self.sources[current].key()) {
-                current = self.contest(current, other)?;
+        if let Some(former) = former {
+            if self.waiting.last().is_some_and(|next| order(&self.sources, *next) < order(&self.sources, former)) {
+                self.sources[former].park();
             }
+            self.waiting.push(former);
+            self.sort_in(self.waiting.len() - 1);
         }
+        let Some(mut current) = self.waiting.pop().filter(|at| self.is_before_end(*at)) else { return Ok(()) };
+        self.sources[current].load()?;
+        let mut sorted = self.waiting.len();
+        while let Some(&other) = self.waiting[..sorted].last()
+            && self.sources[other].key().is_some_and(|bound| Some(bound) <= self.sources[current].key())
+        {
+            sorted -= 1;
+            (current, self.waiting[sorted]) = self.contest(current, other)?;
+        }
+        (sorted..self.waiting.len()).for_each(|loser| self.sort_in(loser));
         self.current = Some(current).filter(|at| self.is_before_end(*at));
-        self.following = self.least(Some(current));
         Ok(())
     }
 
-    /// Returns the source whose row comes first, and parks the other. Of two rows with the same key, the older one is skipped.
-    fn contest(&mut self, loaded: usize, other: usize) -> Result<usize> {
+    /// Returns the source whose row comes first, and the other, which it parks. Of two rows with the same key, the older one is skipped.
+    fn contest(&mut self, loaded: usize, other: usize) -> Result<(usize, usize)> {
         self.sources[other].load()?;
         let order = self.sources[loaded].key().cmp(&self.sources[other].key());
         let (winner, loser) = if order.then(loaded.cmp(&other)).is_lt() { (loaded, other) } else { (other, loaded) };
@@ -298,23 +308,27 @@ impl<'a> Merge<'a> {
             self.sources[loser].advance()?;
         }
         self.sources[loser].park();
-        Ok(winner)
+        Ok((winner, loser))
     }
 
     fn is_before_end(&self, source: usize) -> bool {
-        self.end.as_deref().is_none_or(|end| self.sources[source].key() < Some(end))
+        self.sources[source].key().is_some_and(|key| self.end.as_deref().is_none_or(|end| key < end))
     }
 
-    /// Returns the source with the smallest key or bound, ignoring `except`. Among equal keys, the newest source wins.
-    fn least(&self, except: Option<usize>) -> Option<usize> {
-        let mut least: Option<(usize, &[u8])> = None;
-        for (at, source) in self.sources.iter().enumerate().filter(|(at, _)| Some(*at) != except) {
-            if let Some(key) = source.key()
-                && least.is_none_or(|(_, least)| key < least)
-            {
-                least = Some((at, key));
-            }
-        }
-        least.map(|(at, _)| at)
+    fn sort(&mut self) {
+        self.waiting.sort_unstable_by_key(|at| Reverse(order(&self.sources, *at)));
     }
+
+    /// Moves the waiting source at `place` to its place among those before it, which are in order.
+    fn sort_in(&mut self, place: usize) {
+        let own = order(&self.sources, self.waiting[place]);
+        let to = self.waiting[..place].partition_point(|other| order(&self.sources, *other) > own);
+        self.waiting[to..=place].rotate_right(1);
+    }
+}
+
+/// Orders sources by their keys or bounds, and then from the newest to the oldest. Those that have ended come last.
+fn order<'s>(sources: &'s [Source<'_>], at: usize) -> (bool, Option<&'s [u8]>, usize) {
+    let key = sources[at].key();
+    (key.is_none(), key, at)
 }
