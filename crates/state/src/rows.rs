@@ -251,6 +251,18 @@ impl<T: Transaction> Rows<T> {
         self.transaction.delete_sorted(keys);
     }
 
+    /// Removes `rows`, which must be the first that a scan from `start` finds.
+    pub(crate) fn remove_adjacent(&mut self, start: &[u8], rows: &[Row]) {
+        rows.iter().for_each(|(key, old)| self.count_removed(key, old));
+        let keys = Vec::from_iter(rows.iter().map(|(key, _)| &**key));
+        // The files of earlier levels have no range tombstones.
+        if self.has(Feature::Volume) {
+            self.transaction.delete_adjacent(start, &keys);
+        } else {
+            self.transaction.delete_sorted(&keys);
+        }
+    }
+
     #[inline]
     fn count_inserted(&mut self, key: &[u8], value: &[u8]) {
         self.change_hash(row::scope_of_keys(key), StateHash::of_row(key, value));

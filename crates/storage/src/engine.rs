@@ -147,6 +147,11 @@ pub trait Transaction: Read + Send {
         keys.iter().for_each(|key| self.delete(key.as_ref()));
     }
 
+    /// As [`Transaction::delete_sorted`], if no other key lies between `start` and the last of `keys`. A durable engine deletes them as a range.
+    fn delete_adjacent<K: AsRef<[u8]>>(&mut self, _start: &[u8], keys: &[K]) {
+        self.delete_sorted(keys);
+    }
+
     /// Removes all keys from `start` up to, but not including, `end`. A durable engine does not read them.
     fn delete_range(&mut self, start: &[u8], end: &[u8]) -> Result<()> {
         let rows = self.scan(KeyRange { start: start.into(), end: Some(end.into()) });

@@ -105,7 +105,8 @@ pub(super) fn remove_keys<T: Transaction>(
     rows_max: u32,
     then: impl FnOnce(&mut Rows<T>) -> Result<bool, Fault>,
 ) -> Result<(u32, bool), Abort> {
-    let Step { taken, done } = next_step(rows, store, scope, cursor, rows_max)?;
+    let start = layout::value_key(store, scope, cursor);
+    let Step { taken, done } = next_step(rows, store, scope, &start, rows_max)?;
     let mut done = done && then(rows)?;
     let removed = u32::try_from(taken.len()).expect("a step takes at most rows_max rows, which is a u32");
     let (opened, horizon) = (Opened::find(rows, scope)?, rows.horizon(scope)?);
@@ -124,8 +125,7 @@ pub(super) fn remove_keys<T: Transaction>(
                 flush::remove_references(rows, store, scope, client_key, stored)?;
                 *cursor = client_key[..client_key.len().min(Deletion::CURSOR_BYTES_MAX)].to_vec();
             }
-            let (keys, values): (Vec<_>, Vec<_>) = taken.into_iter().unzip();
-            rows.remove_sorted(&keys, values.iter().map(|value| &**value));
+            rows.remove_adjacent(&start, &taken);
             done = done && reap::step(rows, store, scope, rows_max)?.1;
             if done { opened.remove(rows)? } else { opened.store(rows)? }
         }
@@ -149,11 +149,10 @@ fn next_step<T: Transaction>(
     rows: &Rows<T>,
     store: Store,
     scope: ScopeId,
-    cursor: &[u8],
+    start: &[u8],
     rows_max: u32,
 ) -> Result<Step, Fault> {
-    let mut range = KeyRange::prefix(&layout::values(store).key(scope));
-    range.start = layout::value_key(store, scope, cursor)[..].into();
+    let range = KeyRange { start: start.into(), ..KeyRange::prefix(&layout::values(store).key(scope)) };
     let mut taken = Vec::new();
     let mut taken_bytes = 0;
     for row in rows.scan(range) {

@@ -201,7 +201,7 @@ impl Writer {
                 let key = layout::client_key(&row_key)?.to_vec();
                 passed.clone_from(&key);
                 if horizon.hides(&row) {
-                    flush::remove(rows, self.store, self.scope, &[(row_key, row)])?;
+                    flush::remove(rows, self.store, self.scope, (row_key, row))?;
                     continue;
                 }
                 let access_count =

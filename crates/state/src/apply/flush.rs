@@ -170,31 +170,43 @@ pub(super) fn reap_step<T: Transaction>(
     let Some(mut flushed) = rows.load::<Flushed>(&row::FLUSHED.key(scope))? else { return Ok(None) };
     let prefix = layout::values(store).key(scope);
     let range = KeyRange::prefix_after(&prefix, &layout::value_key(store, scope, &flushed.cursor));
-    let mut page = read_page(rows.scan(range).take(rows_max.div_ceil(ROWS_PER_KEY).max(1) as usize), PURGE_BYTES_MAX)?;
+    let start = range.start.clone();
+    let page = read_page(rows.scan(range).take(rows_max.div_ceil(ROWS_PER_KEY).max(1) as usize), PURGE_BYTES_MAX)?;
     flushed.cursor = layout::client_key(&page.last().ok_or(Fault::Unbalanced { scope })?.0)?.to_vec();
     rows.store(&row::FLUSHED.key(scope), &flushed)?;
     let horizon = layout::Horizon::of(rows.read(), scope)?;
-    page.retain(|(_, row)| horizon.hides(row));
-    remove(rows, store, scope, &page)?;
-    Ok(Some(page.len() as u32))
+    let (mut keys, mut bytes) = (0, 0);
+    for (number, hidden) in page.split(|(_, row)| !horizon.hides(row)).enumerate() {
+        let Some((first, _)) = hidden.first() else { continue };
+        keys += hidden.len() as u32;
+        bytes += remove_adjacent(rows, store, scope, if number == 0 { &start } else { first }, hidden)?;
+    }
+    count_removed(rows, store, scope, keys.into(), bytes)?;
+    Ok(Some(keys))
 }
 
-/// Removes flushed rows, which are in order, with their deadlines and access counts.
-pub(super) fn remove<T: Transaction>(
+/// Removes a flushed row that a command has met.
+pub(super) fn remove<T: Transaction>(rows: &mut Rows<T>, store: Store, scope: ScopeId, row: Row) -> Result<(), Fault> {
+    let bytes = remove_adjacent(rows, store, scope, &row.0, std::slice::from_ref(&row))?;
+    count_removed(rows, store, scope, 1, bytes)
+}
+
+/// Removes [adjacent](Rows::remove_adjacent) flushed rows with their deadlines and access counts, and returns their bytes.
+fn remove_adjacent<T: Transaction>(
     rows: &mut Rows<T>,
     store: Store,
     scope: ScopeId,
+    start: &[u8],
     flushed: &[Row],
-) -> Result<(), Fault> {
-    let (mut row_keys, mut bytes) = (Vec::with_capacity(flushed.len()), 0);
+) -> Result<u64, Fault> {
+    let mut bytes = 0;
     for (row_key, row) in flushed {
         let (key, stored) = (layout::client_key(row_key)?, layout::decode_value(row)?);
         remove_references(rows, store, scope, key, stored)?;
         bytes += stored.size_bytes(key);
-        row_keys.push(&**row_key);
     }
-    rows.remove_sorted(&row_keys, flushed.iter().map(|(_, row)| &**row));
-    count_removed(rows, store, scope, flushed.len() as u64, bytes)
+    rows.remove_adjacent(start, flushed);
+    Ok(bytes)
 }
 
 /// Removes a key's deadline and access count, and leaves its members to the reaper.

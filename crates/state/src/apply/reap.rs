@@ -3,7 +3,7 @@
 //! No head refers to those rows any more, and their quota was refunded. In the Cache their bytes stay in the totals, and
 //! so count against the node's memory, until they are removed.
 
-use storage::{KeyRange, Transaction};
+use storage::{KeyRange, Row, Transaction};
 
 use crate::{
     bounds::PURGE_BYTES_MAX,
@@ -49,37 +49,50 @@ pub(super) fn step<T: Transaction>(
         let (queue_key, row) = rows.scan(queue.clone()).next().ok_or(Fault::Unbalanced { scope })??;
         let Unreaped { kind, cursor } = layout::decode(&row)?;
         let collection = Collection { scope, id: members::owner(&queue_key)?.1, kind };
-        let (mut keys, mut values, mut is_done) = (Vec::new(), Vec::new(), true);
-        for row in collection.reaped_from(&cursor).flat_map(|range| rows.scan(range)) {
-            if removed >= rows_max || removed_bytes >= PURGE_BYTES_MAX {
-                is_done = false;
-                break;
+        let mut last = None;
+        for range in collection.reaped_from(&cursor) {
+            let (start, mut page, mut is_done) = (range.start.clone(), Vec::new(), true);
+            for row in rows.scan(range) {
+                if removed >= rows_max || removed_bytes >= PURGE_BYTES_MAX {
+                    is_done = false;
+                    break;
+                }
+                let (key, value) = row?;
+                (removed, removed_bytes) = (removed + 1, removed_bytes + key.len() + value.len());
+                page.push((key, value));
             }
-            let (key, value) = row?;
-            (removed, removed_bytes) = (removed + 1, removed_bytes + key.len() + value.len());
-            keys.push(key);
-            values.push(value);
-        }
-        let mut old = values.iter().map(|value| &**value);
-        keys.chunk_by(|one, next| one < next).for_each(|sorted| rows.remove_sorted(sorted, &mut old));
-        let (mut members, mut bytes) = (0, 0);
-        for (key, value) in keys.iter().zip(&values) {
-            if let Some(name) = collection.name(key)? {
-                (members, bytes) = (members + 1, bytes + kind.member_bytes(name, value).cast_signed());
+            remove_members(rows, store, collection, &start, &page)?;
+            last = page.pop().map(|(key, _)| key).or(last);
+            if !is_done {
+                if let Some(last) = last {
+                    let cursor = last[PREFIX_BYTES..].iter().take(Deletion::CURSOR_BYTES_MAX).copied().collect();
+                    rows.store(&queue_key, &Unreaped { kind, cursor })?;
+                }
+                return Ok((removed, false));
             }
-        }
-        count(rows, store, scope, -members, -bytes)?;
-        if !is_done {
-            if let Some(last) = keys.last() {
-                let cursor = last[PREFIX_BYTES..].iter().take(Deletion::CURSOR_BYTES_MAX).copied().collect();
-                rows.store(&queue_key, &Unreaped { kind, cursor })?;
-            }
-            return Ok((removed, false));
         }
         rows.remove(&queue_key, &row);
         queue.start = queue_key;
     }
     Ok((removed, true))
+}
+
+/// Removes rows of a collection that has ended, which are [adjacent](Rows::remove_adjacent).
+fn remove_members<T: Transaction>(
+    rows: &mut Rows<T>,
+    store: Store,
+    collection: Collection,
+    start: &[u8],
+    page: &[Row],
+) -> Result<(), Fault> {
+    rows.remove_adjacent(start, page);
+    let (mut members, mut bytes) = (0, 0);
+    for (key, value) in page {
+        if let Some(name) = collection.name(key)? {
+            (members, bytes) = (members + 1, bytes + collection.kind.member_bytes(name, value).cast_signed());
+        }
+    }
+    count(rows, store, collection.scope, -members, -bytes)
 }
 
 pub(super) fn counts<T: Transaction>(rows: &Rows<T>, scope: ScopeId) -> Result<MemberCounts, Fault> {

@@ -132,7 +132,7 @@ impl Writer {
         if let Some(stored) = &row.stored
             && rows.horizon(self.scope)?.hides(stored)
         {
-            flush::remove(rows, self.store, self.scope, &[(row.key.as_slice().into(), stored.clone())])?;
+            flush::remove(rows, self.store, self.scope, (row.key.as_slice().into(), stored.clone()))?;
             return Ok(Target { stored: None, ..row });
         }
         if row.ends_at_ms()?.is_none_or(|at_ms| !layout::has_passed(at_ms, self.now_ms)) {

@@ -383,6 +383,25 @@ fn a_set_that_comes_in_the_order_of_its_rows_has_the_same_state() {
 }
 
 #[test]
+fn the_reaper_deletes_a_large_collection_as_ranges_and_spares_its_neighbours() {
+    let host = DiskHost::new();
+    let mut model = Model { store: Timed::new(host.open(Store::Values)), keys: BTreeMap::new() };
+    model.store.raise(11);
+    let members = Vec::from_iter((0..=255).map(|name| (name, Some(name))));
+    ('a'..='c').for_each(|name| model.edit(name, Kind::Stream, &members));
+    model.step(&Step::Delete('b'));
+    host.engine().checkpoint().unwrap();
+    while !model.store.machine.reader().unreaped().unwrap().is_empty() {
+        model.step(&Step::Reap(150));
+        model.check();
+    }
+    // The tombstones of its 256 members alone would take 8 kB, and those of its index as much again.
+    assert!(host.engine().dirty_bytes() < 6_000, "{}", host.engine().dirty_bytes());
+    host.engine().checkpoint().unwrap();
+    model.check();
+}
+
+#[test]
 fn a_short_member_rewrites_no_long_name_of_its_sorted_set() {
     let host = MemoryHost::new();
     let mut model = Model { store: Timed::new(host.open(Store::Cache)), keys: BTreeMap::new() };

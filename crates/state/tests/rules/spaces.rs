@@ -225,3 +225,33 @@ fn a_flush_of_the_last_keys_leaves_nothing_to_the_reaper() {
     assert_eq!(flush_both(&mut timed, &mut model), [300, 0]);
     assert_eq!(timed.machine.reader().unreaped().unwrap(), []);
 }
+
+/// Level 10 must write tombstones, because the release before has no ranges.
+#[test]
+fn the_reaper_deletes_a_flushed_space_as_ranges_around_its_new_keys() {
+    let [tombstones_bytes, ranges_bytes] = [10, 11].map(|level| {
+        let (mut timed, mut model) = (Timed::new(DiskHost::new().open(Store::Values)), BTreeMap::new());
+        let set = |timed: &mut Timed<_>, model: &mut BTreeMap<_, _>, space: usize, step: usize| {
+            let places = Vec::from_iter((0..6_000_usize).step_by(step).map(|it| (space, it.to_be_bytes().to_vec())));
+            let put = |place| Write::put(key(place), Value::new(vec![7; 3], 3).unwrap(), Condition::Always);
+            timed.apply(Command::Writes(Writes::of_root(Vec::from_iter(places.iter().map(put)), Mode::Plain)));
+            model.extend(places.into_iter().map(|place| (place, (3, false))));
+        };
+        timed.raise(level);
+        [(0, 500), (1, 1), (2, 500)].into_iter().for_each(|(space, step)| set(&mut timed, &mut model, space, step));
+        let flush = Flush { scope: SCOPE, api_key: ApiKeyId::ROOT, control_index: 0, space: SPACES[1], once: None };
+        assert_eq!(timed.apply(Command::FlushLazily(flush)), Outcome::Done(Done::Accepted));
+        model.retain(|place: &Place, _| place.0 != 1);
+        set(&mut timed, &mut model, 1, 1_999);
+        timed.machine.engine().checkpoint().unwrap();
+        while timed.machine.reader().flushed_keys(SCOPE).unwrap() > 0 {
+            timed.apply(Command::Cleanup(Cleanup::Reap { scope: SCOPE, rows_max: 4_096 }));
+            check(&timed, &model);
+        }
+        let dirty_bytes = timed.machine.engine().dirty_bytes();
+        timed.machine.engine().checkpoint().unwrap();
+        check(&timed, &model);
+        dirty_bytes
+    });
+    assert!(ranges_bytes < tombstones_bytes / 10, "{ranges_bytes} and {tombstones_bytes}");
+}

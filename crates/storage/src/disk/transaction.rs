@@ -14,6 +14,10 @@ use crate::{
     tree::Mark,
 };
 
+/// Adjacent keys are deleted one by one if the layer has so many range tombstones, or if their bounds are longer. Ranges stay in memory.
+const RANGES_MAX: usize = 64;
+const BOUND_BYTES_MAX: usize = 1 << 10;
+
 /// The open transaction of a [`DiskEngine`].
 #[derive(Debug)]
 pub struct DiskTransaction<'a> {
@@ -81,6 +85,18 @@ impl Transaction for DiskTransaction<'_> {
 
     fn delete_sorted<K: AsRef<[u8]>>(&mut self, keys: &[K]) {
         self.layers.active.mark_sorted(keys, Mark::Removed);
+    }
+
+    fn delete_adjacent<K: AsRef<[u8]>>(&mut self, start: &[u8], keys: &[K]) {
+        let is_worth_range = |last: &&[u8]| {
+            keys.len() >= RANGE_ROWS_MIN
+                && start.len().max(last.len()) <= BOUND_BYTES_MAX
+                && self.layers.active.ranges_from(&[]).len() < RANGES_MAX
+        };
+        match keys.last().map(K::as_ref).filter(is_worth_range) {
+            Some(last) => self.layers.active.remove_range(start, &[last, &[0]].concat()),
+            None => self.delete_sorted(keys),
+        }
     }
 
     fn delete_range(&mut self, start: &[u8], end: &[u8]) -> Result<()> {

@@ -115,7 +115,11 @@ fn delete_range(engine: &DiskEngine, random: &mut Random, model: &mut BTreeMap<B
     let (mut transaction, before) = (engine.begin(), model.clone());
     let (savepoint, start) = (transaction.savepoint(), random.below(KEYS));
     let range = key(start)..key(start + random.below(900));
-    transaction.delete_range(&range.start, &range.end).unwrap();
+    if random.below(2) == 0 {
+        transaction.delete_range(&range.start, &range.end).unwrap();
+    } else {
+        transaction.delete_adjacent(&range.start, &Vec::from_iter(model.range(range.clone()).map(|(key, _)| key)));
+    }
     model.retain(|key, _| !range.contains(key));
     let (step, value) = (1 + random.below(9), random.below(1 << 40).to_be_bytes());
     for number in (random.below(KEYS)..KEYS).step_by(step as usize).take(random.below(400) as usize) {
@@ -194,4 +198,39 @@ fn a_range_is_deleted_without_reading_it() {
     assert!(disk.operations() - before < 200, "{}", disk.operations() - before);
     assert!(disk.used_bytes() < 100_000, "{}", disk.used_bytes());
     assert_eq!(engine.view().keys(KeyRange::prefix(b""), 0).count(), 1);
+}
+
+#[test]
+fn adjacent_keys_take_no_tombstones_unless_their_ranges_are_too_many() {
+    let engine = open(&FaultyDisk::new());
+    let mut transaction = engine.begin();
+    (0..40_000).for_each(|number| transaction.put(&key(number), b"value"));
+    transaction.commit().unwrap();
+    engine.checkpoint().unwrap();
+    let delete_hundred = |start: &[u8], first: u64| {
+        let mut transaction = engine.begin();
+        transaction.delete_adjacent(start, &Vec::from_iter((first..first + 100).map(key)));
+        transaction.commit().unwrap();
+    };
+    // Each of these begins just after the last key of the one before, so together they are one range.
+    (1..20_000).step_by(100).for_each(|first| delete_hundred(&[&key(first - 1), &[0][..]].concat(), first));
+    let one_range_bytes = engine.dirty_bytes();
+    (20_002..39_000).step_by(101).for_each(|first| delete_hundred(&key(first), first));
+    let tombstones_bytes = 12_000 * key(0).len() as u64;
+    assert!(one_range_bytes < tombstones_bytes / 10 && engine.dirty_bytes() > tombstones_bytes, "{one_range_bytes}");
+    engine.checkpoint().unwrap();
+    let left = [0].into_iter().chain((20_001..39_090).step_by(101)).chain(39_090..40_000);
+    assert!(engine.view().keys(KeyRange::prefix(b""), 0).map(Result::unwrap).eq(left.map(key)));
+}
+
+/// A full volume has no space to merge runs, so many of them overlap.
+#[test]
+fn a_scan_of_a_hundred_runs_finds_the_newest_rows() {
+    let (random, engine, mut model) = (&mut Random(7), open(&FaultyDisk::new()), BTreeMap::new());
+    for _ in 0..10 {
+        (0..10).for_each(|_| change(&engine, random, &mut model));
+        assert_same(&engine.view(), random, &model);
+    }
+    while engine.compact(&mut |_| true).unwrap() {}
+    assert_same(&engine.view(), random, &model);
 }
