@@ -2,6 +2,7 @@
 //!
 //! A writer can outrun compaction. Writes are therefore paced: together they may take the volume's headroom no faster than within a second, so
 //! the less is left, the slower they get. That settles at the rate at which compaction frees space, without a write ever standing still.
+//! On a large volume the store's runs gather before the space gets short, and they slow writes in the same way.
 //! The pace takes at most half of a write's time, so only a real lack of space refuses it.
 
 use std::{
@@ -28,6 +29,9 @@ const BURST: Duration = Duration::from_millis(50);
 const SLOT_MAX: Duration = Duration::from_millis(500);
 /// The same while nothing can be freed, or while a job waits for what is freed. It is half of an application's usual patience.
 const LONG_SLOT_MAX: Duration = Duration::from_millis(2_500);
+/// The disk space that writes may take in a second once the store has [too many runs](Balance::excess_runs). It halves with each so many more.
+const LATE_BYTES_PER_SECOND: u64 = 64 << 20;
+const RUNS_PER_HALVING: u32 = 8;
 /// How often a command that waits asks for its space again.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// After this long, a command takes the space of the next higher priority, if it may.
@@ -64,7 +68,7 @@ impl Pace {
         const AMPLE_BYTES: u64 = 8 << 30;
         let spare_bytes = if balance.is_backing_up { balance.spare().max(balance.headroom() / 2) } else { u64::MAX };
         let left_bytes = balance.headroom().min(spare_bytes).max(1);
-        if left_bytes >= AMPLE_BYTES {
+        if left_bytes >= AMPLE_BYTES && balance.excess_runs == 0 {
             return None;
         }
         let (now, mut held_since) = (Instant::now(), self.held_since.lock());
@@ -75,7 +79,11 @@ impl Pace {
             false if balance.uncovered() > 0 => (DRAIN_TIME, LONG_SLOT_MAX),
             false => (DRAIN_TIME, SLOT_MAX),
         };
-        let slot = drain_time.mul_f64(bytes as f64 / left_bytes as f64).min(slot_max);
+        let mut slot = drain_time.mul_f64(bytes as f64 / left_bytes as f64).min(slot_max);
+        if balance.excess_runs > 0 {
+            let rate = LATE_BYTES_PER_SECOND >> (balance.excess_runs / RUNS_PER_HALVING);
+            slot = slot.max(Duration::from_secs_f64(bytes as f64 / rate as f64).min(LONG_SLOT_MAX));
+        }
         let mut next_slot = self.next_slot.lock();
         let next = next_slot.map_or(now, |next| next.max(now));
         let start = next.min(now + deadline.saturating_duration_since(now) / 2);
@@ -295,6 +303,20 @@ mod tests {
         assert_eq!((admit(&space, Some(9)).await, space.is_full()), (Err(Error::DiskFull), true));
         space.note_headroom(MIB);
         assert!(!space.is_full());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn writes_get_slower_as_runs_gather_although_there_is_space() {
+        let mut times = Vec::new();
+        for excess_runs in [0, 16, 32, 48] {
+            let ((space, volume), began) = (space(), Instant::now());
+            volume.note(|balance| balance.excess_runs = excess_runs);
+            for _ in 0..17 {
+                admit(&space, Some(512 << 10)).await.unwrap();
+            }
+            times.push(began.elapsed().as_secs_f64().round());
+        }
+        assert_eq!(times, [0.0, 1.0, 4.0, 16.0]);
     }
 
     #[tokio::test(start_paused = true)]

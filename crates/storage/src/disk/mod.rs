@@ -199,6 +199,7 @@ impl DiskEngine {
         let former = self.published.load().levels.clone();
         let Some(levels) = apply(&former).map(Arc::new) else { return Ok(None) };
         self.store.commit(&former, &levels, files)?;
+        self.store.volume.note(|balance| balance.excess_runs = compaction::excess_runs(&levels));
         let _guard = self.writer.take();
         let (active, frozen) = above(&self.published.load());
         self.published.store(Arc::new(Layers { active, frozen, levels: levels.clone() }));

@@ -55,6 +55,8 @@ pub struct Balance {
     pub held: u64,
     /// How many writes have waited too long for such a reader.
     pub starved_writes: u64,
+    /// The number of upper runs by which compaction is so far behind that writes are slowed.
+    pub excess_runs: u32,
     /// The space for which the largest command has waited lately.
     pub wanted: u64,
     pub(super) free: u64,

@@ -231,6 +231,9 @@ fn a_scan_of_a_hundred_runs_finds_the_newest_rows() {
         (0..10).for_each(|_| change(&engine, random, &mut model));
         assert_same(&engine.view(), random, &model);
     }
+    let excess_runs = || engine.volume().unwrap().balance().excess_runs;
+    assert_eq!(excess_runs(), 20, "writes are slowed");
     while engine.compact(&mut |_| true).unwrap() {}
     assert_same(&engine.view(), random, &model);
+    assert_eq!(excess_runs(), 0);
 }

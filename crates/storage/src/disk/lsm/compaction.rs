@@ -26,7 +26,7 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError, TryLockError, atomic::Ordering::Relaxed},
 };
 
-pub(in crate::disk) use self::policy::{is_late, is_overdue};
+pub(in crate::disk) use self::policy::{excess_runs, is_late, is_overdue};
 use self::{pass::Pass, policy::Space, replaced::ReplacedFiles, verify::Unverified};
 use super::{Levels, Store, store::Change};
 use crate::{disk::pace::Pace, engine::Result, volume::Purpose};

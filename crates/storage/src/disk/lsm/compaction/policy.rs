@@ -34,6 +34,9 @@ const LATE_RUNS: usize = 14;
 /// few checkpoints' worth.
 const LATE_BYTES_MIN: u64 = 256 << 20;
 
+/// Beyond this many upper runs writes are slowed, so that even a long step ends before [`UPPER_RUNS_MAX`] stops them.
+const PACED_RUNS: usize = 80;
+
 /// With this many upper runs a checkpoint waits for compaction before it adds another.
 const UPPER_RUNS_MAX: usize = 128;
 
@@ -160,6 +163,11 @@ impl Weight {
             bottom: levels.bottom_bytes(),
         }
     }
+}
+
+/// See [`Balance::excess_runs`].
+pub(in crate::disk) fn excess_runs(levels: &Levels) -> u32 {
+    levels.upper.len().min(UPPER_RUNS_MAX).saturating_sub(PACED_RUNS) as u32
 }
 
 /// Whether compaction is so far behind that checkpoints must wait for it.
