@@ -7,7 +7,7 @@ use std::{cell::Cell, collections::BTreeMap, path::Path, sync::Arc, time::Durati
 use consensus::{
     Group, Options,
     env::System,
-    log::disk::{DiskLog, Setup},
+    log::disk::{DiskLog, Setup, segment_bytes},
     loopback::Hub,
     transport::wire::{GroupId, Wire},
     types::{MemberId, Peer},
@@ -16,6 +16,7 @@ use state::{apply::StateMachine, hash::StateHash, ids::Store};
 use storage::{
     disk::DiskEngine,
     fs::{Disk, faulty::FaultyDisk},
+    volume::{Purpose, Volume},
 };
 
 use crate::{
@@ -33,6 +34,7 @@ pub struct Member {
 
 pub struct Durable {
     pub hub: Hub,
+    pub layout: Layout,
     pub tail_bytes: u64,
     pub election_timeout: Duration,
     pub disks: BTreeMap<u64, FaultyDisk>,
@@ -44,20 +46,39 @@ pub fn options(id: u64) -> Options {
     Options { group: GroupId::Values, ..members::options(id) }
 }
 
+/// How a member's log and store share its disk.
+#[derive(Clone, Copy)]
+pub enum Layout {
+    /// The log has small segments and syncs of its own. Nothing keeps it from taking the space of a checkpoint.
+    Apart,
+    /// As on a node: one ledger with its floors, and segments that hold four of the largest appends.
+    Ledger,
+}
+
 /// Starts a member on `disk`, connected through `wire`.
-pub async fn start(disk: &FaultyDisk, options: Options, tail_bytes: u64, wire: impl Wire) -> Result<Member, String> {
+pub async fn start(
+    disk: &FaultyDisk,
+    options: Options,
+    (layout, tail_bytes): (Layout, u64),
+    wire: impl Wire,
+) -> Result<Member, String> {
     let session = Session::new(disk);
     let engine_options = storage::disk::Options { cache_bytes: 1 << 20 };
     disk.create_dir(Path::new("/data")).unwrap();
-    let engine = DiskEngine::open(Arc::new(session.beside()), Path::new("/data/store"), engine_options);
-    let engine = engine.map_err(|error| error.to_string())?;
-    let machine = StateMachine::open(Arc::new(engine), Store::Values).map_err(|error| error.to_string())?;
-    let setup = Setup {
+    let mut setup = Setup {
         segment_bytes: 1 << 20,
         cache_bytes_max: 1 << 20,
         tail_bytes,
         ..logs::setup(session.clone(), Path::new("/data/log"))
     };
+    let volume = Volume::new(Arc::new(session.beside()), Path::new("/data"));
+    if let Layout::Ledger = layout {
+        let bytes = segment_bytes(0, 0);
+        (setup.disk, setup.segment_bytes) = (volume.disk(Purpose::Log), volume.fit_segments(bytes..=bytes));
+    }
+    let engine = DiskEngine::open_on(volume, Path::new("/data/store"), engine_options);
+    let engine = engine.map_err(|error| error.to_string())?;
+    let machine = StateMachine::open(Arc::new(engine), Store::Values).map_err(|error| error.to_string())?;
     let log = DiskLog::open(setup).map_err(|error| error.to_string())?;
     let asked = log.clone();
     let options = Options { log_disk_full: Arc::new(move || asked.disk_full()), ..options };
@@ -73,21 +94,26 @@ impl Durable {
 
     pub fn without_members(tail_bytes: u64) -> Self {
         let election_timeout = options(1).election_timeout;
-        Self { hub: Hub::default(), tail_bytes, election_timeout, disks: BTreeMap::new(), running: BTreeMap::new() }
+        let (hub, disks, running) = Default::default();
+        Self { hub, layout: Layout::Apart, tail_bytes, election_timeout, disks, running }
     }
 
     /// Starts members with a long election timeout, for tests in which no incidental election may happen.
     pub async fn start_with(count: u64, tail_bytes: u64, election_timeout: Duration) -> Self {
-        let mut durable = Self { election_timeout, ..Self::without_members(tail_bytes) };
+        Self { election_timeout, ..Self::without_members(tail_bytes) }.found(count).await
+    }
+
+    /// Starts members 1 to `count`, and waits for their leader.
+    pub async fn found(mut self, count: u64) -> Self {
         for id in 1..=count {
-            durable.restart(id).await;
+            self.restart(id).await;
         }
         let voters: BTreeMap<MemberId, Peer> = (1..=count).map(|id| (MemberId::from(id), Peer::default())).collect();
-        for member in durable.running.values() {
+        for member in self.running.values() {
             member.group.found(voters.clone()).await.unwrap();
         }
-        durable.leader().await;
-        durable
+        self.leader().await;
+        self
     }
 
     pub fn group(&self, id: u64) -> &Group<DiskEngine> {
@@ -98,7 +124,7 @@ impl Durable {
     pub async fn restart(&mut self, id: u64) {
         let disk = self.disks.entry(id).or_default();
         let options = Options { election_timeout: self.election_timeout, ..options(id) };
-        let member = start(disk, options, self.tail_bytes, self.hub.clone()).await;
+        let member = start(disk, options, (self.layout, self.tail_bytes), self.hub.clone()).await;
         let member = member.unwrap_or_else(|reason| panic!("member {id} does not start: {reason}"));
         self.hub.join(&member.group);
         self.running.insert(id, member);

@@ -189,7 +189,10 @@ async fn a_lost_log_and_a_lost_store_are_refused() {
     durable.crash(1, None).await;
     let disk = durable.disks[&1].clone();
     remove(&disk, "/data/log");
-    let refused = durable::start(&disk, durable::options(1), 0, durable.hub.clone()).await.map(drop).unwrap_err();
+    let refused = durable::start(&disk, durable::options(1), (durable.layout, 0), durable.hub.clone())
+        .await
+        .map(drop)
+        .unwrap_err();
     assert!(refused.contains("ends before what the store holds"), "{refused}");
 
     let mut durable = Durable::start(1, 0).await;
@@ -199,7 +202,10 @@ async fn a_lost_log_and_a_lost_store_are_refused() {
     durable.crash(1, None).await;
     let disk = durable.disks[&1].clone();
     remove(&disk, "/data/store");
-    let refused = durable::start(&disk, durable::options(1), 0, durable.hub.clone()).await.map(drop).unwrap_err();
+    let refused = durable::start(&disk, durable::options(1), (durable.layout, 0), durable.hub.clone())
+        .await
+        .map(drop)
+        .unwrap_err();
     assert!(refused.contains("begins behind what the store holds"), "{refused}");
 }
 

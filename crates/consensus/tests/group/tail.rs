@@ -29,7 +29,7 @@ use storage::{fs::faulty::FaultyDisk, memory::MemoryEngine};
 use tokio::time::Instant;
 
 use crate::{
-    durable::Durable,
+    durable::{Durable, Layout},
     members::{self, Cluster, bump, eventually, get, set, soon},
 };
 
@@ -165,26 +165,31 @@ async fn a_snapshot_that_finds_the_disk_full_is_installed_when_there_is_space() 
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_tail_that_fills_the_disk_makes_space_for_new_entries() {
-    const SEGMENT_BYTES: u64 = 1 << 20;
-    let durable = Durable::start(3, 100 * SEGMENT_BYTES).await;
+    let segment_bytes = consensus::log::disk::segment_bytes(0, 0);
+    let (tail_bytes, value) = (100 * segment_bytes, "x".repeat(segment_bytes as usize / 100));
+    let election_timeout = Duration::from_secs(3);
+    let durable =
+        Durable { layout: Layout::Ledger, election_timeout, ..Durable::without_members(tail_bytes) }.found(3).await;
     let leader = durable.leader().await;
     let full = durable.others(leader)[0];
     let write = async |values: usize| {
         for n in 0..values {
-            durable.group(leader).submit(set(&format!("k{}", n % 7), &value()), soon()).await.unwrap();
+            durable.group(leader).submit(set(&format!("k{}", n % 7), &value), soon()).await.unwrap();
         }
     };
-    write(400).await;
+    // The disk must be larger than the ledger's working reserve of six segments.
+    write(800).await;
     durable.await_equal_states().await;
     durable.group(full).checkpoint().await.unwrap();
-    assert_eq!(durable.running[&full].log.tail_start(100 * SEGMENT_BYTES), 0, "all of the log is within its tail");
+    assert_eq!(durable.running[&full].log.tail_start(tail_bytes), 0, "all of the log is within its tail");
     // The next segment may already exist, but the one after it does not fit.
     let disk = durable.disks[&full].clone();
-    disk.set_capacity(Some(disk.used_bytes() + SEGMENT_BYTES / 2));
+    disk.set_capacity(Some(disk.used_bytes() + segment_bytes / 2));
+    let _ballast = Ballast(disk);
     write(400).await;
     durable.await_equal_states().await;
     eventually("the disk to have room again", || async { !durable.group(full).is_disk_full() }).await;
-    assert!(durable.running[&full].log.tail_start(100 * SEGMENT_BYTES) > 300);
+    assert!(durable.running[&full].log.tail_start(tail_bytes) > 700);
     durable.stop().await;
 }
 
