@@ -57,6 +57,9 @@ const CHECKPOINT_POLL_INTERVAL: Duration = Duration::from_millis(2);
 /// How much a member accepts while it has committed entries to apply, and how much while it has entries to sync. openraft counts
 /// only entries, whatever their size.
 const BYTES_WHILE_BEHIND_MAX: u64 = 8 << 20;
+/// The most bytes of accepted appends that the log may not have got yet when it is asked for its space. If it took more than it has space
+/// for, the purge that would free some would wait behind those entries for ever.
+const UNLOGGED_BYTES_MAX: u32 = 16 << 10;
 
 /// Whether the entry is needed to elect a leader or to start a node. Such entries are few and small, and may use
 /// reserved disk space.
@@ -184,13 +187,17 @@ impl<E: Engine> Group<E> {
         let group = self.clone();
         let (unsynced, (accepted, mut answered)) =
             (Arc::new(Semaphore::new(BYTES_WHILE_BEHIND_MAX as usize)), mpsc::unbounded_channel());
-        let requests = stream::unfold(frames, move |mut frames| {
+        let requests = stream::unfold((frames, 0), move |(mut frames, mut unlogged_bytes)| {
             let (group, unsynced, accepted) = (group.clone(), unsynced.clone(), accepted.clone());
             async move {
                 let frame = frames.next().await?.ok()?;
                 let bytes = (frame.len() as u64).min(BYTES_WHILE_BEHIND_MAX) as u32;
                 accepted.send(unsynced.acquire_many_owned(bytes).await.ok()?).ok()?;
-                Some((group.accept_append(frame).await?, frames))
+                if unlogged_bytes > UNLOGGED_BYTES_MAX {
+                    group.log_end().await?;
+                    unlogged_bytes = 0;
+                }
+                Some((group.accept_append(frame).await?, (frames, unlogged_bytes + bytes)))
             }
         });
         let results = self.raft().stream_append(requests.boxed());
@@ -261,11 +268,15 @@ impl<E: Engine> Group<E> {
         }
     }
 
-    /// Whether the log ends before this index, once openraft has handled the earlier appends.
+    /// Whether the log ends before this index.
     async fn ends_before(&self, index: u64) -> bool {
         sleep(DISK_SPACE_POLL_INTERVAL).await;
-        self.raft().with_raft_state(|_| ()).await.is_ok()
-            && self.raft().metrics().borrow_watched().last_log_index.map_or(0, |last| last + 1) < index
+        self.log_end().await.is_some_and(|end| end < index)
+    }
+
+    /// Returns the index after the log's last entry, once openraft has passed the earlier appends to the log. `None` if the group stops first.
+    async fn log_end(&self) -> Option<u64> {
+        self.raft().with_raft_state(|state| state.log_ids.last().next_index()).await.ok()
     }
 
     async fn await_space_for(&self, entries: &[Entry]) {

@@ -5,18 +5,24 @@ use std::sync::Arc;
 use openraft::{raft, storage::RaftLogStorage as _, vote::leader_id_std::LeaderId};
 use state::{
     apply::StateMachine,
+    command::{Batch, Condition, Mode, Write, Writes},
     ids::{Position, Store},
+    kv::{Key, Value},
 };
-use storage::memory::MemoryEngine;
+use storage::{fs::faulty::FaultyDisk, memory::MemoryEngine};
 
 use super::*;
 use crate::{
     Options,
     apply::state_machine::tests::Watched,
     env::System,
-    log::memory::MemoryLog,
+    log::{
+        LocalLog as _,
+        disk::{DiskLog, Identity, Setup},
+        memory::MemoryLog,
+    },
     transport::wire::Solitary,
-    types::{LogId, MemberId, Vote, log_id},
+    types::{LogId, MemberId, Proposal, Vote, log_id},
 };
 
 type Member = Group<MemoryEngine>;
@@ -59,6 +65,14 @@ fn append(previous: Option<LogId>, indexes: &[u64], committed: Option<LogId>) ->
         entries: entries.collect(),
         leader_commit: committed,
     };
+    Append { request: request.into(), quorum_age_ms: None }
+}
+
+/// An append of the entry at `index`, which holds one write.
+fn append_of(index: u64, write: Write) -> Append {
+    let (mut request, _) = checked(append(index.checked_sub(1).map(|it| at(TERM, it)), &[index], None)).unwrap();
+    let commands = vec![Command::Writes(Writes::of_root([write], Mode::Plain))];
+    request.entries[0].payload = EntryPayload::Normal(Proposal(Batch { time_unix_ms: 0, commands }.into()));
     Append { request: request.into(), quorum_age_ms: None }
 }
 
@@ -125,19 +139,12 @@ async fn entries_wait_while_applying_is_far_behind() {
 
 #[tokio::test(start_paused = true)]
 async fn writes_wait_while_checkpoints_are_far_behind() {
-    use state::command::{Batch, Command, Mode, Write, Writes};
-
     let engine = Watched { memory: MemoryEngine::new(), begins: Box::new(|| ()), dirty_bytes: 2_000.into() };
     let (machine, mut options) = (StateMachine::open(Arc::new(engine), Store::Values).unwrap(), Options::for_tests(1));
     (options.checkpoints.applied_bytes, options.checkpoints.dirty_bytes_max) = (500, 1_000);
     let member = Group::start(options, MemoryLog::default(), Solitary, machine, Arc::new(System::new())).await.unwrap();
-    let write = Command::Writes(Writes::of_root([Write::bump(state::kv::Key::new("n", 1).unwrap(), 1)], Mode::Plain));
-    let (mut request, _) = checked(append(None, &[0], None)).unwrap();
-    request.entries[0].payload =
-        EntryPayload::Normal(crate::types::Proposal(Batch { time_unix_ms: 0, commands: vec![write] }.into()));
-
-    let mut accepted =
-        Box::pin(member.accept_append(message::encode(&Append { request: request.into(), quorum_age_ms: None })));
+    let bump = append_of(0, Write::bump(Key::new("n", 1).unwrap(), 1));
+    let mut accepted = Box::pin(member.accept_append(message::encode(&bump)));
     assert!(tokio::time::timeout(Duration::from_secs(1), &mut accepted).await.is_err());
     assert!(
         member.accept_append(message::encode(&append(None, &[0], None))).await.is_some(),
@@ -145,4 +152,39 @@ async fn writes_wait_while_checkpoints_are_far_behind() {
     );
     member.engine().dirty_bytes.store(0, Ordering::Relaxed);
     assert!(accepted.await.is_some());
+}
+
+/// All frames are there at once, as in the buffer of a socket. On one thread, openraft gets none of them while more are accepted.
+#[tokio::test]
+async fn a_stream_takes_no_more_entries_than_the_log_has_space_for() {
+    const ENTRY_BYTES: usize = 100_000;
+    let (disk, env) = (FaultyDisk::new(), Arc::new(System::new()));
+    disk.set_capacity(Some(5 << 19));
+    let log = DiskLog::open(Setup {
+        disk: Arc::new(disk),
+        env: env.clone(),
+        observer: Arc::new(()),
+        dir: "/log".into(),
+        identity: Identity::new("a log").unwrap(),
+        segment_bytes: 1 << 20,
+        cache_bytes_max: 0,
+        tail_bytes: 0,
+    })
+    .unwrap();
+    let machine = StateMachine::open(Arc::new(MemoryEngine::new()), Store::Values).unwrap();
+    let member = Group::start(Options::for_tests(1), log.clone(), Solitary, machine, env).await.unwrap();
+    let value = Value::new(vec![0; ENTRY_BYTES], ENTRY_BYTES).unwrap();
+    let put = Write::put(Key::new("k", 1).unwrap(), value, Condition::Always);
+    let appends = (0..40).map(|index| message::encode(&append_of(index, put.clone())));
+    let frames = Vec::from_iter([message::encode(&Opening::Append)].into_iter().chain(appends));
+    let _answers = member.receive_stream(&route(&member), stream::iter(frames).map(Ok).boxed()).await.unwrap();
+
+    let checkpoint_is_noted = async {
+        while !log.disk_full() || log.has_space_for(ENTRY_BYTES as u64, false) {
+            tokio::task::yield_now().await;
+        }
+        log.note_committed(Position { term: TERM, index: 0 }).await
+    };
+    let noted = tokio::time::timeout(Duration::from_secs(30), checkpoint_is_noted).await;
+    noted.expect("the log waits for a segment that only a purge can free").unwrap().unwrap();
 }

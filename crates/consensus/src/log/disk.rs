@@ -279,10 +279,7 @@ impl LocalLog for DiskLog {
         if self.shared.files.is_starved() {
             return false;
         }
-        // A leader may accept larger values than this node does. Without this cap, an entry larger than a segment would
-        // wait forever.
         let segment_bytes = self.shared.files.segment_bytes();
-        let bytes = bytes.min(segment_bytes / 2);
         let kept_bytes = segment_bytes / if vital { KEPT_FOR_VOTES } else { KEPT_FOR_VITAL };
         let (free_bytes, queued_bytes) = {
             let live = self.shared.live();
@@ -291,7 +288,11 @@ impl LocalLog for DiskLog {
         // Count the next segment only once it exists, because the disk may turn out to be full. Deduct a quarter, the
         // size of the largest entry, for the unused end of the current segment. Check it after reading `free_bytes`, so
         // that a segment switch in between underestimates the space.
-        let next_bytes = if self.shared.files.has_next() { segment_bytes / 4 * 3 } else { 0 };
+        let (next_bytes, bytes) = match self.shared.files.has_next() {
+            // A leader may accept larger values than this node does. Without this cap, an entry larger than a segment would wait forever.
+            true => (segment_bytes / 4 * 3, bytes.min(segment_bytes / 2)),
+            false => (0, bytes),
+        };
         free_bytes.saturating_add(next_bytes) >= queued_bytes.saturating_add(bytes).saturating_add(kept_bytes)
     }
 

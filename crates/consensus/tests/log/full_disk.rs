@@ -125,6 +125,19 @@ fn what_there_is_space_for_is_written_however_fast_it_comes_and_the_disk_fills()
 }
 
 #[test]
+fn an_entry_of_more_than_half_a_segment_waits_for_the_next_segment() {
+    logs::runtime().block_on(async {
+        let (_disk, mut log) = with_space_for_two_segments().await;
+        for index in 0..6 {
+            logs::append(&mut log, vec![logs::entry(1, index, 12_000)]).await.unwrap();
+        }
+        eventually("the disk is full", || log.disk_full()).await;
+        assert!(log.has_space_for(logs::SEGMENT_BYTES / 2, false) && !log.has_space_for(logs::SEGMENT_BYTES, false));
+        log.close().unwrap();
+    });
+}
+
+#[test]
 fn a_log_that_waits_for_space_can_be_closed() {
     logs::runtime().block_on(async {
         let (disk, mut log) = with_space_for_two_segments().await;
