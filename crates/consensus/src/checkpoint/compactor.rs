@@ -74,10 +74,10 @@ impl<E: Engine> Compactor<E> {
             loop {
                 let bytes = source.measure(&mut pause)?;
                 measured_bytes.store(bytes, Relaxed);
-                if !backpressure.disk_space().is_full() && source.is_mostly_deleted(bytes) {
-                    return Ok(false);
-                } else if !source.engine.compact(&mut pause)? {
-                    return Ok(true);
+                let is_in_vain = || source.is_mostly_deleted(bytes) && !backpressure.disk_space().is_full();
+                // A flush cancels the running step. That may merge gigabytes, and no space would be freed until its end.
+                if is_in_vain() || !source.engine.compact(&mut |urgency| pause(urgency) && !is_in_vain())? {
+                    return Ok(!is_in_vain());
                 }
             }
         };
