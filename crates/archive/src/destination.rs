@@ -68,6 +68,11 @@ pub(crate) fn kind_of(error: &anyhow::Error) -> io::ErrorKind {
     }
 }
 
+/// The failure of a backup that exceeds the history's share of the volume, which has so many bytes.
+#[derive(Debug, thiserror::Error)]
+#[error("it does not fit into the {} MiB of the volume that the history may take", .0 >> 20)]
+pub(crate) struct TooLarge(pub(crate) u64);
+
 /// The state of a history that gives way. The volume's ledger has its size.
 #[derive(Default)]
 pub struct Share {

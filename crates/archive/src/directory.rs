@@ -28,7 +28,7 @@ use tokio::{runtime::Handle, task::block_in_place};
 
 use crate::{
     Destination, cause,
-    destination::{Answer, Share},
+    destination::{Answer, Share, TooLarge},
 };
 
 /// The file name suffix of an unfinished backup.
@@ -195,10 +195,7 @@ impl Directory {
             None if bytes > balance.spare_for_good() => bail!("the store needs the room on this disk"),
             None => claim(),
             Some(_) if is_backup && file_bytes > balance.history_max() / 4 * 3 => {
-                bail!(
-                    "it does not fit into the {} MiB of the volume that the history may take",
-                    balance.history_max() >> 20
-                )
+                bail!(TooLarge(balance.history_max()))
             }
             Some(share) => claim().or_else(|shortage| {
                 share.is_short.store(true, Relaxed);

@@ -24,7 +24,7 @@ use state::{
 use storage::View;
 use tokio::time::{Instant, sleep};
 
-use crate::{cause, keeper::Keeper, line, mount, retention};
+use crate::{cause, destination::TooLarge, keeper::Keeper, line, mount, retention};
 
 /// The first and the longest pause after a failure.
 const RETRY_MIN: Duration = Duration::from_secs(2);
@@ -55,16 +55,18 @@ pub(crate) async fn run(keeper: Arc<Keeper>) {
                 schedule.prune(None).await;
             }
         }
-        let made = schedule.make_if_due().await.map_err(|error| cause::describe(&error));
+        let made = schedule.make_if_due().await;
         keeper.volume.note(|balance| balance.is_backing_up = false);
         settings.destination.share().iter().for_each(|share| *share.backup.lock() = None);
-        *backups.failure.lock() = made.clone().err();
+        *backups.failure.lock() = made.as_ref().err().map(cause::describe);
         match made {
             Ok(()) => retry = RETRY_MIN,
-            Err(reason) => {
+            Err(error) => {
                 backups.counted.observe_scheduled_failure(backups.env.unix_ms());
-                tracing::error!(reason, "a scheduled backup has failed");
-                schedule.pause(retry.min(settings.every)).await;
+                tracing::error!(reason = cause::describe(&error), "a scheduled backup has failed");
+                // The same store would be too large again, and each attempt holds compaction up.
+                let (time, gain) = if error.is::<TooLarge>() { (RETRY_MAX, 1.05) } else { (retry, 1.5) };
+                schedule.pause(time.min(settings.every), gain).await;
                 retry = RETRY_MAX.min(2 * retry);
             }
         }
@@ -83,8 +85,8 @@ struct Schedule<'a> {
 }
 
 impl Schedule<'_> {
-    /// Waits after a failure. A backup that has not fitted the history's share is tried again as soon as that is much larger beside the store.
-    async fn pause(&self, time: Duration) {
+    /// Waits after a failure. A history that gives way tries again as soon as its share has grown by the factor `gain` beside the store.
+    async fn pause(&self, time: Duration, gain: f64) {
         let (keeper, until) = (self.keeper, Instant::now() + time);
         if keeper.settings.destination.share().is_none() {
             let is_urgent = self.is_needed(&keeper.values.local()).unwrap_or(false);
@@ -93,7 +95,7 @@ impl Schedule<'_> {
         let stored_bytes = || keeper.values.local().applied().map_or(0, |applied| applied.totals.bytes) + 1;
         let ratio = || keeper.volume.balance().history_max() as f64 / stored_bytes() as f64;
         let failed_at = ratio();
-        while Instant::now() < until && ratio() <= 1.5 * failed_at {
+        while Instant::now() < until && ratio() <= gain * failed_at {
             sleep(RETRY_MIN).await;
         }
     }
