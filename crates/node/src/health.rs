@@ -14,6 +14,7 @@ pub(crate) mod duplicate_identity;
 use std::{collections::BTreeMap, time::Duration};
 
 use parking_lot::{Mutex, MutexGuard};
+use peer::message::VolumeReport;
 use state::ids::NodeId;
 
 use self::{
@@ -26,8 +27,8 @@ use crate::lease::NodeProcess;
 #[derive(Debug, Default)]
 pub(crate) struct HealthReports {
     disks: Mutex<DiskReports>,
-    /// What each node's volume should hold.
-    volumes: Mutex<BTreeMap<NodeId, u64>>,
+    /// Each node's last report of its volume.
+    volumes: Mutex<BTreeMap<NodeId, VolumeReport>>,
     processes: Mutex<NewestProcesses>,
 }
 
@@ -38,7 +39,7 @@ impl HealthReports {
         self.processes.lock().report(process, now)
     }
 
-    pub(crate) fn volumes(&self) -> MutexGuard<'_, BTreeMap<NodeId, u64>> {
+    pub(crate) fn volumes(&self) -> MutexGuard<'_, BTreeMap<NodeId, VolumeReport>> {
         self.volumes.lock()
     }
 

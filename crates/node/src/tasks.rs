@@ -169,6 +169,7 @@ impl Tasks {
             cluster: cluster.clone(),
             dispatch: peer_service.clone(),
             lease: lease.clone(),
+            health: health.clone(),
             suspicion_exchange,
             leader_url: leader_url.clone(),
             format: peer_service.format.clone(),

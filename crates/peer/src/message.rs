@@ -350,6 +350,8 @@ pub struct VolumeReport {
     pub node: NodeId,
     /// The most keys and values that its volume should hold.
     pub stored_bytes_max: u64,
+    /// The number of runs by which its compaction is so far behind that writes should be slowed.
+    pub excess_runs: u32,
     /// If it has no space for a snapshot or for entries: the most keys and values of a snapshot that would help.
     pub rebuilt_bytes_max: Option<u64>,
     /// The index of its last entry, if it is being sent entries that it cannot take: it has discarded its store, or has no space.

@@ -2,7 +2,8 @@
 //!
 //! A writer can outrun compaction. Writes are therefore paced: together they may take the volume's headroom no faster than within a second, so
 //! the less is left, the slower they get. That settles at the rate at which compaction frees space, without a write ever standing still.
-//! On a large volume the store's runs gather before the space gets short, and they slow writes in the same way.
+//! On a large volume the store's runs gather before the space gets short, and they slow writes in the same way. So do those of the
+//! followers that a commit needs.
 //! The pace takes at most half of a write's time, so only a real lack of space refuses it.
 
 use std::{
@@ -68,7 +69,8 @@ impl Pace {
         const AMPLE_BYTES: u64 = 8 << 30;
         let spare_bytes = if balance.is_backing_up { balance.spare().max(balance.headroom() / 2) } else { u64::MAX };
         let left_bytes = balance.headroom().min(spare_bytes).max(1);
-        if left_bytes >= AMPLE_BYTES && balance.excess_runs == 0 {
+        let excess_runs = balance.excess_runs.max(balance.quorum_excess_runs);
+        if left_bytes >= AMPLE_BYTES && excess_runs == 0 {
             return None;
         }
         let (now, mut held_since) = (Instant::now(), self.held_since.lock());
@@ -80,8 +82,8 @@ impl Pace {
             false => (DRAIN_TIME, SLOT_MAX),
         };
         let mut slot = drain_time.mul_f64(bytes as f64 / left_bytes as f64).min(slot_max);
-        if balance.excess_runs > 0 {
-            let rate = LATE_BYTES_PER_SECOND >> (balance.excess_runs / RUNS_PER_HALVING);
+        if excess_runs > 0 {
+            let rate = LATE_BYTES_PER_SECOND >> (excess_runs / RUNS_PER_HALVING);
             slot = slot.max(Duration::from_secs_f64(bytes as f64 / rate as f64).min(LONG_SLOT_MAX));
         }
         let mut next_slot = self.next_slot.lock();
@@ -308,15 +310,15 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn writes_get_slower_as_runs_gather_although_there_is_space() {
         let mut times = Vec::new();
-        for excess_runs in [0, 16, 32, 48] {
+        for own_and_quorums in [(0, 0), (16, 0), (32, 16), (48, 0), (16, 32)] {
             let ((space, volume), began) = (space(), Instant::now());
-            volume.note(|balance| balance.excess_runs = excess_runs);
+            volume.note(|balance| (balance.excess_runs, balance.quorum_excess_runs) = own_and_quorums);
             for _ in 0..17 {
                 admit(&space, Some(512 << 10)).await.unwrap();
             }
             times.push(began.elapsed().as_secs_f64().round());
         }
-        assert_eq!(times, [0.0, 1.0, 4.0, 16.0]);
+        assert_eq!(times, [0.0, 1.0, 4.0, 16.0, 4.0]);
     }
 
     #[tokio::test(start_paused = true)]

@@ -13,6 +13,7 @@ use crate::{
     cache_group::suspicion::SuspicionExchange,
     cluster::{Cluster, Dispatch},
     data_dir::format::Format,
+    health::HealthReports,
     lease::held::HeldLease,
     migration,
     shutdown_reason::ShutdownSender,
@@ -25,6 +26,7 @@ pub(crate) struct Renewer {
     pub(crate) cluster: Arc<Cluster>,
     pub(crate) dispatch: Arc<dyn Dispatch>,
     pub(crate) lease: Arc<HeldLease>,
+    pub(crate) health: Arc<HealthReports>,
     pub(crate) suspicion_exchange: Arc<SuspicionExchange>,
     pub(crate) leader_url: Arc<ArcSwap<String>>,
     pub(crate) format: Arc<Format>,
@@ -34,7 +36,7 @@ pub(crate) struct Renewer {
 impl Renewer {
     /// Renews the lease until the task is aborted.
     pub(crate) async fn run(self) {
-        tokio::join!(biased; self.keep_lease(), volume::announce(&self.cluster));
+        tokio::join!(biased; self.keep_lease(), volume::announce(&self.cluster, &self.health));
     }
 
     async fn keep_lease(&self) {

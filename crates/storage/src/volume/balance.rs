@@ -57,6 +57,8 @@ pub struct Balance {
     pub starved_writes: u64,
     /// The number of upper runs by which compaction is so far behind that writes are slowed.
     pub excess_runs: u32,
+    /// The same for the slowest follower that a commit needs.
+    pub quorum_excess_runs: u32,
     /// The space for which the largest command has waited lately.
     pub wanted: u64,
     pub(super) free: u64,
