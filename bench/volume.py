@@ -122,7 +122,7 @@ def measure(context: Any, name: str) -> dict[str, Any]:
         process, addresses = peers.insid_dev(volume / "data", SETTINGS)
         stack.callback(process.kill)
         tenant, began = Tenant(addresses["resp"]), time.monotonic()
-        # The flush then leaves a key in another database, so the node must read the rows that it removes.
+        # The flush then leaves a key in another database.
         if is_shared := name.endswith("-shared"):
             for command in ("SELECT 1", "SET other 1", "SELECT 0"):
                 ask(tenant.client, *command.split())

@@ -390,7 +390,7 @@ impl<'a, E: Engine> Applying<'a, E> {
             });
             if let Some(ended) = open.take_if(|open| writes.is_none_or(|writes| writes.scope != open.scope())) {
                 ended.close(&mut self.rows)?;
-                accounts::store_hashes(&mut self.rows)?;
+                accounts::store_summaries(&mut self.rows)?;
             }
             outcomes.push(match writes {
                 Some(writes) => {
@@ -406,7 +406,7 @@ impl<'a, E: Engine> Applying<'a, E> {
             });
         }
         open.map_or(Ok(()), |open| open.close(&mut self.rows))?;
-        accounts::store_hashes(&mut self.rows)?;
+        accounts::store_summaries(&mut self.rows)?;
         Ok(outcomes)
     }
 
@@ -464,7 +464,7 @@ impl<'a, E: Engine> Applying<'a, E> {
                 .messages
                 .push((flush.scope, Message { channel, payload: Value::default(), position, after: 0 }));
         }
-        accounts::store_hashes(rows)?;
+        accounts::store_summaries(rows)?;
         outcome(decided)
     }
 
@@ -476,7 +476,7 @@ impl<'a, E: Engine> Applying<'a, E> {
     /// Makes everything visible at once, with the position of the last entry. The engine makes it durable at its next
     /// checkpoint.
     pub fn commit(mut self) -> Result<Recorded, Fault> {
-        accounts::store_hashes(&mut self.rows)?;
+        accounts::store_summaries(&mut self.rows)?;
         self.next.state_hash = self.rows.hash();
         self.next.totals = self.rows.totals();
         let Rows { may_have_flushed, has_forgotten_scripts, replaced_bytes, .. } = self.rows;

@@ -9,9 +9,9 @@ use crate::{
     bounds::PAGE_BYTES,
     hash::StateHash,
     ids::{ScopeId, Slot, Store},
-    layout::{self, Body, Deadline, Flushed, Horizon, RequestList, SpaceUsage, row},
+    layout::{self, Body, Flushed, Horizon, RequestList, SpaceUsage, Summaries, row},
     outcome::{Fault, RequestRecord},
-    query::{HashScan, Reader},
+    query::{Reader, SummaryScan},
     space::Space,
     usage::{Account, Usage},
 };
@@ -66,7 +66,8 @@ impl<V: View> Reader<V> {
         let mut usage: BTreeMap<ScopeId, Usage> = BTreeMap::new();
         let mut flushed: BTreeMap<_, _> = Flushed::all(self.view())?.into_iter().collect();
         let mut spaces: BTreeMap<ScopeId, SpaceUsage> = BTreeMap::new();
-        let deadlines = self.view().scan(row::DEADLINE.all()).map(|row| Ok(row?.0));
+        let deadlines = [row::DEADLINE, row::SPACE_DEADLINE].map(|kind| self.view().scan(kind.all()));
+        let deadlines = deadlines.into_iter().flatten().map(|row| Ok(row?.0));
         let mut deadlines = deadlines.collect::<Result<BTreeSet<Bytes>, Fault>>()?;
         for row in self.view().scan(layout::values(self.store()).all()) {
             let (key, row) = row?;
@@ -89,9 +90,9 @@ impl<V: View> Reader<V> {
                     }
                 }
             }
-            if let Some(at_ms) = stored.indexed_at_ms() {
-                let has_deadline = deadlines.remove(&*layout::deadline_key(Deadline { scope, at_ms, key }));
-                let has_slot = layout::contains(self.view(), &layout::slot_key(Slot::of(at_ms), scope))?;
+            if let Some(deadline) = stored.deadline(scope, key) {
+                let has_deadline = deadlines.remove(&*layout::deadline_key(deadline));
+                let has_slot = layout::contains(self.view(), &layout::slot_key(Slot::of(deadline.at_ms), scope))?;
                 if !(has_deadline && has_slot) {
                     return Err(Fault::Unbalanced { scope });
                 }
@@ -166,9 +167,9 @@ impl<V: View> Reader<V> {
         for row in self.view().scan(row::ACCOUNT.all()) {
             let (key, value) = row?;
             let scope = ScopeId(layout::row_id(&key)?);
-            let Account { usage: kept, keys_hash, .. } = layout::decode(&value)?;
-            let mut scan = HashScan::new(scope, keys_hash);
-            if keys_hash.is_complete && scan.step(self, usize::MAX).map(|_| scan.rest)? != StateHash::default() {
+            let Account { usage: kept, summaries, is_summarized, .. } = layout::decode(&value)?;
+            let mut scan = SummaryScan::new(scope, &summaries);
+            if is_summarized && scan.step(self, usize::MAX).map(|_| scan.rest)? != Summaries::default() {
                 return Err(Fault::Unbalanced { scope });
             }
             let found = recounted.remove(&scope).unwrap_or_default();

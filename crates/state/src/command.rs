@@ -233,12 +233,12 @@ pub enum Cleanup {
         /// As in [`Cleanup::ForgetScripts`].
         before: u64,
     },
-    /// Completes the hash of the keys of a scope from before feature level 11 (`values` group). A second one has no effect.
-    CompleteHash {
+    /// Completes the summaries of the spaces of a scope from before feature level 11 (`values` group). A second one has no effect.
+    CompleteSummaries {
         /// The scope, or its twin.
         scope: ScopeId,
-        /// The [rest](crate::query::HashScan) of the hash, which no later write changes.
-        rest: crate::hash::StateHash,
+        /// The [rest](crate::query::SummaryScan) of the summaries, which no later write changes.
+        rest: Box<crate::layout::Summaries>,
     },
 }
 

@@ -47,16 +47,6 @@ impl Neg for StateHash {
     }
 }
 
-/// The part of the state's hash that the [rows of one scope's keys](crate::layout::row::OF_KEYS) make up. With it, a flush deletes those
-/// rows without reading them. The Value Store keeps it from [`Feature::Volume`](crate::feature::Feature::Volume) on.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct KeysHash {
-    pub(crate) sum: StateHash,
-    /// False for a scope from an earlier level, until [`Cleanup::CompleteHash`](crate::command::Cleanup::CompleteHash). Its sum has only the
-    /// changes since that level.
-    pub(crate) is_complete: bool,
-}
-
 /// Seeding with the key's hash binds the value to its key without copying either.
 fn row_hash(key: &[u8], value: &[u8]) -> u128 {
     xxh3_128_with_seed(value, xxh3_64(key))

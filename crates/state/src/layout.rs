@@ -5,16 +5,19 @@
 
 pub(crate) use self::{
     body::Body,
+    deadlines::{Deadline, deadline_key, deadline_of, deadlines_left, stored_summaries},
     flushed::{Flushed, FlushedSpaces, Horizon},
     head::Head,
     keys::*,
     records::*,
     spaces::SpaceUsage,
+    summaries::{SpaceSummary, Summaries},
     value::*,
 };
 use crate::outcome::Fault;
 
 pub(crate) mod body;
+mod deadlines;
 pub(crate) mod fields;
 mod flushed;
 mod head;
@@ -27,6 +30,7 @@ mod records;
 pub(crate) mod row;
 pub(crate) mod scripts;
 pub(crate) mod spaces;
+pub(crate) mod summaries;
 pub(crate) mod twins;
 mod value;
 

@@ -33,18 +33,18 @@ pub use crate::{layout::scripts::Scripts, usage::Usage};
 
 mod api_keys;
 mod history;
-mod keys_hash;
 mod labels;
 mod listing;
 pub(crate) mod moves;
 mod receipts;
 mod scripts;
 mod stored;
+mod summaries;
 
 pub(crate) use self::receipts::last_receipt;
 pub use self::{
-    keys_hash::HashScan,
     stored::{Borrowed, Stored},
+    summaries::SummaryScan,
 };
 
 /// The result of [`Reader::expiries_due`].
@@ -268,7 +268,7 @@ impl<V: View> Reader<V> {
         counts: impl Fn(&Key) -> bool,
     ) -> Result<Option<u64>, Fault> {
         let mut expired = 0;
-        for (due, row_key) in self.view.keys(layout::deadlines_left(&self.view, self.live(scope)?)?, 0).enumerate() {
+        for (due, row_key) in self.deadlines(self.live(scope)?)?.enumerate() {
             let row_key = row_key?;
             let deadline = layout::deadline_of(&row_key)?;
             if !layout::has_passed(deadline.at_ms, now_ms) {
@@ -283,8 +283,12 @@ impl<V: View> Reader<V> {
         Ok(Some(expired))
     }
 
+    fn deadlines(&self, scope: ScopeId) -> Result<impl Iterator<Item = storage::Result<Bytes>>, Fault> {
+        layout::deadlines_left(&self.view, scope, layout::stored_summaries(&self.view, self.store, scope)?)
+    }
+
     fn is_due(&self, scope: ScopeId, now_ms: u64) -> Result<bool, Fault> {
-        match self.view.keys(layout::deadlines_left(&self.view, scope)?, 0).next() {
+        match self.deadlines(scope)?.next() {
             Some(row_key) => Ok(layout::has_passed(layout::deadline_of(&row_key?)?.at_ms, now_ms)),
             None => Ok(false),
         }
@@ -305,7 +309,7 @@ impl<V: View> Reader<V> {
         let mut is_flushed = move |row_key: &Bytes| {
             horizon.hides_any() && matches!(row_of(row_key), Ok(Some(row)) if horizon.skips(&row))
         };
-        let row_keys = self.view.keys(layout::deadlines_left(&self.view, scope)?, 0);
+        let row_keys = self.deadlines(scope)?;
         let row_keys = row_keys.filter(move |row_key| !row_key.as_ref().is_ok_and(&mut is_flushed));
         // The index also lists the hashes whose fields expire. Once one has been met, every key is looked up.
         let mut has_fields = false;

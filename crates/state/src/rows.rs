@@ -1,13 +1,13 @@
 //! Wraps an engine's transaction, and keeps the state's hash and totals up to date with every changed row.
 
 mod deadlines;
-mod keys_hash;
+mod summaries;
 
 use storage::{Bytes, KeyRange, Row, Transaction};
 
 use self::{
     deadlines::{Deadlines, Queue},
-    keys_hash::HashChanges,
+    summaries::SummaryChanges,
 };
 use crate::{
     applied::{Applied, Totals},
@@ -78,7 +78,7 @@ impl From<storage::Error> for Abort {
 pub(crate) struct Rows<T: Transaction> {
     transaction: T,
     hash: StateHash,
-    hash_changes: HashChanges,
+    summary_changes: SummaryChanges,
     totals: Totals,
     deadlines: Deadlines,
     pub(crate) recorder: Recorder,
@@ -107,7 +107,7 @@ pub(crate) struct Rows<T: Transaction> {
 pub(crate) struct Savepoint<T: Transaction> {
     transaction: T::Savepoint,
     hash: StateHash,
-    hash_changes: HashChanges,
+    summary_changes: SummaryChanges,
     totals: Totals,
     deadlines: Queue,
     recorded: Mark,
@@ -120,7 +120,7 @@ impl<T: Transaction> Rows<T> {
         Self {
             transaction,
             hash: applied.state_hash,
-            hash_changes: HashChanges::new(),
+            summary_changes: SummaryChanges::new(),
             totals: applied.totals,
             deadlines,
             recorder,
@@ -219,14 +219,14 @@ impl<T: Transaction> Rows<T> {
     /// Adds the row of a long value.
     pub(crate) fn insert_body(&mut self, scope: ScopeId, body: Body, value: &[u8]) {
         let key = Body::key(scope, body.id);
-        self.change_hash(Some(scope), body.hash);
+        self.summarize_body(scope, body.id, body.hash);
         self.count_growth(row_bytes(&key, value));
         self.transaction.put(&key, value);
     }
 
     /// Removes the rows of a long value, without reading them.
     pub(crate) fn remove_body(&mut self, scope: ScopeId, body: Body) {
-        self.change_hash(Some(scope), -body.hash);
+        self.summarize_body(scope, body.id, -body.hash);
         if body.is_paged {
             let keys = Vec::from_iter(body.page_keys(scope));
             self.count_shrinkage(keys.iter().map(|key| row_bytes(key, &[])).sum::<u64>() + body.bytes);
@@ -265,13 +265,13 @@ impl<T: Transaction> Rows<T> {
 
     #[inline]
     fn count_inserted(&mut self, key: &[u8], value: &[u8]) {
-        self.change_hash(row::scope_of_keys(key), StateHash::of_row(key, value));
+        self.summarize(key, value, true);
         self.count_growth(row_bytes(key, value));
     }
 
     #[inline]
     fn count_removed(&mut self, key: &[u8], value: &[u8]) {
-        self.change_hash(row::scope_of_keys(key), -StateHash::of_row(key, value));
+        self.summarize(key, value, false);
         self.count_shrinkage(row_bytes(key, value));
     }
 
@@ -386,14 +386,14 @@ impl<T: Transaction> Rows<T> {
     pub(crate) fn savepoint(&self) -> Savepoint<T> {
         let (transaction, deadlines) = (self.transaction.savepoint(), self.deadlines.savepoint());
         let Self { hash, totals, growth_bytes, .. } = *self;
-        let (hash_changes, recorded) = (HashChanges::from_slice(&self.hash_changes), self.recorder.mark());
-        Savepoint { transaction, hash, hash_changes, totals, deadlines, recorded, growth_bytes }
+        let (summary_changes, recorded) = (SummaryChanges::from_slice(&self.summary_changes), self.recorder.mark());
+        Savepoint { transaction, hash, summary_changes, totals, deadlines, recorded, growth_bytes }
     }
 
     pub(crate) fn rollback(&mut self, savepoint: Savepoint<T>) {
         self.transaction.rollback(savepoint.transaction);
         self.hash = savepoint.hash;
-        self.hash_changes = savepoint.hash_changes;
+        self.summary_changes = savepoint.summary_changes;
         self.totals = savepoint.totals;
         self.growth_bytes = savepoint.growth_bytes;
         self.deadlines.rollback(savepoint.deadlines);

@@ -6,6 +6,8 @@
 //!
 //! So expiry, eviction, backups and moves see one ordered set of keys, and know no database.
 
+use std::ops::Range;
+
 use serde::{Deserialize, Serialize};
 use smallvec::{Array, SmallVec};
 
@@ -16,6 +18,14 @@ const MARK: [u8; 8] = [0xff, 0xfd, 0x9c, 0x3e, 0xb1, 0x57, 0xe2, 0x88];
 pub(crate) const MARKED_BYTES: usize = MARK.len() + 1;
 /// The number of numbered spaces.
 pub(crate) const NUMBERED: usize = 16;
+/// The bits of an id after the byte that names a numbered space.
+const ID_BITS: u32 = 56;
+/// That byte for the space 0. The ids of the home space are lower.
+const FIRST_ID_BYTE: u8 = 0x80;
+/// No revision comes near this. The ids of copies in the home space begin here.
+pub(crate) const REVISION_END: u64 = 1 << 62;
+/// The same for the ids of a numbered space, after their first byte.
+const NUMBERED_REVISION_END: u64 = 1 << (ID_BITS - 1);
 
 /// The keys of one database in its store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -63,6 +73,35 @@ impl Space {
             Some([byte, name @ ..]) if !name.is_empty() && Self::try_from(*byte).is_ok() => (Some(Self(*byte)), name),
             _ => (None, stored),
         }
+    }
+
+    /// The space in whose range a stored key sorts. Only a key of a release without spaces can belong to another.
+    #[inline]
+    pub(crate) fn of_range(stored: &[u8]) -> Self {
+        stored.strip_prefix(&MARK).and_then(|rest| Self::try_from(*rest.first()?).ok()).unwrap_or_default()
+    }
+
+    /// The ids of the collections and bodies in the ranges of this space.
+    pub(crate) fn ids(self) -> Range<u64> {
+        let first = |number: u8| u64::from(FIRST_ID_BYTE + number) << ID_BITS;
+        self.number().map_or(0..first(0), |number| first(number)..first(number + 1))
+    }
+
+    /// The id of a collection or a body that is created at this revision.
+    #[inline]
+    pub(crate) fn id(self, revision: u64) -> u64 {
+        if revision < NUMBERED_REVISION_END { self.ids().start + revision } else { revision }
+    }
+
+    /// The id of the collection or body with this number in a copy of a tenant, whose keys keep their revisions.
+    pub(crate) fn copied_id(self, number: u64) -> u64 {
+        number + if self == Self::HOME { REVISION_END } else { self.ids().start + NUMBERED_REVISION_END }
+    }
+
+    /// The space whose [`ids`](Space::ids) include `id`.
+    #[inline]
+    pub(crate) fn of_id(id: u64) -> Self {
+        id.to_be_bytes()[0].checked_sub(FIRST_ID_BYTE).and_then(|byte| Self::try_from(byte).ok()).unwrap_or_default()
     }
 
     /// The first stored key of all numbered spaces, and the first after them.

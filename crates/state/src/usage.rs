@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{hash::KeysHash, ids::Store, limits::Quotas};
+use crate::{ids::Store, layout::Summaries, limits::Quotas};
 
 /// The jump of a scope's revision at a restore. It exceeds what the scope can have written meanwhile. It is small enough
 /// that a revision is still exact as a JSON number after a million of them.
@@ -28,16 +28,20 @@ pub struct Usage {
 }
 
 /// A scope's usage, limits and status, in one row so that a write needs only one read.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Account {
     pub(crate) usage: Usage,
     /// The entity's limits. `None` for the root scope, and in the Cache, where each command carries its quota.
     pub(crate) limits: Option<Quotas>,
     /// Whether the scope refuses writes, because it is being removed, [moved](crate::moves) or [restored](crate::restore).
     pub(crate) closed: bool,
-    /// It is stored as the record's [suffix](crate::layout::Record::write_suffix).
+    /// This field and the next are stored as the record's [suffix](crate::layout::Record::write_suffix).
     #[serde(skip)]
-    pub(crate) keys_hash: KeysHash,
+    pub(crate) summaries: Summaries,
+    /// False for a scope from an earlier level, until [`Cleanup::CompleteSummaries`](crate::command::Cleanup::CompleteSummaries). Its
+    /// summaries have only the changes since that level.
+    #[serde(skip)]
+    pub(crate) is_summarized: bool,
 }
 
 impl Account {

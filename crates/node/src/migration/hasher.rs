@@ -1,6 +1,6 @@
-//! Completes the hash of the keys of each scope from an earlier feature level, so that a flush need not read them.
+//! Completes the summaries of each scope from an earlier feature level, so that a flush need not read its keys.
 //!
-//! A new scope has its hash at once. So one pass over the accounts is enough. Each process makes that pass when it first leads the store.
+//! A new scope has its summaries at once. So one pass over the accounts is enough. Each process makes that pass when it first leads the store.
 
 use std::time::Duration;
 
@@ -33,7 +33,7 @@ impl Job for Hasher {
         if !reader.applied()?.has(Feature::Volume) {
             return Ok(Some(Rest::UntilEvent));
         }
-        let scan = reader.incomplete_hash(first)?;
+        let scan = reader.incomplete_summaries(first)?;
         self.next = scan.as_ref().map(|scan| scan.scope);
         let Some(mut scan) = scan else { return Ok(None) };
         loop {

@@ -3,9 +3,8 @@
 use storage::{Bytes, Transaction};
 
 use crate::{
-    hash::{KeysHash, StateHash},
     ids::ScopeId,
-    layout::{self, row},
+    layout::{self, Summaries, row},
     outcome::{Done, Fault, Rejection},
     rows::{Abort, Rows},
     usage::{Account, Usage},
@@ -48,19 +47,18 @@ impl Opened {
     pub(super) fn find<T: Transaction>(rows: &Rows<T>, scope: ScopeId) -> Result<Option<Self>, Fault> {
         let Some(row) = rows.get(&row::ACCOUNT.key(scope))? else { return Ok(None) };
         let account: Account = layout::decode(&row)?;
-        Ok(Some(Self { account, scope, read: Some(row), before: account.usage }))
+        Ok(Some(Self { before: account.usage, account, scope, read: Some(row) }))
     }
 
     /// Creates an account for a scope that has none. It is saved by [`Opened::store`].
     pub(super) fn new(scope: ScopeId, account: Account) -> Self {
-        Self { account, scope, read: None, before: account.usage }
+        Self { before: account.usage, account, scope, read: None }
     }
 
     /// Writes the account back, and applies its change of usage to the totals.
     pub(super) fn store<T: Transaction>(mut self, rows: &mut Rows<T>) -> Result<(), Fault> {
-        let KeysHash { sum, is_complete } = &mut self.account.keys_hash;
-        *sum = *sum + rows.take_hash_change(self.scope);
-        *is_complete |= self.read.is_none() && rows.has_keys_hashes();
+        rows.take_summary_changes(self.scope, &mut self.account.summaries);
+        self.account.is_summarized |= self.read.is_none() && rows.has_summaries();
         rows.count(self.scope, self.before, self.account.usage)?;
         rows.replace(&row::ACCOUNT.key(self.scope), self.read.as_deref(), &layout::encode(&self.account));
         Ok(())
@@ -77,7 +75,7 @@ impl Opened {
         if usage.bytes != 0 || usage.keys != 0 {
             return Err(Fault::Unbalanced { scope: self.scope });
         }
-        rows.take_hash_change(self.scope);
+        rows.take_summary_changes(self.scope, &mut Summaries::default());
         if let Some(old_row) = self.read {
             rows.count(self.scope, self.before, usage)?;
             rows.remove(&row::ACCOUNT.key(self.scope), &old_row);
@@ -86,30 +84,34 @@ impl Opened {
     }
 }
 
-/// Stores the changes of hashes that no account has got. No account may be open.
+/// Stores the changes of summaries that no account has got. No account may be open.
 #[inline]
-pub(super) fn store_hashes<T: Transaction>(rows: &mut Rows<T>) -> Result<(), Fault> {
-    while let Some(scope) = rows.scope_with_hash_change() {
+pub(super) fn store_summaries<T: Transaction>(rows: &mut Rows<T>) -> Result<(), Fault> {
+    while let Some(scope) = rows.scope_with_summary_change() {
+        let mut unowned = Summaries::default();
         match Opened::find(rows, scope)? {
             Some(opened) => opened.store(rows)?,
-            None if rows.take_hash_change(scope) == StateHash::default() => {}
-            None => return Err(Fault::Unbalanced { scope }),
+            None => rows.take_summary_changes(scope, &mut unowned),
+        }
+        if unowned != Summaries::default() {
+            return Err(Fault::Unbalanced { scope });
         }
     }
     Ok(())
 }
 
-/// Applies [`Cleanup::CompleteHash`](crate::command::Cleanup::CompleteHash).
-pub(super) fn complete_hash<T: Transaction>(
+/// Applies [`Cleanup::CompleteSummaries`](crate::command::Cleanup::CompleteSummaries).
+pub(super) fn complete_summaries<T: Transaction>(
     rows: &mut Rows<T>,
     scope: ScopeId,
-    rest: StateHash,
+    rest: &Summaries,
 ) -> Result<Done, Abort> {
-    if !rows.has_keys_hashes() {
+    if !rows.has_summaries() {
         return Err(Rejection::NotReady.into());
     }
-    if let Some(mut opened) = Opened::find(rows, scope)?.filter(|opened| !opened.account.keys_hash.is_complete) {
-        opened.account.keys_hash = KeysHash { sum: opened.account.keys_hash.sum + rest, is_complete: true };
+    if let Some(mut opened) = Opened::find(rows, scope)?.filter(|opened| !opened.account.is_summarized) {
+        rest.iter().for_each(|(space, part)| opened.account.summaries.add(space, part));
+        opened.account.is_summarized = true;
         opened.store(rows)?;
     }
     Ok(Done::Accepted)

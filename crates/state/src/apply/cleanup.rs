@@ -30,7 +30,7 @@ pub(super) fn apply<T: Transaction>(rows: &mut Rows<T>, store: Store, cleanup: &
         (Cleanup::Reap { scope, rows_max }, Store::Values | Store::Cache) => {
             let (rows, done) = match flush::reap_step(rows, store, *scope, *rows_max)? {
                 Some(removed) => (removed, false),
-                None => reap::step(rows, store, *scope, *rows_max)?,
+                None => reap::step(rows, *scope, *rows_max)?,
             };
             Ok(Done::Purged { rows, done })
         }
@@ -46,8 +46,8 @@ pub(super) fn apply<T: Transaction>(rows: &mut Rows<T>, store: Store, cleanup: &
         (&Cleanup::ForgetLoadedScripts { scope, before }, Store::Values) => {
             Ok(scripts::flush(rows, Queue { scope, is_loaded: true }, before)?)
         }
-        (&Cleanup::CompleteHash { scope, rest }, Store::Values | Store::Cache) => {
-            accounts::complete_hash(rows, scope, rest)
+        (Cleanup::CompleteSummaries { scope, rest }, Store::Values | Store::Cache) => {
+            accounts::complete_summaries(rows, *scope, rest)
         }
         (Cleanup::Finish(scope), Store::Values) => finish(rows, *scope),
         (Cleanup::CloseScope(_), Store::Values)
@@ -126,7 +126,7 @@ pub(super) fn remove_keys<T: Transaction>(
                 *cursor = client_key[..client_key.len().min(Deletion::CURSOR_BYTES_MAX)].to_vec();
             }
             rows.remove_adjacent(&start, &taken);
-            done = done && reap::step(rows, store, scope, rows_max)?.1;
+            done = done && reap::step(rows, scope, rows_max)?.1;
             if done { opened.remove(rows)? } else { opened.store(rows)? }
         }
         None if taken.is_empty() => {} // a scope that the cache never saw

@@ -240,7 +240,7 @@ impl OpenScope {
     /// Checks the scope and the caller, and returns the command's writer.
     fn writer<T: Transaction>(&mut self, rows: &Rows<T>, command: &Writes) -> Result<Writer, Abort> {
         let (store, scope) = (self.store, self.scope);
-        let account = writable_account(rows, store, scope, self.first_revision, &mut self.opened)?.account;
+        let account = &writable_account(rows, store, scope, self.first_revision, &mut self.opened)?.account;
         // One lookup is enough, because a command that deletes an API key or raises a fence closes this `OpenScope` first.
         if self.checked != Some((command.api_key, command.control_index)) {
             check_caller(rows.read(), store, scope, command.api_key, command.control_index)?;

@@ -22,6 +22,7 @@ use crate::{
     member::{Edit, Kind, Update},
     outcome::{Done, Fault, Rejection},
     rows::{Abort, Rows, Savepoint},
+    space::Space,
 };
 
 /// The most changes of a sorted set's order in one descent. Changing it requires a new feature level.
@@ -207,7 +208,8 @@ impl Writer {
         if before.kind != edit.kind {
             return Err(Rejection::WrongType.into());
         }
-        guarded.apply(&mut head, (self.scope, self.next_id()), edit, 0)?;
+        let new_id = self.next_id(guarded.rows, key);
+        guarded.apply(&mut head, (self.scope, new_id), edit, 0)?;
         guarded.settle(&mut head, self.scope, self.now_ms)?;
         if head.summary.length == 0 {
             return Err(Rejection::KeyAbsent.into());
@@ -224,7 +226,7 @@ impl Writer {
         if edit.is_new {
             self.release(rows, row.stored()?)?;
         }
-        Ok(reap::count(rows, self.store, self.scope, added_members, 0)?)
+        Ok(reap::count(rows, (self.scope, Space::of_id(head.id.unwrap_or(new_id))), added_members, 0)?)
     }
 
     /// Bounds the rows, which cost more memory and disk than their bytes count against the quota.
@@ -307,6 +309,6 @@ impl Writer {
         rows: &mut Rows<T>,
         old: Option<StoredValue<'_>>,
     ) -> Result<(), Fault> {
-        old.map_or(Ok(()), |old| reap::release(rows, self.store, self.scope, old))
+        old.map_or(Ok(()), |old| reap::release(rows, self.scope, old))
     }
 }

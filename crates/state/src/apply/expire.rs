@@ -25,6 +25,7 @@ use crate::{
     outcome::{Done, Fault},
     query::moves::is_arriving,
     rows::{Abort, Rows},
+    space::Space,
 };
 
 pub(super) fn apply<T: Transaction>(
@@ -140,6 +141,7 @@ impl Writer {
         values.sort_unstable_by(|(a, _), (b, _)| a.cmp(b));
         let (value_keys, values): (Vec<_>, Vec<_>) = values.into_iter().unzip();
         rows.remove_sorted(&value_keys, values.iter().map(|value| &**value));
+        due.sort_unstable();
         rows.remove_sorted(&due, iter::repeat(&[][..]));
         self.settled = self.usage;
         Ok((u32::try_from(values.len() + fields).unwrap_or(u32::MAX), is_done))
@@ -158,13 +160,8 @@ impl Writer {
             row.rewrite(rows, stored);
             return Ok(false);
         }
-        if let Some(at_ms) = next_ms {
-            rows.add_deadline(Deadline { at_ms, ..deadline })?;
-        }
-        row.rewrite(
-            rows,
-            StoredValue { extended_from_ms: next_ms.filter(|_| next_ms != stored.expires_at_ms), ..stored },
-        );
+        let listed = rows.list((self.scope, deadline.key), stored, next_ms)?;
+        row.rewrite(rows, listed);
         Ok(true)
     }
 
@@ -197,7 +194,7 @@ impl Writer {
         let (summary, freed_bytes) = (head.summary, before.bytes - head.summary.bytes);
         self.usage.replace(scope, Some(freed_bytes), Some(0), None)?;
         rows.count_in_space(scope, stored.space, (0, -freed_bytes.cast_signed()))?;
-        reap::count(rows, self.store, scope, -count.cast_signed(), 0)?;
+        reap::count(rows, (scope, Space::of_id(hash.id)), -count.cast_signed(), 0)?;
         self.advance()?;
         let effect = || Effect::Edit {
             summary,

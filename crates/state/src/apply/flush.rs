@@ -5,8 +5,8 @@
 //!
 //! A lazy flush changes no key's row. It subtracts the space's usage from the account, and stores the revision up to which keys have ended
 //! ([`Flushed`]). Readers skip those rows. A write removes the one that it meets, and the reaper removes the rest.
-//! From [`Feature::Volume`] on, it takes any number of keys. If it ends all keys of a scope in the Value Store, it also deletes their rows at
-//! once, as ranges. The deadlines, members and long values of a scope's spaces are interleaved, so one space of several has no such ranges.
+//! From [`Feature::Volume`] on, it takes any number of keys. In the Value Store it then deletes their rows at once, as ranges, if the
+//! [summaries](crate::layout::summaries) allow that.
 
 use storage::{KeyRange, Row, Transaction};
 
@@ -22,14 +22,14 @@ use crate::{
     changes::Removal,
     command::Flush,
     feature::Feature,
-    hash::{KeysHash, StateHash},
     ids::{ScopeId, Store},
     kv::Key,
-    layout::{self, Deadline, Flushed, FlushedSpaces, SpaceUsage, row, spaces::own_parts},
+    layout::{self, Flushed, FlushedSpaces, SpaceSummary, SpaceUsage, Summaries, row, spaces::own_parts},
     outcome::{Accepted, Done, Fault, Rejection},
     query,
     rows::{Abort, Rows},
-    usage::Usage,
+    space::Space,
+    usage::{Account, Usage},
 };
 
 /// The most bytes of rows that a flush reads into memory at a time.
@@ -111,9 +111,14 @@ pub(super) fn lazily<T: Transaction>(
             announced?;
         }
     }
-    match opened.account.keys_hash {
-        KeysHash { sum, is_complete: true } if ended.keys == usage.keys => delete_rows(rows, scope, sum, usage)?,
-        _ => hide_rows(rows, flush, flushed, ended)?,
+    rows.take_summary_changes(scope, &mut opened.account.summaries);
+    let Account { summaries, is_summarized, .. } = &opened.account;
+    if *is_summarized && ended.keys == usage.keys {
+        delete_all_rows(rows, scope, summaries, usage)?;
+    } else if *is_summarized && summaries.of(space).links == 0 && !rows.horizon(scope)?.hides_in(space) {
+        delete_rows(rows, flush, summaries, ended)?;
+    } else {
+        hide_rows(rows, flush, flushed, ended)?;
     }
     rows.count_in_space(scope, Some(space), (-ended.keys.cast_signed(), -ended.bytes.cast_signed()))?;
     opened.account.usage = Usage {
@@ -128,9 +133,30 @@ pub(super) fn lazily<T: Transaction>(
     Ok(Done::Accepted)
 }
 
-/// Deletes the rows of all keys, including those that wait for the reaper.
-fn delete_rows<T: Transaction>(rows: &mut Rows<T>, scope: ScopeId, hash: StateHash, usage: Usage) -> Result<(), Fault> {
-    rows.delete_keys(scope, hash)?;
+/// Deletes the rows of a space that has no links and no flushed rows.
+fn delete_rows<T: Transaction>(
+    rows: &mut Rows<T>,
+    Flush { scope, space, .. }: Flush,
+    summaries: &Summaries,
+    ended: Usage,
+) -> Result<(), Fault> {
+    let (own, all) = (summaries.of(space), reap::counts(rows, scope)?);
+    let all =
+        SpaceSummary { members: all.members.cast_signed(), unreaped_bytes: all.unreaped_bytes.cast_signed(), ..own };
+    let counted = if space == Space::HOME { summaries.iter().fold(all, |rest, (_, part)| rest + -part) } else { own };
+    reap::count(rows, (scope, space), -counted.members, -counted.unreaped_bytes)?;
+    rows.replaced_bytes += ended.bytes;
+    rows.delete_ranges(scope, layout::summaries::ranges(scope, space), [(space, own.without_members())])
+}
+
+/// Deletes the rows of all spaces, including those that wait for the reaper.
+fn delete_all_rows<T: Transaction>(
+    rows: &mut Rows<T>,
+    scope: ScopeId,
+    summaries: &Summaries,
+    usage: Usage,
+) -> Result<(), Fault> {
+    rows.delete_ranges(scope, row::of_keys(scope), summaries.iter())?;
     rows.replaced_bytes += usage.bytes;
     rows.discard(&row::FLUSHED.key(scope))?;
     rows.discard(&FlushedSpaces::key(scope))?;
@@ -217,9 +243,9 @@ pub(super) fn remove_references<T: Transaction>(
     key: &[u8],
     stored: layout::StoredValue<'_>,
 ) -> Result<(), Fault> {
-    reap::release(rows, store, scope, stored)?;
-    if let Some(at_ms) = stored.indexed_at_ms() {
-        rows.remove_deadline(Deadline { scope, at_ms, key });
+    reap::release(rows, scope, stored)?;
+    if let Some(deadline) = stored.deadline(scope, key) {
+        rows.remove_deadline(deadline);
     }
     if store == Store::Cache { rows.discard(&layout::access_count_key(scope, key)) } else { Ok(()) }
 }

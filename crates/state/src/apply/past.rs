@@ -124,7 +124,7 @@ fn is_foreign(command: &Command, scope: ScopeId) -> bool {
             | Cleanup::Purge { scope, .. }
             | Cleanup::Reap { scope, .. }
             | Cleanup::Rank { scope, .. }
-            | Cleanup::CompleteHash { scope, .. }
+            | Cleanup::CompleteSummaries { scope, .. }
             | Cleanup::ForgetScripts { scope, .. }
             | Cleanup::ForgetLoadedScripts { scope, .. }
             | Cleanup::IndexPending { scope, .. },

@@ -24,7 +24,7 @@ impl Writer {
         expires_at_ms: Option<u64>,
     ) -> Result<(), Abort> {
         let old = match patch.is_new {
-            true => Some(Body { id: self.next_id(), bytes: 0, hash: StateHash::default(), is_paged: true }),
+            true => Some(Body { id: self.next_id(rows, key), bytes: 0, hash: StateHash::default(), is_paged: true }),
             false => row.stored()?.and_then(|stored| stored.body()),
         };
         let old = old.filter(|body| body.is_paged && patch.fits(body.bytes as usize)).ok_or(Rejection::WrongType)?;

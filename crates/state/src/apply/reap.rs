@@ -9,40 +9,31 @@ use crate::{
     bounds::PURGE_BYTES_MAX,
     ids::{ScopeId, Store},
     layout::{
-        self, Deletion, Head, StoredValue,
+        self, Deletion, Head, SpaceSummary, StoredValue,
         members::{self, Collection, MemberCounts, PREFIX_BYTES, Unreaped},
         row,
     },
     outcome::Fault,
     rows::Rows,
+    space::Space,
 };
 
 /// Queues the members' rows, if `old` is the head of a collection that has any. The body of a long value is removed at once.
 #[inline]
-pub(super) fn release<T: Transaction>(
-    rows: &mut Rows<T>,
-    store: Store,
-    scope: ScopeId,
-    old: StoredValue<'_>,
-) -> Result<(), Fault> {
+pub(super) fn release<T: Transaction>(rows: &mut Rows<T>, scope: ScopeId, old: StoredValue<'_>) -> Result<(), Fault> {
     if let Some(body) = old.body() {
         rows.remove_body(scope, body);
     } else if old.is_collection
         && let (Head { id: Some(id), summary, .. }, _) = Head::split(old.value)?
     {
         rows.store(&members::unreaped_key(scope, id), &Unreaped { kind: summary.kind, cursor: Vec::new() })?;
-        count(rows, store, scope, 0, summary.bytes.cast_signed())?;
+        count(rows, (scope, Space::of_id(id)), 0, summary.bytes.cast_signed())?;
     }
     Ok(())
 }
 
 /// Removes up to `rows_max` of the scope's unreaped rows. Returns their number, and whether none is left.
-pub(super) fn step<T: Transaction>(
-    rows: &mut Rows<T>,
-    store: Store,
-    scope: ScopeId,
-    rows_max: u32,
-) -> Result<(u32, bool), Fault> {
+pub(super) fn step<T: Transaction>(rows: &mut Rows<T>, scope: ScopeId, rows_max: u32) -> Result<(u32, bool), Fault> {
     let (mut removed, mut removed_bytes) = (0, 0);
     let mut queue = KeyRange::prefix(&row::UNREAPED.key(scope));
     while counts(rows, scope)?.unreaped_bytes > 0 {
@@ -61,7 +52,7 @@ pub(super) fn step<T: Transaction>(
                 (removed, removed_bytes) = (removed + 1, removed_bytes + key.len() + value.len());
                 page.push((key, value));
             }
-            remove_members(rows, store, collection, &start, &page)?;
+            remove_members(rows, collection, &start, &page)?;
             last = page.pop().map(|(key, _)| key).or(last);
             if !is_done {
                 if let Some(last) = last {
@@ -80,7 +71,6 @@ pub(super) fn step<T: Transaction>(
 /// Removes rows of a collection that has ended, which are [adjacent](Rows::remove_adjacent).
 fn remove_members<T: Transaction>(
     rows: &mut Rows<T>,
-    store: Store,
     collection: Collection,
     start: &[u8],
     page: &[Row],
@@ -92,18 +82,17 @@ fn remove_members<T: Transaction>(
             (members, bytes) = (members + 1, bytes + collection.kind.member_bytes(name, value).cast_signed());
         }
     }
-    count(rows, store, collection.scope, -members, -bytes)
+    count(rows, (collection.scope, Space::of_id(collection.id)), -members, -bytes)
 }
 
 pub(super) fn counts<T: Transaction>(rows: &Rows<T>, scope: ScopeId) -> Result<MemberCounts, Fault> {
     Ok(rows.load(&row::MEMBER_COUNTS.key(scope))?.unwrap_or_default())
 }
 
-/// Adds to the scope's [`MemberCounts`].
+/// Adds to the scope's [`MemberCounts`], for rows in the ranges of `space`.
 pub(super) fn count<T: Transaction>(
     rows: &mut Rows<T>,
-    store: Store,
-    scope: ScopeId,
+    (scope, space): (ScopeId, Space),
     members: i64,
     unreaped_bytes: i64,
 ) -> Result<(), Fault> {
@@ -120,5 +109,8 @@ pub(super) fn count<T: Transaction>(
             rows.replace(&key, row.as_deref(), &layout::encode(&MemberCounts { members, unreaped_bytes }));
         }
     }
-    if store == Store::Cache { rows.count_unreaped(scope, unreaped_bytes) } else { Ok(()) }
+    if space != Space::HOME {
+        rows.change_summary(scope, space, SpaceSummary { members, unreaped_bytes, ..SpaceSummary::default() });
+    }
+    if rows.store == Store::Cache { rows.count_unreaped(scope, unreaped_bytes) } else { Ok(()) }
 }

@@ -22,11 +22,9 @@ use crate::{
     outcome::{Rejection, RequestRecord},
     pack::digest,
     rows::{Abort, Rows},
+    space::{REVISION_END, Space},
     usage::Usage,
 };
-
-/// No revision comes near this. The ids of copied collections and long values begin here, because other ids are revisions.
-const REVISION_END: u64 = 1 << 62;
 
 /// Returns the scope's new usage. The caller rolls a refused chunk back.
 pub(super) fn store<T: Transaction>(
@@ -91,11 +89,11 @@ impl Writer {
         item: &Item,
         mut ids: Option<&mut u64>,
     ) -> Result<(), Abort> {
-        let next_id = self.next_id();
+        let (next_id, space) = (self.next_id(rows, &item.key), rows.ranges_for(Some(item.key.space())));
         let mut id = |is_new: bool| {
             ids.as_deref_mut().map_or(next_id, |count| {
                 *count += u64::from(is_new);
-                REVISION_END + *count
+                space.copied_id(*count)
             })
         };
         let (key, row) = (&item.key, Target::read(rows.read(), self.store, self.scope, &item.key)?);
@@ -130,7 +128,8 @@ impl Writer {
             Some(stream) if is_new => guarded.index_new(stream)?,
             Some(_) | None => {}
         }
-        reap::count(rows, self.store, self.scope, head.row_members().wrapping_sub(members_before).cast_signed(), 0)?;
+        let added_members = head.row_members().wrapping_sub(members_before).cast_signed();
+        reap::count(rows, (self.scope, Space::of_id(head.id.unwrap_or(new_id))), added_members, 0)?;
         // The members that are copied so far may all be removed. Later ones then begin a new collection.
         if head.summary.length == 0 {
             return self.unlink(rows, key, &row, Removal::Requested);

@@ -13,7 +13,7 @@ use crate::{
     command::{Condition, Counter, Eviction, Expiry, Write},
     ids::{ScopeId, Store},
     kv::{Key, Value},
-    layout::{self, Body, Deadline, StoredValue, ValueKey, body::INLINE_BYTES_MAX},
+    layout::{self, Body, StoredValue, ValueKey, body::INLINE_BYTES_MAX},
     outcome::{Fault, Rejection},
     rows::{Abort, Rows},
     usage::{Expired, Usage},
@@ -82,7 +82,13 @@ impl Writer {
             Write::Put { value, condition, expiry, .. } => {
                 self.check(rows, &row, condition)?;
                 let expires_at_ms = self.deadline(&row, *expiry)?;
-                self.put(rows, key, &row, (value.as_bytes(), || value.clone()), (expires_at_ms, self.next_id()))?;
+                self.put(
+                    rows,
+                    key,
+                    &row,
+                    (value.as_bytes(), || value.clone()),
+                    (expires_at_ms, self.next_id(rows, key)),
+                )?;
             }
             Write::Edit { edit, condition, expiry, .. } => {
                 self.check(rows, &row, condition)?;
@@ -206,7 +212,7 @@ impl Writer {
         };
         let text = sum.to_string();
         let shared = || Value::new(text.as_bytes(), usize::MAX).expect("it has no bound");
-        self.put(rows, key, &row, (text.as_bytes(), shared), (expires_at_ms, self.next_id()))?;
+        self.put(rows, key, &row, (text.as_bytes(), shared), (expires_at_ms, self.next_id(rows, key)))?;
         Ok(Some(sum))
     }
 
@@ -217,9 +223,10 @@ impl Writer {
         row.refusal(rows.read(), self.scope, condition)?.map_or(Ok(()), |rejection| Err(rejection.into()))
     }
 
-    /// The id of a collection or a body that the next write creates.
-    pub(super) fn next_id(&self) -> u64 {
-        self.usage.revision + 1
+    /// The id of a collection or a body that the next write of `key` creates.
+    #[inline]
+    pub(super) fn next_id<T: Transaction>(&self, rows: &Rows<T>, key: &Key) -> u64 {
+        rows.ranges_for(Some(key.space())).id(self.usage.revision + 1)
     }
 
     /// Stores a value. `shared` returns the same value, if the change is recorded. A long one gets a body with this id.
@@ -273,10 +280,7 @@ impl Writer {
         let change =
             rows.recorder.change(self.scope, self.usage.revision, (key, concerns_value), || effect(keeps_expiry));
         change.into_iter().for_each(|change| change.is_creation = stored.is_none());
-        let extended_from_ms = self
-            .schedule(rows, key, stored.and_then(|stored| stored.indexed_at_ms()), new.due_at_ms(self.now_ms))?
-            .filter(|at_ms| Some(*at_ms) != new.expires_at_ms);
-        let new = StoredValue { revision: self.usage.revision, extended_from_ms, ..new };
+        let new = self.schedule(rows, key, stored, StoredValue { revision: self.usage.revision, ..new })?;
         rows.replace_value(&row.key, row.stored.as_deref(), new);
         if self.eviction.evicts() && row.stored.is_some() {
             evict::count_access(rows, self.scope, key)?;
@@ -296,12 +300,9 @@ impl Writer {
         self.advance()?;
         rows.recorder
             .change(self.scope, self.usage.revision, (key, !stored.is_collection), || Effect::Touch { expires_at_ms });
-        let due_at_ms = StoredValue { expires_at_ms, ..stored }.due_at_ms(self.now_ms);
-        let extended_from_ms =
-            self.schedule(rows, key, stored.indexed_at_ms(), due_at_ms)?.filter(|at_ms| Some(*at_ms) != expires_at_ms);
-        let new = StoredValue { expires_at_ms, extended_from_ms, ..stored };
+        let new = self.schedule(rows, key, Some(stored), StoredValue { expires_at_ms, ..stored })?;
         if stored.value.len() > INLINE_BYTES_MAX && !stored.is_collection && rows.rules().has_bodies {
-            let body = Body::of(self.scope, self.usage.revision, stored.value);
+            let body = Body::of(self.scope, rows.ranges_for(stored.space).id(self.usage.revision), stored.value);
             row.rewrite(rows, StoredValue { is_long: true, value: &body.encode(), ..new });
             rows.insert_body(self.scope, body, stored.value);
         } else {
@@ -334,7 +335,9 @@ impl Writer {
     ) -> Result<(), Abort> {
         let Some(stored) = row.stored()? else { return Ok(()) };
         self.count_end(rows, key, stored, why)?;
-        self.schedule(rows, key, stored.indexed_at_ms(), None)?;
+        if let Some(deadline) = stored.deadline(self.scope, key.stored()) {
+            rows.remove_deadline(deadline);
+        }
         rows.remove(&row.key, row.stored.as_deref().unwrap_or_default());
         self.remove_access_count(rows, key)
     }
@@ -379,23 +382,25 @@ impl Writer {
         Ok(())
     }
 
-    /// Moves the key's entry in the deadline index from `old_ms` to `new_ms`. Returns its time, which
-    /// may stay `old_ms` although the key is due later.
-    fn schedule<T: Transaction>(
+    /// Moves the key's entry in the deadline index to the time at which `new` is due, and returns `new` with the reference to it. The
+    /// entry may stay although the key is due later.
+    #[inline]
+    fn schedule<'v, T: Transaction>(
         &self,
         rows: &mut Rows<T>,
         key: &Key,
-        old_ms: Option<u64>,
-        new_ms: Option<u64>,
-    ) -> Result<Option<u64>, Fault> {
-        if old_ms == new_ms || (self.extends_lazily && old_ms.is_some() && old_ms < new_ms) {
-            return Ok(old_ms);
+        old: Option<StoredValue<'_>>,
+        new: StoredValue<'v>,
+    ) -> Result<StoredValue<'v>, Fault> {
+        let new_ms = new.due_at_ms(self.now_ms);
+        if let Some(deadline) = old.and_then(|old| old.deadline(self.scope, key.stored())) {
+            let old_ms = Some(deadline.at_ms);
+            if old_ms == new_ms || (self.extends_lazily && old_ms < new_ms) {
+                return Ok(new.listed_as(Some(deadline)));
+            }
+            rows.remove_deadline(deadline);
         }
-        let deadline = |at_ms| Deadline { scope: self.scope, at_ms, key: key.stored() };
-        if let Some(at_ms) = old_ms {
-            rows.remove_deadline(deadline(at_ms));
-        }
-        new_ms.map_or(Ok(()), |at_ms| rows.add_deadline(deadline(at_ms))).map(|()| new_ms)
+        rows.list((self.scope, key.stored()), new, new_ms)
     }
 
     /// Increments the scope's revision, for an accepted write or a deleted key.

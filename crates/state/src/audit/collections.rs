@@ -7,7 +7,7 @@ use storage::{KeyRange, View};
 use crate::{
     ids::ScopeId,
     layout::{
-        self, Head, StoredValue,
+        self, Head, SpaceSummary, StoredValue, Summaries,
         fields::{self, Deadlines},
         members::{self, Collection, MemberCounts, Unreaped},
         pending,
@@ -17,6 +17,8 @@ use crate::{
     member::{Kind, Summary},
     outcome::Fault,
     query::Reader,
+    space::Space,
+    usage::Account,
 };
 
 impl<V: View> Reader<V> {
@@ -24,6 +26,16 @@ impl<V: View> Reader<V> {
     /// that the scopes' counts are right. Returns the unreaped bytes.
     pub(super) fn check_collections(&self) -> Result<u64, Fault> {
         let (mut counts, mut owned_rows) = (BTreeMap::<ScopeId, MemberCounts>::new(), 0);
+        let mut numbered = BTreeMap::<ScopeId, Summaries>::new();
+        let mut count = |scope, id, members: u64, unreaped_bytes: u64| {
+            let sum = counts.entry(scope).or_default();
+            (sum.members, sum.unreaped_bytes) = (sum.members + members, sum.unreaped_bytes + unreaped_bytes);
+            let (members, unreaped_bytes) = (members.cast_signed(), unreaped_bytes.cast_signed());
+            numbered
+                .entry(scope)
+                .or_default()
+                .add(Space::of_id(id), SpaceSummary { members, unreaped_bytes, ..SpaceSummary::default() });
+        };
         for row in self.view().scan(layout::values(self.store()).all()) {
             let (key, row) = row?;
             let (scope, stored) = (ScopeId(layout::row_id(&key)?), layout::decode_value(&row)?);
@@ -35,7 +47,7 @@ impl<V: View> Reader<V> {
             head.inline().for_each(|(name, value)| add(&mut found, name, value));
             if let Some(id) = head.id {
                 owned_rows += self.add_rows(Collection { scope, id, kind }, &mut found, true)?;
-                counts.entry(scope).or_default().members += found.length;
+                count(scope, id, found.length, 0);
             }
             if found != head.summary || found.length == 0 || !self.has_sound_deadlines(scope, stored, &head)? {
                 return Err(Fault::Unbalanced { scope });
@@ -46,14 +58,21 @@ impl<V: View> Reader<V> {
             let ((scope, id), Unreaped { kind, .. }) = (members::owner(&key)?, layout::decode(&row)?);
             let mut found = Head::new(kind).summary;
             owned_rows += self.add_rows(Collection { scope, id, kind }, &mut found, false)?;
-            let sum = counts.entry(scope).or_default();
-            (sum.members, sum.unreaped_bytes) = (sum.members + found.length, sum.unreaped_bytes + found.bytes);
+            count(scope, id, found.length, found.bytes);
             if found.length == 0 {
                 return Err(Fault::Unbalanced { scope });
             }
         }
         if self.view().scan(row::MEMBER.all()).count() != owned_rows {
             return Err(layout::damaged("the members of collections", "some belong to no collection, or to two"));
+        }
+        for (key, Account { summaries, .. }) in layout::all(self.view(), row::ACCOUNT.all())? {
+            let scope = ScopeId(layout::row_id(&key)?);
+            let mut rest = numbered.remove(&scope).unwrap_or_default();
+            summaries.iter().for_each(|(space, kept)| rest.add(space, kept.without_members() + -kept));
+            if rest.iter().any(|(space, _)| space != Space::HOME) {
+                return Err(Fault::Unbalanced { scope });
+            }
         }
         let unreaped_bytes = counts.values().map(|counts| counts.unreaped_bytes).sum();
         for (scope, kept) in self.member_counts()? {

@@ -110,8 +110,18 @@ impl Horizon {
     }
 
     pub(crate) fn hides_value(&self, stored: &StoredValue<'_>) -> bool {
-        let Some((home, FlushedSpaces(numbered))) = &self.revisions else { return false };
-        stored.revision <= stored.space.and_then(Space::number).map_or(*home, |number| numbered[usize::from(number)])
+        self.revision(stored.space.unwrap_or_default()).is_some_and(|revision| stored.revision <= revision)
+    }
+
+    /// Whether the space may have flushed rows.
+    pub(crate) fn hides_in(&self, space: Space) -> bool {
+        self.revision(space) > Some(0)
+    }
+
+    #[inline]
+    fn revision(&self, space: Space) -> Option<u64> {
+        let (home, FlushedSpaces(numbered)) = self.revisions.as_ref()?;
+        Some(space.number().map_or(*home, |number| numbered[usize::from(number)]))
     }
 
     /// As [`View::keys`] for a range of the scope's values, without the flushed ones.

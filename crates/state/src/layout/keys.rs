@@ -1,9 +1,9 @@
 //! Builds and parses the keys that are longer than a [tag and an id](super::row).
 
 use smallvec::SmallVec;
-use storage::{KeyRange, Read};
+use storage::KeyRange;
 
-use super::{ExpiryCursor, IdKey, SCOPE_PREFIX_BYTES, damaged, load, row, row_id};
+use super::{IdKey, SCOPE_PREFIX_BYTES, damaged, row, row_id};
 use crate::{
     ids::{ApiKeyId, RequestId, ScopeId, Slot, Store},
     outcome::Fault,
@@ -32,39 +32,6 @@ pub(crate) fn value_key(store: Store, scope: ScopeId, key: &[u8]) -> ValueKey {
 /// Extracts the client's key from a row key that [`value_key`] built.
 pub(crate) fn client_key(row_key: &[u8]) -> Result<&[u8], Fault> {
     row_key.get(SCOPE_PREFIX_BYTES..).ok_or_else(|| damaged("a value's key", "it is too short"))
-}
-
-/// The time at which a client's key expires.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Deadline<'a> {
-    pub(crate) scope: ScopeId,
-    /// In the state machine's time. See [`Applied::time_unix_ms`](crate::applied::Applied::time_unix_ms).
-    pub(crate) at_ms: u64,
-    pub(crate) key: &'a [u8],
-}
-
-/// Returns the range of a scope's deadlines, starting at its [`ExpiryCursor`].
-pub(crate) fn deadlines_left(read: &impl Read, scope: ScopeId) -> Result<KeyRange, Fault> {
-    let prefix = row::DEADLINE.key(scope);
-    let mut range = KeyRange::prefix(&prefix);
-    if let Some(cursor) = load::<ExpiryCursor>(read, &row::EXPIRY_CURSOR.key(scope))? {
-        range.start = [&prefix[..], &cursor.begin].concat().into();
-    }
-    Ok(range)
-}
-
-/// The key of a row in the deadline index.
-pub(crate) fn deadline_key(deadline: Deadline<'_>) -> Vec<u8> {
-    let Deadline { scope, at_ms, key } = deadline;
-    [&row::DEADLINE.key(scope)[..], &at_ms.to_be_bytes(), key].concat()
-}
-
-/// Parses the key of a row in the deadline index.
-pub(crate) fn deadline_of(row_key: &[u8]) -> Result<Deadline<'_>, Fault> {
-    let scope = ScopeId(row_id(row_key)?);
-    let rest = row_key[SCOPE_PREFIX_BYTES..].split_first_chunk::<8>();
-    let (at_ms, key) = rest.ok_or_else(|| damaged("a deadline's key", "it is too short"))?;
-    Ok(Deadline { scope, at_ms: u64::from_be_bytes(*at_ms), key })
 }
 
 /// The key of the index row that records that keys or idempotency records of `scope` may expire in `slot`.

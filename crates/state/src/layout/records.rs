@@ -3,12 +3,12 @@
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use storage::{Bytes, KeyRange, Read};
 
-use super::{SCOPE_PREFIX_BYTES, damaged, row};
+use super::{SpaceSummary, Summaries, damaged, deadlines, row};
 use crate::{
     api_keys::{Operator, Seed},
     applied::Applied,
     command::LastBackup,
-    hash::{KeysHash, StateHash},
+    hash::StateHash,
     history::{Activity, Base, Deleted, History, Lineage, Mount, Point, Scrub},
     ids::{ApiKeyHash, ApiKeyId, RequestId, ScopeId},
     moves::Residence,
@@ -104,7 +104,7 @@ pub(crate) struct FenceRow {
 /// tombstones of earlier steps.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ExpiryCursor {
-    /// A prefix of an index row's key, without tag and scope. No deadline below it is left, and none can be added,
+    /// A prefix of a time and a client's key. No deadline below it is left in any index of the scope, and none can be added,
     /// because new deadlines are never in the past.
     pub(crate) begin: Vec<u8>,
 }
@@ -115,8 +115,8 @@ impl ExpiryCursor {
 
     /// Returns a cursor at the deadline with this row key.
     pub(crate) fn at(row_key: &[u8]) -> Self {
-        let end = row_key.len().min(SCOPE_PREFIX_BYTES + Self::BYTES_MAX);
-        Self { begin: row_key[SCOPE_PREFIX_BYTES..end].to_vec() }
+        let position = deadlines::position(row_key);
+        Self { begin: position[..position.len().min(Self::BYTES_MAX)].to_vec() }
     }
 }
 
@@ -231,21 +231,29 @@ pub(crate) trait Record: Serialize + DeserializeOwned {
     }
 }
 
-/// The suffix is the sum of the [`KeysHash`] (16 bytes, little-endian) and 1 if it is complete, or nothing for the default.
+/// The suffix is empty for a scope without [`Summaries`]. Otherwise it has the hash of the home space (16 bytes, little-endian), 1 if the
+/// summaries are complete and 0 if not, and in postcard the links of the home space and the numbered spaces, unless there are none.
 impl Record for Account {
     const WHAT: &'static str = "a scope's account";
 
     fn write_suffix(&self, row: &mut Vec<u8>) {
-        if self.keys_hash != KeysHash::default() {
-            row.extend_from_slice(&self.keys_hash.sum.0.to_le_bytes());
-            row.push(self.keys_hash.is_complete.into());
+        let Summaries { home, numbered } = &self.summaries;
+        if self.is_summarized || self.summaries != Summaries::default() {
+            row.extend_from_slice(&home.hash.0.to_le_bytes());
+            row.push(self.is_summarized.into());
+        }
+        if home.links != 0 || !numbered.is_empty() {
+            *row = postcard::to_extend(&(home.links, numbered), std::mem::take(row)).expect("a Vec can grow");
         }
     }
 
     fn read_suffix(&mut self, suffix: &[u8]) -> bool {
-        let Some((sum, [flag @ (0 | 1)])) = suffix.split_first_chunk() else { return suffix.is_empty() };
-        self.keys_hash = KeysHash { sum: StateHash(u128::from_le_bytes(*sum)), is_complete: *flag == 1 };
-        self.keys_hash != KeysHash::default()
+        let Some((hash, [flag @ (0 | 1), rest @ ..])) = suffix.split_first_chunk() else { return suffix.is_empty() };
+        let rest = if rest.is_empty() { Ok(Default::default()) } else { postcard::take_from_bytes(rest) };
+        let Ok(((links, numbered), [])) = rest else { return false };
+        let home = SpaceSummary { links, ..SpaceSummary::of_hash(StateHash(u128::from_le_bytes(*hash))) };
+        (self.summaries, self.is_summarized) = (Summaries { home, numbered }, *flag == 1);
+        self.is_summarized || self.summaries != Summaries::default()
     }
 }
 

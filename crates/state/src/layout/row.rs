@@ -95,6 +95,7 @@ kinds! {
     0x4d SALTS           Single Cluster "[`Salts`](crate::salts::Salts)"
     0x4e SALTED          Id     ApiKey  "[`Salted`](super::Salted), if its password has had no salt"
     0x4f DISCARDED       Single Cluster "Empty. This replica has discarded the tenants' data, and waits for a snapshot. No snapshot has this row."
+    0x50 SPACE_DEADLINE  Twin   Data    "the number of a space (1 byte), and then as [`DEADLINE`]"
 }
 
 /// [`CacheStart`](super::CacheStart), under the bare tag of another kind.
@@ -103,7 +104,7 @@ pub(crate) const CACHE_START: Kind<Single> = Kind(FLUSHED.0, PhantomData);
 pub(crate) const EVICTED_TOTAL: Kind<Single> = Kind(EVICTED.0, PhantomData);
 
 /// The tags of the rows that belong to the keys of a scope in the Value Store.
-pub(crate) const OF_KEYS: [u8; 5] = [DEADLINE.0, VALUE.0, MEMBER.0, UNREAPED.0, BODY.0];
+pub(crate) const OF_KEYS: [u8; 6] = [DEADLINE.0, VALUE.0, MEMBER.0, UNREAPED.0, BODY.0, SPACE_DEADLINE.0];
 
 /// The id in the key of a row of [`OF_KEYS`].
 #[inline]
@@ -115,7 +116,7 @@ pub(crate) fn scope_of_keys(row_key: &[u8]) -> Option<ScopeId> {
 }
 
 /// The rows of [`OF_KEYS`] under one id, in order.
-pub(crate) fn of_keys(scope: ScopeId) -> [KeyRange; 5] {
+pub(crate) fn of_keys(scope: ScopeId) -> [KeyRange; 6] {
     OF_KEYS.map(|tag| KeyRange::prefix(&tagged::<{ size_of::<IdKey>() }>(tag, scope.0.as_bytes())))
 }
 

@@ -10,6 +10,7 @@ use crate::{
     ids::{ApiKeyHash, ApiKeyId, NodeId, Position, ScopeId, Slot, Store},
     limits::Quotas,
     registry::{RegistryState, Standing},
+    space::Space,
     usage::{Account, Usage},
 };
 
@@ -74,11 +75,15 @@ fn records_come_back_and_nothing_else_passes_for_them() {
     round_trip(Applied::new(Store::Values));
     let usage = Usage { bytes: 1 << 40, keys: 2, revision: 3 };
     round_trip(Account { usage, limits: Some(Quotas::default()), closed: true, ..Account::default() });
-    for (sum, is_complete) in [(0, true), (u128::MAX, false)] {
-        let keys_hash = crate::hash::KeysHash { sum: crate::hash::StateHash(sum), is_complete };
-        let (earlier, account) =
-            (Account { usage, ..Account::default() }, Account { usage, keys_hash, ..Account::default() });
-        let row = [&encode(&earlier)[..], &sum.to_le_bytes(), &[is_complete.into()]].concat();
+    let linked = SpaceSummary { links: 1, ..SpaceSummary::default() };
+    for (sum, is_summarized, rest) in
+        [(0, true, &[][..]), (u128::MAX, false, &[]), (0, false, &[2, 1, 3, 0, 2, 0, 0, 0])]
+    {
+        let (earlier, mut summaries) = (Account { usage, ..Account::default() }, Summaries::default());
+        summaries.add(Space::HOME, SpaceSummary::of_hash(crate::hash::StateHash(sum)));
+        [Space::HOME, Space::numbered(3)].into_iter().take(rest.len()).for_each(|space| summaries.add(space, linked));
+        let account = Account { summaries, is_summarized, ..earlier.clone() };
+        let row = [&encode(&earlier)[..], &sum.to_le_bytes(), &[is_summarized.into()], rest].concat();
         assert_eq!((encode(&account), decode::<Account>(&row).unwrap()), (row.clone(), account));
         assert!(decode::<Account>(&row[..row.len() - 1]).is_err());
     }
@@ -118,6 +123,7 @@ fn formats_stand_as_they_are() {
         extended_from_ms: None,
         is_collection: false,
         is_long: false,
+        is_in_own_index: false,
         value: b"v",
     };
     assert_eq!(encode_value(stored)[..], [1, 0, 2, 1, 0, 0, 0, 0, 0, 0, b'v']);
@@ -131,8 +137,16 @@ fn formats_stand_as_they_are() {
     let row = encode_value(StoredValue { is_long: true, value: &body, ..stored });
     assert_eq!(row, [&[1, 16, 2, 1][..], &[0; 6], &[3], &[0; 7], &[4], &[0; 7], &[5], &[0; 15]].concat());
     assert_eq!(Body::key(ScopeId(id(7)), 3)[..], [[0x2e].as_slice(), &[7; 16], &[0; 7], &[3]].concat());
-    let deadline = Deadline { scope: ScopeId(id(7)), at_ms: 0x0102, key: b"k" };
+    let deadline = Deadline { scope: ScopeId(id(7)), space: Space::HOME, at_ms: 0x0102, key: b"k" };
     assert_eq!(deadline_key(deadline), [[8].as_slice(), &[7; 16], &[0, 0, 0, 0, 0, 0, 1, 2], b"k"].concat());
+    let numbered = Deadline { space: Space::numbered(3), ..deadline };
+    assert_eq!(deadline_key(numbered), [[0x50].as_slice(), &[7; 16], &[3, 0, 0, 0, 0, 0, 0, 1, 2], b"k"].concat());
+    assert_eq!(deadline_of(&deadline_key(numbered)).unwrap(), numbered);
+    let listed =
+        StoredValue { space: Some(numbered.space), expires_at_ms: Some(0x0102), ..stored }.listed_as(Some(numbered));
+    assert_eq!(encode_value(listed)[..], [1, 97, 2, 1, 0, 0, 0, 0, 0, 0, 2, 1, 0, 0, 0, 0, 0, 0, 3, b'v']);
+    assert_eq!([numbered.space.id(5), numbered.space.copied_id(5)], [0x8300_0000_0000_0005, 0x8380_0000_0000_0005]);
+    assert_eq!([Space::HOME.id(5), Space::HOME.copied_id(5)], [5, 0x4000_0000_0000_0005]);
     let slot_key = slot_key(Slot::of(0x0102 << 14), ScopeId(id(7)));
     assert_eq!(slot_key, [[9].as_slice(), &[0, 0, 0, 0, 0, 0, 1, 2], &[7; 16]].concat());
     let usage = Usage { bytes: 300, keys: 2, revision: 3 };
@@ -148,6 +162,7 @@ fn a_value_of_a_later_version_is_refused() {
         extended_from_ms: None,
         is_collection: false,
         is_long: false,
+        is_in_own_index: false,
         value: b"value",
     });
     for changed in 0..2 {
@@ -163,14 +178,14 @@ fn a_value_of_a_later_version_is_refused() {
 proptest! {
     #[test]
     fn values_come_back(revision in any::<u64>(), expires_at_ms in any::<Option<u64>>(), value in vec(any::<u8>(), 0..64)) {
-        let stored = StoredValue { space: None, revision, expires_at_ms, extended_from_ms: None, is_collection: false, is_long: false, value: &value };
+        let stored = StoredValue { space: None, revision, expires_at_ms, extended_from_ms: None, is_collection: false, is_long: false, is_in_own_index: false, value: &value };
         let row = encode_value(stored);
         prop_assert_eq!(decode_value(&row).unwrap(), stored);
     }
 
     #[test]
     fn deadlines_and_slots_come_back(scope in any::<u128>(), at_ms in any::<u64>(), key in vec(any::<u8>(), 1..64)) {
-        let deadline = Deadline { scope: ScopeId(Uuid::from_u128(scope)), at_ms, key: &key };
+        let deadline = Deadline { scope: ScopeId(Uuid::from_u128(scope)), space: Space::HOME, at_ms, key: &key };
         let row_key = deadline_key(deadline);
         prop_assert_eq!(deadline_of(&row_key).unwrap(), deadline);
         let slot = Slot::of(at_ms);

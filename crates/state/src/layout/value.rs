@@ -2,7 +2,7 @@
 
 use storage::Read;
 
-use super::{Body, Head, damaged};
+use super::{Body, Deadline, Head, damaged};
 use crate::{
     ids::ScopeId,
     member::Summary,
@@ -36,6 +36,8 @@ const COLLECTION: u8 = 2;
 const LONG: u8 = 16;
 /// The header ends with the key's space. It combines with all other flags.
 const MARKED: u8 = 32;
+/// The key is listed in the deadline index of its numbered space, and not in that of the home space.
+const IN_OWN_INDEX: u8 = 64;
 
 /// The size of the header of a value that never expires.
 pub(crate) const VALUE_HEADER_BYTES: usize = 10;
@@ -57,6 +59,8 @@ pub(crate) struct StoredValue<'a> {
     pub(crate) is_long: bool,
     /// The key's space, if it is marked.
     pub(crate) space: Option<Space>,
+    /// Whether the key is listed in the deadline index of that space.
+    pub(crate) is_in_own_index: bool,
     pub(crate) value: &'a [u8],
 }
 
@@ -70,6 +74,7 @@ impl<'a> StoredValue<'a> {
             is_collection: false,
             is_long: false,
             space: None,
+            is_in_own_index: false,
             value,
         }
     }
@@ -81,6 +86,12 @@ impl<'a> StoredValue<'a> {
 
     pub(crate) fn body(&self) -> Option<Body> {
         self.is_long.then(|| Body::decode(self.value).expect("it was decoded with the row"))
+    }
+
+    /// The id of the key's body or members, if they have rows of their own.
+    pub(crate) fn content_id(&self) -> Option<u64> {
+        let head = self.is_collection.then(|| Head::split(self.value).expect("it was decoded with the row").0);
+        head.and_then(|head| head.id).or(self.body().map(|body| body.id))
     }
 
     /// Calls `visit` with the value, wherever it is stored.
@@ -133,13 +144,41 @@ impl<'a> StoredValue<'a> {
     pub(crate) fn indexed_at_ms(&self) -> Option<u64> {
         self.extended_from_ms.or(self.expires_at_ms)
     }
+
+    /// The key's row in the deadline index.
+    #[inline]
+    pub(crate) fn deadline<'k>(&self, scope: ScopeId, key: &'k [u8]) -> Option<Deadline<'k>> {
+        let space = self.space.filter(|_| self.is_in_own_index).unwrap_or_default();
+        self.indexed_at_ms().map(|at_ms| Deadline { scope, space, at_ms, key })
+    }
+
+    /// The same value with another [`deadline`](StoredValue::deadline).
+    #[inline]
+    pub(crate) fn listed_as(self, deadline: Option<Deadline<'_>>) -> Self {
+        Self {
+            extended_from_ms: deadline
+                .map(|deadline| deadline.at_ms)
+                .filter(|at_ms| Some(*at_ms) != self.expires_at_ms),
+            is_in_own_index: deadline.is_some_and(|deadline| deadline.space != Space::HOME),
+            ..self
+        }
+    }
 }
 
 /// Encodes a client's value: version (1 byte), flags (1), revision (8, little-endian), the deadline if [`EXPIRES`] is
 /// set (8, little-endian), the earlier time if [`LISTED`] is set (8, little-endian), the space if [`MARKED`]
 /// is set (1), then the value's bytes.
 pub(crate) fn encode_value_into(stored: StoredValue<'_>, row: &mut Vec<u8>) {
-    let StoredValue { revision, expires_at_ms, extended_from_ms, is_collection, is_long, space, value } = stored;
+    let StoredValue {
+        revision,
+        expires_at_ms,
+        extended_from_ms,
+        is_collection,
+        is_long,
+        space,
+        is_in_own_index,
+        value,
+    } = stored;
     row.clear();
     row.reserve_exact(VALUE_HEADER_BYTES + 2 * EXPIRY_BYTES + 1 + value.len());
     let flags = (u8::from(expires_at_ms.is_some()) * EXPIRES) | (u8::from(extended_from_ms.is_some()) * LISTED);
@@ -148,7 +187,8 @@ pub(crate) fn encode_value_into(stored: StoredValue<'_>, row: &mut Vec<u8>) {
         flags
             | (u8::from(is_collection) * COLLECTION)
             | (u8::from(is_long) * LONG)
-            | (u8::from(space.is_some()) * MARKED),
+            | (u8::from(space.is_some()) * MARKED)
+            | (u8::from(is_in_own_index) * IN_OWN_INDEX),
     ]);
     row.extend_from_slice(&revision.to_le_bytes());
     if let Some(at_ms) = expires_at_ms {
@@ -179,10 +219,11 @@ fn unknown_value(version: u8, flags: u8) -> Fault {
 #[inline]
 pub(crate) fn decode_value(row: &[u8]) -> Result<StoredValue<'_>, Fault> {
     let cut_short = || damaged("a value", "its header is cut short");
-    const OTHERS: u8 = COLLECTION | LONG | MARKED;
+    const OTHERS: u8 = COLLECTION | LONG | MARKED | IN_OWN_INDEX;
     let (flags, kind, mut rest) = match row {
         [VALUE_VERSION, flags, rest @ ..]
-            if matches!(flags & !OTHERS, NO_FLAGS | EXPIRES | EXTENDED) || flags & !MARKED == LISTED | COLLECTION =>
+            if matches!(flags & !OTHERS, NO_FLAGS | EXPIRES | EXTENDED)
+                || flags & !(MARKED | IN_OWN_INDEX) == LISTED | COLLECTION =>
         {
             (flags & !OTHERS, flags & (COLLECTION | LONG), rest)
         }
@@ -211,7 +252,17 @@ pub(crate) fn decode_value(row: &[u8]) -> Result<StoredValue<'_>, Fault> {
         _ => return Err(unknown_value(VALUE_VERSION, flags | kind)),
     }
     let (is_collection, is_long) = (kind == COLLECTION, kind == LONG);
-    Ok(StoredValue { revision, expires_at_ms, extended_from_ms, is_collection, is_long, space, value: rest })
+    let is_in_own_index = row[1] & IN_OWN_INDEX != 0;
+    Ok(StoredValue {
+        revision,
+        expires_at_ms,
+        extended_from_ms,
+        is_collection,
+        is_long,
+        space,
+        is_in_own_index,
+        value: rest,
+    })
 }
 
 /// Whether a row that [`decode_value`] accepts holds a collection.
@@ -219,7 +270,13 @@ pub(crate) fn is_collection(row: &[u8]) -> bool {
     row[1] & COLLECTION != 0
 }
 
-/// Whether such a row refers to a [`Body`].
+/// Whether any row holds a short string without a mark.
+#[inline]
+pub(super) fn is_plain(row: &[u8]) -> bool {
+    row.get(1).is_some_and(|flags| flags & (COLLECTION | LONG | MARKED) == 0)
+}
+
+/// Whether a row that [`decode_value`] accepts refers to a [`Body`].
 pub(crate) fn is_long(row: &[u8]) -> bool {
     row[1] & LONG != 0
 }

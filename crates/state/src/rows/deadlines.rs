@@ -9,7 +9,7 @@ use storage::{Bytes, Transaction};
 use super::Rows;
 use crate::{
     ids::{ScopeId, Slot},
-    layout::{self, Deadline},
+    layout::{self, Deadline, StoredValue},
     outcome::Fault,
 };
 
@@ -78,11 +78,24 @@ impl Deadlines {
 
 impl<T: Transaction> Rows<T> {
     /// Adds a new deadline to the index, and creates its slot's row if needed.
-    pub(crate) fn add_deadline(&mut self, deadline: Deadline<'_>) -> Result<(), Fault> {
+    fn add_deadline(&mut self, deadline: Deadline<'_>) -> Result<(), Fault> {
         let row_key = layout::deadline_key(deadline);
         self.count_inserted(&row_key, &[]);
         self.deadlines.push(Change { row_key, exists: true }, &mut self.transaction);
         self.add_slot(Slot::of(deadline.at_ms), deadline.scope)
+    }
+
+    /// Adds the deadline of a key that is due at `at_ms`, and returns the key's row with the reference to it.
+    #[inline]
+    pub(crate) fn list<'v>(
+        &mut self,
+        (scope, key): (ScopeId, &[u8]),
+        stored: StoredValue<'v>,
+        at_ms: Option<u64>,
+    ) -> Result<StoredValue<'v>, Fault> {
+        let deadline = at_ms.map(|at_ms| Deadline { scope, space: self.ranges_for(stored.space), at_ms, key });
+        deadline.map_or(Ok(()), |deadline| self.add_deadline(deadline))?;
+        Ok(stored.listed_as(deadline))
     }
 
     /// Removes an existing deadline from the index. Its slot's row stays until the slot has passed, because other keys
@@ -96,8 +109,9 @@ impl<T: Transaction> Rows<T> {
     /// Returns the row keys of a scope's deadlines, earliest first. This is the only scan that sees the queued changes.
     pub(crate) fn deadlines(&mut self, scope: ScopeId) -> Result<impl Iterator<Item = Result<Bytes, Fault>>, Fault> {
         self.deadlines.flush(&mut self.transaction);
-        let range = layout::deadlines_left(&self.transaction, scope)?;
-        Ok(self.scan(range).map(|row| Ok(row?.0)))
+        let mut summaries = layout::stored_summaries(&self.transaction, self.store, scope)?;
+        self.add_summary_changes(scope, &mut summaries);
+        Ok(layout::deadlines_left(&self.transaction, scope, summaries)?.map(|row_key| Ok(row_key?)))
     }
 
     /// Records that the scope has something that expires in `slot`.
@@ -126,7 +140,7 @@ mod tests {
     use storage::{Engine, KeyRange, MemoryEngine, Read};
 
     use super::*;
-    use crate::{applied::Applied, hash::StateHash, ids::Store};
+    use crate::{applied::Applied, hash::StateHash, ids::Store, space::Space};
 
     const SCOPE: ScopeId = ScopeId::ROOT;
 
@@ -164,7 +178,7 @@ mod tests {
             for step in steps {
                 match step {
                     Step::Toggle(at_ms, bytes) => {
-                        let deadline = Deadline { scope: SCOPE, at_ms, key: &vec![b'k'; bytes] };
+                        let deadline = Deadline { scope: SCOPE, space: Space::HOME, at_ms, key: &vec![b'k'; bytes] };
                         if model.remove(&layout::deadline_key(deadline)) {
                             rows.remove_deadline(deadline);
                         } else {
