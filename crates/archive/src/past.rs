@@ -15,7 +15,7 @@ use state::{
     moves::Residence,
     query::Reader,
     restore::{Fit, Job, Kind, Past},
-    usage::{RECOVERY_GAP, REVISION_GAP},
+    usage::{RECOVERY_GAP, REVISION_GAP, Usage},
 };
 use storage::{
     Engine,
@@ -72,25 +72,30 @@ impl Built {
     }
 }
 
-/// Checks that the disk has room for the scratch store and for the copy, if the tenant was about as large as it is.
-pub(crate) fn check_disk(keeper: &Keeper, job: &Job) -> Result<(), Stop> {
-    let usage = keeper.values.local().usage(job.order.source.1)?;
-    let copies = if matches!(job.order.kind, Kind::Copy | Kind::InPlace) { 2 } else { 1 };
-    let needed_bytes = copies * (usage.bytes + usage.keys * KEY_OVERHEAD_BYTES);
-    match needed_bytes.saturating_sub(keeper.volume.reconcile().spare()) {
-        0 => Ok(()),
-        missing_bytes => Err(lacks(keeper, Shortage { missing_bytes })),
-    }
+/// Reserves the disk space of the scratch store and of the keys that the job will write, before it reads anything. The size of the past
+/// is exact for the moment before a flush, a restore or a deletion, and an estimate otherwise.
+pub(crate) async fn reserve(keeper: &Keeper, job: &Job) -> Result<Reservation, Stop> {
+    let past = keeper.values.local().usage_near(job.order.source.1, job.order.at)?;
+    let copy_bytes = copy_bytes(keeper, job, past.bytes, past.keys)?;
+    // A dry run writes no key, but its refusal names all that the restore lacks.
+    let (now_bytes, later_bytes) = if job.order.kind.is_dry_run() { (0, copy_bytes) } else { (copy_bytes, 0) };
+    let bytes = past.bytes + past.keys * KEY_OVERHEAD_BYTES + now_bytes;
+    let claimed = claim::claim(&keeper.volume, bytes, STANDSTILL_MAX).await;
+    claimed.map_err(|shortage| lacks(keeper, Shortage { missing_bytes: shortage.missing_bytes + later_bytes }))
 }
 
-/// Reserves the disk space of the keys that the job will write.
-pub(crate) async fn reserve(keeper: &Keeper, job: &Job, past: Past) -> Result<Reservation, Stop> {
-    let now = keeper.values.local().usage(job.scope)?;
-    // Of absent keys, only the least is known beforehand.
-    let (bytes, keys) = if job.order.kind.is_of_missing() { (now.bytes, now.keys) } else { (0, 0) };
-    let bytes = past.bytes.saturating_sub(bytes) + past.keys.saturating_sub(keys) * KEY_OVERHEAD_BYTES;
-    let bytes = if job.order.kind.is_dry_run() { 0 } else { bytes };
-    claim::claim(&keeper.volume, bytes, STANDSTILL_MAX).await.map_err(|shortage| lacks(keeper, shortage))
+/// Fits the reservation to the keys that the job will write, now that the past is known.
+pub(crate) async fn settle(keeper: &Keeper, job: &Job, past: Past, reservation: &Reservation) -> Result<(), Stop> {
+    let bytes = if job.order.kind.is_dry_run() { 0 } else { copy_bytes(keeper, job, past.bytes, past.keys)? };
+    reservation.release(reservation.left_bytes().saturating_sub(bytes));
+    reservation.top_up(bytes).map_err(|shortage| lacks(keeper, shortage))?;
+    claim::covered(&keeper.volume, STANDSTILL_MAX).await.map_err(|shortage| lacks(keeper, shortage))
+}
+
+/// The disk space of the keys that a restore of this past writes. Of absent keys, only the least is known beforehand.
+fn copy_bytes(keeper: &Keeper, job: &Job, bytes: u64, keys: u64) -> Result<u64, Stop> {
+    let kept = if job.order.kind.is_of_missing() { keeper.values.local().usage(job.scope)? } else { Usage::default() };
+    Ok(bytes.saturating_sub(kept.bytes) + keys.saturating_sub(kept.keys) * KEY_OVERHEAD_BYTES)
 }
 
 fn lacks(keeper: &Keeper, Shortage { missing_bytes }: Shortage) -> Stop {
@@ -101,13 +106,17 @@ fn lacks(keeper: &Keeper, Shortage { missing_bytes }: Shortage) -> Stop {
 }
 
 /// Blocks for as long as it reads. It ends early once `is_over` says so.
-pub(crate) fn build(keeper: &Keeper, job: &Job, source: &Remote, is_over: impl Fn() -> bool) -> Result<Built, Stop> {
+pub(crate) fn build(
+    keeper: &Keeper,
+    job: &Job,
+    (source, reservation): (&Remote, &Reservation),
+    is_over: impl Fn() -> bool,
+) -> Result<Built, Stop> {
     let ((id, scope), identities) = (job.order.source, keeper.identities()?);
     let volume = &keeper.volume;
-    let reservation = volume.claim(0).map_err(|shortage| lacks(keeper, shortage))?;
-    let mut machine = StateMachine::open(Arc::new(keeper.scratch.open(&reservation)?), Store::Values)?;
+    let mut machine = StateMachine::open(Arc::new(keeper.scratch.open(reservation)?), Store::Values)?;
     let watch = |_| {
-        // The space may still be garbage, as just after a flush. Claiming it makes compaction free it.
+        // The tenant may have been larger on the way to the moment. Claiming more space makes compaction free it.
         let balance = volume.balance();
         _ = reservation.top_up((2 * balance.step()).min(AHEAD_BYTES_MAX).min(balance.spare()));
         let own = volume.clone();

@@ -83,18 +83,19 @@ struct Attempt {
 impl Attempt {
     async fn run(&self) -> Result<(), Stop> {
         self.submit(Action::Claim(self.number)).await?;
-        past::check_disk(&self.keeper, &self.job)?;
         self.await_archive().await?;
-        let built = Arc::new(self.build().await?);
+        let reservation = Arc::new(past::reserve(&self.keeper, &self.job).await?);
+        let built = Arc::new(self.build(reservation.clone()).await?);
         self.work(Work::Found(built.past)).await?;
-        let reservation = past::reserve(&self.keeper, &self.job, built.past).await?;
+        past::settle(&self.keeper, &self.job, built.past, &reservation).await?;
         if self.job.order.kind.is_of_missing() {
             return self.merge(built, &reservation).await;
         } else if self.job.order.kind == Kind::DryRun {
             return self.compare(built).await;
         }
         past::fit(&self.keeper, &self.job, &built)?;
-        self.copy(built.clone(), reservation).await?;
+        self.copy(built.clone(), &reservation).await?;
+        drop(reservation);
         if self.job.order.kind == Kind::InPlace {
             self.secure_undo().await?;
         }
@@ -130,11 +131,11 @@ impl Attempt {
     }
 
     /// Builds the past on a thread of low priority, and reports how much of the archive it has read.
-    async fn build(&self) -> Result<Built, Stop> {
+    async fn build(&self, reservation: Arc<Reservation>) -> Result<Built, Stop> {
         let (keeper, attempt, total_bytes) = (&self.keeper, self.clone(), self.bytes_to_read()?);
         let source = keeper.source();
         let read_bytes = source.read_bytes.clone();
-        let build = move || past::build(&attempt.keeper, &attempt.job, &source, || attempt.is_over());
+        let build = move || past::build(&attempt.keeper, &attempt.job, (&source, &reservation), || attempt.is_over());
         let mut building = std::pin::pin!(env::background(keeper.env(), build));
         loop {
             if let Ok(built) = timeout(REPORT_INTERVAL, &mut building).await {
@@ -198,7 +199,7 @@ impl Attempt {
         if is_dry { self.work(Work::Compared(walk.difference)).await } else { Ok(()) }
     }
 
-    async fn copy(&self, built: Arc<Built>, reservation: Reservation) -> Result<(), Stop> {
+    async fn copy(&self, built: Arc<Built>, reservation: &Reservation) -> Result<(), Stop> {
         while self.keeper.values.local().has_spare(self.job.scope)? {
             self.pause().await?;
         }

@@ -145,6 +145,10 @@ pub struct Deleted {
     pub(crate) name_hash: u128,
 }
 
+/// A tenant's usage just before its last flushes, restores or its deletion, oldest first. It tells a restore how much disk space to reserve.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct FormerSizes(pub(crate) Vec<(Point, crate::usage::Usage)>);
+
 /// The newest scrub.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Scrub {

@@ -164,6 +164,11 @@ impl Reservation {
         Arc::new(files::ReservingDisk(self.0.clone()))
     }
 
+    /// The bytes that no file has taken.
+    pub fn left_bytes(&self) -> u64 {
+        self.0.left_bytes.load(Relaxed)
+    }
+
     /// [Claims](Volume::claim) what is missing for `bytes` to be left.
     pub fn top_up(&self, bytes: u64) -> Result<(), Shortage> {
         let mut balance = self.0.volume.lock();

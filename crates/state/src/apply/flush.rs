@@ -13,7 +13,7 @@ use storage::{KeyRange, Row, Transaction};
 use super::{
     accounts::Opened,
     data::check_caller,
-    producers, reap,
+    history, producers, reap,
     writer::{Target, Writer},
 };
 use crate::{
@@ -111,6 +111,7 @@ pub(super) fn lazily<T: Transaction>(
             announced?;
         }
     }
+    history::note_size(rows, scope)?;
     rows.take_summary_changes(scope, &mut opened.account.summaries);
     let Account { summaries, is_summarized, .. } = &opened.account;
     if *is_summarized && ended.keys == usage.keys {

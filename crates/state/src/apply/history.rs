@@ -2,10 +2,13 @@
 
 use storage::{KeyRange, Transaction};
 
+use super::accounts::Opened;
 use crate::{
     applied::Applied,
     feature::Feature,
-    history::{Activity, Base, Clock, Deleted, HOUR_MS, History, LineId, Lineage, Piece, Point, Scrub, Span, Step},
+    history::{
+        Activity, Base, Clock, Deleted, FormerSizes, HOUR_MS, History, LineId, Lineage, Piece, Point, Scrub, Span, Step,
+    },
     ids::{ApiKeyId, ScopeId, Store},
     layout::{self, EntityRow, activity_key, all, base_key, row},
     outcome::{Done, Fault, Rejection},
@@ -15,6 +18,8 @@ use crate::{
 
 /// The most spans that have ended. The oldest go first.
 const SPANS_MAX: usize = 256;
+/// The most [`FormerSizes`] of a tenant. `FLUSHALL` may add one for each database.
+const SIZES_MAX: usize = 32;
 /// The most rows of activity that one step removes.
 const TRIM_ROWS_MAX: usize = 2_048;
 
@@ -123,6 +128,7 @@ pub(super) fn trim<T: Transaction>(rows: &mut Rows<T>, index: u64) -> Result<boo
     discard_if(rows, row::BASE.all(), |base: &Base| base.point.index < index)?;
     discard_if(rows, row::CREATED.all(), |created: &Point| created.index <= index)?;
     discard_if(rows, row::DELETED.all(), |deleted: &Deleted| deleted.at.index <= index)?;
+    discard_if(rows, row::FORMER_SIZES.all(), |FormerSizes(sizes): &_| sizes.iter().all(|(at, _)| at.index <= index))?;
     discard_if(rows, row::JOB.all(), |job: &Job| job.has_ended() && job.id() < index)?;
     forget_runs(rows)?;
     let mut old = row::ACTIVITY.all();
@@ -167,11 +173,24 @@ pub(super) fn note_created<T: Transaction>(rows: &mut Rows<T>, scope: ScopeId) -
     if rows.contains(&row::HISTORY.key())? { rows.store(&row::CREATED.key(scope), &entry) } else { Ok(()) }
 }
 
+/// Notes the usage of a tenant, before this entry removes or replaces its keys.
+pub(super) fn note_size<T: Transaction>(rows: &mut Rows<T>, scope: ScopeId) -> Result<(), Fault> {
+    if !(rows.has(Feature::Volume) && rows.contains(&row::HISTORY.key())?) {
+        return Ok(());
+    }
+    let Some(opened) = Opened::find(rows, rows.live(scope.owner())?)? else { return Ok(()) };
+    let FormerSizes(mut sizes) = rows.load(&row::FORMER_SIZES.key(scope))?.unwrap_or_default();
+    sizes.push((rows.entry, opened.account.usage));
+    sizes.drain(..sizes.len().saturating_sub(SIZES_MAX));
+    rows.store(&row::FORMER_SIZES.key(scope), &FormerSizes(sizes))
+}
+
 /// Notes a tenant's deletion, so that it can be found in the archive.
 pub(super) fn note_deleted<T: Transaction>(rows: &mut Rows<T>, id: ApiKeyId, entity: &EntityRow) -> Result<(), Fault> {
     if !rows.contains(&row::HISTORY.key())? {
         return Ok(());
     }
+    note_size(rows, entity.scope)?;
     let deleted = Deleted { id, scope: entity.scope, at: rows.entry, name_hash: Deleted::hash(&entity.name) };
     rows.store(&row::DELETED.key(entity.scope), &deleted)
 }

@@ -112,6 +112,7 @@ fn advance<T: Transaction>(rows: &mut Rows<T>, scope: ScopeId, id: u64, action: 
         (Action::Cancel, _) if job.is_open() => end_early(rows, &mut job, Stage::Cancelled)?,
         (Action::GiveUp, _) if job.is_stuck() => end_early(rows, &mut job, Stage::Cancelled)?,
         (Action::Switch, Stage::Switching) => {
+            super::history::note_size(rows, scope)?;
             let live = spare::swap(rows, scope, REVISION_GAP, false)?;
             // The slots of the idempotency records so far name the other id.
             rows.add_slot(Slot::of(rows.entry.time_ms + REQUEST_KEPT_MS), live)?;

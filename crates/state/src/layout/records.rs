@@ -289,6 +289,7 @@ records! {
     RequestCursor => "the cursor of a scope's requests",
     crate::limits::Limits => "the later limits of an API key",
     SpentBy => "a spent secret",
+    crate::history::FormerSizes => "the former sizes of a tenant",
     crate::revocation::Revoked => "a revoked secret",
     crate::revocation::Suspension => "a suspension",
     crate::revocation::Grant => "the grant of a tenant's entry",

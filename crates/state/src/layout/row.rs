@@ -96,6 +96,7 @@ kinds! {
     0x4e SALTED          Id     ApiKey  "[`Salted`](super::Salted), if its password has had no salt"
     0x4f DISCARDED       Single Cluster "Empty. This replica has discarded the tenants' data, and waits for a snapshot. No snapshot has this row."
     0x50 SPACE_DEADLINE  Twin   Data    "the number of a space (1 byte), and then as [`DEADLINE`]"
+    0x51 FORMER_SIZES    Scope  Archive "[`FormerSizes`](crate::history::FormerSizes)"
 }
 
 /// [`CacheStart`](super::CacheStart), under the bare tag of another kind.

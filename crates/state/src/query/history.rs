@@ -6,12 +6,12 @@ use storage::{KeyRange, View};
 
 use super::Reader;
 use crate::{
-    history::{Activity, Base, Deleted, History, Lineage, Mount, Point, Scrub},
+    history::{Activity, Base, Deleted, FormerSizes, History, Lineage, Moment, Mount, Point, Scrub},
     ids::ScopeId,
     layout::{self, CachePause, Record, activity_key, all, row, twins::Spare},
     outcome::Fault,
     restore::Job,
-    usage::Account,
+    usage::{Account, Usage},
 };
 
 impl<V: View> Reader<V> {
@@ -34,6 +34,15 @@ impl<V: View> Reader<V> {
     pub fn revision_max(&self) -> Result<u64, Fault> {
         let mut rows = self.view().scan(row::ACCOUNT.all());
         rows.try_fold(0, |max, row| Ok(layout::decode::<Account>(&row?.1)?.usage.revision.max(max)))
+    }
+
+    /// Estimates a tenant's usage at a moment: what it had just before its next flush, restore or deletion, or else what it has now.
+    pub fn usage_near(&self, scope: ScopeId, at: Moment) -> Result<Usage, Fault> {
+        let FormerSizes(sizes) = self.load(&row::FORMER_SIZES.key(scope))?.unwrap_or_default();
+        sizes
+            .into_iter()
+            .find(|(point, _)| !at.includes(*point))
+            .map_or_else(|| self.usage(scope), |(_, usage)| Ok(usage))
     }
 
     /// The backups of the archive, oldest first.
