@@ -207,8 +207,7 @@ impl Directory {
                 }
             }),
         };
-        volume.uncover(bytes + BLOCK_BYTES);
-        reserved.context("the store needs the room on this disk")
+        reserved.inspect(|_| volume.uncover(bytes + BLOCK_BYTES)).context("the store needs the room on this disk")
     }
 
     fn counted_bytes(&self, file: &Path) -> u64 {

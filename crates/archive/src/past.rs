@@ -99,7 +99,8 @@ fn copy_bytes(keeper: &Keeper, job: &Job, bytes: u64, keys: u64) -> Result<u64, 
 }
 
 fn lacks(keeper: &Keeper, Shortage { missing_bytes }: Shortage) -> Stop {
-    let (missing, node) = (missing_bytes.div_ceil(1 << 20), keeper.values.member().node);
+    let missing = keeper.volume.balance().growth_for(missing_bytes).div_ceil(1 << 20);
+    let node = keeper.values.member().node;
     Stop::Refused(format!(
         "it needs at least {missing} MiB more of free disk space on node {node}. Nothing was changed: enlarge the volume, and repeat it"
     ))

@@ -11,7 +11,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use anyhow::ensure;
+use anyhow::{bail, ensure};
 use consensus::{
     Rest,
     claim::{self, STANDSTILL_MAX},
@@ -24,7 +24,12 @@ use state::{
 use storage::View;
 use tokio::time::{Instant, sleep};
 
-use crate::{cause, destination::TooLarge, keeper::Keeper, line, mount, retention};
+use crate::{
+    cause,
+    destination::TooLarge,
+    keeper::{Keeper, POLL_INTERVAL},
+    line, mount, retention,
+};
 
 /// The first and the longest pause after a failure.
 const RETRY_MIN: Duration = Duration::from_secs(2);
@@ -161,7 +166,16 @@ impl Schedule<'_> {
             return Ok(());
         }
         mount::check(self.keeper).await?;
-        self.reserve().await?;
+        let is_in_the_way = async {
+            while !self.keeper.volume.balance().is_history_wanted {
+                sleep(POLL_INTERVAL).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            reserved = self.reserve() => reserved?,
+            () = is_in_the_way => bail!("the store needs the room on this disk"),
+        }
         let turn = backups.turn.clone().acquire_owned().await?;
         // A failed read, as without a quorum, is not counted as a failed backup. The next poll tries again.
         let Ok(state) = values.read(self.keeper.deadline()).await else { return Ok(()) };

@@ -1,6 +1,6 @@
 //! Keeps a history that nobody has configured within its [part of the volume](storage::volume::Balance::history_max), which shrinks as the store grows.
 //!
-//! The oldest backups go first, with their pieces. If the newest one and the log since do not fit, all goes, and the history begins anew.
+//! The oldest backups go first, with their pieces. If the newest one and the log since do not fit, or a write needs their space, all goes, and the history begins anew.
 //! Nothing goes while a restore [pins](Keeper::is_pinned) it.
 
 use std::sync::{Arc, atomic::Ordering::Relaxed};
@@ -31,21 +31,28 @@ pub(crate) async fn run(keeper: Arc<Keeper>) {
 
 async fn step(keeper: &Keeper, share: &Share) -> anyhow::Result<()> {
     let (is_pinned, bases) = (keeper.is_pinned()?, keeper.values.local().bases()?);
-    keeper.volume.note(|balance| balance.is_history_pinned = is_pinned);
+    keeper.volume.note(|balance| {
+        balance.is_history_pinned = is_pinned;
+        balance.is_history_wanted &= !is_pinned;
+    });
     let balance = keeper.volume.balance();
     // A backup that is under way fails by itself, and its file is no reason to delete others.
     if is_pinned || balance.is_backing_up || !keeper.is_leader() {
         return Ok(());
     }
+    keeper.volume.note(|balance| balance.is_history_wanted = false);
     // Pieces without a backup restore nothing.
     let bytes_max = balance.history_max() / if bases.is_empty() { 8 } else { 1 };
-    if !(share.is_short.swap(false, Relaxed) || balance.history > bytes_max) {
+    if !(share.is_short.swap(false, Relaxed) || balance.is_history_wanted || balance.history > bytes_max) {
         return Ok(());
     }
     if let [_, second, ..] = &bases[..] {
         retention::trim(keeper, second.point.index).await?;
         return retention::prune(keeper, None).await;
-    } else if balance.spare() > balance.history / 2 && !bases.is_empty() && keeper.backups.failure.lock().is_none() {
+    } else if balance.spare() > balance.history / 2
+        && !(balance.is_history_wanted || bases.is_empty())
+        && keeper.backups.failure.lock().is_none()
+    {
         // The next backup is due, and may still fit.
         return Ok(());
     }

@@ -39,6 +39,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 const FLOOR_WAIT_MAX: Duration = Duration::from_millis(250);
 /// A write that has waited this long while nothing was being freed finds the disk full, whatever the estimate of the live data says.
 const IDLE_WAIT_MAX: Duration = Duration::from_secs(1);
+/// After this much of that time, the history has to give way first.
+const HISTORY_WAIT: Duration = Duration::from_millis(250);
 /// A write that has waited this long for a reader is starved. The rest of its time must suffice to end that reader and to compact.
 const STARVED_WAIT: Duration = Duration::from_secs(1);
 /// A follower that has waited this long is blocked.
@@ -188,7 +190,9 @@ impl DiskSpace {
             volume.note(|balance| {
                 let is_idle =
                     !self.pace.is_compacting.load(Relaxed) && balance.held == 0 && balance.dirty < balance.step();
-                idle += if is_idle { POLL_INTERVAL } else { Duration::ZERO };
+                let has_history = balance.history > balance.step() / 8 && !balance.is_history_pinned;
+                balance.is_history_wanted |= has_history && idle >= HISTORY_WAIT;
+                idle += if is_idle && !(has_history && idle >= HISTORY_WAIT) { POLL_INTERVAL } else { Duration::ZERO };
                 balance.wanted = balance.wanted.max(disk_bytes(bytes));
                 balance.starved_writes += u64::from(balance.held > 0 && began.elapsed() > STARVED_WAIT);
             });
@@ -331,6 +335,16 @@ mod tests {
         assert_eq!(admit(&space, Some(1 << 19)).await.unwrap() / 100, 19);
         let impatient = admit_within(&space, Some(9), timing::REQUEST_TIME_MAX).await;
         assert_eq!(impatient, Ok(325), "a write that cannot wait for its slot is slowed, and not refused");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_write_asks_for_the_space_of_the_history_before_it_finds_the_disk_full() {
+        let (space, volume) = space();
+        let _all = volume.reserve(Purpose::Store, volume.balance().headroom()).unwrap();
+        volume.note(|balance| balance.history = 30 * MIB);
+        assert_eq!((admit(&space, Some(9)).await, volume.balance().is_history_wanted), (Err(Error::Overloaded), true));
+        volume.note(|balance| balance.is_history_pinned = true);
+        assert_eq!(admit(&space, Some(9)).await, Err(Error::DiskFull));
     }
 
     #[tokio::test(start_paused = true)]

@@ -1,12 +1,17 @@
 //! Tests that a small volume never needs an operator: at its quota, after another program has filled it, and for a node that was away.
 
-use std::{net::SocketAddr, path::Path};
+use std::{
+    fs::File,
+    io::{self, Read},
+    net::SocketAddr,
+    path::Path,
+};
 
 use serde_json::json;
 
 use crate::{
     disk_full::move_data,
-    harness::{Server, cluster::Cluster, metric, redis::Redis, wait_for},
+    harness::{Server, archive::in_directory, cluster::Cluster, metric, redis::Redis, wait_for},
     small_disk::SmallDisk,
 };
 
@@ -93,6 +98,37 @@ fn whatever_frees_space_works_after_another_program_has_filled_the_volume() {
 }
 
 #[test]
+fn a_flush_frees_the_volume_after_another_program_has_taken_all_that_deletes_have_freed() {
+    let dir = tempfile::tempdir().unwrap();
+    let Some(disk) = SmallDisk::mount(dir.path(), "207m") else { return };
+    let server = start(dir.path(), PASSWORD);
+    let mut redis = Redis::login(&server, PASSWORD);
+    (0..240).for_each(|batch| assert_eq!(set(&mut redis, batch), "OK"));
+    for batch in 0..40 {
+        disk.fill_with(&format!("other-{batch}"));
+        let keys = Vec::from_iter((0..BATCH_KEYS).map(|key| format!("{key:03}:{batch:04}")));
+        assert_eq!(redis.pipeline(&[&format!("DEL {}", keys.join(" "))]), [BATCH_KEYS.to_string()]);
+    }
+    assert_eq!(redis.ask(&["FLUSHDB"]), "OK");
+    wait_for("writes to go on", || (set(&mut redis, 0) == "OK").then_some(()));
+}
+
+#[test]
+fn the_largest_values_fill_the_quota_and_are_overwritten_there() {
+    let dir = tempfile::tempdir().unwrap();
+    let Some(_disk) = SmallDisk::mount(dir.path(), "207m") else { return };
+    let server = start(dir.path(), PASSWORD);
+    let mut redis = Redis::login(&server, PASSWORD);
+    // The history of these letters takes most of their size.
+    let mut random = insidb_testkit::Random::new(1);
+    let value = String::from_iter((0..16 << 20).map(|_| char::from(random.between(33, 126) as u8)));
+    let mut put = |number: usize| redis.ask(&["SET", &format!("large{number}"), &value]);
+    let (count, refusal) = (0..).map(|number| (number, put(number))).find(|(_, reply)| reply != "OK").unwrap();
+    assert!(count >= 6 && refusal.contains("OOM"), "{count}: {refusal}");
+    (0..4).for_each(|number| assert_eq!(put(number), "OK"));
+}
+
+#[test]
 fn quotas_follow_the_smallest_volume_whose_node_catches_up_without_a_second_copy() {
     let dir = tempfile::tempdir().unwrap();
     let Some(_disk) = SmallDisk::mount(dir.path(), "128m") else { return };
@@ -126,6 +162,34 @@ fn quotas_follow_the_smallest_volume_whose_node_catches_up_without_a_second_copy
     assert_eq!(cluster.redis(small, &key, 0).ask(&["DBSIZE"]), keys);
     cluster.kill(leader);
     cluster.set_until_done(small, &key, "/vs", "000:0000", "shorter");
+    drop(cluster);
+}
+
+#[test]
+fn an_undo_that_lacks_space_is_refused_before_it_reads_and_names_the_missing_amount() {
+    let (dir, archive) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let Some(disk) = SmallDisk::mount(dir.path(), "400m") else { return };
+    let cluster = Cluster::plan(1).dir(dir.path()).settings(&in_directory(archive.path())).start();
+    let (key, id) = cluster.create_key(0, "shop");
+    let limits = json!({"key_uuid": id, "limits": {"rate_per_second_data_limit": 1_000_000}});
+    assert_eq!(cluster.admin(0, "POST", "/admin/limits/set", &limits.to_string()).status, 200);
+    cluster.history("shop");
+    let mut redis = cluster.redis(0, &key, 0);
+    (0..160).for_each(|batch| assert_eq!(set(&mut redis, batch), "OK"));
+    let undo = json!({"key_uuid": "shop", "at": cluster.position("shop"), "only_missing": true});
+    assert_eq!(redis.ask(&["FLUSHDB"]), "OK");
+
+    // The rest of the volume holds the scratch store, but not the keys beside it.
+    let mut other = File::create(dir.path().join("other")).unwrap();
+    io::copy(&mut io::repeat(0).take(290 << 20), &mut other).unwrap();
+    let refused = cluster.await_restore(&cluster.begin_restore(&undo), &[]);
+    let failure = refused["failure"].as_str().unwrap_or_else(|| panic!("{refused}"));
+    let missing_mib: u64 = failure.split(' ').find_map(|word| word.parse().ok()).unwrap();
+    assert!(refused["past"].is_null() && (1..40).contains(&missing_mib), "{refused}, {} free", disk.free_bytes());
+
+    other.set_len((290 - missing_mib) << 20).unwrap();
+    cluster.restore(&undo);
+    assert_eq!(redis.ask(&["DBSIZE"]), (160 * BATCH_KEYS).to_string());
     drop(cluster);
 }
 

@@ -49,6 +49,8 @@ pub struct Balance {
     pub history: u64,
     /// Whether a restore keeps that history from giving way.
     pub is_history_pinned: bool,
+    /// Whether a write waits for the space of that history, because nothing else is left to take back.
+    pub is_history_wanted: bool,
     /// Whether that history is making a backup, beside which its log must fit.
     pub is_backing_up: bool,
     /// The garbage that compaction has replaced, and that a long reader keeps on the disk.
@@ -83,7 +85,9 @@ impl Balance {
     pub fn stored_max(&self) -> u64 {
         let whole = self.measured.max(self.overhead / 16).max(1);
         let overhead = u128::from(self.overhead) * u128::from(self.stored.min(whole)) / u128::from(whole);
-        self.beside(self.slack()).saturating_sub(overhead as u64)
+        // Overwriting the largest value takes its size in the log, in a checkpoint and as garbage.
+        let overwrite = (self.capacity() / 2).saturating_sub(40 << 20).min(64 << 20);
+        self.beside(self.slack().max(overwrite)).saturating_sub(overhead as u64)
     }
 
     /// Whether a command of this size fits once everything is taken back. Beyond the store's limit, three quarters of the slack are a margin for
@@ -125,6 +129,11 @@ impl Balance {
     /// The same for files that never give way. They leave the tenants as much again as they leave the slack.
     pub fn spare_for_good(&self) -> u64 {
         self.spare().saturating_sub(self.slack())
+    }
+
+    /// By how much the capacity must grow for jobs to get `bytes` more. The slack grows with it.
+    pub fn growth_for(&self, bytes: u64) -> u64 {
+        bytes + bytes / 7 + self.segment / 2
     }
 
     /// The size of a history that leaves space to restore a fifth of the capacity. That needs two copies: the past, and the tenant's keys.
@@ -206,11 +215,19 @@ impl Balance {
     pub(super) fn floor(&self, purpose: Purpose) -> u64 {
         match purpose {
             Purpose::Manifest => 0,
-            Purpose::Log | Purpose::Store => self.segment / 64,
+            // The last of the ballast is kept for the way out of a flush. Another program may take all that other steps free.
+            Purpose::Log | Purpose::Store if self.stored > self.store() / 8 => self.segment / 8,
+            Purpose::Log | Purpose::Store => self.margin(),
             // The log's next segment, and a small step of compaction.
             Purpose::Delete => self.dirty + self.segment * 3 / 2,
             Purpose::Write | Purpose::Merge | Purpose::Snapshot | Purpose::Job => self.dirty + 2 * self.segment,
         }
+    }
+
+    /// What a write leaves free for the file system's own blocks, and for other threads that write at that moment.
+    #[inline]
+    pub(super) fn margin(&self) -> u64 {
+        self.segment / 64
     }
 
     pub(super) fn fit_segments(&mut self, range: RangeInclusive<u64>) -> u64 {
@@ -346,6 +363,29 @@ mod tests {
             assert_eq!(balance.reserve(purpose, bytes + 5), Err(Shortage { missing_bytes: 5 }));
             balance.reserve(purpose, bytes).unwrap();
             assert_eq!(balance.available(Manifest), left_kib << 10, "{purpose:?}");
+        }
+    }
+
+    #[test]
+    fn the_last_space_goes_to_the_checkpoint_after_a_flush() {
+        let full = Balance { stored: 100 * MIB, free: MIB, files: [0, 130 * MIB, 0], ..empty(906) };
+        let flushed = Balance { stored: MIB, ..full };
+        assert_eq!([full, flushed].map(|balance| balance.available(Purpose::Store) >> 10), [0, 896]);
+    }
+
+    #[test]
+    fn the_largest_value_can_be_overwritten_at_the_limit_of_the_smallest_volume() {
+        let stored = empty(207).stored_max() + empty(207).tolerance();
+        assert!(Balance { stored, ..empty(207) }.may_grow(16 * MIB + 1_024));
+    }
+
+    #[test]
+    fn a_claim_succeeds_once_the_volume_has_grown_by_the_named_amount() {
+        for (free_mib, claimed_mib) in [(207, 160), (207, 400), (906, 900), (7_540, 9_000)] {
+            let mut balance = empty(free_mib);
+            let Shortage { missing_bytes } = balance.claim(claimed_mib * MIB).unwrap_err();
+            balance.free += balance.growth_for(missing_bytes);
+            assert_eq!(balance.claim(claimed_mib * MIB), Ok(()));
         }
     }
 

@@ -34,8 +34,8 @@ impl Ballast {
 impl Balance {
     /// What the ballast lacks, as far as the free space has it.
     pub fn ballast_missing(&self) -> u64 {
-        let wanted = self.floor(Purpose::Write).next_multiple_of(self.floor(Purpose::Log).max(1) * 16);
-        let missing = wanted.saturating_sub(self.ballast).min(self.free.saturating_sub(self.floor(Purpose::Log)));
+        let wanted = self.floor(Purpose::Write).next_multiple_of(self.margin().max(1) * 16);
+        let missing = wanted.saturating_sub(self.ballast).min(self.free.saturating_sub(self.margin()));
         missing / BLOCK_BYTES * BLOCK_BYTES
     }
 }
@@ -68,9 +68,13 @@ impl Volume {
 
     /// Runs a write that needs `bytes`. Another thread may be resizing the ballast, or take the space that it has given up.
     pub(super) fn write_uncovered(&self, bytes: u64, write: impl Fn() -> io::Result<()>) -> io::Result<()> {
-        let mut retries = 0..RETRIES;
+        // Once root has taken the blocks that the file system keeps for it, none shows as free, however much the ballast gives up. So
+        // then it gives only what a write has really lacked.
+        let (mut retries, mut is_needed) = (0..RETRIES, self.balance().free > 0);
         loop {
-            self.uncover(bytes);
+            if std::mem::replace(&mut is_needed, true) {
+                self.uncover(bytes);
+            }
             match write() {
                 Err(error) if is_full(&error) && self.balance().ballast > 0 && retries.next().is_some() => {
                     drop(

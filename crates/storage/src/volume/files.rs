@@ -131,9 +131,8 @@ impl ReservingFile {
             let own_bytes = bytes.min(left_bytes.load(Relaxed));
             balance.reserve(*purpose, bytes - own_bytes)?;
             left_bytes.fetch_sub(own_bytes, Relaxed);
-            balance.floor(Purpose::Log)
+            balance.margin()
         };
-        // The margin is for the file system's own blocks, and for other threads that write at this moment.
         let written = volume.write_uncovered(bytes + margin_bytes, write);
         let written = written.inspect(|()| _ = self.counted.len.fetch_max(len, Relaxed));
         self.recount();
