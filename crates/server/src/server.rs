@@ -254,6 +254,8 @@ async fn serve(
         (connections_max, endpoints, requests.clone()),
     );
     config.warnings().iter().for_each(|warning| tracing::warn!("{warning}"));
+    // The first request must find the history on, and its files counted.
+    let keeper = schedule.map(|settings| archive::Keeper::new(settings, &node, app.backups.clone()));
 
     let mut housekeeping = JoinSet::new();
     if let Some(given) = password {
@@ -316,7 +318,6 @@ async fn serve(
     if let Some(sentinel) = &sentinel {
         housekeeping.spawn_on(sentinel.clone().run(), &operators);
     }
-    let keeper = schedule.map(|settings| archive::Keeper::new(settings, &node, app.backups.clone()));
     if let Some(keeper) = &keeper {
         operators.spawn(archive::run(keeper.clone()));
         operators.spawn(archive::try_destination(keeper.clone()));

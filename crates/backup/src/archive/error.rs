@@ -36,7 +36,7 @@ pub enum Error {
     },
     /// The destination has no backup of the cluster.
     #[error(
-        "it holds no scheduled backup; name a backup by its file. A node's own history is in its directory `history`, or `archive` with --history"
+        "it holds no scheduled backup, and pieces of the log restore nothing without one. Name a backup by its file. A node's own history is in its directory `history`, or `archive` with --history"
     )]
     NoBackup,
     /// The destination has no backup of the cluster's own history.

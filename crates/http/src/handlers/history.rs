@@ -25,7 +25,7 @@ const OFF: &str = "This node keeps no history. Set `history` in the table [backu
     With a password, set INSIDB_HISTORY=1d";
 const ROOT: &str = "The root key is no tenant: its data comes back only with the whole cluster, by `insid restore`";
 const UNCHECKED: &str = "the destination, which this node has not checked yet; ask again in a moment";
-const NOT_BEGUN: &str = "The history has not begun: it does once every node runs this release, with `history` in the table [backup]. \
+const NOT_BEGUN: &str = "The history has not begun: it does a moment after a start, once every node runs this release, with `history` in the table [backup]. \
     A history in the node's own volume also ends when the data needs its space, which `insic doctor` reports";
 
 /// A tenant that exists, or that the archive may still hold.
