@@ -368,6 +368,11 @@ impl Config {
         self.named.all.contains(name)
     }
 
+    /// Treats a setting as if nothing had named it.
+    pub(crate) fn forget(&mut self, name: &str) {
+        self.named.all.remove(name);
+    }
+
     /// Sets one setting by its name.
     fn apply(&mut self, name: &str, raw: &Raw<'_>, origin: impl FnOnce() -> String) -> Result<(), ConfigError> {
         self.named.all.insert(name.to_owned());

@@ -42,6 +42,7 @@ use super::{
 use crate::{
     cli::InitArgs,
     config::{Config, Environment},
+    password,
     secret::{self, InstanceSecret},
     server,
 };
@@ -49,7 +50,8 @@ use crate::{
 /// The data directory of a cluster's node, relative to its configuration file.
 const DATA_DIR: &str = "data";
 /// The files that `insid init` writes into a single node's data directory.
-const NODE_FILES: [&str; 4] = [CONFIG_FILE, secret::SECRET_FILE, CERTIFICATE_FILE, KEY_FILE];
+const NODE_FILES: [&str; 5] =
+    [CONFIG_FILE, secret::SECRET_FILE, CERTIFICATE_FILE, KEY_FILE, password::history::DIRECTORY];
 /// The most hosts that `--node` accepts.
 const NODES_MAX: usize = 7;
 /// The default port for connections between the nodes.
@@ -94,6 +96,8 @@ fn init_node(dir: &Path, arguments: &InitArgs, (template, files): &(Config, Outp
     let path = dir.join(CONFIG_FILE);
     refuse_existing(&path)?;
     prepare_data_dir(dir)?;
+    // The node may be given a password.
+    password::history::prepare(&Config { data_dir: dir.to_owned(), ..Config::default() })?;
     let env = System::new();
     if !DataDir::is_freshly_restored(dir) {
         server::create_data_dir(dir, &env)?;

@@ -128,15 +128,21 @@ impl Config {
         !self.is_named(name) && SIZED.contains(&name)
     }
 
-    /// A file that lists all these settings was generated, so nobody has chosen those that have their defaults.
+    /// A file that lists most settings was generated, so nobody has chosen the sizes and the limits of new keys that have their defaults.
     pub(super) fn forget_listed_defaults(&mut self) {
+        if self.named.all.len() > Self::NAMES.len() / 2 {
+            let changed = Self::default().differences(self);
+            let is_default =
+                |name: &&&str| name.starts_with("new_key_") && !SIZED.contains(name) && !changed.contains(name);
+            Self::NAMES.iter().filter(is_default).for_each(|name| self.forget(name));
+        }
         if SIZED.into_iter().all(|name| self.is_named(name)) {
             let of_init = Self { cache_overhead_bytes_max: Bytes(SHARED_CACHE_BYTES), ..Self::default() };
             let changed = [Self::default(), of_init].map(|it| it.differences(self));
             SIZED
                 .into_iter()
                 .filter(|name| !changed.iter().all(|names| names.contains(name)))
-                .for_each(|name| _ = self.named.all.remove(name));
+                .for_each(|name| self.forget(name));
         }
     }
 

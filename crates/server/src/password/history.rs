@@ -17,7 +17,7 @@ use super::refusal;
 use crate::config::{Config, ConfigError, Environment};
 
 pub(crate) const VARIABLE: &str = "INSIDB_HISTORY";
-const DIRECTORY: &str = "history";
+pub(crate) const DIRECTORY: &str = "history";
 const DAY: Duration = Duration::from_secs(86_400);
 
 fn directory(config: &Config) -> PathBuf {
@@ -75,6 +75,8 @@ pub(crate) fn add(config: &mut Config, environment: &Environment) -> Result<(), 
     } else if config.peer_address.is_none() {
         (config.backup_history, config.backup_every) = (Some(window), Some(window.min(DAY)));
         (config.backup_directory, config.backup_keep) = (Some(directory(config)), 1);
+        // A file may have named it without a value.
+        config.forget("backup_directory");
     }
     Ok(())
 }

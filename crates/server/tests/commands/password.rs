@@ -10,7 +10,10 @@ use std::{
 
 use serde_json::Value;
 
-use crate::{harness::wait_for, site::Site};
+use crate::{
+    harness::{metric, wait_for},
+    site::Site,
+};
 
 const STRONG: &str = "0f9c41d7b2e85a36c0de";
 
@@ -135,6 +138,20 @@ fn an_api_key_in_the_variable_keeps_its_meaning_and_a_history_that_was_off_misse
     restart(&mut site, "INSIDB_PASSWORD", STRONG);
     await_undo(&site);
     assert!(!site.text("..log").contains("missing or damaged"), "{}", site.text("..log"));
+}
+
+#[test]
+fn a_node_from_insid_init_has_the_defaults_of_a_password() {
+    let mut site = Site::new();
+    site.run("insid init --data-dir data --private 127.0.0.1:0 --resp 127.0.0.1:0");
+    site.run("sed 's/^data_dir = .*/data_dir = \"data\"/; s|\"instance_secret\"|\"data/instance_secret\"|' data/insid.toml >insid.toml");
+    let at = restart(&mut site, "INSIDB_PASSWORD", STRONG);
+    let private = at["private"].as_str().unwrap().parse().unwrap();
+    wait_for("a history that is counted", || {
+        (metric(private, "insidb_volume_bytes{use=\"history\"}") > 0.0).then_some(())
+    });
+    let tenants = site.run("INSIDB_CONFIG=insid.toml insic keys list --json");
+    assert!(tenants.replace(' ', "").contains(r#""auto_quotas":"both""#), "{tenants}");
 }
 
 #[test]
