@@ -18,13 +18,13 @@ use state::ids::{ApiKeyHash, Store};
 use tokio::{sync::mpsc::UnboundedReceiver, time::Instant};
 
 use crate::{
-    Executor, blind,
+    Executor,
     error::Error,
     job::{Job, Origin, Submitter},
     request::{Failure, Request, Response, Timing},
     summons::Summons,
     wire::{self, Message},
-    worker::{InFlight, Worker},
+    worker::Worker,
 };
 
 /// The most bytes of large replies in the response to one message. With the small replies they fit a peer's message.
@@ -59,35 +59,18 @@ pub(crate) async fn serve_peers(executor: Weak<Executor>, mut inbox: UnboundedRe
     }
 }
 
-/// A batch of one job, which the task of its client commits.
-pub(crate) struct Alone<'a> {
-    jobs: Vec<Job>,
-    in_flight: InFlight<'a>,
-}
-
-impl Alone<'_> {
-    pub(crate) async fn commit(self) {
-        blind::commit(self.in_flight.0, self.jobs).await;
-    }
-}
-
 impl Executor {
     /// Queues a request. Its response has replies to the first steps, or to all of them.
-    ///
-    /// A blind request of a tenant that sends one at a time is a batch by itself, and needs no worker. The caller must [commit](Alone::commit) it.
     pub(crate) fn enqueue(
         self: &Arc<Self>,
         request: Request,
         caller: Arc<KnownCaller>,
         deadline: Instant,
         summons: Option<Summons>,
-    ) -> (Submitter, Option<Alone<'_>>) {
+    ) -> Submitter {
         let is_lone =
             !caller.meter.redis.shares_batches.load(Relaxed) && self.service.executing_leader(request.store).is_none();
         let (mut job, mut submitter) = Job::new(request, caller, deadline, Origin::Connection);
-        if is_lone && job.is_blind() && self.queues.begin_alone(job.queue_id()) {
-            return (submitter, Some(Alone { in_flight: InFlight(self, job.queue_id()), jobs: vec![job] }));
-        }
         job.muster = summons.as_ref().and_then(Summons::muster);
         match self.queues.push([job]) {
             // The commands of a thousand tenants may all be read before the first one runs. The last must not miss their deadlines.
@@ -98,7 +81,7 @@ impl Executor {
             Some(id) => drop(tokio::spawn(Worker::new(self.clone(), id).run())),
             None => {}
         }
-        (submitter, None)
+        submitter
     }
 
     /// Waits for the response to a job. It is safe to cancel.

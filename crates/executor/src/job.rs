@@ -36,9 +36,6 @@ const WAITING: u8 = 0;
 const CLAIMED: u8 = 1;
 const WITHDRAWN: u8 = 2;
 
-/// A blind write of this size shares no batch with a transaction, which would copy it.
-const LARGE_WRITE_BYTES: usize = 64 * 1024;
-
 /// The delay of a job whose worker has not begun.
 const DELAY_UNKNOWN: u32 = u32::MAX;
 
@@ -167,28 +164,14 @@ impl Job {
         if self.request.has_extra_time { usual + 2 * delete_time(DELETE_KEYS_MAX) } else { usual }
     }
 
-    /// Whether the job can be in a [blind](crate::blind) batch.
-    pub(crate) fn is_blind(&self) -> bool {
-        let Request { is_blind, progress, is_observed, has_extra_time, .. } = self.request;
-        is_blind && progress.is_none() && !is_observed && !has_extra_time
-    }
-
-    /// Whether the job is blind, and its last write is large. A connection gathers few commands after such a one.
-    pub(crate) fn is_large_write(&self) -> bool {
-        self.is_blind() && self.request.steps.last().is_some_and(|step| step.bytes() >= LARGE_WRITE_BYTES)
-    }
-
     /// Whether both jobs can be in one batch. A batch is one command of one API key, and all its jobs wait equally long.
     pub(crate) fn may_share_batch(&self, other: &Self) -> bool {
-        match self.is_large_write() {
-            true => other.is_large_write() && self.caller.hash == other.caller.hash,
-            false => !self.request.has_extra_time && other.may_join(&self.caller),
-        }
+        !self.request.has_extra_time && other.may_join(&self.caller)
     }
 
-    /// Whether the job can be in a batch of this caller that has the usual time, and may have transactions.
+    /// Whether the job can be in a batch of this caller that has the usual time.
     pub(crate) fn may_join(&self, caller: &KnownCaller) -> bool {
-        self.caller.hash == caller.hash && !self.request.has_extra_time && !self.is_large_write()
+        self.caller.hash == caller.hash && !self.request.has_extra_time
     }
 
     /// Moves the deadline as [`Submitter::allow_delay`] has asked, now that the worker has begun.

@@ -1,7 +1,7 @@
 //! Runs Redis commands on a cluster. It knows no connection.
 //!
-//! A connection passes each [`Operation`] to [`Executor::submit`], which owns its attempts, deadlines and receipts. Commands
-//! that write, scripts and transactions are [`Steps`]:
+//! A connection passes each [`Operation`] to [`Executor::submit`], which owns its attempts, deadlines and receipts. Scripts,
+//! transactions, mixed pipelines, and all other commands that both read and write are [`Steps`]:
 //!
 //! 1. An attempt is a [`Request`]. It waits as a *job* in the queue of its scope and store (`queues.rs`).
 //! 2. One *worker* serves each queue that has jobs. On a follower it forwards them to the leader's queue (`forward.rs`).
@@ -9,8 +9,8 @@
 //!    writes of those before it (`batch.rs`).
 //! 4. The batch's writes go into the log as one atomic command, on the condition that the keys it read are unchanged.
 //!    No reply leaves before that command is applied (`commit.rs`). Jobs that arrive meanwhile form the next batch, which
-//!    may already run (`ahead.rs`) or commit (`overlap.rs`). A batch that reads nothing needs no view and no condition (`blind.rs`).
-//! 5. If a write from elsewhere has changed one of those keys, nothing is applied. The worker then holds back the scope's other
+//!    may already run (`ahead.rs`).
+//! 5. If a plain write has changed one of those keys, nothing is applied. The worker then holds back the scope's other
 //!    writes, and runs the batch again (`worker.rs`).
 //!
 //! So a busy key takes many commands in each round through the log, in their order of arrival at the leader. Only the
@@ -37,6 +37,7 @@ use service::{
 
 pub use self::{
     blocked::Blocked,
+    busy_keys::BusyKeys,
     context::{Context, PIPELINE_GAP},
     error::{Class, Error, Obstacle, is_failed_condition},
     operations::{Flush, Writes},
@@ -49,8 +50,8 @@ pub use self::{
 
 mod ahead;
 mod batch;
-mod blind;
 mod blocked;
+mod busy_keys;
 mod commit;
 mod context;
 pub mod deadlines;
@@ -63,7 +64,6 @@ mod hosting;
 mod intake;
 mod job;
 mod operations;
-mod overlap;
 mod queues;
 mod receipts;
 mod redirects;
@@ -88,6 +88,8 @@ pub struct Executor {
     service: Arc<Service>,
     /// The subscribers of this node.
     pub hubs: pubsub::Hubs,
+    /// The keys whose plain writes should be steps too.
+    pub busy_keys: BusyKeys,
     info: figures::Info,
     producers: Arc<Mutex<receipts::Producers>>,
     /// The threads that execute the commands of other nodes' clients.
@@ -107,6 +109,7 @@ impl Executor {
         let executor = Arc::new(Self {
             service,
             hubs,
+            busy_keys: BusyKeys::default(),
             info,
             producers,
             threads,

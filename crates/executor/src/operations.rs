@@ -1,4 +1,4 @@
-//! The [operations](Operation) that are too large for a batch, or change no key. They go straight into the log.
+//! The [operations](Operation) that read nothing first, and go straight into the log.
 
 use std::{pin::pin, sync::Arc};
 
@@ -15,16 +15,16 @@ use crate::{
     submit::{Attempt, Attempted, Client, Operation},
 };
 
-/// Atomic writes that read nothing first, and their database if they have keys.
-pub struct Writes<'a>(pub &'a Executor, pub Option<Database>, pub Arc<[Write]>, pub Mode);
+/// Plain writes to some databases of one store. With a receipt they are atomic, whatever their mode.
+pub struct Writes<'a>(pub &'a Executor, pub &'a [Database], pub Arc<[Write]>, pub Mode);
 
 impl<C: Client> Operation<C> for Writes<'_> {
     type Reply = Written;
 
     async fn attempt(&mut self, client: &mut C, attempt: &mut Attempt) -> Attempted<Written> {
-        let (Self(executor, database, writes, mode), store) = (self, attempt.policy.store);
+        let (Self(executor, databases, writes, mode), store) = (self, attempt.policy.store);
         let mut caller = client.caller()?.clone();
-        if let Some(database) = database {
+        for database in *databases {
             caller.caller.entity.databases.admit(*database).map_err(commands::Error::from)?;
         }
         let (once, mut writes) = (attempt.name(executor, caller.scope(), store), writes.clone());

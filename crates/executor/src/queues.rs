@@ -1,7 +1,7 @@
 //! The jobs that wait for a worker, in one queue for each scope and store.
 
 use std::{
-    collections::{HashMap, VecDeque, hash_map::Entry},
+    collections::{HashMap, VecDeque},
     future::poll_fn,
     task::{Poll, Waker},
 };
@@ -11,6 +11,8 @@ use service::admission::callers::KnownCaller;
 
 use crate::job::{Job, QueueId};
 
+/// The most messages that one queue has on their way to the leader. Further jobs wait, and share the next message.
+const MESSAGES_IN_FLIGHT_MAX: usize = 4;
 /// A batch or a message takes no further job once its requests have this many bytes.
 const TAKEN_BYTES_MAX: usize = 1 << 20;
 
@@ -21,7 +23,7 @@ pub(crate) enum Purpose {
     Message,
 }
 
-/// The queues that have jobs, a worker, or messages or commits in flight.
+/// The queues that have jobs, a worker, or messages in flight.
 #[derive(Default)]
 pub(crate) struct Queues(Mutex<HashMap<QueueId, Queue, foldhash::fast::RandomState>>);
 
@@ -30,8 +32,6 @@ struct Queue {
     jobs: VecDeque<Job>,
     has_worker: bool,
     messages_in_flight: usize,
-    /// The commits whose workers have [handed the queue over](crate::overlap).
-    commits_in_flight: usize,
     /// The worker, while it waits for a job during a commit.
     waker: Option<Waker>,
 }
@@ -84,27 +84,11 @@ impl Queues {
         Vec::new()
     }
 
-    /// Records that the queue's worker only commits from now on. Returns whether the caller must start another.
-    pub(crate) fn hand_over(&self, id: QueueId) -> bool {
-        let mut queues = self.0.lock();
-        let queue = queues.entry(id).or_default();
-        (queue.has_worker, queue.commits_in_flight) = (false, queue.commits_in_flight + 1);
-        queue.needs_worker()
-    }
-
-    /// Records a commit that has no worker. Returns false, and records nothing, if the queue is in use.
-    pub(crate) fn begin_alone(&self, id: QueueId) -> bool {
-        let mut queues = self.0.lock();
-        let Entry::Vacant(unused) = queues.entry(id) else { return false };
-        unused.insert(Queue { commits_in_flight: 1, ..Queue::default() });
-        true
-    }
-
-    /// Records that a message to the leader or such a commit has ended. Returns whether the caller must start the queue's worker.
-    pub(crate) fn end(&self, id: QueueId, purpose: Purpose) -> bool {
+    /// Records that a message to the leader has ended. Returns whether the caller must start the queue's worker.
+    pub(crate) fn end_message(&self, id: QueueId) -> bool {
         let mut queues = self.0.lock();
         let Some(queue) = queues.get_mut(&id) else { return false };
-        *queue.in_flight(purpose) -= 1;
+        queue.messages_in_flight -= 1;
         let needs_worker = queue.needs_worker();
         if queue.is_unused() {
             queues.remove(&id);
@@ -112,22 +96,14 @@ impl Queues {
         needs_worker
     }
 
-    /// Takes the jobs for one batch or message, unless `in_flight_max` of that kind are in flight. If it returns none, the queue's
-    /// worker must end.
-    pub(crate) fn take(
-        &self,
-        id: QueueId,
-        (steps_max, purpose): (usize, Purpose),
-        in_flight_max: impl FnOnce(&[Job]) -> usize,
-    ) -> Vec<Job> {
-        let mut queues = self.0.lock();
+    /// Takes the jobs for one batch or message. If there are none, the queue's worker must end.
+    pub(crate) fn take(&self, id: QueueId, steps_max: usize, purpose: Purpose) -> Vec<Job> {
+        let (forwards, mut queues) = (purpose != Purpose::Batch, self.0.lock());
         let Some(queue) = queues.get_mut(&id) else { return Vec::new() };
-        let (mut jobs, in_flight) = (queue.take(steps_max, purpose), *queue.in_flight(purpose));
-        if in_flight > 0 && !jobs.is_empty() && in_flight >= in_flight_max(&jobs) {
-            jobs.drain(..).rev().for_each(|job| queue.jobs.push_front(job));
-        }
+        let is_blocked = forwards && queue.messages_in_flight >= MESSAGES_IN_FLIGHT_MAX;
+        let jobs = if is_blocked { Vec::new() } else { queue.take(steps_max, purpose) };
         queue.has_worker = !jobs.is_empty();
-        queue.messages_in_flight += usize::from(purpose == Purpose::Message && !jobs.is_empty());
+        queue.messages_in_flight += usize::from(forwards && !jobs.is_empty());
         if queue.is_unused() {
             queues.remove(&id);
         }
@@ -167,15 +143,8 @@ impl Queue {
         !self.jobs.is_empty() && !std::mem::replace(&mut self.has_worker, true)
     }
 
-    fn in_flight(&mut self, purpose: Purpose) -> &mut usize {
-        match purpose {
-            Purpose::Batch => &mut self.commits_in_flight,
-            Purpose::Message => &mut self.messages_in_flight,
-        }
-    }
-
     fn is_unused(&self) -> bool {
-        self.jobs.is_empty() && !self.has_worker && self.messages_in_flight == 0 && self.commits_in_flight == 0
+        self.jobs.is_empty() && !self.has_worker && self.messages_in_flight == 0
     }
 
     /// Takes the oldest job, and the next ones that may share its batch.

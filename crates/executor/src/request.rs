@@ -56,9 +56,6 @@ pub struct Request {
     /// The scripts that are stored with the first commit. This travels last.
     #[serde(skip)]
     pub scripts: Vec<Source>,
-    /// Whether all steps [are blind](Step::is_blind). Each node finds that out itself.
-    #[serde(skip)]
-    pub is_blind: bool,
     /// The memory for computing that the client's request holds on this node.
     #[serde(skip)]
     pub held_bytes: usize,
@@ -93,7 +90,6 @@ impl Request {
             reply_bytes: 0,
             databases: Vec::new(),
             scripts: Vec::new(),
-            is_blind: false,
             held_bytes: 0,
         }
     }

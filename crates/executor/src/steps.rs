@@ -144,17 +144,10 @@ impl<'a> Steps<'a> {
         attempt: &Attempt,
     ) -> Result<Response, Error> {
         let (executor, store) = (self.executor, request.store);
-        let (mut submitter, alone) =
-            executor.enqueue(request, client.caller()?.clone(), attempt.deadline, self.summons.take());
+        let mut submitter = executor.enqueue(request, client.caller()?.clone(), attempt.deadline, self.summons.take());
         let state = submitter.state.clone();
         let whereabouts = || state.whereabouts(executor.service.leader_term(store));
-        let responding = async {
-            if let Some(alone) = alone {
-                alone.commit().await;
-            }
-            executor.response(&mut submitter).await
-        };
-        let response = attempt.outlast(client, pin!(responding), whereabouts).await;
+        let response = attempt.outlast(client, pin!(executor.response(&mut submitter)), whereabouts).await;
         let (response, doubt) = match response {
             Some(mut response) => {
                 let doubt = response.unconfirmed.take().map(Doubt::Unconfirmed);

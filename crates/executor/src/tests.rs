@@ -235,8 +235,7 @@ async fn a_queue_has_one_worker_and_batches_of_one_api_key() {
     let (queues, id) = (Queues::default(), (ScopeId::ROOT, STORE));
     let push = |number| queues.push([job_of(caller(number), "GET a").0]);
     assert_eq!([push(1), push(2), push(1)], [Some(id), None, None]);
-    let take =
-        || queues.take(id, (10, Purpose::Batch), |_| 1).iter().map(|job| job.caller.hash.0[0]).collect::<Vec<_>>();
+    let take = || queues.take(id, 10, Purpose::Batch).iter().map(|job| job.caller.hash.0[0]).collect::<Vec<_>>();
     assert_eq!([take(), take(), take()], [vec![1, 1], vec![2], vec![]]);
     assert_eq!(push(1), Some(id), "the worker has ended");
 }
@@ -245,20 +244,9 @@ async fn a_queue_has_one_worker_and_batches_of_one_api_key() {
 async fn jobs_wait_while_too_many_messages_are_on_their_way() {
     let (queues, id) = (Queues::default(), (ScopeId::ROOT, STORE));
     queues.push((0..6).map(|_| job_of(caller(1), "GET a").0));
-    assert_eq!((0..5).map(|_| queues.take(id, (1, MESSAGE), |_| 4).len()).collect::<Vec<_>>(), [1, 1, 1, 1, 0]);
-    assert!(queues.end(id, MESSAGE));
-    assert_eq!(queues.take(id, (10, MESSAGE), |_| 4).len(), 2);
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_serial_batch_waits_for_the_commits_in_flight() {
-    let (queues, id) = (Queues::default(), (ScopeId::ROOT, STORE));
-    let take = |commits_max| queues.take(id, (1, Purpose::Batch), |_| commits_max).len();
-    queues.push((0..3).map(|_| job_of(caller(1), "INCR a").0));
-    assert_eq!((take(2), queues.hand_over(id), take(2), queues.hand_over(id), take(2)), (1, true, 1, true, 0));
-    assert_eq!((queues.end(id, Purpose::Batch), take(1)), (true, 0));
-    assert_eq!((queues.end(id, Purpose::Batch), take(1)), (true, 1));
-    assert_eq!((queues.hand_over(id), queues.end(id, Purpose::Batch), queues.count()), (false, false, 0));
+    assert_eq!((0..5).map(|_| queues.take(id, 1, MESSAGE).len()).collect::<Vec<_>>(), [1, 1, 1, 1, 0]);
+    assert!(queues.end_message(id));
+    assert_eq!(queues.take(id, 10, MESSAGE).len(), 2);
 }
 
 fn wait_queue(queues: &WaitQueues, key: &[u8]) -> WaitQueueId {

@@ -9,11 +9,10 @@ use std::{
 
 use commands::{Abort, Part, Step};
 use consensus::{HoldFor, WriteHold};
-use service::admission::callers::{KeyExpiry, KnownCaller};
+use service::admission::callers::KeyExpiry;
 use state::command::{Atomic, Mode};
 use timing::{COMMIT_RESERVE, COMMIT_TIME_MIN, REQUEST_TIME_MAX};
 use tokio::{
-    runtime::Handle,
     task::yield_now,
     time::{Instant, sleep},
 };
@@ -22,13 +21,11 @@ use crate::{
     Executor,
     ahead::Ahead,
     batch::{Batch, Ran},
-    blind,
     commit::Commit,
     deadlines::latest_attempt,
     error::{Class, Error, Obstacle, is_failed_condition},
     forward,
     job::{Job, QueueId, fail_all},
-    overlap,
     queues::Purpose,
     request::{Failure, Response},
 };
@@ -51,23 +48,12 @@ pub(crate) struct Worker {
     /// Whether the last commit was its scope's only change. Otherwise a batch that ran ahead would probably be dropped. `None`
     /// before the first commit.
     is_undisturbed: Option<bool>,
-    role: Role,
-    /// False while it holds further jobs beside those of its batch.
-    may_hand_over: bool,
+    /// Whether the queue knows that it has no worker any more.
+    has_ended: bool,
     /// Whether its first job begins without waiting for others.
     is_prompt: bool,
     /// Whether its next commit waits until the other batches of the pass have run.
     is_in_pass: bool,
-}
-
-/// What a worker is to its queue.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Role {
-    /// It is the only one that takes jobs.
-    Serves,
-    /// It has [handed the queue over](overlap), and ends with its commit.
-    Commits,
-    Ended,
 }
 
 /// How one attempt at a batch ended.
@@ -89,8 +75,7 @@ impl Worker {
             id,
             steps_max: STEPS_MAX,
             is_undisturbed: None,
-            role: Role::Serves,
-            may_hand_over: false,
+            has_ended: false,
             is_prompt: false,
             is_in_pass: false,
         }
@@ -103,7 +88,7 @@ impl Worker {
         worker
     }
 
-    pub(crate) fn run(self) -> impl Future<Output = ()> + Send {
+    pub(crate) fn run(self) -> impl Future<Output = ()> {
         fair::task(self.serve())
     }
 
@@ -127,10 +112,7 @@ impl Worker {
             } else {
                 (self.steps_max, Purpose::Batch)
             };
-            let mut jobs = self.executor.queues.take(self.id, (steps_max, purpose), |jobs| match purpose {
-                Purpose::Batch => overlap::commits_max(&self.executor.service, jobs),
-                Purpose::Message => forward::IN_FLIGHT_MAX,
-            });
+            let mut jobs = self.executor.queues.take(self.id, steps_max, purpose);
             if let Some(muster) = jobs.iter_mut().find_map(|job| job.muster.take()) {
                 Box::pin(muster.wait(jobs[0].deadline)).await;
                 let steps: usize = jobs.iter().map(|job| job.request.steps.len()).sum();
@@ -144,43 +126,20 @@ impl Worker {
             taken += jobs.len();
             jobs.iter().take(1).for_each(|job| job.caller.meter.redis.shares_batches.store(taken > 1, Relaxed));
             match leader {
-                _ if jobs.is_empty() => return self.role = Role::Ended,
+                _ if jobs.is_empty() => return self.has_ended = true,
                 Some(address) => {
                     let (sent, own): (Vec<_>, Vec<_>) =
                         jobs.into_iter().partition(|job| forward::may_send(&self.executor, job));
                     self.forward(address, sent);
                     for job in own {
-                        if job.is_blind() {
-                            let executor = self.executor.clone();
-                            tokio::spawn(fair::task(async move {
-                                charge(&job.caller).await;
-                                blind::commit(&executor, vec![job]).await;
-                            }));
-                        } else {
-                            Box::pin(self.run_batches(vec![job], false)).await;
-                        }
+                        self.run_batches(vec![job]).await;
                     }
                 }
-                None if jobs.iter().all(Job::is_blind) => {
-                    charge(&jobs[0].caller).await;
-                    self.hand_over();
-                    blind::commit(&self.executor, jobs).await;
-                }
-                None => self.run_batches(jobs, true).await,
-            }
-            if self.role == Role::Commits {
-                return;
+                None => self.run_batches(jobs).await,
             }
             if self.executor.queues.dismiss_idle_worker(self.id) {
-                return self.role = Role::Ended;
+                return self.has_ended = true;
             }
-        }
-    }
-
-    fn hand_over(&mut self) {
-        self.role = Role::Commits;
-        if self.executor.queues.hand_over(self.id) {
-            tokio::spawn(Self::new(self.executor.clone(), self.id).run());
         }
     }
 
@@ -196,7 +155,7 @@ impl Worker {
                 () = &mut sending => true,
                 () = async { sleep(REQUEST_TIME_MAX).await }, if is_long => false,
             };
-            if executor.queues.end(id, Purpose::Message) {
+            if executor.queues.end_message(id) {
                 tokio::spawn(Self::new(executor.clone(), id).run());
             }
             if !has_ended {
@@ -205,11 +164,12 @@ impl Worker {
         }));
     }
 
-    /// Executes a batch of the jobs, and the batches that run ahead of its commit.
-    async fn run_batches(&mut self, jobs: Vec<Job>, may_hand_over: bool) {
-        self.may_hand_over = may_hand_over;
+    /// Executes a batch of the jobs, and the batches that overlap with it.
+    async fn run_batches(&mut self, jobs: Vec<Job>) {
         let caller = jobs[0].caller.clone();
-        charge(&caller).await;
+        // The worker does not wait in a lane, because a commit's result must reach its jobs in time.
+        fair::charge_to(&caller.meter.share);
+        caller.meter.share.repay().await;
         let (mut batch, mut ran) = (Batch::new(self.id.1, caller, jobs), None);
         while let Some(next) = self.run_batch(batch, ran).await {
             (batch, ran) = (next.0, Some(next.1));
@@ -329,17 +289,10 @@ impl Worker {
             batch.jobs.iter().for_each(Job::release);
             return Ok(Attempt::Again);
         }
-        let may_go_on = hold.is_none() && self.steps_max == STEPS_MAX && !batch.jobs[0].request.has_extra_time;
-        if may_go_on
-            && self.may_hand_over
-            && overlap::lets_next_begin(&self.executor.service, &batch.caller, batch.store)
-        {
-            self.hand_over();
-        }
         // A tenant with one command at a time has nothing to run ahead, and its view would only keep old versions.
-        let is_promising = self.role == Role::Serves && self.is_undisturbed.unwrap_or(batch.jobs.len() > 1);
-        let runs_ahead = is_promising && may_go_on && batch.may_go_on(&ran);
-        if !runs_ahead && ran.held.bytes() > 0 {
+        let is_promising = self.is_undisturbed.unwrap_or(batch.jobs.len() > 1);
+        let may_overlap = is_promising && hold.is_none() && self.steps_max == STEPS_MAX && batch.may_go_on(&ran);
+        if !may_overlap && ran.held.bytes() > 0 {
             // The batch's rows are dropped before the commit begins, which may need their memory.
             ran.held.shrink_to(writes.0.iter().map(|write| size_of_val(write) + write.weight_bytes()).sum());
         }
@@ -349,7 +302,7 @@ impl Worker {
             ..self.commit(batch, ran.deadline, hold)
         };
         let (mut committing, mut ahead) = (Box::pin(commit.submit(writes)), None);
-        let outcome = if runs_ahead {
+        let outcome = if may_overlap {
             tokio::select! {
                 biased;
                 outcome = &mut committing => outcome,
@@ -398,20 +351,16 @@ impl Worker {
             }
             return Ok(Attempt::Done(responses));
         }
-        let (is_conflict, is_disk_full) = (is_failed_condition(&error), matches!(error, service::Error::DiskFull));
+        if is_failed_condition(&error) {
+            return Ok(Attempt::Conflict { steps });
+        }
+        if matches!(error, service::Error::DiskFull) && batch.jobs.iter().any(|job| !job.request.scripts.is_empty()) {
+            batch.jobs.iter_mut().for_each(|job| job.request.scripts.clear());
+            return Ok(Attempt::Again);
+        }
         let error = Error::from(error);
         if matches!(error.class(), Class::TryAgain(Obstacle::Outage | Obstacle::Overload)) {
             return Err(error);
-        }
-        overlap::pause(&batch.caller);
-        if self.role == Role::Commits {
-            // The jobs return to the queue, whose worker runs them once no commit is in flight.
-            return Ok(Attempt::Done(Vec::new()));
-        } else if is_conflict {
-            return Ok(Attempt::Conflict { steps });
-        } else if is_disk_full && batch.jobs.iter().any(|job| !job.request.scripts.is_empty()) {
-            batch.jobs.iter_mut().for_each(|job| job.request.scripts.clear());
-            return Ok(Attempt::Again);
         }
         // A quota or a full node refuses one step. It gets the error when it runs alone.
         self.steps_max = 1;
@@ -470,33 +419,10 @@ impl Worker {
     }
 }
 
-/// Charges the task to a tenant. It does not wait in a lane, because a commit's result must reach its jobs in time.
-async fn charge(caller: &KnownCaller) {
-    fair::charge_to(&caller.meter.share);
-    caller.meter.share.repay().await;
-}
-
 impl Drop for Worker {
     fn drop(&mut self) {
-        match self.role {
-            Role::Serves => self.executor.queues.lose_worker(self.id),
-            Role::Commits => drop(InFlight(&self.executor, self.id)),
-            Role::Ended => {}
-        }
-    }
-}
-
-/// A commit that its queue counts. Dropping it lets the jobs go on that have waited for it.
-pub(crate) struct InFlight<'a>(pub(crate) &'a Arc<Executor>, pub(crate) QueueId);
-
-impl Drop for InFlight<'_> {
-    fn drop(&mut self) {
-        let Self(executor, id) = *self;
-        // Without a runtime, the node is stopping.
-        if executor.queues.end(id, Purpose::Batch)
-            && let Ok(runtime) = Handle::try_current()
-        {
-            runtime.spawn(Worker::new(executor.clone(), id).run());
+        if !self.has_ended {
+            self.executor.queues.lose_worker(self.id);
         }
     }
 }

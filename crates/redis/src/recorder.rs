@@ -5,7 +5,7 @@
 
 use std::{mem, time::Duration};
 
-use commands::{Args, Command, Op, Step, channels::Kind};
+use commands::{Args, Arguments, Command, Op, Part, Step, channels::Kind};
 use fair::Lap;
 use resp::{Traffic, reply::Version};
 use service::{
@@ -60,6 +60,13 @@ pub(super) struct Recorder<'a> {
 struct Failed {
     text: String,
     refusal: Option<Refusal>,
+}
+
+/// Reduces a step to what a journal would keep of it.
+pub(super) fn shorten_step(step: &mut Step) {
+    let short = step.show(|args| shorten_all(args));
+    let args = Vec::from_iter([&[][..]].into_iter().chain(short.iter().map(String::as_bytes)));
+    *step = Step::Single(Part::Command(Arguments::new(&args)));
 }
 
 impl<'a> Recorder<'a> {

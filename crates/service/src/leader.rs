@@ -40,14 +40,6 @@ impl Service {
         is_responsive.then(|| self.peer_service().peers().address_of(leader.node, &peer.address))
     }
 
-    /// As [`Group::useful_commits`].
-    pub fn useful_commits(&self, store: Store) -> usize {
-        match store {
-            Store::Values => self.values.useful_commits(),
-            Store::Cache => self.cache().map_or(1, |cache| cache.group.useful_commits()),
-        }
-    }
-
     /// As [`Group::extend`].
     pub fn extend(&self, store: Store, deadline: Instant) -> Instant {
         match store {

@@ -158,15 +158,6 @@ impl<E: Engine> Group<E> {
         voters.unwrap_or(1) / 2 + 1
     }
 
-    /// How many commits of one proposer are worth having in flight. Without a wait for the disk or for peers, more only make each smaller.
-    pub fn useful_commits(&self) -> usize {
-        match () {
-            () if self.log().is_slow() => 4,
-            () if self.is_alone() => 1,
-            () => 3,
-        }
-    }
-
     /// Whether this member is the only voter.
     pub fn is_alone(&self) -> bool {
         crate::transport::contact::is_alone(&self.raft().metrics().borrow_watched())

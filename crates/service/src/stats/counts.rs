@@ -123,8 +123,8 @@ pub struct RedisCounters {
     pub rates: parking_lot::Mutex<Rates>,
     /// Whether their last commands overlapped, so that it pays to collect a batch.
     pub shares_batches: AtomicBool,
-    /// How many more of their batches must wait for the commit before them.
-    pub serial_batches: AtomicU32,
+    /// Until which second of the node's busy keys they may have one.
+    pub has_busy_keys_until: AtomicU32,
     /// The scripts that are running as reads.
     pub trials: AtomicU64,
     /// Their patient connections queue here for the rate limit.
