@@ -158,7 +158,7 @@ findings! {
         "Raise the quota with `insic limits set`, or have the tenant delete keys. A quota that follows the disk needs a larger volume."
     TenantRefused "tenant_refused" Warning
         "Its application gets errors."
-        "Raise the limit with `insic limits set`, or `memory` for node_full and overloaded. `insic activity` shows the requests."
+        "Raise the limit with `insic limits set`, or `memory` for overloaded. For node_full, free the disk or raise `memory`. `insic activity` shows the requests."
     QueueInCache "queue_in_cache" Unfit
         "Its jobs are lost when the Cache is, as after a restart."
         "Let the queue run empty, and move it to a durable database, such as 0."

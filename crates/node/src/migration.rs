@@ -12,7 +12,7 @@
 //! | at the base level | index sorted sets and streams | 944e4c7, 656d023 | `ranker` |
 //! | | cancel stuck restores | d26d81f | `restores.rs` |
 //! | | replace the key of a password | 0.6.0 | `server/src/password/tenant.rs` |
-//! | at level 11 | hash each tenant's keys | all | `hasher` |
+//! | at level 11 | sum up the rows of each tenant's databases | all | `hasher` |
 //!
 //! Below the base level a node takes no lease, and so serves no client. Its jobs wait in [`await_base_level`] or in the `stepper`.
 //! A member of an older release that returns later gets no handshake, and so no message of Raft.
