@@ -237,3 +237,25 @@ fn a_scan_of_a_hundred_runs_finds_the_newest_rows() {
     assert_same(&engine.view(), random, &model);
     assert_eq!(excess_runs(), 0);
 }
+
+#[test]
+fn runs_that_a_range_has_deleted_are_not_merged_first() {
+    let disk = FaultyDisk::new();
+    let engine = open(&disk);
+    for run in 0..5 {
+        let mut transaction = engine.begin();
+        match run {
+            4 => transaction.delete_range(&key(1), &key(8_000)).unwrap(),
+            _ => (0..2_000).for_each(|number| transaction.put(&key(4 * number + run), &[7; 1_000])),
+        }
+        transaction.commit().unwrap();
+        engine.checkpoint().unwrap();
+    }
+    let (before_bytes, mut most_bytes) = (disk.used_bytes(), 0);
+    engine.measure(&mut |_| true).unwrap();
+    while engine.compact(&mut |_| true).unwrap() {
+        most_bytes = most_bytes.max(disk.used_bytes());
+    }
+    assert!(most_bytes < before_bytes + (1 << 20), "{most_bytes} after {before_bytes}");
+    assert!(disk.used_bytes() < 1 << 20 && engine.view().get(&key(0)).unwrap().is_some());
+}

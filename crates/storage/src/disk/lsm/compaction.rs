@@ -160,7 +160,10 @@ impl Compaction {
             return unverified.verify_next(pace);
         }
         let newer = levels.upper.len() - pass.as_ref().map_or(0, Pass::inputs);
+        let live_bytes = || pass.as_ref().map_or_else(|| shadow::live_bytes(levels), |pass| pass.live_bytes(levels));
         if let Some(merge) = policy::upper_merge(levels, newer, &space)
+            // After a flush, the merge would copy rows that the pass drops unread.
+            && merge.bytes / 8 <= live_bytes()
             && let Ok(reserved) = store.reserve(Purpose::Merge, merge.bytes)
         {
             let merged = upper::merge((store, &reserved.disk()), levels, merge, self.last_shared, pace)?;
