@@ -9,10 +9,11 @@ use crate::{
     bounds::PAGE_BYTES,
     hash::StateHash,
     ids::{ScopeId, Slot, Store},
-    layout::{self, Body, Flushed, Horizon, RequestList, SpaceUsage, Summaries, row},
+    layout::{self, Body, Flushed, Horizon, RequestList, SpaceUsage, row},
     outcome::{Fault, RequestRecord},
     query::{Reader, SummaryScan},
     space::Space,
+    summary::Summaries,
     usage::{Account, Usage},
 };
 

@@ -238,7 +238,7 @@ pub enum Cleanup {
         /// The scope, or its twin.
         scope: ScopeId,
         /// The [rest](crate::query::SummaryScan) of the summaries, which no later write changes.
-        rest: Box<crate::layout::Summaries>,
+        rest: Box<crate::summary::Summaries>,
     },
 }
 

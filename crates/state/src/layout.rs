@@ -11,7 +11,6 @@ pub(crate) use self::{
     keys::*,
     records::*,
     spaces::SpaceUsage,
-    summaries::{SpaceSummary, Summaries},
     value::*,
 };
 use crate::outcome::Fault;

@@ -51,6 +51,7 @@ pub mod salts;
 pub mod settings;
 pub mod snapshot;
 pub mod space;
+mod summary;
 pub mod tenant;
 pub mod usage;
 

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{ids::Store, layout::Summaries, limits::Quotas};
+use crate::{ids::Store, limits::Quotas, summary::Summaries};
 
 /// The jump of a scope's revision at a restore. It exceeds what the scope can have written meanwhile. It is small enough
 /// that a revision is still exact as a JSON number after a million of them.

@@ -4,9 +4,10 @@ use storage::{Bytes, Transaction};
 
 use crate::{
     ids::ScopeId,
-    layout::{self, Summaries, row},
+    layout::{self, row},
     outcome::{Done, Fault, Rejection},
     rows::{Abort, Rows},
+    summary::Summaries,
     usage::{Account, Usage},
 };
 

@@ -24,11 +24,12 @@ use crate::{
     feature::Feature,
     ids::{ScopeId, Store},
     kv::Key,
-    layout::{self, Flushed, FlushedSpaces, SpaceSummary, SpaceUsage, Summaries, row, spaces::own_parts},
+    layout::{self, Flushed, FlushedSpaces, SpaceUsage, row, spaces::own_parts},
     outcome::{Accepted, Done, Fault, Rejection},
     query,
     rows::{Abort, Rows},
     space::Space,
+    summary::{SpaceSummary, Summaries},
     usage::{Account, Usage},
 };
 

@@ -9,13 +9,14 @@ use crate::{
     bounds::PURGE_BYTES_MAX,
     ids::{ScopeId, Store},
     layout::{
-        self, Deletion, Head, SpaceSummary, StoredValue,
+        self, Deletion, Head, StoredValue,
         members::{self, Collection, MemberCounts, PREFIX_BYTES, Unreaped},
         row,
     },
     outcome::Fault,
     rows::Rows,
     space::Space,
+    summary::SpaceSummary,
 };
 
 /// Queues the members' rows, if `old` is the head of a collection that has any. The body of a long value is removed at once.

@@ -7,7 +7,7 @@ use storage::{KeyRange, View};
 use crate::{
     ids::ScopeId,
     layout::{
-        self, Head, SpaceSummary, StoredValue, Summaries,
+        self, Head, StoredValue,
         fields::{self, Deadlines},
         members::{self, Collection, MemberCounts, Unreaped},
         pending,
@@ -18,6 +18,7 @@ use crate::{
     outcome::Fault,
     query::Reader,
     space::Space,
+    summary::{SpaceSummary, Summaries},
     usage::Account,
 };
 

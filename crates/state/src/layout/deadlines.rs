@@ -6,11 +6,12 @@
 use itertools::Itertools;
 use storage::{Bytes, KeyRange, Read};
 
-use super::{ExpiryCursor, SCOPE_PREFIX_BYTES, Summaries, damaged, load, row, row_id};
+use super::{ExpiryCursor, SCOPE_PREFIX_BYTES, damaged, load, row, row_id};
 use crate::{
     ids::{ScopeId, Store},
     outcome::Fault,
     space::Space,
+    summary::Summaries,
     usage::Account,
 };
 

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use storage::{Bytes, KeyRange, Read};
 
-use super::{SpaceSummary, Summaries, damaged, deadlines, row};
+use super::{damaged, deadlines, row};
 use crate::{
     api_keys::{Operator, Seed},
     applied::Applied,
@@ -17,6 +17,7 @@ use crate::{
     restore::Job,
     rights::Rights,
     settings::Declarations,
+    summary::{SpaceSummary, Summaries},
     usage::Account,
 };
 

@@ -11,9 +11,6 @@
 //! Rows of earlier levels other than values lie in the ranges of the home space, and a key that moves to another space leaves its members or
 //! its body behind. Such a key *links* two spaces. The reaper removes the flushed keys of a space that has links.
 
-use std::ops::{Add, Neg};
-
-use serde::{Deserialize, Serialize};
 use storage::{Bytes, KeyRange};
 
 use super::{IdKey, SCOPE_PREFIX_BYTES, decode_value, is_plain, row, spaces::own_parts, value_key};
@@ -21,109 +18,26 @@ use crate::{
     hash::StateHash,
     ids::{ScopeId, Store},
     space::Space,
+    summary::SpaceSummary,
 };
 
-/// The sums over the rows in the ranges of one space, or a change of these sums.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct SpaceSummary {
-    /// Their part of the state's hash.
-    pub(crate) hash: StateHash,
-    /// Zero unless a key links this space to another.
-    pub(crate) links: i64,
-    /// The rows in a numbered space's deadline index.
-    pub(crate) deadlines: i64,
-    /// A numbered space's part of the scope's [`MemberCounts`](super::members::MemberCounts). The home space has the rest.
-    pub(crate) members: i64,
-    pub(crate) unreaped_bytes: i64,
-}
-
-impl SpaceSummary {
-    pub(crate) fn of_hash(hash: StateHash) -> Self {
-        Self { hash, ..Self::default() }
-    }
-
-    /// The part that [`SpaceSummary::of_row`] adds up.
-    pub(crate) fn without_members(self) -> Self {
-        Self { members: 0, unreaped_bytes: 0, ..self }
-    }
-
-    /// Visits what a row with this hash adds to the summaries of its scope, if it is one of [`row::OF_KEYS`].
-    #[inline]
-    pub(crate) fn of_row(key: &[u8], value: &[u8], hash: StateHash, mut add: impl FnMut(ScopeId, Space, Self)) {
-        let Some(scope) = row::scope_of_keys(key) else { return };
-        let space = space_of(key);
-        add(scope, space, Self { deadlines: row::SPACE_DEADLINE.has(key).into(), ..Self::of_hash(hash) });
-        if row::VALUE.has(key)
-            && !(space == Space::HOME && is_plain(value))
-            && let Ok(stored) = decode_value(value)
-        {
-            let index = stored.deadline(scope, &[]).map(|deadline| deadline.space);
-            let others = [Some(stored.space.unwrap_or_default()), index, stored.content_id().map(Space::of_id)];
-            for other in others.into_iter().flatten().filter(|other| *other != space) {
-                [space, other].into_iter().for_each(|end| add(scope, end, Self { links: 1, ..Self::default() }));
-            }
+/// Visits what a row with this hash adds to the summaries of its scope, if it is one of [`row::OF_KEYS`].
+#[inline]
+pub(crate) fn of_row(key: &[u8], value: &[u8], hash: StateHash, mut add: impl FnMut(ScopeId, Space, SpaceSummary)) {
+    let Some(scope) = row::scope_of_keys(key) else { return };
+    let space = space_of(key);
+    add(scope, space, SpaceSummary { deadlines: row::SPACE_DEADLINE.has(key).into(), ..SpaceSummary::of_hash(hash) });
+    if row::VALUE.has(key)
+        && !(space == Space::HOME && is_plain(value))
+        && let Ok(stored) = decode_value(value)
+    {
+        let index = stored.deadline(scope, &[]).map(|deadline| deadline.space);
+        let others = [Some(stored.space.unwrap_or_default()), index, stored.content_id().map(Space::of_id)];
+        for other in others.into_iter().flatten().filter(|other| *other != space) {
+            [space, other]
+                .into_iter()
+                .for_each(|end| add(scope, end, SpaceSummary { links: 1, ..SpaceSummary::default() }));
         }
-    }
-}
-
-impl Add for SpaceSummary {
-    type Output = Self;
-
-    #[inline]
-    fn add(self, other: Self) -> Self {
-        Self {
-            hash: self.hash + other.hash,
-            links: self.links.wrapping_add(other.links),
-            deadlines: self.deadlines.wrapping_add(other.deadlines),
-            members: self.members.wrapping_add(other.members),
-            unreaped_bytes: self.unreaped_bytes.wrapping_add(other.unreaped_bytes),
-        }
-    }
-}
-
-impl Neg for SpaceSummary {
-    type Output = Self;
-
-    #[inline]
-    fn neg(self) -> Self {
-        Self {
-            hash: -self.hash,
-            links: self.links.wrapping_neg(),
-            deadlines: self.deadlines.wrapping_neg(),
-            members: self.members.wrapping_neg(),
-            unreaped_bytes: self.unreaped_bytes.wrapping_neg(),
-        }
-    }
-}
-
-/// The summaries of the spaces of one scope.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Summaries {
-    pub(super) home: SpaceSummary,
-    /// Those that are not zero, in the order of their numbers.
-    pub(super) numbered: Vec<(Space, SpaceSummary)>,
-}
-
-impl Summaries {
-    pub(crate) fn of(&self, space: Space) -> SpaceSummary {
-        self.iter().find(|(other, _)| *other == space).unwrap_or_default().1
-    }
-
-    /// The home space, and each numbered space whose summary is not zero.
-    pub(crate) fn iter(&self) -> impl Iterator<Item = (Space, SpaceSummary)> {
-        [(Space::HOME, self.home)].into_iter().chain(self.numbered.iter().copied())
-    }
-
-    #[inline]
-    pub(crate) fn add(&mut self, space: Space, change: SpaceSummary) {
-        if space == Space::HOME {
-            return self.home = self.home + change;
-        }
-        match self.numbered.binary_search_by_key(&space.byte(), |(other, _)| other.byte()) {
-            Ok(at) => self.numbered[at].1 = self.numbered[at].1 + change,
-            Err(at) => self.numbered.insert(at, (space, change)),
-        }
-        self.numbered.retain(|(_, summary)| *summary != SpaceSummary::default());
     }
 }
 

@@ -11,6 +11,7 @@ use crate::{
     limits::Quotas,
     registry::{RegistryState, Standing},
     space::Space,
+    summary::{SpaceSummary, Summaries},
     usage::{Account, Usage},
 };
 

@@ -7,8 +7,9 @@ use crate::{
     command::Cleanup,
     hash::StateHash,
     ids::ScopeId,
-    layout::{self, SpaceSummary, Summaries, row},
+    layout::{self, row},
     outcome::Fault,
+    summary::Summaries,
     usage::Account,
 };
 
@@ -39,7 +40,7 @@ impl SummaryScan {
                     self.ranges.push(KeyRange { start: key, ..range });
                     return Ok(None);
                 }
-                SpaceSummary::of_row(&key, &value, StateHash::of_row(&key, &value), |_, space, part| {
+                layout::summaries::of_row(&key, &value, StateHash::of_row(&key, &value), |_, space, part| {
                     self.rest.add(space, part)
                 });
                 bytes += key.len() + value.len();

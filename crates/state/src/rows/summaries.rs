@@ -10,9 +10,10 @@ use crate::{
     feature::Feature,
     hash::StateHash,
     ids::{ScopeId, Store},
-    layout::{SpaceSummary, Summaries},
+    layout,
     outcome::Fault,
     space::Space,
+    summary::{SpaceSummary, Summaries},
 };
 
 /// Most commands change one space.
@@ -36,7 +37,7 @@ impl<T: Transaction> Rows<T> {
         let hash = StateHash::of_row(key, value);
         self.hash = self.hash + if is_added { hash } else { -hash };
         if self.has_summaries() {
-            SpaceSummary::of_row(key, value, hash, |scope, space, part| {
+            layout::summaries::of_row(key, value, hash, |scope, space, part| {
                 self.change_summary(scope, space, if is_added { part } else { -part });
             });
         }
