@@ -147,7 +147,7 @@ lint_scripts() {
         typed=(bench/expiry.py bench/hits.py bench/pipelines.py bench/replicated.py bench/resp.py bench/backup.py bench/large.py)
         typed+=(bench/applications.py bench/heavy.py bench/isolation.py bench/members.py bench/moving.py bench/ranks.py bench/readers.py bench/relay.py)
         typed+=(bench/backlog.py bench/bulky.py bench/capacity.py bench/distances.py bench/small.py bench/history.py bench/many.py bench/train.py bench/patience.py bench/streams.py bench/tenants.py bench/watch.py)
-        typed+=(bench/commits.py bench/slow_disk.py bench/unattended.py bench/volume.py)
+        typed+=(bench/command_costs.py bench/commits.py bench/slow_disk.py bench/unattended.py bench/volume.py)
         typed+=(crates/commands/tests/differential/*.py crates/server/tests/commands/compat/{record*,peer_tap}.py)
         "$tools/ruff" check --no-cache "${typed[@]}" crates/server/tests/redis
         "$tools/mypy" --cache-dir /dev/null --follow-imports silent "${typed[@]}"
@@ -251,10 +251,20 @@ count_instructions() {
     fi
 }
 
+# The allocations and the readings of a clock that a command costs.
+count_costs() {
+    if getconf GNU_LIBC_VERSION >/dev/null 2>&1 && command -v python3 >/dev/null; then
+        bench/command_costs.py --insid "$target/debug/insid"
+    else
+        testing/skip.sh command-costs "glibc or python3 is not installed"
+    fi
+}
+
 check_programs() {
     # What the workflow runs on macOS.
     step smoke testing/smoke.sh "$target/debug"
     step instructions count_instructions
+    step costs count_costs
 }
 
 gate() {

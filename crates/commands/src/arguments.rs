@@ -5,6 +5,7 @@ use std::ops::RangeInclusive;
 use bytes::{Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
+use state::kv::Value;
 
 use crate::error::Error;
 
@@ -77,6 +78,12 @@ impl Arguments {
             rest = tail;
             Some(arg)
         })
+    }
+
+    /// One of the arguments as a value. It shares the buffer if it is nearly all of it, and so keeps little else alive.
+    pub(crate) fn value(&self, argument: &[u8]) -> Value {
+        let is_most = self.0.len() > ARENA_BYTES && argument.len() >= self.0.len() / 16 * 15;
+        if is_most { self.0.slice_ref(argument).into() } else { Value::copy_of(argument) }
     }
 
     /// The size of the buffer.

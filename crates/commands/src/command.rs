@@ -2,7 +2,7 @@
 
 use resp::reply::Sink;
 use serde::{Deserialize, Serialize};
-use state::{api_keys::Entity, collection::Kind, command::Write, rights::Rights};
+use state::{api_keys::Entity, collection::Kind, command::Write, kv::Value, rights::Rights};
 
 pub use self::spec::Spec;
 use self::{describe::Describe, spec::Access};
@@ -129,7 +129,7 @@ impl Op<'_> {
 pub enum Route {
     /// It writes nothing, and runs on a view of the node that received it.
     Read,
-    /// It reads nothing, and its [writes](Command::writes) go straight into the log.
+    /// It is one [write](Command::write) that reads nothing. It runs in the executor too, where it needs no transaction.
     Write,
     /// It reads and writes, and runs in the executor on the store's leader.
     Executor,
@@ -204,7 +204,7 @@ impl<'a> Command<'a> {
     pub fn route(&self) -> Route {
         match &self.op {
             Op::String(op) if op.is_blind() => Route::Write,
-            Op::Delete(_) => Route::Write,
+            Op::Delete([_]) => Route::Write,
             Op::Eval(_) | Op::Call(_) => Route::Executor,
             _ if self.spec.writes() => Route::Executor,
             _ => Route::Read,
@@ -230,22 +230,19 @@ impl<'a> Command<'a> {
         }
     }
 
-    /// Appends the writes of a command on [`Route::Write`]. Several writes must be applied atomically.
+    /// The write of a command on [`Route::Write`]. `own` makes a value of one of its arguments.
     ///
     /// # Errors
-    /// If a key or a value is invalid. Nothing is appended then.
-    pub fn writes(&self, (database, sizes): (Database, Sizes), writes: &mut Vec<Write>) -> Result<Answer, Error> {
+    /// If its key or its value is invalid.
+    pub fn write(
+        &self,
+        database: Database,
+        sizes: Sizes,
+        own: impl Fn(&[u8]) -> Value,
+    ) -> Result<(Write, Answer), Error> {
         match &self.op {
-            Op::String(op) => {
-                let (write, answer) = op.write(sizes.key(database, self.args[1])?, sizes.value_bytes_max)?;
-                writes.push(write);
-                Ok(answer)
-            }
-            Op::Delete(names) => {
-                let start = writes.len();
-                let appended = deletes(names, database, sizes).try_for_each(|write| write.map(|it| writes.push(it)));
-                appended.inspect_err(|_| writes.truncate(start)).map(|()| Answer::Integer)
-            }
+            Op::String(op) => op.write(sizes.key(database, self.args[1])?, sizes.value_bytes_max, own),
+            Op::Delete(names) => Ok((deletes(names, database, sizes).next().expect("it has a key")?, Answer::Integer)),
             _ => unreachable!("the command is on another route"),
         }
     }

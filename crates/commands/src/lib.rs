@@ -34,7 +34,7 @@ pub use self::{
     server::info::info,
     step::{Outcome, Part, Step, Watched, trimming},
     transaction::{Answer, Capacity, Context, Effects, Sizes, Transaction, WriteBatch},
-    views::{StoreReader, Views},
+    views::{Snapshot, StoreReader, Views},
     work::{Allowance, BULK_KEYS_MIN, Work, delete_time},
 };
 

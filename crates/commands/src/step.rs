@@ -6,19 +6,19 @@
 use resp::reply::{Version, Writer};
 use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
-use state::{ids::Store, kv::Key};
+use state::{command::Write, ids::Store, kv::Key};
 
 use crate::{
     Database,
     arguments::{ArgList, Arguments},
-    command::{Command, Op, Spec},
+    command::{Command, Op, Route, Spec},
     error::{Abort, Error},
     host::Waiter,
     portion::Trimmed,
     script::Invocation,
     seen::Seen,
     source::Source,
-    transaction::{Effects, Transaction},
+    transaction::{Answer, Effects, Sizes, Transaction},
 };
 
 mod outcome;
@@ -173,6 +173,20 @@ impl Step {
                 Part::Publish(..) | Part::Pop(..) | Part::Trim(..) => false,
             })
         })
+    }
+
+    /// Whether the step is one command on [`Route::Write`].
+    pub fn is_blind(&self) -> bool {
+        matches!(self, Self::Single(Part::Command(args)) if Command::parse(&args.split()).is_ok_and(|it| it.route() == Route::Write))
+    }
+
+    /// The write of a step that [is blind](Step::is_blind).
+    ///
+    /// # Errors
+    /// If its key or its value is invalid.
+    pub fn blind_write(&self, database: Database, sizes: Sizes) -> Result<(Write, Answer), Error> {
+        let Self::Single(Part::Command(args)) = self else { unreachable!("a blind step is one command") };
+        Command::parse(&args.split())?.write(database, sizes, |value| args.value(value))
     }
 
     /// Whether the step is an `EXEC` after `WATCH`.

@@ -5,7 +5,7 @@ use std::ops::Range;
 use resp::reply::Sink;
 use state::{
     command::{Counter, Write},
-    kv::Key,
+    kv::{Key, Value},
 };
 
 use self::set::{Condition, Expiry, Set, SetOptions, Syntax};
@@ -92,9 +92,14 @@ impl Op<'_> {
     }
 
     /// The write of a command that [is blind](Op::is_blind).
-    pub(crate) fn write(&self, key: Key, value_bytes_max: usize) -> Result<(Write, Answer), Error> {
+    pub(crate) fn write(
+        &self,
+        key: Key,
+        value_bytes_max: usize,
+        own: impl Fn(&[u8]) -> Value,
+    ) -> Result<(Write, Answer), Error> {
         match self {
-            Self::Set(set) => set.write(key, value_bytes_max),
+            Self::Set(set) => set.write(key, value_bytes_max, own),
             Self::Add(delta) => Ok((Write::Add { key, delta: *delta, counter: Counter::Signed }, Answer::Integer)),
             _ => unreachable!("the command reads its key"),
         }
@@ -104,7 +109,7 @@ impl Op<'_> {
         match *self {
             Self::Set(set) => set.run(key, tx, reply)?,
             Self::Add(_) => {
-                let (write, answer) = self.write(key, tx.value_bytes_max())?;
+                let (write, answer) = self.write(key, tx.value_bytes_max(), Value::copy_of)?;
                 answer.write(tx.apply(write)?, reply);
             }
             Self::Get => reply.optional(tx.get_string(&key)?.as_ref().map(Entry::value)),

@@ -76,7 +76,7 @@ impl Node {
 
     /// Takes the views that an aborted command needs.
     pub fn provide(&self, views: &mut Views, need: &Abort) {
-        let reader = |store| Box::new(self.store(store).reader());
+        let reader = |store| crate::Snapshot::Memory(self.store(store).reader());
         match *need {
             Abort::NeedsView(store) => views.insert(store, reader(store), self.unix_ms()),
             Abort::NeedsAlignment(store) => {

@@ -6,6 +6,8 @@
 //! 2. A transaction may read the older view and then the newer one.
 //! 3. A transaction that then returns to the older view runs again on [aligned](Views::align) views, which show one moment.
 
+use std::ops::Deref;
+
 use state::{
     Fault,
     collection::{Pace, RowSource, Source},
@@ -17,6 +19,7 @@ use state::{
     space::Space,
     usage::Usage,
 };
+use storage::{Engine, disk::DiskEngine, memory::MemoryEngine};
 
 use crate::{
     error::{Abort, Done},
@@ -82,9 +85,29 @@ impl<V: storage::View> StoreReader for Reader<V> {
     }
 }
 
+/// Holds a [`StoreReader`] without an allocation.
+pub enum Snapshot {
+    /// A reader of the disk engine.
+    Disk(Reader<<DiskEngine as Engine>::View>),
+    /// A reader of the memory engine.
+    Memory(Reader<<MemoryEngine as Engine>::View>),
+}
+
+impl Deref for Snapshot {
+    type Target = dyn StoreReader;
+
+    #[inline]
+    fn deref(&self) -> &Self::Target {
+        match self {
+            Self::Disk(reader) => reader,
+            Self::Memory(reader) => reader,
+        }
+    }
+}
+
 /// A view of one store.
 struct View {
-    reader: Box<dyn StoreReader>,
+    reader: Snapshot,
     /// The store's time for this view, in milliseconds. Expiries are compared with it.
     now_ms: u64,
     /// A time that counts as logged, or 0.
@@ -108,7 +131,7 @@ pub struct Views {
     /// Which view was taken first, while there are two.
     older: Option<Store>,
     /// Set while the views are aligned: an earlier reader of the newer view's store, taken before the older view.
-    witness: Option<Box<dyn StoreReader>>,
+    witness: Option<Box<Snapshot>>,
 }
 
 impl Views {
@@ -121,7 +144,7 @@ impl Views {
     }
 
     /// Adds the newest view. Expiries are compared with `now_ms`.
-    pub fn insert(&mut self, store: Store, reader: Box<dyn StoreReader>, now_ms: u64) {
+    pub fn insert(&mut self, store: Store, reader: Snapshot, now_ms: u64) {
         self.views[store as usize] = Some(View { reader, now_ms, settled_ms: 0 });
         self.older = Some(Self::other(store)).filter(|other| self.has(*other));
         self.witness = None;
@@ -147,8 +170,8 @@ impl Views {
 
     /// Adds a reader of the newer view's store that was taken before both views. A key that is the same in that reader and
     /// in the newer view was also so in between, so both stores can be read as of the moment of the older view.
-    pub fn align(&mut self, witness: Box<dyn StoreReader>) {
-        self.witness = Some(witness);
+    pub fn align(&mut self, witness: Snapshot) {
+        self.witness = Some(Box::new(witness));
     }
 
     /// Whether there is a view of this store.

@@ -195,6 +195,11 @@ impl<E: Engine> Group<E> {
         self.inner.time.now_ms()
     }
 
+    /// As [`Group::now_ms`], for a caller that has just read the [boot clock](Env::boottime).
+    pub fn ms_at(&self, boottime: Duration) -> u64 {
+        self.inner.time.ms_at(boottime)
+    }
+
     /// Whether this member's state has reached [`BASE_LEVEL`](state::feature::BASE_LEVEL).
     pub fn has_base_level(&self) -> bool {
         self.local().applied().is_ok_and(|applied| applied.feature_level >= state::feature::BASE_LEVEL)

@@ -110,7 +110,12 @@ impl GroupTime {
 
     /// Returns the group's time as this member knows it. On a follower it may be slightly behind the leader's.
     pub(crate) fn now_ms(&self) -> u64 {
-        to_ms(self.clock_us().saturating_add(self.offset_us.load(Ordering::Relaxed)))
+        self.ms_at(self.clock())
+    }
+
+    /// The group's time at a reading of this member's boot clock.
+    pub(crate) fn ms_at(&self, boottime: Duration) -> u64 {
+        to_ms(micros(boottime).saturating_add(self.offset_us.load(Ordering::Relaxed)))
     }
 
     /// Returns the group's time, before which no appointment is kept from now on.

@@ -41,6 +41,11 @@ pub trait LocalLog: Send + Sync + 'static {
     /// Lets the log keep several writes in flight from now on. Directory format 14 lacks their records.
     fn allow_overlap(&self) {}
 
+    /// Whether the disk is so slow that writes would overlap, if they came at once.
+    fn is_slow(&self) -> bool {
+        false
+    }
+
     /// Whether the log now begins a write without waiting for the earlier ones.
     fn overlaps(&self) -> bool {
         false

@@ -49,6 +49,8 @@ pub(crate) struct Batch {
     pub(crate) steps_max: usize,
     /// Whether an earlier attempt has failed on a conflict.
     pub(crate) has_conflicted: bool,
+    /// As [`WriteRequest::evicted_bytes`](service::WriteRequest::evicted_bytes).
+    pub(crate) evicted_bytes: u64,
     /// Set if the batch is a [trial](crate::trial): when that ends.
     pub(crate) trial_until: Option<Instant>,
 }
@@ -66,8 +68,10 @@ pub(crate) struct Ran {
     pub(crate) steps: usize,
     /// The deadline of the commit.
     pub(crate) deadline: Instant,
-    /// The scope's revision before the writes.
+    /// The scope's revision in the view.
     pub(crate) revision: u64,
+    /// Set if the batch has run [ahead](crate::chain).
+    pub(crate) last: Option<Last>,
     /// Whether the batch may take further jobs.
     pub(crate) is_open: bool,
     /// The blocked clients that were summoned last, and the number of writes for which that is done.
@@ -75,6 +79,14 @@ pub(crate) struct Ran {
     supplied: usize,
     /// The reservation for the memory of the writes.
     pub(crate) held: Held,
+}
+
+/// The link that a batch has run ahead of.
+#[derive(Clone, Copy)]
+pub(crate) struct Last {
+    pub(crate) token: u64,
+    /// When its chain ends.
+    pub(crate) until: Instant,
 }
 
 impl Ran {
@@ -86,8 +98,9 @@ impl Ran {
             writers,
             has_effects: false,
             steps: 0,
-            deadline: Instant::now(),
+            deadline: fair::now(),
             revision,
+            last: None,
             is_open: true,
             muster: None,
             supplied: 0,
@@ -106,7 +119,16 @@ impl Ran {
 
 impl Batch {
     pub(crate) fn new(store: Store, caller: Arc<KnownCaller>, jobs: Vec<Job>) -> Self {
-        Self { store, caller, jobs, views: Views::default(), steps_max: 0, has_conflicted: false, trial_until: None }
+        Self {
+            store,
+            caller,
+            jobs,
+            views: Views::default(),
+            steps_max: 0,
+            has_conflicted: false,
+            evicted_bytes: 0,
+            trial_until: None,
+        }
     }
 
     /// The result before the first job.
@@ -140,12 +162,12 @@ impl Batch {
         is_open.map(drop)
     }
 
-    /// Takes and runs the jobs that have arrived since. The batch must have writes, or be confirmed later.
+    /// Takes and runs the jobs that have arrived since. The batch must have writes.
     pub(crate) fn run_waiting(&mut self, executor: &Executor, ran: &mut Ran) {
         let Ok(now_ms) = executor.service.now_ms(self.store) else { return ran.is_open = false };
         self.views.advance(self.store, now_ms);
         let (id, steps_max) = ((self.caller.scope(), self.store), self.steps_max.saturating_sub(ran.steps));
-        let (mut jobs, now) = (executor.queues.take_of(id, &self.caller, steps_max, Purpose::Batch), Instant::now());
+        let (mut jobs, now) = (executor.queues.take_of(id, &self.caller, steps_max, Purpose::Batch), fair::now());
         ran.is_open = !jobs.is_empty();
         self.jobs.append(&mut jobs);
         fair::lap(now);
@@ -177,16 +199,15 @@ impl Batch {
     /// # Errors
     /// If the first step needs another view. The batch then runs again.
     pub(crate) fn run(&self, node: Node<'_>, ran: &mut Ran) -> Result<bool, Abort> {
-        let (began, jobs) = (Instant::now(), &self.jobs[ran.responses.len()..]);
+        let (began, jobs) = (fair::checkpoint(), &self.jobs[ran.responses.len()..]);
         ran.responses.reserve(jobs.len());
         for job in jobs {
-            let now = fair::checkpoint();
+            let now = fair::now();
             let is_observed = job.request.is_observed;
             if (ran.steps > 0 && now > began + BATCH_TIME_MAX) || (is_observed && !ran.writers.is_empty()) {
                 return Ok(false);
             }
-            let ended = Vec::with_capacity(job.request.steps.len());
-            let mut response = Response { ended, ..Response::default() };
+            let mut response = job.draft(job.request.steps.len());
             let goes_on = self.run_job(node, job, (began, now), ran, &mut response)?;
             if !response.ended.is_empty() || response.failure.is_some() {
                 ran.responses.push(response);
@@ -198,14 +219,14 @@ impl Batch {
         Ok(true)
     }
 
-    /// Whether the next batch may run [ahead](crate::ahead) on this one's view and writes.
+    /// Whether the next batch may run [ahead](crate::chain) on this one's view and writes.
     pub(crate) fn may_go_on(&self, ran: &Ran) -> bool {
         !ran.writes.is_full() && self.views.older().is_none() && !self.jobs[0].request.has_extra_time
     }
 
     /// Notes how long each job has waited, when the commit begins.
     pub(crate) fn end_waits(&self, responses: &mut [Response]) {
-        let ended = Instant::now();
+        let ended = fair::now();
         for (job, Response { timing, .. }) in self.jobs.iter().zip(responses) {
             timing.waiting_ns = ((ended - job.waits_since).as_nanos() as u64).saturating_sub(timing.running_ns);
         }
@@ -233,6 +254,7 @@ impl Batch {
                 *response = Response::failed(&job.request, &error);
             }
             ran.steps += 1;
+            fair::checkpoint();
             return Ok(ran.steps < self.steps_max);
         }
         let goes_on = self.run_steps(node, job, times, ran, response)?;

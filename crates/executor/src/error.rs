@@ -93,6 +93,15 @@ impl Error {
         })
     }
 
+    /// The same error for a client of HTTP.
+    pub(crate) fn into_service(self) -> service::Error {
+        match self {
+            Self::Service(error) => error,
+            Self::NoAuth => service::Error::Unauthorized,
+            _ => service::Error::Overloaded,
+        }
+    }
+
     /// What an attempt has waited for that ends with this error.
     pub(crate) fn wait(&self) -> Option<Wait> {
         match (self, self.class()) {

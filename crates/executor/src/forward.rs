@@ -25,15 +25,21 @@ use crate::{
 
 /// The most steps in one message, unless its last request has more.
 pub(crate) const STEPS_MAX: usize = 512;
+/// The most messages that one queue has on their way to the leader. Further jobs wait, and share the next message.
+pub(crate) const IN_FLIGHT_MAX: usize = 4;
 /// The most bytes of a request that is forwarded. That includes the texts of its scripts.
 const REQUEST_BYTES_MAX: usize = 4 << 20;
 
 /// Whether the job goes to the leader. One that is too large for a message runs on the node that received it. So does a transaction
-/// that may record a job whose pop the leader does not know.
-pub(crate) fn may_send(executor: &Executor, Job { request, caller, .. }: &Job) -> bool {
-    let is_transaction = request.steps.iter().all(|step| matches!(step, Step::Exec { .. }));
-    request.message_bytes() <= REQUEST_BYTES_MAX
-        && !(is_transaction && executor.service.needs_own_credit(caller, request.store, request.bytes()))
+/// that may record a job whose pop the leader does not know. A large write does so unless it may need the grace beyond the quota,
+/// because the log forwards it without delaying small ones. The log also forwards all plain writes.
+pub(crate) fn may_send(executor: &Executor, job @ Job { request, caller, .. }: &Job) -> bool {
+    let (service, is_transaction) =
+        (&executor.service, request.steps.iter().all(|step| matches!(step, Step::Exec { .. })));
+    request.plain.is_none()
+        && request.message_bytes() <= REQUEST_BYTES_MAX
+        && !(is_transaction && service.needs_own_credit(caller, request.store, request.bytes()))
+        && (!job.is_large_write() || service.is_near_quota(&caller.caller, request.store, request.bytes()))
 }
 
 /// Sends jobs to the leader at `address`, and gives each its response.

@@ -1,7 +1,7 @@
 //! Takes requests from this node's connections and from other nodes, and starts the workers of their queues.
 
-use std::sync::atomic::Ordering::Relaxed;
 use std::{
+    pin::pin,
     sync::{Arc, Weak},
     time::Duration,
 };
@@ -10,21 +10,23 @@ use futures_util::future::join_all;
 use node::peer_service::Forwarded;
 use peer::message::{Ask, Opaque, Told};
 use pubsub::{Counts, Question};
-use service::{
-    admission::callers::KnownCaller,
-    ledger::{Pool, Resource},
-};
+use service::ledger::{Pool, Resource};
 use state::ids::{ApiKeyHash, Store};
-use tokio::{sync::mpsc::UnboundedReceiver, time::Instant};
+use tokio::{
+    sync::mpsc::UnboundedReceiver,
+    time::{Instant, timeout_at},
+};
 
 use crate::{
-    Executor,
+    Executor, blind, chain,
     error::Error,
     job::{Job, Origin, Submitter},
+    mailbox::Whereabouts,
     request::{Failure, Request, Response, Timing},
+    submit::{Attempt, Client},
     summons::Summons,
     wire::{self, Message},
-    worker::Worker,
+    worker::{InFlight, Worker},
 };
 
 /// The most bytes of large replies in the response to one message. With the small replies they fit a peer's message.
@@ -39,7 +41,7 @@ const CENSUS_WAIT_MAX: Duration = Duration::from_millis(500);
 pub(crate) async fn serve_peers(executor: Weak<Executor>, mut inbox: UnboundedReceiver<Forwarded>) {
     while let Some((bytes, way_back)) = inbox.recv().await {
         let executor = executor.upgrade();
-        tokio::spawn(async move {
+        tokio::spawn(fair::untimed(async move {
             let message = executor.zip(wire::decode_message(&bytes));
             drop(bytes);
             // Sending fails only if the other node has given up.
@@ -55,43 +57,69 @@ pub(crate) async fn serve_peers(executor: Weak<Executor>, mut inbox: UnboundedRe
                 }
                 None => None,
             }));
-        });
+        }));
     }
 }
 
 impl Executor {
-    /// Queues a request. Its response has replies to the first steps, or to all of them.
-    pub(crate) fn enqueue(
+    /// Queues a request, and waits for its response, which may cover only the first steps. A job that may have taken effect
+    /// without a response returns its submitter too.
+    ///
+    /// A blind request of a tenant that sends one at a time is a batch by itself. Its client's task commits it, and it needs no worker.
+    pub(crate) async fn execute<C: Client>(
         self: &Arc<Self>,
-        request: Request,
-        caller: Arc<KnownCaller>,
-        deadline: Instant,
-        summons: Option<Summons>,
-    ) -> Submitter {
-        let is_lone =
-            !caller.meter.redis.shares_batches.load(Relaxed) && self.service.executing_leader(request.store).is_none();
-        let (mut job, mut submitter) = Job::new(request, caller, deadline, Origin::Connection);
-        job.muster = summons.as_ref().and_then(Summons::muster);
-        match self.queues.push([job]) {
-            // The commands of a thousand tenants may all be read before the first one runs. The last must not miss their deadlines.
-            Some(id) if is_lone => {
-                submitter.allow_delay();
-                tokio::spawn(Worker::prompt(self.clone(), id).run());
+        (request, summons): (Request, Option<Summons>),
+        client: &mut C,
+        attempt: &Attempt,
+    ) -> Result<(Response, Option<Submitter>), Error> {
+        let (caller, store) = (client.caller()?.clone(), request.store);
+        let is_lone = chain::is_lone(&caller) && self.service.executing_leader(store).is_none();
+        let mailbox = client.context().next_mailbox.take().unwrap_or_default();
+        let (mut job, mut submitter) = Job::new(request, caller, attempt.deadline, Origin::Connection, mailbox);
+        let (id, mut is_awaited) = (job.queue_id(), true);
+        if is_lone && job.is_blind() && self.queues.begin_alone(id) {
+            let (_in_flight, committing) = (InFlight(self, id), pin!(blind::commit(self, vec![job])));
+            is_awaited = attempt.outlast(client, committing, || Whereabouts::Sent).await.is_some();
+        } else {
+            job.muster = summons.as_ref().and_then(Summons::muster);
+            match self.queues.push([job]) {
+                // The commands of a thousand tenants may all be read before the first one runs. The last must not miss their deadlines.
+                Some(id) if is_lone => {
+                    submitter.allow_delay();
+                    tokio::spawn(Worker::prompt(self.clone(), id).run());
+                }
+                Some(id) => drop(tokio::spawn(Worker::new(self.clone(), id).run())),
+                None => {}
             }
-            Some(id) => drop(tokio::spawn(Worker::new(self.clone(), id).run())),
-            None => {}
+            drop(summons);
+            drop(timeout_at(attempt.deadline, submitter.mailbox.closed()).await);
         }
-        submitter
+        let mut response = submitter.mailbox.take();
+        if response.is_none() && is_awaited {
+            let whereabouts = || submitter.mailbox.whereabouts(self.service.leader_term(store));
+            response =
+                Box::pin(async { attempt.outlast(client, pin!(self.response(&submitter)), whereabouts).await }).await;
+        }
+        let (response, stranded) = match response {
+            Some(response) => {
+                client.context().used_mailbox = Some(submitter.mailbox);
+                (response, None)
+            }
+            None if submitter.withdraw() => (self.withdrawn(store), None),
+            None => (Response::of(Failure::OutcomeUnknown), Some(submitter)),
+        };
+        fair::edit_lap(|lap| lap.explain_idle(response.timing.running_ns, response.timing.waiting_ns));
+        Ok((response, stranded))
     }
 
     /// Waits for the response to a job. It is safe to cancel.
-    pub(crate) async fn response(&self, submitter: &mut Submitter) -> Response {
+    pub(crate) async fn response(&self, submitter: &Submitter) -> Response {
         let store = submitter.store;
         submitter.response(|at| self.service.extend(store, at)).await.unwrap_or_else(|| self.withdrawn(store))
     }
 
     /// The response to a job that has not begun in time. It may have waited for a commit that has no quorum.
-    pub(crate) fn withdrawn(&self, store: Store) -> Response {
+    fn withdrawn(&self, store: Store) -> Response {
         let is_slow = self.service.has_quorum(store) || self.service.executing_leader(store).is_some();
         let timing = Timing { waiting_ns: u64::MAX, ..Timing::default() };
         Response { timing, ..Response::of(if is_slow { Failure::Overloaded } else { Failure::NoLeader }) }
@@ -127,12 +155,14 @@ impl Executor {
         let clock_skew_ms = skew_ms.filter(|skew_ms| skew_ms.unsigned_abs() >= CLOCK_SKEW_MIN_MS).unwrap_or(0);
         let replies = Pool::new(Resource::AnswerBytes, REPLIES_BYTES_MAX, 0);
         let (now, origin) = (Instant::now(), Origin::Follower { replies, clock_skew_ms });
-        let job = |(request, ms)| Job::new(request, caller.clone(), now + Duration::from_millis(ms), origin.clone());
-        let (jobs, mut submitters): (Vec<_>, Vec<_>) = requests.into_iter().map(job).unzip();
+        let job = |(request, ms)| {
+            Job::new(request, caller.clone(), now + Duration::from_millis(ms), origin.clone(), Arc::default())
+        };
+        let (jobs, submitters): (Vec<_>, Vec<_>) = requests.into_iter().map(job).unzip();
         if let Some(id) = self.queues.push(jobs) {
             // A batch may wait for the disk, which must not delay the threads that answer peers.
             self.threads.spawn(Worker::new(self.clone(), id).run());
         }
-        join_all(submitters.iter_mut().map(|submitter| self.response(submitter))).await
+        join_all(submitters.iter().map(|submitter| self.response(submitter))).await
     }
 }

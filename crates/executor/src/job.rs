@@ -1,15 +1,8 @@
 //! A request in a queue, and the task that waits for its response.
-//!
-//! The submitter must answer its client in time, and must say truthfully whether the request may have taken effect. So the
-//! worker *claims* a job before its writes leave the node or enter the log, and a submitter that gives up *withdraws* it.
-//! Only one of the two succeeds.
 
 use std::{
     mem,
-    sync::{
-        Arc,
-        atomic::{AtomicU8, AtomicU32, AtomicU64, Ordering},
-    },
+    sync::{Arc, atomic::Ordering},
     time::Duration,
 };
 
@@ -21,55 +14,20 @@ use state::{
     ids::{ScopeId, Store},
 };
 use timing::{REQUEST_TIME_MAX, STALL_DELAY_MAX, WAY_BACK};
-use tokio::{
-    sync::oneshot,
-    time::{Instant, timeout_at},
-};
+use tokio::time::{Instant, timeout_at};
 
 use crate::{
     error::Error,
+    mailbox::{Mailbox, Sender},
     request::{Failure, Request, Response},
     summons::Muster,
 };
 
-const WAITING: u8 = 0;
-const CLAIMED: u8 = 1;
-const WITHDRAWN: u8 = 2;
+/// A blind write of this size shares no batch with a transaction, which would copy it.
+const LARGE_WRITE_BYTES: usize = 64 * 1024;
 
 /// The delay of a job whose worker has not begun.
 const DELAY_UNKNOWN: u32 = u32::MAX;
-
-/// What a job and its submitter share.
-#[derive(Default)]
-pub(crate) struct State {
-    stage: AtomicU8,
-    /// How long the job's new worker has waited for a thread.
-    delay_ms: AtomicU32,
-    /// The term of the leader to which the job was forwarded, or 0.
-    forwarded_in: AtomicU64,
-}
-
-/// Where an attempt is that has no response yet.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Whereabouts {
-    /// It can still be withdrawn.
-    Queued,
-    /// It has left the node, or entered the log.
-    Sent,
-    /// It was forwarded to a leader that has been replaced since. That node may still answer.
-    Stranded,
-}
-
-impl State {
-    /// `term` is that of the store's leader, if one is known.
-    pub(crate) fn whereabouts(&self, term: Option<u64>) -> Whereabouts {
-        match self.forwarded_in.load(Ordering::Acquire) {
-            _ if self.stage.load(Ordering::Acquire) == WAITING => Whereabouts::Queued,
-            forwarded_in @ 1.. if term.is_some_and(|term| term != forwarded_in) => Whereabouts::Stranded,
-            _ => Whereabouts::Sent,
-        }
-    }
-}
 
 /// The scope and the store of a queue.
 pub(crate) type QueueId = (ScopeId, Store);
@@ -85,8 +43,7 @@ pub(crate) struct Job {
     /// The clients that were summoned together with its own.
     pub(crate) muster: Option<Muster>,
     renewed_at: Instant,
-    state: Arc<State>,
-    response: oneshot::Sender<Response>,
+    sender: Sender,
 }
 
 /// Where a job came from.
@@ -118,8 +75,7 @@ pub(crate) struct Submitter {
     until: Instant,
     /// How much longer it waits for a job that is claimed.
     claimed_wait_max: Duration,
-    pub(crate) state: Arc<State>,
-    response: oneshot::Receiver<Response>,
+    pub(crate) mailbox: Arc<Mailbox>,
 }
 
 impl Job {
@@ -128,8 +84,9 @@ impl Job {
         caller: Arc<KnownCaller>,
         deadline: Instant,
         origin: Origin,
+        mailbox: Arc<Mailbox>,
     ) -> (Self, Submitter) {
-        let ((sender, receiver), state, now) = (oneshot::channel(), Arc::<State>::default(), Instant::now());
+        let now = fair::now();
         // Without its tenant's patience, a job must begin by its deadline. Only its commit may take longer.
         let claimed_time = if request.is_patient { Duration::ZERO } else { request.commit_time };
         let job = Self {
@@ -140,15 +97,13 @@ impl Job {
             waits_since: now,
             muster: None,
             renewed_at: now,
-            state: state.clone(),
-            response: sender,
+            sender: Sender::new(mailbox.clone()),
         };
         let submitter = Submitter {
             store: job.request.store,
             until: job.latest_response() - claimed_time,
             claimed_wait_max: claimed_time + WAY_BACK,
-            state,
-            response: receiver,
+            mailbox,
         };
         (job, submitter)
     }
@@ -164,22 +119,28 @@ impl Job {
         if self.request.has_extra_time { usual + 2 * delete_time(DELETE_KEYS_MAX) } else { usual }
     }
 
-    /// Whether both jobs can be in one batch. A batch is one command of one API key, and all its jobs wait equally long.
-    pub(crate) fn may_share_batch(&self, other: &Self) -> bool {
-        !self.request.has_extra_time && other.may_join(&self.caller)
+    /// Whether the job can be in a [blind](crate::blind) batch.
+    pub(crate) fn is_blind(&self) -> bool {
+        let Request { is_blind, progress, is_observed, has_extra_time, .. } = self.request;
+        is_blind && progress.is_none() && !is_observed && !has_extra_time
     }
 
-    /// Whether the job can be in a batch of this caller that has the usual time.
-    pub(crate) fn may_join(&self, caller: &KnownCaller) -> bool {
-        self.caller.hash == caller.hash && !self.request.has_extra_time
+    /// Whether the job is blind, and its last write is large. A connection gathers few commands after such a one.
+    pub(crate) fn is_large_write(&self) -> bool {
+        self.is_blind() && self.request.steps.last().is_some_and(|step| step.bytes() >= LARGE_WRITE_BYTES)
+    }
+
+    /// Whether the job can only be in a blind batch.
+    pub(crate) fn is_apart(&self) -> bool {
+        self.request.plain.is_some() || self.is_large_write()
     }
 
     /// Moves the deadline as [`Submitter::allow_delay`] has asked, now that the worker has begun.
     pub(crate) fn end_delay(&mut self) {
-        if self.state.delay_ms.load(Ordering::Acquire) == DELAY_UNKNOWN {
-            let delay_ms = self.waits_since.elapsed().min(STALL_DELAY_MAX).as_millis() as u32;
+        if self.sender.mailbox().delay_ms.load(Ordering::Acquire) == DELAY_UNKNOWN {
+            let delay_ms = (fair::now() - self.waits_since).min(STALL_DELAY_MAX).as_millis() as u32;
             self.deadline = Delay::Thread(Duration::from_millis(delay_ms.into())).apply(self.deadline);
-            self.state.delay_ms.store(delay_ms, Ordering::Release);
+            self.sender.mailbox().delay_ms.store(delay_ms, Ordering::Release);
         }
     }
 
@@ -196,26 +157,32 @@ impl Job {
 
     /// Notes the term of the leader to which the job is sent.
     pub(crate) fn note_forwarded(&self, term: u64) {
-        self.state.forwarded_in.store(term, Ordering::Release);
+        self.sender.mailbox().forwarded_in.store(term, Ordering::Release);
     }
 
     pub(crate) fn is_withdrawn(&self) -> bool {
-        self.state.stage.load(Ordering::Acquire) == WITHDRAWN
+        self.sender.mailbox().is_withdrawn()
     }
 
     /// Announces that the job may take effect from now on. Returns false if it was withdrawn, and must not.
     pub(crate) fn claim(&self) -> bool {
-        change(&self.state, WAITING, CLAIMED)
+        self.sender.mailbox().claim()
     }
 
     /// Takes a claim back, once it is certain that the job had no effect.
     pub(crate) fn release(&self) {
-        change(&self.state, CLAIMED, WAITING);
+        self.sender.mailbox().release();
     }
 
-    pub(crate) fn respond(self, response: Response) {
-        // Sending fails only if the submitter has given up.
-        drop(self.response.send(response));
+    /// An empty response, with room for the outcomes of so many steps.
+    pub(crate) fn draft(&self, steps: usize) -> Response {
+        let mut response = self.sender.draft();
+        response.ended.reserve_exact(steps);
+        response
+    }
+
+    pub(crate) fn respond(mut self, response: Response) {
+        self.sender.close(Some(response));
     }
 }
 
@@ -224,28 +191,25 @@ impl Submitter {
     /// other jobs is late only if it waits for the submitter's own thread, so an error would come no sooner than the reply.
     pub(crate) fn allow_delay(&mut self) {
         self.claimed_wait_max += STALL_DELAY_MAX;
-        self.state.delay_ms.store(DELAY_UNKNOWN, Ordering::Release);
+        self.mailbox.delay_ms.store(DELAY_UNKNOWN, Ordering::Release);
     }
 
     /// Returns `None` if the job is withdrawn, because it has not begun in time. `extend` moves a deadline past a stall of the store. It is
     /// safe to cancel.
-    pub(crate) async fn response(&mut self, extend: impl Fn(Instant) -> Instant) -> Option<Response> {
-        let delayed = |at: Instant| match self.state.delay_ms.load(Ordering::Acquire) {
+    pub(crate) async fn response(&self, extend: impl Fn(Instant) -> Instant) -> Option<Response> {
+        let delayed = |at: Instant| match self.mailbox.delay_ms.load(Ordering::Acquire) {
             DELAY_UNKNOWN => Delay::Thread((Instant::now() + WAY_BACK).duration_since(at)).apply(at),
             delay_ms => extend(Delay::Thread(Duration::from_millis(delay_ms.into())).apply(at)),
         };
-        let response = match deadline::within(self.until + WAY_BACK, delayed, &mut self.response).await {
-            None if !self.withdraw() => {
-                timeout_at(Instant::now() + self.claimed_wait_max, &mut self.response).await.ok()
-            }
-            response => response,
-        };
-        response.and_then(Result::ok).or_else(|| (!self.withdraw()).then(|| Response::of(Failure::OutcomeUnknown)))
+        if deadline::within(self.until + WAY_BACK, delayed, self.mailbox.closed()).await.is_none() && !self.withdraw() {
+            drop(timeout_at(Instant::now() + self.claimed_wait_max, self.mailbox.closed()).await);
+        }
+        self.mailbox.take().or_else(|| (!self.withdraw()).then(|| Response::of(Failure::OutcomeUnknown)))
     }
 
     /// Returns false if the job may have taken effect.
     pub(crate) fn withdraw(&self) -> bool {
-        change(&self.state, WAITING, WITHDRAWN) || self.state.stage.load(Ordering::Acquire) == WITHDRAWN
+        self.mailbox.withdraw()
     }
 }
 
@@ -255,8 +219,4 @@ pub(crate) fn fail_all(jobs: Vec<Job>, error: &Error) {
         let response = Response::failed(&job.request, error);
         job.respond(response);
     }
-}
-
-fn change(state: &State, from: u8, to: u8) -> bool {
-    state.stage.compare_exchange(from, to, Ordering::AcqRel, Ordering::Acquire).is_ok()
 }

@@ -1,7 +1,7 @@
-//! Runs Redis commands on a cluster. It knows no connection.
+//! Runs tenants' writes and Redis commands on a cluster. It knows no connection.
 //!
-//! A connection passes each [`Operation`] to [`Executor::submit`], which owns its attempts, deadlines and receipts. Scripts,
-//! transactions, mixed pipelines, and all other commands that both read and write are [`Steps`]:
+//! A connection passes each [`Operation`] to [`Executor::submit`], which owns its attempts, deadlines and receipts. Commands
+//! that write, scripts and transactions are [`Steps`]. The writes of HTTP take the same way (`single.rs`):
 //!
 //! 1. An attempt is a [`Request`]. It waits as a *job* in the queue of its scope and store (`queues.rs`).
 //! 2. One *worker* serves each queue that has jobs. On a follower it forwards them to the leader's queue (`forward.rs`).
@@ -9,9 +9,9 @@
 //!    writes of those before it (`batch.rs`).
 //! 4. The batch's writes go into the log as one atomic command, on the condition that the keys it read are unchanged.
 //!    No reply leaves before that command is applied (`commit.rs`). Jobs that arrive meanwhile form the next batch, which
-//!    may already run (`ahead.rs`).
-//! 5. If a plain write has changed one of those keys, nothing is applied. The worker then holds back the scope's other
-//!    writes, and runs the batch again (`worker.rs`).
+//!    may run and commit at once (`chain.rs`). A batch that reads nothing needs no view and no condition (`blind.rs`).
+//! 5. If a write from elsewhere has changed one of those keys, nothing is applied. The worker then holds back the scope's other
+//!    writes, and runs the batch again (`worker/transactions.rs`).
 //!
 //! So a busy key takes many commands in each round through the log, in their order of arrival at the leader. Only the
 //! view and the conditions make a batch correct, and any node may run one. A follower does so while its leader is
@@ -23,7 +23,10 @@
 // Proving that the futures are `Send` descends through the service into the types of Raft.
 #![recursion_limit = "256"]
 
-use std::{cell::RefCell, sync::Arc};
+use std::{
+    cell::RefCell,
+    sync::{Arc, atomic::AtomicU64},
+};
 
 use commands::{Caches, ErrorKind};
 use host::listen::Threads;
@@ -37,21 +40,21 @@ use service::{
 
 pub use self::{
     blocked::Blocked,
-    busy_keys::BusyKeys,
     context::{Context, PIPELINE_GAP},
     error::{Class, Error, Obstacle, is_failed_condition},
     operations::{Flush, Writes},
     request::{Ended, Progress, Request, Response},
     scripts::Found,
+    single::Requester,
     steps::Steps,
     submit::{Attempt, Attempted, Client, Operation, Patience, Policy, Time},
     summons::Summons,
 };
 
-mod ahead;
 mod batch;
+mod blind;
 mod blocked;
-mod busy_keys;
+mod chain;
 mod commit;
 mod context;
 pub mod deadlines;
@@ -63,12 +66,14 @@ mod forward;
 mod hosting;
 mod intake;
 mod job;
+mod mailbox;
 mod operations;
 mod queues;
 mod receipts;
 mod redirects;
 mod request;
 mod scripts;
+mod single;
 mod steps;
 mod submit;
 mod summons;
@@ -88,14 +93,14 @@ pub struct Executor {
     service: Arc<Service>,
     /// The subscribers of this node.
     pub hubs: pubsub::Hubs,
-    /// The keys whose plain writes should be steps too.
-    pub busy_keys: BusyKeys,
     info: figures::Info,
     producers: Arc<Mutex<receipts::Producers>>,
     /// The threads that execute the commands of other nodes' clients.
     threads: Threads,
     caches: Caches,
     queues: queues::Queues,
+    /// Names the next [link](state::link). It starts at a random number.
+    next_token: AtomicU64,
     routes: redirects::Routes,
     wait_queues: wait_queues::WaitQueues,
 }
@@ -107,9 +112,9 @@ impl Executor {
         let info = figures::Info::new(service.env.random_u64());
         let (inbox, (hubs, producers, queues, wait_queues)) = (service.peer_service().open_inbox(), Default::default());
         let executor = Arc::new(Self {
+            next_token: service.env.random_u64().into(),
             service,
             hubs,
-            busy_keys: BusyKeys::default(),
             info,
             producers,
             threads,
@@ -128,6 +133,9 @@ impl Executor {
     /// # Errors
     /// If the API key has ended, or its tenant is not served here.
     pub fn check_caller(&self, caller: &mut Arc<KnownCaller>) -> Result<(), Error> {
+        if self.service.callers.is_current(caller) {
+            return Ok(());
+        }
         match self.service.callers.renew(caller) {
             Ok(()) | Err(service::Error::NoLeader) => Ok(()),
             Err(error) => Err(error.into()),

@@ -1,30 +1,49 @@
-//! The [operations](Operation) that read nothing first, and go straight into the log.
+//! The [operations](Operation) of a connection that are no steps: plain writes, and flushes.
 
 use std::{pin::pin, sync::Arc};
 
 use commands::Database;
-use service::{WriteRequest, Written};
-use state::command::{Atomic, Mode, Write};
+use service::{WriteError, WriteRequest, Written};
+use state::{
+    command::{Atomic, Mode, Write},
+    ids::Store,
+};
 use timing::RETRY_PAUSE;
 use tokio::time::Instant;
 
 use crate::{
     Executor,
     error::Error,
-    job::Whereabouts,
+    mailbox::Whereabouts,
+    request::{Plain, Request},
     submit::{Attempt, Attempted, Client, Operation},
 };
 
-/// Plain writes to some databases of one store. With a receipt they are atomic, whatever their mode.
-pub struct Writes<'a>(pub &'a Executor, pub &'a [Database], pub Arc<[Write]>, pub Mode);
+impl Executor {
+    /// Makes one attempt at plain writes, in their tenant's next batch.
+    pub(crate) async fn commit_plain<C: Client>(
+        self: &Arc<Self>,
+        (store, plain): (Store, Plain),
+        client: &mut C,
+        attempt: &Attempt,
+    ) -> Result<Written, WriteError> {
+        let (commit_time, is_patient) = (attempt.commit_time(), attempt.is_patient());
+        let request = Request { commit_time, is_patient, ..Request::plain(store, plain) };
+        self.execute((request, None), client, attempt).await.map_err(Error::into_service)?.0.into_written()
+    }
+}
+
+/// Atomic writes that are too large for a step or change no key, and their database if they have keys.
+pub struct Writes<'a>(pub &'a Arc<Executor>, pub Option<Database>, pub Arc<[Write]>, pub Mode);
 
 impl<C: Client> Operation<C> for Writes<'_> {
     type Reply = Written;
 
     async fn attempt(&mut self, client: &mut C, attempt: &mut Attempt) -> Attempted<Written> {
-        let (Self(executor, databases, writes, mode), store) = (self, attempt.policy.store);
-        let mut caller = client.caller()?.clone();
-        for database in *databases {
+        let (Self(executor, database, writes, mode), store) = (self, attempt.policy.store);
+        let caller = client.caller()?;
+        executor.check_caller(caller)?;
+        if let Some(database) = database {
             caller.caller.entity.databases.admit(*database).map_err(commands::Error::from)?;
         }
         let (once, mut writes) = (attempt.name(executor, caller.scope(), store), writes.clone());
@@ -37,14 +56,8 @@ impl<C: Client> Operation<C> for Writes<'_> {
             }
         }
         let mode = if once.is_some() { Mode::Atomic(Atomic { once, ..Atomic::default() }) } else { mode.clone() };
-        let written = {
-            let request = WriteRequest::new(&mut caller, store, commit_deadline(attempt)?);
-            let writing = pin!(executor.service.write(request, writes, mode));
-            attempt.outlast(client, writing, || Whereabouts::Sent).await
-        };
-        // The write has renewed the caller.
-        client.caller().into_iter().for_each(|known| std::mem::swap(known, &mut caller));
-        let written = written.ok_or(service::Error::OutcomeUnknown)?.map_err(|failed| failed.error);
+        let written = executor.commit_plain((store, Plain::new(writes, mode)), client, attempt).await;
+        let written = written.map_err(|failed| failed.error);
         // The receipt has the refusal too, so no earlier attempt takes effect.
         attempt.is_in_doubt &= !matches!(written, Err(service::Error::Refused { .. }));
         Ok(Some(written?))

@@ -9,17 +9,22 @@ use pubsub::Footprint;
 use resp::reply::{Version, Writer};
 use serde::{Deserialize, Serialize};
 use service::{
+    WriteError, Written,
     ledger::{Reservation, Resource},
     stats::Refusal,
 };
-use state::{command::Once, ids::Store, outcome::Rejection};
+use state::{
+    command::{Mode, Once, Write},
+    ids::Store,
+    outcome::Rejection,
+};
 
 use crate::error::{Class, Error};
 
 /// Consecutive commands of one connection.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct Request {
-    /// The steps, at least one. They take effect in this order.
+    /// The steps, at least one unless the request is [plain](Request::plain). They take effect in this order.
     pub steps: Arc<[Step]>,
     /// The database that is selected when each step begins.
     pub database: Database,
@@ -56,9 +61,39 @@ pub struct Request {
     /// The scripts that are stored with the first commit. This travels last.
     #[serde(skip)]
     pub scripts: Vec<Source>,
+    /// Whether all steps [are blind](Step::is_blind). Each node finds that out itself.
+    #[serde(skip)]
+    pub is_blind: bool,
+    /// Writes in place of steps. A follower forwards them as a command of the log.
+    #[serde(skip)]
+    pub(crate) plain: Option<Plain>,
     /// The memory for computing that the client's request holds on this node.
     #[serde(skip)]
     pub held_bytes: usize,
+}
+
+/// Writes that read nothing first, and that their client has built itself. The state machine decides them.
+#[derive(Clone)]
+pub(crate) struct Plain {
+    pub(crate) writes: Arc<[Write]>,
+    /// `None` for a [single](Plain::is_single) write.
+    mode: Option<Arc<Mode>>,
+}
+
+impl Plain {
+    pub(crate) fn new(writes: Arc<[Write]>, mode: Mode) -> Self {
+        let is_single = writes.len() == 1 && mode == Mode::Plain;
+        Self { writes, mode: (!is_single).then(|| Arc::new(mode)) }
+    }
+
+    /// Whether it is one write without options, which can share a command with those of other clients.
+    pub(crate) fn is_single(&self) -> bool {
+        self.mode.is_none()
+    }
+
+    pub(crate) fn mode(&self) -> Mode {
+        self.mode.as_deref().cloned().unwrap_or(Mode::Plain)
+    }
 }
 
 /// Where a request with receipts stands. The order of the fields is the peers' format.
@@ -90,8 +125,20 @@ impl Request {
             reply_bytes: 0,
             databases: Vec::new(),
             scripts: Vec::new(),
+            is_blind: false,
+            plain: None,
             held_bytes: 0,
         }
+    }
+
+    pub(crate) fn plain(store: Store, plain: Plain) -> Self {
+        let empty = Self::new(Arc::default(), Database::home(store), Version::Resp2, Load::Light);
+        Self { plain: Some(plain), is_blind: true, ..empty }
+    }
+
+    /// The number of its steps or writes.
+    pub(crate) fn count(&self) -> usize {
+        self.plain.as_ref().map_or(self.steps.len(), |plain| plain.writes.len())
     }
 
     /// The same request after `Failure::NeedsTime`.
@@ -118,8 +165,11 @@ impl Request {
         self.bytes() + sources.map(|source| source.as_ref().len()).sum::<usize>()
     }
 
-    /// The size of its steps and new scripts.
+    /// The size of its steps and new scripts, or of its writes.
     pub(crate) fn bytes(&self) -> usize {
+        if let Some(plain) = &self.plain {
+            return plain.writes.iter().map(Write::weight_bytes).sum();
+        }
         self.steps.iter().map(Step::bytes).chain(self.scripts.iter().map(|source| source.as_ref().len())).sum()
     }
 }
@@ -158,6 +208,8 @@ pub struct Response {
     pub flushed: Option<Store>,
     /// What an observed step has done. A receipt does not have it.
     pub footprint: Option<Box<Footprint>>,
+    /// The result of a [plain](Request::plain) request, which has no replies.
+    pub(crate) written: Option<Result<Written, WriteError>>,
     /// After `Failure::OutcomeUnknown` on this node: the response, if the commit has succeeded.
     pub(crate) unconfirmed: Option<Box<Self>>,
 }
@@ -211,6 +263,15 @@ impl Response {
 
     pub(crate) fn of(failure: Failure) -> Self {
         Self { failure: Some(failure), ..Self::default() }
+    }
+
+    pub(crate) fn of_plain(written: Result<Written, WriteError>) -> Self {
+        Self { written: Some(written), ..Self::default() }
+    }
+
+    /// The result of a plain request.
+    pub(crate) fn into_written(self) -> Result<Written, WriteError> {
+        self.written.unwrap_or_else(|| Err(self.failure.map_or(Error::Contended, Error::from).into_service().into()))
     }
 
     /// Turns the response of a job that has written into an unknown outcome.

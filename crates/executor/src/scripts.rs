@@ -10,14 +10,17 @@
 use std::sync::{Arc, atomic::Ordering::Relaxed};
 
 use commands::script::{Digest, Source};
-use service::{WriteRequest, admission::callers::KnownCaller};
 use state::{
     command::Mode,
     ids::{ScopeId, Store},
 };
-use tokio::time::Instant;
 
-use crate::{Executor, error::Error, request::Request};
+use crate::{
+    Executor,
+    error::Error,
+    request::{Plain, Request},
+    submit::{Attempt, Client},
+};
 
 /// The most bytes of scripts in one commit.
 const COMMIT_BYTES_MAX: usize = 1 << 20;
@@ -85,20 +88,15 @@ impl Executor {
     }
 
     /// Stores scripts in commits of their own, and takes them off the list.
-    pub(crate) async fn store_scripts(
-        &self,
-        caller: &mut Arc<KnownCaller>,
+    pub(crate) async fn store_scripts<C: Client>(
+        self: &Arc<Self>,
         scripts: &mut Vec<Source>,
-        deadline: Instant,
+        client: &mut C,
+        attempt: &Attempt,
     ) -> Result<(), Error> {
         while let count @ 1.. = fitting(scripts) {
-            let writes = scripts[..count].iter().map(Source::to_write).collect();
-            match self
-                .service
-                .write(WriteRequest::new(caller, Store::Values, deadline), writes, Mode::Plain)
-                .await
-                .map_err(|it| it.error)
-            {
+            let plain = Plain::new(scripts[..count].iter().map(Source::to_write).collect(), Mode::Plain);
+            match self.commit_plain((Store::Values, plain), client, attempt).await.map_err(|it| it.error) {
                 Ok(_) | Err(service::Error::DiskFull) => drop(scripts.drain(..count)),
                 // No command has run, and a script may be stored twice.
                 Err(service::Error::OutcomeUnknown) => return Err(service::Error::NoQuorum.into()),

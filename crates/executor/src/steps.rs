@@ -1,6 +1,6 @@
 //! The [operation](Operation) of commands that run in the executor's queues.
 
-use std::{mem, pin::pin, sync::Arc};
+use std::{mem, sync::Arc};
 
 use commands::{Load, Outcome, Part, Step, Views};
 use consensus::deadline::Delay;
@@ -143,31 +143,19 @@ impl<'a> Steps<'a> {
         client: &mut C,
         attempt: &Attempt,
     ) -> Result<Response, Error> {
-        let (executor, store) = (self.executor, request.store);
-        let mut submitter = executor.enqueue(request, client.caller()?.clone(), attempt.deadline, self.summons.take());
-        let state = submitter.state.clone();
-        let whereabouts = || state.whereabouts(executor.service.leader_term(store));
-        let response = attempt.outlast(client, pin!(executor.response(&mut submitter)), whereabouts).await;
-        let (response, doubt) = match response {
-            Some(mut response) => {
-                let doubt = response.unconfirmed.take().map(Doubt::Unconfirmed);
-                (response, doubt)
-            }
-            None if submitter.withdraw() => (executor.withdrawn(store), None),
-            None => (Response::of(Failure::OutcomeUnknown), Some(Doubt::Stranded(submitter))),
-        };
+        let (mut response, stranded) = self.executor.execute((request, self.summons.take()), client, attempt).await?;
+        let doubt = stranded.map(Doubt::Stranded).or(response.unconfirmed.take().map(Doubt::Unconfirmed));
         if response.failure == Some(Failure::OutcomeUnknown) {
             // With an idempotency key, another request may have left the receipt.
             self.doubt = doubt.filter(|_| !attempt.is_in_doubt && matches!(attempt.safeguard, Safeguard::Receipt(_)));
         }
-        fair::edit_lap(|lap| lap.explain_idle(response.timing.running_ns, response.timing.waiting_ns));
         Ok(response)
     }
 
     /// The whole response of the attempt that has left a receipt without some replies.
     async fn recover(&mut self, recorded: &Response) -> Option<Response> {
         let response = match self.doubt.take()? {
-            Doubt::Stranded(mut submitter) => self.executor.response(&mut submitter).await,
+            Doubt::Stranded(submitter) => self.executor.response(&submitter).await,
             Doubt::Unconfirmed(response) => *response,
         };
         response.completes(recorded).then_some(response)
@@ -204,17 +192,12 @@ impl<C: Client> Operation<C> for Steps<'_> {
             executor.check_caller(caller)?;
         }
         if !self.next.scripts.is_empty() && !scripts::share_commit(&self.next) {
-            let stored = Box::pin(executor.store_scripts(
-                caller,
-                &mut self.next.scripts,
-                attempt.deadline + attempt.commit_time(),
-            ))
-            .await;
-            stored.inspect(|()| self.all.scripts.clear())?;
+            Box::pin(executor.store_scripts(&mut self.next.scripts, client, attempt)).await?;
+            self.all.scripts.clear();
         }
         (attempt.policy.store, attempt.load) = (store, self.all.load);
         let request = Request {
-            progress: self.progress(caller.scope(), attempt),
+            progress: self.progress(client.caller()?.scope(), attempt),
             commit_time: attempt.commit_time(),
             is_patient: attempt.is_patient(),
             published_before: self.published[Views::other(store) as usize],

@@ -31,7 +31,7 @@ use crate::{
     Context, Executor,
     deadlines::latest_attempt,
     error::{Class, Error, Obstacle},
-    job::Whereabouts,
+    mailbox::Whereabouts,
     receipts::Name,
 };
 
@@ -213,7 +213,7 @@ impl Attempt {
             Patience::Outage | Patience::Pop(_) => (context.patient_since() + OUTAGE_TIME_MAX, Duration::ZERO),
             Patience::Tenant(patience) => {
                 let since = context.patient_since();
-                (deadline.max(since + patience), since.elapsed())
+                (deadline.max(since + patience), fair::now() - since)
             }
         };
         Self {

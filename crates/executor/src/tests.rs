@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use commands::{Abort, Arguments, Database, Load, Part, QueueName, Step, Views, Waiter, testing::Node};
+use commands::{Abort, Arguments, Database, Load, Part, QueueName, Step, Waiter, testing::Node};
 use futures_util::FutureExt;
 use resp::reply::Version;
 use service::{
@@ -11,18 +11,21 @@ use service::{
 };
 use state::{
     collection::Kind,
-    command::Once,
+    command::{Atomic, Condition, Mode, Once, Write},
     ids::{ApiKeyHash, RequestId, ScopeId, Store},
+    kv::Key,
+    link::{After, Link},
 };
 use timing::{REQUEST_TIME_MAX, WAITER_GRACE};
 use tokio::time::{Instant, advance};
 
 use crate::{
     batch::{Batch, Ran},
+    commit::Commit,
     error::{Error, is_failed_condition},
     job::{Job, Origin, Submitter},
-    queues::{Purpose, Queues},
-    request::{Failure, Progress, Request, Response},
+    queues::{self, Purpose, Queues},
+    request::{Failure, Plain, Progress, Request, Response},
     submit::{Attempt, Next, Patience, Policy, Safeguard, Time},
     wait_queues::{WaitQueueId, WaitQueues},
 };
@@ -44,7 +47,7 @@ fn job_of(caller: Arc<KnownCaller>, commands: &str) -> (Job, Submitter) {
     };
     let request =
         Request::new(commands.split(';').map(step).collect(), Database::home(STORE), Version::Resp2, Load::Light);
-    Job::new(request, caller, Instant::now() + REQUEST_TIME_MAX, Origin::Connection)
+    Job::new(request, caller, Instant::now() + REQUEST_TIME_MAX, Origin::Connection, Arc::default())
 }
 
 fn batch_of(jobs: &[&str]) -> Batch {
@@ -221,13 +224,21 @@ async fn a_lone_job_has_its_whole_time_once_its_worker_has_a_thread() {
 
 #[tokio::test(start_paused = true)]
 async fn a_job_is_either_claimed_or_withdrawn() {
-    let (job, mut submitter) = job_of(caller(1), "SET a 1");
+    let (job, submitter) = job_of(caller(1), "SET a 1");
     assert!(submitter.response(|at| at).await.is_none());
     assert!(!job.claim(), "its client was told that nothing was done");
 
-    let (job, mut submitter) = job_of(caller(1), "SET a 1");
+    let (job, submitter) = job_of(caller(1), "SET a 1");
     assert!(job.claim());
     assert_eq!(submitter.response(|at| at).await.unwrap().failure, Some(Failure::OutcomeUnknown));
+}
+
+/// The jobs that a worker gets next.
+fn take(queues: &Queues, bound: (usize, Purpose), in_flight_max: usize) -> Vec<Job> {
+    match queues.take((ScopeId::ROOT, STORE), bound, in_flight_max).0 {
+        queues::Next::Forward(jobs) | queues::Next::Blind(jobs) | queues::Next::Run(jobs, _) => jobs,
+        queues::Next::Wait | queues::Next::End => Vec::new(),
+    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -235,7 +246,7 @@ async fn a_queue_has_one_worker_and_batches_of_one_api_key() {
     let (queues, id) = (Queues::default(), (ScopeId::ROOT, STORE));
     let push = |number| queues.push([job_of(caller(number), "GET a").0]);
     assert_eq!([push(1), push(2), push(1)], [Some(id), None, None]);
-    let take = || queues.take(id, 10, Purpose::Batch).iter().map(|job| job.caller.hash.0[0]).collect::<Vec<_>>();
+    let take = || take(&queues, (10, Purpose::Batch), 1).iter().map(|job| job.caller.hash.0[0]).collect::<Vec<_>>();
     assert_eq!([take(), take(), take()], [vec![1, 1], vec![2], vec![]]);
     assert_eq!(push(1), Some(id), "the worker has ended");
 }
@@ -244,9 +255,71 @@ async fn a_queue_has_one_worker_and_batches_of_one_api_key() {
 async fn jobs_wait_while_too_many_messages_are_on_their_way() {
     let (queues, id) = (Queues::default(), (ScopeId::ROOT, STORE));
     queues.push((0..6).map(|_| job_of(caller(1), "GET a").0));
-    assert_eq!((0..5).map(|_| queues.take(id, 1, MESSAGE).len()).collect::<Vec<_>>(), [1, 1, 1, 1, 0]);
-    assert!(queues.end_message(id));
-    assert_eq!(queues.take(id, 10, MESSAGE).len(), 2);
+    assert_eq!((0..5).map(|_| take(&queues, (1, MESSAGE), 4).len()).collect::<Vec<_>>(), [1, 1, 1, 1, 0]);
+    assert!(queues.await_end(id).now_or_never().is_none());
+    queues.end(id, MESSAGE);
+    assert!(queues.await_end(id).now_or_never().is_some());
+    assert_eq!(take(&queues, (10, MESSAGE), 4).len(), 2);
+}
+
+/// A job with one plain write, as HTTP sends it.
+fn plain_job(caller: Arc<KnownCaller>) -> Job {
+    let delete = Write::Delete { key: Key::new("a", 1).unwrap(), condition: Condition::Always };
+    let request = Request::plain(STORE, Plain::new([delete].into(), Mode::Plain));
+    Job::new(request, caller, Instant::now() + REQUEST_TIME_MAX, Origin::Connection, Arc::default()).0
+}
+
+#[tokio::test(start_paused = true)]
+async fn blind_jobs_of_all_api_keys_share_a_batch_and_plain_ones_share_none_with_a_transaction() {
+    let job = |kind: char| match kind {
+        'p' => plain_job(caller(1)),
+        _ => {
+            let mut job = job_of(caller(if kind == 'o' { 2 } else { 1 }), "SET a 1").0;
+            job.request.is_blind = kind != 't';
+            job
+        }
+    };
+    // Plain, blind, blind of another API key, and a transaction.
+    for (kinds, purpose, expected) in [
+        ("pbot", Purpose::Batch, vec![3, 1]),
+        ("tpbo", Purpose::Batch, vec![2, 2]),
+        ("btp", Purpose::Batch, vec![2, 1]),
+        ("bob", MESSAGE, vec![2, 1]),
+    ] {
+        let queues = Queues::default();
+        queues.push(kinds.chars().map(job));
+        let sizes = std::iter::repeat_with(|| take(&queues, (10, purpose), 4).len());
+        assert_eq!(Vec::from_iter(sizes.take_while(|size| *size > 0)), expected, "{kinds}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_mailbox_serves_again_only_once_its_job_has_let_go_of_it() {
+    let (mut context, (job, submitter)) = (crate::Context::new(Instant::now()), job_of(caller(1), "SET a 1"));
+    context.used_mailbox = Some(submitter.mailbox.clone());
+    context.recycle(Response::default());
+    assert!(context.next_mailbox.is_none());
+    assert!(job.claim());
+    job.respond(Response { replies: b"+OK".to_vec(), ..Response::default() });
+    let response = submitter.response(|at| at).await.unwrap();
+    context.used_mailbox = Some(submitter.mailbox);
+    context.recycle(response);
+    let next = context.next_mailbox.unwrap();
+    assert!(next.take().is_none() && next.closed().now_or_never().is_none() && next.withdraw());
+}
+
+#[tokio::test(start_paused = true)]
+async fn without_a_tip_only_blind_batches_overlap() {
+    let (queues, id) = (Queues::default(), (ScopeId::ROOT, STORE));
+    let take = || take(&queues, (1, Purpose::Batch), 2).len();
+    queues.push([plain_job(caller(1)), plain_job(caller(1)), plain_job(caller(1)), job_of(caller(1), "LPOP a").0]);
+    assert_eq!((take(), queues.hand_over(id, None), take(), queues.hand_over(id, None), take()), (1, true, 1, true, 0));
+    queues.end(id, Purpose::Batch);
+    assert_eq!((take(), queues.hand_over(id, None), take()), (1, true, 0));
+    queues.end(id, Purpose::Batch);
+    assert_eq!(take(), 0);
+    queues.end(id, Purpose::Batch);
+    assert_eq!((take(), take(), queues.count()), (1, 0, 0));
 }
 
 fn wait_queue(queues: &WaitQueues, key: &[u8]) -> WaitQueueId {
@@ -341,52 +414,63 @@ fn only_a_failure_of_the_first_step_of_a_delete_says_that_nothing_was_done() {
     );
 }
 
-/// A batch that has run ahead of the commit of `first`. That has succeeded since, and left the scope at the batch's revision.
-fn ahead(node: &Node, first: &str, next: Vec<Job>) -> Result<Ran, Abort> {
+/// The commit of `first`, and a batch that has run ahead of it.
+fn ahead(node: &Node, first: &str, next: Vec<Job>) -> Result<(Commit, Ran), Abort> {
     let mut batch = batch_of(&[first]);
-    let mut writes = run(node, &mut batch).writes;
-    let (commit, mode, _) = writes.take_commit().unwrap();
-    go_on(node, &Batch { jobs: next, ..batch }, Ran::new(writes, node.write(STORE, commit, mode).revision))
+    let mut ran = run(node, &mut batch);
+    let after = After::View(ran.revision);
+    let commit = linked(&mut ran, 1, after);
+    Ok((commit, go_on(node, &Batch { jobs: next, ..batch }, Ran::new(ran.writes, 0))?))
 }
 
-fn confirm(node: &Node, ran: &mut Ran) -> bool {
-    let mut views = Views::default();
-    node.provide(&mut views, &Abort::NeedsView(STORE));
-    ran.writes.confirm(&views, ScopeId::ROOT, ran.revision).unwrap()
+fn linked(ran: &mut Ran, token: u64, after: After) -> Commit {
+    let (writes, _, intent) = ran.writes.take_commit().unwrap_or_else(crate::commit::empty);
+    let required_until_ms = matches!(after, After::Link(_)).then_some(ran.writes.take_reads().1);
+    let link = Some(Box::new(Link { token, after, required_until_ms }));
+    (writes, Mode::Atomic(Atomic { link, ..Atomic::default() }), intent)
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_batch_that_ran_ahead_commits_only_if_nothing_came_between() {
-    // What happens before the confirmation and after it, and whether the batch is confirmed and commits.
-    for (before, after, expected) in [
-        ("GET n", "SET other 1", (true, true)),
-        ("SET other 1", "GET n", (false, false)),
-        ("GET n", "SET n 1", (true, false)),
-        ("GET n", "EXPIRE n 5", (true, false)),
-        ("GET n", "RPUSH list c", (true, false)),
+async fn a_batch_that_ran_ahead_commits_only_directly_after_the_one_before_it() {
+    // The order in the log of the first commit, of the next, and of other commands; and whether the next is applied.
+    for (order, expected) in [
+        ("first, GET n, next", true),
+        ("first, SET other 1, next", false),
+        ("SET other 1, first, next", false),
+        ("next, first", false),
+        // These leave the scope and both keys at the revisions that the first commit would have given them.
+        ("SET n 5; RPUSH list x, next", false),
+        ("first, next, next", false),
     ] {
         let node = Node::new(1);
-        let mut ran = ahead(&node, "INCR n; RPUSH list a b", batch_of(&["INCR n", "LPOP list"]).jobs).ok().unwrap();
+        commit(&node, &["SET seed 1"]);
+        let (first, mut ran) =
+            ahead(&node, "INCR n; RPUSH list a b", batch_of(&["INCR n", "LPOP list"]).jobs).ok().unwrap();
         assert_eq!(said(&ran.responses), [":2", "$1 a"]);
-        commit(&node, &[before]);
-        let is_confirmed = confirm(&node, &mut ran);
-        commit(&node, &[after]);
-        let (writes, mode, _) = ran.writes.take_commit().unwrap();
-        assert_eq!(
-            (is_confirmed, is_confirmed && node.write(STORE, writes, mode).result.is_ok()),
-            expected,
-            "{before}; {after}"
-        );
+        let (next, mut is_applied) = (linked(&mut ran, 2, After::Link(1)), false);
+        for command in order.split(", ") {
+            match command {
+                "first" => drop(node.write(STORE, first.0.clone(), first.1.clone())),
+                "next" => is_applied = node.write(STORE, next.0.clone(), next.1.clone()).result.is_ok(),
+                other => drop(commit(&node, &[other])),
+            }
+        }
+        assert_eq!(is_applied, expected, "{order}");
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_batch_that_ran_ahead_is_dropped_if_a_key_that_it_read_has_expired_since() {
-    let (node, mut views) = (Node::new(1), Views::default());
-    let mut ran = ahead(&node, "SET a 1 EX 3600", batch_of(&["GET a"]).jobs).ok().unwrap();
-    node.provide(&mut views, &Abort::NeedsView(STORE));
-    views.advance(STORE, commands::Host::unix_ms(&node) + 3_600_000);
-    assert!(!ran.writes.confirm(&views, ScopeId::ROOT, ran.revision).unwrap());
+async fn a_batch_that_ran_ahead_is_refused_if_a_key_that_it_read_has_expired_since() {
+    for (ticks, expected) in [(0, true), (60, false)] {
+        let node = Node::new(1);
+        node.tick();
+        commit(&node, &["SET seed 1"]);
+        let (first, mut ran) = ahead(&node, "SET a 1 PX 50", batch_of(&["GET a"]).jobs).ok().unwrap();
+        node.write(STORE, first.0, first.1).result.unwrap();
+        (0..ticks).for_each(|_| node.tick());
+        let next = linked(&mut ran, 2, After::Link(1));
+        assert_eq!(node.write(STORE, next.0, next.1).result.is_ok(), expected);
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -10,7 +10,7 @@ use std::sync::{
 };
 
 use commands::Abort;
-use service::admission::callers::KnownCaller;
+use service::admission::callers::{KeyExpiry, KnownCaller};
 use timing::{REQUEST_TIME_MAX, TRIAL_TIME_MAX};
 use tokio::time::{Instant, timeout_at};
 
@@ -37,13 +37,12 @@ impl Executor {
     /// The replies to all steps, if none of them writes.
     pub(crate) async fn try_as_read(&self, request: Request, caller: Arc<KnownCaller>) -> Option<Response> {
         let (store, steps_max, until) = (request.store, request.steps.len(), Instant::now() + TRIAL_TIME_MAX);
-        let job = Job::new(request, caller.clone(), until + REQUEST_TIME_MAX, Origin::Connection).0;
+        let job = Job::new(request, caller.clone(), until + REQUEST_TIME_MAX, Origin::Connection, Arc::default()).0;
         let mut batch = Batch { steps_max, trial_until: Some(until), ..Batch::new(store, caller, vec![job]) };
         let mut need = Abort::NeedsView(store);
         loop {
-            timeout_at(until, self.provide(&mut batch.views, batch.caller.scope(), need, until)).await.ok()?.ok()?;
-            // The caller is checked after the view was taken, so it sees nothing that was written after its key ended.
-            self.service.callers.renew(&mut batch.caller).ok()?;
+            let viewer = (&mut batch.caller, KeyExpiry::Unchecked);
+            timeout_at(until, self.provide(&mut batch.views, viewer, need, until)).await.ok()?.ok()?;
             let running = Running(&batch.caller.meter.redis.trials);
             (running.0.fetch_add(1, Relaxed) < RUNNING_MAX).then_some(())?;
             // The batch ends a lap with each step, and the connection's lap must still have all of the time.

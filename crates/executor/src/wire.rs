@@ -106,6 +106,7 @@ pub(crate) fn decode_message(bytes: &[u8]) -> Option<(Message, Option<u64>)> {
     let parts = progress.into_iter().zip(times).zip(memory).zip(databases);
     for ((request, _), (((progress, time), memory), databases)) in requests.iter_mut().zip(parts) {
         (request.progress, (request.databases, request.scripts)) = (progress, databases);
+        request.is_blind = request.steps.iter().all(Step::is_blind);
         ((request.commit_time, request.is_observed), (request.is_patient, request.reply_bytes)) = (time, memory);
     }
     Some((message, Some(sent_unix_ms)))

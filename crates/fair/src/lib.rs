@@ -15,6 +15,7 @@ mod debts;
 mod detach;
 mod lane;
 mod lap;
+mod pass;
 #[cfg(feature = "probe")]
 pub mod probe;
 mod share;
@@ -26,9 +27,10 @@ mod tests;
 pub use self::{
     detach::RUNTIME_THREADS,
     lap::{Lap, Wait},
+    pass::{begin_pass, untimed},
     share::{Processors, Share, Turn},
     task::{
-        Pace, apart, charge_to, checkpoint, edit_lap, exempt, grow, lap, may_begin, measure, paced, restart_lap,
+        Pace, apart, charge_to, checkpoint, edit_lap, exempt, grow, lap, may_begin, measure, now, paced, restart_lap,
         restart_lap_after, task, work_for,
     },
 };

@@ -21,7 +21,7 @@ use crate::{
     detach::Thread,
     lane::Lane,
     lap::{Lap, Laps},
-    nanos,
+    nanos, pass,
     share::{Share, Turn},
     stopwatch::processor_ns,
 };
@@ -55,6 +55,8 @@ struct Running {
     tenant: Option<Tenant>,
     /// The start of the time that is not charged yet.
     since: Instant,
+    /// The latest reading of the clock.
+    now: Instant,
     /// The slice is not used up before this time, which spares most checkpoints a subtraction.
     check_at: Instant,
     used_ns: u64,
@@ -74,8 +76,8 @@ struct Resting {
 }
 
 impl Resting {
-    fn new() -> Self {
-        Self { tenant: None, since: Instant::now(), unbilled_ns: 0, laps: Laps::default() }
+    fn new(since: Instant) -> Self {
+        Self { tenant: None, since, unbilled_ns: 0, laps: Laps::default() }
     }
 }
 
@@ -97,11 +99,13 @@ impl Running {
         impl Drop for Unwind {
             fn drop(&mut self) {
                 RUNNING.take();
+                pass::end_poll(None);
             }
         }
         RUNNING.set(Some(Self {
             tenant: task.tenant.take(),
             since: task.since,
+            now: task.since,
             check_at: task.since,
             used_ns: 0,
             unbilled_ns: task.unbilled_ns,
@@ -112,6 +116,8 @@ impl Running {
         mem::forget(unwind);
         let mut running = RUNNING.take().expect("tasks are not nested");
         running.charge(Instant::now());
+        // A thread that has left its runtime may return to it much later.
+        pass::end_poll(running.thread.is_none().then_some(running.since));
         *task = Resting {
             tenant: running.tenant,
             since: running.since,
@@ -208,7 +214,7 @@ impl<F: Future> Future for Task<F> {
     type Output = F::Output;
 
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<F::Output> {
-        let (task, now) = (self.project(), Instant::now());
+        let (task, now) = (self.project(), pass::begin_poll());
         let (Resting { tenant, since, laps, .. }, mut turn_ns, mut granted) = (&mut *task.resting, 0, Turn::Due);
         if task.turn.is_none() {
             laps.current.idle_ns += nanos(now - mem::replace(since, now));
@@ -230,12 +236,12 @@ impl<F: Future> Future for Task<F> {
 
 /// Wraps the outermost future of a task that works for tenants. Its runtime must have one worker thread.
 pub fn task<F: Future>(future: F) -> impl Future<Output = F::Output> {
-    Task { future, resting: Resting::new(), turn: None }
+    Task { future, resting: Resting::new(now()), turn: None }
 }
 
 /// Runs work outside a [`task`], so that it can detach at its checkpoints. Returns its processor time too.
 pub fn measure<T>(work: impl FnOnce() -> T) -> (T, Duration) {
-    let (output, used_ns) = Running::run(&mut Resting::new(), work);
+    let (output, used_ns) = Running::run(&mut Resting::new(Instant::now()), work);
     (output, Duration::from_nanos(used_ns))
 }
 
@@ -284,13 +290,21 @@ pub fn checkpoint() -> Instant {
     #[cfg(feature = "probe")]
     crate::probe::checkpoint();
     let now = Instant::now();
-    let resumed = with_running(|running| {
-        running.has_used_slice(now).then(|| {
+    let check = |running: &mut Running| {
+        running.now = now;
+        if running.has_used_slice(now) {
             running.end_slice(now);
-            running.since
-        })
-    });
-    resumed.flatten().unwrap_or(now)
+            running.now = running.since;
+        }
+        running.now
+    };
+    with_running(check).unwrap_or(now)
+}
+
+/// The time of the current poll's start or last [`checkpoint`]. It serves for deadlines and statistics, and never for a lease.
+#[inline]
+pub fn now() -> Instant {
+    with_running(|running| running.now).unwrap_or_else(Instant::now)
 }
 
 /// Ends the current task's lap, and begins the next.
@@ -325,7 +339,7 @@ pub fn apart<T>(work: impl FnOnce() -> T) -> T {
     let _counting = crate::probe::Counting::set(false);
     let Some(own) = with_running(Running::take_thread).flatten() else { return work() };
     let output = own.0.block(work);
-    with_running(|running| running.thread = Some(own));
+    with_running(|running| (running.thread, running.now) = (Some(own), Instant::now()));
     output
 }
 

@@ -44,6 +44,21 @@ async fn a_tenant_waits_for_its_debt_only_while_it_has_a_neighbour() {
     assert_eq!(time_to_run(&busy).await, Duration::ZERO);
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_poll_begins_at_the_end_of_the_last_one_unless_its_thread_has_done_something_else() {
+    let lag_after = async |between: fn()| {
+        task(async {}).await;
+        sleep(SECOND).await;
+        between();
+        task(async { Instant::now() - crate::now() }).await
+    };
+    assert_eq!(lag_after(|| {}).await, Duration::ZERO, "the thread does not tell when it wakes");
+    assert_eq!(lag_after(crate::begin_pass).await, Duration::ZERO);
+    assert_eq!(lag_after(|| {}).await, SECOND);
+    crate::untimed(sleep(SECOND)).await;
+    assert_eq!(task(async { crate::now() }).await, Instant::now());
+}
+
 #[tokio::test]
 async fn many_ready_tasks_let_a_neighbour_run() {
     let ([busy, quiet], done, mut tasks) = (neighbours(), Arc::new(AtomicUsize::new(0)), JoinSet::new());

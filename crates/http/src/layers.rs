@@ -34,7 +34,6 @@ use axum::{
     },
     response::Response,
 };
-use consensus::env::boottime_ns;
 use fair::Turn;
 use futures_util::{FutureExt, future::Either};
 use hyper::body::Body as _;
@@ -245,7 +244,7 @@ fn operate_within_rate<'a>(
     let env = &*call.call.app.service.env;
     // The executor of Redis commands takes a token for each command.
     let needs_token = route.class != Class::System && !route.handler.takes_commands();
-    if !needs_token || call.known.take_token(boottime_ns(env)).is_ok() {
+    if !needs_token || call.call.app.service.callers.take_token(&call.known).is_ok() {
         return Either::Left(route.handler.call(call));
     }
     Either::Right(Box::pin(async move {

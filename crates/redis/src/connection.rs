@@ -13,7 +13,13 @@ mod flood;
 mod other_protocol;
 mod relaying;
 
-use std::{io, panic::AssertUnwindSafe, pin::Pin, sync::Arc, time::Duration};
+use std::{
+    io,
+    panic::AssertUnwindSafe,
+    pin::{Pin, pin},
+    sync::Arc,
+    time::Duration,
+};
 
 use commands::{ArgList, Command, Database, Op, connection::Local};
 use executor::{Error, PIPELINE_GAP, Patience};
@@ -56,6 +62,9 @@ const READ_BYTES_MAX: usize = 64 * 1024;
 const FURTHER_READS_MAX: usize = 32;
 /// A connection releases its buffers after this long without input.
 const IDLE_AFTER: Duration = Duration::from_secs(1);
+/// A connection is *busy* after so many inputs in a row that each came within this time. It keeps the memory of its work between them.
+const BUSY_INPUTS_MIN: u32 = 16;
+const BUSY_GAP_MAX: Duration = Duration::from_millis(100);
 /// The read timeout of an idle, authenticated connection. Nothing happens when it expires.
 const IDLE_POLL_INTERVAL: Duration = Duration::from_secs(3_600);
 /// How long the refusal of an address waits to see whether the connection is only a probe.
@@ -82,6 +91,11 @@ pub(super) async fn serve(redis: &Arc<Redis>, stream: Box<dyn Stream>, connectio
         read_bytes: READ_BYTES_MIN,
         reserved: Held::default(),
         silence: Box::pin(sleep(IDLE_AFTER)),
+        silent_since: Instant::now(),
+        quick_inputs: 0,
+        has_read_ahead: false,
+        farewell: None,
+        database: Database::default(),
         pipeline: Pipeline::new(redis, Transport::Socket { stream, write_stall_max: times.write_stall_max }, session),
     };
     (client.pipeline.session.seat, client.pipeline.session.dialed) = (Seat::new(surplus), dialed);
@@ -149,88 +163,141 @@ struct Serving<'a> {
     reserved: Held,
     /// Ends a wait for input. Moving a timer is cheaper than starting one.
     silence: Pin<Box<Sleep>>,
+    /// When the wait for input began.
+    silent_since: Instant,
+    /// How many inputs in a row have followed the last one closely.
+    quick_inputs: u32,
+    has_read_ahead: bool,
+    /// When the connection first went on after it was told to end.
+    farewell: Option<Instant>,
+    /// The database whose signal `shutdown` is.
+    database: Database,
     pipeline: Pipeline<'a>,
+}
+
+/// How a wait for input has ended.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Received {
+    Input,
+    /// The connection is busy no longer, or has another task than to wait.
+    Nothing,
+    /// The connection should be closed.
+    End,
 }
 
 impl Serving<'_> {
     async fn run(&mut self) -> io::Result<()> {
-        let (mut has_read_ahead, mut farewell) = (false, None);
-        // The database whose signal `shutdown` is.
-        let mut database = Database::default();
         loop {
-            if let Some(known) = &self.pipeline.session.caller {
-                fair::work_for(&known.meter.share, self.pipeline.session.share_wait_max(known)).await;
-            }
-            let silent_since = fair::checkpoint();
-            self.pipeline.recorder.await_client(&self.pipeline.session);
-            let is_open = match self.pipeline.session.subscriptions {
-                _ if has_read_ahead => true,
-                None if self.pipeline.session.version == Version::Resp2 => self.receive().await?,
-                None => match self.receive_unless_summoned().await {
-                    Some(is_open) => is_open?,
-                    None => continue,
-                },
-                Some(_) => Box::pin(self.deliver_and_receive()).await?,
+            let goes_on = match self.await_input().await? {
+                // Boxed, so that an idle connection does not hold the memory of this future.
+                Received::Input => Box::pin(self.serve_while_busy()).await?,
+                Received::Nothing => true,
+                Received::End => self.refuse_surplus().await?,
             };
-            if !is_open {
-                if self.pipeline.session.seat.is_surplus() {
-                    self.pipeline.refuse(&service::Error::Exhausted(Resource::Connections).into());
-                    return self.pipeline.send().await;
-                }
-                return Ok(());
-            }
-            if self.pipeline.recorder.commands == 0 && other_protocol::is_tls(&self.input) {
-                // A TLS client cannot display the reply, but its library then reports that the port has no TLS.
-                const MISTAKE: &str = "the client began a TLS handshake, but this port has no TLS";
-                self.pipeline.refuse(&invalid(MISTAKE));
-                self.pipeline.send().await?;
-                return Err(io::Error::other(MISTAKE));
-            }
-            let now = Instant::now();
-            self.pipeline.context.received(silent_since, now);
-            self.pipeline.recorder.received_at = now;
-            self.pipeline.session.connection.wait_for(WaitsFor::Reply);
-            fair::restart_lap_after(silent_since);
-            // Boxed, so that an idle connection does not hold the memory of this future.
-            let answered = AssertUnwindSafe(Box::pin(self.answer())).catch_unwind().await;
-            let missing_bytes = answered.unwrap_or_else(|_| {
-                self.pipeline.abandon();
-                Ok(0)
-            })?;
-            if self.pipeline.moved.is_some() {
-                return self.pipeline.send().await;
-            }
-            if let Some(dismissal) = self.pipeline.session.dismissal.take().filter(|_| !*self.shutdown.borrow()) {
-                (self.shutdown, database) = (dismissal, Database::default());
-            }
-            if std::mem::replace(&mut database, self.pipeline.session.database) != database {
-                self.redis.follow_database(&self.pipeline.session, &mut self.shutdown);
-            }
-            has_read_ahead = self.pipeline.take_early(&mut self.input);
-            if !has_read_ahead {
-                let is_last = self.pipeline.context.skips_rest() || *self.shutdown.borrow();
-                has_read_ahead = is_last && Box::pin(self.read_ahead()).await?;
-            }
-            if self.pipeline.session.tracking.is_some() {
-                // A client learns of its own writes together with their replies.
-                Box::pin(self.pipeline.deliver()).await?;
-            }
-            self.pipeline.send().await?;
-            if self.pipeline.replies.are_last {
-                return Ok(());
-            }
-            if *self.shutdown.borrow() {
-                let has_more = has_read_ahead || self.pipeline.link.early.bytes() > 0;
-                let is_unfinished = has_more || self.pipeline.session.queue.is_some();
-                if !is_unfinished || farewell.get_or_insert(now).elapsed() > FAREWELL_TIME_MAX {
-                    return Ok(());
-                }
-            }
-            self.reserve_input(missing_bytes).await?;
-            if self.pipeline.replies.are_last {
+            if !goes_on {
                 return Ok(());
             }
         }
+    }
+
+    /// Serves the input that has arrived, and what follows it while the connection is busy. Returns whether the connection stays open.
+    async fn serve_while_busy(&mut self) -> io::Result<bool> {
+        while self.serve_input().await? {
+            self.silent_since = fair::now();
+            if !self.is_busy() {
+                return Ok(true);
+            }
+            match self.await_input().await? {
+                Received::Input => {}
+                Received::Nothing => return Ok(true),
+                Received::End => return self.refuse_surplus().await,
+            }
+        }
+        Ok(false)
+    }
+
+    fn is_busy(&self) -> bool {
+        self.quick_inputs >= BUSY_INPUTS_MIN && self.pipeline.session.subscriptions.is_none()
+    }
+
+    async fn await_input(&mut self) -> io::Result<Received> {
+        if let Some(known) = &self.pipeline.session.caller {
+            fair::work_for(&known.meter.share, self.pipeline.session.share_wait_max(known)).await;
+        }
+        self.pipeline.recorder.await_client(&self.pipeline.session);
+        match self.pipeline.session.subscriptions {
+            _ if self.has_read_ahead => Ok(Received::Input),
+            None if self.pipeline.session.version == Version::Resp2 => self.receive().await,
+            None => self.receive_unless_summoned().await,
+            Some(_) => Box::pin(self.deliver_and_receive()).await,
+        }
+    }
+
+    /// Tells a connection beyond the limit why it is closed. Returns false.
+    async fn refuse_surplus(&mut self) -> io::Result<bool> {
+        if self.pipeline.session.seat.is_surplus() {
+            self.pipeline.refuse(&service::Error::Exhausted(Resource::Connections).into());
+            Box::pin(self.pipeline.send()).await?;
+        }
+        Ok(false)
+    }
+
+    /// Executes the input, and sends the replies. Returns whether the connection stays open.
+    async fn serve_input(&mut self) -> io::Result<bool> {
+        if self.pipeline.recorder.commands == 0 && other_protocol::is_tls(&self.input) {
+            // A TLS client cannot display the reply, but its library then reports that the port has no TLS.
+            const MISTAKE: &str = "the client began a TLS handshake, but this port has no TLS";
+            self.pipeline.refuse(&invalid(MISTAKE));
+            self.pipeline.send().await?;
+            return Err(io::Error::other(MISTAKE));
+        }
+        let now = fair::now();
+        self.quick_inputs =
+            if now < self.silent_since + BUSY_GAP_MAX { self.quick_inputs.saturating_add(1) } else { 0 };
+        self.pipeline.context.received(self.silent_since, now);
+        self.pipeline.recorder.received_at = now;
+        self.pipeline.session.connection.wait_for(WaitsFor::Reply);
+        fair::restart_lap_after(self.silent_since);
+        let answered = AssertUnwindSafe(pin!(self.answer())).catch_unwind().await;
+        let missing_bytes = answered.unwrap_or_else(|_| {
+            self.pipeline.abandon();
+            Ok(0)
+        })?;
+        if self.pipeline.moved.is_some() {
+            return self.pipeline.send().await.map(|()| false);
+        }
+        if let Some(dismissal) = self.pipeline.session.dismissal.take().filter(|_| !*self.shutdown.borrow()) {
+            (self.shutdown, self.database) = (dismissal, Database::default());
+        }
+        if std::mem::replace(&mut self.database, self.pipeline.session.database) != self.database {
+            self.redis.follow_database(&self.pipeline.session, &mut self.shutdown);
+        }
+        self.has_read_ahead = self.pipeline.take_early(&mut self.input);
+        if !self.has_read_ahead {
+            let is_last = self.pipeline.context.skips_rest() || *self.shutdown.borrow();
+            self.has_read_ahead = is_last && Box::pin(self.read_ahead()).await?;
+        }
+        if self.pipeline.session.tracking.is_some() {
+            // A client learns of its own writes together with their replies.
+            Box::pin(self.pipeline.deliver()).await?;
+        }
+        self.pipeline.send().await?;
+        if self.pipeline.replies.are_last {
+            return Ok(false);
+        }
+        if *self.shutdown.borrow() {
+            let has_more = self.has_read_ahead || self.pipeline.link.early.bytes() > 0;
+            let is_unfinished = has_more || self.pipeline.session.queue.is_some();
+            if !is_unfinished || self.farewell.get_or_insert(now).elapsed() > FAREWELL_TIME_MAX {
+                return Ok(false);
+            }
+        }
+        self.reserve_input(missing_bytes).await?;
+        if !self.input.is_empty() {
+            // A long command may arrive in many pieces, with no other checkpoint between them.
+            fair::checkpoint();
+        }
+        Ok(!self.pipeline.replies.are_last)
     }
 
     /// Waits briefly for more commands of a pipeline that has failed or is the last, and returns whether any input arrived.
@@ -330,7 +397,7 @@ impl Serving<'_> {
             // The gathered command has its own copy, which the reservation covers from here on.
             self.input.shrink_to(READ_BYTES_MAX);
         }
-        self.pipeline.settle().await;
+        self.pipeline.settle_gathered().await;
         self.pipeline.release();
         Ok(missing_bytes)
     }
@@ -359,10 +426,10 @@ impl Serving<'_> {
         (command_bytes_max, Bounds { args_max: ARGS_MAX, request_bytes_max, memory_bytes_max, ..Bounds::REDIS })
     }
 
-    /// Reads more input. Returns false when the connection should be closed.
-    async fn receive(&mut self) -> io::Result<bool> {
+    /// Reads more input.
+    async fn receive(&mut self) -> io::Result<Received> {
         if self.pipeline.take_early(&mut self.input) {
-            return Ok(true);
+            return Ok(Received::Input);
         }
         if self.input.is_empty() && self.redis.service.in_flight.body_bytes.is_budget_full() {
             self.release_buffers(true);
@@ -371,7 +438,7 @@ impl Serving<'_> {
         let free_bytes = self.input.capacity() - self.input.len();
         let (is_stopping, is_between_commands) = (*self.shutdown.borrow(), self.input.is_empty());
         let wait_max = if is_stopping { FAREWELL_TIME_MAX } else { IDLE_AFTER };
-        let (began, mut login): (_, Option<StreamSignal>) = (Instant::now(), None);
+        let (began, mut login): (_, Option<StreamSignal>) = (fair::now(), None);
         self.silence.as_mut().reset(began + wait_max);
         let count = loop {
             let read = tokio::select! {
@@ -387,6 +454,10 @@ impl Serving<'_> {
             if let Some(count) = read {
                 break count?;
             }
+            if std::mem::take(&mut self.quick_inputs) >= BUSY_INPUTS_MIN && !*self.shutdown.borrow() {
+                self.release_buffers(false);
+                return Ok(Received::Nothing);
+            }
             let (service, caller) = (&self.redis.service, &self.pipeline.session.caller);
             login = caller.as_ref().map(|known| service.signal_for(known));
             let has_ended = |known: &Arc<KnownCaller>| {
@@ -396,31 +467,31 @@ impl Serving<'_> {
             };
             let is_logged_in = !caller.as_ref().is_none_or(has_ended);
             if *self.shutdown.borrow() || !self.may_be_silent(began.elapsed(), is_logged_in) {
-                return Ok(false);
+                return Ok(Received::End);
             }
             let wait_max = self.release_buffers(is_logged_in);
             self.silence.as_mut().reset(Instant::now() + wait_max);
         };
         self.pipeline.recorder.traffic.input_bytes += count as u64;
         self.read_bytes = if count == free_bytes { (4 * free_bytes).min(READ_BYTES_MAX) } else { self.read_bytes };
-        Ok(count > 0)
+        Ok(if count > 0 { Received::Input } else { Received::End })
     }
 
-    /// As [`Serving::receive`], for a connection that can get invalidations without a subscription. Returns `None` once it is asked to.
-    async fn receive_unless_summoned(&mut self) -> Option<io::Result<bool>> {
+    /// As [`Serving::receive`], for a connection that can get invalidations without a subscription. It ends once it is asked to.
+    async fn receive_unless_summoned(&mut self) -> io::Result<Received> {
         let connection = self.pipeline.session.connection.clone();
         tokio::select! {
             biased;
             () = connection.summoned() => {}
-            is_open = self.receive() => return Some(is_open),
+            received = self.receive() => return received,
         }
         // If it cannot join now, it is summoned again.
         self.pipeline.session.is_summoned = self.pipeline.session.join_hub(self.redis).is_ok();
-        None
+        Ok(Received::Nothing)
     }
 
     /// As [`Serving::receive`], for a subscriber: it is sent its messages until input arrives.
-    async fn deliver_and_receive(&mut self) -> io::Result<bool> {
+    async fn deliver_and_receive(&mut self) -> io::Result<Received> {
         loop {
             self.pipeline.deliver().await?;
             self.pipeline.recorder.await_client(&self.pipeline.session);
@@ -429,7 +500,7 @@ impl Serving<'_> {
             let (woken, is_stopping) = (subscriptions.woken(), *self.shutdown.borrow());
             tokio::select! {
                 biased;
-                is_open = self.receive() => return is_open,
+                received = self.receive() => return received,
                 () = woken, if !is_stopping => {}
             }
         }

@@ -39,7 +39,8 @@ mod session;
 /// The state that all Redis connections of a node share.
 pub struct Redis {
     service: Arc<Service>,
-    executor: Arc<Executor>,
+    /// It commits the writes of HTTP too.
+    pub executor: Arc<Executor>,
     /// The nodes that clients can go to. Sentinel shares it.
     pub roster: Arc<Roster>,
     options: Options,

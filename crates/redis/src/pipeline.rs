@@ -2,7 +2,7 @@
 //!
 //! 1. A command's caller is checked. After `MULTI` the command is queued.
 //! 2. A command that uses keys is [admitted](admit).
-//! 3. It takes one of three routes: a [read], a write that reads nothing, or the executor. Consecutive commands are
+//! 3. It takes one of two routes: a [read], or the executor. Consecutive commands are
 //!    [gathered](gather), and [submitted](patience) together. A read runs at once if this node need not ask the leader for it.
 //! 4. [Deletes of many keys](delete), [large trims](trim) and [blocking pops](pop) take those routes several times.
 //! 5. The connection itself executes the commands that [control] it, and those on its [own state](local).
@@ -99,7 +99,7 @@ impl<'a> Pipeline<'a> {
         }
     }
 
-    /// Carries out one command. It has its reply after the next [`Pipeline::settle`]. It ends with a checkpoint, and returns that time.
+    /// Carries out one command. It has its reply after the next [`Pipeline::settle`]. Returns the time at its end.
     pub(super) async fn execute(&mut self, args: Args<'_>, parsed: &Parsed<'_>) -> Instant {
         self.recorder.count_command(&self.session);
         let done = match parsed {
@@ -113,7 +113,7 @@ impl<'a> Pipeline<'a> {
             }
             self.refuse_or_hang_up(parsed.as_ref().ok(), &error);
         }
-        let now = fair::checkpoint();
+        let now = if self.gathered.is_empty() { fair::checkpoint() } else { self.gathered.pace() };
         match self.gathered.is_empty() {
             true => {
                 self.context.next_turn();
@@ -167,7 +167,6 @@ impl<'a> Pipeline<'a> {
             return Box::pin(self.control(control.clone())).await;
         }
         if self.session.queue.is_some() {
-            self.note_busy(command);
             return self.enqueue(command).await;
         }
         if command.spec.is_rate_limited() {
@@ -191,7 +190,7 @@ impl<'a> Pipeline<'a> {
             Route::Read if !command.spec.names_keys() => return self.read_alone(command).await,
             Route::Read if self.gathered.is_empty() && self.views.has(store) => return self.read(command).await,
             Route::Read if self.gathered.is_empty() && service.leads(store) => {
-                return Box::pin(self.read_on_new_view(command)).await;
+                return self.read_on_new_view(command).await;
             }
             Route::Read => self.gathered.push_read(command, offset),
             _ if self.observes(command) => {
@@ -199,14 +198,8 @@ impl<'a> Pipeline<'a> {
                 let step = Step::Single(self.part(command).await?);
                 Box::pin(self.observe(step, command.load())).await;
             }
-            Route::Write if self.writes_busy_key(command) || self.may_need_grace(command) => {
-                self.gathered.push_command(command, offset)
-            }
-            Route::Write => {
-                self.gathered.push_write(command, (self.session.database, self.session.sizes(service)), offset)?
-            }
+            Route::Write => self.gathered.push_write(command, offset),
             Route::Executor => {
-                self.note_busy(command);
                 let step = Step::Single(self.part(command).await?);
                 self.gather(step, command.load());
                 if command.args.len() > QUICK_ARGS_MAX {
@@ -216,34 +209,6 @@ impl<'a> Pipeline<'a> {
         }
         self.settle_if_full().await;
         Ok(())
-    }
-
-    /// Notes the keys of a command that will run in the executor.
-    fn note_busy(&self, command: &Command<'_>) {
-        if let Some(caller) = &self.session.caller {
-            self.redis.executor.busy_keys.note(caller, command.keys().map(|(key, _)| key), self.recorder.received_at);
-        }
-    }
-
-    /// Whether a plain write must go to the executor too, or it would race with a batch.
-    fn writes_busy_key(&self, command: &Command<'_>) -> bool {
-        let keys = if let Op::Delete(names) = command.op { names } else { &command.args[1..2] };
-        self.session.caller.as_ref().is_some_and(|caller| {
-            self.redis.executor.busy_keys.has_any(caller, keys.iter().copied(), self.recorder.received_at)
-        })
-    }
-
-    /// Whether a plain write on a follower is near the quota. Only the leader knows the pops that let it exceed the quota.
-    fn may_need_grace(&self, command: &Command<'_>) -> bool {
-        let (service, store) = (&self.redis.service, self.session.database.store());
-        self.gathered.is_empty()
-            && !matches!(command.op, Op::Delete(_))
-            && !service.leads(store)
-            && self
-                .session
-                .caller
-                .as_ref()
-                .is_some_and(|known| service.is_near_quota(&known.caller, store, delete::bytes_of(command.args)))
     }
 
     /// Whether further commands could still share a commit with earlier ones.
@@ -363,7 +328,7 @@ impl<'a> Pipeline<'a> {
         } else {
             replies.clear();
         }
-        self.context.renew();
+        self.context.renew_at(fair::now());
         Ok(())
     }
 
@@ -377,6 +342,7 @@ impl<'a> Pipeline<'a> {
     /// Frees the buffers of an idle connection.
     pub(super) fn rest(&mut self) {
         (self.replies.bytes, self.gathered) = Default::default();
+        self.context.rest();
     }
 
     /// Releases the views and the in-flight slot, once all received commands are answered or one of them waits.

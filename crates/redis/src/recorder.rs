@@ -5,7 +5,7 @@
 
 use std::{mem, time::Duration};
 
-use commands::{Args, Arguments, Command, Op, Part, Step, channels::Kind};
+use commands::{Args, Command, Op, Step, channels::Kind};
 use fair::Lap;
 use resp::{Traffic, reply::Version};
 use service::{
@@ -62,13 +62,6 @@ struct Failed {
     refusal: Option<Refusal>,
 }
 
-/// Reduces a step to what a journal would keep of it.
-pub(super) fn shorten_step(step: &mut Step) {
-    let short = step.show(|args| shorten_all(args));
-    let args = Vec::from_iter([&[][..]].into_iter().chain(short.iter().map(String::as_bytes)));
-    *step = Step::Single(Part::Command(Arguments::new(&args)));
-}
-
 impl<'a> Recorder<'a> {
     pub(super) fn new(service: &'a Service) -> Self {
         Self {
@@ -116,7 +109,7 @@ impl<'a> Recorder<'a> {
     /// Adds the traffic so far to the tenant's meter.
     pub(super) fn publish_traffic(&mut self, session: &Session) {
         if let Some(caller) = &session.caller {
-            caller.meter.count_redis(mem::take(&mut self.traffic), self.received_at.elapsed());
+            caller.meter.count_redis(mem::take(&mut self.traffic), fair::now() - self.received_at);
         }
     }
 
@@ -194,7 +187,7 @@ impl<'a> Recorder<'a> {
         steps: &[Step],
         longest: (u64, usize),
     ) {
-        let (lap, count) = (fair::lap(Instant::now()), places.len() as u64);
+        let (lap, count) = (fair::lap(fair::now()), places.len() as u64);
         let (longest_ns, position) = (longest.0.clamp(lap.running_ns / count, lap.running_ns), longest.1);
         let others_ns = (lap.running_ns - longest_ns).checked_div(count - 1).unwrap_or(0);
         let waits_ns = (lap.total_ns() - lap.running_ns) / count;
@@ -228,7 +221,7 @@ impl<'a> Recorder<'a> {
     fn flush_calls(&mut self, session: &Session) {
         let (name, mut calls) = mem::take(&mut self.run);
         if mem::take(&mut self.is_lap_shared) {
-            calls.add(Calls::of(0, fair::lap(Instant::now())));
+            calls.add(Calls::of(0, fair::lap(fair::now())));
         }
         if let Some(caller) = session.caller.as_ref().filter(|_| !name.is_empty()) {
             caller.journal.count(name, calls);

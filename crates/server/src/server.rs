@@ -103,12 +103,13 @@ pub(crate) fn run(start: Start) -> anyhow::Result<()> {
     let filter = config::log_filter::parse(&start.config.log_level).map_err(anyhow::Error::msg)?;
     let env: Arc<dyn Env> = Arc::new(System::new());
     let (log, log_filter) = telemetry::start_logging(filter, start.config.log_format, &*env)?;
-    let values = runtime("insid-values", GROUP_THREADS)?;
-    let cache = runtime("insid-cache", GROUP_THREADS)?;
-    let peers = runtime("insid-peers", PEER_THREADS)?;
-    let requests =
-        (0..processors(&start.config)).map(|_| runtime("insid-http", 1)).collect::<anyhow::Result<Vec<_>>>()?;
-    let operators = runtime("insid-operators", OPERATOR_THREADS)?;
+    let values = runtime("insid-values", GROUP_THREADS, || {})?;
+    let cache = runtime("insid-cache", GROUP_THREADS, || {})?;
+    let peers = runtime("insid-peers", PEER_THREADS, || {})?;
+    let requests = (0..processors(&start.config))
+        .map(|_| runtime("insid-http", 1, fair::begin_pass))
+        .collect::<anyhow::Result<Vec<_>>>()?;
+    let operators = runtime("insid-operators", OPERATOR_THREADS, || {})?;
     let metrics = Metrics::new(env.clone(), log.dropped_events());
     let handle = |runtime: &Runtime| runtime.handle().clone();
     let of_node = node::runtimes::Runtimes { values: handle(&values), cache: handle(&cache), rest: handle(&peers) };
@@ -125,9 +126,10 @@ pub(crate) fn run(start: Start) -> anyhow::Result<()> {
     ended
 }
 
-fn runtime(name: &str, threads: usize) -> anyhow::Result<Runtime> {
+fn runtime(name: &str, threads: usize, on_wake: fn()) -> anyhow::Result<Runtime> {
     let mut builder = Builder::new_multi_thread();
     builder.worker_threads(threads).max_blocking_threads(fair::RUNTIME_THREADS).thread_name(name).enable_all();
+    builder.on_thread_unpark(on_wake);
     // tokio panics when the operating system refuses a worker thread.
     let built = catch_unwind(AssertUnwindSafe(|| builder.build()));
     let built = built
@@ -308,11 +310,11 @@ async fn serve(
         stopping,
         Threads::new([operators.clone()]),
     ));
-    housekeeping.spawn(run_periodic_tasks(app.service.clone(), processors(&config)));
+    housekeeping.spawn(fair::untimed(run_periodic_tasks(app.service.clone(), processors(&config))));
     let of_redis = redis.clone();
-    housekeeping.spawn(async move {
+    housekeeping.spawn(fair::untimed(async move {
         tokio::join!(of_redis.dismiss_connections(), of_redis.manage_memory());
-    });
+    }));
     let roster = redis.roster.clone();
     housekeeping.spawn_on(async move { roster.poll_others().await }, &operators);
     if let Some(sentinel) = &sentinel {

@@ -11,3 +11,4 @@ pub mod addresses;
 pub mod callers;
 pub mod password;
 pub mod seat;
+mod token_clock;

@@ -10,7 +10,7 @@ use state::{
 use crate::resource::Resource;
 
 /// Why a request failed.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub enum Error {
     /// The state machine rejected the command.
     Refused {

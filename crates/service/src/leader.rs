@@ -1,12 +1,12 @@
 //! Finds a store's leader, for work that runs there instead of on the node that received it.
 
-use consensus::{Group, HoldFor, HoldOffer};
+use consensus::{Group, HoldFor, HoldOffer, OnFollower};
 use state::ids::{ScopeId, Store};
 use storage::Engine;
 use timing::LEADER_SILENCE_MAX;
 use tokio::time::Instant;
 
-use super::Service;
+use super::{Error, Service};
 
 impl Service {
     /// Whether this node considers itself the store's leader. That is no proof that it still leads.
@@ -38,6 +38,27 @@ impl Service {
         let (leader, peer) = group.other_leader()?;
         let is_responsive = group.staleness().is_some_and(|silence| silence < LEADER_SILENCE_MAX);
         is_responsive.then(|| self.peer_service().peers().address_of(leader.node, &peer.address))
+    }
+
+    /// Sends a client that can follow a redirect to the store's leader, if this node is set to do so.
+    ///
+    /// # Errors
+    /// [`Error::Redirect`], or [`Error::NoLeader`] while the leader's URL is unknown.
+    pub fn check_redirect(&self, store: Store) -> Result<(), Error> {
+        if self.cluster.on_follower == OnFollower::Forward || self.leads(store) {
+            return Ok(());
+        }
+        let url = self.cluster.leader_url.load();
+        let is_known = self.leader_term(store).is_some() && !url.is_empty();
+        Err(if is_known { Error::Redirect((**url).clone()) } else { Error::NoLeader })
+    }
+
+    /// As [`Group::useful_commits`].
+    pub fn useful_commits(&self, store: Store) -> usize {
+        match store {
+            Store::Values => self.values.useful_commits(),
+            Store::Cache => self.cache().map_or(1, |cache| cache.group.useful_commits()),
+        }
     }
 
     /// As [`Group::extend`].

@@ -1,5 +1,7 @@
 //! Reads of keys that have a TTL, the stores' clocks, and waiting for a feature level.
 
+use std::time::Duration;
+
 use node::timing::POLL_INTERVAL;
 use state::{
     bounds::EXPIRE_KEYS_MAX,
@@ -60,9 +62,14 @@ impl Service {
 
     /// The current time of the store's Raft group, in milliseconds. Keys expire by this clock.
     pub fn now_ms(&self, store: Store) -> Result<u64, Error> {
+        self.ms_at(store, self.env.boottime())
+    }
+
+    /// As [`Service::now_ms`], for a caller that has just read the boot clock.
+    pub fn ms_at(&self, store: Store, boottime: Duration) -> Result<u64, Error> {
         match store {
-            Store::Values => Ok(self.values().now_ms()),
-            Store::Cache => Ok(self.cache().ok_or(Error::NoLeader)?.group.now_ms()),
+            Store::Values => Ok(self.values().ms_at(boottime)),
+            Store::Cache => Ok(self.cache.load().as_ref().ok_or(Error::NoLeader)?.group.ms_at(boottime)),
         }
     }
 

@@ -1,17 +1,13 @@
-//! The write path from a tenant's request to the Raft log. Both stores and both protocols use it.
+//! Commits the writes of one batch of the executor, in either store.
 //!
 //! 1. The request is admitted: it is bound to its store's Raft group, and the caller and its rights are checked.
 //! 2. The writes become one [`Writes`] command, with the quota and the eviction policy of the caller's scope.
-//! 3. The command is submitted, and submitted again while keys must be removed for it to fit.
+//! 3. The command is submitted once. If it does not fit, one bounded step of keys is removed, and the executor tries again.
 //! 4. Its outcome becomes a [`Written`] or a [`WriteError`].
 
-use std::{
-    iter, slice,
-    sync::{Arc, atomic::Ordering::Relaxed},
-    time::Duration,
-};
+use std::sync::{Arc, atomic::Ordering::Relaxed};
 
-use consensus::{OnFollower, WriteHold};
+use consensus::WriteHold;
 use state::{
     api_keys::Caller,
     bounds::{DELETE_KEY_BYTES_MAX, DELETE_KEYS_MAX},
@@ -36,9 +32,6 @@ use super::{
     reclaim::{quota_in_memory, reclaim_members},
 };
 
-/// The longest time that one step of eviction is expected to take.
-const STEP_TIME_MAX: Duration = Duration::from_millis(50);
-
 /// A key or a member's name becomes the key of a row, which applying, checkpoints and compaction copy. That matters from this size on.
 const LONG_NAME_BYTES: usize = 256 << 10;
 const NAME_COPIES: usize = 3;
@@ -54,14 +47,14 @@ pub struct WriteRequest<'a> {
     pub store: Store,
     /// The deadline of the store operation.
     pub deadline: Instant,
-    /// Whether the client's protocol can redirect it to the leader.
-    pub follows_redirects: bool,
     /// The caller's hold on its scope, which these writes pass.
     pub hold: Option<&'a WriteHold>,
     /// Whether the expiry of the caller's API key has been checked.
     pub key_expiry: KeyExpiry,
     /// What the writes do to queues, which decides how far they may exceed the quota.
     pub intent: Intent,
+    /// The bytes that the attempts of these writes have evicted to make room for members.
+    pub evicted_bytes: Option<&'a mut u64>,
 }
 
 impl<'a> WriteRequest<'a> {
@@ -71,10 +64,10 @@ impl<'a> WriteRequest<'a> {
             caller,
             store,
             deadline,
-            follows_redirects: false,
             hold: None,
             key_expiry: KeyExpiry::Unchecked,
             intent: Intent::default(),
+            evicted_bytes: None,
         }
     }
 }
@@ -85,8 +78,7 @@ pub struct Written {
     /// The scope's revision after the writes; 0 if none of them reached the state.
     pub revision: u64,
     /// As [`Accepted::results`]. For [`Mode::Independent`] it may cover only the first writes, and at least one. The others were
-    /// not applied, and the caller submits them again. This happens if a write needs more than one step of eviction, or if not
-    /// all writes fit into the node's memory.
+    /// not applied, and the caller submits them again. This happens if a write needs more than one step of eviction.
     pub results: Vec<Result<WriteOutcome, Error>>,
     /// As [`Accepted::sum`].
     pub sum: Option<i64>,
@@ -97,7 +89,7 @@ pub struct Written {
 }
 
 /// Why all writes of a request failed.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct WriteError {
     /// The position of the write that caused it, from 0; `None` if no single write did.
     pub write: Option<u32>,
@@ -114,22 +106,37 @@ impl From<Error> for WriteError {
 impl Service {
     /// Applies a tenant's writes. The eviction in `mode` must be [`Eviction::Off`]: it is set here, from the scope's policy.
     ///
+    /// Returns `None` if nothing was written, but keys were removed to make room. A large write or a lowered quota takes several such steps.
+    ///
     /// # Errors
     /// Nothing was written, unless the error is [`Error::OutcomeUnknown`].
     pub async fn write(
         &self,
-        request: WriteRequest<'_>,
+        mut request: WriteRequest<'_>,
         writes: Arc<[Write]>,
         mode: Mode,
-    ) -> Result<Written, WriteError> {
-        let admitted = self.admit(request)?;
-        let command = admitted.command(writes, mode)?;
-        match admitted.submit_until_it_fits(&command).await {
-            Ok(outcome) => return admitted.written(outcome),
-            Err(Error::MemoryFull) if matches!(command.mode, Mode::Independent(_)) => {}
-            Err(error) => return Err(error.into()),
+    ) -> Result<Option<Written>, WriteError> {
+        let (evicted_bytes, admitted) = (request.evicted_bytes.take(), self.admit(request)?);
+        let (command, deadline) = (admitted.command(writes, mode)?, admitted.deadline);
+        match (admitted.submit(Command::Writes(command.clone())).await, &admitted.cache) {
+            (Ok(Outcome::Writes(outcome)), _) if needs_another_step(&outcome) => Ok(None),
+            (Ok(Outcome::Writes(outcome)), cache) => {
+                if let (Some(cache), Some(evicted_bytes)) = (cache, evicted_bytes)
+                    && lacks_members(&outcome)
+                    && command.mode.eviction().evicts()
+                    && Box::pin(reclaim_members(cache, &command, evicted_bytes, deadline)).await?
+                {
+                    return Ok(None);
+                }
+                admitted.written(outcome).map(Some)
+            }
+            (Ok(other), _) => Err(Error::Internal(format!("writes were answered with {other:?}")).into()),
+            (Err(Error::MemoryFull), Some(cache)) => {
+                let has_room = Box::pin(self.reclaim(cache, admitted.caller, &command, deadline)).await?;
+                if has_room { Ok(None) } else { Err(Error::MemoryFull.into()) }
+            }
+            (Err(error), _) => Err(error.into()),
         }
-        Box::pin(admitted.write_those_that_fit(&command)).await
     }
 
     /// Deletes all keys of one space of the caller's scope. Returns false, with nothing done, if they are too many for level 10.
@@ -190,7 +197,7 @@ impl Service {
     /// The index comes second, so that the check sees all changes up to that index. A later change that revokes
     /// anything commits a fence with a higher index before it is acknowledged, and the fence refuses the write.
     fn admit<'a>(&'a self, request: WriteRequest<'a>) -> Result<Admitted<'a>, Error> {
-        let WriteRequest { caller, store, deadline, follows_redirects, hold, key_expiry, intent } = request;
+        let WriteRequest { caller, store, deadline, hold, key_expiry, intent, evicted_bytes: _ } = request;
         let epoch = caller.caller.entity.databases.epoch;
         let (cache, control_index) = match store {
             Store::Values => (None, epoch),
@@ -204,7 +211,6 @@ impl Service {
         if caller.caller.entity.databases.epoch != epoch {
             return Err(Error::Fenced);
         }
-        let on_follower = if follows_redirects { self.cluster.on_follower } else { OnFollower::Forward };
         Ok(Admitted {
             service: self,
             cache,
@@ -212,7 +218,6 @@ impl Service {
             caller: &caller.caller,
             in_flight: caller.scope_in_flight(),
             deadline,
-            on_follower,
             hold,
             intent,
         })
@@ -228,7 +233,6 @@ struct Admitted<'a> {
     caller: &'a Caller,
     in_flight: Option<&'a Arc<ScopeInFlight>>,
     deadline: Instant,
-    on_follower: OnFollower,
     hold: Option<&'a WriteHold>,
     intent: Intent,
 }
@@ -281,67 +285,6 @@ impl Admitted<'_> {
         }
     }
 
-    /// Submits a command until enough keys are removed for it. One step of removal is bounded, so a large write or a lowered quota
-    /// takes several. A try that is refused has applied none of the command's writes.
-    ///
-    /// # Errors
-    /// [`Error::MemoryFull`] if the node is full and eviction cannot free enough memory. [`Error::Overloaded`] if the
-    /// deadline comes first.
-    async fn submit_until_it_fits(&self, command: &Writes) -> Result<WritesOutcome, Error> {
-        let mut evicted_bytes = 0;
-        loop {
-            let began = Instant::now();
-            let full_cache = match (self.submit(Command::Writes(command.clone())).await, &self.cache) {
-                (Ok(Outcome::Writes(outcome)), _) if needs_another_step(&outcome) => None,
-                (Ok(Outcome::Writes(outcome)), Some(cache))
-                    if lacks_members(&outcome) && command.mode.eviction().evicts() =>
-                {
-                    if !Box::pin(reclaim_members(cache, command, &mut evicted_bytes, self.deadline)).await? {
-                        return Ok(outcome);
-                    }
-                    None
-                }
-                (Ok(Outcome::Writes(outcome)), _) => return Ok(outcome),
-                (Ok(other), _) => return Err(Error::Internal(format!("writes were answered with {other:?}"))),
-                (Err(Error::MemoryFull), Some(cache)) => Some(cache),
-                (Err(error), _) => return Err(error),
-            };
-            if let Some(cache) = full_cache
-                && !Box::pin(self.service.reclaim(cache, self.caller, command, self.deadline)).await?
-            {
-                return Err(Error::MemoryFull);
-            }
-            // Give up if the next attempt might run past the deadline, which would leave its outcome unknown.
-            if Instant::now() + 2 * began.elapsed().min(STEP_TIME_MAX) >= self.deadline {
-                return Err(Error::Overloaded);
-            }
-        }
-    }
-
-    /// Submits ever shorter prefixes of independent writes that together exceed the node's memory, until one fits. A
-    /// delete or a small write must not be refused because of its neighbours.
-    async fn write_those_that_fit(&self, all: &Writes) -> Result<Written, WriteError> {
-        let (Some(cache), [first, rest @ ..]) = (&self.cache, &*all.writes) else {
-            return Err(Error::MemoryFull.into());
-        };
-        let part = |writes: &[Write]| Writes { writes: writes.into(), ..all.clone() };
-        let missing_bytes =
-            |write: &Write| cache.group.memory_need(&part(slice::from_ref(write))).map_or(0, |need| need.missing_bytes);
-        let mut count = all.writes.len();
-        while count > 1 {
-            count = all.writes[..count / 2].iter().take_while(|write| missing_bytes(write) == 0).count().max(1);
-            match self.submit_until_it_fits(&part(&all.writes[..count])).await {
-                Err(Error::MemoryFull) => {}
-                outcome => return self.written(outcome?),
-            }
-        }
-        // The first write was refused alone. The following writes that need as much memory would be refused too.
-        let refused_bytes = missing_bytes(first).max(1);
-        let refused = 1 + rest.iter().take_while(|write| missing_bytes(write) >= refused_bytes).count();
-        let results = iter::repeat_with(|| Err(Error::MemoryFull)).take(refused).collect();
-        Ok(Written { results, ..Written::default() })
-    }
-
     /// Reserves the memory of a command's copies: in the log, in the state, and in the messages to the other members.
     fn reserve(&self, command: &Command) -> Result<Held, Error> {
         let (mut held, bytes_max @ 1..) = (Held::default(), self.service.command_bytes_max.load(Relaxed)) else {
@@ -376,19 +319,12 @@ impl Admitted<'_> {
             let raised = Box::pin(cache.raise_to(level, deadline)).await;
             raised.map_err(|error| self.service.error_of_own_command(Store::Cache, error))?;
         }
-        let outcome = match (&self.cache, self.hold) {
-            (None, None) => values.submit_as(command, deadline, self.on_follower).await,
+        Ok(match (&self.cache, self.hold) {
+            (None, None) => values.submit_once(command, deadline).await,
             (None, Some(hold)) => values.submit_held(command, deadline, hold).await,
-            (Some(cache), None) => cache.group.submit_as(command, deadline, self.on_follower).await,
+            (Some(cache), None) => cache.group.submit_once(command, deadline).await,
             (Some(cache), Some(hold)) => cache.group.submit_held(command, deadline, hold).await,
-        };
-        match outcome {
-            Err(consensus::Error::NotLeader(_)) => {
-                let url = self.service.cluster.leader_url.load();
-                Err(if url.is_empty() { Error::NoLeader } else { Error::Redirect((**url).clone()) })
-            }
-            other => Ok(other?),
-        }
+        }?)
     }
 
     fn written(&self, WritesOutcome { revision, result }: WritesOutcome) -> Result<Written, WriteError> {

@@ -15,6 +15,7 @@
 //! | independent | `Pipeline` | `Pipeline` |
 //! | atomic, with a listing | `Guarded` | `Executed` |
 //! | atomic, with receipts | `Receipted` | `Executed` |
+//! | atomic, with a link | `Linked` | `Executed` |
 //!
 //! The leader applies a command as it was proposed, and the followers apply it as it was decoded. So the encoding must
 //! keep every option that affects the state.
@@ -34,6 +35,7 @@ use crate::{
     history,
     ids::{ApiKeyId, RequestId, ScopeId},
     kv::{Key, Value},
+    link::Link,
     listing::Listing,
     member::Edit,
     moves::Move,
@@ -72,6 +74,7 @@ enum CommandForm<'a> {
     Restore(Cow<'a, Box<restore::Step>>),
     FlushOnce { flush: Flush, space: Space, is_lazy: bool, once: Once },
     Declare(Cow<'a, Box<Declare>>),
+    Linked(Data<'a>, u64, Link, Eviction, Cow<'a, Option<Box<Listing>>>, Cow<'a, [Receipt]>),
 }
 
 /// The fields that all forms of [`Writes`] begin with.
@@ -137,7 +140,7 @@ enum Form {
     /// `Data` or `Admitted`.
     Data,
     Transaction,
-    /// `Execute`, `Guarded` or `Receipted`.
+    /// `Execute`, `Guarded`, `Receipted` or `Linked`.
     Execute,
     Pipeline,
 }
@@ -149,6 +152,7 @@ impl Form {
             Mode::Atomic(Atomic {
                 once: None,
                 listing: None,
+                link: None,
                 eviction: Eviction::Off,
                 reports_absence: false,
                 receipts,
@@ -205,7 +209,11 @@ impl<'a> CommandForm<'a> {
             Mode::Plain if control_index == 0 => Self::Data(data),
             Mode::Plain => Self::Admitted(data, control_index),
             Mode::Atomic(_) if matches!(Form::of(mode), Form::Transaction) => Self::Transaction(data, control_index),
-            Mode::Atomic(Atomic { once, listing, receipts, eviction, reports_absence: _ }) => match listing {
+            Mode::Atomic(Atomic { once, listing, receipts, link, eviction, reports_absence: _ }) => match listing {
+                _ if let Some(link) = link => {
+                    let (listing, receipts) = (Cow::Borrowed(listing), Cow::Borrowed(&**receipts));
+                    Self::Linked(data, control_index, **link, *eviction, listing, receipts)
+                }
                 _ if !receipts.is_empty() => {
                     let (listing, receipts) = (Cow::Borrowed(listing), Cow::Borrowed(&**receipts));
                     Self::Receipted(data, control_index, *once, *eviction, listing, receipts)
@@ -224,7 +232,7 @@ impl<'de> Deserialize<'de> for Command {
             Self::Writes(Writes { scope, api_key, control_index, quota_bytes, writes: writes.into_owned(), mode })
         };
         let execute = |once, eviction, listing, receipts| {
-            Mode::Atomic(Atomic { once, listing, receipts, eviction, reports_absence: true })
+            Mode::Atomic(Atomic { once, listing, receipts, link: None, eviction, reports_absence: true })
         };
         Ok(match CommandForm::deserialize(deserializer)? {
             CommandForm::Data(data) => writes(data, 0, Mode::Plain),
@@ -238,6 +246,10 @@ impl<'de> Deserialize<'de> for Command {
             }
             CommandForm::Receipted(data, index, once, eviction, listing, receipts) => {
                 writes(data, index, execute(once, eviction, listing.into_owned(), receipts.into()))
+            }
+            CommandForm::Linked(data, index, link, eviction, listing, receipts) => {
+                let (listing, receipts, link) = (listing.into_owned(), receipts.into(), Some(link.into()));
+                writes(data, index, Mode::Atomic(Atomic { listing, receipts, link, eviction, ..Atomic::default() }))
             }
             CommandForm::Pipeline(data, index, eviction) => writes(data, index, Mode::Independent(eviction)),
             CommandForm::Flush(flush) => Self::Flush(flush),

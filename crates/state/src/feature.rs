@@ -25,6 +25,8 @@ pub enum Feature {
     RestoreCounts,
     /// Members report their volumes and may discard their stores, a flush takes any number of keys, a restore pins the history, and restored hashes expire.
     Volume,
+    /// Commands have [links](crate::link).
+    Chains,
 }
 
 impl Feature {
@@ -32,7 +34,7 @@ impl Feature {
     #[inline]
     pub const fn level(self) -> u32 {
         match self {
-            Self::Credentials | Self::PeerEncryption | Self::RestoreCounts | Self::Volume => 11,
+            Self::Credentials | Self::PeerEncryption | Self::RestoreCounts | Self::Volume | Self::Chains => 11,
         }
     }
 

@@ -81,6 +81,11 @@ impl Value {
         if bytes.len() > bytes_max { Err(Invalid::ValueTooLarge) } else { Ok(Self(bytes.into())) }
     }
 
+    /// A copy of bytes whose size has been checked.
+    pub fn copy_of(bytes: &[u8]) -> Self {
+        Self(Bytes::copy_from_slice(bytes))
+    }
+
     /// The value's bytes.
     #[inline]
     pub fn as_bytes(&self) -> &[u8] {

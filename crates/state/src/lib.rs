@@ -35,6 +35,7 @@ mod layout;
 mod legacy;
 pub mod libraries;
 pub mod limits;
+pub mod link;
 pub mod listing;
 mod member;
 pub mod moves;

@@ -3,10 +3,7 @@
 //! A reader is immutable and never waits for the writer. The caller must make sure that the view is fresh enough. It
 //! also has the clock, so it must check whether an API key or a data key has expired.
 
-use std::{
-    collections::{BTreeMap, VecDeque},
-    iter,
-};
+use std::{collections::BTreeMap, iter};
 
 use storage::{Bytes, KeyRange, View};
 
@@ -328,20 +325,19 @@ impl<V: View> Reader<V> {
     }
 
     /// Returns the keys of one page in byte order. Expired keys may be included. The iterator reads lazily, so a page
-    /// of large keys is never in memory at once. It owns its view, so it can be moved into a response body. It ends
-    /// after an error.
-    pub fn keys(&self, scope: ScopeId, page: &Page) -> Keys<V> {
-        let (scope, fault) = self.live(scope).map_or_else(|fault| (scope, Some(fault)), |live| (live, None));
-        let (range, skip) = self.range_of(scope, page);
-        Keys {
-            fault,
-            reader: self.clone(),
-            place: (scope, page.space()),
-            range,
-            skip,
-            left: page.limit() as usize,
-            read: VecDeque::new(),
-        }
+    /// of large keys is never in memory at once.
+    pub fn keys(&self, scope: ScopeId, page: &Page) -> impl Iterator<Item = Result<StoredKey, Fault>> + use<'_, V> {
+        let row_keys = self.live(scope).and_then(|scope| {
+            let (range, skip) = self.range_of(scope, page);
+            self.row_keys((scope, page.space()), range, skip)
+        });
+        let (row_keys, fault) = row_keys.map_or_else(|fault| (None, Some(Err(fault))), |keys| (Some(keys), None));
+        let key = |row_key: storage::Result<Bytes>| {
+            let row_key = row_key?;
+            let key_start = row_key.len() - Space::split(layout::client_key(&row_key)?).1.len();
+            Ok(StoredKey { row_key, key_start })
+        };
+        fault.into_iter().chain(row_keys.into_iter().flatten().take(page.limit() as usize).map(key))
     }
 
     /// Returns a scope's usage, which is zero if the scope does not exist.
@@ -496,61 +492,5 @@ impl<V: View> Reader<V> {
 
     fn account(&self, scope: ScopeId) -> Result<Option<Account>, Fault> {
         self.load(&row::ACCOUNT.key(self.live(scope)?))
-    }
-}
-
-/// The most keys that [`Keys`] reads ahead.
-const READ_AHEAD_KEYS: usize = 128;
-/// [`Keys`] stops reading ahead once it has buffered this many bytes.
-const READ_AHEAD_BYTES: usize = 262_144;
-
-/// The keys of one page; see [`Reader::keys`].
-pub struct Keys<V: View> {
-    reader: Reader<V>,
-    /// The failure to find the scope's live id.
-    fault: Option<Fault>,
-    place: (ScopeId, Space),
-    range: KeyRange,
-    skip: u64,
-    /// The number of keys still to yield, including those that were read ahead.
-    left: usize,
-    read: VecDeque<StoredKey>,
-}
-
-impl<V: View> Keys<V> {
-    fn read_ahead(&mut self) -> Result<(), Fault> {
-        self.fault.take().map_or(Ok(()), Err)?;
-        let mut read_bytes = 0;
-        for row_key in self.reader.row_keys(self.place, self.range.clone(), self.skip)? {
-            let row_key = row_key?;
-            read_bytes += row_key.len();
-            let key_start = row_key.len() - Space::split(layout::client_key(&row_key)?).1.len();
-            self.read.push_back(StoredKey { row_key, key_start });
-            if self.read.len() >= self.left.min(READ_AHEAD_KEYS) || read_bytes >= READ_AHEAD_BYTES {
-                break;
-            }
-        }
-        self.skip = 0;
-        match self.read.back() {
-            Some(StoredKey { row_key, .. }) => self.range.start = [row_key.as_ref(), &[0]].concat().into(),
-            None => self.left = 0,
-        }
-        Ok(())
-    }
-}
-
-impl<V: View> Iterator for Keys<V> {
-    type Item = Result<StoredKey, Fault>;
-
-    fn next(&mut self) -> Option<Self::Item> {
-        let must_read = self.read.is_empty() && self.left > 0 && !self.range.is_empty();
-        if must_read && let Err(fault) = self.read_ahead() {
-            self.read.clear();
-            self.left = 0;
-            return Some(Err(fault));
-        }
-        let key = self.read.pop_front()?;
-        self.left -= 1;
-        Some(Ok(key))
     }
 }

@@ -35,13 +35,15 @@ pub(crate) struct Account {
     pub(crate) limits: Option<Quotas>,
     /// Whether the scope refuses writes, because it is being removed, [moved](crate::moves) or [restored](crate::restore).
     pub(crate) closed: bool,
-    /// This field and the next are stored as the record's [suffix](crate::layout::Record::write_suffix).
+    /// This field and the later ones are stored as the record's [suffix](crate::layout::Record::write_suffix).
     #[serde(skip)]
     pub(crate) summaries: Summaries,
     /// False for a scope from an earlier level, until [`Cleanup::CompleteSummaries`](crate::command::Cleanup::CompleteSummaries). Its
     /// summaries have only the changes since that level.
     #[serde(skip)]
     pub(crate) is_summarized: bool,
+    #[serde(skip)]
+    pub(crate) tip: Option<crate::link::Tip>,
 }
 
 impl Account {

@@ -151,7 +151,7 @@ pub struct MemorySavepoint(Tree);
 
 impl Read for MemoryTransaction<'_> {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>> {
-        Ok(self.rows.get_to_put(key).flatten())
+        Ok(self.rows.get(key).flatten())
     }
 
     fn scan(&self, range: KeyRange) -> impl Iterator<Item = Result<Row>> + Send + '_ {

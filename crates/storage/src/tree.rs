@@ -1,6 +1,7 @@
 //! A copy-on-write B+tree: the in-memory ordered map that both engines use.
 //!
-//! 1. A lookup descends from the root. In each *branch*, a search among the *separators* selects the next child.
+//! 1. A lookup descends from the root. In each *branch*, a search among the *separators* selects the next child. A key
+//!    that was found before is found again by its hash ([`hints`]).
 //! 2. A *leaf* stores the keys and values of about twenty rows in one buffer, its *page* ([`cells`]). So a lookup
 //!    touches few cache lines, and a row costs little more memory than its bytes.
 //! 3. A clone shares the root. A change copies the shared nodes on its path and modifies unshared ones in place, so
@@ -119,12 +120,12 @@ impl Tree {
 
     /// Returns the value or tombstone at `key`, or `None` if the tree has no row for it.
     pub(crate) fn get(&self, key: &[u8]) -> Option<Change> {
-        self.leaf(key).get(self.as_of(), |leaf| leaf.cells().search(key).ok())
+        self.find(key, |leaf, slot| leaf.get(self.as_of(), (slot, key)))
     }
 
     /// Shows the value at `key` to `visit`. Returns whether the tree has a value or a tombstone there.
     pub(crate) fn visit(&self, key: &[u8], visit: &mut dyn FnMut(&[u8])) -> bool {
-        self.leaf(key).visit(self.as_of(), key, visit)
+        self.find(key, |leaf, slot| leaf.visit(self.as_of(), (slot, key), visit).then_some(())).is_some()
     }
 
     fn contains(&self, key: &[u8]) -> bool {

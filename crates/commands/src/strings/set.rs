@@ -3,7 +3,7 @@
 use resp::reply::Sink;
 use state::{
     command::{self, Write},
-    kv::{Key, Value},
+    kv::{Invalid, Key, Value},
 };
 
 use super::{Op, Parsed};
@@ -78,7 +78,12 @@ impl Set<'_> {
     }
 
     /// The write, without the options that are not [blind](Set::is_blind).
-    pub(super) fn write(&self, key: Key, value_bytes_max: usize) -> Result<(Write, Answer), Error> {
+    pub(super) fn write(
+        &self,
+        key: Key,
+        value_bytes_max: usize,
+        own: impl Fn(&[u8]) -> Value,
+    ) -> Result<(Write, Answer), Error> {
         let condition = match self.condition {
             Condition::Always | Condition::Differs(_) => command::Condition::Always,
             Condition::Absent => command::Condition::Absent,
@@ -90,13 +95,15 @@ impl Set<'_> {
             Expiry::Kept => Some(command::Expiry::Kept),
             Expiry::At(time) => time.ttl_ms().map(command::Expiry::After),
         };
-        let value = Value::new(self.value, value_bytes_max).map_err(Error::within(value_bytes_max))?;
-        let write = Write::Put { key, value, condition, expiry };
+        if self.value.len() > value_bytes_max {
+            return Err(Error::within(value_bytes_max)(Invalid::ValueTooLarge));
+        }
+        let write = Write::Put { key, value: own(self.value), condition, expiry };
         Ok((write, self.answer.unwrap_or(Answer::Status)))
     }
 
     pub(super) fn run(&self, key: Key, tx: &mut Transaction<'_>, reply: &mut dyn Sink) -> Done {
-        let (mut write, answer) = self.write(key, tx.value_bytes_max())?;
+        let (mut write, answer) = self.write(key, tx.value_bytes_max(), Value::copy_of)?;
         if let (Write::Put { expiry: expiry @ None, .. }, Expiry::At(time)) = (&mut write, self.expiry) {
             *expiry = Some(command::Expiry::After(time.at_ms(tx)?.saturating_sub(tx.now_ms()?)));
         }

@@ -4,8 +4,8 @@
 //! write or check of a key carries the condition that the key is as the view showed it. Later transactions read a
 //! changed key from the batch, and need no condition for it.
 //!
-//! After its commit was taken, the batch can go on with further transactions. They run *ahead*, on writes that may still fail, and
-//! count only once they are [confirmed](WriteBatch::confirm).
+//! After its commit was taken, the batch can go on with further transactions. They run *ahead*, on writes that may still fail, so
+//! their commit needs a [link](state::link).
 
 use std::{
     cell::{Cell, RefCell},
@@ -15,6 +15,7 @@ use std::{
 };
 
 use lua::Digest;
+use smallvec::SmallVec;
 use state::{
     collection::{Kind, stream},
     command::{Atomic, Condition, Mode, Once, Receipt, Write},
@@ -31,7 +32,6 @@ use super::{
 };
 use crate::{
     error::{Abort, Done},
-    seen::Seen,
     source::Source,
     views::Views,
 };
@@ -48,8 +48,8 @@ pub struct WriteBatch {
     commits: u32,
     /// The names of the receipts of all commits.
     names: HashSet<Once, foldhash::fast::RandomState>,
-    /// The keys that were read from the writes of those commits, and have no condition yet.
-    inherited: RefCell<Vec<Key>>,
+    /// Whether a transaction of the next commit has looked a key up.
+    has_read: Cell<bool>,
     /// The first expiry among the keys that were read ahead.
     valid_until_ms: Cell<u64>,
     writes: Vec<Write>,
@@ -69,8 +69,8 @@ pub struct WriteBatch {
 /// What one transaction adds to a batch.
 #[derive(Default)]
 pub struct Effects {
-    pub(super) writes: Vec<Write>,
-    pub(super) changed: Vec<(Key, Option<Entry>)>,
+    pub(super) writes: SmallVec<[Write; 1]>,
+    pub(super) changed: SmallVec<[(Key, Option<Entry>); 1]>,
     pub(super) listing: Option<Listing>,
     /// An upper bound on the change of the scope's usage.
     pub(super) growth_bytes: i64,
@@ -97,7 +97,7 @@ impl WriteBatch {
             table: RefCell::default(),
             commits: 0,
             names: HashSet::default(),
-            inherited: RefCell::default(),
+            has_read: false.into(),
             valid_until_ms: u64::MAX.into(),
             writes: Vec::with_capacity(steps),
             count: 0,
@@ -136,17 +136,15 @@ impl WriteBatch {
         place: (Store, ScopeId),
         key: &Key,
     ) -> Result<(Base, Option<Entry>), Abort> {
+        self.has_read.set(true);
         let mut table = self.table.borrow_mut();
         let table = table.get_mut();
         if place.0 != self.store {
             return table.read(views, place, key);
         }
-        let Some(Known { base, entry, commit }) = table.known.get_mut(key) else {
+        let Some(Known { base, entry, .. }) = table.known.get(key) else {
             return table.read(views, place, key).inspect(|(base, entry)| table.keep(key, *base, entry));
         };
-        if matches!(base, Base::Batch) && commit.replace(self.commits) != Some(self.commits) {
-            self.inherited.borrow_mut().push(key.clone());
-        }
         Ok((*base, entry.clone()))
     }
 
@@ -159,23 +157,9 @@ impl WriteBatch {
         Ok(())
     }
 
-    /// Whether the transactions that ran ahead have read what `views` show. If so, their conditions are completed. The last commit
-    /// must have been the scope's only change, and have ended with `revision`.
-    ///
-    /// # Errors
-    /// If `views` cannot tell.
-    pub fn confirm(&mut self, views: &Views, scope: ScopeId, revision: u64) -> Result<bool, Abort> {
-        let (store, inherited, until_ms) = (self.store, self.inherited.take(), self.valid_until_ms.replace(u64::MAX));
-        if views.usage(store, scope)?.revision != revision || views.now_ms(store)? >= until_ms {
-            return Ok(false);
-        }
-        if !self.is_empty() {
-            let check = |key| {
-                Ok(Write::Check { condition: Seen::of(views.get(store, scope, &key)?.as_ref()).unchanged(), key })
-            };
-            self.writes.splice(..0, inherited.into_iter().map(check).collect::<Result<Vec<_>, Abort>>()?);
-        }
-        Ok(true)
+    /// Whether the transactions since the last call have looked a key up, and when the first key that they have read ahead expires.
+    pub fn take_reads(&mut self) -> (bool, u64) {
+        (self.has_read.take(), self.valid_until_ms.replace(u64::MAX))
     }
 
     /// Whether the quota may refuse a transaction. The quota is checked for the whole command, so such a transaction

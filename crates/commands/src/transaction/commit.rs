@@ -51,8 +51,11 @@ impl Transaction<'_> {
             work.tick();
             one.0.cmp(other.0)
         });
-        let mut effects =
-            Effects { writes: mem::take(&mut self.renames), renamed_bytes: self.renamed_bytes, ..Effects::default() };
+        let mut effects = Effects {
+            writes: mem::take(&mut self.renames).into(),
+            renamed_bytes: self.renamed_bytes,
+            ..Effects::default()
+        };
         effects.writes.extend(validity);
         effects.writes.reserve_exact(rows.len());
         let renames = effects.writes.iter().map(|write| write.weight_bytes() + WRITE_OVERHEAD_BYTES);

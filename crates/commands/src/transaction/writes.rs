@@ -1,7 +1,7 @@
 //! Applies the writes that need no read.
 //!
-//! `SET`, `INCR`, `DEL` and their variants translate to writes of the state machine, and to an [`Answer`]. On their own,
-//! those writes go straight into the log. In a transaction, this module applies the same writes to its rows.
+//! `SET`, `INCR`, `DEL` and their variants translate to writes of the state machine, and to an [`Answer`]. In a batch that has
+//! nothing else, the state machine decides those writes. In a transaction, this module applies the same writes to its rows.
 
 use resp::reply::Sink;
 use state::command::{Condition, Counter, Expiry, Write};

@@ -134,22 +134,21 @@ impl<'n> Client<'n> {
     }
 
     fn write(&self, command: &Command<'_>, reply: &mut dyn Sink) -> Result<(), Error> {
-        let mut writes = Vec::new();
         let sizes = commands::Sizes {
             key_bytes_max: self.node.value_bytes_max(),
             value_bytes_max: self.node.value_bytes_max(),
         };
-        let answer = command.writes((self.database, sizes), &mut writes)?;
-        let result = match self.node.write(self.database.store(), writes.into(), Mode::Atomic(Atomic::default())).result
-        {
-            Ok(accepted) => Some(accepted.applied().map(|write| write.sum.unwrap_or(write.changed.into())).sum()),
-            Err(refusal) => match refusal.rejection {
-                Rejection::WrongType => return Err(Error::WRONG_TYPE),
-                Rejection::NotAnInteger => return Err(Error::NOT_AN_INTEGER),
-                Rejection::SumOutOfRange => return Err(Error::OVERFLOW),
-                _ => None,
-            },
-        };
+        let (write, answer) = Step::Single(self.part(command)?).blind_write(self.database, sizes)?;
+        let result =
+            match self.node.write(self.database.store(), [write].into(), Mode::Atomic(Atomic::default())).result {
+                Ok(accepted) => Some(accepted.applied().map(|write| write.sum.unwrap_or(write.changed.into())).sum()),
+                Err(refusal) => match refusal.rejection {
+                    Rejection::WrongType => return Err(Error::WRONG_TYPE),
+                    Rejection::NotAnInteger => return Err(Error::NOT_AN_INTEGER),
+                    Rejection::SumOutOfRange => return Err(Error::OVERFLOW),
+                    _ => None,
+                },
+            };
         answer.write(result, reply);
         Ok(())
     }

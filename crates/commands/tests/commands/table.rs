@@ -13,9 +13,12 @@ fn a_command_takes_the_cheapest_route_that_can_execute_it() {
         (Route::Read, &["GET k", "HGETALL k", "BITFIELD_RO k", "SCAN 0", "PING"][..]),
         (
             Route::Write,
-            &["SET k v", "SET k v NX EX 1", "SET k v IFEQ w KEEPTTL", "psetex k 1 v", "DECRBY k 2", "DEL a b"],
+            &["SET k v", "SET k v NX EX 1", "SET k v IFEQ w KEEPTTL", "psetex k 1 v", "DECRBY k 2", "DEL a"],
         ),
-        (Route::Executor, &["SET k v GET", "SET k v EXAT 1", "SET k v IFNE w", "LPOP k", "EVAL_RO s 0", "PUBLISH c m"]),
+        (
+            Route::Executor,
+            &["SET k v GET", "SET k v EXAT 1", "SET k v IFNE w", "DEL a b", "LPOP k", "EVAL_RO s 0", "PUBLISH c m"],
+        ),
     ] {
         texts.iter().for_each(|text| assert_eq!(with(text, |command| command.unwrap().route()), route, "{text}"));
     }

@@ -1,6 +1,6 @@
 //! Routes a command to the leader, and retries when that is safe.
 //!
-//! This is the only module that retries a command after "not leader". Once a command was proposed or forwarded, only
+//! Once a command was proposed or forwarded, only
 //! these prove that it was not appended: openraft's `ForwardToLeader`, a reply that says so, a message that the peer
 //! refused, and a connection that was never established. Only then is a command retried, so none is applied twice. Any
 //! other failure after proposing is [`Error::OutcomeUnknown`].
@@ -74,33 +74,39 @@ impl<E: Engine> Group<E> {
     ) -> Result<Outcome, Error> {
         let leaderless_until = deadline.min(Instant::now() + LEADER_WAIT_MAX);
         loop {
-            let answer = match self.leader() {
-                Leader::Itself => match self.precheck(&command) {
-                    Some(refusal) => Ok(refusal),
-                    None => {
-                        let holds = self.proposals().holds();
-                        let _pass = if holds.is_any() {
-                            Box::pin(holds.pass(&command, deadline)).await.or(Err(Error::Overloaded))?
-                        } else {
-                            None
-                        };
-                        self.enqueue_here(command, deadline, None).await
-                    }
-                },
-                Leader::Other(id, _) if on_follower == OnFollower::Refuse => return Err(Error::NotLeader(Some(id))),
-                Leader::Other(id, peer) => {
-                    let queue = self.proposals().to_leader(id, &peer, &command);
-                    let bytes = command.weight_bytes();
-                    self.enqueue(&queue, (command, bytes), deadline, None).await
-                }
-                Leader::Nobody => Err(Failed { error: Error::NoLeader, command: Some(Box::new(command)) }),
-            };
-            command = match answer {
+            command = match self.attempt(command, deadline, on_follower).await {
                 Ok(outcome) => return Ok(outcome),
                 Err(Failed { command: Some(command), .. }) if Instant::now() < leaderless_until => *command,
                 Err(Failed { error, .. }) => return Err(error),
             };
             self.await_leader_change(leaderless_until).await;
+        }
+    }
+
+    /// As [`Group::submit`], for a caller that waits for a leader itself.
+    ///
+    /// # Errors
+    /// As [`Group::submit`].
+    pub async fn submit_once(&self, command: Command, deadline: Instant) -> Result<Outcome, Error> {
+        self.attempt(command, deadline, OnFollower::Forward).await.map_err(|failed| failed.error)
+    }
+
+    async fn attempt(&self, command: Command, deadline: Instant, on_follower: OnFollower) -> CommandResult {
+        match self.leader() {
+            Leader::Itself if let Some(refusal) = self.precheck(&command) => Ok(refusal),
+            Leader::Itself => {
+                let (holds, mut _pass) = (self.proposals().holds(), None);
+                if holds.is_any() {
+                    _pass = Box::pin(holds.pass(&command, deadline)).await.or(Err(Error::Overloaded))?;
+                }
+                self.enqueue_here(command, deadline, None).await
+            }
+            Leader::Other(id, _) if on_follower == OnFollower::Refuse => Err(Error::NotLeader(Some(id)).into()),
+            Leader::Other(id, peer) => {
+                let (queue, bytes) = (self.proposals().to_leader(id, &peer, &command), command.weight_bytes());
+                self.enqueue(&queue, (command, bytes), deadline, None).await
+            }
+            Leader::Nobody => Err(Failed { error: Error::NoLeader, command: Some(Box::new(command)) }),
         }
     }
 
@@ -158,6 +164,16 @@ impl<E: Engine> Group<E> {
         voters.unwrap_or(1) / 2 + 1
     }
 
+    /// How many commits of one proposer are worth having in flight. With two, one is prepared and answered while the other is in the log.
+    /// Without a wait for the disk or for peers, more only make each smaller.
+    pub fn useful_commits(&self) -> usize {
+        match () {
+            () if self.log().is_slow() => 4,
+            () if self.is_alone() => 2,
+            () => 3,
+        }
+    }
+
     /// Whether this member is the only voter.
     pub fn is_alone(&self) -> bool {
         crate::transport::contact::is_alone(&self.raft().metrics().borrow_watched())
@@ -201,11 +217,9 @@ impl<E: Engine> Group<E> {
             // It still logs the time. To remove a key would make the appointed command conflict.
             step.keys_max = 0;
         }
-        let quiet_until = self.quiet_period().until();
+        let quiet = self.quiet_period();
         // This wait happens once in the group's life. Boxing keeps its timers out of every command's future.
-        if Instant::now() < quiet_until
-            && Box::pin(timeout_at(deadline, tokio::time::sleep_until(quiet_until))).await.is_err()
-        {
+        if !quiet.is_over() && Box::pin(timeout_at(deadline, tokio::time::sleep_until(quiet.until()))).await.is_err() {
             return Err(Error::NoLeader.into());
         }
         // A member with a full disk refuses to propose, but still forwards commands. The leader also refuses when a

@@ -304,6 +304,10 @@ impl LocalLog for DiskLog {
         self.shared.may_overlap.store(true, Relaxed);
     }
 
+    fn is_slow(&self) -> bool {
+        self.shared.is_slow.load(Relaxed)
+    }
+
     fn overlaps(&self) -> bool {
         self.shared.overlaps.load(Relaxed)
     }

@@ -16,8 +16,9 @@ use axum::{
     response::Response,
 };
 use base64::Engine as _;
+use executor::{Context, Requester};
 use serde::de::DeserializeOwned;
-use service::{WriteError, WriteRequest, Written, admission::callers::KeyExpiry};
+use service::{WriteError, Written};
 use state::{
     command::{Atomic, Condition, Mode, Write},
     ids::Store,
@@ -134,32 +135,29 @@ async fn write_one(
         None if !reports_absence => Mode::Plain,
         once => Mode::Atomic(Atomic { once, reports_absence, ..Atomic::default() }),
     };
-    let service = &call.call.app.service;
-    service.write(request(call, store), writes, mode).await.map_err(|failed| failed.error.into())
+    submit(call, store, writes, mode).await.map_err(|failed| failed.error.into())
 }
 
 /// Applies several writes atomically.
 pub(super) async fn write_many(call: &mut KnownCall<'_>, store: Store, writes: Vec<Write>) -> Result<Written, Error> {
     let once = idempotency::once(call.call.headers, &writes)?;
-    let (service, mode) = (&call.call.app.service, Mode::Atomic(Atomic { once, ..Atomic::default() }));
-    let written = service.write(request(call, store), writes.into(), mode).await;
+    let written = submit(call, store, writes.into(), Mode::Atomic(Atomic { once, ..Atomic::default() })).await;
     written.map_err(|WriteError { write, error }| match write {
         Some(at) => Error::from(error).of_write(at),
         None => error.into(),
     })
 }
 
-fn request<'a>(call: &'a mut KnownCall<'_>, store: Store) -> WriteRequest<'a> {
-    WriteRequest {
-        deadline: call.call.deadline(),
-        caller: &mut call.known,
-        store,
-        // The console's policy forbids requests to another node.
-        follows_redirects: !call.call.uri.path().starts_with(crate::console::API_BASE),
-        hold: None,
-        key_expiry: KeyExpiry::Unchecked,
-        intent: Default::default(),
-    }
+fn submit<'a>(
+    KnownCall { call, known }: &'a mut KnownCall<'_>,
+    store: Store,
+    writes: Arc<[Write]>,
+    mode: Mode,
+) -> impl Future<Output = Result<Written, WriteError>> + use<'a> {
+    // The console's policy forbids requests to another node.
+    let follows_redirects = !call.uri.path().starts_with(crate::console::API_BASE);
+    let requester = Requester { caller: known, context: Context::until(call.deadline()), follows_redirects };
+    call.app.redis.executor.write(requester, store, (writes, mode))
 }
 
 /// Builds the response to a write of the JSON routes.

@@ -2,7 +2,6 @@
 
 use std::{io::ErrorKind, pin::pin, time::Duration};
 
-use consensus::env::boottime_ns;
 use executor::{Attempt, Attempted, Client, Error, Operation, Patience, Policy, Time};
 use fair::Wait;
 use service::ledger::{Reservation, Resource};
@@ -141,6 +140,6 @@ impl Pipeline<'_> {
             self.slot = Some(slot);
         }
         service.addresses.take(self.session.client, self.session.class())?;
-        Ok(caller.take_token(boottime_ns(&*service.env))?)
+        Ok(service.callers.take_token(caller)?)
     }
 }

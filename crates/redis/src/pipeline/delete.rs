@@ -1,4 +1,4 @@
-//! `DEL` and `UNLINK` of several keys, `FLUSHDB` and `FLUSHALL`, outside of a transaction.
+//! `DEL` and `UNLINK` of very many keys, `FLUSHDB` and `FLUSHALL`, outside of a transaction.
 //!
 //! They read nothing first, so concurrent writes cannot make them run again. Up to [`DELETE_KEYS_MAX`] keys are deleted
 //! by one log entry. More keys, or keys whose names exceed `DELETE_KEY_BYTES_MAX`, are deleted in small steps. That is
@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use commands::{Args, BULK_KEYS_MIN, Sizes, delete_time, deletes};
 use consensus::deadline::Delay;
-use executor::{Attempt, Client, Error, Flush, Policy, Time};
+use executor::{Attempt, Client, Error, Flush, Policy, Time, Writes};
 use service::{AnyReader, Consistency, audit::Delete, ledger::Held};
 use state::{
     bounds::{DELETE_KEY_BYTES_MAX, DELETE_KEYS_MAX},
@@ -67,7 +67,7 @@ impl Pipeline<'_> {
     }
 
     /// Deletes keys atomically, and returns how many existed.
-    pub(super) async fn delete_at_once(&mut self, writes: Arc<[Write]>) -> Result<i64, Error> {
+    async fn delete_at_once(&mut self, writes: Arc<[Write]>) -> Result<i64, Error> {
         let delay = Delay::Delete(delete_time(writes.len()));
         self.delete_with(writes, delay).await
     }
@@ -176,12 +176,19 @@ impl Pipeline<'_> {
     }
 
     async fn delete_with(&mut self, writes: Arc<[Write]>, delay: Delay) -> Result<i64, Error> {
-        let written = self.write_to(&[], writes, Mode::Atomic(Atomic::default()), Time::More(delay)).await?;
+        self.views.clear();
+        let mut writes =
+            Writes(&self.redis.executor, Some(self.session.database), writes, Mode::Atomic(Atomic::default()));
+        let written = self.submit(&mut writes, Policy { time: Time::More(delay), ..self.policy() }).await?;
+        // The results in a receipt may have been pushed out.
+        if written.is_replay && written.results.is_empty() {
+            return Err(service::Error::OutcomeUnknown.into());
+        }
         Ok(written.results.iter().flatten().map(|write| i64::from(write.changed)).sum())
     }
 }
 
-pub(super) fn bytes_of(names: Args<'_>) -> usize {
+fn bytes_of(names: Args<'_>) -> usize {
     names.iter().map(|name| name.len()).sum()
 }
 

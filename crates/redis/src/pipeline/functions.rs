@@ -61,7 +61,7 @@ impl Pipeline<'_> {
     /// Returns false if another client has changed the libraries first.
     async fn commit(&mut self, write: Write) -> Result<bool, Error> {
         self.context.renew();
-        let mut writes = Writes(&self.redis.executor, &[], Arc::new([write]), Mode::Plain);
+        let mut writes = Writes(&self.redis.executor, None, Arc::new([write]), Mode::Plain);
         match self.submit(&mut writes, Policy { store: Store::Values, ..self.policy() }).await {
             Err(Error::Service(error)) if is_failed_condition(&error) => Ok(false),
             written => written.map(|_| true),

@@ -1,8 +1,7 @@
 //! Collects consecutive commands that use keys, and executes them together.
 //!
-//! - Single writes go into the log as one command of independent writes.
 //! - Reads alone run on this node. A follower gathers them too, because a write may follow.
-//! - Any other mix is one request to the [executor].
+//! - Anything else is one request to the [executor].
 //!
 //! Commands that need no store, such as `PING`, `MULTI` and `SELECT`, are answered at once. Their replies wait in the connection's
 //! buffer, and the replies of the gathered commands are inserted between them.
@@ -10,24 +9,18 @@
 use std::{collections::BTreeMap, mem, sync::Arc};
 
 use commands::{
-    Answer, Arena, Command, Database, Load, Outcome, Part, Sizes, Step,
+    Arena, Command, Database, Load, Outcome, Part, Step,
     script::{Digest, Source},
 };
-use executor::{
-    Class, Client, Ended, Error, Policy, Progress, Request, Response, Steps, Time, Writes, is_failed_condition,
-};
-use service::{Written, journal::shorten_all, stats::Refusal};
-use state::command::{Eviction, Mode, Write};
+use executor::{Class, Client, Ended, Error, Policy, Progress, Request, Response, Steps};
+use service::{journal::shorten_all, stats::Refusal};
 use tokio::time::Instant;
 
 use super::{Pipeline, order::Order};
-use crate::recorder::shorten_step;
 
 /// The most commands, and the most bytes, that are executed together.
 const GATHERED_MAX: usize = 512;
 const GATHERED_BYTES_MAX: usize = 256 * 1024;
-/// Writes need their steps only for the slow log, so those are shortened if they have more bytes than this.
-const KEPT_BYTES_MAX: usize = 16 * 1024;
 /// The lists keep their capacity for so many commands between pipelines.
 const CAPACITY_MAX: usize = 32;
 
@@ -40,14 +33,14 @@ pub(super) struct Gathered {
     places: Vec<(usize, &'static str)>,
     /// The databases of the steps before the last `SELECT`.
     databases: Vec<Database>,
-    /// The writes of the steps that read nothing, and the answer of each such step.
-    writes: Vec<Write>,
-    answers: Vec<Answer>,
     /// The scripts that the cluster lacks.
     pub(super) scripts: BTreeMap<Digest, Source>,
+    /// The number of steps that only read, and of those that are [blind](Step::is_blind).
     reads: usize,
+    blind_writes: usize,
     load: Load,
     bytes: usize,
+    pace: fair::Pace,
 }
 
 impl Gathered {
@@ -64,18 +57,12 @@ impl Gathered {
         self.push_command(command, offset);
     }
 
-    pub(super) fn push_write(
-        &mut self,
-        command: &Command<'_>,
-        place: (Database, Sizes),
-        offset: usize,
-    ) -> Result<(), Error> {
-        self.answers.push(command.writes(place, &mut self.writes)?);
+    pub(super) fn push_write(&mut self, command: &Command<'_>, offset: usize) {
+        self.blind_writes += 1;
         self.push_command(command, offset);
-        Ok(())
     }
 
-    pub(super) fn push_command(&mut self, command: &Command<'_>, offset: usize) {
+    fn push_command(&mut self, command: &Command<'_>, offset: usize) {
         let step = Step::Single(Part::Command(self.arena.copy(command.args)));
         self.push(command.spec.name, step, Load::Light, offset);
     }
@@ -84,6 +71,12 @@ impl Gathered {
         if source.add_to(&mut self.scripts) {
             self.bytes += source.as_ref().len();
         }
+    }
+
+    /// Counts the work of gathering the last command, and returns the time.
+    pub(super) fn pace(&mut self) -> Instant {
+        self.pace.count(self.steps.last().map_or(0, Step::bytes));
+        fair::now()
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -158,33 +151,25 @@ impl<'a> Pipeline<'a> {
         self.check_goes_on()
     }
 
-    async fn settle_gathered(&mut self) -> Option<Outcome> {
-        let keeps_receipts = self.keeps_receipts();
-        let Gathered { arena: _, scripts: _, steps, places, databases, writes, answers, reads, load, bytes } =
-            &mut self.gathered;
-        let (places, answers) = (mem::take(places), mem::take(answers));
-        let (reads, load, bytes) = (mem::take(reads), mem::take(load), mem::take(bytes));
-        // Writes with a receipt are atomic, so the executor decides those that may fail on their conditions.
-        let is_plain =
-            answers.len() == steps.len() && !(keeps_receipts && writes.iter().any(|write| write.condition().is_some()));
-        let only_writes = is_plain && writes.len() == steps.len();
-        if only_writes && bytes > KEPT_BYTES_MAX && (!keeps_receipts || steps.len() == 1) {
-            steps.iter_mut().for_each(shorten_step);
+    /// As [`Pipeline::settle`], with a large future and without an allocation.
+    pub(crate) async fn settle_gathered(&mut self) -> Option<Outcome> {
+        if self.gathered.is_empty() {
+            return None;
         }
-        let (steps, writes, later) = (share(steps), share(writes), self.replies.bytes.split_off(places[0].0));
+        let Gathered { arena: _, scripts: _, pace: _, steps, places, databases, reads, blind_writes, load, bytes } =
+            &mut self.gathered;
+        let (places, reads, is_blind) = (mem::take(places), mem::take(reads), mem::take(blind_writes) == steps.len());
+        let (load, _) = (mem::take(load), mem::take(bytes));
+        let (steps, later) = (share(steps), self.replies.bytes.split_off(places[0].0));
         let (mut order, selected) = (Order::new(steps, places, later), self.session.database);
         if let Some(&first) = databases.first() {
             databases.resize(order.steps.len(), selected);
             (order.databases, self.session.database) = (mem::take(databases), first);
         }
-        let done = if only_writes {
-            self.settle_writes(writes, &answers, &mut order).await
-        } else if let (true, [answer]) = (is_plain, &answers[..]) {
-            Box::pin(self.settle_atomic(writes, *answer, &mut order)).await
-        } else if reads == order.steps.len() {
+        let done = if reads == order.steps.len() {
             Box::pin(self.settle_reads(&mut order)).await
         } else {
-            Box::pin(self.settle_steps(load, None, &mut order)).await
+            self.settle_steps((load, is_blind), None, &mut order).await
         };
         if reads < order.steps.len() {
             self.recorder.record_batch(&self.session, &order.places, &order.steps, order.longest);
@@ -192,7 +177,7 @@ impl<'a> Pipeline<'a> {
         let outcome = order.outcome.filter(|_| done.is_ok());
         done.unwrap_or_else(|error| self.refuse_rest(error, &mut order));
         self.session.database = selected;
-        (self.gathered.places, self.gathered.answers) = (emptied(order.places), emptied(answers));
+        self.gathered.places = emptied(order.places);
         outcome
     }
 
@@ -227,73 +212,6 @@ impl<'a> Pipeline<'a> {
         self.check_goes_on()
     }
 
-    async fn settle_writes(
-        &mut self,
-        mut writes: Arc<[Write]>,
-        answers: &[Answer],
-        order: &mut Order,
-    ) -> Result<(), Error> {
-        let keeps_receipts = self.keeps_receipts();
-        loop {
-            self.prepare_next(order).await?;
-            let results = match self
-                .write_to(order.databases_left(), writes.clone(), Mode::Independent(Eviction::Off), Time::Usual)
-                .await
-            {
-                // They may cover only the first writes: see `service::Written::results`.
-                Ok(written) => written.results,
-                // Nothing was applied, and the executor finds out which write is refused.
-                Err(Error::Service(service::Error::Refused { .. })) if keeps_receipts && answers.len() > 1 => {
-                    return Box::pin(self.settle_steps(Load::Light, None, order)).await;
-                }
-                Err(error) => return Err(error),
-            };
-            let done = results.len();
-            for result in results {
-                let answer = answers[order.answered];
-                match result {
-                    Ok(outcome) => answer.write(outcome.sum.or(Some(outcome.changed.into())), &mut self.reply()),
-                    Err(error) if is_failed_condition(&error) => answer.write(None, &mut self.reply()),
-                    Err(error) => self.refuse(&error.into()),
-                }
-                self.advance(order);
-            }
-            if order.is_done() {
-                return Ok(());
-            }
-            writes = writes[done..].into();
-        }
-    }
-
-    /// Submits writes that do not depend on an earlier read. They go to these databases if there are any, or else to the selected one.
-    pub(super) async fn write_to(
-        &mut self,
-        databases: &[Database],
-        writes: Arc<[Write]>,
-        mode: Mode,
-        time: Time,
-    ) -> Result<Written, Error> {
-        let databases = if databases.is_empty() { &[self.session.database] } else { databases };
-        self.views.clear();
-        let written = self
-            .submit(&mut Writes(&self.redis.executor, databases, writes, mode), Policy { time, ..self.policy() })
-            .await?;
-        // The results in a receipt may have been pushed out.
-        if written.is_replay && written.results.is_empty() {
-            Err(service::Error::OutcomeUnknown.into())
-        } else {
-            Ok(written)
-        }
-    }
-
-    /// Executes the only gathered command, which has several writes.
-    async fn settle_atomic(&mut self, writes: Arc<[Write]>, answer: Answer, order: &mut Order) -> Result<(), Error> {
-        self.prepare_next(order).await?;
-        answer.write(Some(self.delete_at_once(writes).await?), &mut self.reply());
-        self.advance(order);
-        Ok(())
-    }
-
     async fn settle_reads(&mut self, order: &mut Order) -> Result<(), Error> {
         for step in &*order.steps.clone() {
             self.prepare_next(order).await?;
@@ -320,14 +238,19 @@ impl<'a> Pipeline<'a> {
         }
         let (places, steps): (_, Vec<_>) = steps.into_iter().map(|(name, step)| ((0, name), step)).unzip();
         let mut order = Order::new(steps.into(), places, Vec::new());
-        let done = self.settle_steps(load, Some(*progress), &mut order).await;
+        let done = self.settle_steps((load, false), Some(*progress), &mut order).await;
         self.recorder.record_batch(&self.session, &order.places, &order.steps, order.longest);
         progress.position += order.answered as u32;
         done.map(|()| order.outcome)
     }
 
     /// Has the executor run the steps that have no reply yet.
-    async fn settle_steps(&mut self, load: Load, progress: Option<Progress>, order: &mut Order) -> Result<(), Error> {
+    async fn settle_steps(
+        &mut self,
+        (load, is_blind): (Load, bool),
+        progress: Option<Progress>,
+        order: &mut Order,
+    ) -> Result<(), Error> {
         self.views.clear();
         let rest = if order.answered == 0 { order.steps.clone() } else { order.steps[order.answered..].into() };
         let (patience, session) = (self.patience_of(&rest, load), &self.session);
@@ -338,6 +261,7 @@ impl<'a> Pipeline<'a> {
             request.scripts.extend(mem::take(&mut self.gathered.scripts).into_values());
             self.has_all_scripts = false;
         }
+        request.is_blind = is_blind;
         request.is_observed = self.session.tracked().is_some_and(|tracked| tracked.is_holding());
         let mut steps = Steps::new(&self.redis.executor, request, patience, self.session.published);
         while !order.is_done() {
@@ -397,11 +321,12 @@ impl<'a> Pipeline<'a> {
     }
 
     /// Takes over all of a response but its replies.
-    pub(super) fn take_rest(&mut self, Response { hits, misses, reserved, flushed, footprint, .. }: Response) {
-        footprint.into_iter().for_each(|footprint| self.session.take_footprint(*footprint));
-        flushed.into_iter().for_each(|store| self.log_flush(store));
-        self.replies.reserved.extend(reserved);
-        self.recorder.traffic.hits += hits;
-        self.recorder.traffic.misses += misses;
+    pub(super) fn take_rest(&mut self, mut response: Response) {
+        response.footprint.take().into_iter().for_each(|footprint| self.session.take_footprint(*footprint));
+        response.flushed.into_iter().for_each(|store| self.log_flush(store));
+        self.replies.reserved.append(&mut response.reserved);
+        self.recorder.traffic.hits += response.hits;
+        self.recorder.traffic.misses += response.misses;
+        self.context.recycle(response);
     }
 }

@@ -10,7 +10,6 @@ use std::{future::pending, sync::Arc, time::Duration};
 use commands::{Command, Load, Op, Part, Step, connection::Control};
 use executor::{Attempt, Attempted, Class, Client, Context, Error, Obstacle, Operation, Patience, Policy, Time};
 use service::{admission::callers::KnownCaller, ledger::Resource};
-use state::ids::Store;
 use timing::{OUTAGE_PAUSE, OUTAGE_TIME_MAX};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -99,11 +98,6 @@ impl Pipeline<'_> {
         policy: Policy,
     ) -> impl Future<Output = Result<O::Reply, Error>> {
         self.redis.executor.submit(operation, policy, self)
-    }
-
-    /// Whether all writes to the selected database can be repeated.
-    pub(super) fn keeps_receipts(&self) -> bool {
-        self.session.patience() != Patience::None && self.session.database.store() == Store::Values
     }
 
     /// The patience of gathered steps.

@@ -5,7 +5,7 @@ use std::{cell::RefCell, time::Duration};
 use commands::{Abort, Command, Context, Done, Op, Transaction, cluster};
 use executor::{Attempt, Attempted, Error, Operation, deadlines};
 use resp::reply::Sink;
-use service::Consistency;
+use service::{Consistency, admission::callers::KeyExpiry};
 use state::ids::{ScopeId, Store};
 use tokio::time::Instant;
 
@@ -33,11 +33,9 @@ impl Operation<Pipeline<'_>> for Reading<'_, '_> {
         let mut tried = self.1.take().unwrap_or_else(|| pipeline.read_once(self.0, attempt.deadline));
         while let Some(need) = tried.inspect_err(|_| pipeline.views.clear())? {
             let caller = pipeline.session.caller.as_mut().ok_or(Error::NoAuth)?;
-            let provided =
-                pipeline.redis.executor.provide(&mut pipeline.views, caller.scope(), need, attempt.deadline).await;
-            // The caller is checked after the view was taken, so it sees nothing that was written after its API key ended.
-            let checked = provided.and_then(|()| Ok(pipeline.redis.service.callers.renew(caller)?));
-            tried = checked.and_then(|()| pipeline.read_once(self.0, attempt.deadline));
+            let viewer = (caller, KeyExpiry::Unchecked);
+            let provided = pipeline.redis.executor.provide(&mut pipeline.views, viewer, need, attempt.deadline).await;
+            tried = provided.and_then(|()| pipeline.read_once(self.0, attempt.deadline));
         }
         Ok(Some(()))
     }

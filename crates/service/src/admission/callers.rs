@@ -45,11 +45,12 @@ use state::{
 };
 use storage::disk::DiskEngine;
 use subtle::{Choice, ConstantTimeEq};
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use super::{
     addresses::Client,
     password::{DERIVED, Passwords},
+    token_clock::TokenClock,
 };
 use crate::{
     Error,
@@ -155,20 +156,16 @@ impl KnownCaller {
         self.journal.add_refusal(env.unix_ms(), "auth", (refusal.name(), message), excerpt);
     }
 
-    /// Takes one token for a data operation.
-    ///
-    /// # Errors
-    /// [`Error::RateLimited`] if the bucket is empty; [`Error::NoLeader`] if the node has no share of the rate limits.
-    pub fn take_token(&self, now_ns: u64) -> Result<(), Error> {
-        let Some(bucket) = &self.bucket else { return Ok(()) };
-        bucket.take(now_ns, self.caller.entity.limits[Limit::RatePerSecond]).map_err(refusal)
+    /// Whether both stand for one API key, with the same rights and limits.
+    pub fn is_same(&self, other: &Self) -> bool {
+        (self.control_version, self.hash) == (other.control_version, other.hash)
     }
 
-    /// Retries after [`KnownCaller::take_token`] has failed. Waits if this node may soon get a larger share of the
+    /// Retries after [`Callers::take_token`] has failed. Waits if this node may soon get a larger share of the
     /// scope's cluster-wide rate limit.
     ///
     /// # Errors
-    /// As [`KnownCaller::take_token`].
+    /// As [`Callers::take_token`].
     pub async fn await_token(&self, env: &dyn Env) -> Result<(), Error> {
         let Some(bucket) = &self.bucket else { return Ok(()) };
         let per_second = self.caller.entity.limits[Limit::RatePerSecond];
@@ -205,6 +202,7 @@ pub struct Callers {
     known: HashMap<ApiKeyHash, Arc<KnownCaller>, FxBuildHasher>,
     /// The token bucket of each scope. Accessed for a request only when its entry in `known` is created.
     rates: Arc<Buckets>,
+    token_clock: TokenClock,
     /// No tenant may store a value that the smallest node's memory cannot read.
     value_bytes_max: AtomicU64,
     /// How often that bound has changed.
@@ -235,6 +233,7 @@ impl Callers {
             values: node.values().clone(),
             lease: node.lease(),
             rates: node.rates(),
+            token_clock: TokenClock::new(Instant::now()),
             value_bytes_max: u64::MAX.into(),
             bound_changes: 0.into(),
             stats,
@@ -295,8 +294,8 @@ impl Callers {
     /// Waits for this node's lease, for as long as the patience of the API key's tenant.
     pub async fn await_lease(&self, key: &str) {
         let patience_ms = self.identify(key).map_or(0, |known| known.caller.entity.limits[Limit::PatienceMs]);
-        let until = tokio::time::Instant::now() + Duration::from_millis(patience_ms);
-        while self.check_lease().is_err() && tokio::time::Instant::now() < until {
+        let until = Instant::now() + Duration::from_millis(patience_ms);
+        while self.check_lease().is_err() && Instant::now() < until {
             sleep(timing::OUTAGE_PAUSE).await;
         }
     }
@@ -329,14 +328,40 @@ impl Callers {
     /// # Errors
     /// As [`Callers::renew`].
     pub fn renew_with(&self, known: &mut Arc<KnownCaller>, expiry: KeyExpiry) -> Result<(), Error> {
-        self.check_lease()?;
-        if known.is_root() {
+        self.renew_at(known, expiry, self.env.boottime())
+    }
+
+    /// As [`Callers::renew_with`], for a caller that has just read the boot clock.
+    ///
+    /// # Errors
+    /// As [`Callers::renew`].
+    pub fn renew_at(&self, known: &mut Arc<KnownCaller>, expiry: KeyExpiry, boottime: Duration) -> Result<(), Error> {
+        if !self.lease.is_valid(boottime) {
+            return Err(Error::NoLeader);
+        } else if known.is_root() {
             return Ok(());
         }
         if known.control_version != self.control_version() {
             *known = self.find(known.hash)?;
         }
         self.refuse_unserved(known, expiry)
+    }
+
+    /// Whether [`Callers::renew`] would change nothing, and could fail only for the lack of a lease. It reads no clock.
+    pub fn is_current(&self, known: &KnownCaller) -> bool {
+        (known.is_root() || known.control_version == self.control_version())
+            && known.caller.absence.is_none()
+            && !known.caller.has_expired(|| u64::MAX)
+    }
+
+    /// Takes one token for a data operation.
+    ///
+    /// # Errors
+    /// [`Error::RateLimited`] if the bucket is empty; [`Error::NoLeader`] if the node has no share of the rate limits.
+    pub fn take_token(&self, known: &KnownCaller) -> Result<(), Error> {
+        let Some(bucket) = &known.bucket else { return Ok(()) };
+        let now_ns = self.token_clock.read(|| boottime_ns(&*self.env));
+        bucket.take(now_ns, known.caller.entity.limits[Limit::RatePerSecond]).map_err(refusal)
     }
 
     pub(super) fn control_version(&self) -> u64 {

@@ -4,7 +4,7 @@ use std::{
     array,
     sync::{
         Arc,
-        atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering::Relaxed},
+        atomic::{AtomicU32, AtomicU64, Ordering::Relaxed},
     },
     time::Duration,
 };
@@ -121,10 +121,12 @@ pub struct RedisCounters {
     pub traffic: Traffic<AtomicU64>,
     /// The growth of that traffic.
     pub rates: parking_lot::Mutex<Rates>,
-    /// Whether their last commands overlapped, so that it pays to collect a batch.
-    pub shares_batches: AtomicBool,
-    /// Until which second of the node's busy keys they may have one.
-    pub has_busy_keys_until: AtomicU32,
+    /// For how many more batches they count as sending commands at once, so that it pays to collect a batch.
+    pub shared_batches: AtomicU32,
+    /// How many more of their batches must wait for the commit before them.
+    pub serial_batches: AtomicU32,
+    /// How many do so after the next chain has broken.
+    pub next_serial_batches: AtomicU32,
     /// The scripts that are running as reads.
     pub trials: AtomicU64,
     /// Their patient connections queue here for the rate limit.

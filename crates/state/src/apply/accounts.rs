@@ -5,6 +5,7 @@ use storage::{Bytes, Transaction};
 use crate::{
     ids::ScopeId,
     layout::{self, row},
+    link::Tip,
     outcome::{Done, Fault, Rejection},
     rows::{Abort, Rows},
     summary::Summaries,
@@ -41,6 +42,7 @@ pub(super) struct Opened {
     read: Option<Bytes>,
     /// The usage when the account was read or created.
     before: Usage,
+    has_new_tip: bool,
 }
 
 impl Opened {
@@ -48,12 +50,17 @@ impl Opened {
     pub(super) fn find<T: Transaction>(rows: &Rows<T>, scope: ScopeId) -> Result<Option<Self>, Fault> {
         let Some(row) = rows.get(&row::ACCOUNT.key(scope))? else { return Ok(None) };
         let account: Account = layout::decode(&row)?;
-        Ok(Some(Self { before: account.usage, account, scope, read: Some(row) }))
+        Ok(Some(Self { before: account.usage, account, scope, read: Some(row), has_new_tip: false }))
     }
 
     /// Creates an account for a scope that has none. It is saved by [`Opened::store`].
     pub(super) fn new(scope: ScopeId, account: Account) -> Self {
-        Self { before: account.usage, account, scope, read: None }
+        Self { before: account.usage, account, scope, read: None, has_new_tip: false }
+    }
+
+    /// Records that the link with this token has left the scope as it is now.
+    pub(super) fn set_tip(&mut self, token: u64) {
+        (self.account.tip, self.has_new_tip) = (Some(Tip { token, revision: self.account.usage.revision }), true);
     }
 
     /// Writes the account back, and applies its change of usage to the totals.
@@ -65,9 +72,9 @@ impl Opened {
         Ok(())
     }
 
-    /// Like [`Opened::store`], but only if the usage or the revision has changed.
+    /// Like [`Opened::store`], but only if the usage, the revision or the tip has changed.
     pub(super) fn store_changed<T: Transaction>(self, rows: &mut Rows<T>) -> Result<(), Fault> {
-        if self.account.usage == self.before { Ok(()) } else { self.store(rows) }
+        if self.account.usage == self.before && !self.has_new_tip { Ok(()) } else { self.store(rows) }
     }
 
     /// Removes the account of an empty scope.

@@ -27,6 +27,7 @@ use crate::{
     ids::{ApiKeyId, RequestId, ScopeId, Store},
     layout::{self, row},
     legacy::Rules,
+    link::Link,
     outcome::{Accepted, Fault, Rejection, WriteOutcome, WritesOutcome},
     query,
     rows::{Abort, Rows},
@@ -144,7 +145,15 @@ impl OpenScope {
             return Err(Abort::from(Rejection::RevisionDiffers).into());
         }
         self.records().check_new(rows, &options.receipts, Rules::at(self.level).has_producers)?;
-        let accepted = self.within_quota(rows, writer, writes, |rows, writer| write_atomic(rows, writer, writes))?;
+        let (before, token) =
+            (self.revision(), options.link.as_deref().map(|link| self.check_link(*link)).transpose()?);
+        let (accepted, settled) = self.within_quota(rows, writer, writes, |rows, writer| {
+            write_atomic(rows, writer, writes).map(|accepted| (accepted, writer.settled.revision))
+        })?;
+        // The proposer does not know of the keys that have expired or were evicted for these writes.
+        if let (Some(token), Some(opened)) = (token.flatten().filter(|_| settled == before), &mut self.opened) {
+            opened.set_tip(token);
+        }
         for receipt in &options.receipts {
             let listed = match self.is_sequenced(receipt.once) {
                 true => producers::replace(rows, self.scope, self.index, receipt),
@@ -157,6 +166,15 @@ impl OpenScope {
             self.recorded.push(once.request);
         }
         Ok(WritesOutcome { revision: self.revision(), result: Ok(accepted) })
+    }
+
+    /// Returns the link's token if it goes on with its chain.
+    fn check_link(&self, link: Link) -> Result<Option<u64>, Abort> {
+        let follows = link.follows(self.opened.as_ref().and_then(|opened| opened.account.tip), self.revision());
+        if link.required_until_ms.is_some_and(|until_ms| !follows || layout::has_passed(until_ms, self.now_ms)) {
+            return Err(Rejection::RevisionDiffers.into());
+        }
+        Ok(follows.then_some(link.token))
     }
 
     /// Applies the atomic writes of a [producer](producers), unless they have a receipt.

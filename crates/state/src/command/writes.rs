@@ -9,6 +9,7 @@ use super::Write;
 use crate::{
     ids::{ApiKeyId, RequestId, ScopeId},
     kv::Value,
+    link::Link,
     listing::Listing,
 };
 
@@ -55,6 +56,8 @@ pub struct Atomic {
     pub listing: Option<Box<Listing>>,
     /// Stored with the writes, which are refused if one of them exists already.
     pub receipts: Box<[Receipt]>,
+    /// The place in a chain of commands. Such a command has no `once`.
+    pub link: Option<Box<Link>>,
     /// Which other keys are removed if the writes exceed the quota.
     pub eviction: Eviction,
     /// Whether the proposer needs [`Accepted::was_absent`](crate::outcome::Accepted::was_absent). It selects the
@@ -130,9 +133,9 @@ impl Writes {
     pub fn is_conditional(&self) -> bool {
         let mode_allows = match &self.mode {
             Mode::Plain => self.writes.len() == 1,
-            // An idempotency record, a listing or a receipt is checked before the conditions, and can give another outcome.
-            Mode::Atomic(Atomic { once, listing, receipts, .. }) => {
-                once.is_none() && listing.is_none() && receipts.is_empty() && self.writes.len() == 1
+            // An idempotency record, a listing, a receipt or a link is checked before the conditions, and can give another outcome.
+            Mode::Atomic(Atomic { once, listing, receipts, link, .. }) => {
+                once.is_none() && link.is_none() && listing.is_none() && receipts.is_empty() && self.writes.len() == 1
             }
             Mode::Independent(_) => !self.writes.is_empty(),
         };

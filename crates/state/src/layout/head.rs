@@ -192,6 +192,13 @@ impl Head {
     /// Returns the bytes that the member counted before.
     fn change_inline(&mut self, name: &[u8], value: Option<&[u8]>) -> Option<u64> {
         let found = unpack(&self.inline).find(|(_, found, _)| *found == name);
+        if let (Some((place, _, old)), Some(value)) = (&found, value)
+            && old.len() == value.len()
+        {
+            let end = place.end;
+            self.inline[end - value.len()..end].copy_from_slice(value);
+            return Some(self.summary.kind.member_bytes(name, value));
+        }
         let old = found.map(|(place, _, old)| (place, self.summary.kind.member_bytes(name, old)));
         let (place, old_bytes) = old.unzip();
         let (length, place) = (self.inline.len(), place.unwrap_or(self.inline.len()..self.inline.len()));

@@ -239,22 +239,35 @@ impl Record for Account {
 
     fn write_suffix(&self, row: &mut Vec<u8>) {
         let Summaries { home, numbered } = &self.summaries;
-        if self.is_summarized || self.summaries != Summaries::default() {
+        if self.has_suffix() {
             row.extend_from_slice(&home.hash.0.to_le_bytes());
             row.push(self.is_summarized.into());
         }
-        if home.links != 0 || !numbered.is_empty() {
+        if home.links != 0 || !numbered.is_empty() || self.tip.is_some() {
             *row = postcard::to_extend(&(home.links, numbered), std::mem::take(row)).expect("a Vec can grow");
+        }
+        if let Some(tip) = self.tip {
+            *row = postcard::to_extend(&tip, std::mem::take(row)).expect("a Vec can grow");
         }
     }
 
     fn read_suffix(&mut self, suffix: &[u8]) -> bool {
         let Some((hash, [flag @ (0 | 1), rest @ ..])) = suffix.split_first_chunk() else { return suffix.is_empty() };
         let rest = if rest.is_empty() { Ok(Default::default()) } else { postcard::take_from_bytes(rest) };
-        let Ok(((links, numbered), [])) = rest else { return false };
+        let Ok(((links, numbered), rest)) = rest else { return false };
+        if !rest.is_empty() {
+            let Ok((tip, [])) = postcard::take_from_bytes(rest) else { return false };
+            self.tip = Some(tip);
+        }
         let home = SpaceSummary { links, ..SpaceSummary::of_hash(StateHash(u128::from_le_bytes(*hash))) };
         (self.summaries, self.is_summarized) = (Summaries { home, numbered }, *flag == 1);
-        self.is_summarized || self.summaries != Summaries::default()
+        self.has_suffix()
+    }
+}
+
+impl Account {
+    fn has_suffix(&self) -> bool {
+        self.is_summarized || self.summaries != Summaries::default() || self.tip.is_some()
     }
 }
 

@@ -256,6 +256,7 @@ fn atomic() -> impl Strategy<Value = Atomic> {
         proptest::option::weighted(0.2, (0..4_u64).prop_map(|revision| Box::new(Listing::Revision(revision))));
     (proptest::option::of(once()), listing, eviction(), any::<bool>()).prop_map(
         |(once, listing, eviction, reports_absence)| Atomic {
+            link: None,
             once,
             listing,
             eviction,

@@ -144,7 +144,7 @@ fn a_source_that_fails_is_reported_as_such() {
 }
 
 #[test]
-fn a_page_is_the_same_however_far_it_reads_ahead() {
+fn a_page_begins_at_its_start_and_shows_one_view() {
     let mut machine = filled(Store::Cache, 1_500, 1);
     let page = |offset, limit| Page::new("", PageStart::Offset(offset), limit).unwrap();
     let reader = machine.reader();

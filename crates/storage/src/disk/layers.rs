@@ -132,8 +132,9 @@ impl Layer {
         self.changes.iter()
     }
 
-    fn scan(&self, range: &KeyRange) -> LayerScan<'_> {
-        self.changes.range(range).peekable()
+    fn scan(&self, range: &KeyRange, has_values: bool) -> LayerScan<'_> {
+        let rows = self.changes.range(range);
+        if has_values { rows } else { rows.without_values() }.peekable()
     }
 
     /// Frees the layer's memory in pieces, and calls `pause` after each piece.
@@ -164,15 +165,9 @@ impl Layers {
         self.active.get(key).or_else(frozen)
     }
 
-    /// As [`Layers::change`], for the writer.
-    pub(super) fn change_to_put(&self, key: &[u8]) -> Option<Change> {
-        let active = if self.active.may_have(key) { self.active.changes.get_to_put(key) } else { None };
-        active.or_else(|| self.active.range_at(key).map(|_| None)).or_else(|| self.frozen.as_ref()?.get(key))
-    }
-
     /// Returns the live rows of `range` in key order.
     pub(super) fn scan<'a>(&'a self, range: &KeyRange) -> impl Iterator<Item = Result<Row>> + Send + use<'a> {
-        let mut rows = self.merge(range, 0);
+        let mut rows = self.merge(range, 0, true);
         std::iter::from_fn(move || {
             let row = rows.next()?.and_then(|(key, value_ref)| {
                 let value = self.levels.read_value(&key, &value_ref)?;
@@ -184,14 +179,15 @@ impl Layers {
 
     /// As [`View::keys`].
     pub(super) fn keys<'a>(&'a self, range: &KeyRange, offset: u64) -> impl Iterator<Item = Result<Bytes>> + use<'a> {
-        self.merge(range, offset).map(|row| row.map(|(key, _)| key))
+        self.merge(range, offset, false).map(|row| row.map(|(key, _)| key))
     }
 
-    /// Merges all layers over `range`, and skips the first `offset` rows. Long values are not read.
-    fn merge(&self, range: &KeyRange, offset: u64) -> Merge<'_> {
+    /// Merges all layers over `range`, and skips the first `offset` rows. Long values are not read, and without `has_values` none is.
+    fn merge(&self, range: &KeyRange, offset: u64, has_values: bool) -> Merge<'_> {
         let (layers, range_end) = (self, range.end.clone());
         let (active, frozen, levels, next_part) = (None, None, None, None);
-        let nothing = Merge { layers, range_end, next_part, active, frozen, levels, offset: 0, removals: 0 };
+        let nothing =
+            Merge { layers, range_end, next_part, active, frozen, levels, has_values, offset: 0, removals: 0 };
         if range.is_empty() {
             return nothing;
         }
@@ -200,8 +196,8 @@ impl Layers {
         let frozen = self.frozen.as_ref().filter(|_| !hides_frozen);
         let hides_levels = hides_frozen || frozen.is_some_and(|frozen| frozen.cut(&mut part));
         Merge {
-            active: Some(self.active.scan(&part)),
-            frozen: frozen.map(|frozen| frozen.scan(&part)),
+            active: Some(self.active.scan(&part, has_values)),
+            frozen: frozen.map(|frozen| frozen.scan(&part, has_values)),
             levels: (!hides_levels).then(|| self.levels.scan(&part)),
             next_part: part.end.filter(|end| Some(end) != range.end.as_ref()),
             offset,
@@ -272,6 +268,7 @@ struct Merge<'a> {
     active: Option<LayerScan<'a>>,
     frozen: Option<LayerScan<'a>>,
     levels: Option<LevelsScan<'a>>,
+    has_values: bool,
     /// The number of rows still to skip.
     offset: u64,
     /// The number of tombstones skipped so far in the search for the next live row.
@@ -309,7 +306,7 @@ impl Merge<'_> {
             let frozen = self.frozen.as_mut().and_then(Peekable::peek).map(|(key, _)| key);
             let Some(least) = [active, frozen, levels].into_iter().flatten().min().cloned() else {
                 let rest = KeyRange { start: self.next_part.take()?, end: self.range_end.take() };
-                *self = self.layers.merge(&rest, self.offset);
+                *self = self.layers.merge(&rest, self.offset, self.has_values);
                 continue;
             };
             if let Some(value_ref) = self.take(&least) {
@@ -330,7 +327,7 @@ impl Merge<'_> {
         match next_live(self.layers, &rest)? {
             Some(live) => {
                 rest.start = live;
-                *self = self.layers.merge(&rest, self.offset);
+                *self = self.layers.merge(&rest, self.offset, self.has_values);
             }
             None => self.end(),
         }

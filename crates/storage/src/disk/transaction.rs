@@ -44,7 +44,7 @@ impl<'a> DiskTransaction<'a> {
 
 impl Read for DiskTransaction<'_> {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>> {
-        if let Some(change) = self.layers.change_to_put(key) {
+        if let Some(change) = self.layers.change(key) {
             return Ok(change);
         }
         match self.ahead.as_ref().and_then(|ahead| ahead.get(key)) {
@@ -66,7 +66,7 @@ impl Transaction for DiskTransaction<'_> {
             return Ok(());
         }
         let levels = DiskView(Arc::new(durable(self.layers.levels.clone())));
-        let unchanged = keys.filter(|key| self.layers.change_to_put(key).is_none());
+        let unchanged = keys.filter(|key| self.layers.change(key).is_none());
         self.ahead = Some(Prefetched::look_up(levels, unchanged, bytes_max)?);
         Ok(())
     }

@@ -53,11 +53,11 @@ impl Latched {
         &mut newest.leaf
     }
 
-    /// The row at the slot that `find` returns.
+    /// The row at `slot`, if it has `key`.
     #[inline]
-    pub(super) fn get(&self, as_of: AsOf<'_>, find: impl FnOnce(&Leaf) -> Option<usize>) -> Option<Change> {
+    pub(super) fn get(&self, as_of: AsOf<'_>, (slot, key): (usize, &[u8])) -> Option<Change> {
         let Newest { leaf, version, .. } = &*self.newest();
-        let slot = find(leaf)?;
+        leaf.cells().has(slot, key).then_some(())?;
         if *version > as_of.0
             && let Some(record) = as_of.later().of_leaf(*version).filter(|record| record.slot == slot).last()
         {
@@ -67,9 +67,11 @@ impl Latched {
     }
 
     /// As [`Tree::visit`](super::Tree::visit).
-    pub(super) fn visit(&self, as_of: AsOf<'_>, key: &[u8], visit: &mut dyn FnMut(&[u8])) -> bool {
+    pub(super) fn visit(&self, as_of: AsOf<'_>, (slot, key): (usize, &[u8]), visit: &mut dyn FnMut(&[u8])) -> bool {
         let Newest { leaf, version, .. } = &*self.newest();
-        let Ok(slot) = leaf.cells().search(key) else { return false };
+        if !leaf.cells().has(slot, key) {
+            return false;
+        }
         let later = (*version > as_of.0).then(|| as_of.later());
         let record =
             later.as_ref().and_then(|later| later.of_leaf(*version).filter(|record| record.slot == slot).last());

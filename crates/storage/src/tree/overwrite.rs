@@ -8,9 +8,9 @@ use std::sync::{
 };
 
 use super::{
-    Change, Tree,
+    Tree,
     hints::{Hints, Place},
-    latch::AsOf,
+    latch::{AsOf, Latched},
     node::Node,
     undo::{Declined, UndoLog},
 };
@@ -21,7 +21,7 @@ const LOG_BYTES_PER_COPY: usize = 8 << 10;
 /// What the clones of a tree share beside their nodes.
 pub(super) struct Overwrites {
     pub(super) log: UndoLog,
-    hints: Hints,
+    hints: Arc<Hints>,
     /// The overwrites that had to copy their path because this log was new.
     copies: AtomicUsize,
 }
@@ -31,13 +31,16 @@ impl Tree {
         AsOf(self.version, self.overwrites.as_ref().map(|overwrites| &overwrites.log))
     }
 
-    /// As [`Tree::get`]. A later [`Tree::put`] of the key needs no search.
-    pub(crate) fn get_to_put(&self, key: &[u8]) -> Option<Change> {
-        let (Some(overwrites), Node::Branch(root)) = (&self.overwrites, &self.root) else { return self.get(key) };
-        let read =
-            |Place { leaf, slot, .. }| leaf.get(self.as_of(), |leaf| leaf.cells().has(slot, key).then_some(slot));
-        let hint = overwrites.hints.of(key);
-        hint.follow(root).and_then(read).or_else(|| read(hint.search(root, key)))
+    /// Calls `read` with a leaf and a slot that may have the key, until it returns something. A later lookup or [`Tree::put`] of the key
+    /// needs no search.
+    #[inline]
+    pub(super) fn find<T>(&self, key: &[u8], mut read: impl FnMut(&Latched, usize) -> Option<T>) -> Option<T> {
+        if let (Some(overwrites), Node::Branch(root)) = (&self.overwrites, &self.root) {
+            return overwrites.hints.of(key).find(root, key, |Place { leaf, slot, .. }| read(leaf, slot));
+        }
+        let leaf = self.leaf(key);
+        let slot = leaf.newest().leaf.cells().search(key).ok()?;
+        read(leaf, slot)
     }
 
     /// As [`Tree::insert`]. If one inline value replaces another, it usually copies no node.
@@ -52,7 +55,10 @@ impl Tree {
             Err(Declined::LogFull) => {
                 self.version += 1;
                 let log = UndoLog::new(self.version, self.next_log_bytes());
-                self.overwrites = Some(Arc::new(Overwrites { log, hints: Hints::new(), copies: 0.into() }));
+                let kept =
+                    self.overwrites.as_ref().map(|last| &last.hints).filter(|it| it.suffice_for(self.memory_bytes));
+                let hints = kept.cloned().unwrap_or_else(|| Arc::new(Hints::new(self.memory_bytes)));
+                self.overwrites = Some(Arc::new(Overwrites { log, hints, copies: 0.into() }));
             }
             Err(Declined::Otherwise) => {}
         }
@@ -70,7 +76,8 @@ impl Tree {
         let (Node::Branch(root), true) = (&self.root, value.len() <= self.bounds.inline_bytes) else {
             return Err(Declined::Otherwise);
         };
-        let Overwrites { log, hints, copies } = self.overwrites.as_deref().ok_or(Declined::LogFull)?;
+        let overwrites = self.overwrites.as_deref().filter(|it| it.hints.suffice_for(self.memory_bytes));
+        let Overwrites { log, hints, copies } = overwrites.ok_or(Declined::LogFull)?;
         let hint = hints.of(key);
         let Place { parent, leaf, slot } = hint.follow(root).unwrap_or_else(|| hint.search(root, key));
         if parent.log_base != log.base {

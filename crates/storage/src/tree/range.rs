@@ -17,6 +17,7 @@ pub(crate) struct Range<'a> {
     end: Option<Bytes>,
     /// A buffer for the current key.
     key: Vec<u8>,
+    has_values: bool,
 }
 
 impl<'a> Range<'a> {
@@ -33,12 +34,17 @@ impl<'a> Range<'a> {
                 Node::Leaf(leaf) => {
                     let (leaf, end) = (leaf.rows(tree.as_of(), tree.bounds), range.end.clone());
                     let (Ok(slot) | Err(slot)) = leaf.cells().search(&range.start);
-                    let mut rows = Self { path, tree, leaf, slot, stop: 0, end, key: Vec::new() };
+                    let mut rows = Self { path, tree, leaf, slot, stop: 0, end, key: Vec::new(), has_values: true };
                     rows.enter(slot);
                     return rows;
                 }
             }
         }
+    }
+
+    /// The same rows with empty values, which cost no copy.
+    pub(crate) fn without_values(self) -> Self {
+        Self { has_values: false, ..self }
     }
 
     /// Skips up to `rows` rows, at the cost of one step for each leaf.
@@ -95,7 +101,10 @@ impl Range<'_> {
     /// The next row, without a copy of a long key.
     pub(crate) fn next_borrowed(&mut self) -> Option<(&[u8], Change)> {
         let slot = self.step()?;
-        let change = self.leaf.change(self.leaf.cells(), slot);
+        let change = match self.has_values {
+            true => self.leaf.change(self.leaf.cells(), slot),
+            false => self.leaf.value(slot).map(|_| Bytes::default()),
+        };
         Some((self.key_at(slot), change))
     }
 

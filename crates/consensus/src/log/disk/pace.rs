@@ -33,7 +33,11 @@ pub(super) struct Pace {
 
 impl Pace {
     pub(super) fn overlaps(&self, now: Duration) -> bool {
-        self.busy_for > 0 && self.latency() >= SLOW_WRITE && now >= self.paused_until
+        self.busy_for > 0 && self.is_slow() && now >= self.paused_until
+    }
+
+    pub(super) fn is_slow(&self) -> bool {
+        self.latency() >= SLOW_WRITE
     }
 
     /// The time from the start of one write to that of the next.

@@ -227,6 +227,8 @@ pub(super) struct Shared {
     /// Whether the data directory's format allows writes to [overlap](super::overlap), and whether the last one could.
     pub(super) may_overlap: AtomicBool,
     pub(super) overlaps: AtomicBool,
+    /// Whether the disk's latency is worth that.
+    pub(super) is_slow: AtomicBool,
     /// Wakes the sync thread.
     pub(super) work: Arc<dyn Signal>,
     /// The segments that are made ahead of need and removed after a purge.
@@ -238,8 +240,8 @@ pub(super) struct Shared {
 impl Shared {
     /// Puts the parts together.
     pub(super) fn new(live: Live, work: Arc<dyn Signal>, files: Files, reader: Reader) -> Self {
-        let (busy, may_overlap, overlaps) = Default::default();
-        Self { live: Mutex::new(live), busy, may_overlap, overlaps, work, files, reader }
+        let (busy, may_overlap, overlaps, is_slow) = Default::default();
+        Self { live: Mutex::new(live), busy, may_overlap, overlaps, is_slow, work, files, reader }
     }
 
     /// The log in memory.

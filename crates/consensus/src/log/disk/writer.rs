@@ -136,6 +136,7 @@ impl Writer {
             let closing = self.await_work(queue)?;
             let overlaps = queue.urgent && !closing && self.may_overlap();
             self.shared.overlaps.store(overlaps, Relaxed);
+            self.shared.is_slow.store(self.overlap.pace.is_slow(), Relaxed);
             self.write(queue, overlaps)?;
             if closing && self.unmarked {
                 self.write(&mut Queue::default(), false)?;

@@ -153,6 +153,32 @@ fn turns_and_plain_writes_to_one_key_do_not_starve_each_other() {
 }
 
 #[test]
+fn blind_writes_of_many_clients_each_get_their_own_reply() {
+    let cluster = start();
+    let client = |key: &str, number: usize, database| -> Client {
+        let mut redis = cluster.redis(number % 3, key, database);
+        let own =
+            ["SET # a NX", "SET # b NX", "INCR #", "DEL #", "DEL #"].map(|it| it.replace('#', &format!("own{number}")));
+        Box::new(move || {
+            let commands = Vec::from_iter(own.iter().map(String::as_str).chain(["INCR n"]));
+            let replies = redis.pipeline(&commands);
+            if replies.iter().any(|reply| reply.starts_with('-') && !reply.contains("not an integer")) {
+                return Err(replies.join(", "));
+            }
+            assert!(replies[1] != "OK" && replies[2].contains("not an integer"), "{replies:?}");
+            assert_eq!([&*replies[0], &replies[3], &replies[4]], ["OK", "1", "0"]);
+            Ok(Some(replies[5].parse().unwrap()))
+        })
+    };
+    for database in 0..2 {
+        undisturbed(|| {
+            let key = tenant(&cluster);
+            count(Vec::from_iter((0..24).map(|number| client(&key, number, database))))
+        });
+    }
+}
+
+#[test]
 fn a_leader_without_a_redis_listener_executes_the_commands_of_its_followers() {
     let mut cluster = start();
     cluster.stop(2);

@@ -12,6 +12,8 @@
 //! so 2 bytes are enough for an offset. The exception is an index block, which always takes a second row: if its first
 //! key is too long for that, the offsets have 4 bytes, and the number of rows has the bit [`WIDE`].
 
+mod hash_index;
+
 use std::{
     ops::{Deref, Range},
     sync::Arc,
@@ -189,6 +191,8 @@ pub(super) struct Block<B = Arc<[u8]>> {
     prefix_start: usize,
     lengths_start: usize,
     is_wide: bool,
+    /// The size of the [hash index](hash_index), which follows the block in its buffer.
+    index_bytes: u16,
 }
 
 impl Block {
@@ -210,7 +214,7 @@ impl<B: Deref<Target = [u8]>> Block<B> {
         let (count, is_wide) = (usize::from(count & !WIDE), count & WIDE != 0);
         let prefix_start = lengths_start.checked_sub(u32::from_le_bytes(*prefix_bytes) as usize)?;
         let offsets_start = prefix_start.checked_sub((2 * count) << u8::from(is_wide))?;
-        let block = Self { bytes, offsets_start, prefix_start, lengths_start, is_wide };
+        let block = Self { bytes, offsets_start, prefix_start, lengths_start, is_wide, index_bytes: 0 };
         (0..count).all(|at| block.try_row(at).is_some()).then_some(block)
     }
 
@@ -218,11 +222,19 @@ impl<B: Deref<Target = [u8]>> Block<B> {
         self.lengths_start + LENGTHS_BYTES
     }
 
-    /// Copies the block to the start of `buffer`, which must be long enough. A shared buffer is cloned first.
+    /// The size of the block with its [hash index](hash_index).
+    pub(super) fn indexed_bytes(&self) -> usize {
+        self.bytes() + hash_index::bytes_for(self.count())
+    }
+
+    /// Copies the block to the start of a buffer of its [indexed size](Block::indexed_bytes) or more. A shared buffer is cloned first.
     pub(super) fn copy_into(&self, mut buffer: Arc<[u8]>) -> Block {
         let Self { offsets_start, prefix_start, lengths_start, is_wide, .. } = *self;
-        Arc::make_mut(&mut buffer)[..self.bytes()].copy_from_slice(&self.bytes[..self.bytes()]);
-        Block { bytes: buffer, offsets_start, prefix_start, lengths_start, is_wide }
+        let (copy, index) = Arc::make_mut(&mut buffer)[..self.indexed_bytes()].split_at_mut(self.bytes());
+        copy.copy_from_slice(&self.bytes[..self.bytes()]);
+        hash_index::build(index, (0..self.count()).map(|at| self.suffix(at)));
+        let index_bytes = index.len() as u16;
+        Block { bytes: buffer, offsets_start, prefix_start, lengths_start, is_wide, index_bytes }
     }
 
     /// Returns the number of rows.
@@ -255,8 +267,13 @@ impl<B: Deref<Target = [u8]>> Block<B> {
 
     /// Returns the payload of `key`, if the block has a row for it.
     pub(super) fn get(&self, key: &[u8]) -> Option<Payload<'_>> {
-        let (at, is_there) = self.search(key);
-        is_there.then(|| self.row(at).1)
+        if self.index_bytes == 0 {
+            let (at, is_there) = self.search(key);
+            return is_there.then(|| self.row(at).1);
+        }
+        let (suffix, index) =
+            (key.strip_prefix(self.prefix())?, &self.bytes[self.bytes()..][..self.index_bytes.into()]);
+        hash_index::candidates(index, suffix).map(|at| self.row(at)).find(|row| row.0 == suffix).map(|row| row.1)
     }
 
     /// Returns the index of the last row whose key is at most `key`, or 0 if there is none.
@@ -380,6 +397,10 @@ mod tests {
             for key in others.iter().flat_map(|key| [key.clone(), [&prefix[..], key].concat()]) {
                 let at = rows.range::<[u8], _>((std::ops::Bound::Unbounded, std::ops::Bound::Excluded(&key[..]))).count();
                 prop_assert_eq!(block.search(&key), (at, rows.contains_key(&key)));
+            }
+            let indexed = block.copy_into(vec![7; block.indexed_bytes() + 5].into());
+            for key in rows.keys().cloned().chain(others.iter().map(|key| [&prefix[..], key].concat())) {
+                prop_assert_eq!(indexed.get(&key), rows.get(&key).map(Owned::payload));
             }
         }
 

@@ -120,7 +120,11 @@ impl BlockCache {
         };
         if is_kept && block.bytes() <= LONG_BYTES {
             let mut evicted = [None, None];
-            self.blocks.insert_with_lifecycle(id, block.copy_into(self.spares.take(block.bytes())), &mut evicted);
+            self.blocks.insert_with_lifecycle(
+                id,
+                block.copy_into(self.spares.take(block.indexed_bytes())),
+                &mut evicted,
+            );
             evicted.into_iter().flatten().for_each(|(_, block)| self.spares.keep(block.into_buffer()));
         }
     }

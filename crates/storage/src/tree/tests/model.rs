@@ -102,7 +102,7 @@ impl History {
                 let index = index.index(self.model.len());
                 let (key, change) = self.model.iter_mut().nth(index).expect("the index is in range");
                 if *reads {
-                    assert_eq!(self.tree.get_to_put(key).as_ref(), Some(&*change));
+                    assert_eq!(self.tree.get(key).as_ref(), Some(&*change));
                 }
                 let former_bytes = change.replace(value.clone()).map_or(0, |former| former.len());
                 assert_eq!(self.tree.put(key, value), Some(former_bytes));
@@ -153,7 +153,7 @@ impl History {
     fn remove(&mut self, key: &Bytes) {
         self.model.remove(key);
         self.tree.remove(key);
-        assert_eq!((self.tree.get(key), self.tree.get_to_put(key)), (None, None));
+        assert_eq!((self.tree.get(key), self.tree.get(key)), (None, None));
     }
 
     fn check(&self) {

@@ -81,13 +81,13 @@ fn a_scan_goes_through_few_removals_one_by_one() {
     change(0..REMOVED, None);
     let view = engine.view();
     for offset in [0, 1] {
-        let mut rows = view.0.merge(&KeyRange::prefix(b"job:"), offset);
+        let mut rows = view.0.merge(&KeyRange::prefix(b"job:"), offset, true);
         let (key, _) = rows.next().unwrap().unwrap();
         assert_eq!(key, job(REMOVED + offset as u32));
         assert!(rows.removals < TOMBSTONES_MAX, "{}", rows.removals);
     }
     change(0..REMOVED + 2, None);
-    assert!(engine.view().0.merge(&KeyRange::prefix(b"job:"), 0).next().is_none());
+    assert!(engine.view().0.merge(&KeyRange::prefix(b"job:"), 0, true).next().is_none());
 }
 
 /// Returns a key that is long and has no common prefix with others, so that few rows fill a leaf.
