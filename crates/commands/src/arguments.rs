@@ -19,7 +19,7 @@ pub type ArgList<'a> = SmallVec<[&'a [u8]; 6]>;
 const ARENA_BYTES: usize = 4 * 1024;
 
 /// An owned copy of a command's arguments in one buffer. Each is preceded by its length.
-#[derive(Clone, Serialize, Deserialize)]
+#[derive(Clone, Default, Serialize, Deserialize)]
 pub struct Arguments(Bytes);
 
 /// Lets the [`Arguments`] of a pipeline's commands share a buffer, which is used again once they are dropped.

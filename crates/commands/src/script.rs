@@ -15,7 +15,7 @@ use state::{api_keys::Entity, ids::ScopeId, limits::Limit};
 
 pub use crate::source::{Source, Text};
 use crate::{
-    arguments::{Args, Arguments, integer},
+    arguments::{Arena, Args, Arguments, integer},
     error::{Error, ErrorKind},
     host::Host,
     work::Work,
@@ -79,8 +79,8 @@ pub(crate) fn by_digest(args: Args<'_>, is_readonly: bool) -> Result<Eval<'_>, E
 
 impl Eval<'_> {
     /// Completes the call with the script's source.
-    pub fn invocation(self, source: Source) -> Invocation {
-        Invocation { source, args: Arguments::new(self.args), keys: self.keys, is_readonly: self.is_readonly }
+    pub fn invocation(self, source: Source, arena: &mut Arena) -> Invocation {
+        Invocation { source, args: arena.copy(self.args), keys: self.keys, is_readonly: self.is_readonly }
     }
 }
 

@@ -137,7 +137,8 @@ async fn a_script_that_begins_late_has_its_whole_time_only_if_its_client_waits_l
     let args: [&[u8]; 3] = [b"EVAL", b"for i = 1, 5000 do redis.call('GET', 'a') end return 1", b"0"];
     let commands::Op::Eval(eval) = commands::Command::parse(&args).unwrap().op else { panic!() };
     let source = eval.script.new_source(eval.script.digest().unwrap()).unwrap();
-    let steps: Arc<[Step]> = [Step::Single(Part::Script(eval.invocation(source)))].into();
+    let steps: Arc<[Step]> =
+        [Step::Single(Part::Script(eval.invocation(source, &mut commands::Arena::default())))].into();
     batch.jobs.iter_mut().for_each(|job| job.request.steps = steps.clone());
     batch.jobs[1].request.commit_time = REQUEST_TIME_MAX;
     advance(REQUEST_TIME_MAX - timing::COMMIT_RESERVE / 2).await;

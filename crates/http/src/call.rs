@@ -107,7 +107,7 @@ impl<'a> Call<'a> {
 
     /// The deadline for the store operation, counted from now. Call this after the whole request has arrived.
     pub(crate) fn deadline(&self) -> Instant {
-        Instant::now() + self.app.service.bounds.request_time_max
+        fair::now() + self.app.service.bounds.request_time_max
     }
 
     /// Validates `bytes` as a data key.

@@ -74,7 +74,7 @@ impl Router {
             Presented::Other => return None,
             Presented::Unverified => return Some(layers::Unverified::Overloaded),
             Presented::Pending => return Some(layers::Unverified::Pending),
-            Presented::Password(key) => HeaderValue::try_from(format!("Bearer {key}")).ok()?,
+            Presented::Password(key) => HeaderValue::try_from(["Bearer ", &key].concat()).ok()?,
             Presented::Refused => HeaderValue::from_static("Bearer -"),
         };
         headers.insert(AUTHORIZATION, key);

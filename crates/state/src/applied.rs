@@ -1,5 +1,7 @@
 //! The applied row: the state machine's log position and metadata, which every transaction writes.
 
+use std::sync::Arc;
+
 use serde::{Deserialize, Serialize, Serializer};
 
 use crate::{
@@ -37,12 +39,12 @@ pub struct Membership {
     pub position: Position,
     /// Its encoding, opaque here.
     #[serde(serialize_with = "at_once")]
-    pub bytes: storage::Bytes,
+    pub bytes: Arc<[u8]>,
 }
 
 /// Serializes the bytes in one call instead of one by one, because every transaction writes them. The encoding is the
 /// same.
-fn at_once<S: Serializer>(bytes: &storage::Bytes, serializer: S) -> Result<S::Ok, S::Error> {
+fn at_once<S: Serializer>(bytes: &Arc<[u8]>, serializer: S) -> Result<S::Ok, S::Error> {
     serializer.serialize_bytes(bytes)
 }
 

@@ -281,6 +281,9 @@ impl<'de> Deserialize<'de> for Command {
 
 /// Decodes a single write with one allocation. Serde's own `Arc<[T]>` takes two.
 fn decode_writes<'de, 'a, D: Deserializer<'de>>(deserializer: D) -> Result<Cow<'a, Arc<[Write]>>, D::Error> {
+    /// The count comes from the input, which may be damaged.
+    const RESERVED_WRITES_MAX: usize = 1_024;
+
     struct WritesVisitor;
 
     impl<'de> Visitor<'de> for WritesVisitor {
@@ -293,7 +296,8 @@ fn decode_writes<'de, 'a, D: Deserializer<'de>>(deserializer: D) -> Result<Cow<'
         fn visit_seq<A: SeqAccess<'de>>(self, mut sequence: A) -> Result<Self::Value, A::Error> {
             let Some(first) = sequence.next_element::<Write>()? else { return Ok(Arc::default()) };
             let Some(second) = sequence.next_element()? else { return Ok(Arc::new([first])) };
-            let mut writes = vec![first, second];
+            let mut writes = Vec::with_capacity(2 + sequence.size_hint().unwrap_or(0).min(RESERVED_WRITES_MAX));
+            writes.extend([first, second]);
             while let Some(write) = sequence.next_element()? {
                 writes.push(write);
             }

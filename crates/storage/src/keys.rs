@@ -1,9 +1,6 @@
 //! Keys, and ranges of them.
 
-use std::sync::Arc;
-
-/// A row's key or value: immutable and shared, so that a view costs no copies.
-pub type Bytes = Arc<[u8]>;
+pub use crate::bytes::Bytes;
 
 /// The rows with `start <= key < end`; an absent `end` is the end of the map.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -2,6 +2,7 @@
 //!
 //! This crate knows nothing of tenants, quotas or Raft. The `state` crate defines what the rows mean.
 
+mod bytes;
 pub mod disk;
 pub mod engine;
 pub mod fs;

@@ -6,7 +6,7 @@
 //!    touches few cache lines, and a row costs little more memory than its bytes.
 //! 3. A clone shares the root. A change copies the shared nodes on its path and modifies unshared ones in place, so
 //!    clones never see it. Copying a leaf copies one buffer, without a reference count for each row.
-//!    An [overwrite] of a short value copies nothing, and clones read the former value from an [undo] log.
+//!    A short value is put [in place](overwrite), which copies nothing. Clones read the former row from an [undo] log.
 //! 4. A leaf that exceeds its bound is *split*, and its parent gains a separator and the new leaf. That may split the
 //!    parent, and so on up to a new root.
 //! 5. A leaf that has shrunk is *joined* with a neighbour once both fit into one, and an empty leaf is dropped. A root
@@ -58,6 +58,8 @@ struct Bounds {
     leaf_rows: usize,
     /// The longest value that a leaf stores inline. Longer values are shared between copies of the leaf.
     inline_bytes: usize,
+    /// The buffer of a leaf that has grown is a multiple of this size.
+    page_step: usize,
     /// The most children of a branch.
     branch_children: usize,
     /// The maximum size of a branch's separators. A branch with few children may exceed it.
@@ -78,10 +80,14 @@ impl Bounds {
         leaf_bytes: 4096,
         leaf_rows: 64,
         inline_bytes: 512,
+        page_step: 1,
         branch_children: 16,
         branch_bytes: 4096,
         undo_bytes: [128 << 10, 4 << 20],
     };
+
+    /// Most writes to a memtable are inserts, and it is short-lived. So its leaves get slack.
+    const GROWING: Self = Self { page_step: 1024, ..Self::STANDARD };
 }
 
 /// The position at which an oversized node is split.
@@ -97,7 +103,7 @@ enum Cut {
 pub(crate) struct Tree {
     root: Node,
     bounds: &'static Bounds,
-    /// The last overwrite in place that this clone shows.
+    /// The last change in place that this clone shows.
     version: u64,
     overwrites: Option<Arc<Overwrites>>,
     /// The sum over its leaves.
@@ -107,6 +113,11 @@ pub(crate) struct Tree {
 impl Tree {
     fn with_bounds(bounds: &'static Bounds) -> Self {
         Self { root: Node::Leaf(Latched::default()), bounds, version: 0, overwrites: None, memory_bytes: 0 }
+    }
+
+    /// An empty tree that spends memory to make inserts cheap. [`Tree::memory_bytes`] does not count that.
+    pub(crate) fn growing() -> Self {
+        Self::with_bounds(&Bounds::GROWING)
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -163,10 +174,10 @@ impl Tree {
 
     /// Removes the row of `key`, without leaving a tombstone.
     pub(crate) fn remove(&mut self, key: &[u8]) {
+        self.catch_up();
         if !self.contains(key) {
             return; // avoids copying the nodes on the path
         }
-        self.catch_up();
         self.root.remove(key, self.bounds, &mut self.memory_bytes);
         self.lower();
     }

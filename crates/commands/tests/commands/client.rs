@@ -120,7 +120,7 @@ impl<'n> Client<'n> {
 
     fn part(&self, command: &Command<'_>) -> Result<Part, Error> {
         Ok(match &command.op {
-            Op::Eval(eval) => Part::Script(eval.invocation(self.source(eval.script)?)),
+            Op::Eval(eval) => Part::Script(eval.invocation(self.source(eval.script)?, &mut commands::Arena::default())),
             _ => Part::Command(Arguments::new(command.args)),
         })
     }

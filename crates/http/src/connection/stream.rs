@@ -19,7 +19,7 @@ use host::listen::Times;
 use parking_lot::Mutex;
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
-    time::{Instant, Sleep, sleep},
+    time::{Sleep, sleep},
 };
 
 use super::endless::EndlessBody;
@@ -345,7 +345,7 @@ impl Timer {
         let sleep = self.sleep.get_or_insert_with(|| Box::pin(sleep(after)));
         if !self.armed {
             self.armed = true;
-            sleep.as_mut().reset(Instant::now() + after);
+            sleep.as_mut().reset(fair::now() + after);
         }
         sleep.as_mut().poll(cx)
     }

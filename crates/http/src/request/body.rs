@@ -206,7 +206,7 @@ impl Payload {
         if self.body.size_hint().lower() > bounds.bytes_max as u64 {
             return Err(Error::Bound(kv::Invalid::ValueTooLarge));
         }
-        let deadline = Instant::now() + bounds.time_max;
+        let deadline = fair::now() + bounds.time_max;
         let mut bytes = match self.frame(bounds.stall_max, deadline).await? {
             None => return Ok(Vec::new()),
             Some(first) => {
@@ -238,7 +238,7 @@ impl Payload {
             let frame = match self.body.frame().now_or_never() {
                 Some(frame) => Ok(frame),
                 None => {
-                    let frame = timeout_at(deadline.min(Instant::now() + stall_max), self.body.frame()).await;
+                    let frame = timeout_at(deadline.min(fair::now() + stall_max), self.body.frame()).await;
                     // A slow client does not make a slow request.
                     fair::edit_lap(|lap| lap.idle_ns = 0);
                     frame

@@ -9,7 +9,7 @@
 use std::{collections::BTreeMap, mem, sync::Arc};
 
 use commands::{
-    Arena, Command, Database, Load, Outcome, Part, Step,
+    Arena, Arguments, Command, Database, Load, Outcome, Part, Step,
     script::{Digest, Source},
 };
 use executor::{Class, Client, Ended, Error, Policy, Progress, Request, Response, Steps};
@@ -29,6 +29,7 @@ const CAPACITY_MAX: usize = 32;
 pub(super) struct Gathered {
     pub(super) arena: Arena,
     steps: Vec<Step>,
+    spare: Spare,
     /// For each step, the offset in the connection's buffer at which its reply belongs, and the name of its command.
     places: Vec<(usize, &'static str)>,
     /// The databases of the steps before the last `SELECT`.
@@ -89,11 +90,32 @@ impl Gathered {
     }
 }
 
-/// Moves the items of a list into one allocation.
-fn share<T>(list: &mut Vec<T>) -> Arc<[T]> {
-    let items = list.drain(..).collect();
-    list.shrink_to(CAPACITY_MAX);
-    items
+/// The allocation of the last request, if that had one step.
+#[derive(Default)]
+struct Spare(Option<Arc<[Step]>>);
+
+impl Spare {
+    /// Moves the steps into one allocation.
+    fn share(&mut self, steps: &mut Vec<Step>) -> Arc<[Step]> {
+        if let [step] = &mut steps[..]
+            && let Some(mut shared) = self.0.take()
+            && let Some([only]) = Arc::get_mut(&mut shared)
+        {
+            mem::swap(step, only);
+            steps.clear();
+            return shared;
+        }
+        let shared = steps.drain(..).collect();
+        steps.shrink_to(CAPACITY_MAX);
+        shared
+    }
+
+    fn keep(&mut self, mut steps: Arc<[Step]>) {
+        if let Some([only]) = Arc::get_mut(&mut steps) {
+            *only = Step::Single(Part::Command(Arguments::default()));
+            self.0 = Some(steps);
+        }
+    }
 }
 
 fn emptied<T>(mut list: Vec<T>) -> Vec<T> {
@@ -156,11 +178,10 @@ impl<'a> Pipeline<'a> {
         if self.gathered.is_empty() {
             return None;
         }
-        let Gathered { arena: _, scripts: _, pace: _, steps, places, databases, reads, blind_writes, load, bytes } =
-            &mut self.gathered;
+        let Gathered { steps, spare, places, databases, reads, blind_writes, load, bytes, .. } = &mut self.gathered;
         let (places, reads, is_blind) = (mem::take(places), mem::take(reads), mem::take(blind_writes) == steps.len());
         let (load, _) = (mem::take(load), mem::take(bytes));
-        let (steps, later) = (share(steps), self.replies.bytes.split_off(places[0].0));
+        let (steps, later) = (spare.share(steps), self.replies.bytes.split_off(places[0].0));
         let (mut order, selected) = (Order::new(steps, places, later), self.session.database);
         if let Some(&first) = databases.first() {
             databases.resize(order.steps.len(), selected);
@@ -178,6 +199,7 @@ impl<'a> Pipeline<'a> {
         done.unwrap_or_else(|error| self.refuse_rest(error, &mut order));
         self.session.database = selected;
         self.gathered.places = emptied(order.places);
+        self.gathered.spare.keep(order.steps);
         outcome
     }
 

@@ -11,7 +11,10 @@ impl Pipeline<'_> {
     /// A script gets its source, and a `PUBLISH` the number of its receivers on this node.
     pub(super) async fn part(&mut self, command: &Command<'_>) -> Result<Part, Error> {
         Ok(match &command.op {
-            Op::Eval(eval) => Part::Script(eval.invocation(self.source(eval.script).await?)),
+            Op::Eval(eval) => {
+                let source = self.source(eval.script).await?;
+                Part::Script(eval.invocation(source, &mut self.gathered.arena))
+            }
             Op::Publish(publish) => {
                 let receivers =
                     self.redis.executor.hubs.receivers(self.session.caller()?.scope(), publish.kind, publish.channel);

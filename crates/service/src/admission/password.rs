@@ -201,7 +201,7 @@ impl Service {
             }
             // It counts before it is known to be wrong. Otherwise one address could queue any number.
             let was_last = guesses.count(client, hash);
-            if timeout(WAIT_MAX, self.derive_in_turn(presented, hash)).await.is_err() {
+            if Box::pin(timeout(WAIT_MAX, self.derive_in_turn(presented, hash))).await.is_err() {
                 return Presented::Unverified;
             }
             key = self.valid_key(hash);

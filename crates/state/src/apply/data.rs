@@ -231,14 +231,17 @@ impl OpenScope {
     ) -> Result<WriteOutcome, WriteAbort> {
         let (writer, writes) = (self.writer(rows, command)?, slice::from_ref(write));
         self.within_quota(rows, writer, writes, |rows, writer| {
-            if writer.eviction.evicts() {
+            writer.has_savepoint = false;
+            match write_one(rows, writer, write).map_err(WriteAbort::from) {
+                // The removal of an expired key does not count as a change by the write.
+                Ok(result) => Ok(WriteOutcome { changed: writer.usage.revision != writer.settled.revision, ..result }),
                 // Eviction needs the excess over the quota, which only an atomic write measures.
-                let accepted = write_atomic(rows, writer, writes)?;
-                return Ok(accepted.results[0].map_err(Abort::from)?);
+                Err(aborted) if writer.eviction.evicts() && is_for_quota(&aborted) => {
+                    writer.usage = writer.settled;
+                    Ok(write_atomic(rows, writer, writes)?.results[0].map_err(Abort::from)?)
+                }
+                Err(aborted) => Err(aborted),
             }
-            let result = write_one(rows, writer, write)?;
-            // The removal of an expired key does not count as a change by the write.
-            Ok(WriteOutcome { changed: writer.usage.revision != writer.settled.revision, ..result })
         })
     }
 

@@ -6,8 +6,6 @@
 //!
 //! A body in [pages](crate::pages) has one row for each. Its key ends with the page's number (4 bytes, big-endian).
 
-use std::iter;
-
 use storage::{Bytes, KeyRange, Read};
 
 use super::{damaged, keys::extended, row};
@@ -87,13 +85,14 @@ impl Body {
         if !self.is_paged {
             return read.get(&Self::key(scope, self.id))?.ok_or_else(missing);
         }
-        let mut value: Bytes = iter::repeat_n(0, self.bytes as usize).collect();
         let mut pages = read.scan(KeyRange::prefix(&Self::key(scope, self.id)));
-        for part in Bytes::make_mut(&mut value).chunks_mut(PAGE_BYTES) {
-            let page = pages.next().transpose()?.filter(|(_, page)| page.len() == part.len());
-            part.copy_from_slice(&page.ok_or_else(missing)?.1);
-        }
-        Ok(value)
+        Bytes::filled(self.bytes as usize, |value| {
+            for part in value.chunks_mut(PAGE_BYTES) {
+                let page = pages.next().transpose()?.filter(|(_, page)| page.len() == part.len());
+                part.copy_from_slice(&page.ok_or_else(missing)?.1);
+            }
+            Ok(())
+        })
     }
 }
 

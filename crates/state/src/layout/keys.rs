@@ -23,7 +23,12 @@ pub(crate) type ValueKey = SmallVec<[u8; 72]>;
 
 /// The row key of a client's value. `key` may also be a prefix, to start a scan.
 pub(crate) fn value_key(store: Store, scope: ScopeId, key: &[u8]) -> ValueKey {
-    let mut row_key = ValueKey::from_slice(&values(store).key(scope));
+    joined(&values(store).key(scope), key)
+}
+
+#[inline]
+fn joined(prefix: &[u8], key: &[u8]) -> ValueKey {
+    let mut row_key = ValueKey::from_slice(prefix);
     row_key.reserve_exact(key.len());
     row_key.extend_from_slice(key);
     row_key
@@ -49,8 +54,8 @@ pub(crate) fn slot_of(row_key: &[u8]) -> Result<(Slot, ScopeId), Fault> {
 }
 
 /// The key of the row that holds a client key's access count.
-pub(crate) fn access_count_key(scope: ScopeId, key: &[u8]) -> Vec<u8> {
-    [&row::ACCESS_COUNT.key(scope), key].concat()
+pub(crate) fn access_count_key(scope: ScopeId, key: &[u8]) -> ValueKey {
+    joined(&row::ACCESS_COUNT.key(scope), key)
 }
 
 pub(crate) fn request_record_key(scope: ScopeId, request: RequestId) -> [u8; 33] {

@@ -22,7 +22,7 @@ use live::next_live;
 const TOMBSTONES_MAX: usize = 64;
 
 /// A memtable: in-memory changes that shadow the layers below it. Clones share all data.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 pub(super) struct Layer {
     changes: Tree,
     /// Range tombstones. They hide the rows of the layers below, and not those of `changes`.
@@ -33,6 +33,12 @@ pub(super) struct Layer {
     rows: u64,
     /// The total size of the keys and values in `changes`.
     bytes: u64,
+}
+
+impl Default for Layer {
+    fn default() -> Self {
+        Self { changes: Tree::growing(), ranges: None, filter: None, rows: 0, bytes: 0 }
+    }
 }
 
 impl Layer {
@@ -90,8 +96,8 @@ impl Layer {
 
     pub(super) fn set(&mut self, key: &[u8], change: Option<&[u8]>) {
         let former_bytes = match change {
-            Some(value) if self.may_have(key) => self.changes.put(key, value),
-            _ => self.changes.insert(key, change),
+            Some(value) => self.changes.put(key, value),
+            None => self.changes.insert(key, change),
         };
         if let Some(filter) = &self.filter {
             filter.insert(key);

@@ -23,7 +23,7 @@ pub(super) struct Branch {
     pub(super) separators: Page,
     children: Box<[Node]>,
     pub(super) cleared: Cleared,
-    /// Names the [undo log](super::undo) under which its leaves may be overwritten. No clone with an earlier log shares the branch.
+    /// Names the [undo log](super::undo) under which its leaves may be changed in place. No clone with an earlier log shares the branch.
     pub(super) log_base: u64,
 }
 
@@ -59,7 +59,7 @@ impl Branch {
             return;
         }
         for (at, sibling) in (slot..).zip(&siblings) {
-            self.separators = self.separators.insert(at, &sibling.separator, None);
+            self.separators.insert(at, &sibling.separator, None, 1);
         }
         self.cleared.insert_unmarked(slot + 1, siblings.len());
         self.splice(slot + 1..slot + 1, siblings.into_iter().map(|sibling| sibling.node));
@@ -96,7 +96,8 @@ impl Branch {
             }
             let shortest = self.children[at].separator(&self.children[at + 1]);
             if shortest.len() < cells.key_bytes(at) {
-                let separators = without(&self.separators, at).insert(at, &shortest, None);
+                let mut separators = without(&self.separators, at);
+                separators.insert(at, &shortest, None, 1);
                 // The new separator may shorten the common prefix, which would make the page larger.
                 if separators.bytes() < self.separators.bytes() {
                     self.separators = separators;
@@ -117,7 +118,8 @@ impl Branch {
 
     /// Concatenates this branch and its `right` neighbour, with `separator` between them.
     pub(super) fn join(&self, separator: &[u8], right: &Self) -> Self {
-        let separators = self.separators.insert(self.children.len() - 1, separator, None);
+        let mut separators = self.separators.clone();
+        separators.insert(self.children.len() - 1, separator, None, 1);
         Self {
             separators: separators.join(&right.separators),
             children: [&*self.children, &*right.children].concat().into(),

@@ -2,7 +2,7 @@
 //!
 //! 1. The *head* holds the number of keys, the number of strings, and the length of the keys' common prefix.
 //! 2. The *ends* follow, which are the end offsets of the strings, and then the prefix.
-//! 3. The *strings* come last: the key suffixes in ascending order, and in a leaf's page the values.
+//! 3. The *strings* come last: the key suffixes in ascending order, and in a leaf's page the values. Unused bytes may follow.
 //!
 //! [`super::page`] writes this layout.
 
@@ -123,7 +123,12 @@ impl<'a> Cells<'a> {
 
     /// Returns the total size of the strings.
     pub(super) fn strings_bytes(self) -> usize {
-        self.strings.len()
+        self.offset(self.strings())
+    }
+
+    /// The size of the page without its slack.
+    pub(super) fn bytes(self) -> usize {
+        HEAD_BYTES + self.strings() * NUMBER_BYTES + self.prefix.len() + self.strings_bytes()
     }
 
     /// Returns the encoded end offsets of `strings`.

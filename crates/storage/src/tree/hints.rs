@@ -87,8 +87,4 @@ impl Hint<'_> {
             }
         }
     }
-
-    pub(super) fn forget(&self) {
-        self.entry.store(0, Relaxed);
-    }
 }

@@ -1,7 +1,8 @@
-//! A leaf in its parent, where the writer can overwrite a value while clones of the tree share both.
+//! A leaf in its parent, where the writer can put a value while clones of the tree share both.
 //!
 //! The writer holds the latch for the change of one row, never for a transaction. If a reader holds it, the writer copies the leaf
-//! instead of waiting. Only inline values are changed here, so all clones agree on the leaf's keys and tombstones.
+//! instead of waiting. Only inline values are put here, and only in a leaf that has a value. So all clones agree on its tombstones, and
+//! none takes it for [cleared](super::cleared).
 
 use std::sync::{PoisonError, RwLock, RwLockReadGuard};
 
@@ -11,34 +12,34 @@ use super::{
     undo::{Declined, Later, Record, UndoLog},
 };
 
-/// A leaf is copied after so many overwrites, which bounds the records that an old clone follows.
-const OVERWRITES_MAX: u8 = 128;
+/// A leaf is copied after so many changes, which bounds the records that an old clone follows.
+const CHANGES_MAX: u8 = 128;
 
 #[derive(Debug, Default)]
 pub(super) struct Latched(RwLock<Newest>);
 
-/// A leaf with all overwrites.
+/// A leaf with all changes.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Newest {
     pub(super) leaf: Leaf,
-    /// The [version](super::undo) of the last overwrite.
+    /// The [version](super::undo) of the last change in place.
     version: u64,
-    overwrites: u8,
+    changes: u8,
 }
 
-/// The version of a clone, and the log of the overwrites after it.
+/// The version of a clone, and the log of the changes after it.
 #[derive(Clone, Copy)]
 pub(super) struct AsOf<'a>(pub(super) u64, pub(super) Option<&'a UndoLog>);
 
 impl<'a> AsOf<'a> {
     fn later(self) -> Later<'a> {
-        self.1.expect("a tree without a log shares no leaf that is overwritten").since(self.0)
+        self.1.expect("a tree without a log shares no leaf that is changed").since(self.0)
     }
 }
 
 impl Latched {
     pub(super) fn new(leaf: Leaf) -> Self {
-        Self(RwLock::new(Newest { leaf, version: 0, overwrites: 0 }))
+        Self(RwLock::new(Newest { leaf, version: 0, changes: 0 }))
     }
 
     #[inline]
@@ -46,10 +47,10 @@ impl Latched {
         self.0.read().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The leaf, for any change. No clone shares it, so none needs its earlier overwrites.
+    /// The leaf, for any change. No clone shares it, so none needs its earlier changes.
     pub(super) fn get_mut(&mut self) -> &mut Leaf {
         let newest = self.0.get_mut().unwrap_or_else(PoisonError::into_inner);
-        (newest.version, newest.overwrites) = (0, 0);
+        (newest.version, newest.changes) = (0, 0);
         &mut newest.leaf
     }
 
@@ -59,9 +60,9 @@ impl Latched {
         let Newest { leaf, version, .. } = &*self.newest();
         leaf.cells().has(slot, key).then_some(())?;
         if *version > as_of.0
-            && let Some(record) = as_of.later().of_leaf(*version).filter(|record| record.slot == slot).last()
+            && let Some(record) = as_of.later().of_row(*version, slot)
         {
-            return Some(Some(record.value.into()));
+            return record.value.map(|value| Some(value.into()));
         }
         Some(leaf.change(leaf.cells(), slot))
     }
@@ -73,43 +74,54 @@ impl Latched {
             return false;
         }
         let later = (*version > as_of.0).then(|| as_of.later());
-        let record =
-            later.as_ref().and_then(|later| later.of_leaf(*version).filter(|record| record.slot == slot).last());
-        if let Some(value) = record.map(|record| record.value).or_else(|| leaf.value(slot)) {
-            visit(value);
-        }
+        let value = match later.as_ref().and_then(|later| later.of_row(*version, slot)) {
+            Some(Record { value: None, .. }) => return false,
+            Some(record) => record.value,
+            None => leaf.value(slot),
+        };
+        value.into_iter().for_each(visit);
         true
     }
 
-    /// All rows. Later overwrites do not change the result.
+    /// All rows. Later changes do not change the result.
     pub(super) fn rows(&self, as_of: AsOf<'_>, bounds: &Bounds) -> Leaf {
         let Newest { mut leaf, version, .. } = self.newest().clone();
         if version > as_of.0 {
             for Record { key, value, slot, .. } in as_of.later().of_leaf(version) {
-                leaf.put(Ok(slot), key, Some(value), bounds);
+                match value {
+                    Some(_) => leaf.put(Ok(slot), key, value, bounds),
+                    None => leaf = leaf.without(slot..slot + 1),
+                }
             }
         }
         leaf
     }
 
-    /// Overwrites the row at `slot`, if it has `key`. Returns the length of the former value.
-    pub(super) fn overwrite(
+    /// Puts an inline value at `key`, which belongs in this leaf and may be at `slot`. Returns the length of the former value.
+    pub(super) fn put(
         &self,
         (slot, key): (usize, &[u8]),
         value: &[u8],
         log: &UndoLog,
         bounds: &Bounds,
-    ) -> Result<usize, Declined> {
-        let Newest { leaf, version, overwrites } = &mut *self.0.try_write().map_err(|_| Declined::Otherwise)?;
-        if *overwrites == OVERWRITES_MAX || !leaf.cells().has(slot, key) {
+        tally: &mut usize,
+    ) -> Result<Option<usize>, Declined> {
+        let Newest { leaf, version, changes } = &mut *self.0.try_write().map_err(|_| Declined::Otherwise)?;
+        if *changes == CHANGES_MAX {
             return Err(Declined::Otherwise);
         }
+        let at = if leaf.cells().has(slot, key) { Ok(slot) } else { leaf.cells().search(key) };
         let fits = |former: &&[u8]| leaf.bytes() - former.len() + value.len() <= bounds.leaf_bytes;
-        let former = leaf.inline(slot).filter(fits).ok_or(Declined::Otherwise)?;
+        let (slot, former) = match at {
+            Ok(slot) => (slot, Some(leaf.inline(slot).filter(fits).ok_or(Declined::Otherwise)?)),
+            Err(slot) if leaf.has_room(key, value, bounds) && leaf.has_value() => (slot, None),
+            Err(_) => return Err(Declined::Otherwise),
+        };
         *version = log.push(Record { key, value: former, slot, previous: *version })?;
-        *overwrites += 1;
-        let former_bytes = former.len();
-        leaf.put(Ok(slot), key, Some(value), bounds);
+        *changes += 1;
+        let (former_bytes, before) = (former.map(<[u8]>::len), leaf.bytes());
+        leaf.put(at, key, Some(value), bounds);
+        *tally = *tally + leaf.bytes() - before;
         Ok(former_bytes)
     }
 }

@@ -1,17 +1,15 @@
 //! A leaf of the tree: about twenty rows, with their keys and values in one page.
 //!
 //! Each row has a tag byte. A short value is stored *inline* after the tag. A long value is stored *outside* the page,
-//! and shared by all copies of the leaf. A row may also be a tombstone. Every change builds a new page, except for an
-//! overwrite of equal length.
+//! and shared by all copies of the leaf. A row may also be a tombstone.
 
 use std::{ops::Range, slice, sync::Arc};
 
 use super::{
     Bounds, Change, Cut, Mark,
-    cells::{Cells, Pieces},
+    cells::{Cells, NUMBER_BYTES, Pieces},
     page::Page,
 };
-use crate::keys::Bytes;
 
 const REMOVED: &[u8] = &[0];
 const INLINE: &[u8] = &[1];
@@ -26,20 +24,23 @@ const LEAF_OVERHEAD_BYTES: usize = 112;
 /// The same for an outside value.
 const OUTSIDE_OVERHEAD_BYTES: usize = 56;
 
+/// A value that is stored outside the page.
+type Outside = Arc<[u8]>;
+
 /// Rows in ascending order. A clone shares them.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Leaf {
     /// Maps each key to its tag byte, followed by the value if that is inline.
     page: Page,
     /// The outside values, in row order. Usually there are none.
-    outside: Option<Arc<Vec<Bytes>>>,
+    outside: Option<Arc<Vec<Outside>>>,
 }
 
 /// The content of a row, borrowed from the leaf.
 enum Stored<'a> {
     Removed,
     Inline(&'a [u8]),
-    Outside(&'a Bytes),
+    Outside(&'a Outside),
 }
 
 impl Leaf {
@@ -61,6 +62,19 @@ impl Leaf {
     /// Whether the leaf must be split.
     pub(super) fn is_over(&self, bounds: &Bounds) -> bool {
         self.len() > bounds.leaf_rows || (self.len() > 1 && self.bytes() > bounds.leaf_bytes)
+    }
+
+    /// Whether a new row with an inline value needs neither a split nor a shorter prefix.
+    pub(super) fn has_room(&self, key: &[u8], value: &[u8], bounds: &Bounds) -> bool {
+        let Some(suffix) = key.strip_prefix(self.cells().prefix()) else { return false };
+        let row_bytes = 2 * NUMBER_BYTES + suffix.len() + INLINE.len() + value.len();
+        self.len() < bounds.leaf_rows && self.bytes() + row_bytes <= bounds.leaf_bytes
+    }
+
+    /// Whether any row is not a tombstone.
+    pub(super) fn has_value(&self) -> bool {
+        let cells = self.cells();
+        (0..cells.len()).any(|slot| cells.value(slot) != REMOVED)
     }
 
     #[inline]
@@ -91,7 +105,7 @@ impl Leaf {
         match self.stored(cells, slot) {
             Stored::Removed => None,
             Stored::Inline(value) => Some(value.into()),
-            Stored::Outside(value) => Some(value.clone()),
+            Stored::Outside(value) => Some(value.clone().into()),
         }
     }
 
@@ -118,7 +132,7 @@ impl Leaf {
         }
     }
 
-    fn outside(&self) -> &[Bytes] {
+    fn outside(&self) -> &[Outside] {
         self.outside.as_ref().map_or(&[], |values| values)
     }
 
@@ -135,17 +149,13 @@ impl Leaf {
             return;
         }
         let value = encode(change, bounds);
-        let outside = change.filter(|value| value.len() > bounds.inline_bytes).map(Bytes::from);
-        *self = match at {
-            Ok(slot) => Self {
-                page: self.page.replace(slot, value),
-                outside: self.outside_with(slot..slot + 1, outside.as_ref()),
-            },
-            Err(slot) => Self {
-                page: self.page.insert(slot, key, Some(value)),
-                outside: self.outside_with(slot..slot, outside.as_ref()),
-            },
-        };
+        let outside = change.filter(|value| value.len() > bounds.inline_bytes).map(Outside::from);
+        let replaced = at.map_or_else(|slot| slot..slot, |slot| slot..slot + 1);
+        self.outside = self.outside_with(replaced, outside.as_ref());
+        match at {
+            Ok(slot) => self.page.replace(slot, value, bounds.page_step),
+            Err(slot) => self.page.insert(slot, key, Some(value), bounds.page_step),
+        }
     }
 
     /// Overwrites the row at `slot` and returns true. This requires inline values of equal length.
@@ -168,7 +178,7 @@ impl Leaf {
     }
 
     /// Returns the list of outside values, with those of `rows` replaced by `value`.
-    fn outside_with(&self, rows: Range<usize>, value: Option<&Bytes>) -> Option<Arc<Vec<Bytes>>> {
+    fn outside_with(&self, rows: Range<usize>, value: Option<&Outside>) -> Option<Arc<Vec<Outside>>> {
         let (before, until) = (self.outside_before(rows.start), self.outside_before(rows.end));
         let value = value.map_or(&[][..], slice::from_ref);
         if value.is_empty() && before == until {
@@ -228,7 +238,7 @@ impl Leaf {
     }
 }
 
-fn list(values: &[&[Bytes]]) -> Option<Arc<Vec<Bytes>>> {
+fn list(values: &[&[Outside]]) -> Option<Arc<Vec<Outside>>> {
     let values = values.concat();
     (!values.is_empty()).then(|| Arc::new(values))
 }

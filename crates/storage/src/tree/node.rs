@@ -2,7 +2,12 @@
 
 use std::sync::Arc;
 
-use super::{Bounds, Cut, branch::Branch, latch::Latched, leaf::Leaf};
+use super::{
+    Bounds, Cut,
+    branch::Branch,
+    latch::{AsOf, Latched},
+    leaf::Leaf,
+};
 
 /// A leaf or a branch. Clones share the data.
 #[derive(Clone, Debug)]
@@ -93,6 +98,17 @@ impl Node {
                 branch.child_mut(slot).remove(key, bounds, tally);
                 branch.mend(slot, bounds, tally);
                 branch.shorten(slot);
+            }
+        }
+    }
+
+    /// Replaces the leaf of `key` with a copy of it as an older clone has it.
+    pub(super) fn restore(&mut self, key: &[u8], as_of: AsOf<'_>, bounds: &Bounds) {
+        match self {
+            Self::Leaf(leaf) => *leaf = Latched::new(leaf.rows(as_of, bounds)),
+            Self::Branch(branch) => {
+                let slot = branch.slot(key);
+                Arc::make_mut(branch).child_mut(slot).restore(key, as_of, bounds);
             }
         }
     }

@@ -1,4 +1,4 @@
-//! Overwrites values in place, for an engine's writer. Its tree always has clones, because each commit publishes one.
+//! Puts values in place, for an engine's writer. Its tree always has clones, because each commit publishes one.
 //!
 //! Clones that are changed in this way must not be changed at the same time.
 
@@ -43,14 +43,13 @@ impl Tree {
         read(leaf, slot)
     }
 
-    /// As [`Tree::insert`]. If one inline value replaces another, it usually copies no node.
+    /// As [`Tree::insert`]. An inline value usually costs no copy of a node.
     pub(crate) fn put(&mut self, key: &[u8], value: &[u8]) -> Option<usize> {
         self.catch_up();
-        match self.overwrite(key, value) {
+        match self.put_in_place(key, value) {
             Ok(former_bytes) => {
                 self.version += 1;
-                self.memory_bytes = self.memory_bytes + value.len() - former_bytes;
-                return Some(former_bytes);
+                return former_bytes;
             }
             Err(Declined::LogFull) => {
                 self.version += 1;
@@ -72,24 +71,24 @@ impl Tree {
         copies.saturating_mul(LOG_BYTES_PER_COPY).clamp(min, max)
     }
 
-    fn overwrite(&self, key: &[u8], value: &[u8]) -> Result<usize, Declined> {
+    fn put_in_place(&mut self, key: &[u8], value: &[u8]) -> Result<Option<usize>, Declined> {
         let (Node::Branch(root), true) = (&self.root, value.len() <= self.bounds.inline_bytes) else {
             return Err(Declined::Otherwise);
         };
         let overwrites = self.overwrites.as_deref().filter(|it| it.hints.suffice_for(self.memory_bytes));
         let Overwrites { log, hints, copies } = overwrites.ok_or(Declined::LogFull)?;
         let hint = hints.of(key);
-        let Place { parent, leaf, slot } = hint.follow(root).unwrap_or_else(|| hint.search(root, key));
-        if parent.log_base != log.base {
-            copies.fetch_add(leaf.newest().leaf.cells().has(slot, key).into(), Relaxed);
-            hint.forget();
+        let has_key = |place: &Place<'_>| place.leaf.newest().leaf.cells().has(place.slot, key);
+        let place = hint.follow(root).filter(has_key).unwrap_or_else(|| hint.search(root, key));
+        if place.parent.log_base != log.base {
+            copies.fetch_add(has_key(&place).into(), Relaxed);
             return Err(Declined::Otherwise);
         }
-        leaf.overwrite((slot, key), value, log, self.bounds).inspect_err(|_| hint.forget())
+        place.leaf.put((place.slot, key), value, log, self.bounds, &mut self.memory_bytes)
     }
 
-    /// Makes an older clone the newest, as after a rollback. It gets its own copies of the leaves that were overwritten since it was
-    /// made, with its own values. Every change begins with this.
+    /// Makes an older clone the newest, as after a rollback. It gets its own copies of the leaves that were changed in place since it
+    /// was made, with its own rows. Every change begins with this.
     #[inline]
     pub(crate) fn catch_up(&mut self) {
         if self.overwrites.as_ref().is_some_and(|overwrites| overwrites.log.newest() != self.version) {
@@ -102,13 +101,6 @@ impl Tree {
         let AsOf(version, Some(log)) = old.as_of() else { return };
         self.version = log.newest();
         let keys: Vec<_> = log.since(version).all().map(|record| record.key.to_vec()).collect();
-        for key in keys {
-            if let Some(change) = old.get(&key) {
-                // This clone has counted its own value, but the insert replaces the newest one.
-                self.memory_bytes += self.get(&key).flatten().map_or(0, |newest| newest.len());
-                self.insert(&key, change.as_deref());
-                self.memory_bytes -= change.map_or(0, |own| own.len());
-            }
-        }
+        keys.iter().for_each(|key| self.root.restore(key, old.as_of(), self.bounds));
     }
 }

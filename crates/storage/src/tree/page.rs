@@ -1,15 +1,17 @@
 //! Builds pages: ascending keys in one buffer, with a value for each key in a leaf's page.
 //!
-//! 1. A change builds a new page of exactly the required size, because spare capacity would cost more memory than it
-//!    saves time.
-//! 2. Unchanged rows are copied in bulk. They are repacked key by key only if the common prefix changes
+//! 1. A change builds a new page. Unchanged rows are copied in bulk. They are repacked key by key only if the common prefix changes
 //!    ([`Page::pack`]).
-//! 3. Only one change is made in place: overwriting a value with one of equal length. A shared page is copied first.
+//! 2. A page that grows may get *slack*. While that lasts and no clone shares the page, its next versions use the same buffer.
+//! 3. A value that replaces one of equal length is written in place. A shared page is copied first.
 
 use std::{iter, mem, ops::Range, sync::Arc};
 
 use super::cells::{Cells, HEAD_BYTES, NUMBER_BYTES, Pieces, len};
 use crate::keys::shared_bytes;
+
+/// The largest page that is rebuilt on the stack.
+const REBUILT_BYTES_MAX: usize = 4096;
 
 /// Ascending keys, optionally with values. Clones share the buffer.
 #[derive(Clone, Debug)]
@@ -19,6 +21,16 @@ pub(super) struct Page(Arc<[u8]>);
 struct Edit<'a> {
     strings: Range<usize>,
     new: Option<Pieces<'a>>,
+}
+
+/// An edit among the keys, and one among the values.
+type Edits<'a> = [Edit<'a>; 2];
+
+/// The size of a page after `edits`.
+fn edited_bytes(cells: Cells<'_>, edits: &Edits<'_>) -> usize {
+    let added = |edit: &Edit<'_>| edit.new.map_or(0, |new| NUMBER_BYTES + len(new));
+    let removed = |edit: &Edit<'_>| edit.strings.len() * NUMBER_BYTES + cells.bytes_of(edit.strings.clone()).len();
+    edits.iter().fold(cells.bytes(), |bytes, edit| bytes + added(edit) - removed(edit))
 }
 
 impl Page {
@@ -31,7 +43,7 @@ impl Page {
         let key_count = keys.clone().count();
         let strings = keys.chain(values);
         let (count, bytes) = strings.clone().fold((0, 0), |(count, bytes), string| (count + 1, bytes + len(string)));
-        Self::make(HEAD_BYTES + count * NUMBER_BYTES + len(prefix) + bytes, |draft| {
+        Self::make(HEAD_BYTES + count * NUMBER_BYTES + len(prefix) + bytes, |mut draft| {
             draft.head(key_count, count, len(prefix));
             let mut end = 0;
             for string in strings.clone() {
@@ -42,12 +54,10 @@ impl Page {
         })
     }
 
-    /// Allocates a page of `bytes`, which `fill` must write completely.
-    fn make(bytes: usize, fill: impl FnOnce(&mut Draft<'_>)) -> Self {
+    /// Allocates a buffer of `bytes`, whose start `fill` writes.
+    fn make(bytes: usize, fill: impl FnOnce(Draft<'_>)) -> Self {
         let mut page: Arc<[u8]> = iter::repeat_n(0, bytes).collect();
-        let mut draft = Draft(Arc::get_mut(&mut page).expect("nobody else has seen it yet"));
-        fill(&mut draft);
-        debug_assert!(draft.0.is_empty(), "a page has no slack");
+        fill(Draft(Arc::get_mut(&mut page).expect("nobody else has seen it yet")));
         Self(page)
     }
 
@@ -57,28 +67,28 @@ impl Page {
         Cells::new(&self.0)
     }
 
-    /// The size of the page.
+    /// The size of the page without its slack.
     pub(super) fn bytes(&self) -> usize {
-        self.0.len()
+        self.cells().bytes()
     }
 
-    /// Returns a copy of the page with `key` inserted at `slot`, as [`Cells::search`] returned it. `value` must be
-    /// given for a leaf's page, and not for a branch's.
-    pub(super) fn insert(&self, slot: usize, key: &[u8], value: Option<Pieces<'_>>) -> Self {
+    /// Inserts `key` at `slot`, as [`Cells::search`] returned it. `value` must be given for a leaf's page, and not for a branch's. A new
+    /// buffer has a multiple of `step` bytes.
+    pub(super) fn insert(&mut self, slot: usize, key: &[u8], value: Option<Pieces<'_>>, step: usize) {
         let cells = self.cells();
         if cells.len() > 0
             && let Some(suffix) = key.strip_prefix(cells.prefix())
         {
             let at = cells.value_at(slot);
             let edits = [Edit { strings: slot..slot, new: Some([suffix, &[]]) }, Edit { strings: at..at, new: value }];
-            return self.edit(cells.len() + 1, edits);
+            return self.edit(cells.len() + 1, &edits, step);
         }
         let shared = if cells.len() > 0 { shared_bytes(key, cells.prefix()) } else { key.len() };
         let (prefix, suffix) = key.split_at(shared);
         let keys =
             cells.suffixes(0..slot, shared).chain([[suffix, &[]]]).chain(cells.suffixes(slot..cells.len(), shared));
         let values = cells.values(0..slot).chain(value).chain(cells.values(slot..cells.len()));
-        Self::pack([prefix, &[]], keys, values)
+        *self = Self::pack([prefix, &[]], keys, values);
     }
 
     /// Returns a copy of the page without the keys at `slots` and their values.
@@ -86,7 +96,8 @@ impl Page {
         let cells = self.cells();
         let values = cells.value_at(slots.start)..cells.value_at(slots.end);
         let keys = cells.len() - slots.len();
-        self.edit(keys, [Edit { strings: slots, new: None }, Edit { strings: values, new: None }])
+        let edits = [Edit { strings: slots, new: None }, Edit { strings: values, new: None }];
+        Self::make(edited_bytes(cells, &edits), |draft| draft.edited(cells, keys, &edits))
     }
 
     /// Returns a copy of the page in which `keys` replace those at `slots`, each with `value`. `keys` must not be
@@ -107,12 +118,12 @@ impl Page {
         Self::pack([&first[..shared], &[]], keys_all, values)
     }
 
-    /// Returns a copy of the page with a new value for the key at `slot`.
-    pub(super) fn replace(&self, slot: usize, value: Pieces<'_>) -> Self {
+    /// Gives the key at `slot` a new value. `step` is as for [`Page::insert`].
+    pub(super) fn replace(&mut self, slot: usize, value: Pieces<'_>, step: usize) {
         let cells = self.cells();
         let at = cells.value_at(slot);
         let nothing = Edit { strings: 0..0, new: None };
-        self.edit(cells.len(), [nothing, Edit { strings: at..at + 1, new: Some(value) }])
+        self.edit(cells.len(), &[nothing, Edit { strings: at..at + 1, new: Some(value) }], step);
     }
 
     /// Overwrites the value at `slot` with one of equal length, and returns true. A shared page is copied first.
@@ -129,38 +140,17 @@ impl Page {
         true
     }
 
-    /// Returns a copy of the page with the ascending `edits` applied. `keys` is the resulting number of keys.
-    fn edit(&self, keys: usize, edits: [Edit<'_>; 2]) -> Self {
+    /// Applies the ascending `edits`. `keys` is the resulting number of keys.
+    fn edit(&mut self, keys: usize, edits: &Edits<'_>, step: usize) {
         let cells = self.cells();
-        let removed: usize = edits.iter().map(|edit| edit.strings.len()).sum();
-        let removed_bytes: usize = edits.iter().map(|edit| cells.bytes_of(edit.strings.clone()).len()).sum();
-        let added = edits.iter().filter_map(|edit| edit.new);
-        let added_bytes: usize = added.clone().map(len).sum();
-        let count = cells.strings() + added.count() - removed;
-        let bytes = HEAD_BYTES + count * NUMBER_BYTES + cells.prefix().len() + cells.strings_bytes();
-        Self::make(bytes + added_bytes - removed_bytes, |draft| {
-            draft.head(keys, count, cells.prefix().len());
-            let (mut next, mut removed, mut added) = (0, 0, 0);
-            for edit in &edits {
-                draft.ends(cells, next..edit.strings.start, added, removed);
-                if let Some(new) = edit.new {
-                    added += len(new);
-                    draft.number(cells.offset(edit.strings.start) + added - removed);
-                }
-                removed += cells.bytes_of(edit.strings.clone()).len();
-                next = edit.strings.end;
-            }
-            draft.ends(cells, next..cells.strings(), added, removed);
-
-            draft.bytes(cells.prefix());
-            next = 0;
-            for edit in &edits {
-                draft.bytes(cells.bytes_of(next..edit.strings.start));
-                edit.new.into_iter().flatten().for_each(|piece| draft.bytes(piece));
-                next = edit.strings.end;
-            }
-            draft.bytes(cells.bytes_of(next..cells.strings()));
-        })
+        let bytes = edited_bytes(cells, edits);
+        let buffer_bytes = bytes.next_multiple_of(step);
+        if buffer_bytes != self.0.len() || buffer_bytes > REBUILT_BYTES_MAX || Arc::strong_count(&self.0) > 1 {
+            return *self = Self::make(buffer_bytes, |draft| draft.edited(cells, keys, edits));
+        }
+        let rebuilt = &mut [0; REBUILT_BYTES_MAX][..bytes];
+        Draft(rebuilt).edited(cells, keys, edits);
+        Arc::make_mut(&mut self.0)[..bytes].copy_from_slice(rebuilt);
     }
 
     /// Returns a page of the keys at `slots` and their values. `slots` must not be empty.
@@ -201,6 +191,32 @@ impl Default for Page {
 struct Draft<'a>(&'a mut [u8]);
 
 impl Draft<'_> {
+    /// Writes the page `cells` as it is after `edits`, with so many `keys`.
+    fn edited(mut self, cells: Cells<'_>, keys: usize, edits: &Edits<'_>) {
+        let count = |count, edit: &Edit<'_>| count + usize::from(edit.new.is_some()) - edit.strings.len();
+        self.head(keys, edits.iter().fold(cells.strings(), count), cells.prefix().len());
+        let (mut next, mut removed, mut added) = (0, 0, 0);
+        for edit in edits {
+            self.ends(cells, next..edit.strings.start, added, removed);
+            if let Some(new) = edit.new {
+                added += len(new);
+                self.number(cells.offset(edit.strings.start) + added - removed);
+            }
+            removed += cells.bytes_of(edit.strings.clone()).len();
+            next = edit.strings.end;
+        }
+        self.ends(cells, next..cells.strings(), added, removed);
+
+        self.bytes(cells.prefix());
+        next = 0;
+        for edit in edits {
+            self.bytes(cells.bytes_of(next..edit.strings.start));
+            edit.new.into_iter().flatten().for_each(|piece| self.bytes(piece));
+            next = edit.strings.end;
+        }
+        self.bytes(cells.bytes_of(next..cells.strings()));
+    }
+
     fn bytes(&mut self, bytes: &[u8]) {
         let (next, rest) = mem::take(&mut self.0).split_at_mut(bytes.len());
         next.copy_from_slice(bytes);

@@ -1,19 +1,19 @@
 //! Finds the part of a tree that covers a key, for the search for the next live row.
 
-use super::{Node, Tree, latch::Latched};
+use super::{Node, Tree, leaf::Leaf};
 use crate::keys::Bytes;
 
 /// The key range of one leaf, or of several adjacent nodes that are [cleared](super::cleared).
-pub(crate) struct Part<'a> {
+pub(crate) struct Part {
     /// The start of the range, inclusive.
     pub(crate) start: Bytes,
     /// The end of the range, exclusive, or `None` at the end of the tree.
     pub(crate) end: Option<Bytes>,
     /// The leaf, or `None` if the range is cleared.
-    leaf: Option<&'a Latched>,
+    leaf: Option<Leaf>,
 }
 
-impl Part<'_> {
+impl Part {
     /// Whether the range is known to have no live key.
     pub(crate) fn is_cleared(&self) -> bool {
         self.leaf.is_none()
@@ -21,24 +21,27 @@ impl Part<'_> {
 
     /// Returns the first key from `from` on that has a value in this tree.
     pub(crate) fn first_value(&self, from: &[u8]) -> Option<Bytes> {
-        self.leaf.and_then(|leaf| leaf.newest().leaf.first_value(from)).map(Bytes::from)
+        self.leaf.as_ref().and_then(|leaf| leaf.first_value(from)).map(Bytes::from)
     }
 
     /// Whether this tree hides `key`, by a tombstone or because the range is cleared.
     pub(crate) fn removes(&self, key: &[u8]) -> bool {
-        self.leaf.is_none_or(|leaf| leaf.newest().leaf.removes(key))
+        self.leaf.as_ref().is_none_or(|leaf| leaf.removes(key))
     }
 }
 
 impl Tree {
     /// Returns the part that covers `key`.
-    pub(crate) fn part(&self, key: &[u8]) -> Part<'_> {
+    pub(crate) fn part(&self, key: &[u8]) -> Part {
         let (mut start, mut end) = (Vec::new(), None);
         let mut node = &self.root;
         loop {
             let branch = match node {
                 Node::Branch(branch) => branch,
-                Node::Leaf(leaf) => return Part { start: start.into(), end: end.map(Bytes::from), leaf: Some(leaf) },
+                Node::Leaf(leaf) => {
+                    let leaf = Some(leaf.rows(self.as_of(), self.bounds));
+                    return Part { start: start.into(), end: end.map(Bytes::from), leaf };
+                }
             };
             let slot = branch.slot(key);
             let is_cleared = |slot: &usize| branch.cleared.has(*slot..slot + 1);

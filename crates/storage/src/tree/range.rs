@@ -15,8 +15,6 @@ pub(crate) struct Range<'a> {
     slot: usize,
     stop: usize,
     end: Option<Bytes>,
-    /// A buffer for the current key.
-    key: Vec<u8>,
     has_values: bool,
 }
 
@@ -34,7 +32,7 @@ impl<'a> Range<'a> {
                 Node::Leaf(leaf) => {
                     let (leaf, end) = (leaf.rows(tree.as_of(), tree.bounds), range.end.clone());
                     let (Ok(slot) | Err(slot)) = leaf.cells().search(&range.start);
-                    let mut rows = Self { path, tree, leaf, slot, stop: 0, end, key: Vec::new(), has_values: true };
+                    let mut rows = Self { path, tree, leaf, slot, stop: 0, end, has_values: true };
                     rows.enter(slot);
                     return rows;
                 }
@@ -95,17 +93,19 @@ impl Range<'_> {
     /// The next row's key, without its value.
     pub(crate) fn next_key(&mut self) -> Option<Bytes> {
         let slot = self.step()?;
-        Some(self.key_at(slot).into())
+        Some(self.key_at(slot))
     }
 
-    /// The next row, without a copy of a long key.
-    pub(crate) fn next_borrowed(&mut self) -> Option<(&[u8], Change)> {
-        let slot = self.step()?;
-        let change = match self.has_values {
-            true => self.leaf.change(self.leaf.cells(), slot),
-            false => self.leaf.value(slot).map(|_| Bytes::default()),
-        };
-        Some((self.key_at(slot), change))
+    /// The next row, without a copy of its value or of a long key. `buffer` holds any other key.
+    pub(crate) fn next_borrowed<'s>(&'s mut self, buffer: &'s mut Vec<u8>) -> Option<(&'s [u8], Option<&'s [u8]>)> {
+        let (slot, cells) = (self.step()?, self.leaf.cells());
+        // A long key is alone in its leaf.
+        if cells.suffix(slot).is_empty() {
+            return Some((cells.prefix(), self.leaf.value(slot)));
+        }
+        cells.prefix().clone_into(buffer);
+        buffer.extend_from_slice(cells.suffix(slot));
+        Some((buffer, self.leaf.value(slot)))
     }
 
     /// Moves to the next row, and returns its slot in `leaf`.
@@ -121,16 +121,9 @@ impl Range<'_> {
         Some(slot)
     }
 
-    fn key_at(&mut self, slot: usize) -> &[u8] {
+    fn key_at(&self, slot: usize) -> Bytes {
         let cells = self.leaf.cells();
-        // A long key is alone in its leaf.
-        if cells.suffix(slot).is_empty() {
-            return cells.prefix();
-        }
-        self.key.clear();
-        self.key.extend_from_slice(cells.prefix());
-        self.key.extend_from_slice(cells.suffix(slot));
-        &self.key
+        Bytes::join(cells.prefix(), cells.suffix(slot))
     }
 }
 
@@ -138,6 +131,11 @@ impl Iterator for Range<'_> {
     type Item = (Bytes, Change);
 
     fn next(&mut self) -> Option<(Bytes, Change)> {
-        self.next_borrowed().map(|(key, change)| (key.into(), change))
+        let slot = self.step()?;
+        let change = match self.has_values {
+            true => self.leaf.change(self.leaf.cells(), slot),
+            false => self.leaf.value(slot).map(|_| Bytes::default()),
+        };
+        Some((self.key_at(slot), change))
     }
 }

@@ -11,6 +11,7 @@ const SMALL: Bounds = Bounds {
     leaf_bytes: 256,
     leaf_rows: 64,
     inline_bytes: 16,
+    page_step: 64,
     branch_children: 6,
     branch_bytes: 256,
     undo_bytes: [1024, 4096],
@@ -222,7 +223,7 @@ fn long_values_are_shared_not_copied() {
         }
     }
     for tree in [tree, kept] {
-        assert!(tree.get(&key(20)).flatten().is_some_and(|found| Bytes::ptr_eq(&found, &stored) && found == long));
+        assert!(tree.get(&key(20)).flatten().is_some_and(|found| found.as_ptr() == stored.as_ptr() && found == long));
         check(&tree);
     }
 }
@@ -251,6 +252,29 @@ fn an_overwrite_copies_nothing_and_an_old_clone_pins_one_log() {
     (0..1_000_u32).for_each(|number| _ = tree.put(&key(7), &number.to_be_bytes()));
     assert_eq!(kept.get(&key(7)).flatten().as_deref(), Some(&b"first     "[..]));
     assert_eq!(kept.overwrites.as_ref().map(std::sync::Arc::strong_count), Some(1));
+}
+
+#[test]
+fn an_insert_into_slack_copies_nothing_and_no_clone_sees_it() {
+    let mut tree = Tree::growing();
+    (0..2000).for_each(|number| _ = tree.put(&key(number * 1237 % 2000 * 10), &[0; 100]));
+    tree.put(&key(5001), b"makes slack");
+    let (kept, rows) = (tree.clone(), keys(&tree));
+    assert_eq!((tree.put(&key(5003), b"a"), tree.put(&key(5002), b"b")), (None, None));
+    assert_eq!(shape::shared_leaves(&tree, &kept), check(&tree).leaves);
+    assert_eq!((kept.get(&key(5002)), kept.get(&key(5003)), keys(&kept)), (None, None, rows));
+    assert_eq!(kept.part(&key(5002)).first_value(&key(5002)), Some(key(5010).into()));
+}
+
+#[test]
+fn a_leaf_of_tombstones_is_no_longer_cleared_after_a_put() {
+    let mut tree = filled(0..200);
+    (0..200).for_each(|number| _ = tree.put(&key(number), b"begins a log"));
+    (50..150).for_each(|number| _ = tree.insert(&key(number), None));
+    let (kept, new) = (tree.clone(), [key(100), b"a".into()].concat());
+    tree.put(&new, b"");
+    kept.note_cleared(&new);
+    assert!(kept.part(&new).is_cleared() && !tree.part(&new).is_cleared());
 }
 
 #[test]

@@ -1,9 +1,9 @@
-//! The undo log, from which a tree's older clones read the values that were overwritten in place.
+//! The undo log, from which a tree's older clones read the rows as they were before a change in place.
 //!
-//! 1. Each overwrite gets the next *version*. Its record has the former value, and the version of the leaf's previous overwrite.
+//! 1. Each change gets the next *version*. Its record has the former value, if any, and the version of the leaf's previous change.
 //! 2. A clone has the version at which it was made. If a leaf has a later one, the clone follows that leaf's records back.
 //! 3. A full log is replaced, and is freed with the last clone that has it. Those clones do not know the next log. So a branch
-//!    must be copied once before its leaves are overwritten under that log.
+//!    must be copied once before its leaves are changed under that log.
 //!
 //! A clone of any age therefore pins one log, and at most one copy of each node.
 
@@ -15,7 +15,7 @@ use std::{
     },
 };
 
-/// The overwrites after the version [`UndoLog::base`].
+/// The changes after the version [`UndoLog::base`].
 pub(super) struct UndoLog {
     /// Also tells the log from those before it.
     pub(super) base: u64,
@@ -34,21 +34,23 @@ struct Records {
 
 struct Head {
     previous: u64,
-    slot: u32,
+    slot: u16,
+    was_there: bool,
     /// Where the key begins, where the value begins, and where it ends.
     offsets: [u32; 3],
 }
 
-/// A row as it was before an overwrite.
+/// A row as it was before a change.
 pub(super) struct Record<'a> {
     pub(super) key: &'a [u8],
-    pub(super) value: &'a [u8],
+    /// `None` if the change has inserted the row.
+    pub(super) value: Option<&'a [u8]>,
     pub(super) slot: usize,
     /// The version of its leaf.
     pub(super) previous: u64,
 }
 
-/// Why an overwrite cannot be made in place.
+/// Why a change cannot be made in place.
 pub(super) enum Declined {
     LogFull,
     Otherwise,
@@ -74,10 +76,11 @@ impl UndoLog {
             bytes.reserve_exact(self.bytes_max);
             heads.reserve_exact(self.bytes_max / (2 * size_of::<Head>()));
         }
+        let (was_there, value) = (value.is_some(), value.unwrap_or_default());
         let offsets = [0, key.len(), key.len() + value.len()].map(|offset| (bytes.len() + offset) as u32);
         bytes.extend_from_slice(key);
         bytes.extend_from_slice(value);
-        heads.push(Head { previous, slot: slot as u32, offsets });
+        heads.push(Head { previous, slot: slot as u16, was_there, offsets });
         self.newest.store(self.base + heads.len() as u64, Relaxed);
         Ok(self.newest())
     }
@@ -88,7 +91,7 @@ impl UndoLog {
     }
 }
 
-/// The overwrites that a clone must not see.
+/// The changes that a clone must not see.
 pub(super) struct Later<'a> {
     records: RwLockReadGuard<'a, Records>,
     base: u64,
@@ -101,14 +104,33 @@ impl Later<'_> {
             return None;
         }
         let Records { heads, bytes } = &*self.records;
-        let &Head { previous, slot, offsets } = heads.get((version - self.base - 1) as usize)?;
+        let &Head { previous, slot, was_there, offsets } = heads.get((version - self.base - 1) as usize)?;
         let [key, value, end] = offsets.map(|offset| offset as usize);
-        Some(Record { key: &bytes[key..value], value: &bytes[value..end], slot: slot as usize, previous })
+        Some(Record {
+            key: &bytes[key..value],
+            value: was_there.then(|| &bytes[value..end]),
+            slot: slot.into(),
+            previous,
+        })
     }
 
     /// Those of the leaf that has `version`, the newest first.
     pub(super) fn of_leaf(&self, version: u64) -> impl Iterator<Item = Record<'_>> {
         iter::successors(self.get(version), |record| self.get(record.previous))
+    }
+
+    /// The oldest record of the row that is now at `slot` of that leaf.
+    pub(super) fn of_row(&self, version: u64, mut slot: usize) -> Option<Record<'_>> {
+        let mut oldest = None;
+        for record in self.of_leaf(version) {
+            match record.value {
+                None if record.slot == slot => return Some(record),
+                None => slot -= usize::from(record.slot < slot),
+                Some(_) if record.slot == slot => oldest = Some(record),
+                Some(_) => {}
+            }
+        }
+        oldest
     }
 
     /// Those of all leaves.

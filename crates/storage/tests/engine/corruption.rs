@@ -54,7 +54,7 @@ fn made(crashed: bool) -> (Files, Rows) {
         for number in (0..600).filter(|number: &u32| number.is_multiple_of(u32::from(round) + 1)) {
             // Some of them longer than a page.
             let bytes = if number % 150 == 7 { 9_000 } else { 60 + number as usize % 50 };
-            let value: Bytes = (round..251).cycle().take(bytes).collect();
+            let value = Bytes::from(Vec::from_iter((round..251).cycle().take(bytes)));
             transaction.put(&key(number), &value);
             rows.insert(key(number), value);
         }

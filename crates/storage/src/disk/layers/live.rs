@@ -94,7 +94,7 @@ impl<R: Rows> Rows for Overlay<'_, R> {
 
 impl<R: Rows> Overlay<'_, R> {
     /// Returns the smallest live key of `part` that is at least `start`.
-    fn next_live_of(&mut self, part: &Part<'_>, start: &Bytes) -> Result<Option<Bytes>> {
+    fn next_live_of(&mut self, part: &Part, start: &Bytes) -> Result<Option<Bytes>> {
         let own = part.first_value(start);
         let mut below = KeyRange { start: start.clone(), end: own.clone().or_else(|| part.end.clone()) };
         while let Some(key) = self.1.next_live(&below)? {

@@ -99,6 +99,8 @@ pub(super) struct BlockBuilder {
     rows: Vec<RawRow>,
     /// The size of all whole keys and payloads.
     whole_bytes: usize,
+    /// The buffer in which blocks are encoded.
+    encoded: Vec<u8>,
 }
 
 #[derive(Debug)]
@@ -154,10 +156,11 @@ impl BlockBuilder {
         if key.starts_with(prefix) { prefix.len() } else { shared_bytes(prefix, key) }
     }
 
-    /// Returns the encoded block in two pieces, and resets the builder.
-    pub(super) fn finish(&mut self) -> [Vec<u8>; 2] {
+    /// Passes the encoded block to `write` in two pieces, and resets the builder.
+    pub(super) fn finish<T>(&mut self, write: impl FnOnce([&[u8]; 2]) -> T) -> T {
         let prefix_bytes = self.rows.last().map_or(0, |last| last.shared_bytes);
-        let mut out = Vec::with_capacity(self.bytes() - prefix_bytes + ROW_OVERHEAD_BYTES_MAX * self.rows.len());
+        let mut out = std::mem::take(&mut self.encoded);
+        out.reserve(self.bytes() - prefix_bytes + ROW_OVERHEAD_BYTES_MAX * self.rows.len());
         let mut offsets = Vec::with_capacity(self.rows.len());
         for row in &self.rows {
             offsets.push(u32::try_from(out.len()).expect("keys are shorter than 4 GiB"));
@@ -178,7 +181,11 @@ impl BlockBuilder {
         self.raw.shrink_to(LONG_BYTES);
         self.rows.clear();
         self.whole_bytes = 0;
-        [out, end]
+        let written = write([&out, &end]);
+        out.clear();
+        out.shrink_to(LONG_BYTES);
+        self.encoded = out;
+        written
     }
 }
 
@@ -374,7 +381,7 @@ mod tests {
     fn built(rows: &BTreeMap<Vec<u8>, Owned>) -> Vec<u8> {
         let mut builder = BlockBuilder::default();
         rows.iter().for_each(|(key, payload)| builder.push(key, payload.payload()));
-        builder.finish().concat()
+        builder.finish(|pieces| pieces.concat())
     }
 
     proptest! {
@@ -445,7 +452,7 @@ mod tests {
         });
         let rows = rows.count();
         assert!(!builder.accepts(b"1"));
-        let out = builder.finish().concat();
+        let out = builder.finish(|pieces| pieces.concat());
         assert!(
             rows > 300 && (BLOCK_BYTES..2 * BLOCK_BYTES).contains(&out.len()),
             "{rows} rows in {} bytes",

@@ -252,7 +252,7 @@ mod tests {
     fn keep(cache: &BlockCache, key: u64) -> Block {
         let mut builder = BlockBuilder::default();
         builder.push(&key.to_be_bytes(), Payload::Inline(&value(key)));
-        let bytes = builder.finish().concat();
+        let bytes = builder.finish(|pieces| pieces.concat());
         cache.offer((1, key), Admission::Always, &Block::parse(bytes).unwrap());
         cache.blocks.peek(&(1, key)).unwrap()
     }

@@ -77,9 +77,8 @@ pub(super) struct LongValues {
 
 impl LongValues {
     pub(super) fn get(&self, key: &[u8], value: &LongValue) -> Result<Bytes> {
-        let mut found: Bytes = std::iter::repeat_n(0, value.bytes as usize).collect();
-        let buffer = Arc::get_mut(&mut found).expect("nobody else has it yet");
-        self.file.read_exact_at(buffer, value.offset).map_err(unreadable(&self.path))?;
+        let read = |buffer: &mut [u8]| self.file.read_exact_at(buffer, value.offset);
+        let found = Bytes::filled(value.bytes as usize, read).map_err(unreadable(&self.path))?;
         if checksum(key, &found) == value.checksum { Ok(found) } else { Err(damaged(&self.path)) }
     }
 

@@ -31,7 +31,7 @@ use super::{
 };
 use crate::{
     disk::error::{corrupt, unreadable},
-    engine::Result,
+    engine::{Bytes, Result},
     fs::File,
 };
 
@@ -111,7 +111,7 @@ pub(super) struct RunInfo {
 pub(super) struct Run {
     content: Arc<RunFile>,
     /// At most the first key. In the bottom level, it is above all keys of the run before.
-    pub(super) start: Arc<[u8]>,
+    pub(super) start: Bytes,
     /// If the run is trimmed, `start` is its floor, and so many bytes at the start of the file are never read.
     pub(super) trimmed_bytes: Option<u64>,
 }

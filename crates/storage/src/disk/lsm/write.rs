@@ -38,14 +38,14 @@ impl Store {
         pace: &mut Pace<'_>,
     ) -> Result<Change> {
         let mut run = UpperRun::new(self.new_upper_run(&self.disk, layer.rows())?, below);
-        let mut changes = layer.changes();
-        while let Some((key, change)) = changes.next_borrowed() {
-            match &change {
+        let (mut changes, mut buffer) = (layer.changes(), Vec::new());
+        while let Some((key, change)) = changes.next_borrowed(&mut buffer) {
+            match change {
                 Some(value) => run.put(key, value, &mut || pace.pause())?,
                 None if layer.range_at(key).is_some_and(|(start, _)| start != key) => {}
                 None => run.push(key, Payload::Removed, &mut || pace.pause())?,
             }
-            written_bytes.fetch_add((key.len() + change.map_or(0, |value| value.len())) as u64, Relaxed);
+            written_bytes.fetch_add((key.len() + change.map_or(0, <[u8]>::len)) as u64, Relaxed);
             pace.row_done()?;
         }
         let written = run.finish(layer.ranges_from(&[]).to_vec(), &mut || pace.pause())?;

@@ -19,6 +19,7 @@ const TINY: [Bounds; 2] = [
         leaf_bytes: 64,
         leaf_rows: 64,
         inline_bytes: 8,
+        page_step: 1,
         branch_children: 4,
         branch_bytes: 4096,
         undo_bytes: [4096; 2],
@@ -27,6 +28,7 @@ const TINY: [Bounds; 2] = [
         leaf_bytes: 100,
         leaf_rows: 4,
         inline_bytes: 8,
+        page_step: 32,
         branch_children: 20,
         branch_bytes: 90,
         undo_bytes: [100, 200],
@@ -38,6 +40,7 @@ enum Step {
     Insert(Bytes, Change),
     /// Puts a value at a key that exists, and may read it first.
     Overwrite(prop::sample::Index, Bytes, bool),
+    Put(Bytes, Bytes),
     Remove(Bytes),
     RemoveRange(KeyRange),
     /// Removes a sorted batch of keys, some of which may not exist.
@@ -75,6 +78,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
     let step = prop_oneof![
         40 => (keys(), changes()).prop_map(|(key, change)| Step::Insert(key, change)),
         60 => (any::<prop::sample::Index>(), vec(any::<u8>(), 0..10), any::<bool>()).prop_map(|(key, value, reads)| Step::Overwrite(key, value.into(), reads)),
+        40 => (keys(), vec(any::<u8>(), 0..10)).prop_map(|(key, value)| Step::Put(key, value.into())),
         20 => keys().prop_map(Step::Remove),
         1 => ranges().prop_map(Step::RemoveRange),
         2 => runs().prop_map(Step::RemoveSorted),
@@ -106,6 +110,10 @@ impl History {
                 }
                 let former_bytes = change.replace(value.clone()).map_or(0, |former| former.len());
                 assert_eq!(self.tree.put(key, value), Some(former_bytes));
+            }
+            Step::Put(key, value) => {
+                let former = self.model.insert(key.clone(), Some(value.clone()));
+                assert_eq!(self.tree.put(key, value), former.map(|change| change.map_or(0, |value| value.len())));
             }
             Step::Remove(key) => self.remove(key),
             Step::RemoveRange(range) => {
@@ -160,7 +168,11 @@ impl History {
         assert_eq!(check(&self.tree).rows, self.model.len());
         assert_eq!(self.tree.is_empty(), self.model.is_empty());
         agree(&self.tree, &self.model);
-        self.kept.iter().for_each(|(tree, model)| agree(tree, model));
+        for (tree, model) in &self.kept {
+            agree(tree, model);
+            let is_absent = |key: &Bytes| tree.get(key).is_none() && !tree.visit(key, &mut |_| ());
+            assert!(self.model.keys().filter(|key| !model.contains_key(*key)).all(is_absent));
+        }
     }
 }
 

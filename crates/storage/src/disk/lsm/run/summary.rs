@@ -130,7 +130,7 @@ mod tests {
                 let child = Child { address: address(at), rows: 1 };
                 builder.push(&[&prefix[..], first].concat(), Payload::Inline(&child.to_bytes()));
             }
-            let bytes = builder.finish().concat();
+            let bytes = builder.finish(|pieces| pieces.concat());
             let block: Block = Block::parse(bytes.into()).unwrap();
             let summary = Summary::of(&block, 1, &CacheReservation::new(Arc::new(BlockCache::new(1 << 20)))).unwrap();
             for key in firsts.iter().chain(&others).flat_map(|key| [key.clone(), [&prefix[..], key].concat()]) {

@@ -114,10 +114,11 @@ impl RunWriter {
         }
         let root = self.write_block(height, pause)?;
         let filter = match self.filter.take() {
-            Some(filter) => Some(append(&mut self.output, [filter.into_bytes()], pause)?),
+            Some(filter) => Some(append(&mut self.output, &[&filter.into_bytes()], pause)?),
             None => None,
         };
-        let ranges = (!ranges.is_empty()).then(|| append(&mut self.output, [ranges.to_bytes()], pause)).transpose()?;
+        let ranges =
+            (!ranges.is_empty()).then(|| append(&mut self.output, &[&ranges.to_bytes()], pause)).transpose()?;
         let info = RunInfo {
             number: self.number,
             bytes: self.output.bytes(),
@@ -156,7 +157,7 @@ impl RunWriter {
     }
 
     fn write_block(&mut self, level: usize, pause: &mut dyn FnMut()) -> Result<Address> {
-        append(&mut self.output, self.levels[level].block.finish(), pause)
+        self.levels[level].block.finish(|pieces| append(&mut self.output, &pieces, pause))
     }
 }
 
@@ -165,11 +166,11 @@ fn shortened(key: &[u8], shared_bytes: usize) -> Vec<u8> {
     key[..key.len().min(BOUND_BYTES.max(shared_bytes + 1))].to_vec()
 }
 
-fn append(output: &mut Output, pieces: impl IntoIterator<Item = Vec<u8>>, pause: &mut dyn FnMut()) -> Result<Address> {
+fn append(output: &mut Output, pieces: &[&[u8]], pause: &mut dyn FnMut()) -> Result<Address> {
     let (offset, mut checksum) = (output.bytes(), 0);
     for piece in pieces {
-        output.append(&piece, pause)?;
-        checksum = crc32c::crc32c_append(checksum, &piece);
+        output.append(piece, pause)?;
+        checksum = crc32c::crc32c_append(checksum, piece);
     }
     let bytes = u32::try_from(output.bytes() - offset).expect("a block is shorter than 4 GiB");
     Ok(Address { offset, bytes, checksum })
