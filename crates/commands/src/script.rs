@@ -168,6 +168,7 @@ pub(crate) fn first_line(text: &[u8]) -> Result<(&[u8], bool), Error> {
 
 pub(crate) fn bounds(work: &Work<'_>, value_bytes_max: usize) -> Bounds {
     Bounds {
+        began: (work.last_reading)(),
         deadline: work.deadline,
         lua_time: work.lua_time(),
         clock: work.clock,

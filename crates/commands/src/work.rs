@@ -55,6 +55,8 @@ pub fn delete_time(keys: usize) -> Duration {
 pub struct Work<'a> {
     allowance: Allowance<'a>,
     pub(crate) clock: Clock,
+    /// The clock's last reading, if that costs less than a new one.
+    pub last_reading: Clock,
     /// When a script is stopped, and a scan replies with what it has.
     pub(crate) deadline: Instant,
     /// How long after the deadline other commands are stopped, if the client waits longer than usual.
@@ -92,6 +94,7 @@ impl<'a> Work<'a> {
         Self {
             allowance,
             clock,
+            last_reading: clock,
             deadline,
             overtime,
             patience: None,

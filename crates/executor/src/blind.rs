@@ -28,6 +28,7 @@ use crate::{
     Executor,
     error::{Class, Error, is_failed_condition},
     job::Job,
+    lists,
     request::{Failure, Response},
 };
 
@@ -95,6 +96,7 @@ async fn commit_together(executor: &Executor, mut jobs: Vec<Job>) {
             }),
         }
     }
+    lists::recycle(jobs);
 }
 
 /// Commits up to `steps_max` steps of each job that has `time_min` left. Leaves the jobs in the list that have no response yet.
@@ -193,19 +195,20 @@ impl Results {
 
 /// Answers the jobs that have results, and leaves the others in the list.
 fn respond(jobs: &mut Vec<Job>, (steps_max, began): (usize, Instant), answers: Answers, mut results: Results) {
-    let mut answers = answers.into_iter();
-    for job in mem::take(jobs) {
+    let (mut answers, mut left) = (answers.into_iter(), Vec::new());
+    for job in jobs.drain(..) {
         let response = match job.request.plain {
             Some(_) => results.next_plain().map(Response::of_plain),
             None => replies(&job, answers.by_ref().take(job.request.steps.len().min(steps_max)), &mut results),
         };
         let Some(mut response) = response else {
-            jobs.push(job);
+            left.push(job);
             continue;
         };
         response.timing.waiting_ns = (began - job.waits_since).as_nanos() as u64;
         job.respond(response);
     }
+    jobs.append(&mut left);
 }
 
 /// The replies to a job's steps, up to the first that has no result. It uses up all of the job's answers and results.

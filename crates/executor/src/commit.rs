@@ -1,6 +1,6 @@
 //! Commits the writes of a batch of transactions, and answers its jobs.
 
-use std::{mem, sync::Arc};
+use std::sync::Arc;
 
 use consensus::WriteHold;
 use service::{WriteRequest, Written, admission::callers::KeyExpiry};
@@ -53,7 +53,7 @@ impl Batch {
         {
             footprint.commit = Some((self.store, written.revision + 1 - changes..=written.revision));
         }
-        for (job, mut response) in mem::take(&mut self.jobs).into_iter().zip(responses) {
+        for (job, mut response) in self.jobs.drain(..).zip(responses) {
             response.published = response.published.map(|_| position_of_messages(written));
             job.respond(response);
         }

@@ -11,7 +11,10 @@ pub const READ_OVERTIME: Duration = Duration::from_secs(30);
 
 /// The bounds of a transaction that must be answered by `deadline`, or `overtime` later.
 pub fn work(deadline: Instant, overtime: Option<Duration>, allowance: Allowance<'_>) -> Work<'_> {
-    Work::new(|| fair::checkpoint().into_std(), (deadline - COMMIT_RESERVE).into_std(), overtime, allowance)
+    let mut work =
+        Work::new(|| fair::checkpoint().into_std(), (deadline - COMMIT_RESERVE).into_std(), overtime, allowance);
+    work.last_reading = || fair::now().into_std();
+    work
 }
 
 /// The latest time to ask for a view, so that the command is answered by `deadline`.

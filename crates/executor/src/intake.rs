@@ -21,6 +21,7 @@ use crate::{
     Executor, blind, chain,
     error::Error,
     job::{Job, Origin, Submitter},
+    lists,
     mailbox::Whereabouts,
     request::{Failure, Request, Response, Timing},
     submit::{Attempt, Client},
@@ -78,7 +79,9 @@ impl Executor {
         let (mut job, mut submitter) = Job::new(request, caller, attempt.deadline, Origin::Connection, mailbox);
         let (id, mut is_awaited) = (job.queue_id(), true);
         if is_lone && job.is_blind() && self.queues.begin_alone(id) {
-            let (_in_flight, committing) = (InFlight(self, id), pin!(blind::commit(self, vec![job])));
+            let mut jobs = lists::with_room(1);
+            jobs.push(job);
+            let (_in_flight, committing) = (InFlight(self, id), pin!(blind::commit(self, jobs)));
             is_awaited = attempt.outlast(client, committing, || Whereabouts::Sent).await.is_some();
         } else {
             job.muster = summons.as_ref().and_then(Summons::muster);

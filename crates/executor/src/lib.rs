@@ -66,6 +66,7 @@ mod forward;
 mod hosting;
 mod intake;
 mod job;
+mod lists;
 mod mailbox;
 mod operations;
 mod queues;

@@ -13,6 +13,7 @@ use state::ids::ApiKeyHash;
 use crate::{
     chain::{self, Tip},
     job::{Job, QueueId},
+    lists,
 };
 
 /// A batch or a message takes no further job once its requests have this many bytes.
@@ -42,7 +43,9 @@ pub(crate) enum Next {
 
 /// The queues that have jobs, a worker, or messages or commits in flight.
 #[derive(Default)]
-pub(crate) struct Queues(Mutex<HashMap<QueueId, Queue, foldhash::fast::RandomState>>);
+pub(crate) struct Queues(Mutex<ById>);
+
+type ById = HashMap<QueueId, Queue, foldhash::fast::RandomState>;
 
 #[derive(Default)]
 struct Queue {
@@ -65,8 +68,7 @@ impl Queues {
         let (id, mut queues) = (jobs.peek()?.queue_id(), self.0.lock());
         let queue = queues.entry(id).or_default();
         if queue.jobs.capacity() == 0 {
-            // Most queues never get a second job, and a larger block takes the allocator's slow path.
-            queue.jobs.reserve_exact(1);
+            queue.jobs = lists::with_room(1).into();
         }
         queue.jobs.extend(jobs);
         queue.needs_worker().then_some(id)
@@ -125,9 +127,7 @@ impl Queues {
         queue.is_waiting = false;
         let (waker, _freed_without_the_lock) =
             (queue.waker.take(), queue.tip.take_if(|_| queue.commits_in_flight == 0));
-        if queue.is_unused() {
-            queues.remove(&id);
-        }
+        remove_if_unused(&mut queues, id);
         drop(queues);
         waker.into_iter().for_each(Waker::wake);
     }
@@ -141,12 +141,11 @@ impl Queues {
     ) -> (Next, bool) {
         let mut queues = self.0.lock();
         let Some(queue) = queues.get_mut(&id) else { return (Next::End, false) };
-        let (in_flight, (jobs, kind)) = (*queue.in_flight(purpose), queue.take(steps_max, purpose, Kind::default()));
+        let (in_flight, (mut jobs, kind)) =
+            (*queue.in_flight(purpose), queue.take(steps_max, purpose, Kind::default()));
         let Some(first) = jobs.first() else {
             queue.has_worker = false;
-            if queue.is_unused() {
-                queues.remove(&id);
-            }
+            remove_if_unused(&mut queues, id);
             return (Next::End, false);
         };
         // Blind jobs keep a chain alive if they can, or the transactions after them would wait.
@@ -161,7 +160,8 @@ impl Queues {
         queue.is_waiting = in_flight >= in_flight_max;
         let next = match purpose {
             _ if queue.is_waiting => {
-                jobs.into_iter().rev().for_each(|job| queue.jobs.push_front(job));
+                jobs.drain(..).rev().for_each(|job| queue.jobs.push_front(job));
+                lists::recycle(jobs);
                 Next::Wait
             }
             Purpose::Message => {
@@ -180,9 +180,7 @@ impl Queues {
         let Some(queue) = queues.get_mut(&id) else { return true };
         queue.has_worker = !queue.jobs.is_empty();
         let is_idle = !queue.has_worker;
-        if queue.is_unused() {
-            queues.remove(&id);
-        }
+        remove_if_unused(&mut queues, id);
         is_idle
     }
 
@@ -199,6 +197,14 @@ impl Queues {
         if let Some(queue) = self.0.lock().get_mut(&id) {
             queue.has_worker = false;
         }
+    }
+}
+
+fn remove_if_unused(queues: &mut ById, id: QueueId) {
+    if let Entry::Occupied(queue) = queues.entry(id)
+        && queue.get().is_unused()
+    {
+        lists::recycle(queue.remove().jobs.into());
     }
 }
 
@@ -221,7 +227,7 @@ impl Queue {
 
     /// Takes the oldest jobs that may share a batch of this kind. Returns what it is then.
     fn take(&mut self, steps_max: usize, purpose: Purpose, mut kind: Kind) -> (Vec<Job>, Kind) {
-        let (mut taken, mut skipped) = (Vec::with_capacity(self.jobs.len().min(steps_max)), Vec::new());
+        let (mut taken, mut skipped) = (Vec::new(), Vec::new());
         let (mut steps, mut bytes) = (0, 0);
         while steps < steps_max
             && bytes < TAKEN_BYTES_MAX
@@ -240,6 +246,9 @@ impl Queue {
                 Purpose::Batch => job.request.bytes(),
                 Purpose::Message => job.request.message_bytes(),
             };
+            if taken.is_empty() {
+                taken = lists::with_room(steps_max.min(1 + self.jobs.len()));
+            }
             taken.push(job);
         }
         kind.has_skipped = !skipped.is_empty();

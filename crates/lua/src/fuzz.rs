@@ -154,7 +154,7 @@ fn expand(form: &str, choices: &mut slice::Iter<'_, u8>, depth: u8, code: &mut S
 /// Returns whether the script has a reply that is no error.
 fn run(interpreters: &Interpreters, code: &[u8], arg: &[u8]) -> bool {
     let lua_time = Duration::from_millis(5);
-    let bounds = Bounds { deadline: clock() + lua_time, lua_time, clock, heap_bytes: 2 << 20 };
+    let bounds = Bounds { began: clock(), deadline: clock() + lua_time, lua_time, clock, heap_bytes: 2 << 20 };
     let script = Script {
         digest: Digest::of(code),
         code,

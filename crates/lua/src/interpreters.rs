@@ -101,12 +101,12 @@ impl Interpreters {
         let own = self.take(tenant);
         let is_own = own.is_some();
         let mut interpreter = own.map_or_else(|| self.borrow(tenant, bounds), Ok).map_err(refusal)?;
-        let began = interpreter.limits().renew(bounds);
+        interpreter.limits().renew(bounds);
         let result = work(&mut interpreter);
         let stop = interpreter.limits().take_stop();
         // An abort unwinds from a command, as an error does. It ends every script that was tried as a read and writes.
         if matches!(stop, None | Some(Error::Aborted)) {
-            self.put((tenant, is_own), interpreter, began);
+            self.put((tenant, is_own), interpreter, bounds.began);
         }
         stop.map_or_else(|| result.map_err(refusal), Err)
     }
@@ -182,7 +182,7 @@ mod tests {
     fn bounds() -> Bounds {
         static NOW: OnceLock<Instant> = OnceLock::new();
         let clock = || *NOW.get_or_init(Instant::now);
-        Bounds { deadline: clock() + IDLE_MAX, lua_time: IDLE_MAX, clock, heap_bytes: 2 << 20 }
+        Bounds { began: clock(), deadline: clock() + IDLE_MAX, lua_time: IDLE_MAX, clock, heap_bytes: 2 << 20 }
     }
 
     #[test]

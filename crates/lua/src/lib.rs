@@ -105,6 +105,8 @@ pub type Clock = fn() -> Instant;
 /// The bounds of one script execution.
 #[derive(Clone, Copy)]
 pub struct Bounds {
+    /// When the script begins. A recent reading of the clock will do.
+    pub began: Instant,
     /// The script is stopped at this time at the latest, plus the time that `Commands::extra_time` grants.
     pub deadline: Instant,
     /// The time that the script may spend in Lua itself. Its limit on instructions is in proportion.

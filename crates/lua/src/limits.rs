@@ -4,10 +4,7 @@
 //! here, and the hook raises the error again before every call of a C function. That is enough, because only C
 //! functions can catch errors or have side effects.
 
-use std::{
-    cell::Cell,
-    time::{Duration, Instant},
-};
+use std::{cell::Cell, time::Duration};
 
 use scoped_tls_hkt::scoped_thread_local;
 
@@ -46,8 +43,7 @@ pub(super) struct Limits {
     buffer_bytes: Cell<usize>,
     instructions_left: Cell<i64>,
     untimed_bytes: Cell<usize>,
-    began: Cell<Instant>,
-    /// The time from `began` to the last reading of the clock, and its part in Lua.
+    /// The time from its beginning to the last reading of the clock, and its part in Lua.
     elapsed: Cell<(Duration, Duration)>,
     /// Whether the run is outside Lua, and whether it has been since that reading.
     is_outside: Cell<bool>,
@@ -85,7 +81,6 @@ impl Limits {
             buffer_bytes: 0.into(),
             instructions_left: 0.into(),
             untimed_bytes: 0.into(),
-            began: bounds.deadline.into(),
             elapsed: Cell::default(),
             is_outside: false.into(),
             was_outside: false.into(),
@@ -96,22 +91,20 @@ impl Limits {
         }
     }
 
-    /// Begins a run, and returns the time.
-    pub(super) fn renew(&self, bounds: Bounds) -> Instant {
+    /// Begins a run.
+    pub(super) fn renew(&self, bounds: Bounds) {
         self.bounds.set(bounds);
         self.instructions_left.set(bounds.lua_time.as_millis() as i64 * INSTRUCTIONS_PER_MS);
         self.untimed_bytes.set(0);
-        self.began.set((bounds.clock)());
         self.elapsed.take();
         self.was_outside.set(false);
         self.end_command(Duration::ZERO, false);
         self.lift_heap_limit();
-        self.began.get()
     }
 
     /// The time since the run began.
     pub(super) fn age(&self) -> Duration {
-        (self.bounds.get().clock)() - self.began.get()
+        (self.bounds.get().clock)() - self.bounds.get().began
     }
 
     pub(super) fn heap_bytes(&self) -> usize {
@@ -207,7 +200,7 @@ impl Limits {
         let (Bounds { clock, deadline, lua_time, .. }, (before, in_lua), extra) =
             (self.bounds.get(), self.elapsed.get(), self.extra.get());
         let now = clock();
-        let elapsed = now - self.began.get();
+        let elapsed = now - self.bounds.get().began;
         let in_lua = if self.was_outside.replace(self.is_outside.get()) {
             in_lua
         } else {
@@ -269,12 +262,14 @@ impl Limits {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Instant;
+
     use super::*;
 
     #[test]
     fn a_large_block_does_not_double_against_the_allowance() {
         let (clock, lua_time) = (Instant::now, Duration::ZERO);
-        let limits = Limits::new(Bounds { deadline: clock(), lua_time, clock, heap_bytes: 64 << 20 });
+        let limits = Limits::new(Bounds { began: clock(), deadline: clock(), lua_time, clock, heap_bytes: 64 << 20 });
         assert!(limits.resize_block(0, 16 << 20, true));
         assert!(!with_allowance(&|_| false, || limits.resize_block(16 << 20, 32 << 20, true)));
         assert_eq!(limits.heap_bytes(), 16 << 20);

@@ -46,8 +46,13 @@ fn run(code: &str) -> Result<String, Error> {
 
 fn run_in(heap_bytes: usize, code: &str) -> Result<String, Error> {
     CLOCK.set((clock(), Duration::ZERO));
-    let bounds =
-        Bounds { deadline: clock() + Duration::from_micros(50), lua_time: Duration::from_secs(1), clock, heap_bytes };
+    let bounds = Bounds {
+        began: clock(),
+        deadline: clock() + Duration::from_micros(50),
+        lua_time: Duration::from_secs(1),
+        clock,
+        heap_bytes,
+    };
     let script = Script {
         digest: Digest::of(code.as_bytes()),
         code: code.as_bytes(),

@@ -19,6 +19,7 @@ use crate::{
     deadlines::latest_attempt,
     error::{Class, Error, Obstacle, is_failed_condition},
     job::{Job, fail_all},
+    lists,
     request::{Failure, Response},
 };
 
@@ -74,7 +75,8 @@ impl Worker {
         };
         drop(hold);
         self.keep_first(&mut batch, responses.len());
-        batch.jobs.into_iter().zip(responses).for_each(|(job, response)| job.respond(response));
+        batch.jobs.drain(..).zip(responses).for_each(|(job, response)| job.respond(response));
+        lists::recycle(batch.jobs);
     }
 
     /// Holds back the scope's other writes, if the leader offers that.

@@ -195,9 +195,9 @@ impl Head {
         if let (Some((place, _, old)), Some(value)) = (&found, value)
             && old.len() == value.len()
         {
-            let end = place.end;
+            let (end, old_bytes) = (place.end, self.summary.kind.member_bytes(name, old));
             self.inline[end - value.len()..end].copy_from_slice(value);
-            return Some(self.summary.kind.member_bytes(name, value));
+            return Some(old_bytes);
         }
         let old = found.map(|(place, _, old)| (place, self.summary.kind.member_bytes(name, old)));
         let (place, old_bytes) = old.unzip();

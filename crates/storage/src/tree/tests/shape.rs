@@ -35,38 +35,35 @@ pub(super) fn check(tree: &Tree) -> Shape {
     if let Node::Branch(branch) = &tree.root {
         assert!(branch.children().len() > 1, "a root with one child is of no use");
     }
-    // The leaves of an older clone have later overwrites.
-    if tree.overwrites.as_ref().is_none_or(|overwrites| overwrites.log.newest() == tree.version) {
-        assert_eq!(tree.memory_bytes(), memory_bytes(&tree.root));
-    }
+    assert_eq!(tree.memory_bytes(), memory_bytes(tree, &tree.root));
     let mut shape = Shape { depth: 0, leaves: 0, rows: 0, bytes: 0 };
     if tree.root.is_empty() {
         return Shape { depth: 1, leaves: 1, ..shape };
     }
-    check_node(&tree.root, Between(&[], None), 1, tree.bounds, &mut shape);
+    check_node(&tree.root, Between(&[], None), 1, tree, &mut shape);
     shape
 }
 
 /// The sum over a node's leaves.
-fn memory_bytes(node: &Node) -> usize {
+fn memory_bytes(tree: &Tree, node: &Node) -> usize {
     match node {
-        Node::Leaf(leaf) => leaf.newest().leaf.memory_bytes(),
-        Node::Branch(branch) => branch.children().iter().map(memory_bytes).sum(),
+        Node::Leaf(leaf) => leaf.rows(tree.as_of(), tree.bounds).memory_bytes(),
+        Node::Branch(branch) => branch.children().iter().map(|child| memory_bytes(tree, child)).sum(),
     }
 }
 
-fn check_node(node: &Node, between: Between<'_>, depth: usize, bounds: &Bounds, shape: &mut Shape) {
+fn check_node(node: &Node, between: Between<'_>, depth: usize, tree: &Tree, shape: &mut Shape) {
     match node {
         Node::Leaf(leaf) => {
-            let leaf = &leaf.newest().leaf;
+            let leaf = &leaf.rows(tree.as_of(), tree.bounds);
             assert!(shape.depth == 0 || shape.depth == depth, "leaves are equally deep");
-            check_leaf(leaf, between, bounds);
+            check_leaf(leaf, between, tree.bounds);
             shape.depth = depth;
             shape.leaves += 1;
             shape.rows += leaf.len();
             shape.bytes += leaf.bytes();
         }
-        Node::Branch(branch) => check_branch(branch, between, depth, bounds, shape),
+        Node::Branch(branch) => check_branch(branch, between, depth, tree, shape),
     }
 }
 
@@ -94,17 +91,17 @@ fn keys_bytes(cells: Cells<'_>) -> usize {
     12 + cells.prefix().len() + (0..cells.len()).map(|slot| 4 + cells.suffix(slot).len()).sum::<usize>()
 }
 
-fn check_branch(branch: &Branch, between: Between<'_>, depth: usize, bounds: &Bounds, shape: &mut Shape) {
+fn check_branch(branch: &Branch, between: Between<'_>, depth: usize, tree: &Tree, shape: &mut Shape) {
     let (separators, children) = (branch.separators.cells(), branch.children());
     assert_eq!(separators.len() + 1, children.len());
     assert_eq!(branch.separators.bytes(), keys_bytes(separators));
-    assert!(!branch.is_over(bounds));
+    assert!(!branch.is_over(tree.bounds));
     check_keys(separators, between);
     let separators: Vec<Vec<u8>> = (0..separators.len()).map(|slot| separators.key(slot)).collect();
     for (slot, child) in children.iter().enumerate() {
         let start = slot.checked_sub(1).map_or(between.0, |slot| &separators[slot]);
         let end = separators.get(slot).map(Vec::as_slice).or(between.1);
-        check_node(child, Between(start, end), depth + 1, bounds, shape);
+        check_node(child, Between(start, end), depth + 1, tree, shape);
     }
 }
 
