@@ -67,9 +67,10 @@ pub struct Balance {
     pub(super) ballast: u64,
     /// The files of the log, of the store and of jobs.
     files: [u64; 3],
-    /// The reservations that no file has taken yet, and the jobs' part of them.
+    /// The reservations that no file has taken yet, and the jobs' and the commands' parts of them.
     reserved: u64,
     claimed: u64,
+    admitted: u64,
     segment: u64,
 }
 
@@ -242,6 +243,7 @@ impl Balance {
             return self.claim(bytes);
         }
         self.reserved += bytes;
+        self.admitted += if matches!(purpose, Purpose::Delete | Purpose::Write) { bytes } else { 0 };
         Ok(())
     }
 
@@ -255,6 +257,7 @@ impl Balance {
     pub(super) fn release(&mut self, purpose: Purpose, bytes: u64) {
         self.reserved -= bytes;
         self.claimed -= if purpose == Purpose::Job { bytes } else { 0 };
+        self.admitted -= if matches!(purpose, Purpose::Delete | Purpose::Write) { bytes } else { 0 };
     }
 
     pub(super) fn files_mut(&mut self, purpose: Purpose) -> &mut u64 {
@@ -269,7 +272,9 @@ impl Balance {
     fn above(&self, purpose: Purpose) -> i64 {
         // A claim may be far larger than the free space, and must not stop what comes before it.
         let outranked = match purpose {
-            Purpose::Manifest | Purpose::Log | Purpose::Store | Purpose::Delete | Purpose::Write => self.claimed,
+            Purpose::Manifest | Purpose::Store | Purpose::Delete | Purpose::Write => self.claimed,
+            // Commands have reserved their space for the log, and keep it until they are applied.
+            Purpose::Log => self.claimed + self.admitted,
             Purpose::Merge | Purpose::Snapshot | Purpose::Job => 0,
         };
         (self.free + self.ballast).cast_signed() - (self.reserved - outranked + self.floor(purpose)).cast_signed()
@@ -364,6 +369,14 @@ mod tests {
             balance.reserve(purpose, bytes).unwrap();
             assert_eq!(balance.available(Manifest), left_kib << 10, "{purpose:?}");
         }
+    }
+
+    #[test]
+    fn the_log_gets_the_space_that_a_write_has_reserved_for_it() {
+        let mut balance = Balance { free: 41 * MIB, ..empty(207) };
+        let bytes = balance.available(Purpose::Write);
+        balance.reserve(Purpose::Write, bytes).unwrap();
+        assert_eq!(balance.reserve(Purpose::Log, bytes / 2 + 2 * balance.segment), Ok(()));
     }
 
     #[test]
