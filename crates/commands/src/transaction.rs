@@ -161,6 +161,16 @@ impl<'a> Transaction<'a> {
         &mut self.rows[self.database.store() as usize].get_mut().all
     }
 
+    /// The rows, for a key that may be new. The memory for doubling a large table is reserved first.
+    #[inline]
+    fn rows_to_grow(&mut self) -> Result<&mut Map<Row>, Abort> {
+        let (work, rows) = (self.context.work, self.rows());
+        if rows.len() == rows.capacity() && rows.len() > recycled::KEYS_MAX {
+            work.expect_bytes(2 * rows.len() * size_of::<(Key, Row)>())?;
+        }
+        Ok(rows)
+    }
+
     fn permit_read(&self, key: &[u8]) -> Done {
         self.context.work.item(key.len())?;
         if self.context.caller.rights.may_read(key) { Ok(()) } else { Err(Error::NOT_PERMITTED.into()) }
@@ -244,7 +254,7 @@ impl<'a> Transaction<'a> {
             let row = Row { was_read: true, ..Row::find(views, batch, place, key)? };
             let entry = row.entry.clone().inspect(|_| self.record_access(key));
             self.count_added(key.as_bytes().len());
-            self.rows().insert(key.clone(), row);
+            self.rows_to_grow()?.insert(key.clone(), row);
             entry
         };
         self.count_lookup(entry.is_some());
@@ -317,7 +327,7 @@ impl<'a> Transaction<'a> {
         self.context.work.item(key.as_bytes().len() + value.as_bytes().len())?;
         self.count_added(key.as_bytes().len() + value.as_bytes().len());
         let entry = Some(Entry { content: Content::Value(value), expires_at_ms });
-        let row = self.rows().entry(key).or_default();
+        let row = self.rows_to_grow()?.entry(key).or_default();
         (row.entry, row.change, row.changes) = (entry, Change::Value, None);
         Ok(())
     }
@@ -364,7 +374,7 @@ impl<'a> Transaction<'a> {
         self.check_order(Some(key))?;
         let (views, batch, place) = (self.context.views, self.context.batch, (self.database.store(), self.scope()));
         let keeps_absent = self.absent_keys < ABSENT_KEYS_MAX;
-        let row = match self.rows().entry(key.clone()) {
+        let row = match self.rows_to_grow()?.entry(key.clone()) {
             indexmap::map::Entry::Occupied(row) => row.into_mut(),
             indexmap::map::Entry::Vacant(row) => match Row::find(views, batch, place, key)? {
                 found if found.entry.is_some() || keeps_absent => row.insert(found),
@@ -388,7 +398,7 @@ impl<'a> Transaction<'a> {
     /// Deletes the key without reading it.
     pub(crate) fn remove(&mut self, key: Key) -> Done {
         let key_bytes = key.as_bytes().len();
-        let row = self.rows().entry(key).or_default();
+        let row = self.rows_to_grow()?.entry(key).or_default();
         row.entry = None;
         row.change = Change::Value;
         row.was_deleted = true;

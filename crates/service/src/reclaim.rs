@@ -168,23 +168,31 @@ pub(super) async fn reclaim_members(
     deadline: Instant,
 ) -> Result<bool, Error> {
     let &Writes { scope, control_index, ref writes, .. } = command;
-    let state = cache.group.read(deadline).await?;
-    let (unreaped, used_bytes) = (state.unreaped()?, state.usage(scope)?.bytes);
-    drop(state);
-    if let Some(&(scope, _)) = unreaped.iter().find(|(id, _)| id.owner() == scope) {
-        return match cache
-            .group
-            .submit(Command::Cleanup(Cleanup::Reap { scope, rows_max: PURGE_ROWS_MAX }), deadline)
-            .await
-        {
-            Ok(_) | Err(consensus::Error::OutcomeUnknown) => Ok(true),
-            Err(error) => Err(error.into()),
-        };
+    // Each further attempt runs the write again, so a large one reaps about as many rows as it may add.
+    let steps_max = 1 + writes.iter().map(Write::weight_bytes).sum::<usize>() / PURGE_ROWS_MAX as usize;
+    if reap(cache, scope, steps_max, deadline).await? {
+        return Ok(true);
     }
-    let bytes = (used_bytes / HEADROOM_DIVISOR + 1).max(*evicted_bytes);
+    let bytes = (cache.group.local().usage(scope)?.bytes / HEADROOM_DIVISOR + 1).max(*evicted_bytes);
     *evicted_bytes += bytes;
     let step = Evict { scope, bytes, spared: writes.iter().flat_map(Write::keys).cloned().collect() };
-    Ok(evict(cache, Command::Reclaim(Reclaim { step, control_index }), deadline).await? != Some(0))
+    let freed_bytes = evict(cache, Command::Reclaim(Reclaim { step, control_index }), deadline).await?;
+    reap(cache, scope, steps_max, deadline).await?;
+    Ok(freed_bytes != Some(0))
+}
+
+/// Reaps the members of a scope's ended collections, in up to so many steps. Returns whether it had any.
+async fn reap(cache: &Cache, owner: ScopeId, steps_max: usize, deadline: Instant) -> Result<bool, Error> {
+    for steps in 0..steps_max {
+        let unreaped = cache.group.read(deadline).await?.unreaped()?;
+        let Some(&(scope, _)) = unreaped.iter().find(|(id, _)| id.owner() == owner) else { return Ok(steps > 0) };
+        match cache.group.submit(Command::Cleanup(Cleanup::Reap { scope, rows_max: PURGE_ROWS_MAX }), deadline).await {
+            Ok(_) => {}
+            Err(consensus::Error::OutcomeUnknown) => break,
+            Err(error) => return Err(error.into()),
+        }
+    }
+    Ok(true)
 }
 
 /// The caller's quota in the Cache. The root key's scope has none.

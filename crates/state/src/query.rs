@@ -128,7 +128,7 @@ impl<V: View> Reader<V> {
     pub fn load_value(&self, scope: ScopeId, mut stored: Stored) -> Result<Stored, Fault> {
         if stored.is_long() {
             let scope = self.live(scope)?;
-            stored.body = stored.parts().body().map(|body| body.load(&self.view, scope)).transpose()?;
+            stored.body = stored.parts().body().map(|body| body.load(&self.view, scope).map(Into::into)).transpose()?;
         }
         Ok(stored)
     }

@@ -1,5 +1,7 @@
 //! The row of a key, as readers get it.
 
+use std::sync::Arc;
+
 use storage::Bytes;
 
 use crate::{
@@ -14,7 +16,7 @@ use crate::{
 pub struct Stored {
     pub(super) row: Bytes,
     /// A long value, once it is [loaded](super::Reader::load_value).
-    pub(super) body: Option<Bytes>,
+    pub(super) body: Option<Arc<Bytes>>,
 }
 
 impl Stored {
@@ -30,7 +32,7 @@ impl Stored {
     /// The value. It is empty if the key holds a collection, or a long value that is not [loaded](super::Reader::load_value).
     pub fn value(&self) -> &[u8] {
         if self.is_collection() || self.is_long() {
-            self.body.as_deref().unwrap_or_default()
+            self.body.as_ref().map_or(&[], |body| body)
         } else {
             self.parts().value
         }

@@ -12,6 +12,7 @@ mod eviction;
 mod fields;
 mod grouping;
 mod host;
+mod links;
 mod long_values;
 mod model;
 mod moves;
