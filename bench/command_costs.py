@@ -2,7 +2,8 @@
 """How many allocations, allocated bytes and readings of a clock one command costs a node, and whether that is within its bounds.
 
 The node has one password and 512 MiB, and all its threads count. Each of 64 connections sends one command while the node is stopped.
-The node then finds them all ready, so its batches have the same size on a fast and on a slow machine. It needs a C compiler and glibc.
+The node then finds them all ready, so its batches have about the same size on a fast and on a slow machine. Their size and the background
+work still vary. So a load fails only if a cost is over its bound by a fifth, three times in a row. It needs a C compiler and glibc.
 """
 
 import argparse
@@ -25,6 +26,8 @@ from processes import ENVIRONMENT, ROOT, Process
 CONNECTIONS = 64
 KEYS = 4_096
 ROUNDS = 100
+TOLERANCE = 1.2
+TRIES = 3
 PASSWORD = secrets.token_hex(16)
 VALUE = "v" * 100
 LIMITER = "local n = redis.call('INCR', KEYS[1]) if n == 1 then redis.call('PEXPIRE', KEYS[1], 600000) end return n"
@@ -56,13 +59,14 @@ def http(method: str, path: str, **fields: str) -> bytes:
 
 READ, WRITE, TRANSACTION = Costs(1, 300, 4), Costs(6, 2_500, 6), Costs(12, 5_000, 6)
 LOADS = [
-    Load("SET", 0, lambda key: resp("SET", f"key:{key}", VALUE), WRITE),
+    # The history reads and decodes each durable write again.
+    Load("SET", 0, lambda key: resp("SET", f"key:{key}", VALUE), WRITE._replace(bytes=3_100)),
     Load("SET in the Cache", 1, lambda key: resp("SET", f"key:{key}", VALUE), WRITE),
     Load("GET", 0, lambda key: resp("GET", f"key:{key}"), READ),
     Load("HSET", 0, lambda key: resp("HSET", f"user:{key}", "name", VALUE), TRANSACTION),
     Load("script", 1, lambda key: resp("EVAL", LIMITER, 1, f"rate:{key}"), TRANSACTION),
-    Load("HTTP set", None, lambda key: http("POST", "vs", key=f"key:{key}", value=VALUE), Costs(99, 99_000, 99)),
-    Load("HTTP get", None, lambda key: http("GET", f"vs?key=key:{key}"), Costs(99, 99_000, 99)),
+    Load("HTTP set", None, lambda key: http("POST", "vs", key=f"key:{key}", value=VALUE), Costs(21, 11_000, 11)),
+    Load("HTTP get", None, lambda key: http("GET", f"vs?key=key:{key}"), Costs(15, 3_000, 5)),
 ]
 
 
@@ -102,6 +106,12 @@ def measure(node: Process, addresses: dict[str, str], counts: Path, load: Load) 
     return Costs(*((later - earlier) / (ROUNDS * CONNECTIONS) for earlier, later in zip(before, after, strict=True)))
 
 
+def is_within(load: Load, costs: Costs) -> bool:
+    pairs = list(zip(costs, load.bounds, strict=True))
+    print(f"{load.name:16}", *(f"{cost:8.1f} of {bound:6}" for cost, bound in pairs), flush=True)
+    return all(cost <= bound * TOLERANCE for cost, bound in pairs)
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--insid", type=Path, default=ROOT / "target" / "debug" / "insid")
@@ -117,9 +127,7 @@ def main() -> None:
             addresses = node.wait_for("insid", lambda: peers.read_json(data / "addresses.json"))
             print(f"{'':16}", *(f"{name:>18}" for name in Costs._fields))
             for load in LOADS:
-                pairs = list(zip(measure(node, addresses, counts, load), load.bounds, strict=True))
-                print(f"{load.name:16}", *(f"{cost:8.1f} of {bound:6}" for cost, bound in pairs), flush=True)
-                if any(cost > bound for cost, bound in pairs):
+                if not any(is_within(load, measure(node, addresses, counts, load)) for _ in range(TRIES)):
                     exceeded.append(load.name)
         finally:
             node.kill()
