@@ -46,6 +46,13 @@ pub(crate) struct Job {
     sender: Sender,
 }
 
+/// What jobs are taken for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Purpose {
+    Batch,
+    Message,
+}
+
 /// Where a job came from.
 #[derive(Clone)]
 pub(crate) enum Origin {

@@ -12,7 +12,7 @@ use state::ids::ApiKeyHash;
 
 use crate::{
     chain::{self, Tip},
-    job::{Job, QueueId},
+    job::{Job, Purpose, QueueId},
     lists,
 };
 
@@ -21,13 +21,6 @@ const TAKEN_BYTES_MAX: usize = 1 << 20;
 
 /// So many batches or messages may be in flight while jobs wait that cannot share one.
 const UNSHARED_IN_FLIGHT_MAX: usize = 64;
-
-/// What jobs are taken for.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Purpose {
-    Batch,
-    Message,
-}
 
 /// What a worker does next.
 pub(crate) enum Next {

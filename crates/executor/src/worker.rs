@@ -15,8 +15,8 @@ use crate::{
     Executor, blind,
     chain::{self, Tip},
     forward,
-    job::{Job, QueueId},
-    queues::{Next, Purpose},
+    job::{Job, Purpose, QueueId},
+    queues::Next,
 };
 
 mod transactions;

@@ -176,7 +176,7 @@ impl Share {
 
     /// Waits until the tenant has repaid enough of its debt to run.
     pub async fn repay(&self) {
-        if let Some(delay) = self.delay(self.time_ns(crate::now())) {
+        if let Some(delay) = self.delay(self.time_ns(Instant::now())) {
             sleep(delay).await;
             self.count_wait(delay);
         }
