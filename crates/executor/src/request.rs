@@ -24,7 +24,7 @@ use crate::error::{Class, Error};
 /// Consecutive commands of one connection.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct Request {
-    /// The steps, at least one unless the request is [plain](Request::plain). They take effect in this order.
+    /// The steps, at least one unless the request has plain writes. They take effect in this order.
     pub steps: Arc<[Step]>,
     /// The database that is selected when each step begins.
     pub database: Database,
