@@ -1,7 +1,7 @@
 //! Lets a command be proposed on the condition that an earlier one, which is still in flight, is applied first.
 //!
 //! Commands with links form a *chain*. Their proposer has run each on one view, and on the writes of those before it. The scope's account
-//! remembers the chain's [`Tip`]. Any other change of a key raises the scope's revision, and so ends the chain.
+//! remembers the chain's *tip*. Any other change of a key raises the scope's revision, and so ends the chain.
 
 use serde::{Deserialize, Serialize};
 
