@@ -3,7 +3,11 @@
 //! Leases, membership, health checks and rate shares all build on this view and keep their own state. They do not know
 //! the dispatcher that calls them. A task that may have to ask its own node, as the leader, uses [`Dispatch`].
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeSet,
+    sync::{Arc, atomic::AtomicBool},
+    time::Duration,
+};
 
 use arc_swap::ArcSwapOption;
 use consensus::{Group, Member, Timer, env::Env, transport::wire::WireError, types::MemberId};
@@ -41,6 +45,8 @@ pub(crate) struct Cluster {
     pub(crate) process: u64,
     /// This node's peer address as `host:port`. Empty on a node without peers.
     pub(crate) address: String,
+    /// Whether a cluster's only node has yet to look for its original at its registered address. It has no peer that would refuse a copy.
+    pub(crate) may_be_copy: AtomicBool,
     /// The durable Raft group.
     pub(crate) values: Group<DiskEngine>,
     /// This node's member of the cache group, if it has one.

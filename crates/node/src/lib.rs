@@ -50,7 +50,7 @@ pub mod timing;
 mod volume;
 mod watched;
 
-use std::sync::Arc;
+use std::sync::{Arc, atomic::Ordering};
 
 use anyhow::{Context, bail};
 use arc_swap::{ArcSwap, ArcSwapOption};
@@ -168,6 +168,11 @@ impl Node {
                 bail!("the values group has stopped: {}", self.cluster.values.fault().await)
             }
             Err(error) => return Ok(Some(format!("the values group does not serve: {error}"))),
+        }
+        if self.cluster.may_be_copy.load(Ordering::Acquire) {
+            return Ok(Some(
+                "this node has a new address, and asks whether its original runs at the former one".to_owned(),
+            ));
         }
         if !self.cluster.values.has_base_level() {
             return Ok(Some(format!(

@@ -84,6 +84,7 @@ pub(crate) async fn open(
         node: identity.node_id,
         process,
         address: options.peer.address.clone(),
+        may_be_copy: options.peer.network.serves().into(),
         values,
         cache: Arc::default(),
         peers,

@@ -2,7 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::Arc,
+    sync::{Arc, atomic::Ordering},
 };
 
 use futures_util::{StreamExt, stream::FuturesUnordered};
@@ -39,6 +39,13 @@ pub(crate) struct Introducer {
 impl Introducer {
     /// Sends handshakes wherever they are needed, until the task is aborted.
     pub(crate) async fn run(self) {
+        if let [only] = &self.cluster.values.members().members[..]
+            && only.id.node == self.cluster.node
+            && !["", &self.cluster.address].contains(&only.peer.address.as_str())
+        {
+            self.call(only.peer.address.clone()).await;
+        }
+        self.cluster.may_be_copy.store(false, Ordering::Release);
         let mut calls = FuturesUnordered::new();
         let mut called_at = BTreeMap::new();
         loop {
