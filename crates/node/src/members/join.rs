@@ -1,6 +1,9 @@
 //! How a node finds its cluster and asks to join it.
 
-use std::{convert::Infallible, sync::Arc};
+use std::{
+    convert::Infallible,
+    sync::{Arc, atomic::Ordering},
+};
 
 use consensus::Rest;
 use peer::{
@@ -68,6 +71,10 @@ pub(crate) async fn join(
 
 /// Sends the join request to one peer after another. If none accepts it, returns the last peer's reason.
 async fn ask_all(cluster: &Cluster, dispatch: &dyn Dispatch, peers: &[String], own: &Newcomer) -> JoinResult {
+    // Once a lone copy has registered its own address, it no longer believes its original.
+    if cluster.may_be_copy.load(Ordering::Acquire) {
+        return Ok(Err("it first looks for its original at its former address".to_owned()));
+    }
     // Try the leader that Raft knows first. It may be this node, alone and with a new address. It may also be the only
     // reachable peer, if all configured addresses are out of date.
     if cluster.values.status().leader.is_some() {

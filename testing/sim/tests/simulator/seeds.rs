@@ -67,6 +67,12 @@ fn seeds_from_2000() {
     sim(&["--seed", "2000", "--seeds", "6", "--duration-ms", "4000"]);
 }
 
+#[test]
+fn a_copy_of_a_single_node_never_serves() {
+    let said = sim(&["--seed", "1", "--seeds", "4", "--nodes", "1", "--faults", "copy-nodes,crash"]);
+    assert!(count(&said, " fault CopyNodes") >= 4, "{said}");
+}
+
 /// Runs five seeds with many outages, and checks that these kinds of commands have waited through some.
 fn outlast(seed: &str, patience_ms: &str, kinds: &[&str]) {
     let faults = "--faults=kill,pause,isolate,stall-disk,delay-acks,lossy-network";

@@ -45,7 +45,7 @@ impl Introducer {
         {
             self.call(only.peer.address.clone()).await;
         }
-        self.cluster.may_be_copy.store(false, Ordering::Release);
+        self.cluster.may_be_copy.store(self.shutdown.borrow().is_some(), Ordering::Release);
         let mut calls = FuturesUnordered::new();
         let mut called_at = BTreeMap::new();
         loop {
