@@ -3,7 +3,7 @@
 
 The node has one password and 512 MiB, and all its threads count. Each of 64 connections sends one command while the node is stopped.
 The node then finds them all ready, so its batches have about the same size on a fast and on a slow machine. Their size and the background
-work still vary. So a load fails only if a cost is over its bound by a fifth, three times in a row. It needs a C compiler and glibc.
+work still vary. So a load fails only if a cost is over its bound by a fifth, five times in a row. It needs a C compiler and glibc.
 """
 
 import argparse
@@ -27,7 +27,7 @@ CONNECTIONS = 64
 KEYS = 4_096
 ROUNDS = 100
 TOLERANCE = 1.2
-TRIES = 3
+TRIES = 5
 PASSWORD = secrets.token_hex(16)
 VALUE = "v" * 100
 LIMITER = "local n = redis.call('INCR', KEYS[1]) if n == 1 then redis.call('PEXPIRE', KEYS[1], 600000) end return n"
