@@ -171,12 +171,14 @@ fn writes_do_not_overlap_in_the_last_releases_format_or_without_direct_writes() 
         while session.direct_writes() == 0 {
             contend(&session, &mut log).await;
         }
+        // A second write may have begun before the first was refused. Both have ended by now.
+        let tried = session.direct_writes();
         let sent = Vec::from_iter((0..5).map(|index| logs::entry(1, index, 100)));
         for entry in &sent {
             logs::append(&mut log, vec![entry.clone()]).await.unwrap();
             contend(&session, &mut log).await;
         }
-        assert_eq!((log.overlaps(), session.direct_writes()), (false, 1));
+        assert_eq!((log.overlaps(), session.direct_writes()), (false, tried));
         session.crash(None);
         let _ = log.close();
         assert_eq!(entries(&mut logs::open(&disk).unwrap()).await, sent);
