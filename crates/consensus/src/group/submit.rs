@@ -165,10 +165,11 @@ impl<E: Engine> Group<E> {
     }
 
     /// How many commits of one proposer are worth having in flight. With two, one is prepared and answered while the other is in the log.
-    /// Without a wait for the disk or for peers, more only make each smaller.
+    /// Without a wait for the disk or for peers, more only make each smaller. On a slow disk, each of the log's writes in flight needs
+    /// one, and so does each that is ready to begin.
     pub fn useful_commits(&self) -> usize {
         match () {
-            () if self.log().is_slow() => 4,
+            () if self.log().is_slow() => 8,
             () if self.is_alone() => 2,
             () => 3,
         }
