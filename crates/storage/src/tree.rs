@@ -31,6 +31,7 @@ mod overwrite;
 mod page;
 mod part;
 mod range;
+mod spares;
 #[cfg(test)]
 mod tests;
 mod undo;
@@ -87,7 +88,7 @@ impl Bounds {
     };
 
     /// Most writes to a memtable are inserts, and it is short-lived. So its leaves get slack.
-    const GROWING: Self = Self { page_step: 1024, ..Self::STANDARD };
+    const GROWING: Self = Self { page_step: spares::STEP_BYTES, ..Self::STANDARD };
 }
 
 /// The position at which an oversized node is split.

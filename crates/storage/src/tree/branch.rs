@@ -163,7 +163,7 @@ impl Branch {
     fn part(&self, children: Range<usize>) -> Self {
         let separators = children.start..children.end - 1;
         Self {
-            separators: if separators.is_empty() { Page::default() } else { self.separators.part(separators) },
+            separators: if separators.is_empty() { Page::default() } else { self.separators.part(separators, 1) },
             cleared: self.cleared.part(children.clone()),
             children: self.children[children].into(),
             log_base: self.log_base,

@@ -198,7 +198,7 @@ impl Leaf {
             Cut::BeforeLast => rows - 1,
             Cut::Middle => self.middle(),
         };
-        let parts = [self.part(0..at), self.part(at..rows)];
+        let parts = [self.part(0..at, bounds), self.part(at..rows, bounds)];
         parts.into_iter().flat_map(|part| part.split(Cut::Middle, bounds)).collect()
     }
 
@@ -206,7 +206,7 @@ impl Leaf {
     pub(super) fn around(&self, slot: usize, key: &[u8], change: Option<&[u8]>, bounds: &Bounds) -> Vec<Self> {
         let mut new = Self::default();
         new.put(Err(0), key, change, bounds);
-        let part = |rows: Range<usize>| (!rows.is_empty()).then(|| self.part(rows));
+        let part = |rows: Range<usize>| (!rows.is_empty()).then(|| self.part(rows, bounds));
         [part(0..slot), Some(new), part(slot..self.len())].into_iter().flatten().collect()
     }
 
@@ -219,12 +219,12 @@ impl Leaf {
         (1..last).find(|slot| bytes_before(*slot) >= half).unwrap_or(last)
     }
 
-    fn part(&self, rows: Range<usize>) -> Self {
+    fn part(&self, rows: Range<usize>, bounds: &Bounds) -> Self {
         if rows.len() == self.len() {
             return self.clone();
         }
         let outside = &self.outside()[self.outside_before(rows.start)..self.outside_before(rows.end)];
-        Self { page: self.page.part(rows), outside: list(&[outside]) }
+        Self { page: self.page.part(rows, bounds.page_step), outside: list(&[outside]) }
     }
 
     /// The size that [`Leaf::join`] would return.

@@ -7,7 +7,10 @@
 
 use std::{iter, mem, ops::Range, sync::Arc};
 
-use super::cells::{Cells, HEAD_BYTES, NUMBER_BYTES, Pieces, len};
+use super::{
+    cells::{Cells, HEAD_BYTES, NUMBER_BYTES, Pieces, len},
+    spares,
+};
 use crate::keys::shared_bytes;
 
 /// The largest page that is rebuilt on the stack.
@@ -34,16 +37,17 @@ fn edited_bytes(cells: Cells<'_>, edits: &Edits<'_>) -> usize {
 }
 
 impl Page {
-    /// Builds a page from the common `prefix`, the key suffixes `keys`, and their `values`.
+    /// Builds a page from the common `prefix`, the key suffixes `keys`, and their `values`. Its buffer has a multiple of `step` bytes.
     fn pack<'a>(
         prefix: Pieces<'a>,
         keys: impl Iterator<Item = Pieces<'a>> + Clone,
         values: impl Iterator<Item = Pieces<'a>> + Clone,
+        step: usize,
     ) -> Self {
         let key_count = keys.clone().count();
         let strings = keys.chain(values);
         let (count, bytes) = strings.clone().fold((0, 0), |(count, bytes), string| (count + 1, bytes + len(string)));
-        Self::make(HEAD_BYTES + count * NUMBER_BYTES + len(prefix) + bytes, |mut draft| {
+        Self::make((HEAD_BYTES + count * NUMBER_BYTES + len(prefix) + bytes).next_multiple_of(step), |mut draft| {
             draft.head(key_count, count, len(prefix));
             let mut end = 0;
             for string in strings.clone() {
@@ -56,7 +60,7 @@ impl Page {
 
     /// Allocates a buffer of `bytes`, whose start `fill` writes.
     fn make(bytes: usize, fill: impl FnOnce(Draft<'_>)) -> Self {
-        let mut page: Arc<[u8]> = iter::repeat_n(0, bytes).collect();
+        let mut page = spares::take(bytes).unwrap_or_else(|| iter::repeat_n(0, bytes).collect());
         fill(Draft(Arc::get_mut(&mut page).expect("nobody else has seen it yet")));
         Self(page)
     }
@@ -88,7 +92,7 @@ impl Page {
         let keys =
             cells.suffixes(0..slot, shared).chain([[suffix, &[]]]).chain(cells.suffixes(slot..cells.len(), shared));
         let values = cells.values(0..slot).chain(value).chain(cells.values(slot..cells.len()));
-        *self = Self::pack([prefix, &[]], keys, values);
+        *self = Self::pack([prefix, &[]], keys, values, 1);
     }
 
     /// Returns a copy of the page without the keys at `slots` and their values.
@@ -115,7 +119,7 @@ impl Page {
         let keys_all = cells.suffixes(before.clone(), shared).chain(new).chain(cells.suffixes(behind.clone(), shared));
         let new = iter::repeat_n(value, keys.len());
         let values = cells.values(before).chain(new).chain(cells.values(behind));
-        Self::pack([&first[..shared], &[]], keys_all, values)
+        Self::pack([&first[..shared], &[]], keys_all, values, 1)
     }
 
     /// Gives the key at `slot` a new value. `step` is as for [`Page::insert`].
@@ -153,12 +157,12 @@ impl Page {
         Arc::make_mut(&mut self.0)[..bytes].copy_from_slice(rebuilt);
     }
 
-    /// Returns a page of the keys at `slots` and their values. `slots` must not be empty.
-    pub(super) fn part(&self, slots: Range<usize>) -> Self {
+    /// Returns a page of the keys at `slots` and their values. `slots` must not be empty. `step` is as for [`Page::insert`].
+    pub(super) fn part(&self, slots: Range<usize>, step: usize) -> Self {
         let cells = self.cells();
         let shared = cells.prefix().len() + shared_bytes(cells.suffix(slots.start), cells.suffix(slots.end - 1));
         let keys = cells.suffixes(slots.clone(), shared);
-        Self::pack(cells.begin(slots.start, shared), keys, cells.values(slots))
+        Self::pack(cells.begin(slots.start, shared), keys, cells.values(slots), step)
     }
 
     /// The size that [`Page::join`] would return, if neither page is empty.
@@ -177,13 +181,20 @@ impl Page {
         let shared = left.shared_bytes(0, right, last);
         let keys = left.suffixes(0..left.len(), shared).chain(right.suffixes(0..right.len(), shared));
         let values = left.values(0..left.len()).chain(right.values(0..right.len()));
-        Self::pack(left.begin(0, shared), keys, values)
+        Self::pack(left.begin(0, shared), keys, values, 1)
     }
 }
 
 impl Default for Page {
     fn default() -> Self {
-        Self::pack([&[]; 2], iter::empty(), iter::empty())
+        Self::pack([&[]; 2], iter::empty(), iter::empty(), 1)
+    }
+}
+
+impl Drop for Page {
+    #[inline]
+    fn drop(&mut self) {
+        spares::keep(&mut self.0);
     }
 }
 
