@@ -16,7 +16,6 @@
 #![expect(unsafe_code, reason = "see above")]
 
 use std::{
-    alloc::{self, Layout},
     any::Any,
     cell::Cell,
     ffi::{CStr, c_int, c_void},
@@ -37,6 +36,8 @@ use crate::{
     limits::{INSTRUCTIONS_PER_CHECK, Limits},
     location::{CallSite, Frame, SANDBOX_CHUNK},
 };
+
+mod blocks;
 
 /// A library function. Its results are the values that it leaves on the stack.
 pub(super) type Function = fn(&Stack<'_>) -> Result;
@@ -489,24 +490,15 @@ unsafe extern "C" fn allocate(
     old_bytes: usize,
     new_bytes: usize,
 ) -> *mut c_void {
-    const ALIGNMENT: usize = align_of::<f64>();
     // SAFETY: Lua passes the machine's pointer, and a block with the size that it was allocated with.
     unsafe {
-        let (shared, old) = (&*shared.cast::<Shared>(), Layout::from_size_align_unchecked(old_bytes, ALIGNMENT));
-        let Ok(new) = Layout::from_size_align(new_bytes, ALIGNMENT) else { return ptr::null_mut() };
-        if !shared.limits.resize_block(old_bytes, new_bytes, shared.is_in_lua.get()) {
+        let shared = &*shared.cast::<Shared>();
+        if new_bytes > isize::MAX as usize / 2
+            || !shared.limits.resize_block(old_bytes, new_bytes, shared.is_in_lua.get())
+        {
             return ptr::null_mut();
         }
-        let block = match (block.is_null(), new_bytes) {
-            (true, 0) => return block,
-            (false, 0) => {
-                alloc::dealloc(block.cast(), old);
-                return ptr::null_mut();
-            }
-            (true, _) => alloc::alloc(new),
-            (false, _) => alloc::realloc(block.cast(), old, new_bytes),
-        };
-        if block.is_null() { alloc::handle_alloc_error(new) } else { block.cast() }
+        blocks::resize(block.cast(), old_bytes, new_bytes).cast()
     }
 }
 
