@@ -20,11 +20,11 @@
 //! The leader applies a command as it was proposed, and the followers apply it as it was decoded. So the encoding must
 //! keep every option that affects the state.
 
-use std::{borrow::Cow, fmt, sync::Arc};
+use std::{borrow::Cow, fmt, iter, sync::Arc};
 
 use serde::{
     Deserialize, Deserializer, Serialize, Serializer,
-    de::{SeqAccess, Visitor},
+    de::{Error as _, SeqAccess, Visitor},
 };
 
 use crate::{
@@ -279,7 +279,7 @@ impl<'de> Deserialize<'de> for Command {
     }
 }
 
-/// Decodes a single write with one allocation. Serde's own `Arc<[T]>` takes two.
+/// Decodes the writes with one allocation, unless they are very many. Serde's own `Arc<[T]>` takes two.
 fn decode_writes<'de, 'a, D: Deserializer<'de>>(deserializer: D) -> Result<Cow<'a, Arc<[Write]>>, D::Error> {
     /// The count comes from the input, which may be damaged.
     const RESERVED_WRITES_MAX: usize = 1_024;
@@ -294,14 +294,13 @@ fn decode_writes<'de, 'a, D: Deserializer<'de>>(deserializer: D) -> Result<Cow<'
         }
 
         fn visit_seq<A: SeqAccess<'de>>(self, mut sequence: A) -> Result<Self::Value, A::Error> {
-            let Some(first) = sequence.next_element::<Write>()? else { return Ok(Arc::default()) };
-            let Some(second) = sequence.next_element()? else { return Ok(Arc::new([first])) };
-            let mut writes = Vec::with_capacity(2 + sequence.size_hint().unwrap_or(0).min(RESERVED_WRITES_MAX));
-            writes.extend([first, second]);
-            while let Some(write) = sequence.next_element()? {
-                writes.push(write);
+            let count = sequence.size_hint().unwrap_or(0).min(RESERVED_WRITES_MAX);
+            let mut first: Arc<[Write]> = iter::repeat_with(Write::flushed).take(count).collect();
+            for write in Arc::make_mut(&mut first) {
+                *write = sequence.next_element()?.ok_or_else(|| A::Error::invalid_length(count, &self))?;
             }
-            Ok(writes.into())
+            let rest: Vec<_> = iter::from_fn(|| sequence.next_element().transpose()).collect::<Result<_, _>>()?;
+            Ok(if rest.is_empty() { first } else { first.iter().cloned().chain(rest).collect() })
         }
     }
 

@@ -75,6 +75,9 @@ impl Key {
 }
 
 impl Value {
+    /// A value up to this size may be part of a buffer that has all values of its command.
+    pub const PACKED_BYTES_MAX: usize = 1_024;
+
     /// A value of at most `bytes_max` bytes.
     pub fn new(bytes: impl Into<Vec<u8>>, bytes_max: usize) -> Result<Self, Invalid> {
         let bytes = bytes.into();
@@ -84,6 +87,11 @@ impl Value {
     /// A copy of bytes whose size has been checked.
     pub fn copy_of(bytes: &[u8]) -> Self {
         Self(Bytes::copy_from_slice(bytes))
+    }
+
+    /// A clone for longer than its command lasts. It keeps no [other value](Value::PACKED_BYTES_MAX) alive.
+    pub(crate) fn unpacked(&self) -> Self {
+        if self.0.len() <= Self::PACKED_BYTES_MAX { Self::copy_of(&self.0) } else { self.clone() }
     }
 
     /// The value's bytes.

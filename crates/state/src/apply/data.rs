@@ -280,6 +280,7 @@ impl OpenScope {
             usage: account.usage,
             settled: account.usage,
             excess_bytes: 0,
+            head_buffer: Vec::new(),
             extends_lazily: Rules::at(self.level).has_lazy_deadlines,
             eviction: if store == Store::Cache { command.mode.eviction() } else { Eviction::Off },
         })

@@ -198,12 +198,13 @@ impl Writer {
         edit: &Edit,
         expires_at_ms: Option<u64>,
     ) -> Result<(), Abort> {
-        let mut head = match row.stored()? {
-            _ if edit.is_new => Head::new(edit.kind),
-            Some(stored) if stored.is_collection => Head::decode(stored.value)?,
+        let mut head = Head::in_buffer(edit.kind, mem::take(&mut self.head_buffer));
+        match row.stored()? {
+            _ if edit.is_new => {}
+            Some(stored) if stored.is_collection => head.load(stored.value)?,
             Some(_) => return Err(Rejection::WrongType.into()),
             None => return Err(Rejection::KeyAbsent.into()),
-        };
+        }
         let (before, row_members_before) = (head.summary, head.row_members());
         if before.kind != edit.kind {
             return Err(Rejection::WrongType.into());
@@ -222,11 +223,13 @@ impl Writer {
         if head.id.is_some() && (added_members > 0 || head.summary.bytes > before.bytes) {
             self.check_member_bounds(reap::counts(rows, self.scope)?, added_members)?;
         }
-        self.store_head(rows, key, row, (&head.encode(), (row_members_before > 0).then_some(edit)), expires_at_ms)?;
+        let (id, encoded) = (head.id.unwrap_or(new_id), head.encode());
+        self.store_head(rows, key, row, (&encoded, (row_members_before > 0).then_some(edit)), expires_at_ms)?;
+        self.head_buffer = encoded;
         if edit.is_new {
             self.release(rows, row.stored()?)?;
         }
-        Ok(reap::count(rows, (self.scope, Space::of_id(head.id.unwrap_or(new_id))), added_members, 0)?)
+        Ok(reap::count(rows, (self.scope, Space::of_id(id)), added_members, 0)?)
     }
 
     /// Bounds the rows, which cost more memory and disk than their bytes count against the quota.

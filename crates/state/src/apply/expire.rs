@@ -105,7 +105,7 @@ impl Writer {
                 );
             }
             if !ends {
-                let head = hash.map(|head| head.encode());
+                let head = hash.map(Head::encode);
                 bytes += (deadline.key.len() + stored.value.len()) as u64;
                 if !self.list_again(
                     rows,

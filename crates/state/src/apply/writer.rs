@@ -42,6 +42,8 @@ pub(super) struct Writer {
     /// Whether a key whose expiry is extended keeps its row in the deadline index, until that row is due. Sessions are
     /// extended with each request, and moving the row costs more than the write itself.
     pub(super) extends_lazily: bool,
+    /// The memory of the last edit's head, for the next one.
+    pub(super) head_buffer: Vec<u8>,
 }
 
 impl Writer {
@@ -60,6 +62,7 @@ impl Writer {
             excess_bytes: 0,
             eviction: Eviction::Off,
             extends_lazily: false,
+            head_buffer: Vec::new(),
         }
     }
 
@@ -86,7 +89,7 @@ impl Writer {
                     rows,
                     key,
                     &row,
-                    (value.as_bytes(), || value.clone()),
+                    (value.as_bytes(), || value.unpacked()),
                     (expires_at_ms, self.next_id(rows, key)),
                 )?;
             }

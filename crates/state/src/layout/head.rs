@@ -16,6 +16,9 @@ use crate::{
     outcome::Fault,
 };
 
+/// The largest encoding of a head's first three fields.
+const FIELDS_BYTES_MAX: usize = 48;
+
 /// The value of a collection's key: its first three fields in postcard, and then the inline members, the deadlines or the gaps.
 #[derive(Clone)]
 pub(crate) struct Head {
@@ -72,11 +75,18 @@ impl Head {
         Ok((head, &[]))
     }
 
-    pub(crate) fn encode(&self) -> Vec<u8> {
-        let bytes = Vec::with_capacity(size_of::<Self>() + self.inline.len());
-        let mut bytes =
-            postcard::to_extend(&(self.summary, self.first, self.id), bytes).expect("numbers always serialize");
-        bytes.extend_from_slice(&self.inline);
+    /// An empty head that uses the memory of `buffer`.
+    pub(crate) fn in_buffer(kind: Kind, mut buffer: Vec<u8>) -> Self {
+        buffer.clear();
+        Self { inline: buffer, ..Self::new(kind) }
+    }
+
+    /// Encodes the head in the memory of its inline members.
+    pub(crate) fn encode(self) -> Vec<u8> {
+        let (mut bytes, fields) = (self.inline, &mut [0; FIELDS_BYTES_MAX]);
+        let fields = postcard::to_slice(&(self.summary, self.first, self.id), fields).expect("the fields fit");
+        bytes.extend_from_slice(fields);
+        bytes.rotate_right(fields.len());
         match (self.deadlines.count, self.gaps.all()) {
             (0, []) => bytes,
             (0, _) => postcard::to_extend(&self.gaps, bytes).expect("numbers always serialize"),

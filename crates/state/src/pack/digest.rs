@@ -43,7 +43,7 @@ pub(crate) fn digest(
         let id = head.id.as_mut().map(std::mem::take);
         (head.deadlines.first_ms, head.deadlines.last_ms) = (0, 0);
         let gaps = std::mem::take(&mut head.gaps);
-        let without_id = head.encode();
+        let without_id = head.clone().encode();
         hash.insert(&header, &without_id);
         bytes += without_id.len();
         let Some(id) = id else { continue };

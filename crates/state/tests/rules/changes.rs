@@ -1,6 +1,6 @@
 //! Tests the record of changes and messages: replaying it must reproduce the store.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeMap, ptr, sync::Arc};
 
 use proptest::{collection::vec, prelude::*};
 use state::{
@@ -8,7 +8,7 @@ use state::{
     changes::{Change, Effect, Message, Recorded, Removal},
     command::{Batch, Cleanup, Command, Flush, Mode, Write, Writes},
     ids::{ApiKeyId, ScopeId, Store},
-    kv::{Key, Page, PageStart},
+    kv::{Key, Page, PageStart, Value},
     outcome::Outcome,
 };
 use storage::MemoryEngine;
@@ -93,6 +93,9 @@ fn replay((revision, keys): &mut (u64, Keys), change: &Change, command: &Command
         (Effect::Set { value, expires_at_ms, keeps_expiry }, _) => {
             keys.insert(change.key.clone(), (value.as_bytes().to_vec(), *revision, *expires_at_ms));
             assert_eq!(*keeps_expiry, old_expiry == *expires_at_ms);
+            let is_shared = |write: &Write| matches!(write, Write::Put { value: sent, .. } if ptr::eq(sent.as_bytes(), value.as_bytes()));
+            let is_short = (1..=Value::PACKED_BYTES_MAX).contains(&value.as_bytes().len());
+            assert!(!(is_short && writes.iter().any(is_shared)), "it would keep its command's other values alive");
             !has_expired && of_key.any(|write| matches!(write, Write::Put { .. } | Write::Add { .. }))
         }
         (Effect::Touch { expires_at_ms }, Some((value, revision, _))) => {

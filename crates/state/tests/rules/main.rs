@@ -7,6 +7,7 @@ mod bounds;
 mod changes;
 mod collections;
 mod deadlines;
+mod encoding;
 mod engine;
 mod eviction;
 mod fields;
