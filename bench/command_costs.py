@@ -59,8 +59,7 @@ def http(method: str, path: str, **fields: str) -> bytes:
 
 READ, WRITE, TRANSACTION = Costs(1, 300, 4), Costs(6, 2_500, 6), Costs(12, 5_000, 6)
 LOADS = [
-    # The history reads and decodes each durable write again.
-    Load("SET", 0, lambda key: resp("SET", f"key:{key}", VALUE), WRITE._replace(bytes=3_100)),
+    Load("SET", 0, lambda key: resp("SET", f"key:{key}", VALUE), WRITE),
     Load("SET in the Cache", 1, lambda key: resp("SET", f"key:{key}", VALUE), WRITE),
     Load("GET", 0, lambda key: resp("GET", f"key:{key}"), READ),
     Load("HSET", 0, lambda key: resp("HSET", f"user:{key}", "name", VALUE), TRANSACTION),

@@ -1,6 +1,6 @@
 //! The arguments of a command, and the parsers for those that many commands have.
 
-use std::ops::RangeInclusive;
+use std::{cell::RefCell, ops::RangeInclusive};
 
 use bytes::{Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
@@ -38,6 +38,28 @@ impl Arena {
         }
         encode(args, &mut self.0);
         Arguments(self.0.split().freeze())
+    }
+}
+
+/// Copies the short values of one batch into one buffer. Unlike an [`Arena`] it has nothing else, because the log keeps it.
+#[derive(Default)]
+pub struct Packer(RefCell<BytesMut>);
+
+impl Packer {
+    /// A buffer for the values of commands that have these sizes. A single value needs none.
+    pub fn new(commands: impl Iterator<Item = usize>) -> Self {
+        let short = commands.filter(|bytes| *bytes <= Value::PACKED_BYTES_MAX);
+        let (count, bytes) = short.fold((0, 0), |(count, sum), bytes| (count + 1, sum + bytes));
+        Self(BytesMut::with_capacity(if count > 1 { bytes } else { 0 }).into())
+    }
+
+    /// Returns `None` if the value does not fit.
+    pub(crate) fn pack(&self, value: &[u8]) -> Option<Value> {
+        let buffer = &mut *self.0.borrow_mut();
+        (1..=buffer.capacity().min(Value::PACKED_BYTES_MAX)).contains(&value.len()).then(|| {
+            buffer.extend_from_slice(value);
+            buffer.split().freeze().into()
+        })
     }
 }
 

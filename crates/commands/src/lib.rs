@@ -21,7 +21,7 @@ pub use resp::glob;
 pub use state::databases::Database;
 
 pub use self::{
-    arguments::{Arena, ArgList, Args, Arguments},
+    arguments::{Arena, ArgList, Args, Arguments, Packer},
     blocking::BlockingPop,
     command::{Command, Load, Op, Route, Spec},
     database::select,

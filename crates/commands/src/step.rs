@@ -9,7 +9,7 @@ use smallvec::SmallVec;
 use state::{command::Write, ids::Store, kv::Key};
 
 use crate::{
-    Database,
+    Database, Packer,
     arguments::{ArgList, Arguments},
     command::{Command, Op, Route, Spec},
     error::{Abort, Error},
@@ -184,9 +184,10 @@ impl Step {
     ///
     /// # Errors
     /// If its key or its value is invalid.
-    pub fn blind_write(&self, database: Database, sizes: Sizes) -> Result<(Write, Answer), Error> {
+    pub fn blind_write(&self, database: Database, sizes: Sizes, packer: &Packer) -> Result<(Write, Answer), Error> {
         let Self::Single(Part::Command(args)) = self else { unreachable!("a blind step is one command") };
-        Command::parse(&args.split())?.write(database, sizes, |value| args.value(value))
+        Command::parse(&args.split())?
+            .write(database, sizes, |value| packer.pack(value).unwrap_or_else(|| args.value(value)))
     }
 
     /// Whether the step is an `EXEC` after `WATCH`.

@@ -112,7 +112,7 @@ impl Op<'_> {
                 let (write, answer) = self.write(key, tx.value_bytes_max(), Value::copy_of)?;
                 answer.write(tx.apply(write)?, reply);
             }
-            Self::Get => reply.optional(tx.get_string(&key)?.as_ref().map(Entry::value)),
+            Self::Get => tx.reply_with_string(&key, reply)?,
             Self::Length => reply.count(tx.peek_string(&key)?.map_or(0, |entry| entry.content_bytes())),
             Self::GetRange { start, end } => {
                 let text = tx.open_text(&key)?;

@@ -4,6 +4,7 @@
 //! [view](crate::views). Every read of that view becomes a condition, so the transactions of one store are serializable.
 //! Reads of the other store are not checked again.
 
+use resp::reply::Sink;
 use state::{
     api_keys::Caller,
     command::Write,
@@ -268,6 +269,26 @@ impl<'a> Transaction<'a> {
             Some(entry) if entry.members().is_some() => Err(Error::WRONG_TYPE.into()),
             entry => Ok(entry),
         }
+    }
+
+    /// Replies with the key's string, or with null. Outside a batch, a short value goes there straight from its row.
+    pub(crate) fn reply_with_string(&mut self, key: &Key, reply: &mut dyn Sink) -> Done {
+        if self.context.batch.is_none() {
+            self.permit_read(key.as_bytes())?;
+            self.check_order(Some(key))?;
+            let (views, store, mut needs_entry, mut found) = (self.context.views, self.database.store(), false, None);
+            let now_ms = views.now_ms(store)?;
+            views.reader(store)?.visit(self.scope(), key, &mut |row| {
+                let value = row.value().filter(|_| row.ends_at_ms().is_none_or(|at_ms| at_ms > now_ms));
+                (needs_entry, found) = (value.is_none(), value.inspect(|value| reply.bytes(value)).map(<[u8]>::len));
+            })?;
+            if !needs_entry {
+                found.map_or_else(|| reply.null(), |_| self.record_access(key));
+                self.count_lookup(found.is_some());
+                return self.context.work.item(found.unwrap_or(0));
+            }
+        }
+        self.get_string(key).map(|entry| reply.optional(entry.as_ref().map(Entry::value)))
     }
 
     /// Records a read of the Cache, if the scope allows eviction.

@@ -10,7 +10,7 @@
 
 use std::{mem, sync::Arc, time::Duration};
 
-use commands::{Answer, Outcome, Sizes};
+use commands::{Answer, Outcome, Packer, Sizes, Step};
 use futures_util::future::{BoxFuture, join_all};
 use resp::reply::Writer;
 use service::{
@@ -145,14 +145,15 @@ async fn attempt(
 fn translate(caller: &KnownCaller, sizes: Sizes, jobs: &[Job], steps_max: usize) -> (Arc<[Write]>, Answers) {
     let count = jobs.iter().map(|job| job.request.count().min(steps_max)).sum();
     let (mut writes, mut answers, mut pace) =
-        (Vec::with_capacity(count), Vec::with_capacity(count), fair::Pace::default());
+        (lists::with_room(count), Vec::with_capacity(count), fair::Pace::default());
+    let packer = Packer::new(jobs.iter().flat_map(|job| job.request.steps.iter().take(steps_max)).map(Step::bytes));
     for Job { request, .. } in jobs {
         writes.extend(request.plain.as_ref().map(|plain| plain.writes[0].clone()));
         for (at, step) in request.steps.iter().take(steps_max).enumerate() {
             pace.count(step.bytes());
             let database = request.database_at(at);
             let admitted = caller.caller.entity.databases.admit(database).map_err(commands::Error::from);
-            answers.push(admitted.and_then(|_| step.blind_write(database, sizes)).map_err(Box::new).map(
+            answers.push(admitted.and_then(|_| step.blind_write(database, sizes, &packer)).map_err(Box::new).map(
                 |(write, answer)| {
                     writes.push(write);
                     answer
@@ -160,7 +161,9 @@ fn translate(caller: &KnownCaller, sizes: Sizes, jobs: &[Job], steps_max: usize)
             ));
         }
     }
-    (writes.into(), answers)
+    let shared = writes.drain(..).collect();
+    lists::recycle(writes);
+    (shared, answers)
 }
 
 /// The results of a shared command. They may [cover only its first writes](Written::results).

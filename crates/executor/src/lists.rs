@@ -1,31 +1,49 @@
-//! Keeps a thread's empty lists of jobs for its next batches. A job has hundreds of bytes, and passes through two lists.
+//! Keeps a thread's empty lists for its next batches. Jobs and writes have over a hundred bytes each.
 
-use std::cell::RefCell;
+use std::{cell::RefCell, thread::LocalKey};
+
+use state::command::Write;
 
 use crate::job::Job;
 
-/// The most lists that a thread keeps, and the most jobs that each has room for.
+/// The most lists of one type that a thread keeps, and the largest capacity of each.
 const LISTS_MAX: usize = 4;
 const CAPACITY_MAX: usize = 128;
 
-thread_local!(static SPARE: RefCell<Vec<Vec<Job>>> = const { RefCell::new(Vec::new()) });
+/// An element of such lists.
+pub(crate) trait Element: Sized + 'static {
+    const SPARE: &'static LocalKey<RefCell<Vec<Vec<Self>>>>;
+}
 
-/// An empty list with room for so many jobs.
-pub(crate) fn with_room(jobs: usize) -> Vec<Job> {
-    let mut list = SPARE.with_borrow_mut(Vec::pop).unwrap_or_default();
+thread_local! {
+    static JOBS: RefCell<Vec<Vec<Job>>> = const { RefCell::new(Vec::new()) };
+    static WRITES: RefCell<Vec<Vec<Write>>> = const { RefCell::new(Vec::new()) };
+}
+
+impl Element for Job {
+    const SPARE: &'static LocalKey<RefCell<Vec<Vec<Self>>>> = &JOBS;
+}
+
+impl Element for Write {
+    const SPARE: &'static LocalKey<RefCell<Vec<Vec<Self>>>> = &WRITES;
+}
+
+/// An empty list with room for so many elements.
+pub(crate) fn with_room<T: Element>(count: usize) -> Vec<T> {
+    let mut list = T::SPARE.with_borrow_mut(Vec::pop).unwrap_or_default();
     // Most queues of many tenants never get a second job, and a larger block takes the allocator's slow path.
-    if jobs == 1 {
+    if count == 1 {
         list.reserve_exact(1)
     } else {
-        list.reserve(jobs)
+        list.reserve(count)
     }
     list
 }
 
-/// Drops the jobs of a list, and keeps its memory.
-pub(crate) fn recycle(mut list: Vec<Job>) {
+/// Drops the elements of a list, and keeps its memory.
+pub(crate) fn recycle<T: Element>(mut list: Vec<T>) {
     list.clear();
     if (1..=CAPACITY_MAX).contains(&list.capacity()) {
-        SPARE.with_borrow_mut(|spare| spare.extend((spare.len() < LISTS_MAX).then_some(list)));
+        T::SPARE.with_borrow_mut(|spare| spare.extend((spare.len() < LISTS_MAX).then_some(list)));
     }
 }

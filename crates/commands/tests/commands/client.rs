@@ -138,7 +138,8 @@ impl<'n> Client<'n> {
             key_bytes_max: self.node.value_bytes_max(),
             value_bytes_max: self.node.value_bytes_max(),
         };
-        let (write, answer) = Step::Single(self.part(command)?).blind_write(self.database, sizes)?;
+        let (write, answer) =
+            Step::Single(self.part(command)?).blind_write(self.database, sizes, &commands::Packer::default())?;
         let result =
             match self.node.write(self.database.store(), [write].into(), Mode::Atomic(Atomic::default())).result {
                 Ok(accepted) => Some(accepted.applied().map(|write| write.sum.unwrap_or(write.changed.into())).sum()),
