@@ -44,6 +44,12 @@ impl Group<DiskEngine> {
         log.tail_start(u64::MAX)
     }
 
+    /// Stops keeping the entries after the snapshots that were sent, as if some seconds had passed.
+    #[cfg(any(test, feature = "testing"))]
+    pub fn end_lingering_pins(&self) {
+        self.inner.source.pins.end_lingering();
+    }
+
     /// Changes [`Options::unarchived_bytes_max`](crate::Options::unarchived_bytes_max).
     pub fn keep_unarchived(&self, bytes_max: u64) {
         self.inner.source.pins.keep_unarchived(bytes_max);

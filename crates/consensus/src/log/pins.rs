@@ -50,6 +50,12 @@ impl LogPins {
         self.0.lock().unarchived_bytes_max
     }
 
+    /// Ends the pins whose transfers have ended.
+    #[cfg(any(test, feature = "testing"))]
+    pub(crate) fn end_lingering(&self) {
+        self.lowest(Instant::now() + LINGER);
+    }
+
     /// Returns the lowest index that is pinned at `now`.
     pub(crate) fn lowest(&self, now: Instant) -> Option<u64> {
         let mut state = self.0.lock();

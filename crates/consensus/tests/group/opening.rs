@@ -51,6 +51,7 @@ async fn write_out_of_reach(durable: &Durable, leader: u64, newcomer: u64) {
     // snapshot is needed.
     let last = durable.group(newcomer).status().last_index;
     eventually("the leader's log to begin behind what the member has", || async {
+        durable.group(leader).end_lingering_pins();
         durable.group(leader).checkpoint().await.unwrap();
         let purged = durable.running[&leader].log.clone().get_log_state().await.unwrap().last_purged_log_id;
         purged.is_some_and(|purged| purged.index > last)
