@@ -37,6 +37,8 @@ const RUNS_PER_HALVING: u32 = 8;
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// After this long, a command takes the space of the next higher priority, if it may.
 const FLOOR_WAIT_MAX: Duration = Duration::from_millis(250);
+/// A step of expiry waits no longer for the log. A read that has asked for it must have time left to settle the time instead.
+const EXPIRY_WAIT_MAX: Duration = Duration::from_millis(300);
 /// A write that has waited this long while nothing was being freed finds the disk full, whatever the estimate of the live data says.
 const IDLE_WAIT_MAX: Duration = Duration::from_secs(1);
 /// After this much of that time, the history has to give way first.
@@ -140,7 +142,10 @@ impl DiskSpace {
     ) -> Result<Option<Admission<'_>>, Error> {
         match self.decide(command, bytes, deadline)? {
             Decision::Admitted(admission) => Ok(admission),
-            Decision::WaitsAsDelete(volume) => Box::pin(self.admit_delete(volume, log, bytes, deadline)).await,
+            Decision::WaitsAsDelete(volume) => {
+                let wait_max = if matches!(command, Command::Expire(_)) { EXPIRY_WAIT_MAX } else { LONG_WAIT };
+                Box::pin(self.admit_delete(volume, log, bytes, deadline.min(Instant::now() + wait_max))).await
+            }
             Decision::WaitsAsWrite(volume, slot) => {
                 Box::pin(self.admit_write(volume, bytes, slot, deadline)).await.map(Some)
             }
@@ -214,7 +219,7 @@ impl DiskSpace {
             let admission = volume.admit(Purpose::Delete, disk_bytes(bytes)).ok();
             if log.has_space_for(bytes, false) && (admission.is_some() || began.elapsed() >= FLOOR_WAIT_MAX) {
                 return Ok(admission);
-            } else if Instant::now() + POLL_INTERVAL >= deadline.min(began + LONG_WAIT) {
+            } else if Instant::now() + POLL_INTERVAL >= deadline {
                 return Err(Error::DiskFull);
             }
             self.shortage.notify_one();
