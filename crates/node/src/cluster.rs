@@ -45,7 +45,7 @@ pub(crate) struct Cluster {
     pub(crate) process: u64,
     /// This node's peer address as `host:port`. Empty on a node without peers.
     pub(crate) address: String,
-    /// Whether a cluster's only node has yet to look for its original at its registered address. It has no peer that would refuse a copy.
+    /// Whether a cluster's only voter has yet to look for its original at its registered address. It needs no peer's vote to lead.
     pub(crate) may_be_copy: AtomicBool,
     /// The durable Raft group.
     pub(crate) values: Group<DiskEngine>,

@@ -73,6 +73,12 @@ fn a_copy_of_a_single_node_never_serves() {
     assert!(count(&said, " fault CopyNodes") >= 4, "{said}");
 }
 
+#[test]
+fn a_copy_of_the_only_voter_never_serves_while_another_node_joins() {
+    let said = sim(&["--seeds", "4", "--nodes", "1", "--duration-ms", "4000", "--faults", "copy-nodes,newcomer"]);
+    assert!(count(&said, " fault CopyNodes") >= 1 && count(&said, " fault Newcomer") >= 1, "{said}");
+}
+
 /// Runs five seeds with many outages, and checks that these kinds of commands have waited through some.
 fn outlast(seed: &str, patience_ms: &str, kinds: &[&str]) {
     let faults = "--faults=kill,pause,isolate,stall-disk,delay-acks,lossy-network";

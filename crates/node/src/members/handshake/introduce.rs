@@ -39,7 +39,8 @@ pub(crate) struct Introducer {
 impl Introducer {
     /// Sends handshakes wherever they are needed, until the task is aborted.
     pub(crate) async fn run(self) {
-        if let [only] = &self.cluster.values.members().members[..]
+        let voters = Vec::from_iter(self.cluster.values.members().members.into_iter().filter(|it| it.is_voter));
+        if let [only] = &voters[..]
             && only.id.node == self.cluster.node
             && !["", &self.cluster.address].contains(&only.peer.address.as_str())
         {
