@@ -26,6 +26,9 @@ use crate::log::LocalLog;
 
 /// The pause before retrying an operation that failed on a full disk.
 const DISK_FULL_RETRY: Duration = Duration::from_secs(1);
+/// Before that, it tries so often, with this pause, while the history gives way. Writes are not refused meanwhile.
+const HISTORY_RETRIES: u32 = 10;
+const HISTORY_RETRY: Duration = Duration::from_millis(200);
 
 /// Returns whether the log's disk is full. Called for every proposal, so it must be fast.
 pub type DiskFull = Arc<dyn Fn() -> bool + Send + Sync>;
@@ -130,6 +133,20 @@ impl DiskSpace {
         self.majority_lacks_disk_space.swap(lacks_disk_space, Ordering::Relaxed) != lacks_disk_space
     }
 
+    /// Whether the history has space to give, with which the live data would fit. If `is_repeat`, it is asked for that, unless compaction
+    /// is freeing space.
+    fn ask_history(&self, is_repeat: bool) -> bool {
+        let mut may_help = false;
+        self.volume.iter().for_each(|volume| {
+            volume.note(|balance| {
+                may_help = balance.history > balance.step() && !balance.is_history_pinned && balance.may_grow(0);
+                balance.is_history_wanted |= may_help && is_repeat && !self.pace.is_compacting();
+            });
+        });
+        self.shortage.notify_one();
+        may_help
+    }
+
     /// Retries a storage operation for as long as it fails on a full disk. Meanwhile writes are refused, and the log
     /// releases its spare disk space. `on_full` is called when the disk is first found full.
     ///
@@ -142,6 +159,7 @@ impl DiskSpace {
         on_full: impl Fn(),
         mut attempt: impl FnMut() -> F,
     ) -> Result<T, E> {
+        let mut retries_left = HISTORY_RETRIES;
         loop {
             let outcome = attempt().await;
             let Some(path) = outcome.as_ref().err().and_then(E::full_disk) else {
@@ -150,12 +168,17 @@ impl DiskSpace {
                 }
                 return outcome;
             };
+            log.release_spare_space();
+            self.garbage.notify_one();
+            if retries_left > 0 && !self.is_store_full() && self.ask_history(retries_left < HISTORY_RETRIES) {
+                retries_left -= 1;
+                tokio::time::sleep(HISTORY_RETRY).await;
+                continue;
+            }
             if !self.is_store_full.swap(true, Ordering::Relaxed) {
                 tracing::error!(path, "disk full: writes are refused until there is room for {what}");
                 on_full();
             }
-            log.release_spare_space();
-            self.garbage.notify_one();
             tokio::time::sleep(DISK_FULL_RETRY).await;
         }
     }

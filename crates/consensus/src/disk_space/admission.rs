@@ -67,6 +67,10 @@ impl Pace {
         self.blocked_appends.load(Relaxed) > 0 || self.missing_bytes.load(Relaxed) > 0
     }
 
+    pub(super) fn is_compacting(&self) -> bool {
+        self.is_compacting.load(Relaxed)
+    }
+
     /// When a command of this size may go on. `None` if it need not wait.
     fn slot(&self, balance: &Balance, bytes: u64, deadline: Instant) -> Option<Instant> {
         /// Nothing writes this much in a few seconds, so a large volume costs no reading of the clock.
@@ -193,8 +197,7 @@ impl DiskSpace {
                 self.pace.missing_bytes.store(disk_bytes(bytes), Relaxed);
             }
             volume.note(|balance| {
-                let is_idle =
-                    !self.pace.is_compacting.load(Relaxed) && balance.held == 0 && balance.dirty < balance.step();
+                let is_idle = !self.pace.is_compacting() && balance.held == 0 && balance.dirty < balance.step();
                 let has_history = balance.history > balance.step() / 8 && !balance.is_history_pinned;
                 balance.is_history_wanted |= has_history && idle >= HISTORY_WAIT;
                 idle += if is_idle && !(has_history && idle >= HISTORY_WAIT) { POLL_INTERVAL } else { Duration::ZERO };
