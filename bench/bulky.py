@@ -6,12 +6,12 @@ import threading
 from typing import Any
 
 from isolation import (
+    MEMORY_BYTES,
     ALONE_S_MAX,
     NODES,
     QUIET_TENANTS,
-    InitCluster,
     Measurement,
-    memory_cap_bytes,
+    SmallCluster,
     table,
 )
 from report import Table
@@ -36,8 +36,8 @@ def listen(tenant: Tenant, stop: threading.Event) -> None:
 
 def run(context: Any) -> list[Table]:
     seconds, value, stop = min(context.arguments.isolation_seconds, SECONDS_MAX), "v" * VALUE_BYTES, threading.Event()
-    with InitCluster(context.scratch / "cluster") as cluster:
-        found = Measurement(context, memory_cap_bytes(cluster.settings))
+    with SmallCluster(context.scratch / "cluster") as cluster:
+        found = Measurement(context, MEMORY_BYTES)
         quiet = [cluster.tenant(f"quiet-{n}", cluster.nodes[n % NODES]) for n in range(QUIET_TENANTS)]
         leader = cluster.leader()
         follower = next(node for node in cluster.nodes if node is not leader)

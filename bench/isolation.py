@@ -20,16 +20,10 @@ from tenants import MIB, Careless, Quiet, Tenant, encode, loads, sending
 NODES, QUIET_TENANTS = 3, 100
 ALONE_S_MAX, RIVAL_S_MAX, MEMORY_POLL_S = 30, 120, 0.05
 SHARE_RATIO_MAX = 2
+MEMORY_BYTES, RIVAL_BYTES_MAX = 512 * MIB, 4_096 * MIB
 needs = ()
 
 Row = dict[str, Any]
-
-
-def memory_cap_bytes(settings: Row) -> int:
-    """The memory of a node whose pools are full, without the Cache, which no load uses."""
-    return (settings["values_dirty_bytes_max"] + settings["values_page_cache_bytes"] + 48 * 1024 * settings["connections_max"]
-            + 4 * settings["body_bytes_in_flight_max"] + settings.get("work_bytes_in_flight_max", 0)
-            + 3 * settings["answer_bytes_in_flight_max"] + 384 * MIB)
 
 
 class InitCluster(Cluster):
@@ -47,7 +41,7 @@ class InitCluster(Cluster):
 
     def spawn(self, node: Any) -> None:
         node.process = Process(node.name, [program("insid"), "run", "--config", node.config], node.config.with_suffix(".log"),
-                               ENVIRONMENT | {"INSIDB_METRICS_TENANTS_MAX": str(2 * QUIET_TENANTS)})
+                               self.environment | {"INSIDB_METRICS_TENANTS_MAX": str(2 * QUIET_TENANTS)})
 
     def ask(self, path: str, body: Row | None = None, is_complete: Callable[[Row], bool] = bool) -> Row:
         """Repeats an admin request, because a node under load may answer too late to be included."""
@@ -76,6 +70,14 @@ class InitCluster(Cluster):
             if found := re.fullmatch(r'insidb_tenant_(processor|waiting)_seconds_total{.*key_name="(.*)"}', name):
                 tenants.setdefault(found[2], {})[f"{found[1]}_us"] = seconds * 1e6
         return tenants
+
+
+class SmallCluster(InitCluster):
+    """The same, on nodes whose `memory` is MEMORY_BYTES."""
+
+    def spawn(self, node: Any) -> None:
+        self.environment = ENVIRONMENT | {"INSIDB_MEMORY": str(MEMORY_BYTES)}
+        super().spawn(node)
 
 
 class Measurement:
@@ -172,9 +174,10 @@ def run(context: Any) -> list[Table]:
     rival = Rival.find(context)
     _, files = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (files, files))
-    with InitCluster(context.scratch / "cluster") as cluster:
-        found = Measurement(context, memory_cap_bytes(cluster.settings))
+    with SmallCluster(context.scratch / "cluster") as cluster:
+        found = Measurement(context, MEMORY_BYTES)
         found.insidb(cluster)
+    found.cap_bytes = RIVAL_BYTES_MAX
     found.rival(rival)
     latencies = {f"{command} p{percent} ms": 1 for command in ("GET", "SET", "connect") for percent in (50, 99)}
     costs = {"busy connections": 0, "done": 0, "refused": 0, "processor s": 2, "waiting s": 2, "MiB held": 0, "open connections": 0}
