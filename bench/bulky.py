@@ -6,8 +6,8 @@ import threading
 from typing import Any
 
 from isolation import (
-    MEMORY_BYTES,
     ALONE_S_MAX,
+    MEMORY_BYTES,
     NODES,
     QUIET_TENANTS,
     Measurement,
