@@ -26,7 +26,7 @@ use crate::log::LocalLog;
 
 /// The pause before retrying an operation that failed on a full disk.
 const DISK_FULL_RETRY: Duration = Duration::from_secs(1);
-/// Before that, it tries so often, with this pause, while the history gives way. Writes are not refused meanwhile.
+/// While the history can give way, the operation is first retried this often, with this pause, and no write is refused.
 const HISTORY_RETRIES: u32 = 10;
 const HISTORY_RETRY: Duration = Duration::from_millis(200);
 
@@ -133,8 +133,8 @@ impl DiskSpace {
         self.majority_lacks_disk_space.swap(lacks_disk_space, Ordering::Relaxed) != lacks_disk_space
     }
 
-    /// Whether the history has space to give, with which the live data would fit. If `is_repeat`, it is asked for that, unless compaction
-    /// is freeing space.
+    /// Returns whether the live data would fit if the history gave way. If `is_repeat` and no compaction is running, it also asks the
+    /// history to give way.
     fn ask_history(&self, is_repeat: bool) -> bool {
         let mut may_help = false;
         self.volume.iter().for_each(|volume| {
@@ -147,8 +147,8 @@ impl DiskSpace {
         may_help
     }
 
-    /// Retries a storage operation for as long as it fails on a full disk. Meanwhile writes are refused, and the log
-    /// releases its spare disk space. `on_full` is called when the disk is first found full.
+    /// Retries a storage operation for as long as it fails on a full disk. Meanwhile the log releases its spare disk space.
+    /// If the history's space does not help, writes are refused, and `on_full` is called once.
     ///
     /// # Errors
     /// Any error of `attempt` other than a full disk.

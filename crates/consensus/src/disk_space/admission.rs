@@ -37,7 +37,7 @@ const RUNS_PER_HALVING: u32 = 8;
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// After this long, a command takes the space of the next higher priority, if it may.
 const FLOOR_WAIT_MAX: Duration = Duration::from_millis(250);
-/// A step of expiry waits no longer for the log. A read that has asked for it must have time left to settle the time instead.
+/// The longest wait of a step of expiry for space in the log. A read that submits the step needs the rest of its deadline to settle the time.
 const EXPIRY_WAIT_MAX: Duration = Duration::from_millis(300);
 /// A write that has waited this long while nothing was being freed finds the disk full, whatever the estimate of the live data says.
 const IDLE_WAIT_MAX: Duration = Duration::from_secs(1);
