@@ -139,7 +139,7 @@ impl DiskSpace {
         let mut may_help = false;
         self.volume.iter().for_each(|volume| {
             volume.note(|balance| {
-                may_help = balance.history > balance.step() && !balance.is_history_pinned && balance.may_grow(0);
+                may_help = balance.can_history_give_way() && balance.may_grow(0);
                 balance.is_history_wanted |= may_help && is_repeat && !self.pace.is_compacting();
             });
         });

@@ -198,7 +198,7 @@ impl DiskSpace {
             }
             volume.note(|balance| {
                 let is_idle = !self.pace.is_compacting() && balance.held == 0 && balance.dirty < balance.step();
-                let has_history = balance.history > balance.step() / 8 && !balance.is_history_pinned;
+                let has_history = balance.can_history_give_way();
                 balance.is_history_wanted |= has_history && idle >= HISTORY_WAIT;
                 idle += if is_idle && !(has_history && idle >= HISTORY_WAIT) { POLL_INTERVAL } else { Duration::ZERO };
                 balance.wanted = balance.wanted.max(disk_bytes(bytes));

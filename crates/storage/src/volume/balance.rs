@@ -117,6 +117,11 @@ impl Balance {
         self.headroom() <= (self.slack() / 4).max(self.wanted)
     }
 
+    /// Whether the history has space that is worth taking back.
+    pub fn can_history_give_way(&self) -> bool {
+        self.history > self.step() / 8 && !self.is_history_pinned
+    }
+
     /// What must be taken back before every reservation is backed by free space. A job that is under way may use the floor of writes.
     pub fn uncovered(&self) -> u64 {
         (self.above(Purpose::Delete) - self.claimed.cast_signed()).min(0).unsigned_abs()
