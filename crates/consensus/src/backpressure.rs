@@ -4,7 +4,7 @@
 //!    a checkpoint is due.
 //! 2. Before the engine exceeds its memory limit, proposals are made to wait. None is dropped. The last part of the
 //!    memory is a reserve, of which each scope gets a ration (`propose/fair_queue.rs`). So the tenant that has filled the engine
-//!    waits, and the others go on.
+//!    waits, and the others go on. If one large value has filled the engine, the reserve comes on top of that value.
 //! 3. Proposals resume gradually as the checkpoint progresses (`policy`).
 //! 4. On a full disk no checkpoint can finish, so waiting does not help. Waiting proposals then get
 //!    [`EngineCapacity::DiskFull`]: commands that free space (`disk_space.rs`) proceed, and all others are refused.
@@ -46,7 +46,7 @@ pub(crate) enum EngineCapacity {
 }
 
 /// How much memory the engine has for more writes.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Memory {
     Ample,
     /// Only the reserve is left.
@@ -61,6 +61,8 @@ pub(crate) struct Backpressure {
     policy: CheckpointPolicy,
     due: Notify,
     memory: watch::Sender<Memory>,
+    /// The fewest dirty bytes since memory was last ample. The reserve counts from there.
+    reserve_from: AtomicU64,
     /// When `memory` has last changed.
     changed_at: Mutex<Option<Instant>>,
     disk_space: DiskSpace,
@@ -74,6 +76,7 @@ impl Backpressure {
             policy,
             due: Notify::new(),
             memory: watch::Sender::new(Memory::Ample),
+            reserve_from: AtomicU64::new(u64::MAX),
             changed_at: Mutex::default(),
             disk_space: DiskSpace::new(log_disk_full),
             transfers: Transfers::new(u64::MAX),
@@ -208,14 +211,24 @@ impl Backpressure {
     /// Blocks or unblocks proposals according to the engine's memory use.
     pub(crate) fn update_capacity(&self, backlog: &Backlog) {
         self.disk_space.note_dirty(backlog.active_bytes + backlog.frozen_bytes - backlog.written_bytes);
-        let memory = match () {
-            () if !self.policy.has_capacity(backlog) => Memory::Exhausted,
-            () if self.policy.is_scarce(backlog) || self.transfers.is_any_behind() => Memory::Scarce,
-            () => Memory::Ample,
+        let update = |current: &mut Memory| {
+            let memory = self.memory_with(backlog);
+            std::mem::replace(current, memory) != memory
         };
-        if self.memory.send_if_modified(|current| std::mem::replace(current, memory) != memory) {
+        if self.memory.send_if_modified(update) {
             *self.changed_at.lock() = Some(Instant::now());
         }
+    }
+
+    fn memory_with(&self, backlog: &Backlog) -> Memory {
+        if !self.policy.is_scarce(backlog) {
+            self.reserve_from.store(u64::MAX, Ordering::Relaxed);
+            return if self.transfers.is_any_behind() { Memory::Scarce } else { Memory::Ample };
+        }
+        let dirty_bytes = backlog.active_bytes + backlog.frozen_bytes;
+        let used_bytes = dirty_bytes.saturating_sub(self.reserve_from.fetch_min(dirty_bytes, Ordering::Relaxed));
+        let has_reserve = used_bytes < self.policy.reserve_bytes() || self.policy.has_capacity(backlog);
+        if has_reserve { Memory::Scarce } else { Memory::Exhausted }
     }
 
     /// How long ago proposals last had to wait. That is zero while they do.
@@ -226,7 +239,7 @@ impl Backpressure {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use super::{Memory::*, *};
 
     fn backlog(active_bytes: u64, frozen_bytes: u64, written_bytes: u64) -> Backlog {
         Backlog { active_bytes, frozen_bytes, written_bytes }
@@ -244,6 +257,17 @@ mod tests {
             [(130, 0), (106, 0), (105, 0), (130, 24), (130, 25)].map(|(covered, active)| has_time(covered, active)),
             [true, true, false, true, false]
         );
+    }
+
+    #[test]
+    fn a_value_that_fills_the_engine_leaves_one_reserve_until_its_checkpoint_ends() {
+        let policy = CheckpointPolicy { applied_bytes: 400, interval: Duration::MAX, dirty_bytes_max: 1_600 };
+        let backpressure = Backpressure::new(policy, Arc::new(|| false));
+        let memory = |(active, frozen)| backpressure.memory_with(&backlog(active, frozen, 0));
+        for _ in 0..2 {
+            let states = [(10, 0), (1_700, 0), (1_750, 0), (49, 1_750), (50, 1_750), (50, 0)].map(memory);
+            assert_eq!(states, [Ample, Scarce, Scarce, Scarce, Exhausted, Ample]);
+        }
     }
 
     /// The memory limit here is only slightly above the checkpoint threshold.

@@ -36,9 +36,14 @@ impl CheckpointPolicy {
         u128::from(active_bytes) < u128::from(left_bytes / 4) + accepted_bytes
     }
 
-    /// Whether only the *reserve* is left of the engine's memory for more writes, and a checkpoint will free more.
+    /// The size of the *reserve*: the memory for small writes, while the tenants that write much wait for a checkpoint.
+    pub(crate) fn reserve_bytes(&self) -> u64 {
+        self.dirty_bytes_max / 16
+    }
+
+    /// Whether only the reserve is left of the engine's memory for more writes, and a checkpoint will free more.
     pub(crate) fn is_scarce(&self, backlog: &Backlog) -> bool {
-        let active_bytes = backlog.active_bytes.saturating_add(self.dirty_bytes_max / 16);
+        let active_bytes = backlog.active_bytes.saturating_add(self.reserve_bytes());
         (backlog.frozen_bytes > 0 || backlog.active_bytes >= self.applied_bytes)
             && !self.has_capacity(&Backlog { active_bytes, ..*backlog })
     }

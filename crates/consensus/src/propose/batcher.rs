@@ -63,7 +63,7 @@ impl<E: Engine> Batcher<E> {
             let mut permit = permit.expect("the semaphore is never closed");
             let capacity = self.backpressure.await_capacity().await;
             let term = self.stamping_term().await;
-            self.queue.ration(self.backpressure.is_rationed());
+            self.queue.ration(self.backpressure.is_rationed().then(|| self.backpressure.policy().reserve_bytes()));
             let now_ms = self.time.now_ms();
             let (stamp_ms, (mut entry, heavy)) = match self.appointments.take(now_ms) {
                 Some(command) => {

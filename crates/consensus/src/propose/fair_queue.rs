@@ -13,7 +13,8 @@
 //! A [landmark](state::command::Command::is_landmark) goes to the front of its entry. It waits for the next entry if this one already has a
 //! command of its queue.
 //!
-//! While the disk is behind (`backpressure.rs`), a tenant that has sent [`RATION_BYTES`] waits until it has caught up.
+//! While the disk is behind (`backpressure.rs`), the tenants share a reserve of memory. A tenant that has sent its *ration* of that waits
+//! until the disk has caught up, and so does a command that would take more than half of the reserve.
 
 use std::{
     collections::{HashMap, VecDeque},
@@ -45,8 +46,8 @@ const HEAVY_BYTES: usize = 128 * 1024;
 const HUGE_BYTES: usize = 4 << 20;
 /// A heavy command with less time left is refused, because its outcome would probably be unknown.
 const HEAVY_TIME_MIN: Duration = Duration::from_millis(50);
-/// The cost of one large value, or of two thousand small writes.
-const RATION_BYTES: usize = 1 << 20;
+/// A ration is a quarter of the reserve, and at most the cost of one large value or of two thousand small writes.
+const RATION_BYTES_MAX: usize = 1 << 20;
 /// How often a tenant that has used its ration, or has a huge command, checks whether it may go on.
 const RATION_POLL: Duration = Duration::from_millis(2);
 /// A tenant is alone once no other has written for this long.
@@ -101,17 +102,20 @@ pub(crate) struct FairQueue {
     rations: Rations,
 }
 
-/// The cost that each tenant has sent since rationing began. `None` without rationing.
+/// The size of the reserve, and the cost that each tenant has sent since rationing began. `None` without rationing.
 #[derive(Default)]
-struct Rations(Option<HashMap<ScopeId, usize>>);
+struct Rations(Option<(usize, HashMap<ScopeId, usize>)>);
 
 impl Rations {
-    fn is_used_up(&self, scope: Option<ScopeId>) -> bool {
-        self.0.as_ref().and_then(|sent| sent.get(&scope?)).is_some_and(|bytes| *bytes >= RATION_BYTES)
+    /// Whether the next command of this scope's queue must wait.
+    fn holds_back(&self, scope: Option<ScopeId>, queue: &ScopeQueue) -> bool {
+        let (Some((reserve_bytes, sent)), Some(scope)) = (&self.0, scope) else { return false };
+        queue.commands[0].bytes > reserve_bytes / 2
+            || sent.get(&scope).is_some_and(|bytes| *bytes >= RATION_BYTES_MAX.min(reserve_bytes / 4))
     }
 
     fn count(&mut self, scope: Option<ScopeId>, bytes: usize) {
-        if let (Some(sent), Some(scope)) = (&mut self.0, scope) {
+        if let (Some((_, sent)), Some(scope)) = (&mut self.0, scope) {
             *sent.entry(scope).or_default() += bytes;
         }
     }
@@ -124,9 +128,10 @@ impl FairQueue {
         Self { arriving, scopes, round, sorted, spare, last, shared_until, heavy, huge, rations }
     }
 
-    /// Begins or ends rationing.
-    pub(crate) fn ration(&mut self, is_rationed: bool) {
-        self.rations.0 = is_rationed.then(|| self.rations.0.take().unwrap_or_default());
+    /// Begins to ration a reserve of this size, or ends rationing.
+    pub(crate) fn ration(&mut self, reserve_bytes: Option<u64>) {
+        let new = |bytes| (usize::try_from(bytes).unwrap_or(usize::MAX), HashMap::new());
+        self.rations.0 = reserve_bytes.map(|bytes| self.rations.0.take().unwrap_or_else(|| new(bytes)));
     }
 
     /// Waits for a command that may be taken, or until rationing may have ended. Returns false if none is queued and all senders
@@ -161,14 +166,11 @@ impl FairQueue {
             self.sort(pending, now);
         }
         self.shared_until.take_if(|until| now >= *until);
+        self.refuse_late(now);
         if self.has_next(true)
             && let Ok(permit) = self.heavy.clone().try_acquire_owned()
         {
-            let mut heavy = self.take_up_to(1, true);
-            if let Some(late) = heavy.pop_if(|pending| pending.deadline < now + HEAVY_TIME_MIN) {
-                // The send fails only if the caller has stopped waiting.
-                drop(late.answer.send(Err(Error::Overloaded.into())));
-            }
+            let heavy = self.take_up_to(1, true);
             let huge =
                 heavy.iter().find(|it| it.bytes >= HUGE_BYTES).and_then(|_| self.huge.clone().try_acquire_owned().ok());
             return (heavy, Some((permit, huge)));
@@ -176,12 +178,25 @@ impl FairQueue {
         (self.take_up_to(BATCH_COMMANDS_MAX, false), None)
     }
 
+    /// Refuses the heavy commands that have too little time left, also those that may not go yet.
+    fn refuse_late(&mut self, now: Instant) {
+        let is_shared = self.shared_until.is_some();
+        let is_late =
+            |queue: &ScopeQueue| queue.is_heavy(is_shared) && queue.commands[0].deadline < now + HEAVY_TIME_MIN;
+        while self.scopes.values().any(is_late) {
+            let at = self.round.iter().position(|scope| is_late(&self.scopes[scope]));
+            self.round.rotate_left(at.expect("each queue is in the round"));
+            // The send fails only if the caller has stopped waiting.
+            self.pop().into_iter().for_each(|late| drop(late.answer.send(Err(Error::Overloaded.into()))));
+        }
+    }
+
     /// Whether the next command of any scope is heavy, or is light.
     fn has_next(&self, heavy: bool) -> bool {
         let is_shared = self.shared_until.is_some();
         let may_go = |queue: &ScopeQueue| !queue.is_huge(is_shared) || self.huge.available_permits() > 0;
         let is_next = |queue: &ScopeQueue| queue.is_heavy(is_shared) == heavy && may_go(queue);
-        self.scopes.iter().any(|(scope, queue)| is_next(queue) && !self.rations.is_used_up(*scope))
+        self.scopes.iter().any(|(scope, queue)| is_next(queue) && !self.rations.holds_back(*scope, queue))
     }
 
     /// Takes only heavy or only light commands, in the order of the round robin.
@@ -196,7 +211,7 @@ impl FairQueue {
             if queue.is_heavy(is_shared) != heavy
                 || (is_shared && queue.taken_bytes >= HEAVY_BYTES)
                 || (queue.is_huge(is_shared) && self.huge.available_permits() == 0)
-                || self.rations.is_used_up(scope)
+                || self.rations.holds_back(scope, queue)
                 || (is_landmark && queue.taken_bytes > 0)
             {
                 skipped.extend(self.round.pop_front());
@@ -327,16 +342,36 @@ mod tests {
 
     #[test]
     fn only_the_tenant_that_has_used_its_ration_waits() {
-        for bytes in [RATION_BYTES, RATION_BYTES / 64] {
+        for bytes in [RATION_BYTES_MAX, RATION_BYTES_MAX / 64] {
             let (queue, mut fair) = queue_of((0..100).map(|_| pending(1, bytes)));
-            fair.ration(true);
-            assert_eq!((0..100).map(|_| take(&mut fair).len()).sum::<usize>(), RATION_BYTES / bytes);
+            fair.ration(Some(16 << 20));
+            assert_eq!((0..100).map(|_| take(&mut fair).len()).sum::<usize>(), RATION_BYTES_MAX / bytes);
             queue.try_send(pending(2, bytes)).unwrap_or_else(|_| panic!("the queue is full"));
-            fair.ration(true);
+            fair.ration(Some(16 << 20));
             assert_eq!(take(&mut fair), [(2, bytes)]);
-            fair.ration(false);
+            fair.ration(None);
             assert_eq!(take(&mut fair)[0], (1, bytes));
         }
+    }
+
+    #[test]
+    fn no_tenant_takes_all_of_a_small_reserve() {
+        let small = (0..100).map(|_| pending(2, 64 << 10));
+        let (_queue, mut fair) = queue_of(small.chain([pending(1, 600 << 10)]));
+        fair.ration(Some(1 << 20));
+        assert_eq!(Vec::from_iter((0..100).flat_map(|_| take(&mut fair))), [(2, 64 << 10); 4]);
+        fair.ration(None);
+        assert_eq!(take(&mut fair), [(1, 600 << 10)]);
+    }
+
+    #[test]
+    fn a_heavy_command_that_is_held_back_is_refused_before_its_deadline() {
+        let (answer, mut answered) = oneshot::channel();
+        let late = PendingCommand { deadline: Instant::now(), answer, ..pending(1, HUGE_BYTES) };
+        let (_queue, mut fair) = queue_of([late, pending(1, 300), pending(2, 300)]);
+        fair.ration(Some(1 << 20));
+        assert_eq!(take(&mut fair), [(1, 300), (2, 300)]);
+        assert!(matches!(answered.try_recv(), Ok(Err(failed)) if failed.error == Error::Overloaded));
     }
 
     #[tokio::test]
