@@ -459,7 +459,7 @@ async fn crowd(node: &Node, begin: &[u8]) -> Vec<TcpStream> {
 
 #[tokio::test]
 async fn a_silent_crowd_keeps_no_peer_out_and_ends_no_connection_of_one() {
-    let ((ours, _), lenient) = (certificates(), derived(1, None));
+    let ((ours, _), lenient) = (certificates::certificates(), derived(1, None));
     lenient.plaintext().set_allowed(true);
     // An incomplete TLS record, and the start of the HTTP/2 preface.
     for (tls, begin) in [(Some(ours), &b"\x16\x03\x01\x02"[..]), (Some(lenient), b"PRI"), (None, b"\x16"), (None, b"")]

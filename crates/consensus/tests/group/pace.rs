@@ -108,15 +108,21 @@ async fn start(
     (group, backlog, has_begun, go_on)
 }
 
+/// Lets backpressure see that memory is scarce, and then that the active layer has grown beyond the reserve.
+async fn exhaust(group: &Group<Slow>, backlog: &Mutex<Backlog>, active_bytes: u64) {
+    group.submit(bump(), soon()).await.unwrap();
+    backlog.lock().unwrap().active_bytes = active_bytes;
+    // Backpressure polls the backlog, and admits writes until then.
+    while timeout(Duration::from_millis(100), group.submit(bump(), soon())).await.is_ok() {}
+}
+
 /// Like [`start`], in the middle of a checkpoint of 600,000 bytes. The allowance for new writes grows from 100,000 to
 /// 400,000 bytes with its progress, and 300,000 are used.
 async fn start_filled() -> (Group<Slow>, Arc<Mutex<Backlog>>, mpsc::Sender<End>) {
     let begin = Backlog { active_bytes: 400_000, ..Backlog::default() };
     let (group, backlog, has_begun, go_on) = start(begin, 300_000).await;
     tokio::task::spawn_blocking(move || has_begun.recv_timeout(Duration::from_secs(10))).await.unwrap().unwrap();
-    backlog.lock().unwrap().active_bytes = 300_000;
-    // This write is admitted, because backpressure has not seen the new backlog yet.
-    group.submit(bump(), soon()).await.unwrap();
+    exhaust(&group, &backlog, 300_000).await;
     (group, backlog, go_on)
 }
 
@@ -124,9 +130,8 @@ async fn start_filled() -> (Group<Slow>, Arc<Mutex<Backlog>>, mpsc::Sender<End>)
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn writes_go_on_when_memory_is_free_though_no_checkpoint_is_made() {
     let (group, backlog, _has_begun, _go_on) = start(Backlog::default(), u64::MAX).await;
-    *backlog.lock().unwrap() = Backlog { active_bytes: 500_000, frozen_bytes: 100_000, ..Backlog::default() };
-    // This write is admitted, because backpressure has not seen the new backlog yet.
-    group.submit(bump(), soon()).await.unwrap();
+    *backlog.lock().unwrap() = Backlog { active_bytes: 100_000, frozen_bytes: 100_000, ..Backlog::default() };
+    exhaust(&group, &backlog, 500_000).await;
     let mut waits = Box::pin(group.submit(bump(), soon()));
     assert!(timeout(Duration::from_millis(100), &mut waits).await.is_err(), "there is no room");
     *backlog.lock().unwrap() = Backlog::default();
@@ -177,17 +182,20 @@ async fn on_a_full_disk_waiting_writes_are_refused_and_vital_commands_go_on() {
 async fn the_reserve_of_memory_is_kept_for_those_who_write_little() {
     let (group, backlog, go_on) = start_filled().await;
     backlog.lock().unwrap().written_bytes = 410_000;
-    let large = || {
-        let writes = vec![Write::bump(Key::new(vec![b'k'; 1 << 20], 1 << 20).unwrap(), 1)];
-        Command::Writes(Writes { scope: ScopeId(uuid::Uuid::max()), ..Writes::of_root(writes, Mode::Plain) })
+    let submit = |scope, bytes| {
+        let writes = vec![Write::bump(Key::new(vec![b'k'; bytes], bytes).unwrap(), 1)];
+        let writes = Writes { scope: ScopeId(uuid::Uuid::from_u128(scope)), ..Writes::of_root(writes, Mode::Plain) };
+        group.submit(Command::Writes(writes), soon())
     };
-    group.submit(large(), soon()).await.unwrap();
-    let mut waits = Box::pin(group.submit(large(), soon()));
+    submit(7, 20_000).await.unwrap();
+    let (mut waits, mut large) = (Box::pin(submit(7, 20_000)), Box::pin(submit(8, 40_000)));
     assert!(timeout(Duration::from_millis(100), &mut waits).await.is_err(), "its ration is used up");
+    assert!(timeout(Duration::from_millis(100), &mut large).await.is_err(), "it would take most of the reserve");
     group.submit(bump(), soon()).await.unwrap();
-    // The large write has made a second checkpoint due, which may begin before the waiting write gets its turn.
+    // A second checkpoint may begin before the waiting writes get their turn.
     go_on.send(End::Written).unwrap();
     go_on.send(End::Written).unwrap();
     waits.await.unwrap();
+    large.await.unwrap();
     group.shutdown().await;
 }

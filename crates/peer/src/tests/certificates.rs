@@ -2,7 +2,7 @@
 
 use super::*;
 
-fn certificates() -> (PeerTls, PeerTls) {
+pub(super) fn certificates() -> (PeerTls, PeerTls) {
     let make = || {
         let key = rcgen::KeyPair::generate().unwrap();
         let mut ca = rcgen::CertificateParams::new(Vec::new()).unwrap();
