@@ -26,9 +26,10 @@ use crate::log::LocalLog;
 
 /// The pause before retrying an operation that failed on a full disk.
 const DISK_FULL_RETRY: Duration = Duration::from_secs(1);
-/// While the history can give way, the operation is first retried this often, with this pause, and no write is refused.
-const HISTORY_RETRIES: u32 = 10;
-const HISTORY_RETRY: Duration = Duration::from_millis(200);
+/// While the live data fits the volume, the operation is first retried this often, with this pause, and no write is refused. Space that
+/// the log, garbage or the history holds comes back within that time.
+const SHORTAGE_RETRIES: u32 = 10;
+const SHORTAGE_RETRY: Duration = Duration::from_millis(200);
 
 /// Returns whether the log's disk is full. Called for every proposal, so it must be fast.
 pub type DiskFull = Arc<dyn Fn() -> bool + Send + Sync>;
@@ -133,22 +134,19 @@ impl DiskSpace {
         self.majority_lacks_disk_space.swap(lacks_disk_space, Ordering::Relaxed) != lacks_disk_space
     }
 
-    /// Returns whether the live data would fit if the history gave way. If `is_repeat` and no compaction is running, it also asks the
-    /// history to give way.
-    fn ask_history(&self, is_repeat: bool) -> bool {
-        let mut may_help = false;
-        self.volume.iter().for_each(|volume| {
-            volume.note(|balance| {
-                may_help = balance.can_history_give_way() && balance.may_grow(0);
-                balance.is_history_wanted |= may_help && is_repeat && !self.pace.is_compacting();
-            });
-        });
+    /// Asks for space to be taken back, and returns false if that cannot help. The history gives way only if `is_repeat` and no
+    /// compaction is running.
+    fn ask_for_space(&self, is_repeat: bool) -> bool {
+        let Some(volume) = self.volume.as_ref().filter(|volume| volume.balance().may_grow(0)) else { return false };
+        if is_repeat && !self.pace.is_compacting() {
+            volume.note(|balance| balance.is_history_wanted |= balance.can_history_give_way());
+        }
         self.shortage.notify_one();
-        may_help
+        true
     }
 
     /// Retries a storage operation for as long as it fails on a full disk. Meanwhile the log releases its spare disk space.
-    /// If the history's space does not help, writes are refused, and `on_full` is called once.
+    /// Unless the shortage ends soon, writes are refused, and `on_full` is called once.
     ///
     /// # Errors
     /// Any error of `attempt` other than a full disk.
@@ -159,7 +157,7 @@ impl DiskSpace {
         on_full: impl Fn(),
         mut attempt: impl FnMut() -> F,
     ) -> Result<T, E> {
-        let mut retries_left = HISTORY_RETRIES;
+        let mut retries_left = SHORTAGE_RETRIES;
         loop {
             let outcome = attempt().await;
             let Some(path) = outcome.as_ref().err().and_then(E::full_disk) else {
@@ -170,9 +168,9 @@ impl DiskSpace {
             };
             log.release_spare_space();
             self.garbage.notify_one();
-            if retries_left > 0 && !self.is_store_full() && self.ask_history(retries_left < HISTORY_RETRIES) {
+            if retries_left > 0 && !self.is_store_full() && self.ask_for_space(retries_left < SHORTAGE_RETRIES) {
                 retries_left -= 1;
-                tokio::time::sleep(HISTORY_RETRY).await;
+                tokio::time::sleep(SHORTAGE_RETRY).await;
                 continue;
             }
             if !self.is_store_full.swap(true, Ordering::Relaxed) {

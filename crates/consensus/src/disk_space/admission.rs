@@ -298,6 +298,25 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
+    async fn a_checkpoint_without_space_refuses_writes_only_if_the_shortage_lasts_or_the_data_does_not_fit() {
+        for (stored, failures, is_refusing) in [(0, 10, false), (0, 11, true), (256 * MIB, 1, true)] {
+            let ((space, volume), was_full, mut attempts) = (space(), AtomicBool::new(false), 0);
+            volume.note(|balance| balance.stored = stored);
+            let attempt = || {
+                attempts += 1;
+                std::future::ready(if attempts > failures {
+                    Ok(())
+                } else {
+                    Err(storage::Error::DiskFull { path: "run".into() })
+                })
+            };
+            let on_full = || was_full.store(true, Relaxed);
+            space.retry_while_full("a checkpoint", &MemoryLog::default(), on_full, attempt).await.unwrap();
+            assert_eq!((was_full.into_inner(), space.is_full()), (is_refusing, false), "{stored}, {failures}");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
     async fn writes_get_slower_as_the_headroom_shrinks_and_deletes_do_not() {
         let (space, volume) = space();
         let mut times = Vec::new();
