@@ -61,7 +61,7 @@ pub(crate) struct Backpressure {
     policy: CheckpointPolicy,
     due: Notify,
     memory: watch::Sender<Memory>,
-    /// The fewest dirty bytes since memory was last ample. The reserve counts from there.
+    /// The lowest number of dirty bytes since memory was last ample. The use of the reserve is measured from that number.
     reserve_from: AtomicU64,
     /// When `memory` has last changed.
     changed_at: Mutex<Option<Instant>>,

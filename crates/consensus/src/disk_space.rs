@@ -27,7 +27,7 @@ use crate::log::LocalLog;
 /// The pause before retrying an operation that failed on a full disk.
 const DISK_FULL_RETRY: Duration = Duration::from_secs(1);
 /// While the live data fits the volume, the operation is first retried this often, with this pause, and no write is refused. Space that
-/// the log, garbage or the history holds comes back within that time.
+/// the log, garbage or the history holds usually comes back within that time.
 const SHORTAGE_RETRIES: u32 = 10;
 const SHORTAGE_RETRY: Duration = Duration::from_millis(200);
 
