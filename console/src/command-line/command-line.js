@@ -2,7 +2,7 @@
 /** @import { Client } from "../session/client.js" */
 /** @import { Screen } from "../main.js" */
 /** @import { Session } from "../session/session.js" */
-import { areStores, commandsPath, labels, VALUE_STORE } from "../session/databases.js";
+import { areStores, COMMAND_HEADERS, commandsPath, labels, VALUE_STORE } from "../session/databases.js";
 import { openDialog } from "../ui/dialog.js";
 import { div, h, render, span } from "../ui/dom.js";
 import { select as dropDown } from "../ui/fields.js";
@@ -29,7 +29,7 @@ export function commandLineScreen(session) {
 /** @type {(client: Client, store: StoreId, args: string[]) => Promise<string>} */
 async function execute(client, store, args) {
   const json = args.map((argument) => ({ base64: btoa(argument) }));
-  const options = { json, headers: { "Upstash-Encoding": "base64" }, isData: true, isOnce: true };
+  const options = { json, headers: COMMAND_HEADERS, isData: true, isOnce: true };
   const response = await client.send(commandsPath(store), options);
   const text = replyText(parseReply(await response.text()), /^(info|client|ping|type)$/i.test(args[0] ?? ""));
   const excess = text.length - REPLY_CHARS_MAX;

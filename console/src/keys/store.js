@@ -1,7 +1,7 @@
 // The data operations on one store. A write of a value names the revision that it replaces.
 /** @import { Client, Options } from "../session/client.js" */
 import { ApiError, apiUrl, hasCode, newIdempotencyKey } from "../session/client.js";
-import { commandsPath } from "../session/databases.js";
+import { COMMAND_HEADERS, NO_TOUCH, commandsPath } from "../session/databases.js";
 
 /**
  * @typedef {object} Entry
@@ -54,7 +54,8 @@ export class Store {
   /** @type {(key: string, signal?: AbortSignal) => Promise<Entry | undefined>} */
   async read(key, signal) {
     try {
-      const response = await this.client.send(`${this.id}/raw`, { query: { key }, isData: true, signal });
+      const options = { query: { key }, headers: NO_TOUCH, isData: true, signal };
+      const response = await this.client.send(`${this.id}/raw`, options);
       const ttlMs = response.headers.get("X-InsiDB-TTL-Ms");
       const expiresAtMs = ttlMs === null ? undefined : performance.now() + Number(ttlMs);
       const revision = Number(response.headers.get("X-InsiDB-Revision"));
@@ -68,8 +69,8 @@ export class Store {
 
   /** @type {(key: string, signal?: AbortSignal) => Promise<Entry | undefined>} */
   async #readCollection(key, signal) {
-    const json = { keys: [key], types: "all" };
-    const [found] = (await this.client.json(`${this.id}/get`, { json, isData: true, signal })).entries;
+    const options = { json: { keys: [key], types: "all" }, headers: NO_TOUCH, isData: true, signal };
+    const [found] = (await this.client.json(`${this.id}/get`, options)).entries;
     if (!found?.type) return this.read(key, signal);
     const expiresAtMs = found.ttl_ms && performance.now() + found.ttl_ms;
     return { key, revision: found.revision, expiresAtMs, value: new Uint8Array(), collection: found };
@@ -80,7 +81,7 @@ export class Store {
    * @type {(words: unknown[], options: Options) => Promise<any>}
    */
   async command(words, options) {
-    const request = { json: words, headers: { "Upstash-Encoding": "base64" }, isData: true, ...options };
+    const request = { json: words, headers: COMMAND_HEADERS, isData: true, ...options };
     const path = commandsPath(this.id) + (Array.isArray(words[0]) ? "/multi-exec" : "");
     const body = await this.client.json(path, request).catch(throwSentence);
     if (!Array.isArray(body)) return body.result;

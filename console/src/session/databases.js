@@ -41,3 +41,8 @@ export const commandsPath = (id) => (id === "vs" ? "redis/0" : id === "cache" ? 
 /** @type {(limits: Limits["max_limits"]) => string} */
 export const describeDatabases = ({ databases = 2, cache_databases: inCache = [1] }) =>
   inCache.length > 0 ? `${databases}, in the Cache: ${inCache.join(", ")}` : `${databases}, all durable`;
+
+/** The header that keeps a read from protecting its keys against eviction. */
+export const NO_TOUCH = { "X-InsiDB-No-Touch": "true" };
+/** The headers of a request with Redis commands. */
+export const COMMAND_HEADERS = { "Upstash-Encoding": "base64", ...NO_TOUCH };

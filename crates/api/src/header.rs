@@ -20,6 +20,8 @@ pub const IDEMPOTENT_REPLAYED: &str = "idempotent-replayed";
 pub const LEFT_OUT: &str = "x-insidb-left-out";
 /// In a request with Redis commands: `base64` asks for the strings of the replies in base64.
 pub const UPSTASH_ENCODING: &str = "upstash-encoding";
+/// In a read of the Cache: `true` keeps the read from counting as a use of its keys, as `CLIENT NO-TOUCH` does.
+pub const NO_TOUCH: &str = "x-insidb-no-touch";
 /// The request's id, on every answer and in the log.
 pub const REQUEST_ID: &str = "x-request-id";
 /// With "Disk usage limit exceeded": bytes in use.

@@ -78,7 +78,7 @@ response! {
 response! {
     /// The memory of one node, and the limits that follow from the smallest `memory` in its cluster. All sizes are in bytes.
     NodeMemory {
-        /// What its memory is used for: `cache`, `blocks`, `dirty_rows`, `requests` and `other`.
+        /// What its memory is used for: `cache`, `blocks`, `dirty_rows`, `requests`, `sockets` and `other`.
         used: BTreeMap<String, u64>,
         /// Those of these limits that it has: `budget`, `cache` (with overhead), `cache_data` (keys and values), `value` and `command`.
         limits: BTreeMap<String, u64>,

@@ -99,6 +99,11 @@ impl Settings {
 
     /// The client for all commands but `login`.
     pub(crate) fn client(&self, stdin: &mut Stdin) -> Result<Client, Failure> {
+        Ok(self.client_builder(stdin)?.build()?)
+    }
+
+    /// The settings of [`Settings::client`].
+    pub(crate) fn client_builder(&self, stdin: &mut Stdin) -> Result<Builder, Failure> {
         let mut settings = self.in_use()?;
         if settings.url.is_empty() && settings.admin_url.is_empty() {
             return Err(match self.listener {
@@ -107,7 +112,7 @@ impl Settings {
             });
         }
         let key = stdin.secret(key_of(&mut settings)?)?;
-        Ok(builder(&settings, self.json)?.key(key).build()?)
+        Ok(builder(&settings, self.json)?.key(key))
     }
 
     /// The settings of all layers, merged.

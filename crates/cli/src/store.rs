@@ -166,7 +166,8 @@ impl List {
 }
 
 pub(crate) async fn run_values(command: ValueCommand, session: &mut Session) -> Result<Exit, Failure> {
-    let client = session.settings.client(&mut session.stdin)?;
+    let is_export = matches!(command, ValueCommand::Common(Command::Export(_)));
+    let client = session.settings.client_builder(&mut session.stdin)?.no_touch(is_export).build()?;
     let values = client.values();
     match (command, session.settings.database) {
         (ValueCommand::Common(command), Some(number)) => {
@@ -193,7 +194,8 @@ pub(crate) async fn run_values(command: ValueCommand, session: &mut Session) -> 
 }
 
 pub(crate) async fn run_cache(command: Command, session: &mut Session) -> Result<Exit, Failure> {
-    let client = session.settings.client(&mut session.stdin)?;
+    let is_export = matches!(command, Command::Export(_));
+    let client = session.settings.client_builder(&mut session.stdin)?.no_touch(is_export).build()?;
     run(command, (&client, &client.cache()), session).await
 }
 

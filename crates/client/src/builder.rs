@@ -24,6 +24,7 @@ pub struct Builder {
     timeout: Duration,
     connect_timeout: Duration,
     answer_bytes_max: usize,
+    is_no_touch: bool,
     policy: Policy,
     rate_limit_wait: Option<RateLimitWait>,
 }
@@ -42,6 +43,7 @@ impl Default for Builder {
             timeout: Duration::from_secs(15),
             connect_timeout: Duration::from_secs(3),
             answer_bytes_max: 1 << 30,
+            is_no_touch: false,
             policy: Policy { tries_max: 4, backoff: Duration::from_millis(50), wait_max: Duration::from_secs(5) },
             rate_limit_wait: None,
         }
@@ -142,6 +144,12 @@ impl Builder {
         Self { answer_bytes_max: bytes_max, ..self }
     }
 
+    /// Whether reads of the Cache leave the order of eviction as it is, which suits monitors and copies. Default: false.
+    #[must_use]
+    pub fn no_touch(self, is_no_touch: bool) -> Self {
+        Self { is_no_touch, ..self }
+    }
+
     /// Builds the client. It does not connect yet.
     ///
     /// # Errors
@@ -152,7 +160,7 @@ impl Builder {
         let tls = tls::config(self.ca_pem.as_deref(), &[public.as_slice(), &private].concat())?;
         let http = reqwest::Client::builder()
             .tls_backend_preconfigured(tls)
-            .default_headers(headers(self.key.as_deref())?)
+            .default_headers(headers(self.key.as_deref(), self.is_no_touch)?)
             // `transport` follows redirects itself, because it knows which hosts may receive the API key. Proxies from
             // the environment are ignored, so that the client connects to the database directly.
             .redirect(reqwest::redirect::Policy::none())
@@ -180,9 +188,12 @@ impl Builder {
 /// connection has an unknown outcome.
 const POOL_IDLE: Duration = Duration::from_secs(10);
 
-fn headers(key: Option<&str>) -> Result<HeaderMap, ConfigError> {
+fn headers(key: Option<&str>, is_no_touch: bool) -> Result<HeaderMap, ConfigError> {
     let mut headers = HeaderMap::new();
     headers.insert(ACCEPT, HeaderValue::from_static("application/json, application/problem+json"));
+    if is_no_touch {
+        headers.insert(api::header::NO_TOUCH, HeaderValue::from_static("true"));
+    }
     if let Some(key) = key {
         let mut value = HeaderValue::from_str(&format!("Bearer {key}")).map_err(|_| ConfigError::Key)?;
         value.set_sensitive(true);

@@ -290,7 +290,11 @@ impl<'a> Command<'a> {
             Op::Pop(pop) | Op::TryPop(pop) => _ = pop.run(None, tx, reply)?,
             Op::Publish(publish) => {
                 let is_sharded = publish.kind == crate::channels::Kind::Shard;
-                publish.run(tx.context.host.receivers(tx.scope(), is_sharded, publish.channel), tx, reply)?
+                publish.run(
+                    tx.context.host.receivers(&tx.context.caller.entity, is_sharded, publish.channel),
+                    tx,
+                    reply,
+                )?
             }
             Op::Select(number) => {
                 tx.database = select(tx.databases(), number.clone()?)?;
@@ -315,7 +319,7 @@ impl<'a> Command<'a> {
         if self.spec.uses_database() {
             tx.databases().admit(tx.database)?;
         }
-        (tx.counts_lookups, tx.is_taking) = (self.spec.is_readonly(), self.spec.access == Access::Takes);
+        (tx.lookups, tx.is_taking) = (self.spec.lookups, self.spec.access == Access::Takes);
         tx.reads.iter_mut().for_each(|reads| reads.record(self.keys(), self.spec.is_readonly()));
         Ok(tx)
     }

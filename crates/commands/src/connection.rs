@@ -76,6 +76,8 @@ pub enum Local<'a> {
     SetLibraryName(&'a str),
     /// `CLIENT SETINFO LIB-VER`
     SetLibraryVersion(&'a str),
+    /// `CLIENT NO-TOUCH`
+    NoTouch(bool),
     /// `CLIENT GETREDIR`
     GetRedirect,
     /// `CLIENT TRACKINGINFO`
@@ -148,6 +150,11 @@ pub(crate) fn caching(args: Args<'_>) -> Control<'_> {
 pub(crate) fn reply(args: Args<'_>) -> Result<Control<'_>, Error> {
     let modes = [("ON", Replying::On), ("OFF", Replying::Off), ("SKIP", Replying::SkipsNext)];
     choice(args[2], modes).map(Control::Reply).ok_or(Error::SYNTAX)
+}
+
+/// `CLIENT NO-TOUCH <ON | OFF>`
+pub(crate) fn no_touch(args: Args<'_>) -> Result<Local<'_>, Error> {
+    choice(args[2], [("ON", true), ("OFF", false)]).map(Local::NoTouch).ok_or(Error::SYNTAX)
 }
 
 /// `CLIENT SETNAME name`

@@ -41,8 +41,8 @@ pub trait Host: Sync {
     fn record_access(&self, scope: ScopeId, key: &Key);
     /// Whether a watcher on any node gets the values of this key.
     fn has_watcher(&self, store: Store, scope: ScopeId, key: &Key) -> bool;
-    /// The number of subscriptions on this node that match a channel.
-    fn receivers(&self, scope: ScopeId, is_sharded: bool, channel: &[u8]) -> usize;
+    /// The number of subscriptions that match a channel.
+    fn receivers(&self, tenant: &Entity, is_sharded: bool, channel: &[u8]) -> usize;
     /// The most connections that a tenant may have to this node.
     fn connections_max(&self, tenant: &Entity) -> u64;
 
@@ -194,6 +194,8 @@ pub struct Figures {
     pub evicted_keys: u64,
     /// The bytes that count against the quota of each store.
     pub used_bytes: [u64; 2],
+    /// What the overhead of its rows adds to that in the Cache, once the Cache fills up.
+    pub cache_overhead_bytes: u64,
     /// The keys in each store.
     pub keys: [u64; 2],
     /// The memory that its requests have reserved. The root key gets all uses of the node's memory, and its limits.

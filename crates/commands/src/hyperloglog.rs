@@ -46,6 +46,7 @@ impl Op<'_> {
             }
         };
         let key = tx.key(key)?;
+        tx.lookups.are_counted = false;
         let old = tx.get(&key)?;
         replace(tx, key, &old, sketch.encode()).map(drop)
     }

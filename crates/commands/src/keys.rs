@@ -14,6 +14,7 @@ use self::{
 use crate::{
     Database,
     arguments::{Args, bounded, integer, is},
+    cluster::Slots,
     database::select,
     error::{Abort, Done, Error},
     options::Options,
@@ -178,7 +179,7 @@ impl Op<'_> {
                 answer.write(set_pairs(pairs, must_exist, expiry, tx)?.then_some(1), reply)
             }
             Self::Move(key, number) => reply.count(move_key(key, select(tx.databases(), number)?, tx)?),
-            Self::Count => reply.count(tx.count()?),
+            Self::Count => reply.count(tx.count()? * u64::from(tx.context.slots.is_none_or(Slots::counts_keys))),
             Self::Random => reply.optional(scan::random_key(tx)?.as_deref()),
             Self::Matching(pattern) => scan::matching(pattern, tx, reply)?,
             Self::Scan(cursor, scan) => scan.run(cursor, tx, reply)?,

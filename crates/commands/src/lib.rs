@@ -61,6 +61,7 @@ pub mod inspect;
 mod keys;
 mod libraries;
 mod lists;
+mod lookups;
 mod members;
 pub mod notifications;
 mod options;

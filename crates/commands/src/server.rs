@@ -2,7 +2,6 @@
 
 use resp::reply::Sink;
 use state::{
-    api_keys::Caller,
     ids::{ScopeId, Store},
     limits::Limit,
 };
@@ -12,7 +11,7 @@ use crate::{
     cluster,
     error::Error,
     glob,
-    host::{Figures, Host},
+    host::Figures,
     notifications,
     options::Options,
     transaction::{Context, Transaction},
@@ -116,7 +115,7 @@ fn write_memory(tx: &Transaction<'_>, reply: &mut dyn Sink) -> Result<(), Error>
     if !caller.rights.may_read(b"") {
         return Err(Error::NOT_PERMITTED);
     }
-    let (store, figures) = (Quotas::of(caller, host).memory as usize, host.figures(&caller.entity, false)?);
+    let (store, figures) = (Quotas::of(tx).memory as usize, host.figures(&caller.entity, false)?);
     let (bytes, keys) = (figures.used_bytes[store], figures.keys[store]);
     let counts = [
         ("peak.allocated", bytes),
@@ -145,7 +144,7 @@ fn write_settings(patterns: Args<'_>, tx: &Transaction<'_>, reply: &mut dyn Sink
     let Figures { port, slow_log, .. } = tx.context.host.figures(&tx.context.caller.entity, false)?;
     let [port, slow_us, slow_entries] =
         [port.into(), slow_log.0.as_micros(), slow_log.1 as u128].map(|it| it.to_string());
-    let Quotas { memory_bytes, policy, .. } = Quotas::of(tx.context.caller, tx.context.host);
+    let Quotas { memory_bytes, policy, .. } = Quotas::of(tx);
     let (memory_bytes, value_bytes_max) = (memory_bytes.to_string(), tx.value_bytes_max().to_string());
     let databases = tx.databases().layout().count().to_string();
     let connections_max = tx.context.host.connections_max(&tx.context.caller.entity).to_string();
@@ -176,7 +175,7 @@ fn write_settings(patterns: Args<'_>, tx: &Transaction<'_>, reply: &mut dyn Sink
     Ok(())
 }
 
-/// The caller's quotas, and its eviction policy under the name that Redis uses. The root key has no quotas and reports
+/// The caller's quotas, and the selected database's eviction policy under the name that Redis uses. The root key has no quotas and reports
 /// 0, which Redis clients read as unlimited.
 struct Quotas {
     /// The store that stands for Redis's memory: the Cache, unless it has none of the tenant's databases.
@@ -187,7 +186,8 @@ struct Quotas {
 }
 
 impl Quotas {
-    fn of(Caller { entity, .. }: &Caller, host: &dyn Host) -> Self {
+    fn of(tx: &Transaction<'_>) -> Self {
+        let (entity, host) = (&tx.context.caller.entity, tx.context.host);
         let quota = |bytes| if entity.scope == ScopeId::ROOT { 0 } else { bytes };
         let uses_cache = entity.databases.layout().iter().any(|database| database.store() == Store::Cache);
         let (memory, limit) =
@@ -196,7 +196,11 @@ impl Quotas {
             memory,
             memory_bytes: quota(entity.limits[limit].min(if uses_cache { host.cache_bytes_max() } else { u64::MAX })),
             disk_bytes: quota(entity.limits[Limit::BytesOnDisk]),
-            policy: if uses_cache && entity.limits.evicts() { "allkeys-lru" } else { "noeviction" },
+            policy: if tx.database.store() == Store::Cache && entity.limits.evicts() {
+                "allkeys-lru"
+            } else {
+                "noeviction"
+            },
         }
     }
 }

@@ -44,6 +44,10 @@ impl Op<'_> {
                 names.iter().try_for_each(|name| set.get(name).map(|found| reply.count(found.is_some())))?;
             }
             Self::Pop(count) => {
+                if !set.is_empty() && count.is_some_and(|count| count >= set.len()) {
+                    // Valkey then reads the whole set.
+                    tx.count_lookup(true);
+                }
                 let before = set.copy();
                 let popped = draw(&before, count.unwrap_or(1).cast_signed(), Shape::Set, tx)?;
                 remove_all(&mut set, &popped)?;

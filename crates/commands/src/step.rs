@@ -51,7 +51,7 @@ pub enum Part {
     /// The reply to a command that concerns the connection or its node, and was executed there. Without a reply, the step
     /// ends with [`Outcome::Continue`].
     Answered(#[serde(with = "serde_bytes")] Vec<u8>),
-    /// A `PUBLISH`, with the number of its receivers on the connection's node.
+    /// A `PUBLISH`, with the number of its receivers, as the connection's node has counted them.
     Publish(Arguments, usize),
     /// One attempt of a blocking pop. It replies null if it must wait.
     Pop(Arguments, Waiter),

@@ -161,7 +161,7 @@ impl Host for Node {
         key.as_bytes().starts_with(b"watched")
     }
 
-    fn receivers(&self, _: ScopeId, _: bool, _: &[u8]) -> usize {
+    fn receivers(&self, _: &state::api_keys::Entity, _: bool, _: &[u8]) -> usize {
         0
     }
 

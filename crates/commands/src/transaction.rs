@@ -29,8 +29,10 @@ use self::{
 pub(crate) use self::{entry::Entry, text::Text};
 use crate::{
     Database,
+    cluster::Slots,
     error::{Abort, Done, Error},
     host::Host,
+    lookups::{Lookups, Touch},
     seen::Seen,
     tracking::Reads,
     views::Views,
@@ -72,12 +74,27 @@ pub struct Context<'a> {
     pub published_before: u64,
     /// Whether a pop leaves elements to blocked clients, and ends with [`Abort::Overtakes`].
     pub yields_to_waiters: bool,
+    /// Whether the connection's reads leave the order of eviction as it is.
+    pub is_no_touch: bool,
+    /// For a cluster client: the slots of its node. Listings then leave out what the client gets from other nodes.
+    pub slots: Option<&'a Slots>,
 }
 
 impl<'a> Context<'a> {
     /// The context of a command that only reads, on the node that received it.
     pub fn for_reading(host: &'a dyn Host, views: &'a Views, caller: &'a Caller, work: &'a Work<'a>) -> Self {
-        Self { host, views, batch: None, caller, work, clock_skew_ms: 0, published_before: 0, yields_to_waiters: false }
+        Self {
+            host,
+            views,
+            batch: None,
+            caller,
+            work,
+            clock_skew_ms: 0,
+            published_before: 0,
+            yields_to_waiters: false,
+            is_no_touch: false,
+            slots: None,
+        }
     }
 }
 
@@ -86,16 +103,16 @@ pub struct Transaction<'a> {
     pub(crate) context: Context<'a>,
     /// The database that commands read and write now.
     pub database: Database,
-    /// The lookups of read-only commands that found their key.
+    /// The counted lookups that found their key.
     pub hits: u64,
-    /// The lookups of read-only commands that did not.
+    /// The counted lookups that did not.
     pub misses: u64,
     /// The store that `FLUSHDB` has emptied, if any.
     pub flushed: Option<Store>,
     /// Set by a caller who wants to know the keys that are read.
     pub reads: Option<Reads>,
-    /// Whether the current command only reads, so that its lookups count as hits and misses.
-    pub(crate) counts_lookups: bool,
+    /// What the lookups of the current command count as.
+    pub(crate) lookups: Lookups,
     /// Whether the current command delivers or removes members.
     pub(crate) is_taking: bool,
     /// What the commands have done to collections.
@@ -131,7 +148,7 @@ impl<'a> Transaction<'a> {
             misses: 0,
             flushed: None,
             reads: None,
-            counts_lookups: false,
+            lookups: Lookups::default(),
             is_taking: false,
             edits: Default::default(),
             absent_keys: 0,
@@ -187,9 +204,19 @@ impl<'a> Transaction<'a> {
         if self.has_read_newer && self.database.store() == older { Err(Abort::NeedsAlignment(older)) } else { Ok(()) }
     }
 
-    fn count_lookup(&mut self, is_hit: bool) {
-        if self.counts_lookups {
-            *(if is_hit { &mut self.hits } else { &mut self.misses }) += 1;
+    pub(crate) fn count_lookup(&mut self, is_hit: bool) {
+        *(if is_hit { &mut self.hits } else { &mut self.misses }) += 1;
+    }
+
+    /// Counts a hit or a miss, and records a use of the key for eviction.
+    fn note_lookup(&mut self, key: &Key, is_hit: bool) {
+        let (Lookups { are_counted, touch }, Context { caller, host, is_no_touch, .. }) = (self.lookups, self.context);
+        if are_counted {
+            self.count_lookup(is_hit);
+        }
+        let is_use = is_hit && (touch == Touch::Always || (touch == Touch::Usually && !is_no_touch));
+        if is_use && self.database.store() == Store::Cache && caller.entity.limits.evicts() {
+            host.record_access(self.scope(), key);
         }
     }
 
@@ -244,21 +271,25 @@ impl<'a> Transaction<'a> {
 
     /// Reads a key for its type, size or expiry. The entry may lack its value.
     pub(crate) fn peek(&mut self, key: &Key) -> Result<Option<Entry>, Abort> {
+        self.find(key).inspect(|entry| self.note_lookup(key, entry.is_some()))
+    }
+
+    /// As [`Transaction::peek`], for a key that the command writes or has looked up already. This is no hit, no miss and no use.
+    pub(crate) fn find(&mut self, key: &Key) -> Result<Option<Entry>, Abort> {
         self.permit_read(key.as_bytes())?;
         self.check_order(Some(key))?;
         let (views, batch, place) = (self.context.views, self.context.batch, (self.database.store(), self.scope()));
         let entry = if batch.is_none() {
-            views.get(place.0, place.1, key)?.map(Entry::of).transpose()?.inspect(|_| self.record_access(key))
+            views.get(place.0, place.1, key)?.map(Entry::of).transpose()?
         } else if let Some(row) = self.rows().get(key) {
             row.entry.clone()
         } else {
             let row = Row { was_read: true, ..Row::find(views, batch, place, key)? };
-            let entry = row.entry.clone().inspect(|_| self.record_access(key));
+            let entry = row.entry.clone();
             self.count_added(key.as_bytes().len());
             self.rows_to_grow()?.insert(key.clone(), row);
             entry
         };
-        self.count_lookup(entry.is_some());
         self.context.work.item(entry.as_ref().map_or(0, |entry| entry.value().len()))?;
         Ok(entry)
     }
@@ -283,19 +314,14 @@ impl<'a> Transaction<'a> {
                 (needs_entry, found) = (value.is_none(), value.inspect(|value| reply.bytes(value)).map(<[u8]>::len));
             })?;
             if !needs_entry {
-                found.map_or_else(|| reply.null(), |_| self.record_access(key));
-                self.count_lookup(found.is_some());
+                if found.is_none() {
+                    reply.null();
+                }
+                self.note_lookup(key, found.is_some());
                 return self.context.work.item(found.unwrap_or(0));
             }
         }
         self.get_string(key).map(|entry| reply.optional(entry.as_ref().map(Entry::value)))
-    }
-
-    /// Records a read of the Cache, if the scope allows eviction.
-    fn record_access(&self, key: &Key) {
-        if self.database.store() == Store::Cache && self.context.caller.entity.limits.evicts() {
-            self.context.host.record_access(self.scope(), key);
-        }
     }
 
     /// The type of a key that a listing has returned. This is neither an access nor a condition of the commit.
@@ -327,7 +353,7 @@ impl<'a> Transaction<'a> {
 
     /// Whether the key still has this version. If so, that becomes a condition of the batch.
     pub(crate) fn is_unchanged(&mut self, key: &Key, seen: Seen) -> Result<bool, Abort> {
-        let entry = self.peek(key)?;
+        let entry = self.find(key)?;
         self.watched.push(self.database.store());
         match self.rows().get(key).map(|row| row.base) {
             Some(Base::View(now)) => Ok(now.until(self.next_deadline(entry)?) == seen),
@@ -378,7 +404,7 @@ impl<'a> Transaction<'a> {
 
     /// Gives the key, if it exists, no expiry or that of a key that was read, as [`Transaction::put`] does.
     pub(crate) fn set_expiry(&mut self, key: &Key, expires_at_ms: Option<u64>) -> Done {
-        self.peek(key)?;
+        self.find(key)?;
         if let Some(row) = self.rows().get_mut(key)
             && let Some(entry) = &mut row.entry
         {

@@ -65,7 +65,7 @@ pub use group_time::TimeFile;
 pub use membership::{Basis, ChangeError, Member, Members};
 pub use propose::{
     hold::{HoldFor, HoldOffer, WriteHold},
-    memory_limit::MemoryNeed,
+    memory_limit::{MemoryNeed, Promises},
 };
 pub use scheduler::{Rest, Scheduler, Timer};
 pub use types::MemberChange;

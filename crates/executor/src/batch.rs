@@ -353,11 +353,17 @@ impl Batch {
             clock_skew_ms: job.origin.clock_skew_ms(),
             published_before: request.published_before,
             yields_to_waiters: now + YIELDING_TIME_MIN < job.deadline,
+            is_no_touch: request.is_no_touch,
             ..Context::for_reading(host, &self.views, &self.caller.caller, &work)
         };
         let mut transaction = Transaction::new(context, database);
         transaction.reads = request.is_observed.then(Reads::default);
-        let (effects, outcome) = step.run(&mut transaction, &mut response.replies, request.version)?;
+        let done = step.run(&mut transaction, &mut response.replies, request.version);
+        if matches!(done, Err(Abort::Error(_)) | Ok((_, Err(_)))) {
+            response.hits += transaction.hits;
+            response.misses += transaction.misses;
+        }
+        let (effects, outcome) = done?;
         let Transaction { database: selected, hits, misses, flushed, reads, .. } = transaction;
         let outcome = match outcome {
             Ok(outcome) => outcome,

@@ -9,6 +9,7 @@ use service::{AnyReader, Error, Service};
 use state::{
     api_keys::Entity,
     ids::{ScopeId, Store},
+    limits::Limit,
     space::Space,
 };
 use tokio::time::Instant;
@@ -37,7 +38,7 @@ struct Expiries {
 
 /// What a node keeps for `INFO`.
 pub(crate) struct Info {
-    run_id: u64,
+    pub(crate) run_id: u64,
     /// The last counts of expiring keys in large stores, and until when each is cached.
     counts: Mutex<HashMap<(Store, ScopeId), (Expiring, Instant)>>,
 }
@@ -81,6 +82,11 @@ impl Info {
             };
             if let AnyReader::Cache(reader) = &reader {
                 figures.evicted_keys = reader.evicted_keys(scope)?;
+                let quota_bytes =
+                    tenant.limits[Limit::BytesInMemory].min(service.capacity().map_or(u64::MAX, |it| it.cache_bytes));
+                let used_bytes =
+                    service.cache_used_bytes(scope, if scope == ScopeId::ROOT { 0 } else { quota_bytes })?;
+                figures.cache_overhead_bytes = used_bytes.saturating_sub(usage.bytes);
             }
             if !counts_expiring || usage.keys == 0 {
                 continue;

@@ -43,8 +43,8 @@ impl Host for Executor {
         self.service.feed(store).is_some_and(|feed| feed.needs_value(scope, key.as_bytes()))
     }
 
-    fn receivers(&self, scope: ScopeId, is_sharded: bool, channel: &[u8]) -> usize {
-        self.hubs.receivers(scope, if is_sharded { Kind::Shard } else { Kind::Channel }, channel)
+    fn receivers(&self, tenant: &Entity, is_sharded: bool, channel: &[u8]) -> usize {
+        self.count_receivers(tenant, if is_sharded { Kind::Shard } else { Kind::Channel }, channel)
     }
 
     fn connections_max(&self, tenant: &Entity) -> u64 {

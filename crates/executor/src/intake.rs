@@ -56,6 +56,9 @@ pub(crate) async fn serve_peers(executor: Weak<Executor>, mut inbox: UnboundedRe
                 Some((executor, (Message::Invalidate(message), _))) => {
                     Some(wire::encode(&executor.receive_invalidations(message)))
                 }
+                Some((executor, (Message::Subscriptions(announcement), _))) => {
+                    Some(wire::encode(&executor.hubs.remote.receive(announcement)))
+                }
                 None => None,
             }));
         }));

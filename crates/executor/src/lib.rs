@@ -25,6 +25,7 @@
 
 use std::{
     cell::RefCell,
+    pin::pin,
     sync::{Arc, atomic::AtomicU64},
 };
 
@@ -51,6 +52,7 @@ pub use self::{
     summons::Summons,
 };
 
+mod announcer;
 mod batch;
 mod blind;
 mod blocked;
@@ -124,7 +126,9 @@ impl Executor {
             routes: redirects::Routes::default(),
             wait_queues,
         });
-        tokio::spawn(intake::serve_peers(Arc::downgrade(&executor), inbox));
+        let announcing = announcer::run(Arc::downgrade(&executor), executor.hubs.changes.clone());
+        let serving = intake::serve_peers(Arc::downgrade(&executor), inbox);
+        tokio::spawn(async { _ = futures_util::future::select(pin!(serving), pin!(announcing)).await });
         executor
     }
 

@@ -58,9 +58,12 @@ pub struct Request {
     /// The database of each step, unless all have `database`. They are of one store. This travels after those.
     #[serde(skip)]
     pub databases: Vec<Database>,
-    /// The scripts that are stored with the first commit. This travels last.
+    /// The scripts that are stored with the first commit. This travels next.
     #[serde(skip)]
     pub scripts: Vec<Source>,
+    /// As [`Context::is_no_touch`](commands::Context::is_no_touch). This travels last.
+    #[serde(skip)]
+    pub is_no_touch: bool,
     /// Whether all steps [are blind](Step::is_blind). Each node finds that out itself.
     #[serde(skip)]
     pub is_blind: bool,
@@ -125,6 +128,7 @@ impl Request {
             reply_bytes: 0,
             databases: Vec::new(),
             scripts: Vec::new(),
+            is_no_touch: false,
             is_blind: false,
             plain: None,
             held_bytes: 0,

@@ -17,13 +17,15 @@ use crate::request::{Ended, Failure, Progress, Request, Response, Timing};
 pub(crate) enum Message {
     /// Requests for the leader, each with the milliseconds until its deadline. The caller is the hash of an API key, or `None` for
     /// the root key. A [`Trailer`] follows. Then come three lists with an item for each request: its commit time and whether it is observed,
-    /// whether it is patient and its reply bytes, and its databases and new scripts. A last list may say which of the new scripts are
-    /// loaded. A script that the message has called before has no text.
+    /// whether it is patient and its reply bytes, and its databases and new scripts. Two last lists may say which of the new scripts are
+    /// loaded, and which requests touch no key. A script that the message has called before has no text.
     Execute(Option<ApiKeyHash>, Vec<(Request, u64)>),
     /// A question about this node's subscribers.
     Census(pubsub::Question),
     /// Invalidations for a connection of this node.
     Invalidate(Invalidations),
+    /// The sender's subscriptions (feature level 11). The response says whether this node has all earlier announcements.
+    Subscriptions(pubsub::Announcement),
 }
 
 #[derive(Serialize, Deserialize)]
@@ -74,8 +76,11 @@ pub(crate) fn encode_requests(caller: Option<ApiKeyHash>, requests: Vec<(Request
     let memory = Vec::from_iter(all().map(|it| (it.is_patient, it.reply_bytes)));
     let databases = Vec::from_iter(all().map(|it| (it.databases.clone(), it.scripts.clone())));
     let loaded = Vec::from_iter(all().flat_map(|it| &it.scripts).map(|source| source.is_loaded));
+    let no_touch = Vec::from_iter(all().map(|it| it.is_no_touch));
     let mut bytes = encode(&(Message::Execute(caller, requests), trailer, times, memory, databases));
-    if loaded.contains(&true) {
+    if no_touch.contains(&true) {
+        bytes.extend(encode(&(loaded, no_touch)));
+    } else if loaded.contains(&true) {
         bytes.extend(encode(&loaded));
     }
     bytes
@@ -97,7 +102,9 @@ pub(crate) fn decode_message(bytes: &[u8]) -> Option<(Message, Option<u64>)> {
     visit_repeats(requests, Source::clone_from);
     let ((Trailer { sent_unix_ms, progress }, times, memory, mut databases), rest) =
         postcard::take_from_bytes::<Parts>(rest).ok()?;
-    let loaded = postcard::from_bytes::<Vec<bool>>(rest).unwrap_or_default();
+    let (loaded, rest) = postcard::take_from_bytes::<Vec<bool>>(rest).unwrap_or_default();
+    let no_touch = postcard::from_bytes::<Vec<bool>>(rest).unwrap_or_default();
+    requests.iter_mut().zip(no_touch).for_each(|((request, _), is_no_touch)| request.is_no_touch = is_no_touch);
     databases
         .iter_mut()
         .flat_map(|(_, scripts)| scripts)

@@ -198,6 +198,10 @@ pub async fn told_to_stop(shutdown: &mut watch::Receiver<bool>) {
     drop(shutdown.wait_for(|stop| *stop).await);
 }
 
+/// Without this limit, the kernel keeps megabytes for each client that does not read, and a container's limit counts them. It may add one
+/// segment of 64 KiB.
+const UNSENT_BYTES_MAX: u32 = 32 << 10;
+
 /// Sets the options of a connection's socket.
 ///
 /// # Errors
@@ -205,6 +209,7 @@ pub async fn told_to_stop(shutdown: &mut watch::Receiver<bool>) {
 pub fn tune(socket: &TcpStream) -> io::Result<()> {
     // Replies are small and written in one piece, so Nagle's algorithm would only delay them.
     socket.set_nodelay(true)?;
+    platform::limit_unsent_bytes(socket, UNSENT_BYTES_MAX)?;
     // Keepalive detects a machine that has died, even if the protocol has no idle timeout.
     let keepalive = TcpKeepalive::new().with_time(KEEPALIVE_AFTER).with_interval(KEEPALIVE_INTERVAL);
     SockRef::from(socket).set_tcp_keepalive(&keepalive)

@@ -13,7 +13,7 @@
 //! | --- | --- |
 //! | building blocks | `timing`, `stepper`, `migration`, `data_dir`, `scratch`, `volume`, `rate_limit`, `cache_group` |
 //! | the shared view | `cluster` |
-//! | protocols among the nodes | `lease`, `feature_level`, `settings`, `health`, then `renewal`, `members`, `rate_shares` |
+//! | protocols among the nodes | `lease`, `feature_level`, `settings`, `health`, then `key_use`, `renewal`, `members`, `rate_shares` |
 //! | the dispatcher | `peer_service` |
 //! | wiring | `start`, `tasks` |
 
@@ -23,6 +23,7 @@ pub mod data_dir;
 mod expiry;
 mod feature_level;
 mod health;
+pub mod key_use;
 pub mod lease;
 pub mod members;
 pub mod migration;

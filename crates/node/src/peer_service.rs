@@ -43,6 +43,7 @@ use crate::{
     data_dir::format::Format,
     feature_level,
     health::HealthReports,
+    key_use::KeyUse,
     lease::{barrier, leadership::Leadership},
     members::{admin::Admin, admission, handshake::accept::Handshakes, preferred::Preference, removal, transfer},
     program,
@@ -79,6 +80,8 @@ pub struct PeerService {
     pub(crate) inbox: OnceLock<mpsc::UnboundedSender<Forwarded>>,
     /// A weak reference, because the reporter owns this service.
     pub(crate) reporter: OnceLock<Weak<dyn Reporter>>,
+    /// The use of the Cache's keys.
+    pub key_use: Arc<KeyUse>,
     /// The callers that this node refuses.
     pub turned_away: Arc<TurnedAway>,
 }
@@ -255,6 +258,11 @@ impl PeerService {
                 )
                 .await
             }
+            Ask::KeysUsed(uses) => {
+                self.key_use.receive(uses);
+                Told::Done
+            }
+            Ask::UsePage(from) => Told::UsePage(self.key_use.page(from).await),
             Ask::Shares(report) => shares.answer(leadership, report).await.unwrap_or_else(|| cluster.not_leader()),
         }
     }

@@ -20,6 +20,7 @@ use crate::{
     expiry::Expiry,
     feature_level,
     health::{HealthReports, disk_full_watch},
+    key_use,
     lease::{held::HeldLease, leadership::Leadership},
     members::{
         admin::Admin,
@@ -69,6 +70,7 @@ impl Shared {
             has_highest_level: Default::default(),
             inbox: Default::default(),
             reporter: Default::default(),
+            key_use: Default::default(),
             turned_away: Default::default(),
             leadership,
             cluster,
@@ -183,6 +185,7 @@ impl Tasks {
         self.step_values(cluster, Restores { cache: cluster.cache.clone(), is_archived, opened: Default::default() });
         self.spawn(feature_level::raise(cluster.clone(), peer_service.format.clone()));
         self.spawn(watched::run(cluster.clone()));
+        self.spawn(key_use::run(cluster.clone(), peer_service.key_use.clone()));
         self.spawn(settings::declare(cluster.clone()));
         if options.is_preferred {
             self.spawn(preferred::claim(cluster.clone(), peer_service.clone(), lease.clone()));

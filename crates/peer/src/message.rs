@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use state::{
     hash::StateHash,
     ids::{NodeId, ScopeId, Store},
+    kv::Fingerprint,
 };
 use uuid::Uuid;
 
@@ -89,6 +90,10 @@ pub enum Ask {
     Prefer(NodeId),
     /// Tells the leader of the sender's volume (feature level 11).
     Volume(VolumeReport),
+    /// Tells of keys in the Cache that were used on the sender, oldest first (feature level 11).
+    KeysUsed(Vec<(ScopeId, Vec<(Fingerprint, Access)>)>),
+    /// Asks what the node knows about the use of keys, from this scope and key on (feature level 11).
+    UsePage((ScopeId, Fingerprint)),
 }
 
 /// A node's reply to an [`Ask`].
@@ -148,6 +153,39 @@ pub enum Told {
     Report(Opaque),
     /// To [`Ask::Presence`].
     Presence(Presence),
+    /// To [`Ask::UsePage`].
+    UsePage(UsePage),
+}
+
+/// How a key was used.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Access {
+    /// It existed, and was read.
+    Read,
+    /// It was created or changed.
+    Write,
+}
+
+/// Some of the tables in which a node remembers the use of keys (`key_use.rs` in `node`).
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct UsePage {
+    /// The tables, or parts of them.
+    pub parts: Vec<UsePart>,
+    /// Where the next page begins, unless this is the last.
+    pub next: Option<(ScopeId, Fingerprint)>,
+}
+
+/// A part of one scope's table.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct UsePart {
+    /// The scope.
+    pub scope: ScopeId,
+    /// The size of the whole table.
+    pub buckets: usize,
+    /// Its clock.
+    pub tick: u16,
+    /// The keys, each with its last use.
+    pub entries: Vec<(Fingerprint, u16)>,
 }
 
 /// What a Sentinel must know about a node.

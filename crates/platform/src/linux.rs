@@ -4,7 +4,7 @@ use std::{
     fs::{self, File},
     io::{self, IoSliceMut},
     os::{
-        fd::{AsRawFd, OwnedFd},
+        fd::{AsFd, AsRawFd, OwnedFd},
         linux::net::SocketAddrExt,
         unix::{
             fs::{FileExt, MetadataExt},
@@ -160,6 +160,14 @@ pub fn resident_bytes() -> Option<usize> {
     let mut line = [0; 64];
     let length = STATM.as_ref().ok()?.read_at(&mut line, 0).ok()?;
     Some(str::from_utf8(&line[..length]).ok()?.split(' ').nth(1)?.parse::<usize>().ok()? * page_size())
+}
+
+/// Makes a TCP socket take no more data while it has so many bytes that it cannot send yet. The data in flight does not count.
+///
+/// # Errors
+/// If the connection has ended.
+pub fn limit_unsent_bytes(socket: &impl AsFd, bytes: u32) -> io::Result<()> {
+    socket2::SockRef::from(socket).set_tcp_notsent_lowat(bytes)
 }
 
 /// How long each thread of this process has run, and how long it has waited for a processor, by its id.

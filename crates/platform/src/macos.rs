@@ -123,6 +123,15 @@ pub fn resident_bytes() -> Option<usize> {
     None
 }
 
+/// POSIX has no such limit.
+///
+/// # Errors
+/// Never.
+#[cfg(not(target_os = "linux"))]
+pub fn limit_unsent_bytes(_: &impl std::os::fd::AsFd, _: u32) -> io::Result<()> {
+    Ok(())
+}
+
 /// The system does not tell how long threads wait for a processor.
 #[cfg(not(target_os = "linux"))]
 pub fn thread_times() -> Vec<(u64, [Duration; 2])> {

@@ -17,7 +17,7 @@ use tokio::sync::mpsc;
 
 pub(crate) use self::relay::CatchUp;
 use self::{relay::Relay, tracked::Trackers};
-use crate::{Closed, Kind, Name, STEPS_PER_YIELD, mailbox::Mailbox, matches};
+use crate::{Changes, Closed, KINDS, Kind, Name, Remote, STEPS_PER_YIELD, mailbox::Mailbox, matches};
 
 mod relay;
 pub(crate) mod route;
@@ -35,6 +35,10 @@ pub(crate) type Mailboxes = BTreeMap<u64, Arc<Mailbox>>;
 #[derive(Default)]
 pub struct Hubs {
     by_scope: Mutex<HashMap<ScopeId, Weak<Hub>>>,
+    /// What this node has yet to announce.
+    pub changes: Arc<Changes>,
+    /// The subscriptions of the other nodes.
+    pub remote: Remote,
 }
 
 /// The subscribers of one scope. They own it, so the hub and its relay end when the last of them leaves.
@@ -42,6 +46,7 @@ pub(crate) struct Hub {
     pub(crate) scope: ScopeId,
     index: Mutex<Index>,
     pub(crate) relay: mpsc::UnboundedSender<CatchUp>,
+    changes: Arc<Changes>,
     memory: Arc<Pool>,
     /// The scope's share of `memory`.
     memory_used: Arc<ScopeInFlight>,
@@ -84,6 +89,7 @@ impl Hubs {
             scope,
             index: Mutex::default(),
             relay,
+            changes: self.changes.clone(),
             memory: service.in_flight.subscription_bytes.clone(),
             memory_used: caller.meter.in_flight.clone(),
         };
@@ -99,10 +105,25 @@ impl Hubs {
         Ok(hub)
     }
 
+    /// Whether the node has no subscriber.
+    pub fn is_empty(&self) -> bool {
+        self.by_scope.lock().values().all(|hub| hub.strong_count() == 0)
+    }
+
+    /// Has all subscriptions announced again.
+    pub fn note_all(&self) {
+        let hubs: Vec<_> = self.by_scope.lock().values().filter_map(Weak::upgrade).collect();
+        for (hub, kind) in hubs.iter().flat_map(|hub| KINDS.map(|kind| (hub, kind))) {
+            for (name, mailboxes) in hub.index().of(kind) {
+                self.changes.note((hub.scope, kind), name.clone(), mailboxes.len());
+            }
+        }
+    }
+
     /// The numbers of channels, patterns and sharded channels that have subscribers on this node.
     pub fn counts(&self, scope: ScopeId) -> [usize; 3] {
         let hub = self.find(scope);
-        [Kind::Channel, Kind::Pattern, Kind::Shard].map(|kind| hub.as_ref().map_or(0, |hub| hub.index().of(kind).len()))
+        KINDS.map(|kind| hub.as_ref().map_or(0, |hub| hub.index().of(kind).len()))
     }
 
     /// The number of subscriptions on this node that match a channel. It leaves out the patterns that are not reached
@@ -143,6 +164,23 @@ impl Hub {
         !index.has_ended
     }
 
+    pub(crate) fn subscribe(&self, kind: Kind, name: Name, (id, mailbox): (u64, &Arc<Mailbox>)) {
+        let mut index = self.index();
+        let mailboxes = index.of(kind).entry(name.clone()).or_default();
+        mailboxes.insert(id, mailbox.clone());
+        self.changes.note((self.scope, kind), name, mailboxes.len());
+    }
+
+    pub(crate) fn unsubscribe(&self, kind: Kind, name: &Name, id: u64) {
+        let mut index = self.index();
+        let Some(mailboxes) = index.of(kind).get_mut(name) else { return };
+        mailboxes.remove(&id);
+        self.changes.note((self.scope, kind), name.clone(), mailboxes.len());
+        if mailboxes.is_empty() {
+            index.of(kind).remove(name);
+        }
+    }
+
     /// Reserves the memory of one subscription.
     pub(crate) fn reserve(&self, name: &[u8]) -> Result<Reservation, commands::Error> {
         let mut reserved = Reservation::new(&self.memory, Some(self.memory_used.clone()));
@@ -181,12 +219,5 @@ impl Index {
     /// The channels or patterns after `last`, in order. A task that has yielded resumes its scan with this.
     pub(crate) fn after(&mut self, kind: Kind, last: Option<Name>) -> impl Iterator<Item = (&Name, &Mailboxes)> {
         self.of(kind).range((last.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded))
-    }
-
-    pub(crate) fn remove(&mut self, kind: Kind, name: &[u8], id: u64) {
-        let all = self.of(kind);
-        if all.get_mut(name).is_some_and(|mailboxes| mailboxes.remove(&id).is_some() && mailboxes.is_empty()) {
-            all.remove(name);
-        }
     }
 }

@@ -27,18 +27,23 @@ pub use self::{
         tracked::{Footprint, Tracked},
     },
     mailbox::{Closed, Delivery, Encoded, Mailbox},
+    remote::{Announcement, Changes, Remote},
     subscriptions::Subscriptions,
 };
 
 mod census;
 mod hub;
 mod mailbox;
+mod remote;
 mod subscriptions;
 
 /// The most steps that one pattern may take to match one channel.
 const MATCH_STEPS_MAX: usize = 1 << 24;
 /// A task that matches patterns yields after this many steps.
 const STEPS_PER_YIELD: usize = 1 << 16;
+
+/// All kinds of subscription.
+const KINDS: [Kind; 3] = [Kind::Channel, Kind::Pattern, Kind::Shard];
 
 /// Both stores.
 const STORES: [Store; 2] = [Store::Values, Store::Cache];

@@ -70,6 +70,11 @@ impl Encoded {
         Self { tail: Vec::new(), channel: 0..0, key: None, database: None, arrived_at: Instant::now(), reserved: None }
     }
 
+    /// The key of a keyspace notification.
+    pub fn notified_key(&self) -> Option<&Key> {
+        self.database.and(self.key.as_ref())
+    }
+
     pub(crate) fn channel(&self) -> &[u8] {
         &self.tail[self.channel.clone()]
     }

@@ -13,12 +13,11 @@ use tokio::{
 };
 
 use crate::{
-    Closed, Kind, Name, STORES,
+    Closed, KINDS, Kind, Name, STORES,
     hub::{CatchUp, Hub, Hubs, tracked::Tracked},
     mailbox::{Cause, Delivery, Mailbox},
 };
 
-const KINDS: [Kind; 3] = [Kind::Channel, Kind::Pattern, Kind::Shard];
 /// How often a subscriber is checked while its node has no lease, or if its API key has an expiry.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -130,7 +129,7 @@ impl Subscriptions {
             let name = Name::from(*name);
             if reserved.is_some_and(|reserved| self.names[kind as usize].insert(name.clone(), reserved).is_none()) {
                 self.hearing_notifications += usize::from(kind.hears_notifications(&name));
-                self.hub.index().of(kind).entry(name).or_default().insert(self.id, self.mailbox.clone());
+                self.hub.subscribe(kind, name, (self.id, &self.mailbox));
             }
             self.count_beside(kind)
         };
@@ -139,9 +138,9 @@ impl Subscriptions {
 
     /// Ends a subscription, if there is one.
     pub fn remove(&mut self, kind: Kind, name: &[u8]) {
-        if self.names[kind as usize].remove(name).is_some() {
-            self.hearing_notifications -= usize::from(kind.hears_notifications(name));
-            self.hub.index().remove(kind, name, self.id);
+        if let Some((name, _)) = self.names[kind as usize].remove_entry(name) {
+            self.hearing_notifications -= usize::from(kind.hears_notifications(&name));
+            self.hub.unsubscribe(kind, &name, self.id);
         }
     }
 
@@ -219,7 +218,7 @@ fn check_may_wait(service: &Service) -> Result<(), Error> {
 impl Drop for Subscriptions {
     fn drop(&mut self) {
         for kind in KINDS {
-            fair::paced(self.names(kind)).for_each(|name| self.hub.index().remove(kind, name, self.id));
+            fair::paced(self.names(kind)).for_each(|name| self.hub.unsubscribe(kind, name, self.id));
         }
         let mut index = self.hub.index();
         index.members.remove(&self.id);

@@ -431,7 +431,7 @@ impl Serving<'_> {
         if self.pipeline.take_early(&mut self.input) {
             return Ok(Received::Input);
         }
-        if self.input.is_empty() && self.redis.service.in_flight.body_bytes.is_budget_full() {
+        if self.input.is_empty() && self.redis.service.in_flight.budget.is_full() {
             self.release_buffers(true);
         }
         self.input.reserve(self.read_bytes);

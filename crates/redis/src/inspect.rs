@@ -127,6 +127,7 @@ pub(super) fn fields(connection: &Connection, own: Option<&Session>) -> String {
         ('x', queued_commands.is_some()),
         ('b', waits_for == "element"),
         ('t', connection.is_tracking),
+        ('T', own.is_some_and(|session| session.is_no_touch)),
     ];
     let flags = String::from_iter(flags.into_iter().filter_map(|(flag, is_set)| is_set.then_some(flag)));
     format!(

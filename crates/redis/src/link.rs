@@ -11,6 +11,7 @@ use std::{future::pending, io, time::Duration};
 
 use futures_util::FutureExt;
 use host::listen::Stream;
+use service::ledger::Budget;
 use timing::{OUTAGE_PAUSE, REQUEST_TIME_MAX};
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
@@ -151,20 +152,21 @@ async fn write_and_read(
     (early, account): (&mut EarlyInput, Option<Account<'_>>),
     stall_max: Duration,
 ) -> io::Result<Option<usize>> {
-    let (mut reader, mut writer) = tokio::io::split(stream);
+    let ((mut reader, mut writer), budget) = (tokio::io::split(stream), account.and_then(|(pool, _)| pool.budget()));
+    let _stalled = budget.map(Budget::count_stalled_socket);
     tokio::select! {
             biased;
             written = write_some(&mut writer, bytes) => written.map(Some),
             flooded = read_until_flooded(&mut reader, early, account, stall_max) => flooded.map(|()| None),
-    () = until_budget_is_full(account) => Err(io::Error::new(io::ErrorKind::OutOfMemory, "the client does not read its replies, and the node's `memory` is full")),
+    () = until_budget_is_full(budget) => Err(io::Error::new(io::ErrorKind::OutOfMemory, "the client does not read its replies, and the node's `memory` is full")),
     }
 }
 
 /// The buffers of a connection have no reservation. So thousands of clients that do not read can only be closed.
-async fn until_budget_is_full(account: Option<Account<'_>>) {
+async fn until_budget_is_full(budget: Option<&Budget>) {
     loop {
         sleep(STALL_WHEN_FULL_MAX).await;
-        if account.is_some_and(|(pool, _)| pool.is_budget_full()) {
+        if budget.is_some_and(Budget::is_full) {
             return;
         }
     }

@@ -39,6 +39,8 @@ pub struct Commands {
     pub is_atomic: bool,
     /// Whether commands that may write are refused.
     pub is_readonly: bool,
+    /// Whether they run as after `CLIENT NO-TOUCH ON`.
+    pub is_no_touch: bool,
     /// Identifies the request, if it has an idempotency key.
     pub once: Option<Once>,
 }
@@ -62,13 +64,13 @@ impl Redis {
     }
 
     async fn collect_replies(&self, commands: Commands) -> Result<Executed, service::Error> {
-        let Commands { caller, client, database, commands, held, is_atomic, is_readonly, once } = commands;
+        let Commands { caller, client, database, commands, held, is_atomic, is_readonly, is_no_touch, once } = commands;
         let per_second = caller.caller.entity.limits[Limit::RatePerSecond];
         let rate_limited = || over_rate_limit(per_second, if is_atomic { commands.len() } else { 1 });
         let peer = (Ipv4Addr::UNSPECIFIED, 0).into();
         let mut session = Session::new(&self.service, self.service.open_connection(peer, "http").0, peer);
         (session.caller, session.database, session.request_bytes) = (Some(caller), database, held.bytes());
-        (session.client, session.is_http) = (client, true);
+        (session.client, session.is_http, session.is_no_touch) = (client, true, is_no_touch);
         let reserved = Reservation::new(&self.service.in_flight.answer_bytes, session.scope_in_flight().cloned());
         let mut pipeline = Pipeline::new(self, Transport::Collected(Collected::new(reserved).into()), session);
         pipeline.recorder.traffic.input_bytes = commands.iter().flatten().flatten().map(|arg| arg.len() as u64).sum();

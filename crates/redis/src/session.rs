@@ -9,7 +9,12 @@ use std::{
     time::Duration,
 };
 
-use commands::{Capacity, Database, Sizes, client_library::ClientLibrary, tracking::Tracking};
+use commands::{
+    Capacity, Database, Sizes,
+    client_library::ClientLibrary,
+    cluster::{self, Slots},
+    tracking::Tracking,
+};
 use executor::{Error, Patience};
 use host::listen::Dialed;
 use pubsub::Subscriptions;
@@ -64,6 +69,11 @@ pub(super) struct Session {
     pub(super) has_used_cache: bool,
     /// Whether the last `SELECT` was refused. Some clients then go on as if it had succeeded.
     pub(crate) lacks_database: bool,
+    /// For a cluster client: the slots of this node at its last listing, and when it last subscribed or got messages.
+    pub(super) listed_slots: Option<Slots>,
+    pub(super) notified_slots: Option<Slots>,
+    /// Set by `CLIENT NO-TOUCH`.
+    pub(super) is_no_touch: bool,
     pub(super) name: String,
     pub(super) library: ClientLibrary,
     pub(super) watched: Watch,
@@ -130,6 +140,9 @@ impl Session {
             database: Database::default(),
             has_used_cache: false,
             lacks_database: false,
+            listed_slots: None,
+            notified_slots: None,
+            is_no_touch: false,
             name: String::new(),
             library: ClientLibrary::default(),
             watched: Watch::default(),
@@ -157,6 +170,11 @@ impl Session {
     /// The authenticated caller.
     pub(super) fn caller(&self) -> Result<&Arc<KnownCaller>, Error> {
         self.caller.as_ref().ok_or(Error::NoAuth)
+    }
+
+    /// Whether the client takes this node for a part of a Redis Cluster, and adds up what the nodes report.
+    pub(super) fn is_cluster_client(&self) -> bool {
+        !self.is_http && self.caller.as_ref().is_some_and(|known| cluster::is_shown(&known.caller.entity))
     }
 
     /// Checks the client's address, and that of its relay.

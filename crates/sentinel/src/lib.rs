@@ -27,8 +27,8 @@ mod probe;
 mod replies;
 mod roster;
 mod session;
-mod shard;
 mod table;
+mod topology;
 
 /// How long a stopping node waits to announce the next master.
 const ANNOUNCEMENT_WAIT_MAX: Duration = Duration::from_secs(1);

@@ -23,6 +23,8 @@ pub(crate) struct Node {
     pub(crate) open_ports: OpenPorts,
     /// How long ago it answered.
     pub(crate) silence: Duration,
+    /// Whether the last question to it has failed.
+    pub(crate) has_failed: bool,
     /// Set by [`pass_over`].
     pub(crate) is_passed_over: bool,
 }
@@ -39,6 +41,11 @@ impl Node {
 
     pub(crate) fn serves_both(&self) -> bool {
         self.serves_values() && self.presence.serves_cache
+    }
+
+    /// Some cluster clients give up if they cannot connect to a master, so a node loses its slot at the first doubt.
+    pub(crate) fn may_have_slots(&self) -> bool {
+        self.serves_values() && !self.has_failed && !self.is_passed_over
     }
 
     /// Whether any running node can connect to this node's Redis port. `None` if none of them knows.
@@ -106,6 +113,7 @@ mod tests {
                 .map(|other| (NodeId(other), letters.contains(&format!("+{other}"))))
                 .collect(),
             silence: if letters.contains('d') { DOWN_AFTER } else { Duration::ZERO },
+            has_failed: false,
             is_passed_over: false,
         };
         let (mut nodes, start) = (Vec::from_iter((0..).zip(nodes).map(node)), Instant::now());

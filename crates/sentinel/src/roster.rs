@@ -87,6 +87,7 @@ struct State {
 struct Other {
     presence: Presence,
     answered_at: Instant,
+    has_failed: bool,
     open_ports: OpenPorts,
     port: Port,
 }
@@ -94,7 +95,13 @@ struct Other {
 impl Other {
     fn new(node: NodeId) -> Self {
         let (open_ports, port) = Default::default();
-        Self { presence: Presence { node, ..Presence::default() }, answered_at: Instant::now(), open_ports, port }
+        Self {
+            presence: Presence { node, ..Presence::default() },
+            answered_at: Instant::now(),
+            has_failed: false,
+            open_ports,
+            port,
+        }
     }
 }
 
@@ -122,6 +129,7 @@ impl Roster {
                 let told = peers.peers().ask(&peers.address_of(member), &Ask::Presence, ANSWER_TIME_MAX).await;
                 let (node, others) = (member.id.node, &mut self.state.lock().others);
                 let other = others.entry(node).or_insert_with(|| Other::new(node));
+                other.has_failed = !matches!(told, Ok(Told::Presence(_)));
                 if let Ok(Told::Presence(presence)) = told
                     && presence.node == node
                 {
@@ -184,6 +192,7 @@ impl Roster {
             presence: other.presence.clone(),
             open_ports: other.open_ports.clone(),
             silence: other.answered_at.elapsed(),
+            has_failed: other.has_failed,
             is_passed_over: false,
         });
         let own = own.map(|presence| Node { presence, open_ports, ..Node::default() });

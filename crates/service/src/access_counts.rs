@@ -1,4 +1,4 @@
-//! Reports reads of the Cache to the log, for scopes that allow eviction.
+//! Reports reads of the Cache to the log, for scopes that allow eviction, until the cluster has feature level 11.
 //!
 //! Reads do not go through the log, but all replicas must evict the same keys. So each node collects the keys that it has read, and
 //! periodically submits them in a command that raises their access counts.
@@ -41,21 +41,23 @@ pub(crate) struct AccessedKeys {
     added: Notify,
 }
 
-impl Service {
-    /// Adds a read of a key in the Cache to the next report. Call it only for scopes that allow eviction.
-    pub fn record_access(&self, scope: ScopeId, key: &Key) {
+impl AccessedKeys {
+    /// Adds a read to the next report.
+    pub(crate) fn add(&self, scope: ScopeId, key: &Key) {
         if key.as_bytes().len() > KEY_BYTES_MAX {
             return;
         }
-        let mut scopes = self.accessed.scopes.lock();
+        let mut scopes = self.scopes.lock();
         let keys_max = KEYS_MAX.min(SHARED_KEYS_MAX / (scopes.len() + 1));
         let keys = scopes.entry(scope).or_default();
         if keys.len() < keys_max && !keys.contains(key) {
             keys.insert(key.clone());
-            self.accessed.added.notify_one();
+            self.added.notify_one();
         }
     }
+}
 
+impl Service {
     /// Reports the recorded reads to the log. Never returns.
     pub async fn report_accesses(&self) {
         loop {

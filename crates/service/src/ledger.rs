@@ -19,7 +19,7 @@ use std::sync::{
 
 use bytes::Bytes;
 
-pub use self::budget::{Budget, Sizes};
+pub use self::budget::{Budget, Sizes, StalledSocket};
 use self::{
     budget::Claim,
     precedence::{Precedence, Turns},
@@ -101,9 +101,9 @@ impl Pool {
         Arc::new(Self { resource, total, left: AtomicUsize::new(total), least, budget })
     }
 
-    /// As [`Budget::is_full`].
-    pub fn is_budget_full(&self) -> bool {
-        self.budget.as_ref().is_some_and(|budget| budget.is_full())
+    /// The budget that it draws on, if any.
+    pub fn budget(&self) -> Option<&Budget> {
+        self.budget.as_deref()
     }
 
     /// The largest amount that one scope can count on.
@@ -157,6 +157,7 @@ pub struct ScopeInFlight {
     amounts: [AtomicUsize; Resource::COUNT],
     precedence: Precedence,
     pub(crate) credits: credits::Credits,
+    pub(crate) eviction: crate::eviction::EvictionQueue,
 }
 
 impl ScopeInFlight {

@@ -42,6 +42,7 @@ mod class;
 mod clear;
 pub mod databases;
 mod error;
+mod eviction;
 pub mod findings;
 mod grace;
 pub mod history;

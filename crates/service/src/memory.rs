@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use api::operating::NodeMemory;
 use consensus::{Rest, env};
-use state::{bounds::VALUE_BYTES_MAX_LIMIT, settings::Capacity};
+use state::{Fault, bounds::VALUE_BYTES_MAX_LIMIT, ids::ScopeId, settings::Capacity};
 use storage::Engine;
 use tokio::time::Instant;
 
@@ -27,7 +27,7 @@ const TRIM_TIME_DIVISOR: u32 = 20;
 /// What the memory of a node is used for, in bytes.
 #[derive(Clone, Copy, Debug)]
 struct MemoryUse {
-    /// The rows of the Cache.
+    /// The rows of the Cache, and the tables of their use.
     cache: usize,
     /// The block cache of the Value Store.
     blocks: usize,
@@ -53,6 +53,7 @@ impl Service {
             ("blocks", blocks),
             ("dirty_rows", dirty_rows),
             ("requests", requests),
+            ("sockets", self.in_flight.budget.socket_bytes()),
             ("other", other),
         ];
         let Capacity { cache_bytes, overhead_bytes, command_bytes, value_bytes } = self.capacity().unwrap_or_default();
@@ -74,9 +75,23 @@ impl Service {
         self.peer_service().declarations().ok()?.capacity()
     }
 
+    /// Scales a scope's use of the Cache's real memory to its quota, which the result reaches when that memory is used up. Short keys use it up
+    /// before their quota. Their overhead counts only as far as the Cache is full.
+    ///
+    /// # Errors
+    /// When the state cannot be read.
+    pub fn cache_used_bytes(&self, scope: ScopeId, quota_bytes: u64) -> Result<u64, Fault> {
+        let Some(cache) = self.cache() else { return Ok(0) };
+        let (stored_bytes, [own, all]) =
+            (cache.group.local().usage(scope)?.bytes, cache.group.fullness(scope, quota_bytes)?);
+        let overhead_bytes = ((own * quota_bytes as f64) as u64).saturating_sub(stored_bytes);
+        Ok(stored_bytes + (overhead_bytes as f64 * all) as u64)
+    }
+
     fn memory_use(&self) -> MemoryUse {
         MemoryUse {
-            cache: self.cache().map_or(0, |cache| cache.group.engine().memory_bytes() as usize),
+            cache: self.cache().map_or(0, |cache| cache.group.engine().memory_bytes() as usize)
+                + self.peer_service().key_use.memory_bytes(),
             blocks: self.values.engine().cached_bytes(),
             dirty_rows: self.values.engine().memory_bytes() as usize,
             requests: self.in_flight.reserved_bytes(),

@@ -1,5 +1,5 @@
 //! Frees memory for a write that the Cache has refused because the node is full (`cache_bytes_max`), or because its
-//! scope has too many members ([`reclaim_members`]). On a full node:
+//! scope has too many members ([`Service::reclaim_members`]). On a full node:
 //!
 //! 1. Expired keys are removed first. Then only scopes that allow eviction lose keys, the largest first. If it is real memory that is missing, sizes include
 //!    the overhead of the rows.
@@ -11,29 +11,32 @@
 
 use std::{
     cmp::Reverse,
-    sync::atomic::{AtomicU64, Ordering},
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
     time::Duration,
 };
 
-use consensus::Rest;
+use consensus::{Promises, Rest};
 use futures_util::future::join_all;
 use state::{
     api_keys::Caller,
     bounds::{EXPIRE_KEYS_MAX, PURGE_ROWS_MAX},
-    command::{Cleanup, Command, Evict, Expire, Reclaim, Write, Writes},
+    command::{Cleanup, Command, Expire, Write, Writes},
     ids::{ScopeId, Slot},
-    limits::Limit,
-    outcome::{Done, Outcome, Rejection},
+    limits::{AutoQuotas, Limit},
+    outcome::{Done, Outcome},
 };
 use tokio::{
     sync::Mutex,
     time::{Instant, sleep, timeout_at},
 };
 
-use super::{Cache, Error, Service};
-
-/// Eviction frees an extra 1/256 of the stored bytes, so that the next writes are not refused immediately.
-const HEADROOM_DIVISOR: u64 = 256;
+use super::{
+    Cache, Error, Service,
+    eviction::{HEADROOM_DIVISOR, Target},
+};
 
 /// The pause before a write that waits for reaping is tried again.
 const REAP_PAUSE: Duration = Duration::from_millis(10);
@@ -65,15 +68,15 @@ struct Victim {
 }
 
 impl Service {
-    /// Keeps telling the Cache the members' capacity and the sum of the quotas, for which it holds memory back, and the log the size of the largest
+    /// Keeps telling the Cache the members' capacity and the quotas for which it holds memory back, and the log the size of the largest
     /// value. Never returns.
     pub async fn report_quotas(&self) {
-        let (mut timer, mut summed_version, mut sum_bytes) = (self.timer(QUOTAS_INTERVAL), None, 0);
+        let (mut timer, mut summed_version, mut promises) = (self.timer(QUOTAS_INTERVAL), None, Arc::default());
         loop {
             let version = Some(self.values.control_version());
             if std::mem::replace(&mut summed_version, version) != version {
                 // A state that cannot be read stops the node when it next applies an entry.
-                sum_bytes = self.values.local().quota_sums().map_or(0, |[_, sum]| sum.try_into().unwrap_or(u64::MAX));
+                promises = Arc::new(self.promises().unwrap_or_default());
                 if let Ok(bytes @ 1..) = self.values.local().highest_value_limit() {
                     self.values.expect_commands(bytes);
                 }
@@ -83,9 +86,19 @@ impl Service {
                 self.callers.bound_values(capacity.value_bytes.unwrap_or(u64::MAX));
                 self.cache().iter().for_each(|cache| cache.group.set_capacity(capacity));
             }
-            self.cache().iter().for_each(|cache| cache.group.set_quotas(sum_bytes));
+            self.cache().iter().for_each(|cache| cache.group.set_promises(Arc::clone(&promises)));
             timer.wait(Rest::UntilEvent).await;
         }
+    }
+
+    fn promises(&self) -> Result<Promises, Error> {
+        let (state, [_, (_, bit)]) = (self.values.local(), AutoQuotas::BITS);
+        let mut lenders = state.with_auto_quotas()?;
+        lenders.retain(|tenant| tenant.limits[Limit::AutoQuotas] & bit != 0);
+        let lent_bytes: u128 = lenders.iter().map(|tenant| u128::from(tenant.limits[Limit::BytesInMemory])).sum();
+        let [_, all_bytes] = state.quota_sums()?;
+        let bytes = all_bytes.saturating_sub(lent_bytes).try_into().unwrap_or(u64::MAX);
+        Ok(Promises { bytes, lenders: lenders.iter().map(|tenant| tenant.scope).collect() })
     }
 
     /// Evicts keys to free memory for `command`, sparing the keys that it writes. Returns whether to retry the command.
@@ -139,12 +152,10 @@ impl Service {
         let headroom_bytes = cache.group.local().totals()?.bytes / HEADROOM_DIVISOR;
         let mut freed_bytes = 0;
         for Victim { scope, mut bytes_max, .. } in victims {
+            let target = Target::new(scope, control_index, if scope == caller.entity.scope { writes } else { &[] });
             while bytes_max > 0 && freed_bytes < needed_bytes {
-                let spared = writes.iter().filter(|_| scope == caller.entity.scope).flat_map(Write::keys).cloned();
                 let bytes = bytes_max.min(needed_bytes - freed_bytes + headroom_bytes);
-                let step = Evict { scope, bytes, spared: spared.collect() };
-                let command = Command::Reclaim(Reclaim { step, control_index });
-                let Some(bytes) = evict(cache, command, deadline).await? else { return Ok(true) };
+                let Some(bytes) = self.evict_step(cache, &target, bytes, deadline).await? else { return Ok(true) };
                 steps.fetch_add(1, Ordering::Relaxed);
                 freed_bytes += bytes;
                 bytes_max = if bytes == 0 { 0 } else { bytes_max.saturating_sub(bytes) };
@@ -152,33 +163,33 @@ impl Service {
         }
         Ok(freed_bytes > 0)
     }
-}
 
-/// Makes one step towards fewer members in the scope of `command`, which allows eviction. Members count until they are
-/// reaped, so this evicts only when nothing is left to reap. Returns false if no other key is left.
-///
-/// Eviction counts bytes, not members. So each step evicts as much as the write's earlier steps, `evicted_bytes`, together.
-///
-/// # Errors
-/// As [`Service::reclaim`].
-pub(super) async fn reclaim_members(
-    cache: &Cache,
-    command: &Writes,
-    evicted_bytes: &mut u64,
-    deadline: Instant,
-) -> Result<bool, Error> {
-    let &Writes { scope, control_index, ref writes, .. } = command;
-    // Each further attempt runs the write again, so a large one reaps about as many rows as it may add.
-    let steps_max = 1 + writes.iter().map(Write::weight_bytes).sum::<usize>() / PURGE_ROWS_MAX as usize;
-    if reap(cache, scope, steps_max, deadline).await? {
-        return Ok(true);
+    /// Makes one step towards fewer members in the scope of `command`, which allows eviction. Members count until they are
+    /// reaped, so this evicts only when nothing is left to reap. Returns false if no other key is left.
+    ///
+    /// Eviction counts bytes, not members. So each step evicts as much as the write's earlier steps, `evicted_bytes`, together.
+    ///
+    /// # Errors
+    /// As [`Service::reclaim`].
+    pub(super) async fn reclaim_members(
+        &self,
+        cache: &Cache,
+        command: &Writes,
+        evicted_bytes: &mut u64,
+        deadline: Instant,
+    ) -> Result<bool, Error> {
+        let &Writes { scope, control_index, ref writes, .. } = command;
+        // Each further attempt runs the write again, so a large one reaps about as many rows as it may add.
+        let steps_max = 1 + writes.iter().map(Write::weight_bytes).sum::<usize>() / PURGE_ROWS_MAX as usize;
+        if reap(cache, scope, steps_max, deadline).await? {
+            return Ok(true);
+        }
+        let bytes = (cache.group.local().usage(scope)?.bytes / HEADROOM_DIVISOR + 1).max(*evicted_bytes);
+        *evicted_bytes += bytes;
+        let freed_bytes = self.evict_step(cache, &Target::new(scope, control_index, writes), bytes, deadline).await?;
+        reap(cache, scope, steps_max, deadline).await?;
+        Ok(freed_bytes != Some(0))
     }
-    let bytes = (cache.group.local().usage(scope)?.bytes / HEADROOM_DIVISOR + 1).max(*evicted_bytes);
-    *evicted_bytes += bytes;
-    let step = Evict { scope, bytes, spared: writes.iter().flat_map(Write::keys).cloned().collect() };
-    let freed_bytes = evict(cache, Command::Reclaim(Reclaim { step, control_index }), deadline).await?;
-    reap(cache, scope, steps_max, deadline).await?;
-    Ok(freed_bytes != Some(0))
 }
 
 /// Reaps the members of a scope's ended collections, in up to so many steps. Returns whether it had any.
@@ -241,15 +252,4 @@ async fn expire(cache: &Cache, deadline: Instant) -> Result<u32, Error> {
     let outcomes = join_all(due.into_iter().cycle().take(EXPIRY_STEPS).map(step)).await;
     let keys = |outcome| if let Ok(Outcome::Done(Done::Expired { keys, .. })) = outcome { keys } else { 0 };
     Ok(outcomes.into_iter().map(keys).sum())
-}
-
-/// Submits one step of eviction. Returns the bytes that it freed, or none if the scope's limits have changed meanwhile.
-async fn evict(cache: &Cache, command: Command, deadline: Instant) -> Result<Option<u64>, Error> {
-    match cache.group.submit(command, deadline).await {
-        Ok(Outcome::Done(Done::Evicted { bytes })) => Ok(Some(bytes)),
-        Ok(Outcome::Refused(Rejection::Fenced)) => Ok(None),
-        Ok(other) => Err(Error::Internal(format!("an eviction was answered with {other:?}"))),
-        Err(consensus::Error::OutcomeUnknown) => Err(Error::Overloaded),
-        Err(error) => Err(error.into()),
-    }
 }

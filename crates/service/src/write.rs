@@ -2,7 +2,7 @@
 //!
 //! 1. The request is admitted: it is bound to its store's Raft group, and the caller and its rights are checked.
 //! 2. The writes become one [`Writes`] command, with the quota and the eviction policy of the caller's scope.
-//! 3. The command is submitted once. If it does not fit, one bounded step of keys is removed, and the executor tries again.
+//! 3. The command is submitted once. If it does not fit, keys are removed, and the executor tries again.
 //! 4. Its outcome becomes a [`Written`] or a [`WriteError`].
 
 use std::sync::{Arc, atomic::Ordering::Relaxed};
@@ -29,7 +29,7 @@ use super::{
     admission::callers::{KeyExpiry, KnownCaller},
     ledger::{Held, SMALL_HELD_BYTES, ScopeInFlight},
     permit,
-    reclaim::{quota_in_memory, reclaim_members},
+    reclaim::quota_in_memory,
 };
 
 /// A key or a member's name becomes the key of a row, which applying, checkpoints and compaction copy. That matters from this size on.
@@ -119,14 +119,25 @@ impl Service {
         let (evicted_bytes, admitted) = (request.evicted_bytes.take(), self.admit(request)?);
         let (command, deadline) = (admitted.command(writes, mode)?, admitted.deadline);
         match (admitted.submit(Command::Writes(command.clone())).await, &admitted.cache) {
-            (Ok(Outcome::Writes(outcome)), _) if needs_another_step(&outcome) => Ok(None),
+            (Ok(Outcome::Writes(outcome)), cache) if let Some(rejection) = unfinished(&outcome) => {
+                if let (Rejection::NeedsEviction { usage_bytes_max }, Some(cache), Some(in_flight)) =
+                    (rejection, cache, admitted.in_flight)
+                {
+                    let place = (&**cache, &in_flight.eviction);
+                    Box::pin(self.evict_for_quota(place, &command, usage_bytes_max, deadline)).await?;
+                }
+                Ok(None)
+            }
             (Ok(Outcome::Writes(outcome)), cache) => {
                 if let (Some(cache), Some(evicted_bytes)) = (cache, evicted_bytes)
                     && lacks_members(&outcome)
                     && command.mode.eviction().evicts()
-                    && Box::pin(reclaim_members(cache, &command, evicted_bytes, deadline)).await?
+                    && Box::pin(self.reclaim_members(cache, &command, evicted_bytes, deadline)).await?
                 {
                     return Ok(None);
+                }
+                if command.mode.eviction().evicts() && outcome.result.is_ok() {
+                    self.record_writes(&command);
                 }
                 admitted.written(outcome).map(Some)
             }
@@ -279,7 +290,8 @@ impl Admitted<'_> {
     /// Sets the eviction of the scope's policy.
     fn choose_eviction(&self, Writes { writes, mode, .. }: &mut Writes) {
         if self.cache.is_some() && self.caller.entity.limits.evicts() {
-            mode.set_eviction(Eviction::ByUseAndAge);
+            let names_victims = self.service.peer_service().has(Feature::Victims);
+            mode.set_eviction(if names_victims { Eviction::ByProposer } else { Eviction::ByUseAndAge });
         } else if matches!(mode, Mode::Independent(_)) && writes.len() > 1 {
             mode.set_eviction(Eviction::ExpiredOnly);
         }
@@ -350,7 +362,7 @@ impl Admitted<'_> {
             Rejection::Fenced => Error::Fenced,
             Rejection::NotServed => Error::Absent(Absence::Frozen),
             // The client may retry, and each try removes more keys.
-            Rejection::EvictionUnfinished => Error::Overloaded,
+            rejection if rejection.is_unfinished() => Error::Overloaded,
             rejection => Error::Refused { rejection, store: self.store(), revision: Some(revision) },
         }
     }
@@ -367,11 +379,11 @@ fn longest_name(command: &Command) -> usize {
     command.writes().and_then(|command| fair::paced(&*command.writes).map(longest).max()).unwrap_or(0)
 }
 
-/// Whether no write was applied because more keys must be removed first than one step removes.
-fn needs_another_step(outcome: &WritesOutcome) -> bool {
+/// The refusal of the first write, if no write was applied because more keys must be removed first.
+fn unfinished(outcome: &WritesOutcome) -> Option<Rejection> {
     match &outcome.result {
-        Ok(accepted) => !accepted.results.is_empty() && accepted.results.iter().all(is_unfinished),
-        Err(refusal) => refusal.rejection == Rejection::EvictionUnfinished,
+        Ok(accepted) => accepted.results.first()?.err().filter(|_| accepted.results.iter().all(is_unfinished)),
+        Err(refusal) => Some(refusal.rejection).filter(|rejection| rejection.is_unfinished()),
     }
 }
 
@@ -381,5 +393,5 @@ fn lacks_members(outcome: &WritesOutcome) -> bool {
 }
 
 fn is_unfinished(result: &Result<WriteOutcome, Rejection>) -> bool {
-    matches!(result, Err(Rejection::EvictionUnfinished))
+    result.is_err_and(Rejection::is_unfinished)
 }

@@ -11,6 +11,7 @@ mod accounts;
 mod admin;
 mod admin_once;
 mod cleanup;
+mod cursor_eviction;
 mod data;
 mod derived;
 mod edit;
@@ -424,9 +425,10 @@ impl<'a, E: Engine> Applying<'a, E> {
             Command::NoteBackup(last) => {
                 rows.store(&row::LAST_BACKUP.key(), last).map(|()| Done::Accepted).map_err(Abort::from)
             }
-            Command::Accessed(accessed) => evict::count_accesses(rows, store, accessed),
-            Command::Evict(evict) => evict::apply(rows, store, self.next.time_unix_ms, evict),
-            Command::Reclaim(reclaim) => evict::reclaim(rows, store, self.next.time_unix_ms, reclaim),
+            Command::Accessed(accessed) => cursor_eviction::count_accesses(rows, store, accessed),
+            Command::Evict(evict) => cursor_eviction::apply(rows, store, self.next.time_unix_ms, evict),
+            Command::Reclaim(reclaim) => cursor_eviction::reclaim(rows, store, self.next.time_unix_ms, reclaim),
+            Command::EvictKeys(step) => evict::apply(rows, store, self.next.time_unix_ms, step),
             Command::Flush(flush) => flush::apply(rows, &self.next, *flush, flush::at_once),
             Command::FlushLazily(flush) => flush::apply(rows, &self.next, *flush, flush::lazily),
             Command::Fence(fence) => fence::apply(rows, store, *fence),

@@ -62,11 +62,11 @@ pub enum Command {
     RaiseLevel(RaiseLevel),
     /// One bounded step of the removal of expired keys.
     Expire(Expire),
-    /// Raises the access counts of keys that were read (`cache` group only).
+    /// Raises the access counts of keys that were read (`cache` group only, below feature level 11).
     Accessed(Accessed),
     /// Evicts keys of a scope because the node's memory is full (`cache` group only, below feature level 6).
     Evict(Evict),
-    /// Evicts keys of a scope because the node's memory is full (`cache` group only, feature level 6).
+    /// Evicts keys of a scope because the node's memory is full (`cache` group only, feature levels 6 to 10).
     Reclaim(Reclaim),
     /// Records that a scheduled backup was stored (`values` group only).
     NoteBackup(LastBackup),
@@ -78,6 +78,8 @@ pub enum Command {
     History(Box<history::Step>),
     /// One step of a tenant's restore.
     Restore(Box<restore::Step>),
+    /// Evicts the keys that it names (`cache` group only, feature level 11).
+    EvictKeys(EvictKeys),
 }
 
 /// Records that every member supports a feature level.
@@ -165,6 +167,28 @@ pub struct Reclaim {
     /// The index of the `values` group's log at which the scope allowed eviction. A later [`Fence`] refuses the
     /// command.
     pub control_index: u64,
+}
+
+/// One step of eviction in a scope of the Cache, with the victims that its proposer has chosen.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct EvictKeys {
+    /// The scope.
+    pub scope: ScopeId,
+    /// As in [`Reclaim`].
+    pub control_index: u64,
+    /// No further key is evicted once the scope uses no more than this. So two nodes that evict at once do not both free the memory.
+    pub usage_bytes_max: u64,
+    /// The keys, in the order of their eviction.
+    pub victims: Vec<Victim>,
+}
+
+/// A key to evict.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Victim {
+    /// The key.
+    pub key: Key,
+    /// The revision of its last write. A key that was written again stays.
+    pub revision: u64,
 }
 
 /// Refuses all later writes to a scope that have a lower [`Writes::control_index`]. It is committed before a change of
@@ -332,18 +356,8 @@ impl Command {
     /// Whether the command removes data, or is one of the few and small ones by which operators and nodes keep a cluster working. A full volume
     /// does not refuse these.
     pub fn frees_space(&self) -> bool {
-        let frees = |write: &Write| match write {
-            Write::Delete { .. } | Write::DeleteUpTo { .. } | Write::Touch { .. } | Write::Check { .. } => true,
-            Write::Edit { edit, .. } => edit.frees_space(),
-            Write::Put { .. }
-            | Write::Add { .. }
-            | Write::Publish { .. }
-            | Write::Patch { .. }
-            | Write::Rename { .. }
-            | Write::Script { .. } => false,
-        };
         match self {
-            Self::Writes(Writes { writes, .. }) => writes.iter().all(frees),
+            Self::Writes(writes) => writes.frees_space(),
             Self::Cleanup(step) => !matches!(step, Cleanup::Rank { .. } | Cleanup::IndexPending { .. }),
             Self::Move(step) => !matches!(**step, Move::Receive(_)),
             Self::Restore(step) => {
@@ -360,6 +374,7 @@ impl Command {
             | Self::Expire(_)
             | Self::Evict(_)
             | Self::Reclaim(_)
+            | Self::EvictKeys(_)
             | Self::NoteBackup(_)
             | Self::Declare(_)
             | Self::History(_) => true,
@@ -392,6 +407,7 @@ impl Command {
             Self::Cleanup(Cleanup::ForgetScripts { .. } | Cleanup::ForgetLoadedScripts { .. }) => {
                 crate::bounds::PURGE_ROWS_MAX as usize
             }
+            Self::EvictKeys(step) => step.victims.len(),
             Self::Restore(step) if let restore::Action::Discard(rows_max) = step.action => rows_max as usize,
             other => other.writes().map_or(0, |writes| writes.writes.iter().map(rows).sum()),
         };
@@ -408,6 +424,9 @@ impl Command {
             | Self::Evict(Evict { spared: keys, .. })
             | Self::Reclaim(Reclaim { step: Evict { spared: keys, .. }, .. }) => {
                 OVERHEAD_BYTES + keys.iter().map(|key| key.stored().len()).sum::<usize>()
+            }
+            Self::EvictKeys(EvictKeys { victims, .. }) => {
+                OVERHEAD_BYTES + victims.iter().map(|it| size_of::<u64>() + it.key.stored().len()).sum::<usize>()
             }
             Self::AdminOnce(once) => 2 * OVERHEAD_BYTES + once.admin.weight_bytes(),
             Self::Admin(admin) => OVERHEAD_BYTES + admin.weight_bytes(),

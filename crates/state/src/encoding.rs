@@ -29,8 +29,8 @@ use serde::{
 
 use crate::{
     command::{
-        Accessed, Admin, AdminOnce, Atomic, Cleanup, Command, Condition, Counter, Evict, Eviction, Expire, Expiry,
-        Fence, Flush, LastBackup, Mode, Once, Patch, RaiseLevel, Receipt, Reclaim, Registry, Write, Writes,
+        Accessed, Admin, AdminOnce, Atomic, Cleanup, Command, Condition, Counter, Evict, EvictKeys, Eviction, Expire,
+        Expiry, Fence, Flush, LastBackup, Mode, Once, Patch, RaiseLevel, Receipt, Reclaim, Registry, Write, Writes,
     },
     history,
     ids::{ApiKeyId, RequestId, ScopeId},
@@ -75,6 +75,7 @@ enum CommandForm<'a> {
     FlushOnce { flush: Flush, space: Space, is_lazy: bool, once: Once },
     Declare(Cow<'a, Box<Declare>>),
     Linked(Data<'a>, u64, Link, Eviction, Cow<'a, Option<Box<Listing>>>, Cow<'a, [Receipt]>),
+    EvictKeys(Cow<'a, EvictKeys>),
 }
 
 /// The fields that all forms of [`Writes`] begin with.
@@ -191,6 +192,7 @@ impl Serialize for Command {
             Self::Accessed(keys) => CommandForm::Accessed(Borrowed(keys)),
             Self::Evict(step) => CommandForm::Evict(Borrowed(step)),
             Self::Reclaim(step) => CommandForm::Reclaim(Borrowed(step)),
+            Self::EvictKeys(step) => CommandForm::EvictKeys(Borrowed(step)),
             Self::Declare(declare) => CommandForm::Declare(Cow::Borrowed(declare)),
             Self::NoteBackup(last) => CommandForm::NoteBackup(*last),
             Self::Move(step) => CommandForm::Move(Borrowed(step)),
@@ -270,6 +272,7 @@ impl<'de> Deserialize<'de> for Command {
             CommandForm::Accessed(keys) => Self::Accessed(keys.into_owned()),
             CommandForm::Evict(step) => Self::Evict(step.into_owned()),
             CommandForm::Reclaim(step) => Self::Reclaim(step.into_owned()),
+            CommandForm::EvictKeys(step) => Self::EvictKeys(step.into_owned()),
             CommandForm::Declare(declare) => Self::Declare(declare.into_owned()),
             CommandForm::NoteBackup(last) => Self::NoteBackup(last),
             CommandForm::Move(step) => Self::Move(step.into_owned()),

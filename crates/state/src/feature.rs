@@ -27,6 +27,10 @@ pub enum Feature {
     Volume,
     /// Commands have [links](crate::link).
     Chains,
+    /// The proposer of an eviction names its victims, and nodes tell each other which keys are in use.
+    Victims,
+    /// Nodes announce their subscriptions, and show cluster clients each node as a master.
+    Subscriptions,
 }
 
 impl Feature {
@@ -34,7 +38,13 @@ impl Feature {
     #[inline]
     pub const fn level(self) -> u32 {
         match self {
-            Self::Credentials | Self::PeerEncryption | Self::RestoreCounts | Self::Volume | Self::Chains => 11,
+            Self::Credentials
+            | Self::PeerEncryption
+            | Self::RestoreCounts
+            | Self::Volume
+            | Self::Chains
+            | Self::Victims
+            | Self::Subscriptions => 11,
         }
     }
 

@@ -72,6 +72,24 @@ impl Key {
     pub fn space(&self) -> Space {
         Space::split(&self.0).0.unwrap_or_default()
     }
+
+    /// Its fingerprint.
+    #[inline]
+    pub fn fingerprint(&self) -> Fingerprint {
+        Fingerprint::of_stored(self.stored())
+    }
+}
+
+/// A short hash of a key and its space, which is the same on every node. Different keys may have the same one.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Fingerprint(#[serde(with = "postcard::fixint::le")] pub u32);
+
+impl Fingerprint {
+    /// The fingerprint of the key with these [stored](Key::stored) bytes.
+    #[inline]
+    pub fn of_stored(key: &[u8]) -> Self {
+        Self(xxhash_rust::xxh3::xxh3_64(key) as u32)
+    }
 }
 
 impl Value {

@@ -258,6 +258,19 @@ pub enum Rejection {
     /// A move cannot be cancelled, because this cluster has taken the tenant over.
     #[error("this cluster has taken over")]
     TookOver,
+    /// The write exceeds the quota until its proposer has evicted other keys.
+    #[error("keys must be evicted first")]
+    NeedsEviction {
+        /// The most bytes that the scope may use before the write.
+        usage_bytes_max: u64,
+    },
+}
+
+impl Rejection {
+    /// Whether the proposer submits the write again, once more keys are removed.
+    pub fn is_unfinished(self) -> bool {
+        matches!(self, Self::EvictionUnfinished | Self::NeedsEviction { .. })
+    }
 }
 
 /// A failure to apply a command. The state may be wrong afterwards, so the node stops.

@@ -34,12 +34,14 @@ mod labels;
 mod listing;
 pub(crate) mod moves;
 mod receipts;
+mod sample;
 mod scripts;
 mod stored;
 mod summaries;
 
 pub(crate) use self::receipts::last_receipt;
 pub use self::{
+    sample::Candidate,
     stored::{Borrowed, Stored},
     summaries::SummaryScan,
 };
@@ -154,7 +156,7 @@ impl<V: View> Reader<V> {
         decoded
     }
 
-    /// Whether another read would raise the key's access count, which saturates. See `apply/evict.rs`.
+    /// Whether another read would raise the key's access count, which saturates. See `apply/cursor_eviction.rs`.
     pub fn would_count_access(&self, scope: ScopeId, key: &Key) -> Result<bool, Fault> {
         let scope = self.live(scope)?;
         let row = self.view.get(&layout::access_count_key(scope, key.stored()))?;

@@ -102,6 +102,17 @@ pub struct MemoryView {
     rows: Arc<Tree>,
 }
 
+impl MemoryView {
+    /// For each fraction between 0 and 1, a key of `range` that has about this part of the range's rows before it. The key need not exist.
+    pub fn keys_at(&self, range: &KeyRange, fractions: impl Iterator<Item = f64>) -> impl Iterator<Item = Bytes> {
+        let first = self.rows.position_of(&range.start);
+        let span = range.end.as_ref().map_or(1.0, |end| self.rows.position_of(end)) - first;
+        let is_within = |key: &Bytes| *key >= range.start && range.end.as_ref().is_none_or(|end| key < end);
+        let key_at = move |fraction: f64| self.rows.key_at(first + span * fraction).filter(is_within);
+        fractions.map(move |fraction| key_at(fraction).unwrap_or_else(|| range.start.clone()))
+    }
+}
+
 impl Read for MemoryView {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>> {
         Ok(self.rows.get(key).flatten())

@@ -30,6 +30,7 @@ mod node;
 mod overwrite;
 mod page;
 mod part;
+mod position;
 mod range;
 mod spares;
 #[cfg(test)]

@@ -3,7 +3,11 @@
 use std::ops::Range;
 
 use super::Op;
-use crate::{arguments::Args, error::Error};
+use crate::{
+    arguments::Args,
+    error::Error,
+    lookups::{Lookups, Touch},
+};
 
 /// One row of the command table.
 pub struct Spec {
@@ -15,6 +19,7 @@ pub struct Spec {
     /// The flags that `COMMAND INFO` reports besides `readonly` and `write`, separated by spaces.
     pub(super) flags: &'static str,
     pub(super) keys: Keys,
+    pub(super) lookups: Lookups,
     pub(super) parse: Parser,
 }
 
@@ -80,6 +85,23 @@ pub(super) fn counted<const AT: usize>(args: Args<'_>) -> Option<Range<usize>> {
 }
 
 impl Spec {
+    /// A command that writes, and whose sources count as hits and misses.
+    pub(super) const fn counted(mut self) -> Self {
+        self.lookups.are_counted = true;
+        self
+    }
+
+    /// A command that reads, and has neither hits nor misses.
+    pub(super) const fn uncounted(mut self) -> Self {
+        self.lookups.are_counted = false;
+        self
+    }
+
+    pub(super) const fn touching(mut self, touch: Touch) -> Self {
+        self.lookups.touch = touch;
+        self
+    }
+
     /// Whether the command takes a token of the rate limit.
     pub fn is_rate_limited(&self) -> bool {
         self.access != Access::Nothing

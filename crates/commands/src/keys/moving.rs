@@ -55,6 +55,7 @@ pub(super) fn copy_key(
         return Err(SAME.into());
     }
     let Some(entry) = tx.get(from)? else { return Ok(false) };
+    tx.lookups.are_counted = false;
     let source = entry.members().map(|_| tx.any_collection(from, Kind::Hash)).transpose()?;
     let home_now_ms = tx.now_ms()?;
     let write = |tx: &mut Transaction<'_>| {

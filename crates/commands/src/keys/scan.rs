@@ -73,11 +73,17 @@ pub(crate) fn flush_all(tx: &mut Transaction<'_>) -> Done {
 pub(super) fn matching(pattern: &[u8], tx: &mut Transaction<'_>, reply: &mut dyn Sink) -> Done {
     let (mut found, mut bytes) = (Vec::new(), 0);
     for_each_page(glob::literal_prefix(pattern), tx, |tx, keys| {
-        found.extend(tx.context.work.matching(pattern, keys)?.into_iter().inspect(|key| bytes += key.len()));
+        found.extend(select(pattern, keys, tx)?.into_iter().inspect(|key| bytes += key.len()));
         if bytes > tx.reply_bytes_max() { Err(Error::REPLY_TOO_LARGE.into()) } else { Ok(()) }
     })?;
     write_keys(&found, reply);
     Ok(())
+}
+
+/// The keys that match a pattern, and that the client does not get from another node.
+fn select(pattern: &[u8], mut keys: Vec<Vec<u8>>, tx: &Transaction<'_>) -> Result<Vec<Vec<u8>>, Abort> {
+    keys.retain(|key| tx.context.slots.is_none_or(|slots| slots.has(key)));
+    tx.context.work.matching(pattern, keys)
 }
 
 pub(super) fn random_key(tx: &mut Transaction<'_>) -> Result<Option<Vec<u8>>, Abort> {
@@ -130,7 +136,7 @@ impl Scan<'_> {
             let wanted = count.saturating_sub(found.len()).clamp(COUNT_DEFAULT, PAGE_KEYS as usize) as u32;
             let (keys, last) = tx.keys(prefix, start, wanted)?;
             examined += wanted as usize;
-            for key in tx.context.work.matching(pattern, keys)? {
+            for key in select(pattern, keys, tx)? {
                 if type_name.map_or(Ok(true), |name| has_type(tx, &key, name))? {
                     found.push(key);
                 }

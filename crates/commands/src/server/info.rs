@@ -61,8 +61,7 @@ pub fn info(names: Args<'_>, more: &[(&'static str, String)], tx: &Transaction<'
     let may_count = tx.context.caller.rights.may_read(b"");
     let figures = tx.context.host.figures(&tx.context.caller.entity, may_count && is_wanted("Keyspace"))?;
     let libraries = tx.context.host.libraries(tx.scope())?;
-    let report =
-        Report { context: tx.context, figures, libraries, quotas: Quotas::of(tx.context.caller, tx.context.host) };
+    let report = Report { context: tx.context, figures, libraries, quotas: Quotas::of(tx) };
     let write = |(name, fill): (&'static str, Section)| {
         let mut lines = Lines { text: String::new(), may_count };
         fill(&report, &mut lines);
@@ -128,9 +127,10 @@ fn clients(Report { context: Context { host, caller, .. }, figures, .. }: &Repor
 }
 
 fn memory(Report { context, figures, libraries, quotas }: &Report<'_>, lines: &mut Lines) {
+    let overhead_bytes = if quotas.memory == Store::Cache { figures.cache_overhead_bytes } else { 0 };
     if lines.may_count {
         for name in ["used_memory", "used_memory_rss", "used_memory_peak"] {
-            lines.size(name, figures.used_bytes[quotas.memory as usize]);
+            lines.size(name, figures.used_bytes[quotas.memory as usize] + overhead_bytes);
         }
     }
     lines.count("used_memory_dataset", figures.used_bytes[quotas.memory as usize]);
@@ -140,7 +140,8 @@ fn memory(Report { context, figures, libraries, quotas }: &Report<'_>, lines: &m
     lines.size("total_system_memory", quotas.memory_bytes);
     lines.size("maxmemory", quotas.memory_bytes);
     lines.add("maxmemory_policy", quotas.policy);
-    lines.fixed("used_memory_overhead:0 used_memory_startup:0 used_memory_lua:0 used_memory_lua_human:0B");
+    lines.add("used_memory_overhead", if lines.may_count { overhead_bytes } else { 0 });
+    lines.fixed("used_memory_startup:0 used_memory_lua:0 used_memory_lua_human:0B");
     lines.fixed("used_memory_peak_perc:100.00% used_memory_dataset_perc:100.00%");
     lines.fixed("mem_fragmentation_ratio:1.00 mem_fragmentation_bytes:0");
     lines.add("insidb_max_value_size", context.caller.entity.value_bytes_max_at(context.host.value_bytes_max()));
@@ -190,7 +191,8 @@ fn processor(Report { figures, .. }: &Report<'_>, lines: &mut Lines) {
     lines.fixed("used_cpu_sys:0.000000 used_cpu_sys_children:0.000000 used_cpu_user_children:0.000000");
 }
 
-fn keyspace(Report { figures, .. }: &Report<'_>, lines: &mut Lines) {
+fn keyspace(Report { context, figures, .. }: &Report<'_>, lines: &mut Lines) {
+    lines.may_count &= context.slots.is_none_or(cluster::Slots::counts_keys);
     for DatabaseFigures { number, keys, expiring_keys, mean_ttl_ms } in &figures.databases {
         lines.count(&format!("db{number}"), format_args!("keys={keys},expires={expiring_keys},avg_ttl={mean_ttl_ms}"));
     }

@@ -134,9 +134,11 @@ impl<'a> Read<'a> {
         reply: &mut dyn Sink,
     ) -> Result<bool, Abort> {
         // No stream changes if a later one is refused.
+        tx.lookups.are_counted = false;
         for (at, key) in self.keys.iter().enumerate().filter(|_| self.keys.len() > 1) {
             self.start(at, &Stream::open(key, tx)?)?;
         }
+        tx.lookups.are_counted = true;
         let (group_name, consumer) = self.reader.unwrap_or_default();
         let (mut page, mut found) = (Page::new(group_name.len() + consumer.len(), tx), Vec::new());
         let (mut spare, count_each) = page.spare(self.keys.len());
@@ -144,7 +146,11 @@ impl<'a> Read<'a> {
             // A stream with a long backlog does not starve the later ones.
             let (page, count) = if page.is_full() { (&mut spare, count_each) } else { (&mut page, usize::MAX) };
             let read = Self { count: self.count.min(count), ..*self };
-            let mut stream = Stream::open(key, tx)?;
+            let (hits, mut stream) = (tx.hits, Stream::open(key, tx)?);
+            if self.reader.is_some() || matches!(self.starts[at], b"$" | b"+") {
+                // Valkey looks such a stream up twice.
+                tx.count_lookup(tx.hits > hits);
+            }
             let (mut group, after) = self.start(at, &stream)?;
             let now_ms = tx.now_ms()?;
             group.iter_mut().try_for_each(|group| group.see(&mut stream, consumer, now_ms))?;

@@ -160,6 +160,7 @@ impl Op {
                 &steps[..]
             }
         };
+        tx.lookups.are_counted = written_bytes(steps).is_none();
         let mut text = tx.open_text(&key)?;
         if let Some(length) = written_bytes(steps).filter(|length| *length > text.len()) {
             text.write(length, &[])?;

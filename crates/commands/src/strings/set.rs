@@ -108,7 +108,9 @@ impl Set<'_> {
             *expiry = Some(command::Expiry::After(time.at_ms(tx)?.saturating_sub(tx.now_ms()?)));
         }
         let reads = self.answer.is_none() || matches!(self.condition, Condition::Differs(_));
+        tx.lookups.are_counted = self.answer.is_none();
         let old = if reads { tx.get_string(write.key())? } else { None };
+        tx.lookups.are_counted = false;
         let old = old.as_ref().map(Entry::value);
         let result = if !reads || self.condition.holds(old) { tx.apply(write)? } else { None };
         match self.answer {

@@ -138,7 +138,7 @@ impl<'a> Transaction<'a> {
         expires_at_ms: Option<u64>,
         event: &'static str,
     ) -> Done {
-        self.peek(key)?;
+        self.find(key)?;
         if collection.is_empty() {
             return self.delete(key).map(drop);
         }

@@ -28,6 +28,8 @@ pub(crate) struct Client<'n> {
     version: Version,
     /// The commands since `MULTI`. A command that could not be queued is `None`.
     queued: Option<Vec<Option<Part>>>,
+    /// The hits and misses so far.
+    lookups: [u64; 2],
     /// The counted work of the last transaction.
     pub(crate) spent_bytes: usize,
 }
@@ -46,6 +48,7 @@ impl<'n> Client<'n> {
             database: Database::default(),
             version: Version::Resp2,
             queued: None,
+            lookups: [0; 2],
             spent_bytes: 0,
         }
     }
@@ -57,6 +60,12 @@ impl<'n> Client<'n> {
             return b"+OK\r\n".to_vec();
         }
         let mut out = Vec::new();
+        if args == [b"INFO".as_slice(), b"stats"] {
+            let [hits, misses] = self.lookups;
+            Writer::new(&mut out, self.version)
+                .verbatim(&format!("keyspace_hits:{hits}\r\nkeyspace_misses:{misses}\r\n"));
+            return out;
+        }
         self.node.remove_expired(self.database.store());
         if let Err(error) = self.execute(args, &mut out) {
             out.clear();
@@ -165,8 +174,13 @@ impl<'n> Client<'n> {
                 });
             let context = Context::for_reading(self.node, &views, &self.node.caller, &work);
             let mut transaction = Transaction::new(Context { batch: Some(&writes), ..context }, self.database);
-            match step.run(&mut transaction, out, self.version) {
-                Err(Abort::Error(error)) | Ok((_, Err(error))) => return Err(error),
+            let done = step.run(&mut transaction, out, self.version);
+            let lookups = [self.lookups[0] + transaction.hits, self.lookups[1] + transaction.misses];
+            match done {
+                Err(Abort::Error(error)) | Ok((_, Err(error))) => {
+                    self.lookups = lookups;
+                    return Err(error);
+                }
                 Err(Abort::OtherStore) => store = Views::other(store),
                 Err(need) => self.node.provide(&mut views, &need),
                 Ok((effects, Ok(outcome))) => {
@@ -176,6 +190,7 @@ impl<'n> Client<'n> {
                     // A key that expires just now fails its condition.
                     let outcome = writes.take_commit().map(|(writes, mode, _)| self.node.write(store, writes, mode));
                     if outcome.is_none_or(|outcome| outcome.result.is_ok()) {
+                        self.lookups = lookups;
                         return Ok(());
                     }
                     views.clear();

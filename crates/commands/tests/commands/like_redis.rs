@@ -45,6 +45,11 @@ fn every_command_finds_a_key_and_a_field_alive_at_its_deadline_and_gone_after_it
 }
 
 #[test]
+fn every_command_counts_hits_and_misses_as_in_valkey() {
+    compare_with_valkey("lookups.py", setting("INSIDB_COMMAND_CALLS", 200).div_ceil(10));
+}
+
+#[test]
 fn every_lua_function_behaves_as_in_redis() {
     compare("lua.py", setting("INSIDB_LUA_CALLS", 40), setting("INSIDB_LUA_SEED", 1));
 }

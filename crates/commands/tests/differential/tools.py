@@ -52,7 +52,7 @@ OMITTED = {
     },
     "COMMAND LIST": {
         "It would change the node for all tenants": "config|resetstat config|rewrite client|pause client|unpause client|import-source",
-        "InsiDB has no such mechanism": "client|no-evict client|no-touch",
+        "InsiDB has no such mechanism": "client|no-evict",
         "CLIENT KILL ends a blocked connection": "client|unblock",
         "The time limit stops a function": "function|kill",
         "It needs the format of RDB; `insic export` has the libraries": "function|dump function|restore",

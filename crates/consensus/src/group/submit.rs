@@ -5,7 +5,7 @@
 //! refused, and a connection that was never established. Only then is a command retried, so none is applied twice. Any
 //! other failure after proposing is [`Error::OutcomeUnknown`].
 
-use std::{pin::pin, time::Duration};
+use std::{pin::pin, sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
 use openraft::async_runtime::watch::WatchReceiver as _;
@@ -25,7 +25,7 @@ use crate::{
     Error, deadline,
     propose::{
         hold::{HoldFor, HoldOffer, WriteHold},
-        memory_limit::MemoryNeed,
+        memory_limit::{MemoryNeed, Promises},
         pending_command::{CommandQueue, CommandResult, Failed},
     },
     transport::message::{Answer, Forwarded},
@@ -141,9 +141,17 @@ impl<E: Engine> Group<E> {
         self.memory_limit().set_capacity(capacity);
     }
 
-    /// Tells the limit on memory the sum of the tenants' quotas.
-    pub fn set_quotas(&self, sum_bytes: u64) {
-        self.memory_limit().set_quotas(sum_bytes);
+    /// Tells the limit on memory what the tenants' quotas promise them.
+    pub fn set_promises(&self, promises: Arc<Promises>) {
+        self.memory_limit().set_promises(promises);
+    }
+
+    /// Estimates how much of the real memory that a scope with this quota can get is in use, between 0 and 1, and the same for all scopes together.
+    ///
+    /// # Errors
+    /// When the state cannot be read.
+    pub fn fullness(&self, scope: ScopeId, quota_bytes: u64) -> Result<[f64; 2], Fault> {
+        self.memory_limit().fullness((scope, quota_bytes), self.shared())
     }
 
     /// Bounds the memory that older views keep alive.

@@ -8,16 +8,22 @@
 //! reserve for small scopes: there, a scope may grow only while it holds less than remains free.
 //!
 //! While the quotas together fit the limit, each byte of a quota is promised its part of the overhead. A scope may always take
-//! what it was promised, and never what the others were.
+//! what it was promised, and never what the others were. A quota that follows the nodes is only what the others leave. It is no promise, so
+//! its unused memory is lent.
 
 use std::{
     collections::BTreeMap,
-    sync::atomic::{AtomicU64, Ordering},
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
 };
 
+use arc_swap::ArcSwap;
 use state::{
     apply::Shared,
     command::{Command, Expiry, Mode, Write, Writes},
+    ids::ScopeId,
     kv::Key,
     outcome::Fault,
     query::{Reader, Stored},
@@ -31,10 +37,10 @@ use crate::Error;
 const COUNTER_BYTES_MAX: u64 = 20;
 /// The reserve is this part of the allowed overhead.
 const RESERVE_DIVISOR: u64 = 4;
-/// A scope's idempotency records may take this part of the allowed overhead even if it may not grow, so that it can still delete.
+/// A scope's idempotency records may take this part of the allowed overhead even if it may not grow.
 const RECORDS_DIVISOR: u64 = 256;
-/// Deadlines are rows too. They may exceed the limit by this part of it, so that a key that was accepted also gets its deadline.
-const DEADLINES_DIVISOR: u64 = 16;
+/// The rows may exceed the limit by this part of it, so that a key that was accepted also gets its deadline, and a delete its idempotency record.
+const OVERDRAFT_DIVISOR: u64 = 16;
 /// About the memory of an idempotency record, and of each write in it.
 const RECORD_BYTES: u64 = 128;
 const RECORDED_WRITE_BYTES: u64 = 12;
@@ -53,6 +59,15 @@ pub struct MemoryNeed {
     pub is_promised: bool,
 }
 
+/// The quotas for which memory is held back.
+#[derive(Debug, Default)]
+pub struct Promises {
+    /// Their sum.
+    pub bytes: u64,
+    /// The scopes whose quotas follow the nodes, and are not among them.
+    pub lenders: Vec<ScopeId>,
+}
+
 /// The memory limit of a group's state, and the bytes reserved for writes in flight.
 #[derive(Debug)]
 pub(crate) struct MemoryLimit {
@@ -62,8 +77,7 @@ pub(crate) struct MemoryLimit {
     overhead_bytes_max: AtomicU64,
     /// An upper bound on the bytes that the writes in flight will add.
     reserved_bytes: AtomicU64,
-    /// The sum of the quotas, or 0 if they do not fit.
-    promised_bytes: AtomicU64,
+    promises: ArcSwap<Promises>,
 }
 
 impl MemoryLimit {
@@ -72,7 +86,7 @@ impl MemoryLimit {
             bytes_max: bytes_max.into(),
             overhead_bytes_max: overhead_bytes_max.unwrap_or(0).into(),
             reserved_bytes: AtomicU64::new(0),
-            promised_bytes: AtomicU64::new(0),
+            promises: ArcSwap::default(),
         }
     }
 
@@ -94,8 +108,46 @@ impl MemoryLimit {
         self.overhead_bytes_max.store(capacity.overhead_bytes.unwrap_or(0), Ordering::Relaxed);
     }
 
-    pub(crate) fn set_quotas(&self, sum_bytes: u64) {
-        self.promised_bytes.store(if sum_bytes <= self.bytes_max() { sum_bytes } else { 0 }, Ordering::Relaxed);
+    pub(crate) fn set_promises(&self, promises: Arc<Promises>) {
+        self.promises.store(promises);
+    }
+
+    /// As [`Group::fullness`](crate::Group::fullness).
+    pub(crate) fn fullness<E: Engine>(
+        &self,
+        (scope, quota_bytes): (ScopeId, u64),
+        state: &Shared<E>,
+    ) -> Result<[f64; 2], Fault> {
+        let Some(overhead_bytes) = self.overhead_bytes_max() else { return Ok([0.0; 2]) };
+        let (reader, real_bytes) = (state.reader(), state.engine().memory_bytes());
+        let own_bytes = reader.weight_bytes(scope)?.min(real_bytes);
+        let held_back_bytes = (overhead_bytes / RESERVE_DIVISOR).max(self.with_overhead(self.unused_promises(state)?));
+        let free_bytes = self.memory_bytes_max().saturating_sub(real_bytes + held_back_bytes.min(own_bytes));
+        let promised_bytes = if self.has_promise(scope) { self.with_overhead(quota_bytes) } else { 0 };
+        let part = |bytes: u64, least_bytes: u64| bytes as f64 / (bytes + free_bytes).max(least_bytes).max(1) as f64;
+        Ok([part(own_bytes, promised_bytes), part(real_bytes, 0)])
+    }
+
+    /// The real memory that a quota of this size is promised.
+    fn with_overhead(&self, bytes: u64) -> u64 {
+        (bytes as f64 * self.memory_bytes_max() as f64 / self.bytes_max().max(1) as f64) as u64
+    }
+
+    /// The sum of the promised quotas, or 0 if they do not fit.
+    fn promised_bytes(&self) -> u64 {
+        Some(self.promises.load().bytes).filter(|bytes| *bytes <= self.bytes_max()).unwrap_or(0)
+    }
+
+    fn has_promise(&self, scope: ScopeId) -> bool {
+        self.promised_bytes() > 0 && !self.promises.load().lenders.contains(&scope)
+    }
+
+    /// The part of the promised quotas that their scopes do not use.
+    fn unused_promises<E: Engine>(&self, state: &Shared<E>) -> Result<u64, Fault> {
+        let (reader, promises) = (state.reader(), self.promises.load());
+        let of_lenders: u64 =
+            promises.lenders.iter().map(|it| Ok(reader.usage(*it)?.bytes)).sum::<Result<_, Fault>>()?;
+        Ok(self.promised_bytes().saturating_sub(state.held_bytes().saturating_sub(of_lenders)))
     }
 
     /// Estimates the memory that a command needs on top of `state`.
@@ -131,32 +183,42 @@ impl MemoryLimit {
         let real_bytes_max = self.memory_bytes_max();
         let excess =
             |needed_free_bytes: u64| real_bytes.saturating_add(needed_free_bytes).saturating_sub(real_bytes_max);
-        let with_overhead = |bytes: u64| (bytes as f64 * real_bytes_max as f64 / self.bytes_max().max(1) as f64) as u64;
+        let with_overhead = |bytes: u64| self.with_overhead(bytes);
         // The root key has no quota, and is bound by no promise.
-        let promised_bytes = command.quota_bytes.map_or(0, |_| self.promised_bytes.load(Ordering::Relaxed));
-        let (reserve_bytes, unused_bytes) =
-            (overhead_bytes / RESERVE_DIVISOR, promised_bytes.saturating_sub(state.held_bytes()));
-        if excess(reserve_bytes.max(with_overhead(unused_bytes))) == 0 {
+        let promised_bytes = command.quota_bytes.map_or(0, |_| self.promised_bytes());
+        let reserve_bytes = overhead_bytes / RESERVE_DIVISOR;
+        if excess(reserve_bytes.max(with_overhead(promised_bytes))) == 0 {
             return Ok((0, false));
         }
-        let (reader, quota_bytes) = (state.reader(), command.quota_bytes.filter(|_| promised_bytes > 0).unwrap_or(0));
+        let (reader, quota_bytes) =
+            (state.reader(), command.quota_bytes.filter(|_| self.has_promise(command.scope)).unwrap_or(0));
         let own_bytes = reader.weight_bytes(command.scope)?;
         if own_bytes < with_overhead(quota_bytes) {
             return Ok((excess(0), false));
         }
+        let unused_bytes = if promised_bytes > 0 { self.unused_promises(state)? } else { 0 };
         let own_unused_bytes = quota_bytes.saturating_sub(reader.usage(command.scope)?.bytes);
         let in_reserve = excess(reserve_bytes.min(own_bytes));
         let in_promises = excess(with_overhead(unused_bytes.saturating_sub(own_unused_bytes)));
         Ok((in_reserve.max(in_promises), in_promises > in_reserve))
     }
 
-    /// The real memory that the command's idempotency records need, if its scope has many.
+    /// The real memory that the command's idempotency records need, if its scope has many. Those of a delete need none while the scope's records
+    /// take less than is left of the overdraft.
     fn record_bytes<E: Engine>(&self, command: &Writes, state: &Shared<E>) -> Result<u64, Fault> {
         let (Mode::Atomic(atomic), Some(overhead_bytes)) = (&command.mode, self.overhead_bytes_max()) else {
             return Ok(0);
         };
         let records = atomic.once.iter().len() + atomic.receipts.len();
-        if records == 0 || state.reader().record_bytes(command.scope)? <= overhead_bytes / RECORDS_DIVISOR {
+        if records == 0 {
+            return Ok(0);
+        }
+        let mut allowed_bytes = overhead_bytes / RECORDS_DIVISOR;
+        if command.frees_space() {
+            let real_bytes_max = self.memory_bytes_max() + self.memory_bytes_max() / OVERDRAFT_DIVISOR;
+            allowed_bytes = allowed_bytes.max(real_bytes_max.saturating_sub(state.engine().memory_bytes()));
+        }
+        if state.reader().record_bytes(command.scope)? <= allowed_bytes {
             return Ok(0);
         }
         Ok(records as u64 * RECORD_BYTES + command.writes.len() as u64 * RECORDED_WRITE_BYTES)
@@ -185,7 +247,7 @@ impl MemoryLimit {
             return Err(Error::MemoryFull);
         }
         let over_bytes = state.engine().memory_bytes().saturating_sub(self.memory_bytes_max());
-        if over_bytes > self.memory_bytes_max() / DEADLINES_DIVISOR
+        if over_bytes > self.memory_bytes_max() / OVERDRAFT_DIVISOR
             && adds_deadline(command, &state.reader()).map_err(|_| Error::Stopped)?
         {
             return Err(Error::MemoryFull);

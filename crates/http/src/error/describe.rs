@@ -207,6 +207,7 @@ fn describe_rejection(rejection: &Rejection, store: Store) -> Described {
         | Rejection::WrongGroup
         | Rejection::Fenced
         | Rejection::EvictionUnfinished
+        | Rejection::NeedsEviction { .. }
         | Rejection::TooManyMembers { .. }
         | Rejection::MembersChanged => internal(),
     }

@@ -15,6 +15,7 @@ use sha2::{Digest, Sha256};
 use state::ids::Store;
 use state::{command::Once, ids::RequestId};
 
+use super::kv;
 use crate::{
     KnownCall,
     error::Error,
@@ -42,7 +43,9 @@ pub(crate) async fn execute(mut call: KnownCall<'_>, store: Store, form: Command
     let (commands, once) = long_texts::work(text.len(), move || read(&text))?;
     let (caller, is_atomic) = (call.known.clone(), form == CommandsForm::Transaction);
     let (client, held) = (*call.call.client, call.call.payload.take_parsed());
-    let commands = Commands { caller, client, database, commands, held, is_atomic, is_readonly: false, once };
+    let is_no_touch = kv::is_no_touch(headers)?;
+    let commands =
+        Commands { caller, client, database, commands, held, is_atomic, is_readonly: false, is_no_touch, once };
     respond(call, commands, form, in_base64).await
 }
 
@@ -58,8 +61,18 @@ pub(crate) async fn read(call: KnownCall<'_>, store: Store) -> Result<Response, 
         .map(|argument| percent_decode_str(argument).collect())
         .collect())];
     let (caller, client, held) = (call.known.clone(), *call.call.client, Held::default());
-    let commands =
-        Commands { caller, client, database, commands, held, is_atomic: false, is_readonly: true, once: None };
+    let is_no_touch = kv::is_no_touch(call.call.headers)?;
+    let commands = Commands {
+        caller,
+        client,
+        database,
+        commands,
+        held,
+        is_atomic: false,
+        is_readonly: true,
+        is_no_touch,
+        once: None,
+    };
     respond(call, commands, CommandsForm::Single, in_base64).await
 }
 

@@ -140,7 +140,7 @@ async fn find(call: &mut KnownCall<'_>, store: Store, consistency: Consistency, 
         call.renew_caller()?;
         call.permit_read(key.as_bytes())?;
     }
-    if store == Store::Cache && call.known.caller.entity.limits.evicts() {
+    if is_use(call, store)? {
         call.call.app.service.record_access(scope, key);
     }
     call.known.meter.count_lookups(1, 0);
@@ -148,6 +148,19 @@ async fn find(call: &mut KnownCall<'_>, store: Store, consistency: Consistency, 
         return Err(service::Error::Refused { rejection: Rejection::WrongType, store, revision: None }.into());
     }
     Ok(Found { stored, ttl_ms, staleness })
+}
+
+/// Whether eviction must learn of the keys that a request reads.
+pub(super) fn is_use(call: &KnownCall<'_>, store: Store) -> Result<bool, Error> {
+    Ok(store == Store::Cache && call.known.caller.entity.limits.evicts() && !is_no_touch(call.call.headers)?)
+}
+
+pub(super) fn is_no_touch(headers: &axum::http::HeaderMap) -> Result<bool, Error> {
+    match headers.get(api::header::NO_TOUCH) {
+        None => Ok(false),
+        Some(value) if value == "true" => Ok(true),
+        Some(_) => Err(Error::invalid("Header `X-InsiDB-No-Touch` must be `true`, or left out")),
+    }
 }
 
 /// Counts a miss if the error says that the key does not exist.

@@ -111,7 +111,7 @@ pub(super) async fn get(
         found = look_up(&mut call, store, consistency, &keys).await?;
         now_ms = found.time_ms.max(settled_ms);
     }
-    if store == Store::Cache && call.known.caller.entity.limits.evicts() {
+    if super::kv::is_use(&call, store)? {
         let read = keys.iter().zip(&found.stored).filter(|(_, stored)| stored.is_some());
         read.for_each(|(key, _)| app.service.record_access(call.known.scope(), key));
     }

@@ -7,7 +7,7 @@ use api::{
 use axum::http::Method;
 use state::ids::Store;
 
-use super::keys::IDEMPOTENCY_KEY;
+use super::keys::{IDEMPOTENCY_KEY, NO_TOUCH};
 use crate::{
     declaration::{Permission::Tenant, Values::*, *},
     handlers::{CommandsForm, commands},
@@ -19,7 +19,7 @@ pub(super) fn routes(store: Store) -> Vec<Route> {
     let post = |path: &str, form, description: Description| {
         let handler = Handler::commands(move |call| Box::pin(commands::execute(call, store, form)));
         let route = Route::new(Method::POST, format!("{base}{path}"), Tenant, handler);
-        route.headers(&[ENCODING, IDEMPOTENCY_KEY]).doc(description.fails(&[422]))
+        route.headers(&[ENCODING, IDEMPOTENCY_KEY, NO_TOUCH]).doc(description.fails(&[422]))
     };
     let several = |text| to(text).takes::<Vec<Vec<Argument>>>().gives::<Vec<Executed>>();
     let read = Handler::commands(move |call| Box::pin(commands::read(call, store)));
@@ -27,10 +27,14 @@ pub(super) fn routes(store: Store) -> Vec<Route> {
         post("", CommandsForm::Single, to("Execute a Redis command").takes::<Vec<Argument>>().gives::<Executed>()),
         post(path::PIPELINE, CommandsForm::Pipeline, several("Execute Redis commands in order")),
         post(path::MULTI_EXEC, CommandsForm::Transaction, several("Execute Redis commands as one transaction")),
-        Route::new(Method::GET, base.clone(), Tenant, read).tail(&[COMMAND, KEY]).headers(&[ENCODING]).strict().doc(
-            to("Execute a Redis command that only reads\n\nFurther arguments are further segments.")
-                .gives::<Executed>(),
-        ),
+        Route::new(Method::GET, base.clone(), Tenant, read)
+            .tail(&[COMMAND, KEY])
+            .headers(&[ENCODING, NO_TOUCH])
+            .strict()
+            .doc(
+                to("Execute a Redis command that only reads\n\nFurther arguments are further segments.")
+                    .gives::<Executed>(),
+            ),
     ]
 }
 

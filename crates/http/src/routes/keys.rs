@@ -117,6 +117,11 @@ const KEY: Parameter = parameter("key", FilledText, "The key. It must not contra
 const ONLY_KEY: Parameter =
     parameter("key", FilledText, "The key. It is required, unless `key_base64` is given").with_id("only_key");
 const KEY_BASE64: Parameter = parameter("key_base64", FilledBase64, "Replaces `key`, for any bytes");
+pub(super) const NO_TOUCH: Parameter = parameter(
+    "X-InsiDB-No-Touch",
+    Pattern("^true$"),
+    "`true` keeps a read of the Cache from protecting its keys against eviction",
+);
 pub(super) const CONSISTENCY: Parameter =
     parameter("consistency", OneOf(&["linearizable", "stale"]), "`stale` reads the node's replica at once");
 pub(super) const TYPES: Parameter =
@@ -131,7 +136,7 @@ const IF_VALUE_BASE64: Parameter =
 const OLD_VALUE: Parameter = parameter("old_value", Text, IF_VALUE.text);
 const OLD_VALUE_BASE64: Parameter = parameter("old_value_base64", Base64, IF_VALUE_BASE64.text);
 
-const READ_HEADERS: &[Parameter] = &[IF_MATCH, IF_NONE_MATCH];
+const READ_HEADERS: &[Parameter] = &[IF_MATCH, IF_NONE_MATCH, NO_TOUCH];
 const WRITE_HEADERS: &[Parameter] = &[IDEMPOTENCY_KEY, IF_MATCH, IF_NONE_MATCH];
 const IF_MATCH: Parameter =
     parameter("If-Match", Pattern(r#"^(\*|(W/)?"[!#-~]*"(, ?(W/)?"[!#-~]*")*)$"#), "Revisions in quotes, or `*`");

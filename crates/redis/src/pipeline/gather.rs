@@ -283,7 +283,7 @@ impl<'a> Pipeline<'a> {
             request.scripts.extend(mem::take(&mut self.gathered.scripts).into_values());
             self.has_all_scripts = false;
         }
-        request.is_blind = is_blind;
+        (request.is_blind, request.is_no_touch) = (is_blind, self.session.is_no_touch);
         request.is_observed = self.session.tracked().is_some_and(|tracked| tracked.is_holding());
         let mut steps = Steps::new(&self.redis.executor, request, patience, self.session.published);
         while !order.is_done() {
@@ -304,7 +304,9 @@ impl<'a> Pipeline<'a> {
 
     /// A request for one step that is not gathered.
     pub(super) fn request(&self, part: Part, load: Load) -> Request {
-        Request::new([Step::Single(part)].into(), self.session.database, self.session.version, load)
+        let mut request = Request::new([Step::Single(part)].into(), self.session.database, self.session.version, load);
+        request.is_no_touch = self.session.is_no_touch;
+        request
     }
 
     /// Prepares the submission of a request.

@@ -31,6 +31,12 @@ impl Pipeline<'_> {
                 reply.ok();
             }
             Local::SetLibraryVersion(version) => set(&mut session.library.version, version, reply),
+            Local::NoTouch(is_on) => {
+                // The gathered commands came before it.
+                self.await_earlier().await?;
+                self.session.is_no_touch = is_on;
+                self.reply().simple("OK");
+            }
             Local::GetRedirect => reply.integer(session.redirect()),
             Local::TrackingInfo => session.describe_tracking(reply),
             Local::SyncedCopies => {
@@ -65,7 +71,11 @@ impl Pipeline<'_> {
             Local::Census(topic, args) => {
                 let (start, caller) = (self.prepare_report().await?, self.session.caller()?);
                 let question = Question::new(topic, args, caller.scope(), &caller.caller.rights)?;
-                question.reply(self.redis.executor.census(&question).await, &mut self.reply())?;
+                let answers = match self.session.is_cluster_client() {
+                    true => vec![question.answer(&self.redis.executor.hubs).await],
+                    false => self.redis.executor.census(&question).await,
+                };
+                question.reply(answers, &mut self.reply())?;
                 self.replies.reserve(start, &self.redis.service, &self.session)?;
             }
         }

@@ -8,7 +8,7 @@ use executor::Error;
 use super::Pipeline;
 
 impl Pipeline<'_> {
-    /// A script gets its source, and a `PUBLISH` the number of its receivers on this node.
+    /// A script gets its source, and a `PUBLISH` the number of its receivers.
     pub(super) async fn part(&mut self, command: &Command<'_>) -> Result<Part, Error> {
         Ok(match &command.op {
             Op::Eval(eval) => {
@@ -16,8 +16,8 @@ impl Pipeline<'_> {
                 Part::Script(eval.invocation(source, &mut self.gathered.arena))
             }
             Op::Publish(publish) => {
-                let receivers =
-                    self.redis.executor.hubs.receivers(self.session.caller()?.scope(), publish.kind, publish.channel);
+                let tenant = &self.session.caller()?.caller.entity;
+                let receivers = self.redis.executor.count_receivers(tenant, publish.kind, publish.channel);
                 Part::Publish(Arguments::new(command.args), receivers)
             }
             _ => Part::Command(self.gathered.arena.copy(command.args)),

@@ -2,7 +2,10 @@
 
 use std::{cell::RefCell, time::Duration};
 
-use commands::{Abort, Command, Context, Done, Op, Transaction, cluster};
+use commands::{
+    Abort, Command, Context, Done, Op, Transaction,
+    cluster::{self, Slots},
+};
 use executor::{Attempt, Attempted, Error, Operation, deadlines};
 use resp::reply::Sink;
 use service::{Consistency, admission::callers::KeyExpiry};
@@ -50,6 +53,7 @@ impl Pipeline<'_> {
             }
             Op::Info(names) => {
                 Box::pin(self.catch_up()).await;
+                self.session.listed_slots = self.own_slots();
                 let mut more = Vec::new();
                 if names_command_sections(names) {
                     self.recorder.flush(&self.session);
@@ -62,17 +66,41 @@ impl Pipeline<'_> {
             Op::Cluster(Ok(cluster::Op::Report(topic))) => {
                 if topic != cluster::Topic::MyId {
                     self.settle_earlier().await;
-                    self.views.clear();
-                    Box::pin(self.redis.roster.await_master()).await;
-                    self.context.renew();
+                    Box::pin(self.await_master()).await;
                 }
-                let shard = self.redis.roster.shard(&self.session.dialed, self.redis.options.has_tls);
-                return Ok(shard.report(topic, &mut self.reply())?);
+                let topology = self.redis.roster.topology(&self.session.dialed, self.redis.options.has_tls);
+                return Ok(topology.report(topic, &mut self.reply())?);
+            }
+            Op::Keys(_) => {
+                self.await_earlier().await?;
+                self.session.listed_slots = Box::pin(self.await_slots()).await?;
             }
             _ if command.spec.is_rate_limited() => self.await_earlier().await?,
             _ => {}
         }
         self.read(command).await
+    }
+
+    async fn await_master(&mut self) {
+        self.views.clear();
+        self.redis.roster.await_master().await;
+        self.context.renew();
+    }
+
+    /// The slots of this node, if the client is a cluster client and the cluster has a master.
+    pub(super) fn own_slots(&self) -> Option<Slots> {
+        self.session.is_cluster_client().then(|| self.redis.roster.own_slots()).flatten()
+    }
+
+    /// As [`Pipeline::own_slots`], but a cluster client waits for a master.
+    async fn await_slots(&mut self) -> Result<Option<Slots>, Error> {
+        match self.own_slots() {
+            None if self.session.is_cluster_client() => {
+                self.await_master().await;
+                Ok(Some(self.own_slots().ok_or(cluster::DOWN)?))
+            }
+            slots => Ok(slots),
+        }
     }
 
     pub(super) async fn read(&mut self, command: &Command<'_>) -> Result<(), Error> {
@@ -116,15 +144,19 @@ impl Pipeline<'_> {
         let allowance = redis.executor.allowance(known, &held, session.request_bytes);
         let work = deadlines::work(deadline, Some(deadlines::READ_OVERTIME), &allowance);
         let context = Context::for_reading(&*redis.executor, views, &known.caller, &work);
-        let mut transaction = Transaction::new(context, session.database);
-        if let Err(abort) = read(&mut transaction, &mut replies.writer(session.version)) {
+        let (is_no_touch, slots) = (session.is_no_touch, session.listed_slots.as_ref());
+        let mut transaction = Transaction::new(Context { is_no_touch, slots, ..context }, session.database);
+        let done = read(&mut transaction, &mut replies.writer(session.version));
+        if matches!(done, Ok(()) | Err(Abort::Error(_))) {
+            recorder.traffic.hits += transaction.hits;
+            recorder.traffic.misses += transaction.misses;
+        }
+        if let Err(abort) = done {
             replies.discard(start);
             return if let Abort::Error(error) = abort { Err(error.into()) } else { Ok(Some(abort)) };
         }
         replies.reserve(start, &redis.service, session)?;
         session.database = transaction.database;
-        recorder.traffic.hits += transaction.hits;
-        recorder.traffic.misses += transaction.misses;
         Ok(None)
     }
 }

@@ -33,7 +33,12 @@ impl Pipeline<'_> {
             }
         }
         self.admit().await?;
+        if self.session.subscriptions.is_none() || self.session.notified_slots.is_none() {
+            self.session.notified_slots =
+                self.session.is_cluster_client().then(|| self.own_slots().unwrap_or_default());
+        }
         let counts = self.submit(&mut Subscribe(kind, names), self.listening_policy()).await?;
+        self.await_announced().await;
         let (verb, mode) = (&format!("{}subscribe", kind.letter()), self.replies.unmute());
         fair::paced(names).zip(counts).for_each(|(name, count)| self.confirm(verb, Some(name), count));
         self.mute(mode).await;
@@ -73,6 +78,14 @@ impl Pipeline<'_> {
             self.confirm(verb, Some(name), count(self));
         }
         self.session.tidy_subscriptions();
+        self.await_announced().await;
+    }
+
+    /// Lets the next `PUBLISH` on any node count the connection's present subscriptions.
+    async fn await_announced(&mut self) {
+        if !self.redis.service.values().is_alone() && !self.session.is_cluster_client() {
+            self.redis.executor.hubs.changes.await_announced().await;
+        }
     }
 
     fn confirm(&mut self, verb: &str, name: Option<&[u8]>, count: usize) {
@@ -107,7 +120,7 @@ impl Pipeline<'_> {
     }
 
     async fn send_messages(&mut self, mailbox: &Mailbox) -> io::Result<()> {
-        let mut count = mailbox.count()?;
+        let (mut count, mut slots) = (mailbox.count()?, None);
         loop {
             let (Some(subscriptions), Some(caller)) = (&mut self.session.subscriptions, &mut self.session.caller)
             else {
@@ -121,6 +134,16 @@ impl Pipeline<'_> {
             while count > 0 && large.is_none() && self.replies.bytes.len() < REPLIES_BYTES {
                 count -= 1;
                 let Some(delivery) = subscriptions.take(&caller.caller, self.session.version)? else { continue };
+                // A cluster client gets each notification from the master of its key. It may have subscribed only at the former main master.
+                if let (Some(key), Some(known)) = (delivery.message.notified_key(), &mut self.session.notified_slots) {
+                    let now =
+                        slots.get_or_insert_with(|| self.redis.roster.own_slots().unwrap_or_else(|| known.clone()));
+                    match (now.has(key.as_bytes()), known.counts_keys() && !now.counts_keys()) {
+                        (_, true) => return Err(Closed::Missed.into()),
+                        (true, false) => known.clone_from(now),
+                        (false, false) => continue,
+                    }
+                }
                 delivery.write_head(&mut self.replies.writer(self.session.version));
                 if delivery.message.tail.len() < REPLIES_BYTES {
                     self.replies.bytes.extend_from_slice(&delivery.message.tail);

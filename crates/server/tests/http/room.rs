@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use crate::harness::{Client, Server};
+use crate::harness::{Client, Server, wait_for};
 
 fn evicting(server: &Server, bytes_in_memory: u64) -> Client {
     let (key, uuid) = server.create_key_with_id("evicting");
@@ -98,5 +98,52 @@ fn a_get_of_many_keys_counts_as_a_use() {
     for n in 0..500 {
         assert_eq!(set(&mut client, &format!("cold/{n:04}"), 991), 200, "write {n}");
         assert!(client.post("/cache/get", json!({"keys": ["hot"]})).json()["entries"][0].is_object(), "after {n}");
+    }
+}
+
+#[test]
+fn a_read_with_no_touch_is_no_use() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = Server::start(dir.path());
+    let mut client = evicting(&server, 100 * 1_000);
+    assert_eq!(set(&mut client, "seen", 996), 200);
+    for n in 0..120 {
+        assert_eq!(set(&mut client, &format!("cold/{n:04}"), 991), 200, "write {n}");
+        for path in ["/cache?key=seen", "/cache/raw?key=seen", "/redis/1/GET/seen"] {
+            assert!([200, 404].contains(&client.request_with("GET", path, "X-InsiDB-No-Touch: true\r\n", b"").status));
+        }
+    }
+    assert_eq!(client.get("/cache?key=seen").status, 404);
+}
+
+#[test]
+fn an_unused_quota_that_follows_the_node_is_lent_and_a_full_cache_takes_deletes() {
+    let dir = tempfile::tempdir().unwrap();
+    let limits = [("INSIDB_CACHE_BYTES_MAX", "4MiB"), ("INSIDB_CACHE_OVERHEAD_BYTES_MAX", "4MiB")];
+    let server = Server::start_with(dir.path(), &[], &limits);
+    let tenant = |name, limits| {
+        let (key, uuid) = server.create_key_with_id(name);
+        let body = json!({"key_uuid": uuid, "limits": limits}).to_string();
+        assert_eq!(server.admin("POST", "/admin/limits/set", &body).status, 200);
+        server.client(&key)
+    };
+    let mut lender = tenant("lender", json!({"auto_quotas": "memory"}));
+    let mut counters = tenant("counters", json!({"bytes_in_memory": 1 << 20, "rate_per_second_data_limit": 1_000_000}));
+    wait_for("the quota", || (lender.get("/limits").json()["max_limits"]["bytes_in_memory"] == 3 << 20).then_some(()));
+    let mut batches = (0..).map(|round| {
+        let set = |number| json!({"op": "set", "key": format!("{round}:{number}"), "value": "1", "ttl_ms": 3_600_000});
+        counters.post("/cache/batch", json!({"writes": Vec::from_iter((0..1_000).map(set))})).status
+    });
+    let accepted = batches.by_ref().take_while(|status| *status == 200).count();
+    assert!(accepted > 60, "only {accepted} thousand keys, which take about as much as the quota's own share");
+    let body = |number| json!({"key": format!("0:{number}")}).to_string();
+    for number in 0..1_000 {
+        let answer = counters.request_with(
+            "DELETE",
+            "/cache",
+            &format!("Idempotency-Key: {number}\r\n"),
+            body(number).as_bytes(),
+        );
+        assert_eq!(answer.status, 200, "delete {number}: {}", answer.text());
     }
 }

@@ -55,6 +55,15 @@ fn programs(name: &str) -> Vec<Command> {
     ]
 }
 
+/// A command that runs one of the client programs with Debian's libraries.
+fn script(runtime: &str, file: &str) -> Command {
+    let mut words = runtime.split(' ');
+    let mut command = Command::new(words.next().unwrap());
+    command.args(words).arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/redis/clients").join(file));
+    command.env("GO111MODULE", "off").env("GOPATH", "/usr/share/gocode");
+    command
+}
+
 #[test]
 fn libraries_do_their_everyday_jobs_on_one_node_and_on_three() {
     let dir = tempdir().unwrap();
@@ -185,11 +194,6 @@ fn libraries_that_need_collections_go_on_when_the_leader_dies() {
     if ["php", "sidekiq"].iter().any(|program| Command::new(program).arg("--version").output().is_err()) {
         return crate::harness::skip("php or sidekiq is not installed; .ci/run lists the packages");
     }
-    let script = |runtime: &str, file: &str| {
-        let mut command = Command::new(runtime);
-        command.arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/redis/clients").join(file));
-        command
-    };
     let commands = [
         ("limits", programs("rounds").remove(0)),
         ("channels", programs("rounds").remove(0)),
@@ -219,18 +223,30 @@ fn cluster_clients_outlive_the_only_node_that_they_were_given_and_functions_a_re
     if programs("cluster").is_empty() {
         return;
     }
+    if ["php", "ruby", "go"].iter().any(|program| Command::new(program).arg("--version").output().is_err()) {
+        return crate::harness::skip("php, ruby or go is not installed; .ci/run lists the packages");
+    }
     let archive = tempdir().unwrap();
     let mut cluster = crate::batches::start_with(&in_directory(archive.path()));
     crate::batches::elect(&cluster, 0);
+    let nodes = Vec::from_iter(cluster.nodes.iter().map(|node| node.resp.to_string())).join(",");
     let start = |library: &'static str, key: &str, address, counted: &str| {
-        let mut command = programs("cluster").remove(usize::from(library != "redis-py"));
-        command.env("REDIS_URL", format!("redis://:{key}@{address}/0")).env("COUNTED", counted);
+        let mut command = match library {
+            "phpredis" | "predis" => script("php", "php/cluster.php"),
+            "ruby" => script("ruby", "ruby/cluster.rb"),
+            "go-redis" => script("go run", "go/cluster.go"),
+            _ => programs("cluster").remove(usize::from(library != "redis-py")),
+        };
+        command
+            .env("REDIS_URL", format!("redis://:{key}@{address}/0"))
+            .env("REDIS_NODES", &nodes)
+            .env("COUNTED", counted);
         let mut rounds = Rounds::spawn(library, command);
         rounds.await_more();
         rounds
     };
     let end = |Rounds { library, mut child, .. }| assert!(child.wait().unwrap().success(), "{library}");
-    let libraries = ["redis-py", "ioredis", "node-redis", "glide", "limiter"];
+    let libraries = ["redis-py", "ioredis", "node-redis", "glide", "limiter", "phpredis", "predis", "ruby", "go-redis"];
     let keys = libraries.map(|library| {
         let key = cluster.create_key(0, library).0;
         assert_eq!(set_cluster_limits(&cluster, &key, &json!({"cluster": true, "patience_ms": 5_000})).status, 200);

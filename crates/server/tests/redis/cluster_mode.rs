@@ -2,6 +2,7 @@
 
 use std::process::Command;
 
+use resp::slot::slot_of;
 use serde_json::json;
 use tempfile::tempdir;
 
@@ -9,11 +10,11 @@ use crate::{
     applications::{set_cluster_limits, set_limits},
     batches,
     client::Redis,
-    harness::{Server, skip, wait_for},
+    harness::{Server, cluster::Cluster, skip, wait_for},
 };
 
 #[test]
-fn all_nodes_show_the_leader_as_the_master_of_all_slots_and_only_to_that_tenant() {
+fn all_nodes_are_masters_and_the_leader_has_most_slots_but_only_for_that_tenant() {
     let mut cluster = batches::start();
     let [key, other] = ["shop", "other"].map(|name| cluster.create_key(0, name).0);
     assert_eq!(set_cluster_limits(&cluster, &key, &json!({"cluster": true, "patience_ms": 30_000})).status, 200);
@@ -25,11 +26,13 @@ fn all_nodes_show_the_leader_as_the_master_of_all_slots_and_only_to_that_tenant(
     for (redis, id) in all.iter_mut().zip(&ids) {
         wait_for("the slots", || {
             let slots = redis.ask(&["CLUSTER", "SLOTS"]);
-            (slots.starts_with(&format!("[[0 16383 {master}")) && slots.contains(&first) && slots.contains(&last))
-                .then_some(())
+            let has_one = |node: &str| (16_381..16_384).any(|slot| slots.contains(&format!("[{slot} {slot} {node}]")));
+            let most = slots.strip_prefix("[[0 1638")?;
+            (most[2..].starts_with(&master) && has_one(&first) && has_one(&last)).then_some(())
         });
         let nodes = redis.ask(&["CLUSTER", "NODES"]);
         assert!(nodes.lines().any(|line| line.starts_with(id) && line.contains(" myself,")), "{nodes}");
+        assert_eq!(nodes.matches("master").count(), 3, "{nodes}");
         assert!(redis.ask(&["INFO"]).contains("redis_mode:cluster") && redis.ask(&["HELLO"]).contains("mode cluster"));
         assert_eq!(redis.pipeline(&["MSET a 1 b 2", "MULTI", "CLUSTER MYID", "EXEC"])[3], format!("[{id}]"));
     }
@@ -46,6 +49,86 @@ fn all_nodes_show_the_leader_as_the_master_of_all_slots_and_only_to_that_tenant(
         let slots = redis.read().and(redis.read())?;
         (slots.contains(&first) && slots.contains(&last) && !slots.contains(&master)).then_some(())
     });
+}
+
+fn words(reply: &str) -> Vec<&str> {
+    reply.split(['[', ']', ' ']).filter(|word| !word.is_empty()).collect()
+}
+
+#[test]
+fn what_a_cluster_client_adds_up_over_the_nodes_is_right() {
+    let cluster = batches::start();
+    let key = cluster.create_key(0, "shop").0;
+    assert_eq!(set_cluster_limits(&cluster, &key, &json!({"cluster": true, "patience_ms": 30_000})).status, 200);
+    batches::elect(&cluster, 1);
+    let mut all = [0, 1, 2].map(|node| cluster.redis(node, &key, 0));
+    for redis in &mut all {
+        wait_for("three masters", || (redis.ask(&["CLUSTER", "NODES"]).matches("master").count() == 3).then_some(()));
+    }
+    let in_slot = |slot| (0..).map(|number| format!("k{number}")).find(|key| slot_of(key.as_bytes()) == slot).unwrap();
+    let mut keys = [0, 9_000, 16_381, 16_382, 16_383].map(in_slot);
+    keys.sort();
+    let mut subscribers = [0, 1, 2].map(|node| cluster.redis(node, &key, 0));
+    subscribers.iter_mut().for_each(|redis| _ = redis.ask(&["SUBSCRIBE", "__keyevent@0__:set"]));
+    subscribers.iter_mut().for_each(|redis| _ = redis.ask(&["SUBSCRIBE", "end"]));
+    keys.iter().for_each(|key| assert_eq!(all[0].ask(&["SET", key, "v"]), "OK"));
+
+    let mut sum = |command: &str, skipped: usize| {
+        let replies = all.each_mut().map(|redis| redis.pipeline(&[command]).remove(0));
+        let mut found = Vec::from_iter(replies.iter().flat_map(|it| words(it).split_off(skipped)).map(str::to_owned));
+        found.sort();
+        found
+    };
+    assert_eq!(sum("KEYS *", 0), keys);
+    assert_eq!(sum("SCAN 0", 1), keys);
+    assert_eq!(sum("DBSIZE", 0), ["0", "0", "5"]);
+    assert_eq!(sum("PUBSUB NUMSUB end", 1), ["1", "1", "1"]);
+    assert_eq!(all.iter_mut().filter_map(|it| it.ask(&["INFO", "keyspace"]).find("db0:keys=5")).count(), 1);
+    assert_eq!(all[2].ask(&["PUBLISH", "end", "now"]), "1");
+    let mut heard = Vec::new();
+    for redis in &mut subscribers {
+        let events = std::iter::repeat_with(|| redis.read().unwrap()).take_while(|message| !message.contains("now"));
+        let events = Vec::from_iter(events.map(|message| words(&message)[2].to_owned()));
+        assert!(!events.is_empty(), "each master has a key");
+        heard.extend(events);
+    }
+    heard.sort();
+    assert_eq!(heard, keys);
+    let over_http = cluster.client(0, &key).post("/redis/0/pipeline", json!([["DBSIZE"], ["KEYS", "*"]])).json();
+    assert_eq!(over_http, json!([{"result": 5}, {"result": keys}]));
+
+    // The former main master's subscriber would miss nearly all notifications.
+    batches::elect(&cluster, 2);
+    wait_for("the next main master", || (all[1].ask(&["DBSIZE"]) == "0").then_some(()));
+    assert_eq!(all[0].ask(&["SET", &keys[0], "v"]), "OK");
+    assert_eq!(subscribers[1].read(), None);
+    assert_eq!(all[0].pipeline(&["FLUSHDB"]), ["OK"]);
+    assert!(all.iter_mut().all(|redis| redis.ask(&["KEYS", "*"]) == "[]"));
+}
+
+#[test]
+fn for_other_tenants_publish_counts_the_subscribers_of_all_nodes() {
+    let mut cluster = batches::start();
+    let key = cluster.create_key(0, "chat").0;
+    assert_eq!(set_cluster_limits(&cluster, &key, &json!({"patience_ms": 30_000})).status, 200);
+    let mut subscribers = [0, 1, 1, 2].map(|node| cluster.redis(node, &key, 0));
+    for (redis, command) in
+        subscribers.iter_mut().zip(["SUBSCRIBE news", "SUBSCRIBE news", "PSUBSCRIBE n*", "SSUBSCRIBE news"])
+    {
+        redis.pipeline(&[command]);
+    }
+    let await_counts = |cluster: &Cluster, node, [plain, sharded]: [&str; 2]| {
+        let mut redis = cluster.redis(node, &key, 0);
+        let commands = ["PUBLISH news x", r#"EVAL "return redis.call('PUBLISH', 'news', 'x')" 0"#, "SPUBLISH news x"];
+        wait_for("the counts", || (redis.pipeline(&commands) == [plain, plain, sharded]).then_some(()));
+    };
+    (0..3).for_each(|node| await_counts(&cluster, node, ["3", "1"]));
+    cluster.kill(2);
+    await_counts(&cluster, 0, ["3", "0"]);
+    cluster.restart(2);
+    await_counts(&cluster, 2, ["3", "0"]);
+    drop(subscribers);
+    await_counts(&cluster, 2, ["0", "0"]);
 }
 
 fn slots_of_a_single_node(server: Server, dialed: [u8; 4]) -> String {

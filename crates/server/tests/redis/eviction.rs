@@ -1,12 +1,16 @@
 //! A full Cache, as Redis clients see it.
 
+use std::ops::Range;
+
 use resp::request;
 use serde_json::json;
 use tempfile::tempdir;
 
 use crate::{
+    applications::set_cluster_limits,
+    batches,
     client::Redis,
-    harness::{Client, Server},
+    harness::{Client, Server, books::check_hashes, wait_for},
 };
 
 /// A connection to the Cache, and the id of its API key.
@@ -113,4 +117,106 @@ fn set_and_incr_evict_on_a_full_node() {
     assert!(metric(&server, "insidb_stored_bytes{store=\"cache\"}") <= 1_048_576);
     let (mut other, _) = tenant(&server, "refuse", 1 << 30);
     assert_eq!(other.ask(&["SET", "k", &long.repeat(4)]), "OK");
+}
+
+/// Sends a command for each key, in which `#` stands for the key.
+fn for_each(redis: &mut Redis, command: &str, prefix: &str, numbers: Range<u32>) -> Vec<String> {
+    redis.pipeline(&Vec::from_iter(numbers.map(|number| command.replace('#', &format!("{prefix}:{number:05}")))))
+}
+
+/// Sets keys with 100 bytes each, if their prefix has one letter.
+fn set_each(redis: &mut Redis, prefix: &str, numbers: Range<u32>) {
+    assert!(for_each(redis, &format!("SET # {}", "v".repeat(93)), prefix, numbers).iter().all(|reply| reply == "OK"));
+}
+
+fn count_lost(redis: &mut Redis, prefix: &str, numbers: Range<u32>) -> usize {
+    for_each(redis, "EXISTS #", prefix, numbers).iter().filter(|reply| *reply != "1").count()
+}
+
+#[test]
+fn only_a_use_protects_a_key_and_a_look_does_not() {
+    let dir = tempdir().unwrap();
+    let server = Server::start(dir.path());
+    let (mut redis, uuid) = tenant(&server, "evict", 100 * 200);
+    let looks = [
+        "TYPE #",
+        "TTL #",
+        "PEXPIRETIME #",
+        "EXISTS #",
+        "OBJECT ENCODING #",
+        "MEMORY USAGE #",
+        "SCAN 0 MATCH # TYPE string",
+    ];
+    let uses = ["GET #", "STRLEN #", "TOUCH #", "PEXPIRE # 1000000", r#"EVAL "return redis.call('GET', KEYS[1])" 1 #"#];
+    let cases = looks.map(|it| ("OFF", it, false)).into_iter().chain(uses.map(|it| ("OFF", it, true)));
+    for (no_touch, command, is_use) in
+        cases.chain([("ON", uses[0], false), ("ON", uses[2], true), ("ON", uses[4], false)])
+    {
+        // The keys of each case have no history.
+        let prefix = format!("{no_touch}{}", command.replace(|it: char| !it.is_alphabetic(), ""));
+        limit(&server, &uuid, &json!({"bytes_in_memory": 200 * (99 + prefix.len())}));
+        assert_eq!(redis.pipeline(&["FLUSHDB".to_owned(), format!("CLIENT NO-TOUCH {no_touch}")]), ["OK", "OK"]);
+        set_each(&mut redis, &prefix, 0..200);
+        for_each(&mut redis, command, &prefix, 0..20);
+        set_each(&mut redis, &prefix, 200..300);
+        assert_eq!(
+            count_lost(&mut redis, &prefix, 0..20),
+            if is_use { 0 } else { 20 },
+            "{command}, NO-TOUCH {no_touch}"
+        );
+    }
+}
+
+#[test]
+fn keys_that_a_follower_reads_stay_and_no_restart_or_failover_forgets_them() {
+    let mut cluster = batches::start();
+    let key = cluster.create_key(0, "shop").0;
+    let limits = json!({"bytes_in_memory": 100 * 5_000, "cache_when_full": "evict", "patience_ms": 30_000, "rate_per_second_data_limit": 1_000_000});
+    assert_eq!(set_cluster_limits(&cluster, &key, &limits).status, 200);
+    batches::elect(&cluster, 0);
+    let (mut writer, mut reader) = (cluster.redis(0, &key, 1), cluster.redis(1, &key, 1));
+    set_each(&mut writer, "s", 0..300);
+    for round in 0..20 {
+        set_each(&mut writer, "p", 500 * round..500 * (round + 1));
+        assert!(for_each(&mut reader, "STRLEN #", "s", 0..300).iter().all(|reply| reply == "93"), "round {round}");
+        std::thread::sleep(std::time::Duration::from_millis(20));
+    }
+    for node in [2, 1, 0] {
+        cluster.kill(node);
+        cluster.restart(node);
+        cluster.await_whole();
+    }
+    let mut writer = cluster.redis(0, &key, 1);
+    set_each(&mut writer, "p", 10_000..20_000);
+    assert_eq!(count_lost(&mut writer, "s", 0..300), 0, "nobody has read them since the first restart");
+    check_hashes(&cluster);
+}
+
+#[test]
+fn info_has_the_policy_of_the_database_and_a_full_cache_uses_its_maxmemory() {
+    let dir = tempdir().unwrap();
+    let limits = [("INSIDB_CACHE_BYTES_MAX", "4MiB"), ("INSIDB_CACHE_OVERHEAD_BYTES_MAX", "4MiB")];
+    let server = Server::start_with(dir.path(), &[], &limits);
+    let (mut redis, _) = tenant(&server, "evict", 1 << 30);
+    let field = |redis: &mut Redis, name: &str| {
+        redis
+            .ask(&["INFO"])
+            .lines()
+            .find_map(|line| Some(line.strip_prefix(name)?.strip_prefix(':')?.to_owned()))
+            .unwrap()
+    };
+    let mut rounds = 0..;
+    wait_for("an eviction", || {
+        let round = rounds.next()?;
+        for_each(&mut redis, "SET # 1 EX 1000", "k", 5_000 * round..5_000 * (round + 1));
+        (field(&mut redis, "evicted_keys") != "0").then_some(())
+    });
+    let [used, stored, most] =
+        ["used_memory", "used_memory_dataset", "maxmemory"].map(|it| field(&mut redis, it).parse::<f64>().unwrap());
+    assert!(stored < 0.5 * most && (0.95 * most..=most).contains(&used), "{used} and {stored} of {most}");
+    for (database, policy) in [("1", "allkeys-lru"), ("0", "noeviction")] {
+        redis.ask(&["SELECT", database]);
+        assert_eq!(field(&mut redis, "maxmemory_policy"), policy);
+        assert_eq!(redis.ask(&["CONFIG", "GET", "maxmemory-policy"]), format!("[maxmemory-policy {policy}]"));
+    }
 }

@@ -14,7 +14,7 @@ use storage::{Read, Transaction};
 
 use super::{
     accounts::Opened,
-    evict::Freed,
+    cursor_eviction::Freed,
     producers,
     requests::IdempotencyRecords,
     writer::Writer,
@@ -25,6 +25,7 @@ use crate::{
     bounds::EXPIRE_KEYS_MAX,
     command::{Atomic, Eviction, Mode, Once, Write, Writes},
     ids::{ApiKeyId, RequestId, ScopeId, Store},
+    kv::Key,
     layout::{self, row},
     legacy::Rules,
     link::Link,
@@ -191,7 +192,7 @@ impl OpenScope {
         let result = match self.within_quota(rows, writer, writes, |rows, writer| write_atomic(rows, writer, writes)) {
             Ok(accepted) => Ok(accepted),
             // The proposer sends the same request again.
-            Err(aborted @ WriteAbort { abort: Abort::Refused(Rejection::EvictionUnfinished), .. }) => {
+            Err(aborted @ WriteAbort { abort: Abort::Refused(rejection), .. }) if rejection.is_unfinished() => {
                 return Err(aborted);
             }
             Err(aborted) => Err(aborted.refusal().map_err(Abort::from)?),
@@ -210,7 +211,7 @@ impl OpenScope {
         let mut results = Vec::with_capacity(command.writes.len());
         for write in &*command.writes {
             results.push(match results.last() {
-                Some(Err(Rejection::EvictionUnfinished)) if eviction.keeps_order() => {
+                Some(Err(rejection)) if Rejection::is_unfinished(*rejection) && eviction.keeps_order() => {
                     Err(Rejection::EvictionUnfinished)
                 }
                 _ => match self.apply_one(rows, command, write) {
@@ -289,7 +290,7 @@ impl OpenScope {
     /// Runs `attempt` and updates the account. If the quota refuses the attempt, this removes one bounded step of
     /// expired keys and tries again. If that is not enough and the scope allows it, this evicts one bounded step of
     /// other keys and tries once more. If a step reaches its bound before enough is freed, the refusal is
-    /// `EvictionUnfinished` instead of `QuotaExceeded`.
+    /// `EvictionUnfinished` instead of `QuotaExceeded`. From level 11 on, the proposer evicts after the refusal `NeedsEviction`.
     fn within_quota<T: Transaction, A>(
         &mut self,
         rows: &mut Rows<T>,
@@ -306,10 +307,19 @@ impl OpenScope {
             }
             if written.as_ref().is_err_and(is_for_quota) {
                 writer.usage = writer.settled;
-                let room = match (is_done, writer.eviction.evicts()) {
-                    (false, _) => Freed::Partly,
-                    (true, true) => writer.evict(rows, writer.excess_bytes, writes.iter().flat_map(Write::keys))?,
-                    (true, false) => Freed::Impossible,
+                let spared = writes.iter().flat_map(Write::keys);
+                let room = match writer.eviction {
+                    _ if !is_done => Freed::Partly,
+                    Eviction::ByUse | Eviction::ByUseAndAge => writer.evict(rows, writer.excess_bytes, spared)?,
+                    Eviction::Off | Eviction::ExpiredOnly => Freed::Impossible,
+                    Eviction::ByProposer => {
+                        let evictable_bytes = writer.evictable_bytes(rows, &spared.map(Key::stored).collect());
+                        if evictable_bytes.map_err(Abort::from)? >= writer.excess_bytes {
+                            let usage_bytes_max = writer.usage.bytes - writer.excess_bytes;
+                            written = Err(Abort::from(Rejection::NeedsEviction { usage_bytes_max }).into());
+                        }
+                        Freed::Impossible
+                    }
                 };
                 match room {
                     Freed::Enough => written = attempt(rows, &mut writer),

@@ -135,6 +135,7 @@ fn is_foreign(command: &Command, scope: ScopeId) -> bool {
         | Command::Accessed(_)
         | Command::Evict(_)
         | Command::Reclaim(_)
+        | Command::EvictKeys(_)
         | Command::Declare(_)
         | Command::NoteBackup(_)
         | Command::History(_) => return true,

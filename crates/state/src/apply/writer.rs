@@ -7,7 +7,7 @@ use std::str;
 
 use storage::{Bytes, Read, Transaction};
 
-use super::{evict, flush, scripts};
+use super::{cursor_eviction, flush, scripts};
 use crate::{
     changes::{Effect, FIELDS_EXPIRED, Message, Removal},
     command::{Condition, Counter, Eviction, Expiry, Write},
@@ -285,8 +285,8 @@ impl Writer {
         change.into_iter().for_each(|change| change.is_creation = stored.is_none());
         let new = self.schedule(rows, key, stored, StoredValue { revision: self.usage.revision, ..new })?;
         rows.replace_value(&row.key, row.stored.as_deref(), new);
-        if self.eviction.evicts() && row.stored.is_some() {
-            evict::count_access(rows, self.scope, key)?;
+        if self.eviction.has_cursor() && row.stored.is_some() {
+            cursor_eviction::count_access(rows, self.scope, key)?;
         }
         Ok(())
     }

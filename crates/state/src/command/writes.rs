@@ -69,7 +69,7 @@ pub struct Atomic {
 /// group removes no others.
 ///
 /// The order of the variants is the format of the log. The first two are encoded like `false` and `true`, which earlier
-/// releases write in this position. The others need feature level 6.
+/// releases write in this position. The next two need feature level 6.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Eviction {
     /// Only expired keys are removed.
@@ -81,6 +81,9 @@ pub enum Eviction {
     ExpiredOnly,
     /// Prefers to evict keys that were neither used nor written recently.
     ByUseAndAge,
+    /// Only expired keys are removed. If evicting others would suffice, the write is refused with
+    /// [`NeedsEviction`](crate::outcome::Rejection::NeedsEviction). This needs feature level 11.
+    ByProposer,
 }
 
 /// Identifies a request that is not applied again while its idempotency record is kept. The order of the fields is the
@@ -142,6 +145,21 @@ impl Writes {
         mode_allows && self.writes.iter().all(|write| write.condition().is_some())
     }
 
+    /// As [`Command::frees_space`](super::Command::frees_space).
+    pub fn frees_space(&self) -> bool {
+        let frees = |write: &Write| match write {
+            Write::Delete { .. } | Write::DeleteUpTo { .. } | Write::Touch { .. } | Write::Check { .. } => true,
+            Write::Edit { edit, .. } => edit.frees_space(),
+            Write::Put { .. }
+            | Write::Add { .. }
+            | Write::Publish { .. }
+            | Write::Patch { .. }
+            | Write::Rename { .. }
+            | Write::Script { .. } => false,
+        };
+        self.writes.iter().all(frees)
+    }
+
     pub(super) fn weight_bytes(&self) -> usize {
         let option_bytes = match &self.mode {
             Mode::Atomic(Atomic { listing, receipts, .. }) => {
@@ -177,17 +195,21 @@ impl Eviction {
     pub fn evicts(self) -> bool {
         match self {
             Self::Off | Self::ExpiredOnly => false,
-            Self::ByUse | Self::ByUseAndAge => true,
+            Self::ByUse | Self::ByUseAndAge | Self::ByProposer => true,
         }
     }
 
+    /// Whether the state machine chooses the victims, and so counts accesses.
+    pub(crate) fn has_cursor(self) -> bool {
+        matches!(self, Self::ByUse | Self::ByUseAndAge)
+    }
+
     /// Whether [`Mode::Independent`] stops at a write that needs another step of removal. That write and all later ones
-    /// are then refused with [`EvictionUnfinished`](crate::outcome::Rejection::EvictionUnfinished), and can be proposed
-    /// again in their order.
+    /// are then [unfinished](crate::outcome::Rejection::is_unfinished), and can be proposed again in their order.
     pub fn keeps_order(self) -> bool {
         match self {
             Self::Off | Self::ByUse => false,
-            Self::ExpiredOnly | Self::ByUseAndAge => true,
+            Self::ExpiredOnly | Self::ByUseAndAge | Self::ByProposer => true,
         }
     }
 }

@@ -13,8 +13,9 @@ use crate::{
     api_keys::{Operator, Role, Seed},
     apply::{Payload, StateMachine},
     command::{
-        Accessed, Admin, AdminOnce, Atomic, Batch, Cleanup, Command, Condition, Counter, Evict, Eviction, Expire,
-        Expiry, Fence, Flush, KeyRef, LastBackup, Mode, Once, Patch, RaiseLevel, Reclaim, Registry, Write, Writes,
+        Accessed, Admin, AdminOnce, Atomic, Batch, Cleanup, Command, Condition, Counter, Evict, EvictKeys, Eviction,
+        Expire, Expiry, Fence, Flush, KeyRef, LastBackup, Mode, Once, Patch, RaiseLevel, Reclaim, Registry, Victim,
+        Write, Writes,
     },
     databases::{Layout, Numbers},
     hash::StateHash,
@@ -273,6 +274,15 @@ fn seeds() -> Vec<Vec<u8>> {
         access,
         vec![Command::Admin(Admin::CreateKey(whole.into(), scope))],
         vec![guarded, Command::NoteBackup(LastBackup { created_unix_ms: 4, bytes: 9, node: NodeId(1) })],
+        vec![
+            execute(b"one", Eviction::ByProposer),
+            Command::EvictKeys(EvictKeys {
+                scope: ScopeId::ROOT,
+                control_index: 0,
+                usage_bytes_max: 1,
+                victims: vec![Victim { key: key("a"), revision: 1 }],
+            }),
+        ],
         vec![bulk, execute(b"one", Eviction::Off), Command::Flush(flush)],
         vec![execute(b"one", Eviction::Off), Command::FlushLazily(flush), execute(b"two", Eviction::Off)],
         [9, 9, 8]

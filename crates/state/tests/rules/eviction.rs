@@ -3,10 +3,10 @@
 use state::{
     apply::{Payload, StateMachine},
     bounds::{EVICT_KEYS_MAX, EXPIRE_KEYS_MAX},
-    command::{Accessed, Batch, Command, Condition, Eviction, Expiry, Mode, Write, Writes},
+    command::{Accessed, Batch, Command, Condition, EvictKeys, Eviction, Expiry, Fence, Mode, Victim, Write, Writes},
     ids::{ScopeId, Store},
     kv::Value,
-    outcome::{Outcome, Rejection},
+    outcome::{Done, Outcome, Rejection},
 };
 use storage::Engine;
 
@@ -125,4 +125,34 @@ fn a_pipeline_stops_at_a_write_that_needs_another_step_of_expiry() {
         cache.pipeline((0..keys).map(expiring).collect());
         assert_eq!(cache.pipeline(vec![set("large", 9 * keys), set("z", 1)]), [unfinished, later]);
     }
+}
+
+#[test]
+fn a_write_that_needs_eviction_says_how_much_and_stops_the_later_ones() {
+    let mut cache = cache(10, Eviction::ByProposer);
+    let refusals = cache.pipeline(vec![set("a", 3), set("b", 3), set("c", 10), set("d", 4), set("e", 0)]);
+    let (too_large, needs) =
+        (Rejection::QuotaExceeded { used_bytes: 8, quota_bytes: 10 }, Rejection::NeedsEviction { usage_bytes_max: 5 });
+    assert_eq!(refusals, [None, None, Some(too_large), Some(needs), Some(Rejection::EvictionUnfinished)]);
+    assert!(cache.has("a") && cache.has("b") && !cache.has("e"));
+}
+
+#[test]
+fn a_named_victim_stays_if_it_was_written_again_or_enough_is_free_or_the_limits_have_changed() {
+    let mut cache = cache(100, Eviction::ByProposer);
+    cache.pipeline(["a", "b", "c", "d"].map(|key| set(key, 9)).into());
+    let victims = ["a", "b", "c", "d"].map(|key| {
+        let revision = cache.machine.reader().get(SCOPE, &parse_key(key)).unwrap().unwrap().revision();
+        Victim { key: parse_key(key), revision }
+    });
+    let evict = |usage_bytes_max| {
+        Command::EvictKeys(EvictKeys { scope: SCOPE, control_index: 0, usage_bytes_max, victims: victims.to_vec() })
+    };
+    cache.pipeline(vec![set("a", 9)]);
+    assert_eq!(cache.apply(evict(25)), Outcome::Done(Done::Evicted { bytes: 20 }));
+    assert_eq!(cache.apply(evict(25)), Outcome::Done(Done::Evicted { bytes: 0 }));
+    cache.apply(Command::Fence(Fence { scope: SCOPE, control_index: 1 }));
+    assert_eq!(cache.apply(evict(0)), Outcome::Refused(Rejection::Fenced));
+    assert_eq!(["a", "b", "c", "d"].map(|key| cache.has(key)), [true, false, false, true]);
+    assert_eq!(cache.machine.reader().evicted_keys(SCOPE).unwrap(), 2);
 }

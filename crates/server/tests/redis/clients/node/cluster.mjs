@@ -51,8 +51,7 @@ const libraries = {
   },
 
   async "node-redis"() {
-    // Without `useReplicas` it forgets the other nodes.
-    const client = createCluster({ rootNodes: [{ socket: { host, port } }], defaults: { password }, useReplicas: true });
+    const client = createCluster({ rootNodes: [{ socket: { host, port } }], defaults: { password } });
     await client.on("error", report).connect();
     let hasHeard = false;
     await client.sSubscribe("news", () => (hasHeard = true));
