@@ -106,6 +106,10 @@ test("a tenant for Redis gets sixteen databases, which its keys and its command 
   await own.getByRole("link", { name: "job" }).waitFor();
   await audit(own);
   await link(own, "Command line").click();
+  for (const name of ["Database 5", "Database 0"]) await field(own, "Database").selectOption(name);
+  await field(own, "Command").fill("SELECT 5");
+  await field(own, "Command").press("Enter");
+  assert.equal(await field(own, "Database").evaluate((list) => list.selectedOptions[0].text), "Database 5");
   for (const line of ["SELECT 5", "EXISTS job", "FLUSHALL"]) {
     await field(own, "Command").fill(line);
     await field(own, "Command").press("Enter");
@@ -268,6 +272,20 @@ test("the limits dialog explains a huge number, and a node that is slow to answe
   await see(page, "Still waiting for the node");
   await (await held).continue();
   await see(page, "of 2 GiB");
+});
+
+test("a dialog shows the error of a request that was slow", async (t) => {
+  await world.cluster.tenant("late");
+  const page = await openTenants(t);
+  await field(page, "Search by name or ID").fill("late");
+  await link(page, "late").click();
+  await button(page, "Edit limits").click();
+  const held = new Promise((resolve) => void page.route("**/limits/set*", resolve));
+  await field(page, "Value Store quota").fill("2");
+  await button(page, "Save").click();
+  await see(page, "Still waiting for the node");
+  await (await held).fulfill({ status: 400, json: { code: "invalid_request", detail: "It was refused late" } });
+  await see(page, "It was refused late");
 });
 
 test("a tenant that is leaving or has moved is not called active", async (t) => {

@@ -41,13 +41,13 @@ export function openDialog({ title, body, action, dismiss = action ? "Cancel" : 
     const timer = setTimeout(() => render(errors, waiting), SLOW_MS);
     try {
       if ((await action.run()) !== "stay") close();
+      render(errors);
     } catch (error) {
       if (!dialog.open) openDialog({ title, body: failure(error) }); // Closing does not stop a request.
       render(errors, failure(error));
       errors.scrollIntoView({ block: "nearest" });
     }
     clearTimeout(timer);
-    waiting.remove();
     isBusy = false;
     submit.ariaDisabled = null;
   }

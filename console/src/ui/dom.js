@@ -87,7 +87,10 @@ function update(present, wanted) {
       if (present.getAttribute(name) !== value) present.setAttribute(name, value);
     }
     if (present instanceof HTMLElement && wanted instanceof HTMLElement) present.onclick = wanted.onclick;
+    // Once the user has chosen an option, attributes no longer decide what a list shows.
+    const value = wanted instanceof HTMLSelectElement ? wanted.value : undefined;
     reconcile(present, [...wanted.childNodes]);
+    if (present instanceof HTMLSelectElement && value !== undefined) present.value = value;
   } else if (present.nodeValue !== wanted.nodeValue) {
     present.nodeValue = wanted.nodeValue;
   }
