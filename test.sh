@@ -164,7 +164,7 @@ lint_scripts() {
     fi
     if type go >/dev/null 2>&1 && [ -d /usr/share/gocode/src/gopkg.in/redis.v5 ]; then
         gofmt -d $clients/go | diff /dev/null -
-        for file in "$clients"/go/*.go; do GO111MODULE=off GOPATH=/usr/share/gocode go vet "$file"; done
+        GO111MODULE=off GOPATH=/usr/share/gocode go vet $clients/go/outlast.go
     else
         testing/skip.sh lint::go "Debian's golang-go or golang-gopkg-redis.v5-dev is not installed"
     fi

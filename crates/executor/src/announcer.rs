@@ -5,10 +5,10 @@ use std::{
     time::Duration,
 };
 
-use commands::{channels::Kind, cluster};
+use commands::channels::Kind;
 use peer::message::{Ask, Opaque, Told};
 use pubsub::Changes;
-use state::{api_keys::Entity, feature::Feature};
+use state::{feature::Feature, ids::ScopeId};
 use timing::DOWN_AFTER;
 use tokio::time::timeout;
 
@@ -49,10 +49,9 @@ pub(crate) async fn run(executor: Weak<Executor>, changes: Arc<Changes>) {
 }
 
 impl Executor {
-    /// The reply to a `PUBLISH`. As in Redis Cluster, a tenant that is shown one gets the receivers on this node only.
-    pub fn count_receivers(&self, tenant: &Entity, kind: Kind, channel: &[u8]) -> usize {
-        let elsewhere =
-            if cluster::is_shown(tenant) { 0 } else { self.hubs.remote.receivers(tenant.scope, kind, channel) };
-        elsewhere + self.hubs.receivers(tenant.scope, kind, channel)
+    /// The reply to a `PUBLISH`. As in Redis Cluster, a cluster client gets the receivers on this node only.
+    pub fn count_receivers(&self, scope: ScopeId, (kind, channel): (Kind, &[u8]), is_cluster_client: bool) -> usize {
+        let elsewhere = if is_cluster_client { 0 } else { self.hubs.remote.receivers(scope, kind, channel) };
+        elsewhere + self.hubs.receivers(scope, kind, channel)
     }
 }

@@ -44,7 +44,8 @@ impl Host for Executor {
     }
 
     fn receivers(&self, tenant: &Entity, is_sharded: bool, channel: &[u8]) -> usize {
-        self.count_receivers(tenant, if is_sharded { Kind::Shard } else { Kind::Channel }, channel)
+        let kind = if is_sharded { Kind::Shard } else { Kind::Channel };
+        self.count_receivers(tenant.scope, (kind, channel), commands::cluster::is_shown(tenant))
     }
 
     fn connections_max(&self, tenant: &Entity) -> u64 {

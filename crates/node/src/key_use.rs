@@ -29,7 +29,6 @@ use state::{
     ids::ScopeId,
     kv::{Fingerprint, Key},
     query::Reader,
-    usage::Usage,
 };
 use storage::memory::MemoryView;
 use tokio::{
@@ -51,6 +50,8 @@ const FIT_INTERVAL: Duration = Duration::from_secs(5);
 /// The most uses of one scope that wait, and of all together. Further ones are dropped.
 const SCOPE_USES_MAX: usize = 1 << 17;
 const USES_MAX: usize = 1 << 20;
+/// The tables may take this part of the Cache's limit, beside it.
+const MEMORY_DIVISOR: u64 = 24;
 /// A larger table is resized on a thread that may block.
 const SMALL_BUCKETS: usize = 256;
 /// A sample has so many keys for each victim, and at least so many in all.
@@ -100,11 +101,17 @@ pub struct KeyUse {
     unreported: Pending,
     tables: Mutex<BTreeMap<ScopeId, Arc<AsyncMutex<UseTable>>>>,
     memory_bytes: AtomicUsize,
+    bytes_max: u64,
     /// Set once this process has copied another node's tables, or has found none.
     has_started: SetOnce<()>,
 }
 
 impl KeyUse {
+    /// Empty tables, for a Cache of this size.
+    pub(crate) fn new(cache_bytes: u64) -> Self {
+        Self { bytes_max: cache_bytes / MEMORY_DIVISOR, ..Self::default() }
+    }
+
     /// Records reads or writes of keys in the Cache.
     pub fn record<'a>(&self, scope: ScopeId, access: Access, keys: impl IntoIterator<Item = &'a Key>) {
         self.own.add(scope, keys.into_iter().map(|key| (key.fingerprint(), access)));
@@ -148,7 +155,7 @@ impl KeyUse {
         let victims_max =
             if sample.len() as u64 == usage.keys { sample.len() } else { sample.len().div_ceil(SAMPLE_FACTOR) };
 
-        let mut table = self.updated_table(env, scope, usage).await;
+        let mut table = self.updated_table(env, scope, (usage.keys, state.totals()?.keys)).await;
         let ranked = table.rank(sample.iter().map(|candidate| candidate.fingerprint)).into_iter().map(|at| &sample[at]);
         let (mut victims, mut freed_bytes, mut name_bytes) = (Vec::new(), 0, 0);
         for candidate in
@@ -166,11 +173,16 @@ impl KeyUse {
     }
 
     /// The scope's table, of the right size and with all uses so far.
-    async fn updated_table(&self, env: &dyn Env, scope: ScopeId, usage: Usage) -> OwnedMutexGuard<UseTable> {
-        let wanted = UseTable::buckets_for(usage.keys, usage.bytes);
+    async fn updated_table(
+        &self,
+        env: &dyn Env,
+        scope: ScopeId,
+        (keys, all_keys): (u64, u64),
+    ) -> OwnedMutexGuard<UseTable> {
+        let wanted = UseTable::buckets_for(keys, all_keys, self.bytes_max);
         let table = self.tables.lock().entry(scope).or_insert_with(|| Arc::new(UseTable::new(1, 0).into())).clone();
         let mut table = table.lock_owned().await;
-        if wanted > table.buckets() + table.buckets() / 4 || wanted < table.buckets() / 2 {
+        if wanted > table.buckets() + table.buckets() / 4 || wanted + wanted / 4 + 1 < table.buckets() {
             let is_small = wanted.max(table.buckets()) <= SMALL_BUCKETS;
             let resize = move || {
                 table.resize(wanted);
@@ -178,7 +190,7 @@ impl KeyUse {
             };
             table = if is_small { resize() } else { env::blocking(env, resize).await };
         }
-        table.set_keys(usage.keys);
+        table.set_keys(keys);
         let own = self.own.take(scope);
         self.reported.take(scope).iter().chain(&own).for_each(|(key, access)| table.record(*key, *access));
         if !own.is_empty() {
@@ -190,9 +202,10 @@ impl KeyUse {
     /// Updates a scope's table, or drops it if the scope has no keys. Returns its memory.
     async fn update(&self, cluster: &Cluster, scope: ScopeId) -> usize {
         // A state that cannot be read stops the node when it next applies an entry.
-        let usage = cluster.cache.load().as_ref().and_then(|cache| cache.group.local().usage(scope).ok());
-        let bytes = self.updated_table(&*cluster.env, scope, usage.unwrap_or_default()).await.memory_bytes();
-        if usage.is_none_or(|usage| usage.keys == 0) {
+        let state = cluster.cache.load().as_ref().map(|cache| cache.group.local());
+        let keys = state.and_then(|it| Some((it.usage(scope).ok()?.keys, it.totals().ok()?.keys))).unwrap_or_default();
+        let bytes = self.updated_table(&*cluster.env, scope, keys).await.memory_bytes();
+        if keys.0 == 0 {
             self.tables.lock().remove(&scope);
         }
         tokio::task::coop::consume_budget().await;

@@ -20,7 +20,7 @@ use crate::{
     expiry::Expiry,
     feature_level,
     health::{HealthReports, disk_full_watch},
-    key_use,
+    key_use::{self, KeyUse},
     lease::{held::HeldLease, leadership::Leadership},
     members::{
         admin::Admin,
@@ -70,7 +70,7 @@ impl Shared {
             has_highest_level: Default::default(),
             inbox: Default::default(),
             reporter: Default::default(),
-            key_use: Default::default(),
+            key_use: Arc::new(KeyUse::new(cluster.declaration.capacity.cache_bytes)),
             turned_away: Default::default(),
             leadership,
             cluster,

@@ -554,6 +554,10 @@ impl Serving<'_> {
         let pool = &self.redis.service.in_flight.body_bytes;
         let bytes = bytes.min(pool.share_max()).max(self.reserved.bytes());
         while let Err(error) = self.reserved.resize(pool, self.pipeline.session.scope_in_flight(), bytes) {
+            if self.pipeline.link.early.bytes() > 0 {
+                // The connection would wait for the memory of its own early input, which it frees only by going on.
+                return Ok(());
+            }
             let began = Instant::now();
             if began > self.pipeline.context.patient_since() + wait_max {
                 self.pipeline.refuse(&error.into());

@@ -3,7 +3,7 @@
 //! 1. The state machine refuses a write that needs eviction, and tells how far the scope's usage must fall.
 //! 2. The refused writes of a scope queue up. The first one evicts for all of them, and a little ahead.
 //! 3. Each step [chooses](node::key_use) its victims, and commits their names.
-//! 4. The executor submits the writes again.
+//! 4. The write is submitted again. If other writes have taken the room meanwhile, it keeps its turn, and evicts further ahead each time.
 //!
 //! Below feature level 11 the state machine chooses the victims, from the [access counts](crate::access_counts) in the log.
 
@@ -18,10 +18,11 @@ use state::{
     feature::Feature,
     ids::ScopeId,
     kv::{Fingerprint, Key},
-    outcome::{Done, Outcome, Rejection},
+    outcome::{Done, Outcome, Rejection, WritesOutcome},
 };
+use timing::COMMIT_RESERVE;
 use tokio::{
-    sync::Mutex,
+    sync::{Mutex, MutexGuard},
     time::{Instant, timeout_at},
 };
 
@@ -31,6 +32,8 @@ use super::{Cache, Error, Service};
 pub(super) const HEADROOM_DIVISOR: u64 = 256;
 /// At most this part of a quota is freed for the writes that wait behind the first. Their conditions may still fail.
 const WAITING_DIVISOR: u64 = 8;
+/// A command that adds more keeps its turn from the start, because each refusal takes its bytes through the log.
+const LARGE_BYTES: u64 = 64 << 10;
 
 /// The writes of one scope on this node that wait for eviction.
 #[derive(Debug, Default)]
@@ -40,12 +43,16 @@ pub(crate) struct EvictionQueue {
     growth_bytes: AtomicU64,
 }
 
-/// One command's part of [`EvictionQueue::growth_bytes`].
-struct Waiting<'a>(&'a EvictionQueue, u64);
+/// One command in an [`EvictionQueue`].
+struct Waiting<'a> {
+    queue: &'a EvictionQueue,
+    growth_bytes: u64,
+    turn: Option<MutexGuard<'a, ()>>,
+}
 
 impl Drop for Waiting<'_> {
     fn drop(&mut self) {
-        self.0.growth_bytes.fetch_sub(self.1, Relaxed);
+        self.queue.growth_bytes.fetch_sub(self.growth_bytes, Relaxed);
     }
 }
 
@@ -80,33 +87,58 @@ impl Service {
         self.peer_service().key_use.record(*scope, Access::Write, stored.map(Write::key));
     }
 
-    /// Evicts until the scope of `command` uses at most `usage_bytes_max`, or until its state has changed in another way.
+    /// Evicts for a command that was refused, and submits it again until it needs no eviction or its time is short. Returns its last outcome.
     ///
     /// # Errors
-    /// Never [`Error::OutcomeUnknown`], since the write itself was not applied.
-    pub(super) async fn evict_for_quota(
+    /// [`Error::OutcomeUnknown`] only from `submit`.
+    pub(super) async fn evict_for_quota<F: Future<Output = Result<Outcome, Error>>>(
         &self,
         (cache, queue): (&Cache, &EvictionQueue),
-        command: &Writes,
-        usage_bytes_max: u64,
+        (command, mut outcome): (&Writes, Outcome),
+        submit: impl Fn() -> F,
+        deadline: Instant,
+    ) -> Result<Outcome, Error> {
+        let (growth_bytes, quota_bytes) =
+            (cache.group.memory_need(command)?.growth_bytes, command.quota_bytes.unwrap_or(0));
+        let mut waiting = Waiting { queue, growth_bytes, turn: None };
+        queue.growth_bytes.fetch_add(growth_bytes, Relaxed);
+        let refused =
+            if matches!(command.mode, Mode::Independent(_)) { &command.writes[..1] } else { &command.writes[..] };
+        let (target, mut margin_bytes) = (Target::new(command.scope, command.control_index, refused), 0);
+        while let Some(usage_bytes_max) = needed_usage(&outcome) {
+            if waiting.turn.is_none() {
+                waiting.turn = Some(timeout_at(deadline, queue.turn.lock()).await.map_err(|_| Error::Overloaded)?);
+            }
+            let waiting_bytes = queue.growth_bytes.load(Relaxed).min(quota_bytes / WAITING_DIVISOR);
+            let usage_bytes_max = usage_bytes_max.saturating_sub(margin_bytes).min(quota_bytes - waiting_bytes);
+            self.evict_down_to(cache, &target, (usage_bytes_max, quota_bytes / HEADROOM_DIVISOR), deadline).await?;
+            if Instant::now() + COMMIT_RESERVE >= deadline {
+                break;
+            } else if margin_bytes == 0 && growth_bytes < LARGE_BYTES {
+                waiting.turn = None;
+            }
+            margin_bytes =
+                (2 * margin_bytes).max(growth_bytes / 4 + 1).min(quota_bytes / WAITING_DIVISOR + growth_bytes);
+            outcome = submit().await?;
+        }
+        Ok(outcome)
+    }
+
+    /// Evicts until the scope uses at most `usage_bytes_max`, or until its state has changed in another way.
+    async fn evict_down_to(
+        &self,
+        cache: &Cache,
+        target: &Target<'_>,
+        (usage_bytes_max, headroom_bytes): (u64, u64),
         deadline: Instant,
     ) -> Result<(), Error> {
-        let &Writes { scope, control_index, ref writes, .. } = command;
-        let waiting = Waiting(queue, cache.group.memory_need(command)?.growth_bytes);
-        queue.growth_bytes.fetch_add(waiting.1, Relaxed);
-        let _turn = timeout_at(deadline, queue.turn.lock()).await.map_err(|_| Error::Overloaded)?;
-        let quota_bytes = command.quota_bytes.unwrap_or(usage_bytes_max);
-        let waiting_bytes = queue.growth_bytes.load(Relaxed).min(quota_bytes / WAITING_DIVISOR);
-        let usage_bytes_max = usage_bytes_max.min(quota_bytes - waiting_bytes);
-        let refused = if matches!(command.mode, Mode::Independent(_)) { &writes[..1] } else { &writes[..] };
-        let target = Target::new(scope, control_index, refused);
         loop {
-            let used_bytes = cache.group.read(deadline).await?.usage(scope)?.bytes;
+            let used_bytes = cache.group.read(deadline).await?.usage(target.scope)?.bytes;
             if used_bytes <= usage_bytes_max {
                 return Ok(());
             }
-            let bytes = used_bytes - usage_bytes_max + quota_bytes / HEADROOM_DIVISOR;
-            if self.evict_step(cache, &target, bytes, deadline).await?.is_none_or(|freed_bytes| freed_bytes == 0) {
+            let bytes = used_bytes - usage_bytes_max + headroom_bytes;
+            if self.evict_step(cache, target, bytes, deadline).await?.is_none_or(|freed_bytes| freed_bytes == 0) {
                 return Ok(());
             }
         }
@@ -145,4 +177,21 @@ impl Service {
             Err(error) => Err(error.into()),
         }
     }
+}
+
+/// The refusal of the first write, if no write was applied because more keys must be removed first.
+pub(super) fn unfinished(outcome: &WritesOutcome) -> Option<Rejection> {
+    let first = match &outcome.result {
+        Ok(accepted) => accepted.results.first()?.err()?,
+        Err(refusal) => refusal.rejection,
+    };
+    let is_unfinished = |result: &Result<_, Rejection>| result.is_err_and(Rejection::is_unfinished);
+    (first.is_unfinished() && outcome.result.iter().flat_map(|it| &it.results).all(is_unfinished)).then_some(first)
+}
+
+/// The usage to which a scope must fall, if its writes were refused for that.
+pub(super) fn needed_usage(outcome: &Outcome) -> Option<u64> {
+    let Outcome::Writes(outcome) = outcome else { return None };
+    let Rejection::NeedsEviction { usage_bytes_max } = unfinished(outcome)? else { return None };
+    Some(usage_bytes_max)
 }

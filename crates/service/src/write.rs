@@ -2,7 +2,7 @@
 //!
 //! 1. The request is admitted: it is bound to its store's Raft group, and the caller and its rights are checked.
 //! 2. The writes become one [`Writes`] command, with the quota and the eviction policy of the caller's scope.
-//! 3. The command is submitted once. If it does not fit, keys are removed, and the executor tries again.
+//! 3. The command is submitted. If it does not fit, keys are [removed](crate::eviction) before it is tried again.
 //! 4. Its outcome becomes a [`Written`] or a [`WriteError`].
 
 use std::sync::{Arc, atomic::Ordering::Relaxed};
@@ -27,6 +27,7 @@ use tokio::time::Instant;
 use super::{
     Cache, Error, Service,
     admission::callers::{KeyExpiry, KnownCaller},
+    eviction::{needed_usage, unfinished},
     ledger::{Held, SMALL_HELD_BYTES, ScopeInFlight},
     permit,
     reclaim::quota_in_memory,
@@ -118,16 +119,16 @@ impl Service {
     ) -> Result<Option<Written>, WriteError> {
         let (evicted_bytes, admitted) = (request.evicted_bytes.take(), self.admit(request)?);
         let (command, deadline) = (admitted.command(writes, mode)?, admitted.deadline);
-        match (admitted.submit(Command::Writes(command.clone())).await, &admitted.cache) {
-            (Ok(Outcome::Writes(outcome)), cache) if let Some(rejection) = unfinished(&outcome) => {
-                if let (Rejection::NeedsEviction { usage_bytes_max }, Some(cache), Some(in_flight)) =
-                    (rejection, cache, admitted.in_flight)
-                {
-                    let place = (&**cache, &in_flight.eviction);
-                    Box::pin(self.evict_for_quota(place, &command, usage_bytes_max, deadline)).await?;
-                }
-                Ok(None)
+        let submit = || admitted.submit(Command::Writes(command.clone()));
+        let outcome = match (submit().await, &admitted.cache, admitted.in_flight) {
+            (Ok(refusal), Some(cache), Some(in_flight)) if needed_usage(&refusal).is_some() => {
+                Box::pin(self.evict_for_quota((cache, &in_flight.eviction), (&command, refusal), submit, deadline))
+                    .await
             }
+            (outcome, ..) => outcome,
+        };
+        match (outcome, &admitted.cache) {
+            (Ok(Outcome::Writes(outcome)), _) if unfinished(&outcome).is_some() => Ok(None),
             (Ok(Outcome::Writes(outcome)), cache) => {
                 if let (Some(cache), Some(evicted_bytes)) = (cache, evicted_bytes)
                     && lacks_members(&outcome)
@@ -377,14 +378,6 @@ fn longest_name(command: &Command) -> usize {
         other => other.key().as_bytes().len(),
     };
     command.writes().and_then(|command| fair::paced(&*command.writes).map(longest).max()).unwrap_or(0)
-}
-
-/// The refusal of the first write, if no write was applied because more keys must be removed first.
-fn unfinished(outcome: &WritesOutcome) -> Option<Rejection> {
-    match &outcome.result {
-        Ok(accepted) => accepted.results.first()?.err().filter(|_| accepted.results.iter().all(is_unfinished)),
-        Err(refusal) => Some(refusal.rejection).filter(|rejection| rejection.is_unfinished()),
-    }
 }
 
 /// Whether the writes were refused because the scope has as many members as its quota allows.

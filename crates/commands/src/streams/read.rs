@@ -147,10 +147,8 @@ impl<'a> Read<'a> {
             let (page, count) = if page.is_full() { (&mut spare, count_each) } else { (&mut page, usize::MAX) };
             let read = Self { count: self.count.min(count), ..*self };
             let (hits, mut stream) = (tx.hits, Stream::open(key, tx)?);
-            if self.reader.is_some() || matches!(self.starts[at], b"$" | b"+") {
-                // Valkey looks such a stream up twice.
-                tx.count_lookup(tx.hits > hits);
-            }
+            // Valkey looks each stream up twice.
+            tx.count_lookup(tx.hits > hits);
             let (mut group, after) = self.start(at, &stream)?;
             let now_ms = tx.now_ms()?;
             group.iter_mut().try_for_each(|group| group.see(&mut stream, consumer, now_ms))?;

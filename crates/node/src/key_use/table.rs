@@ -1,7 +1,7 @@
 //! The eviction policy: remembers how recently and how often the keys of one scope were used, and ranks a sample of them.
 //!
-//! 1. The table's clock *ticks* whenever a sixteenth of the scope's keys have been used. Further uses of a key within one tick do not count,
-//!    so neither busy counters nor the several steps of one request age other keys or make a key look popular.
+//! 1. The table's clock *ticks* whenever a sixteenth of the scope's keys have been used. A key's count of uses rises once in each
+//!    tick, so the several steps of one request do not make it look popular. Busy counters, whose count is at its maximum, age no other key.
 //! 2. The most recently used keys always stay. They are between a quarter and three quarters of the scope.
 //! 3. Of the other keys, the least often used go first, and the oldest among those. So a scan that is read once evicts its own keys.
 //! 4. An entry outlives its key, and a key that returns gets its count back.
@@ -19,6 +19,8 @@ use state::kv::Fingerprint;
 const WAYS: usize = 32;
 const TICKS_PER_TURNOVER: u64 = 16;
 const TICK_USES_MIN: u64 = 4;
+/// So many repeated uses within a tick advance the clock like one first use. So a few keys that are read all the time become popular.
+const REPEATS_PER_USE: u64 = 8;
 const COUNT_MAX: u16 = 5;
 const RECENT_PART: [f32; 2] = [0.25, 0.75];
 /// The last written keys of a sample stay too, because another node's report of them may be on its way.
@@ -27,9 +29,6 @@ const WRITTEN_DIVISOR: usize = 8;
 const SURVEYED_BUCKETS: usize = 16;
 /// More entries for each key gain no hits.
 const ENTRIES_PER_KEY_MAX: u64 = 4;
-/// The table takes at most this part of its scope's memory, in which each key counts so many bytes of overhead.
-const MEMORY_DIVISOR: u64 = 32;
-const KEY_OVERHEAD_BYTES: u64 = 48;
 
 /// The tick of a key's last use in the upper 12 bits, then its count of uses, and whether it was evicted since. 0 is no use.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -83,6 +82,7 @@ pub(super) struct UseTable {
     /// The number of the scope's keys.
     keys: u64,
     tick: u16,
+    /// The uses in this tick, as repeats.
     uses_in_tick: u64,
     recent_part: f32,
     /// Plain LRU would by now have evicted the keys that were last used before this tick.
@@ -95,9 +95,9 @@ impl UseTable {
         Self { buckets, keys: 0, tick, uses_in_tick: 0, recent_part: RECENT_PART[0], lru_tick: 0 }
     }
 
-    /// The number of buckets for a scope of this size.
-    pub(super) fn buckets_for(keys: u64, bytes: u64) -> usize {
-        let affordable = (bytes + keys * KEY_OVERHEAD_BYTES) / MEMORY_DIVISOR / size_of::<Bucket>() as u64;
+    /// The number of buckets for a scope with so many keys, if `bytes_max` are for the tables of `all_keys`.
+    pub(super) fn buckets_for(keys: u64, all_keys: u64, bytes_max: u64) -> usize {
+        let affordable = (bytes_max / size_of::<Bucket>() as u64).saturating_mul(keys) / all_keys.max(keys).max(1);
         1 + affordable.min(keys * ENTRIES_PER_KEY_MAX / WAYS as u64) as usize
     }
 
@@ -160,20 +160,19 @@ impl UseTable {
     pub(super) fn record(&mut self, key: Fingerprint, access: Access) {
         let tick = self.tick;
         let bucket = self.bucket_mut(key);
-        match bucket.find(key) {
-            Some(way) => {
-                let last = bucket.uses[way];
-                bucket.uses[way] = Use::new(tick, COUNT_MAX.min(last.count() + u16::from(last.tick() != tick)));
-                self.adapt(last);
-                if last.tick() == tick {
-                    return;
-                }
-            }
+        let last = bucket.find(key).map(|way| {
+            let last = bucket.uses[way];
+            bucket.uses[way] = Use::new(tick, COUNT_MAX.min(last.count() + u16::from(last.tick() != tick)));
+            last
+        });
+        match last {
+            Some(last) => self.adapt(last),
             // A key that is read was written before, although the table has forgotten that.
             None => bucket.insert(key, Use::new(tick, if access == Access::Read { 2 } else { 1 })),
         }
-        self.uses_in_tick += 1;
-        if self.uses_in_tick >= TICK_USES_MIN.max(self.keys / TICKS_PER_TURNOVER) {
+        let repeated = last.filter(|last| last.tick() == tick);
+        self.uses_in_tick += repeated.map_or(REPEATS_PER_USE, |last| (last.count() < COUNT_MAX).into());
+        if self.uses_in_tick >= REPEATS_PER_USE * TICK_USES_MIN.max(self.keys / TICKS_PER_TURNOVER) {
             self.advance();
         }
     }

@@ -16,8 +16,9 @@ impl Pipeline<'_> {
                 Part::Script(eval.invocation(source, &mut self.gathered.arena))
             }
             Op::Publish(publish) => {
-                let tenant = &self.session.caller()?.caller.entity;
-                let receivers = self.redis.executor.count_receivers(tenant, publish.kind, publish.channel);
+                let (scope, is_cluster_client) = (self.session.caller()?.scope(), self.session.is_cluster_client());
+                let receivers =
+                    self.redis.executor.count_receivers(scope, (publish.kind, publish.channel), is_cluster_client);
                 Part::Publish(Arguments::new(command.args), receivers)
             }
             _ => Part::Command(self.gathered.arena.copy(command.args)),

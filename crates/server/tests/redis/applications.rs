@@ -162,7 +162,7 @@ fn a_tenants_limit_covers_values_members_and_messages_on_all_nodes() {
     for (command, reply) in [("SET s", "OK"), ("HSET h f", "1"), ("RPUSH l", "1"), ("XADD x 1-1 f", "1-1")] {
         assert_eq!(redis.pipeline(&[format!("{command} {large}")]), [reply], "{command}");
     }
-    assert_eq!(redis.pipeline(&[format!("PUBLISH c {large}")]), ["0"]);
+    assert_eq!(redis.pipeline(&[format!("PUBLISH c {large}")]), ["1"]);
     assert!(subscriber.read().unwrap() == format!("[message c {large}]"));
     assert!(redis.ask(&["HGET", "h", "f"]) == large && redis.ask(&["LPOP", "l"]) == large);
     assert_eq!(

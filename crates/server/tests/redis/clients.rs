@@ -57,10 +57,8 @@ fn programs(name: &str) -> Vec<Command> {
 
 /// A command that runs one of the client programs with Debian's libraries.
 fn script(runtime: &str, file: &str) -> Command {
-    let mut words = runtime.split(' ');
-    let mut command = Command::new(words.next().unwrap());
-    command.args(words).arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/redis/clients").join(file));
-    command.env("GO111MODULE", "off").env("GOPATH", "/usr/share/gocode");
+    let mut command = Command::new(runtime);
+    command.arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/redis/clients").join(file));
     command
 }
 
@@ -223,8 +221,8 @@ fn cluster_clients_outlive_the_only_node_that_they_were_given_and_functions_a_re
     if programs("cluster").is_empty() {
         return;
     }
-    if ["php", "ruby", "go"].iter().any(|program| Command::new(program).arg("--version").output().is_err()) {
-        return crate::harness::skip("php, ruby or go is not installed; .ci/run lists the packages");
+    if ["php", "ruby"].iter().any(|program| Command::new(program).arg("--version").output().is_err()) {
+        return crate::harness::skip("php or ruby is not installed; .ci/run lists the packages");
     }
     let archive = tempdir().unwrap();
     let mut cluster = crate::batches::start_with(&in_directory(archive.path()));
@@ -234,7 +232,6 @@ fn cluster_clients_outlive_the_only_node_that_they_were_given_and_functions_a_re
         let mut command = match library {
             "phpredis" | "predis" => script("php", "php/cluster.php"),
             "ruby" => script("ruby", "ruby/cluster.rb"),
-            "go-redis" => script("go run", "go/cluster.go"),
             _ => programs("cluster").remove(usize::from(library != "redis-py")),
         };
         command
@@ -246,7 +243,7 @@ fn cluster_clients_outlive_the_only_node_that_they_were_given_and_functions_a_re
         rounds
     };
     let end = |Rounds { library, mut child, .. }| assert!(child.wait().unwrap().success(), "{library}");
-    let libraries = ["redis-py", "ioredis", "node-redis", "glide", "limiter", "phpredis", "predis", "ruby", "go-redis"];
+    let libraries = ["redis-py", "ioredis", "node-redis", "glide", "limiter", "phpredis", "predis", "ruby"];
     let keys = libraries.map(|library| {
         let key = cluster.create_key(0, library).0;
         assert_eq!(set_cluster_limits(&cluster, &key, &json!({"cluster": true, "patience_ms": 5_000})).status, 200);

@@ -97,6 +97,11 @@ fn what_a_cluster_client_adds_up_over_the_nodes_is_right() {
     let over_http = cluster.client(0, &key).post("/redis/0/pipeline", json!([["DBSIZE"], ["KEYS", "*"]])).json();
     assert_eq!(over_http, json!([{"result": 5}, {"result": keys}]));
 
+    let publish = || cluster.client(0, &key).post("/redis/0", json!(["SPUBLISH", "shard", "x"])).json();
+    let mut sharded = cluster.redis(2, &key, 0);
+    sharded.ask(&["SSUBSCRIBE", "shard"]);
+    wait_for("the count of all nodes", || (publish() == json!({"result": 1})).then_some(()));
+
     // The former main master's subscriber would miss nearly all notifications.
     batches::elect(&cluster, 2);
     wait_for("the next main master", || (all[1].ask(&["DBSIZE"]) == "0").then_some(()));

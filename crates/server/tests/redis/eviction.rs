@@ -10,7 +10,7 @@ use crate::{
     applications::set_cluster_limits,
     batches,
     client::Redis,
-    harness::{Client, Server, books::check_hashes, wait_for},
+    harness::{Client, Server, books::check_hashes, redis::meanwhile, wait_for},
 };
 
 /// A connection to the Cache, and the id of its API key.
@@ -219,4 +219,20 @@ fn info_has_the_policy_of_the_database_and_a_full_cache_uses_its_maxmemory() {
         assert_eq!(field(&mut redis, "maxmemory_policy"), policy);
         assert_eq!(redis.ask(&["CONFIG", "GET", "maxmemory-policy"]), format!("[maxmemory-policy {policy}]"));
     }
+}
+
+#[test]
+fn small_writes_do_not_keep_a_large_one_from_its_room() {
+    let dir = tempdir().unwrap();
+    let server = Server::start(dir.path());
+    let (key, uuid) = server.create_key_with_id("shop");
+    let limits = json!({"bytes_in_memory": 2 << 20, "cache_when_full": "evict", "patience_ms": 30_000, "rate_per_second_data_limit": 1_000_000});
+    limit(&server, &uuid, &limits);
+    let [mut small, mut large] = [(); 2].map(|()| Redis::login(&server, &key));
+    [&mut small, &mut large].into_iter().for_each(|redis| assert_eq!(redis.ask(&["SELECT", "1"]), "OK"));
+    let (mut numbers, page, value) = (0.., "p".repeat(20_000), "v".repeat(1_000_000));
+    let write_small = || assert_eq!(small.ask(&["SET", &format!("page:{}", numbers.next().unwrap()), &page]), "OK");
+    meanwhile(write_small, || {
+        (0..20).for_each(|number| assert_eq!(large.ask(&["SET", &number.to_string(), &value]), "OK"))
+    });
 }

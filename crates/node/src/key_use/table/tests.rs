@@ -19,7 +19,7 @@ fn fingerprint(key: u32) -> Fingerprint {
 
 impl Cache {
     fn new() -> Self {
-        let mut table = UseTable::new(UseTable::buckets_for(KEYS as u64, 1 << 20), 0);
+        let mut table = UseTable::new(UseTable::buckets_for(KEYS as u64, KEYS as u64, 1 << 20), 0);
         table.set_keys(KEYS as u64);
         Self { table, keys: BTreeMap::new(), revision: 0 }
     }
@@ -92,6 +92,15 @@ fn a_long_scan_evicts_its_own_keys() {
 }
 
 #[test]
+fn a_few_keys_become_popular_although_nothing_else_is_used() {
+    let mut cache = Cache::new();
+    cache.read((0..20).chain(pages(0, 490)));
+    (0..50).for_each(|_| _ = cache.read(0..20));
+    (2..30).for_each(|round| _ = cache.read(pages(round, 100).chain(pages(round, 100))));
+    assert_eq!(cache.read(0..20), 0);
+}
+
+#[test]
 fn new_keys_stay_beside_busy_counters() {
     let mut cache = Cache::new();
     for round in 0..100 {
@@ -110,9 +119,7 @@ fn keys_that_were_popular_give_way_to_a_new_working_set() {
 }
 
 #[test]
-fn the_table_takes_a_small_part_of_the_memory() {
-    for (keys, key_bytes) in [(1_000, 1), (1_000, 1 << 20), (100_000, 125)] {
-        let table = UseTable::new(UseTable::buckets_for(keys, keys * key_bytes), 0);
-        assert!(table.memory_bytes() as u64 <= keys * 25.min(3 + key_bytes / 32), "{keys} keys of {key_bytes}");
-    }
+fn the_tables_share_their_memory_by_their_numbers_of_keys() {
+    let bytes = |keys, all_keys| UseTable::new(UseTable::buckets_for(keys, all_keys, 1 << 20), 0).memory_bytes() >> 10;
+    assert_eq!([bytes(1_000, 1_000), bytes(1 << 20, 1 << 20), bytes(1 << 18, 1 << 20)], [23, 1_024, 256]);
 }

@@ -84,7 +84,7 @@ fn pubsub_counts_all_nodes(cluster: &Cluster, channel: &str) -> Round {
     let _alone = subscribed(connect(cluster, 2), &format!("subscribe {channel}:one"));
     let mut redis = connect(cluster, 0);
     for (command, expected) in [
-        ("publish @:all 1", "2"),
+        ("publish @:all 1", "6"),
         ("pubsub numsub @:all @:one", "[@:all 3 @:one 1]"),
         ("pubsub channels @:*", "[@:all @:one]"),
         ("pubsub numpat", "1"),
