@@ -106,8 +106,8 @@ test("a tenant for Redis gets sixteen databases, which its keys and its command 
   await own.getByRole("link", { name: "job" }).waitFor();
   await audit(own);
   await link(own, "Command line").click();
-  for (const name of ["Database 5", "Database 0"]) await field(own, "Database").selectOption(name);
   await field(own, "Command").fill("SELECT 5");
+  for (const index of [5, 0]) await field(own, "Database").selectOption({ index });
   await field(own, "Command").press("Enter");
   assert.equal(await field(own, "Database").evaluate((list) => list.selectedOptions[0].text), "Database 5");
   for (const line of ["SELECT 5", "EXISTS job", "FLUSHALL"]) {

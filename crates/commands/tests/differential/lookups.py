@@ -9,7 +9,16 @@ import sys
 from collections import Counter
 
 import servers
-from command_forms import FAMILIES, FORMS, KEYS, LONG_STRINGS, WORDS, Ids, forms, generate
+from command_forms import (
+    FAMILIES,
+    FORMS,
+    KEYS,
+    LONG_STRINGS,
+    WORDS,
+    Ids,
+    forms,
+    generate,
+)
 from commands import Comparison
 from deadlines import EXPIRING, FILLINGS, PLACES
 
