@@ -152,7 +152,7 @@ async fn find(call: &mut KnownCall<'_>, store: Store, consistency: Consistency, 
 
 /// Whether eviction must learn of the keys that a request reads.
 pub(super) fn is_use(call: &KnownCall<'_>, store: Store) -> Result<bool, Error> {
-    Ok(store == Store::Cache && call.known.caller.entity.limits.evicts() && !is_no_touch(call.call.headers)?)
+    Ok(!is_no_touch(call.call.headers)? && store == Store::Cache && call.known.caller.entity.limits.evicts())
 }
 
 pub(super) fn is_no_touch(headers: &axum::http::HeaderMap) -> Result<bool, Error> {
