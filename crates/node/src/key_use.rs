@@ -1,6 +1,6 @@
 //! Knows which keys of the Cache are in use on any node, and chooses the keys to evict.
 //!
-//! 1. A read or a write leaves its key's fingerprint in a list. A task moves the lists into each scope's [`UseTable`].
+//! 1. A read or a write leaves its key's fingerprint in a list. A task moves the lists into each scope's table (`table.rs`).
 //! 2. Another task reports them to the other nodes. Nothing of this is in the log, and a lost report only makes some keys look older.
 //! 3. So every node has about the same tables, and a new leader knows what the last one knew. A process that starts copies the tables of another node.
 //! 4. To evict, a node ranks a random sample of the scope's keys. Its command names the victims, so all replicas remove the same keys.
