@@ -110,7 +110,7 @@ impl Hubs {
         self.by_scope.lock().values().all(|hub| hub.strong_count() == 0)
     }
 
-    /// Has all subscriptions announced again.
+    /// Adds all subscriptions to the next announcements.
     pub fn note_all(&self) {
         let hubs: Vec<_> = self.by_scope.lock().values().filter_map(Weak::upgrade).collect();
         for (hub, kind) in hubs.iter().flat_map(|hub| KINDS.map(|kind| (hub, kind))) {

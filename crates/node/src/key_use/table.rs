@@ -82,7 +82,7 @@ pub(super) struct UseTable {
     /// The number of the scope's keys.
     keys: u64,
     tick: u16,
-    /// The uses in this tick, as repeats.
+    /// The uses in this tick. A first use counts `REPEATS_PER_USE`, and a repeated one counts 1.
     uses_in_tick: u64,
     recent_part: f32,
     /// Plain LRU would by now have evicted the keys that were last used before this tick.

@@ -179,7 +179,6 @@ fn keys_that_a_follower_reads_stay_and_no_restart_or_failover_forgets_them() {
     for round in 0..20 {
         set_each(&mut writer, "p", 500 * round..500 * (round + 1));
         assert!(for_each(&mut reader, "STRLEN #", "s", 0..300).iter().all(|reply| reply == "93"), "round {round}");
-        std::thread::sleep(std::time::Duration::from_millis(20));
     }
     for node in [2, 1, 0] {
         cluster.kill(node);
