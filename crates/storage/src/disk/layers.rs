@@ -70,6 +70,8 @@ impl Layer {
 
     /// Deletes a range from this layer and from all below. Its start gets a tombstone, so that the layer and its run are not empty.
     pub(super) fn remove_range(&mut self, start: &[u8], end: &[u8]) {
+        let dropped = self.changes.thin_out(start, end);
+        (self.rows, self.bytes) = (self.rows - dropped.rows, self.bytes - dropped.bytes);
         let own = self.changes.range(&KeyRange { start: start.into(), end: Some(end.into()) });
         let own: Vec<Bytes> = own.filter_map(|(key, change)| change.map(|_| key)).collect();
         self.mark_sorted(&own, Mark::Removed);

@@ -1,5 +1,5 @@
 //! Removes or marks a sorted batch of keys. Each affected leaf is rewritten once for adjacent keys, instead of once for
-//! each key.
+//! each key. Most rows of a wide range can be dropped without rewriting any leaf.
 
 use std::{ops::Range, sync::Arc};
 
@@ -7,6 +7,7 @@ use super::{
     Bounds, Cut, Tree,
     branch::Branch,
     cells::Cells,
+    leaf::Leaf,
     node::{self, Node, Sibling},
 };
 
@@ -31,7 +32,7 @@ impl Mark {
     }
 }
 
-/// The number and size of the rows that a batch has overwritten.
+/// The number and size of the rows that a batch has overwritten or dropped.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Former {
     pub(crate) rows: u64,
@@ -55,9 +56,48 @@ impl Tree {
         self.grow(siblings);
         former
     }
+
+    /// Drops the nodes that lie between others of a range, without leaving tombstones. A few leaves at its edges keep their rows, however wide it is.
+    pub(crate) fn thin_out(&mut self, start: &[u8], end: &[u8]) -> Former {
+        self.catch_up();
+        let mut former = Former::default();
+        self.root.thin_out((start, end), &mut former, &mut self.memory_bytes);
+        former
+    }
+}
+
+impl Former {
+    fn add(&mut self, leaf: &Leaf, slots: Range<usize>) {
+        self.rows += slots.len() as u64;
+        self.bytes += slots.map(|slot| leaf.cells().key_bytes(slot) + leaf.value_bytes(slot)).sum::<usize>() as u64;
+    }
 }
 
 impl Node {
+    /// The child before the dropped ones takes over their keys. So the path to its last leaf is copied, and no older clone shares that leaf.
+    fn thin_out(&mut self, range: (&[u8], &[u8]), former: &mut Former, tally: &mut usize) {
+        let Self::Branch(branch) = self else { return };
+        let branch = Arc::make_mut(branch);
+        let (first, last) = (branch.slot(range.0), branch.slot(range.1));
+        if last > first {
+            branch.child_mut(last).thin_out(range, former, tally);
+            branch.children()[first + 1..last].iter().for_each(|child| child.count_dropped(former, tally));
+            branch.drop_between(first, last);
+        }
+        branch.child_mut(first).thin_out(range, former, tally);
+    }
+
+    fn count_dropped(&self, former: &mut Former, tally: &mut usize) {
+        match self {
+            Self::Leaf(leaf) => {
+                let leaf = &leaf.newest().leaf;
+                former.add(leaf, 0..leaf.len());
+                *tally -= leaf.memory_bytes();
+            }
+            Self::Branch(branch) => branch.children().iter().for_each(|child| child.count_dropped(former, tally)),
+        }
+    }
+
     fn remove_sorted<K: AsRef<[u8]>>(&mut self, mut keys: &[K], bounds: &Bounds, tally: &mut usize) {
         match self {
             Self::Leaf(leaf) => {
@@ -94,9 +134,7 @@ impl Node {
             Self::Leaf(leaf) => {
                 let leaf = leaf.get_mut();
                 for stretch in stretches(leaf.cells(), keys).into_iter().rev() {
-                    former.rows += stretch.slots.len() as u64;
-                    let bytes = |slot| leaf.cells().key_bytes(slot) + leaf.value_bytes(slot);
-                    former.bytes += stretch.slots.clone().map(bytes).sum::<usize>() as u64;
+                    former.add(leaf, stretch.slots.clone());
                     let keys = &keys[stretch.keys];
                     if keys.len() >= SPLICED_KEYS_MIN {
                         node::recount(leaf, tally, |leaf| *leaf = leaf.mark(stretch.slots, keys, mark, bounds));

@@ -73,6 +73,14 @@ impl Branch {
         self.children = children.into();
     }
 
+    /// Drops the children between two slots. The first one takes over their keys.
+    pub(super) fn drop_between(&mut self, first: usize, last: usize) {
+        if first + 1 < last {
+            self.splice(first + 1..last, iter::empty());
+            (self.separators, self.cleared) = (self.separators.remove(first..last - 1), Cleared::default());
+        }
+    }
+
     /// Rebalances after the child at `slot` has lost a row. An empty child is dropped. A small one is joined with a
     /// neighbour if both fit into one node with space to spare.
     pub(super) fn mend(&mut self, slot: usize, bounds: &Bounds, tally: &mut usize) {

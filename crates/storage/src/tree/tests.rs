@@ -167,6 +167,26 @@ fn removals_here_and_there_join_leaves() {
 }
 
 #[test]
+fn thinning_out_a_range_leaves_few_of_its_rows_and_all_others() {
+    for (start, end) in [(0, 20_000), (7, 19_000), (5_000, 5_003), (123, 4_567), (19_990, 30_000)] {
+        let mut tree = Tree::growing();
+        (0..20_000).for_each(|number| _ = tree.put(&key(number * 1237 % 20_000), &[0; 100]));
+        let (mut kept, before) = (tree.clone(), keys(&tree));
+        let (former, range) = (tree.thin_out(&key(start), &key(end)), key(start)..key(end));
+        let (inside, outside): (Vec<_>, Vec<_>) = keys(&tree).into_iter().partition(|it| range.contains(&it.to_vec()));
+        assert!(outside.iter().eq(before.iter().filter(|it| !range.contains(&it.to_vec()))));
+        assert!(inside.len() < 1_000, "{} rows are left", inside.len());
+        let dropped = 20_000 - check(&tree).rows as u64;
+        assert_eq!((former.rows, former.bytes), (dropped, dropped * (12 + 100)));
+
+        (start..end).step_by(50).for_each(|number| _ = tree.put(&[key(number), b"+".into()].concat(), b"new"));
+        check(&tree);
+        kept.catch_up();
+        assert_eq!((keys(&kept), check(&kept).rows), (before, 20_000), "after a rollback");
+    }
+}
+
+#[test]
 fn very_long_keys_are_right_beside_short_ones() {
     let mut tree = tree();
     let long = |number: usize, bytes: usize| [vec![b'k'; bytes], number.to_be_bytes().to_vec()].concat();
