@@ -230,9 +230,9 @@ impl Archiver<'_> {
         let (Keeper { values, log, .. }, mut entries, mut bytes) = (self.keeper, Vec::<Entry>::new(), 0);
         let mut next = first;
         while next <= last && bytes < BYTES_MAX.min(self.keeper.scratch.buffer_bytes) {
-            let read = values.applied_entries(log, next).await.context("cannot read the log")?;
+            let read = values.applied_entries(log, next..last + 1).await.context("cannot read the log")?;
             let Some(read) = read.filter(|read| !read.is_empty()) else { break };
-            for entry in read.into_iter().take_while(|entry| entry.position.index <= last) {
+            for entry in read {
                 let commands = entry.batch().map_or(&[][..], |batch| &batch.commands);
                 (next, bytes) =
                     (next + 1, bytes + size_of::<Entry>() + commands.iter().map(|it| it.weight_bytes()).sum::<usize>());

@@ -57,7 +57,9 @@ impl Scan {
             return Ok(Backlog::Purged);
         }
         while self.change_ms.is_none() {
-            let Some(entries) = values.applied_entries(log, self.next).await? else { return Ok(Backlog::Purged) };
+            // On a busy node the first entry is a change, and the archiver decodes the others.
+            let indexes = self.next..self.next + 1 + (self.next - first);
+            let Some(entries) = values.applied_entries(log, indexes).await? else { return Ok(Backlog::Purged) };
             let Some(last) = entries.last() else { return Ok(Backlog::Quiet(self.next - 1)) };
             self.next = last.position.index + 1;
             let mut batches = entries.iter().filter_map(Entry::batch);

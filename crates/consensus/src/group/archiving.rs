@@ -1,6 +1,6 @@
 //! Gives the archive its entries, and keeps them in the log until it has them.
 
-use std::io;
+use std::{io, ops::Range};
 
 use openraft::{EntryPayload, RaftLogReader as _};
 use state::apply::{Content, Entry};
@@ -14,19 +14,20 @@ use crate::{
 };
 
 impl Group<DiskEngine> {
-    /// Reads about a MiB of applied entries from `first` on. Returns none if there is none yet, and `None` if this member's `log`
-    /// no longer has `first`.
+    /// Reads the first applied entries of a range, up to about a MiB. Returns none if there is none yet, and `None` if this member's `log`
+    /// no longer has the first.
     ///
     /// # Errors
     /// When the log or the state cannot be read.
-    pub async fn applied_entries(&self, log: &DiskLog, first: u64) -> io::Result<Option<Vec<Entry>>> {
+    pub async fn applied_entries(&self, log: &DiskLog, indexes: Range<u64>) -> io::Result<Option<Vec<Entry>>> {
+        let Range { start: first, end } = indexes;
         let applied = self.local().applied().map_err(io::Error::other)?.position;
         let Some(applied) = applied.filter(|applied| applied.index >= first) else { return Ok(Some(Vec::new())) };
         // Just after a snapshot is installed, the log may still hold entries that were never committed.
         if !log.has(applied) {
             return Ok(None);
         }
-        let entries = log.clone().limited_get_log_entries(first, applied.index + 1).await?;
+        let entries = log.clone().limited_get_log_entries(first, end.min(applied.index + 1)).await?;
         let convert = |entry: crate::types::Entry| Entry {
             position: position(&entry.log_id),
             content: match entry.payload {
