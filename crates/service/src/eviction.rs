@@ -5,6 +5,8 @@
 //! 3. Each step [chooses](node::key_use) its victims, and commits their names.
 //! 4. The write is submitted again. If other writes have taken the room meanwhile, it keeps its turn, and evicts further ahead each time.
 //!
+//! A scope that is far above a lowered quota [shrinks](interim_quota) with each write, so that none waits for all of that eviction.
+//!
 //! Below feature level 11 the state machine chooses the victims, from the [access counts](crate::access_counts) in the log.
 
 use std::{
@@ -19,6 +21,7 @@ use state::{
     ids::ScopeId,
     kv::{Fingerprint, Key},
     outcome::{Done, Outcome, Rejection, WritesOutcome},
+    usage::Usage,
 };
 use timing::COMMIT_RESERVE;
 use tokio::{
@@ -34,6 +37,8 @@ pub(super) const HEADROOM_DIVISOR: u64 = 256;
 const WAITING_DIVISOR: u64 = 8;
 /// A command that adds more keeps its turn from the start, because each refusal takes its bytes through the log.
 const LARGE_BYTES: u64 = 64 << 10;
+/// So many keys of average size are evicted for one write after a quota was lowered.
+const SHRINK_KEYS: u64 = 2_048;
 
 /// The writes of one scope on this node that wait for eviction.
 #[derive(Debug, Default)]
@@ -95,17 +100,19 @@ impl Service {
         &self,
         (cache, queue): (&Cache, &EvictionQueue),
         (command, mut outcome): (&Writes, Outcome),
-        submit: impl Fn() -> F,
+        submit: impl Fn(Writes) -> F,
         deadline: Instant,
     ) -> Result<Outcome, Error> {
-        let (growth_bytes, quota_bytes) =
+        let (growth_bytes, own_bytes) =
             (cache.group.memory_need(command)?.growth_bytes, command.quota_bytes.unwrap_or(0));
+        let quota_bytes = interim_quota(own_bytes, cache.group.local().usage(command.scope)?, growth_bytes);
+        let mut needed_bytes = needed_usage(&outcome).map(|bytes| bytes + (quota_bytes - own_bytes));
         let mut waiting = Waiting { queue, growth_bytes, turn: None };
         queue.growth_bytes.fetch_add(growth_bytes, Relaxed);
         let refused =
             if matches!(command.mode, Mode::Independent(_)) { &command.writes[..1] } else { &command.writes[..] };
         let (target, mut margin_bytes) = (Target::new(command.scope, command.control_index, refused), 0);
-        while let Some(usage_bytes_max) = needed_usage(&outcome) {
+        while let Some(usage_bytes_max) = needed_bytes {
             if waiting.turn.is_none() {
                 waiting.turn = Some(timeout_at(deadline, queue.turn.lock()).await.map_err(|_| Error::Overloaded)?);
             }
@@ -119,7 +126,8 @@ impl Service {
             }
             margin_bytes =
                 (2 * margin_bytes).max(growth_bytes / 4 + 1).min(quota_bytes / WAITING_DIVISOR + growth_bytes);
-            outcome = submit().await?;
+            outcome = submit(Writes { quota_bytes: Some(quota_bytes), ..command.clone() }).await?;
+            needed_bytes = needed_usage(&outcome);
         }
         Ok(outcome)
     }
@@ -177,6 +185,13 @@ impl Service {
             Err(error) => Err(error.into()),
         }
     }
+}
+
+/// The quota that a refused command must meet. It is the scope's own, unless more than [`SHRINK_KEYS`] keys exceed that. A command that could
+/// never meet the scope's own quota gets no other.
+fn interim_quota(quota_bytes: u64, usage: Usage, growth_bytes: u64) -> u64 {
+    let shrunk_bytes = usage.bytes.saturating_sub(SHRINK_KEYS.saturating_mul(usage.bytes.div_ceil(usage.keys.max(1))));
+    if growth_bytes <= quota_bytes { quota_bytes.max(shrunk_bytes) } else { quota_bytes }
 }
 
 /// The refusal of the first write, if no write was applied because more keys must be removed first.

@@ -119,8 +119,8 @@ impl Service {
     ) -> Result<Option<Written>, WriteError> {
         let (evicted_bytes, admitted) = (request.evicted_bytes.take(), self.admit(request)?);
         let (command, deadline) = (admitted.command(writes, mode)?, admitted.deadline);
-        let submit = || admitted.submit(Command::Writes(command.clone()));
-        let outcome = match (submit().await, &admitted.cache, admitted.in_flight) {
+        let submit = |command| admitted.submit(Command::Writes(command));
+        let outcome = match (submit(command.clone()).await, &admitted.cache, admitted.in_flight) {
             (Ok(refusal), Some(cache), Some(in_flight)) if needed_usage(&refusal).is_some() => {
                 Box::pin(self.evict_for_quota((cache, &in_flight.eviction), (&command, refusal), submit, deadline))
                     .await

@@ -84,6 +84,22 @@ fn every_way_to_write_evicts_until_it_fits() {
 }
 
 #[test]
+fn a_tenant_far_above_a_lowered_quota_shrinks_with_each_write() {
+    let dir = tempdir().unwrap();
+    let server = Server::start(dir.path());
+    let (mut redis, uuid) = tenant(&server, "evict", 1 << 20);
+    let script = "for n = ARGV[1], ARGV[1] + 999 do redis.call('SET', n + 100000, 'vvvv') end";
+    (0..7).for_each(|page| drop(redis.ask(&["EVAL", script, "0", &(1_000 * page).to_string()])));
+    limit(&server, &uuid, &json!({"bytes_in_memory": 102}));
+    assert!(redis.ask(&["SET", "k", &"x".repeat(200)]).starts_with("-OOM"), "it never fits");
+    let sizes = ["k1", "k2", "k3", "k4"].map(|key| {
+        assert_eq!(redis.ask(&["SET", key, "12345678"]), "OK");
+        redis.ask(&["DBSIZE"]).parse::<u32>().unwrap().div_ceil(1_000)
+    });
+    assert_eq!((sizes, &*redis.ask(&["DBSIZE"])), ([5, 3, 1, 1], "10"));
+}
+
+#[test]
 fn a_full_node_refuses_only_the_writes_that_need_memory() {
     let dir = tempdir().unwrap();
     let server = Server::start_with(dir.path(), &[], &[("INSIDB_CACHE_BYTES_MAX", "1048576")]);
