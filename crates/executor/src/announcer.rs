@@ -37,7 +37,7 @@ pub(crate) async fn run(executor: Weak<Executor>, changes: Arc<Changes>) {
             if peers.has(Feature::Subscriptions) { peers.ask_others(&ask, WAIT_MAX).await } else { Vec::new() };
         let has_missed =
             |told: &Told| matches!(told, Told::Executed(Opaque(bytes)) if postcard::from_bytes(bytes) == Ok(false));
-        if replies.iter().any(has_missed) {
+        if changes.take_gap() || replies.iter().any(has_missed) {
             number = 0;
             executor.hubs.note_all();
         } else {

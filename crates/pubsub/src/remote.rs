@@ -3,7 +3,8 @@
 //! 1. A node [announces](Changes::next) the new number of subscribers of each channel and pattern that has changed. `SUBSCRIBE` and
 //!    `UNSUBSCRIBE` wait briefly until the others have heard that.
 //! 2. It announces at intervals even if nothing has changed. The subscriptions of a silent node no longer count.
-//! 3. Announcements are numbered. If any node has missed one, the announcer starts again with all its subscriptions.
+//! 3. Announcements are numbered. If any node has missed one, or too many changes have piled up, the announcer starts again with all its
+//!    subscriptions.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -27,6 +28,8 @@ const ANNOUNCEMENT_BYTES_MAX: usize = 256 << 10;
 /// The memory for the names of one other node. A scope may take as much as remains free, and its further names are not counted.
 const NODE_BYTES_MAX: usize = 16 << 20;
 const NAME_OVERHEAD_BYTES: usize = 64;
+/// The memory for the names that have lost their last subscriber and are not announced yet. No subscription pays for it.
+const ENDED_BYTES_MAX: usize = 4 << 20;
 /// How long a change of subscriptions waits for the other nodes.
 const WAIT_MAX: Duration = Duration::from_millis(50);
 /// The most steps that counting the other nodes' patterns takes.
@@ -56,14 +59,32 @@ struct Pending {
     counts: BTreeMap<(ScopeId, u8, Name), usize>,
     /// Counts the changes.
     version: u64,
+    ended_bytes: usize,
+    /// Whether changes were dropped.
+    has_gap: bool,
+}
+
+/// What a pending change adds to [`ENDED_BYTES_MAX`].
+fn ended_bytes(name: &[u8], subscribers: usize) -> usize {
+    if subscribers == 0 { NAME_OVERHEAD_BYTES + name.len() } else { 0 }
 }
 
 impl Changes {
     pub(crate) fn note(&self, (scope, kind): (ScopeId, Kind), name: Name, subscribers: usize) {
         let mut pending = self.pending.lock();
-        pending.counts.insert((scope, kind as u8, name), subscribers);
+        if pending.ended_bytes > ENDED_BYTES_MAX {
+            *pending = Pending { version: pending.version, has_gap: true, ..Pending::default() };
+        }
+        let earlier = pending.counts.insert((scope, kind as u8, name.clone()), subscribers);
+        pending.ended_bytes += ended_bytes(&name, subscribers);
+        pending.ended_bytes -= earlier.map_or(0, |subscribers| ended_bytes(&name, subscribers));
         pending.version += 1;
         self.added.notify_one();
+    }
+
+    /// Whether changes were dropped since the last call, so that the announcer must start again.
+    pub fn take_gap(&self) -> bool {
+        std::mem::take(&mut self.pending.lock().has_gap)
     }
 
     /// Waits for a change.
@@ -80,6 +101,7 @@ impl Changes {
             && let Some(((scope, kind, name), subscribers)) = pending.counts.pop_first()
         {
             bytes += NAME_OVERHEAD_BYTES + name.len();
+            pending.ended_bytes -= ended_bytes(&name, subscribers);
             counts.push((scope, kind, ByteBuf::from(&*name), subscribers));
         }
         (Announcement { process, number, counts }, pending.counts.is_empty().then_some(pending.version))
@@ -170,6 +192,23 @@ impl Remote {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn ended_subscriptions_do_not_pile_up() {
+        let changes = Changes::default();
+        let churn = |number: u32| {
+            let name: Name = number.to_be_bytes().repeat(1 << 10).as_slice().into();
+            [1, 0, 1, 0].map(|count| changes.note((ScopeId::ROOT, Kind::Channel), name.clone(), count))
+        };
+        for number in 0..2_000 {
+            churn(number);
+            changes.next(7, number.into());
+        }
+        assert!(!changes.take_gap(), "the announcer has kept up");
+        (0..2_000).for_each(|number| _ = churn(number));
+        assert!(changes.pending.lock().counts.len() <= ENDED_BYTES_MAX >> 12);
+        assert_eq!([changes.take_gap(), changes.take_gap()], [true, false]);
+    }
 
     #[tokio::test(start_paused = true)]
     async fn counts_follow_the_announcements_and_end_with_silence() {
