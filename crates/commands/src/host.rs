@@ -89,7 +89,7 @@ impl Caches {
         const TENANT_SCRIPTS_BYTES_MAX: usize = 32 << 20;
         let tenant_bytes_max = TENANT_SCRIPTS_BYTES_MAX.min(work_bytes_max / 8);
         let scripts = FairCache::new((work_bytes_max / 16).max(tenant_bytes_max), tenant_bytes_max);
-        let (cursors, interpreters) = (Cursors::default(), Interpreters::new(work_bytes_max / 8));
+        let (cursors, interpreters) = (Cursors::default(), Interpreters::new(work_bytes_max / 3));
         let libraries = FairCache::new((work_bytes_max / 32).max(2 * state::libraries::BYTES_MAX), usize::MAX);
         Self { cursors, scripts, libraries, interpreters, draws: seed.into() }
     }
