@@ -52,9 +52,14 @@ ENTRY_TASKS = (
     "openraft::core::raft_core::RaftCore<C,NF,LS,SM>::do_main::{{closure}}::{{closure}}",
     "openraft::core::sm::worker::Worker<C,SM>::worker_loop::{{closure}}::{{closure}}",
 )
-# Not counted in a task, because the machine's speed decides how often they run: the change of thread when a poll outlasts its slice,
-# and what a connection looks up once, in its first second of silence.
-DEPENDING_ON_SPEED = ("fair::task::Running::end_slice", "service::streams::<impl service::Service>::signal_for")
+# Not counted in a task, because the machine's speed decides how often they run: the change of thread when a poll outlasts its slice
+# or its thread is saturated, and what a connection looks up and frees once, after a second of silence.
+DEPENDING_ON_SPEED = (
+    "fair::task::Running::end_slice",
+    "host::listen::socket::Socket::follow",
+    "service::streams::<impl service::Service>::signal_for",
+    "redis::connection::Serving::release_buffers",
+)
 
 
 def main():

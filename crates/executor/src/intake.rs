@@ -167,7 +167,7 @@ impl Executor {
         let (jobs, submitters): (Vec<_>, Vec<_>) = requests.into_iter().map(job).unzip();
         if let Some(id) = self.queues.push(jobs) {
             // A batch may wait for the disk, which must not delay the threads that answer peers.
-            self.threads.spawn(Worker::new(self.clone(), id).run());
+            self.threads.spawn(Worker::new(self.clone(), id).serve());
         }
         join_all(submitters.iter().map(|submitter| self.response(submitter))).await
     }

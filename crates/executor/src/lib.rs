@@ -30,7 +30,7 @@ use std::{
 };
 
 use commands::{Caches, ErrorKind};
-use host::listen::Threads;
+use fair::Threads;
 use parking_lot::Mutex;
 use platform::allocator::Meter;
 use service::{

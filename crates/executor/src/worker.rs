@@ -69,7 +69,7 @@ impl Worker {
         fair::task(self.serve())
     }
 
-    async fn serve(mut self) {
+    pub(crate) async fn serve(mut self) {
         let mut taken = 0;
         while self.role == Role::Serves {
             self.await_turn().await;

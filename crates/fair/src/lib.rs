@@ -9,7 +9,8 @@
 //!    its lanes and at its checkpoints.
 //! 5. A task waits in its lane only until its client must be answered. It then gets a [`Turn`] in which it may have to refuse.
 //!
-//! A tenant that is alone on the node has no debt, and its lanes do not yield. A task can ask where its time has gone ([`Lap`]).
+//! Connections run on as few [`Threads`] as keep up. A tenant that is alone on the node has no debt, and its lanes do not yield.
+//! A task can ask where its time has gone ([`Lap`]).
 
 mod debts;
 mod detach;
@@ -23,6 +24,7 @@ mod stopwatch;
 mod task;
 #[cfg(test)]
 mod tests;
+mod threads;
 
 pub use self::{
     detach::RUNTIME_THREADS,
@@ -33,6 +35,7 @@ pub use self::{
         Pace, apart, charge_to, checkpoint, edit_lap, exempt, grow, lap, may_begin, measure, now, paced, restart_lap,
         restart_lap_after, task, work_for,
     },
+    threads::{Movable, Threads},
 };
 
 /// Times are nanoseconds in this crate, so that they fit atomics.

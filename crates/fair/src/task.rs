@@ -202,11 +202,27 @@ fn with_running<T>(change: impl FnOnce(&mut Running) -> T) -> Option<T> {
 }
 
 pin_project! {
-    struct Task<F> {
+    pub(crate) struct Task<F> {
         #[pin]
         future: F,
         resting: Resting,
         turn: Option<Pin<Box<dyn Future<Output = Turn> + Send>>>,
+    }
+}
+
+impl<F> Task<F> {
+    pub(crate) fn new(future: F) -> Self {
+        Self { future, resting: Resting::new(now()), turn: None }
+    }
+
+    /// When its last poll ended.
+    pub(crate) fn polled_at(&self) -> Instant {
+        self.resting.since
+    }
+
+    /// Joins its tenant's lane on the current runtime.
+    pub(crate) fn change_lane(self: Pin<&mut Self>) {
+        self.project().resting.tenant.iter_mut().for_each(|tenant| tenant.lane = tenant.share.lane());
     }
 }
 
@@ -236,7 +252,7 @@ impl<F: Future> Future for Task<F> {
 
 /// Wraps the outermost future of a task that works for tenants. Its runtime must have one worker thread.
 pub fn task<F: Future>(future: F) -> impl Future<Output = F::Output> {
-    Task { future, resting: Resting::new(now()), turn: None }
+    Task::new(future)
 }
 
 /// Runs work outside a [`task`], so that it can detach at its checkpoints. Returns its processor time too.

@@ -8,22 +8,23 @@
 
 use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 
+use fair::{Movable, Threads};
 use socket2::{SockRef, TcpKeepalive};
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
     net::{TcpListener, TcpStream},
-    runtime::Handle,
     sync::{OwnedSemaphorePermit, Semaphore, watch},
-    task::JoinSet,
+    task::{AbortHandle, JoinError, JoinSet},
     time::{sleep, timeout},
 };
 use tokio_rustls::server::TlsStream;
 
 pub use self::surplus::Surplus;
-use self::surplus::Surpluses;
+use self::{socket::Socket, surplus::Surpluses};
 use crate::tls::acceptor::Acceptor;
 
 mod plaintext;
+mod socket;
 mod surplus;
 
 /// The idle time before the first TCP keepalive probe, and the interval between probes.
@@ -109,31 +110,6 @@ pub struct Options {
     pub shutdown_time_max: Duration,
 }
 
-/// The threads that serve connections. Each has its own runtime, so a connection stays on one thread and its events
-/// wake only that thread. The threads of a shared runtime would wake each other to steal work.
-#[derive(Clone)]
-pub struct Threads(Vec<(Handle, Arc<()>)>);
-
-impl Threads {
-    /// Uses these runtimes. There must be at least one.
-    pub fn new(runtimes: impl IntoIterator<Item = Handle>) -> Self {
-        Self(runtimes.into_iter().map(|runtime| (runtime, Arc::default())).collect())
-    }
-
-    /// Starts a task on the runtime with the fewest connections.
-    pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        self.least_loaded().0.spawn(task);
-    }
-
-    /// Returns the runtime with the fewest connections, and a guard that counts one more connection until it is
-    /// dropped.
-    fn least_loaded(&self) -> (&Handle, Arc<()>) {
-        let least_loaded = self.0.iter().min_by_key(|(_, counter)| Arc::strong_count(counter));
-        let (runtime, counter) = least_loaded.expect("there is one at least");
-        (runtime, counter.clone())
-    }
-}
-
 /// Serves connections until `shutdown` becomes true, then waits up to `shutdown_time_max` for the connections to close.
 /// Those still open are aborted.
 pub async fn serve(
@@ -151,7 +127,13 @@ pub async fn serve(
         let accepted = tokio::select! {
             accepted = listener.accept() => accepted,
             () = told_to_stop(&mut shutdown) => break,
-            Some(_) = connections.join_next() => continue,
+            Some(joined) = connections.join_next() => {
+                resume(&mut connections, joined);
+                while let Some(joined) = connections.try_join_next() {
+                    resume(&mut connections, joined);
+                }
+                continue;
+            }
         };
         let (socket, peer) = match accepted {
             // A listener of both IP versions shows an IPv4 client under an IPv6 address.
@@ -172,23 +154,45 @@ pub async fn serve(
         let (times, shutdown) = (options.times, shutdown.clone());
         let dialed = Dialed { address: socket.local_addr().ok(), name: None };
         let connection = Connection { peer, dialed, surplus: surplus.clone(), slots: slots.clone(), times, shutdown };
-        let (thread, guard) = threads.least_loaded();
         let (protocol, surplus_max, options) = (protocol.clone(), options.surplus_max, options.clone());
-        let served = async move {
+        let mut served = threads.task(async move {
             if let Ok(socket) = TcpStream::from_std(socket) {
                 run(&*protocol, socket, connection, &options).await;
             }
-            drop((slot, guard));
-        };
-        let task = connections.spawn_on(fair::task(served), thread);
+            drop(slot);
+        });
+        // A move would outdate the handle by which it is evicted.
+        served.is_pinned = surplus.is_some();
+        let task = spawn(&mut connections, served);
         if let Some(surplus) = surplus {
             surpluses.push(surplus, task, surplus_max);
         }
     }
     drop(listener);
-    let finished = timeout(options.shutdown_time_max, async { while connections.join_next().await.is_some() {} });
+    let finished = timeout(options.shutdown_time_max, async {
+        while let Some(joined) = connections.join_next().await {
+            resume(&mut connections, joined);
+        }
+    });
     if finished.await.is_err() {
         tracing::warn!(connections = connections.len(), "connections are cut off at the shutdown");
+    }
+}
+
+/// Each task returns its connection if that moves to another thread.
+type Connections<F> = JoinSet<Option<Movable<F>>>;
+
+fn spawn<F: Future<Output = ()> + Send + 'static>(connections: &mut Connections<F>, task: Movable<F>) -> AbortHandle {
+    let runtime = task.runtime();
+    connections.spawn_on(task.run(), &runtime)
+}
+
+fn resume<F: Future<Output = ()> + Send + 'static>(
+    connections: &mut Connections<F>,
+    joined: Result<Option<Movable<F>>, JoinError>,
+) {
+    if let Ok(Some(moved)) = joined {
+        spawn(connections, moved);
     }
 }
 
@@ -231,7 +235,7 @@ async fn run(protocol: &impl Protocol, socket: TcpStream, mut connection: Connec
         return;
     }
     match &options.tls {
-        None => protocol.serve(socket, connection).await,
+        None => protocol.serve(Socket::new(socket), connection).await,
         Some(tls) => {
             // Boxed, because every copy of the TLS state would enlarge the future of every connection, even a plain one.
             if let Some(stream) = Box::pin(handshake(tls, socket, options.tls_handshake_time_max)).await {
@@ -242,8 +246,8 @@ async fn run(protocol: &impl Protocol, socket: TcpStream, mut connection: Connec
     }
 }
 
-async fn handshake(tls: &Acceptor, socket: TcpStream, time_max: Duration) -> Option<Box<TlsStream<TcpStream>>> {
-    match timeout(time_max, async { tls.accept(plaintext::refuse(socket).await?).await }).await {
+async fn handshake(tls: &Acceptor, socket: TcpStream, time_max: Duration) -> Option<Box<TlsStream<Socket>>> {
+    match timeout(time_max, async { tls.accept(Socket::new(plaintext::refuse(socket).await?)).await }).await {
         Ok(Ok(stream)) => return Some(Box::new(stream)),
         Ok(Err(error)) => tracing::debug!(%error, "TLS handshake failed"),
         Err(_) => tracing::debug!("TLS handshake took too long"),
@@ -260,22 +264,4 @@ pub async fn close(mut stream: impl Stream) -> io::Result<()> {
     let mut discarded = vec![0; 4096];
     while stream.read(&mut discarded).await? > 0 {}
     Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[tokio::test]
-    async fn a_connection_goes_to_the_thread_with_the_fewest() {
-        let threads = Threads::new(vec![Handle::current(); 2]);
-        let counter =
-            |threads: &Threads| threads.0.iter().map(|(_, counter)| Arc::strong_count(counter) - 1).collect::<Vec<_>>();
-        let mut held: Vec<_> = (0..5).map(|_| threads.least_loaded().1).collect();
-        assert_eq!(counter(&threads), [3, 2]);
-        // Close the connections of the second thread.
-        held.retain(|guard| Arc::ptr_eq(guard, &threads.0[0].1));
-        held.extend((0..3).map(|_| threads.least_loaded().1));
-        assert_eq!(counter(&threads), [3, 3]);
-    }
 }

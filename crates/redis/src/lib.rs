@@ -16,7 +16,8 @@
 use std::sync::Arc;
 
 use executor::Executor;
-use host::listen::{Connection, Protocol, Stream, Threads};
+use fair::Threads;
+use host::listen::{Connection, Protocol, Stream};
 use sentinel::Roster;
 use service::Service;
 

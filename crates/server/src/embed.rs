@@ -12,7 +12,8 @@ use std::{
 
 use axum::{body::Body, http::Request, response::Response};
 use consensus::env::Env;
-use host::listen::{Connection, Protocol, Stream, Threads, Times};
+use fair::Threads;
+use host::listen::{Connection, Protocol, Stream, Times};
 use http::{dispatch::Router, routes::Listener};
 use node::{
     Node,

@@ -5,6 +5,8 @@
 //!    when a signal arrives.
 //! 3. `backups` sets up scheduled backups and the archive. `reload` applies changed settings and certificates. `telemetry` writes the log.
 
+// Proving that a connection's future is `Send` descends through the service into the types of Raft.
+#![recursion_limit = "256"]
 // Integration tests in `tests` cover whole nodes. Leaving `embed` and `program` out makes the unit tests build much
 // faster.
 #![cfg_attr(test, allow(dead_code, unused_imports, reason = "the unit tests do without the program and whole nodes"))]

@@ -27,7 +27,8 @@ use std::{
 
 use anyhow::{Context, anyhow};
 use consensus::env::{Env, System};
-use host::listen::{self, Threads};
+use fair::Threads;
+use host::listen;
 use http::{dispatch::Router, routes::Listener};
 use node::{Node, data_dir::DataDir, options::PeerSide, shutdown_reason::End};
 use peer::{Grpc, names::Names};

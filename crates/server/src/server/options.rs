@@ -84,7 +84,7 @@ pub(crate) fn app(
     env: Arc<dyn Env>,
     metrics: Metrics,
     reloader: Arc<Reloader>,
-    (connections, mut endpoints, threads): (ConnectionsMax, Endpoints, listen::Threads),
+    (connections, mut endpoints, threads): (ConnectionsMax, Endpoints, fair::Threads),
 ) -> Arc<App> {
     let rates = AddressRates {
         values: config.address_rate_values,
