@@ -19,10 +19,15 @@ use tokio::{
 };
 use tokio_rustls::server::TlsStream;
 
-pub use self::surplus::Surplus;
-use self::{socket::Socket, surplus::Surpluses};
+pub use self::{buffers::Buffers, surplus::Surplus};
+use self::{
+    buffers::{Tally, UNSENT_BYTES_MAX},
+    socket::Socket,
+    surplus::Surpluses,
+};
 use crate::tls::acceptor::Acceptor;
 
+mod buffers;
 mod plaintext;
 mod socket;
 mod surplus;
@@ -98,6 +103,8 @@ pub struct Options {
     pub connections_max: usize,
     /// The file descriptors that the listeners with these options share.
     pub descriptors: Arc<Semaphore>,
+    /// The kernel's buffers, which all listeners share.
+    pub buffers: Arc<Buffers>,
     /// How many surplus connections may wait for a decision, beyond the few that always may.
     pub surplus_max: usize,
     /// The timeouts of each connection.
@@ -202,10 +209,6 @@ pub async fn told_to_stop(shutdown: &mut watch::Receiver<bool>) {
     drop(shutdown.wait_for(|stop| *stop).await);
 }
 
-/// Without this limit, the kernel keeps megabytes for each client that does not read, and a container's limit counts them. It may add one
-/// segment of 64 KiB.
-const UNSENT_BYTES_MAX: u32 = 32 << 10;
-
 /// Sets the options of a connection's socket.
 ///
 /// # Errors
@@ -231,14 +234,12 @@ pub fn bound_silence(socket: &TcpStream, silence_max: Duration) -> io::Result<()
 }
 
 async fn run(protocol: &impl Protocol, socket: TcpStream, mut connection: Connection, options: &Options) {
-    if tune(&socket).is_err() {
-        return;
-    }
+    let Ok(tally) = tune(&socket).and_then(|()| Tally::new(options.buffers.clone(), &socket)) else { return };
     match &options.tls {
-        None => protocol.serve(Socket::new(socket), connection).await,
+        None => protocol.serve(Socket::new(socket, tally), connection).await,
         Some(tls) => {
             // Boxed, because every copy of the TLS state would enlarge the future of every connection, even a plain one.
-            if let Some(stream) = Box::pin(handshake(tls, socket, options.tls_handshake_time_max)).await {
+            if let Some(stream) = Box::pin(handshake(tls, (socket, tally), options.tls_handshake_time_max)).await {
                 connection.dialed.name = stream.get_ref().1.server_name().map(Box::from);
                 protocol.serve(stream, connection).await;
             }
@@ -246,8 +247,12 @@ async fn run(protocol: &impl Protocol, socket: TcpStream, mut connection: Connec
     }
 }
 
-async fn handshake(tls: &Acceptor, socket: TcpStream, time_max: Duration) -> Option<Box<TlsStream<Socket>>> {
-    match timeout(time_max, async { tls.accept(Socket::new(plaintext::refuse(socket).await?)).await }).await {
+async fn handshake(
+    tls: &Acceptor,
+    (socket, tally): (TcpStream, Tally),
+    time_max: Duration,
+) -> Option<Box<TlsStream<Socket>>> {
+    match timeout(time_max, async { tls.accept(Socket::new(plaintext::refuse(socket).await?, tally)).await }).await {
         Ok(Ok(stream)) => return Some(Box::new(stream)),
         Ok(Err(error)) => tracing::debug!(%error, "TLS handshake failed"),
         Err(_) => tracing::debug!("TLS handshake took too long"),

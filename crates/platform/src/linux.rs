@@ -170,14 +170,37 @@ pub fn limit_unsent_bytes(socket: &impl AsFd, bytes: u32) -> io::Result<()> {
     socket2::SockRef::from(socket).set_tcp_notsent_lowat(bytes)
 }
 
+/// Gives a TCP socket a receive buffer of this size, as far as `net.core.rmem_max` allows. The kernel no longer grows it.
+///
+/// # Errors
+/// If the connection has ended.
+pub fn fix_receive_buffer(socket: &impl AsFd, bytes: u32) -> io::Result<()> {
+    // Linux doubles the size. Some versions keep the window of the former one.
+    socket2::SockRef::from(socket).set_recv_buffer_size(bytes as usize / 2)?;
+    Ok(nix::sys::socket::setsockopt(socket, options::WindowClamp, &(bytes as usize))?)
+}
+
+mod options {
+    use nix::{setsockopt_impl, sockopt_impl};
+
+    sockopt_impl!(WindowClamp, SetOnly, libc::IPPROTO_TCP, libc::TCP_WINDOW_CLAMP, usize);
+}
+
 /// How long each thread of this process has run, and how long it has waited for a processor, by its id.
 pub fn thread_times() -> Vec<(u64, [Duration; 2])> {
-    let read = |task: fs::DirEntry| {
-        let stat = fs::read_to_string(task.path().join("schedstat")).ok()?;
-        let mut times = stat.split(' ').map_while(|ns| ns.parse().ok()).map(Duration::from_nanos);
-        Some((task.file_name().to_str()?.parse().ok()?, [times.next()?, times.next()?]))
-    };
+    let read = |task: fs::DirEntry| Some((task.file_name().to_str()?.parse().ok()?, times_of(&task.path())?));
     fs::read_dir("/proc/self/task").into_iter().flatten().flatten().filter_map(read).collect()
+}
+
+/// How long the calling thread has waited for a processor.
+pub fn thread_waiting_time() -> Option<Duration> {
+    times_of(Path::new("/proc/thread-self")).map(|[_, waited]| waited)
+}
+
+fn times_of(thread: &Path) -> Option<[Duration; 2]> {
+    let stat = fs::read_to_string(thread.join("schedstat")).ok()?;
+    let mut times = stat.split(' ').map_while(|ns| ns.parse().ok()).map(Duration::from_nanos);
+    Some([times.next()?, times.next()?])
 }
 
 /// Prepares [`is_executable_replaced`] when the process starts. Linux needs no preparation.

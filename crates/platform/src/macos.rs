@@ -132,6 +132,21 @@ pub fn limit_unsent_bytes(_: &impl std::os::fd::AsFd, _: u32) -> io::Result<()> 
     Ok(())
 }
 
+/// Gives a TCP socket a receive buffer of this size.
+///
+/// # Errors
+/// If the connection has ended.
+#[cfg(not(target_os = "linux"))]
+pub fn fix_receive_buffer(socket: &impl std::os::fd::AsFd, bytes: u32) -> io::Result<()> {
+    socket2::SockRef::from(socket).set_recv_buffer_size(bytes as usize)
+}
+
+/// As [`thread_times`].
+#[cfg(not(target_os = "linux"))]
+pub fn thread_waiting_time() -> Option<Duration> {
+    None
+}
+
 /// The system does not tell how long threads wait for a processor.
 #[cfg(not(target_os = "linux"))]
 pub fn thread_times() -> Vec<(u64, [Duration; 2])> {

@@ -559,7 +559,8 @@ impl Serving<'_> {
                 return Ok(());
             }
             let began = Instant::now();
-            if began > self.pipeline.context.patient_since() + wait_max {
+            let is_late = began > self.pipeline.context.patient_since() + wait_max;
+            if is_late || self.redis.service.in_flight.budget.has_full_sockets() {
                 self.pipeline.refuse(&error.into());
                 self.pipeline.replies.are_last = true;
                 return self.pipeline.send().await;

@@ -153,12 +153,13 @@ async fn write_and_read(
     stall_max: Duration,
 ) -> io::Result<Option<usize>> {
     let ((mut reader, mut writer), budget) = (tokio::io::split(stream), account.and_then(|(pool, _)| pool.budget()));
-    let _stalled = budget.map(Budget::count_stalled_socket);
     tokio::select! {
-            biased;
-            written = write_some(&mut writer, bytes) => written.map(Some),
-            flooded = read_until_flooded(&mut reader, early, account, stall_max) => flooded.map(|()| None),
-    () = until_budget_is_full(budget) => Err(io::Error::new(io::ErrorKind::OutOfMemory, "the client does not read its replies, and the node's `memory` is full")),
+        biased;
+        written = write_some(&mut writer, bytes) => written.map(Some),
+        flooded = read_until_flooded(&mut reader, early, account, stall_max) => flooded.map(|()| None),
+        () = until_budget_is_full(budget) => {
+            Err(io::Error::new(io::ErrorKind::OutOfMemory, "the client does not read its replies, and the node's `memory` is full"))
+        }
     }
 }
 

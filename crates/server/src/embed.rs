@@ -178,7 +178,7 @@ impl Embedded {
         let (public, private) =
             (Router::new(app.clone(), Listener::Public), Router::new(app.clone(), Listener::Private));
         let redis = app.redis.clone();
-        let times = server::options::listen_options(&config, 0, None).times;
+        let times = server::options::listen_options(&config, 0, None, &app.service.in_flight.budget).times;
         let service = app.service.clone();
         let of_redis = redis.clone();
         let settings =

@@ -212,11 +212,6 @@ async fn serve(
         listeners,
         config.connections_max,
     );
-    let public_options = listen_options(&config, connections_max.tenants, certificates.public);
-    let descriptors = Semaphore::new(connections_max.all_tenants).into();
-    let public_options =
-        Arc::new(listen::Options { descriptors, surplus_max: connections_max.waiting, ..public_options });
-    let private_options = Arc::new(listen_options(&config, connections_max.private, certificates.private));
     let peer = match config.peer_address {
         Some(address) => Some(bind("peer_address", address)?),
         None => None,
@@ -256,6 +251,12 @@ async fn serve(
         reloader.clone(),
         (connections_max, endpoints, requests.clone()),
     );
+    let budget = &app.service.in_flight.budget;
+    let public_options = listen_options(&config, connections_max.tenants, certificates.public, budget);
+    let descriptors = Semaphore::new(connections_max.all_tenants).into();
+    let public_options =
+        Arc::new(listen::Options { descriptors, surplus_max: connections_max.waiting, ..public_options });
+    let private_options = Arc::new(listen_options(&config, connections_max.private, certificates.private, budget));
     config.warnings().iter().for_each(|warning| tracing::warn!("{warning}"));
     // The first request must find the history on, and its files counted.
     let keeper = schedule.map(|settings| archive::Keeper::new(settings, &node, app.backups.clone()));

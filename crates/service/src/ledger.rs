@@ -19,7 +19,7 @@ use std::sync::{
 
 use bytes::Bytes;
 
-pub use self::budget::{Budget, Sizes, StalledSocket};
+pub use self::budget::{Budget, Sizes};
 use self::{
     budget::Claim,
     precedence::{Precedence, Turns},

@@ -53,7 +53,7 @@ impl Service {
             ("blocks", blocks),
             ("dirty_rows", dirty_rows),
             ("requests", requests),
-            ("sockets", self.in_flight.budget.socket_bytes()),
+            ("sockets", self.in_flight.budget.sockets.held_bytes()),
             ("other", other),
         ];
         let Capacity { cache_bytes, overhead_bytes, command_bytes, value_bytes } = self.capacity().unwrap_or_default();

@@ -44,9 +44,15 @@ pub(crate) fn processors(config: &Config) -> usize {
 }
 
 /// Builds the connection limit, timeouts and TLS of a listener.
-pub(crate) fn listen_options(config: &Config, connections_max: usize, tls: Option<Acceptor>) -> listen::Options {
+pub(crate) fn listen_options(
+    config: &Config,
+    connections_max: usize,
+    tls: Option<Acceptor>,
+    budget: &Budget,
+) -> listen::Options {
     listen::Options {
         connections_max,
+        buffers: budget.sockets.clone(),
         descriptors: Semaphore::new(connections_max).into(),
         surplus_max: 0,
         times: Times {

@@ -201,3 +201,25 @@ fn a_command_whose_arguments_can_never_fit_is_refused_before_it_is_held() {
     assert_eq!(redis.ask(&["ZCARD", "ranking"]), "0");
     check_peak(server.pid(), 128);
 }
+
+#[test]
+fn the_kernel_holds_little_input_for_clients_that_wait_for_memory() {
+    let (_dir, server, key, _) = start_smallest("evict");
+    let (port, value) = (format!(":{:04X}", server.resp.unwrap().port()), "v".repeat(2 << 20));
+    let unread_bytes = || {
+        let sockets = std::fs::read_to_string("/proc/net/tcp").unwrap();
+        let rows = sockets.lines().map(|line| Vec::from_iter(line.split_whitespace()));
+        rows.filter(|row| row[1].ends_with(&port)).map(|row| u64::from_str_radix(&row[4][9..], 16).unwrap()).sum()
+    };
+    let upload = || {
+        let mut redis = Redis::login(&server, &key);
+        redis.ask(&["SELECT", "1"]);
+        (0..2).for_each(|_| assert_eq!(redis.ask(&["SET", "key", &value]), "OK"));
+    };
+    let mut peak_bytes = 0;
+    meanwhile(
+        || peak_bytes = u64::max(peak_bytes, unread_bytes()),
+        || thread::scope(|scope| (0..60).for_each(|_| _ = scope.spawn(upload))),
+    );
+    assert!((1..20 << 20).contains(&peak_bytes), "{peak_bytes} bytes");
+}

@@ -1,8 +1,8 @@
 //! The one pool of a node's memory. Requests get what the stores and everything else leave.
 //!
 //! The memory in use is the process's resident memory, so it includes what nobody has reserved: connections, logs, messages of peers, and
-//! what the allocator retains. Reservations count too, because their memory may not be allocated yet. So do the kernel's buffers for clients
-//! that do not read.
+//! what the allocator retains. Reservations count too, because their memory may not be allocated yet. So do the kernel's
+//! [buffers](Buffers) for sockets.
 //!
 //! | a reservation of | may grow |
 //! | --- | --- |
@@ -27,6 +27,7 @@ use std::{
 };
 
 use consensus::{Scheduler, env::Env};
+use host::listen::Buffers;
 use storage::disk::MemoryGate;
 
 use super::precedence::{Precedence, Turns};
@@ -40,8 +41,6 @@ const QUIET_BYTES: usize = 1 << 20;
 const COPIES: usize = 4;
 /// The resident memory is read again after reservations have grown by this much.
 const UNSAMPLED_BYTES_MAX: usize = 512 << 10;
-/// The most unsent data that the kernel takes for one client.
-const STALLED_SOCKET_BYTES: usize = 96 << 10;
 /// Compaction waits no longer for a commit, which may itself be waiting for compaction.
 const COMMIT_WAIT_MAX: Duration = Duration::from_secs(2);
 const COMMIT_POLL: Duration = Duration::from_millis(5);
@@ -83,26 +82,18 @@ impl Sizes {
 pub struct Budget {
     /// Its sizes.
     pub sizes: Sizes,
+    /// The kernel's buffers for the node's clients.
+    pub sockets: Arc<Buffers>,
     env: Arc<dyn Env>,
     scheduler: Scheduler,
     resident_bytes: AtomicUsize,
     unsampled_bytes: AtomicUsize,
     cache_bytes: AtomicUsize,
-    stalled_sockets: AtomicUsize,
     /// The reservations of commits, and all others.
     commit_bytes: AtomicUsize,
     reserved_bytes: AtomicUsize,
     has_refused: AtomicBool,
     precedence: Precedence,
-}
-
-/// See [`Budget::count_stalled_socket`].
-pub struct StalledSocket<'a>(&'a Budget);
-
-impl Drop for StalledSocket<'_> {
-    fn drop(&mut self) {
-        self.0.stalled_sockets.fetch_sub(1, Relaxed);
-    }
 }
 
 /// A reservation that wants to grow. All sizes include the growth.
@@ -132,7 +123,7 @@ impl Budget {
             resident_bytes,
             unsampled_bytes,
             cache_bytes,
-            stalled_sockets: AtomicUsize::new(0),
+            sockets: Buffers::new(sizes.total_bytes),
             commit_bytes,
             reserved_bytes,
             has_refused,
@@ -148,18 +139,12 @@ impl Budget {
     /// The same, if the reservations count so many bytes twice.
     fn used_bytes_without(&self, twice_bytes: usize) -> usize {
         let counted_bytes = self.sizes.base_bytes + self.cache_bytes.load(Relaxed) + self.reserved_bytes.load(Relaxed);
-        counted_bytes.saturating_sub(twice_bytes).max(self.resident_bytes.load(Relaxed)) + self.socket_bytes()
+        counted_bytes.saturating_sub(twice_bytes).max(self.resident_bytes.load(Relaxed)) + self.sockets.held_bytes()
     }
 
-    /// What the kernel holds for the clients that do not read.
-    pub(crate) fn socket_bytes(&self) -> usize {
-        self.stalled_sockets.load(Relaxed) * STALLED_SOCKET_BYTES
-    }
-
-    /// Counts the buffer of a socket that takes no more data, until the result is dropped.
-    pub fn count_stalled_socket(&self) -> StalledSocket<'_> {
-        self.stalled_sockets.fetch_add(1, Relaxed);
-        StalledSocket(self)
+    /// Whether the sockets hold so much that no further input may wait in one.
+    pub fn has_full_sockets(&self) -> bool {
+        self.sockets.held_bytes() > self.sizes.total_bytes / 4
     }
 
     /// Whether ordinary requests get no more memory.
