@@ -116,17 +116,20 @@ async fn attempt(
     jobs.retain(Job::claim);
     let Some(deadline) = jobs.iter().map(Job::latest_response).max() else { return Ok(()) };
     let mut caller = jobs[0].caller.clone();
-    let (writes, mode, answers) = match &jobs[..] {
-        [job] if let Some(plain) = &job.request.plain => (plain.writes.clone(), plain.mode(), None),
+    let request = WriteRequest { key_expiry: KeyExpiry::Checked, ..WriteRequest::new(&mut caller, store, deadline) };
+    let (written, answers) = match &jobs[..] {
+        [job] if let Some(plain) = &job.request.plain => (plain.submit(service, request).await, None),
         _ => {
-            let sizes = Sizes::of(&caller.caller.entity, service.bounds.value_bytes_max);
-            let (writes, answers) = translate(&caller, sizes, jobs, steps_max);
-            (writes, Mode::Independent(Eviction::Off), Some(answers))
+            let sizes = Sizes::of(&request.caller.caller.entity, service.bounds.value_bytes_max);
+            let (writes, answers) = translate(request.caller, sizes, jobs, steps_max);
+            match writes.len() {
+                0 => (Ok(Some(Written::default())), Some((answers, 0))),
+                count => {
+                    (service.write(request, writes, Mode::Independent(Eviction::Off)).await, Some((answers, count)))
+                }
+            }
         }
     };
-    let request = WriteRequest { key_expiry: KeyExpiry::Checked, ..WriteRequest::new(&mut caller, store, deadline) };
-    let (count, is_empty) = (writes.len(), writes.is_empty() && answers.is_some());
-    let written = if is_empty { Ok(Some(Written::default())) } else { service.write(request, writes, mode).await };
     match (written, answers) {
         (Err(failed), _) => {
             if !matches!(failed.error, service::Error::OutcomeUnknown) {
@@ -134,7 +137,9 @@ async fn attempt(
             }
             return Err(failed);
         }
-        (Ok(Some(written)), Some(answers)) => respond(jobs, (steps_max, now), answers, Results::new(written, count)),
+        (Ok(Some(written)), Some((answers, count))) => {
+            respond(jobs, (steps_max, now), answers, Results::new(written, count))
+        }
         (Ok(Some(written)), None) => jobs.remove(0).respond(Response::of_plain(Ok(written))),
         (Ok(None), _) => {}
     }

@@ -1,20 +1,18 @@
 //! The [operations](Operation) of a connection that are no steps: plain writes, and flushes.
 
-use std::{pin::pin, sync::Arc};
+use std::sync::Arc;
 
 use commands::Database;
-use service::{WriteError, WriteRequest, Written};
+use service::{WriteError, Written};
 use state::{
     command::{Atomic, Mode, Write},
     ids::Store,
+    outcome::Rejection,
 };
-use timing::RETRY_PAUSE;
-use tokio::time::Instant;
 
 use crate::{
     Executor,
     error::Error,
-    mailbox::Whereabouts,
     request::{Plain, Request},
     submit::{Attempt, Attempted, Client, Operation},
 };
@@ -65,26 +63,17 @@ impl<C: Client> Operation<C> for Writes<'_> {
 }
 
 /// Deletes all keys of a database. Its reply is false, with nothing done, if they are too many for one log entry.
-pub struct Flush<'a>(pub &'a Executor, pub Database);
+pub struct Flush<'a>(pub &'a Arc<Executor>, pub Database);
 
 impl<C: Client> Operation<C> for Flush<'_> {
     type Reply = bool;
 
     async fn attempt(&mut self, client: &mut C, attempt: &mut Attempt) -> Attempted<bool> {
-        let (Self(executor, database), store, mut caller) = (self, attempt.policy.store, client.caller()?.clone());
-        let once = attempt.name(executor, caller.scope(), store);
-        let request = WriteRequest::new(&mut caller, store, commit_deadline(attempt)?);
-        let flushing = pin!(executor.service.flush(request, database.space(), once));
-        let flushed = attempt.outlast(client, flushing, || Whereabouts::Sent).await;
-        Ok(Some(flushed.ok_or(service::Error::OutcomeUnknown)??))
+        let (Self(executor, database), store) = (self, attempt.policy.store);
+        let flush = Plain::flush(database.space(), attempt.name(executor, client.caller()?.scope(), store));
+        match executor.commit_plain((store, flush), client, attempt).await.map_err(|failed| failed.error) {
+            Err(service::Error::Refused { rejection: Rejection::NotReady, .. }) => Ok(Some(false)),
+            flushed => Ok(flushed.map(|_| Some(true))?),
+        }
     }
-}
-
-/// When the attempt's commit must have ended.
-///
-/// # Errors
-/// If that is so soon that its outcome would be unknown.
-fn commit_deadline(attempt: &Attempt) -> Result<Instant, Error> {
-    let deadline = attempt.deadline + attempt.commit_time();
-    if Instant::now() + RETRY_PAUSE < deadline { Ok(deadline) } else { Err(service::Error::Overloaded.into()) }
 }

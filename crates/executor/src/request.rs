@@ -9,7 +9,7 @@ use pubsub::Footprint;
 use resp::reply::{Version, Writer};
 use serde::{Deserialize, Serialize};
 use service::{
-    WriteError, Written,
+    Service, WriteError, WriteRequest, Written,
     ledger::{Reservation, Resource},
     stats::Refusal,
 };
@@ -17,6 +17,7 @@ use state::{
     command::{Mode, Once, Write},
     ids::Store,
     outcome::Rejection,
+    space::Space,
 };
 
 use crate::error::{Class, Error};
@@ -80,22 +81,45 @@ pub struct Request {
 pub(crate) struct Plain {
     pub(crate) writes: Arc<[Write]>,
     /// `None` for a [single](Plain::is_single) write.
-    mode: Option<Arc<Mode>>,
+    manner: Option<Arc<Manner>>,
+}
+
+enum Manner {
+    Mode(Mode),
+    /// All keys of a space are deleted, and there are no writes.
+    Flush(Space, Option<Once>),
 }
 
 impl Plain {
     pub(crate) fn new(writes: Arc<[Write]>, mode: Mode) -> Self {
         let is_single = writes.len() == 1 && mode == Mode::Plain;
-        Self { writes, mode: (!is_single).then(|| Arc::new(mode)) }
+        Self { writes, manner: (!is_single).then(|| Arc::new(Manner::Mode(mode))) }
+    }
+
+    pub(crate) fn flush(space: Space, once: Option<Once>) -> Self {
+        Self { writes: Arc::default(), manner: Some(Arc::new(Manner::Flush(space, once))) }
     }
 
     /// Whether it is one write without options, which can share a command with those of other clients.
     pub(crate) fn is_single(&self) -> bool {
-        self.mode.is_none()
+        self.manner.is_none()
     }
 
-    pub(crate) fn mode(&self) -> Mode {
-        self.mode.as_deref().cloned().unwrap_or(Mode::Plain)
+    /// As [`Service::write`].
+    pub(crate) async fn submit(
+        &self,
+        service: &Service,
+        request: WriteRequest<'_>,
+    ) -> Result<Option<Written>, WriteError> {
+        let mode = match self.manner.as_deref() {
+            None => Mode::Plain,
+            Some(Manner::Mode(mode)) => mode.clone(),
+            Some(&Manner::Flush(space, once)) => {
+                Box::pin(service.flush(request, space, once)).await?;
+                return Ok(Some(Written::default()));
+            }
+        };
+        service.write(request, self.writes.clone(), mode).await
     }
 }
 

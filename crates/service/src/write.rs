@@ -151,20 +151,18 @@ impl Service {
         }
     }
 
-    /// Deletes all keys of one space of the caller's scope. Returns false, with nothing done, if they are too many for level 10.
-    /// `once` is as in [`Flush`].
+    /// Deletes all keys of one space of the caller's scope. `once` is as in [`Flush`].
     ///
     /// # Errors
-    /// Nothing was deleted, unless the error is [`Error::OutcomeUnknown`].
-    pub async fn flush(&self, request: WriteRequest<'_>, space: Space, once: Option<Once>) -> Result<bool, Error> {
+    /// Nothing was deleted, unless the error is [`Error::OutcomeUnknown`]. The refusal is [`Rejection::NotReady`] if the keys are too many for level 10.
+    pub async fn flush(&self, request: WriteRequest<'_>, space: Space, once: Option<Once>) -> Result<(), Error> {
         let (store, admitted) = (request.store, self.admit(request)?);
         let Admitted { caller, control_index, .. } = admitted;
         permit(caller.rights.may_write(b""))?;
         let flush = Flush { scope: caller.entity.scope, api_key: caller.id, control_index, space, once };
         let command = self.choose_flush(store, flush)?;
         match admitted.submit(command).await? {
-            Outcome::Done(Done::Accepted) => Ok(true),
-            Outcome::Refused(Rejection::NotReady) => Ok(false),
+            Outcome::Done(Done::Accepted) => Ok(()),
             Outcome::Refused(rejection) => Err(admitted.refused(rejection, 0)),
             other => Err(Error::Internal(format!("a flush was answered with {other:?}"))),
         }
