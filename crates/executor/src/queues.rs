@@ -71,6 +71,11 @@ impl Queues {
         self.0.lock().len()
     }
 
+    /// The commands of the queue's first so many jobs.
+    pub(crate) fn waiting(&self, id: QueueId, jobs_max: usize) -> usize {
+        self.0.lock().get(&id).map_or(0, |queue| queue.jobs.iter().take(jobs_max).map(|job| job.request.count()).sum())
+    }
+
     /// Tells the waiting jobs that their worker has begun.
     pub(crate) fn end_delay(&self, id: QueueId) {
         self.0.lock().get_mut(&id).into_iter().flat_map(|queue| &mut queue.jobs).for_each(Job::end_delay);

@@ -480,3 +480,15 @@ async fn a_listing_does_not_run_ahead() {
         assert!(matches!(ahead(&Node::new(1), "SET a 1", batch_of(&[listing]).jobs), Err(Abort::NeedsOwnBatch)));
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_worker_gathers_while_commands_arrive_and_they_are_few() {
+    let looks = async |counts: &[usize]| {
+        let looks = std::cell::Cell::new(0);
+        crate::worker::gather(|| counts[looks.replace(looks.get() + 1)]).await;
+        looks.get()
+    };
+    assert_eq!(looks(&[1]).await, 1, "a lone command");
+    assert_eq!(looks(&[20, 45, 50, 50]).await, 4, "the connections have fallen silent");
+    assert_eq!(looks(&[20, 64]).await, 2, "a full batch");
+}

@@ -30,6 +30,10 @@ const PASS_QUEUES_MIN: usize = 8;
 /// If reading has taken longer, the pass is too long for a commit to wait for its end.
 const PASS_READING_MAX: Duration = Duration::from_millis(5);
 
+/// A worker gathers no further jobs once so many commands wait, or after this time.
+const GATHERED_MAX: usize = 64;
+const GATHERING_MAX: Duration = Duration::from_millis(3);
+
 /// Serves a queue until it is empty, or until it hands it over.
 pub(crate) struct Worker {
     executor: Arc<Executor>,
@@ -109,8 +113,13 @@ impl Worker {
 
     async fn await_turn(&mut self) {
         if !mem::take(&mut self.is_prompt) {
+            let (Executor { service, queues, .. }, id) = (&*self.executor, self.id);
             // Connections of this thread that are ready add their jobs first.
-            return yield_now().await;
+            yield_now().await;
+            if fair::is_crowded() && service.commits_quickly(id.1) {
+                gather(|| queues.waiting(id, GATHERED_MAX)).await;
+            }
+            return;
         }
         if self.executor.queues.count() >= PASS_QUEUES_MIN {
             let began = fair::now();
@@ -150,6 +159,20 @@ impl Worker {
         for job in own {
             Box::pin(self.run_batch(vec![job], None, false)).await;
         }
+    }
+}
+
+/// Lets the thread serve its connections for as long as that adds `waiting` commands.
+///
+/// The clients that a commit has answered then join those that have waited for it. Otherwise the two groups would commit in turns, which is
+/// faster only while each has a processor.
+pub(crate) async fn gather(waiting: impl Fn() -> usize) {
+    let (until, mut last) = (fair::now() + GATHERING_MAX, 1);
+    while let count @ ..GATHERED_MAX = waiting()
+        && count > mem::replace(&mut last, count)
+        && fair::now() < until
+    {
+        yield_now().await;
     }
 }
 

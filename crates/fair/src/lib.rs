@@ -12,6 +12,7 @@
 //! Connections run on as few [`Threads`] as keep up. A tenant that is alone on the node has no debt, and its lanes do not yield.
 //! A task can ask where its time has gone ([`Lap`]).
 
+mod crowding;
 mod debts;
 mod detach;
 mod lane;
@@ -27,6 +28,7 @@ mod tests;
 mod threads;
 
 pub use self::{
+    crowding::is_crowded,
     detach::RUNTIME_THREADS,
     lap::{Lap, Wait},
     pass::{begin_pass, untimed},

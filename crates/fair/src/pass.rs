@@ -28,6 +28,10 @@ pub async fn untimed<F: Future>(future: F) -> F::Output {
     .await
 }
 
+pub(crate) fn has_passes() -> bool {
+    PASS.get().0
+}
+
 pub(crate) fn begin_poll() -> Instant {
     PASS.get().1.unwrap_or_else(Instant::now)
 }

@@ -61,6 +61,14 @@ impl Service {
         }
     }
 
+    /// As [`Group::commits_quickly`].
+    pub fn commits_quickly(&self, store: Store) -> bool {
+        match store {
+            Store::Values => self.values.commits_quickly(),
+            Store::Cache => self.cache().is_some_and(|cache| cache.group.commits_quickly()),
+        }
+    }
+
     /// As [`Group::extend`].
     pub fn extend(&self, store: Store, deadline: Instant) -> Instant {
         match store {

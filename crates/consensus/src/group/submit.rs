@@ -177,10 +177,15 @@ impl<E: Engine> Group<E> {
     /// one, and so does each that is ready to begin.
     pub fn useful_commits(&self) -> usize {
         match () {
+            () if self.commits_quickly() => 2,
             () if self.log().is_slow() => 8,
-            () if self.is_alone() => 2,
             () => 3,
         }
+    }
+
+    /// Whether a commit waits for neither a slow disk nor peers.
+    pub fn commits_quickly(&self) -> bool {
+        !self.log().is_slow() && self.is_alone()
     }
 
     /// Whether this member is the only voter.
