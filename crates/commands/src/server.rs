@@ -188,7 +188,8 @@ struct Quotas {
 impl Quotas {
     fn of(tx: &Transaction<'_>) -> Self {
         let (entity, host) = (&tx.context.caller.entity, tx.context.host);
-        let quota = |bytes| if entity.scope == ScopeId::ROOT { 0 } else { bytes };
+        // To Redis's tools, 0 means no limit.
+        let quota = |bytes: u64| if entity.scope == ScopeId::ROOT { 0 } else { bytes.max(1) };
         let uses_cache = entity.databases.layout().iter().any(|database| database.store() == Store::Cache);
         let (memory, limit) =
             if uses_cache { (Store::Cache, Limit::BytesInMemory) } else { (Store::Values, Limit::BytesOnDisk) };

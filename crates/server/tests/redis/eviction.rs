@@ -212,7 +212,7 @@ fn info_has_the_policy_of_the_database_and_a_full_cache_uses_its_maxmemory() {
     let dir = tempdir().unwrap();
     let limits = [("INSIDB_CACHE_BYTES_MAX", "4MiB"), ("INSIDB_CACHE_OVERHEAD_BYTES_MAX", "4MiB")];
     let server = Server::start_with(dir.path(), &[], &limits);
-    let (mut redis, _) = tenant(&server, "evict", 1 << 30);
+    let (mut redis, uuid) = tenant(&server, "evict", 1 << 30);
     let field = |redis: &mut Redis, name: &str| {
         redis
             .ask(&["INFO"])
@@ -234,6 +234,8 @@ fn info_has_the_policy_of_the_database_and_a_full_cache_uses_its_maxmemory() {
         assert_eq!(field(&mut redis, "maxmemory_policy"), policy);
         assert_eq!(redis.ask(&["CONFIG", "GET", "maxmemory-policy"]), format!("[maxmemory-policy {policy}]"));
     }
+    limit(&server, &uuid, &json!({"bytes_in_memory": 0}));
+    assert_eq!(field(&mut redis, "maxmemory"), "1", "0 would mean that there is no limit");
 }
 
 #[test]
