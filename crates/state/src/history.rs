@@ -6,7 +6,7 @@
 use serde::{Deserialize, Serialize};
 
 pub use self::{
-    activity::{Activity, Counts, Event, EventKind, HOUR_MS, LARGE_DELETE_KEYS, MINUTE_MS},
+    activity::{Activity, Counts, Event, EventKind, HOUR_MS, LARGE_DELETE_KEYS, MINUTE_MS, PAUSE_MS},
     clock::Clock,
     lineage::{LineId, Lineage},
 };

@@ -105,8 +105,8 @@ async fn last_flush(admin: &Admin, tenant: &str) -> Result<LastFlush, Failure> {
     loop {
         match admin.history(&which).await?.last_flush {
             None => {
-                let hint = "nothing was changed. `insic keys history` shows how far back the history reaches, and \
-                    `insic doctor` whether it lacks disk space";
+                let hint = "nothing was changed. If there was a flush, it cannot be undone. `insic keys history` shows how far back \
+                    the history reaches, and `insic doctor` whether it lacks disk space";
                 return Err(Failure::new("the history has no last flush of this tenant", hint, Exit::Negative));
             }
             Some(flush) if flush.standing != FlushStanding::Pending => return Ok(flush),

@@ -8,7 +8,7 @@ use consensus::env;
 use service::history::{Inventory, Timeline};
 use state::{
     command::{Command, KeyRef},
-    history::{Deleted, Event, EventKind, HOUR_MS, MINUTE_MS, Point, Step},
+    history::{Deleted, Event, EventKind, HOUR_MS, MINUTE_MS, PAUSE_MS, Point, Step},
     ids::{ApiKeyId, ScopeId, Store},
     query::Reader,
 };
@@ -25,8 +25,8 @@ const OFF: &str = "This node keeps no history. Set `history` in the table [backu
     With a password, set INSIDB_HISTORY=1d";
 const ROOT: &str = "The root key is no tenant: its data comes back only with the whole cluster, by `insid restore`";
 const UNCHECKED: &str = "the destination, which this node has not checked yet; ask again in a moment";
-const NOT_BEGUN: &str = "The history has not begun: it does a moment after a start, once every node runs this release, with `history` in the table [backup]. \
-    A history in the node's own volume also ends when the data needs its space, which `insic doctor` reports";
+const NOT_BEGUN: &str = "There is no history now. A history in the node's own volume ends when the data needs its space, which `insic doctor` reports. \
+    A history begins a moment after a start, once every node runs this release with `history` in the table [backup]";
 
 /// A tenant that exists, or that the archive may still hold.
 pub(super) struct Tenant {
@@ -156,6 +156,14 @@ struct RecentFlush {
     in_cache_ms: Option<u64>,
 }
 
+impl RecentFlush {
+    /// Whether the last flush has emptied no durable database. The history may have lost one that has.
+    fn is_only_in_cache(&self, archived: Option<Event>) -> bool {
+        let durable_ms = archived.map(|event| event.until_ms).max(self.in_values_ms);
+        self.in_cache_ms.is_some_and(|at_ms| durable_ms.is_none_or(|durable_ms| at_ms > durable_ms + PAUSE_MS))
+    }
+}
+
 fn describe_last_flush(
     timeline: &Timeline,
     archived: Option<Event>,
@@ -165,7 +173,7 @@ fn describe_last_flush(
     let mut last = body::LastFlush::default();
     if recent.is_pending {
         last.standing = FlushStanding::Pending;
-    } else if recent.in_cache_ms.is_some_and(|at_ms| archived.is_none_or(|event| event.has_ended_by(at_ms))) {
+    } else if recent.is_only_in_cache(archived) {
         last.standing = FlushStanding::Cache;
     } else {
         let event = describe_event(timeline, &archived?);
@@ -263,4 +271,17 @@ fn describe_scrub(app: &App, state: &Reader<impl View>) -> Result<Response, Erro
     });
     described.began = Some(show(scrub.began.time_ms));
     Ok(json(&described))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_durable_flush_that_the_history_has_lost_is_not_taken_for_one_of_the_cache() {
+        let is_only_in_cache = |in_values_ms| {
+            RecentFlush { is_pending: false, in_values_ms, in_cache_ms: Some(10_000) }.is_only_in_cache(None)
+        };
+        assert_eq!([None, Some(5_000), Some(9_999), Some(13_000)].map(is_only_in_cache), [true, true, false, false]);
+    }
 }

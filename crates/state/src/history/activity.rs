@@ -16,7 +16,7 @@ pub const LARGE_DELETE_KEYS: usize = 100;
 /// The most events of one kind in an hour.
 const EVENTS_MAX: usize = 60;
 /// Deletes or flushes with shorter pauses between them are one event.
-const PAUSE_MS: u64 = 2_000;
+pub const PAUSE_MS: u64 = 2_000;
 
 /// One hour of one tenant.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
