@@ -11,13 +11,17 @@ use axum::{
     },
     response::Response,
 };
-use service::{Consistency, Location, ledger::count_answer};
+use service::{
+    Consistency, Location,
+    ledger::{count_answer, reserve_answer},
+};
 use state::{ids::Store, kv::Key, outcome::Rejection, query::Stored};
 
 use super::many;
 use crate::{
     KnownCall,
     error::Error,
+    long_texts,
     request::{
         bytes::bytes,
         json,
@@ -91,8 +95,12 @@ pub(crate) async fn get_raw(mut call: KnownCall<'_>, store: Store) -> Result<Res
     let mut response = if is_current {
         not_modified(&found)
     } else {
-        let bytes = found.stored.value().to_vec();
-        let bytes = count_answer(&call.call.app.service.in_flight.answer_bytes, call.scope_in_flight(), bytes)?;
+        let (pool, value) = (&call.call.app.service.in_flight.answer_bytes, found.stored.value());
+        let bytes = match long_texts::is_long(value.len()) {
+            // An overloaded node does not spend time on the copy.
+            true => reserve_answer(pool, call.scope_in_flight(), value.len())?.hold(fair::apart(|| value.to_vec())),
+            false => count_answer(pool, call.scope_in_flight(), value.to_vec())?,
+        };
         let mut response = typed(bytes, "application/octet-stream");
         found.add_headers(&mut response);
         response
