@@ -276,6 +276,9 @@ pub(crate) fn describe_service(error: &service::Error) -> (&'static str, Cow<'st
         service::Error::ConnectionLimit(max) => {
             return ("ERR", format!("{TOO_MANY_CLIENTS}: this API key may have {max} on each node; close one").into());
         }
+        service::Error::Exhausted(Resource::Memory | Resource::CommitBytes) => {
+            return ("ERR", format!("{OVERLOADED}. The node's `memory` is full, or this API key's share of it").into());
+        }
         service::Error::Exhausted(resource) => {
             return ("ERR", format!("{OVERLOADED}. This API key has used its share of {}", resource.limit()).into());
         }

@@ -17,7 +17,7 @@ pub mod process;
 #[cfg(test)]
 mod tests;
 
-use std::{io, path::Path, time::Duration};
+use std::{io, os::fd::AsFd, path::Path, time::Duration};
 
 use rustix::{
     process::{Resource, Rlimit, getrlimit, setrlimit},
@@ -72,6 +72,11 @@ pub fn processor_time() -> Duration {
 
 fn read_clock(clock: ClockId) -> Duration {
     Duration::try_from(clock_gettime(clock)).expect("the clock counts up from zero")
+}
+
+/// The input of a socket that has arrived, and was not read yet.
+pub fn unread_bytes(socket: &impl AsFd) -> io::Result<u64> {
+    Ok(rustix::io::ioctl_fionread(socket)?)
 }
 
 /// The limit on open files that is in force. `None` if there is none.

@@ -17,7 +17,7 @@ use std::{
     io,
     panic::AssertUnwindSafe,
     pin::{Pin, pin},
-    sync::Arc,
+    sync::{Arc, atomic::Ordering::Relaxed},
     time::Duration,
 };
 
@@ -76,6 +76,8 @@ const MANY_KEYS_BYTES_MAX: usize = 32 << 20;
 const ARGS_MAX: usize = 1 << 21;
 /// The memory of an argument beside its bytes: its position in the parser, and its slice.
 const ARG_OVERHEAD_BYTES: usize = 32;
+/// A tenant with no more connections may wait for memory, however much the sockets of others hold.
+const FEW_CONNECTIONS: u64 = 32;
 
 /// Serves a connection until it is closed.
 pub(super) async fn serve(redis: &Arc<Redis>, stream: Box<dyn Stream>, connection: Connection) {
@@ -533,6 +535,12 @@ impl Serving<'_> {
         self.times.idle_max.min(self.times.head_max)
     }
 
+    /// Whether no further input may wait in the kernel, and the tenant has many connections.
+    fn is_crowding_sockets(&self) -> bool {
+        let connected = self.pipeline.session.caller.as_ref().map(|known| known.meter.redis.connected.load(Relaxed));
+        self.redis.service.in_flight.budget.has_full_sockets() && connected.is_none_or(|count| count > FEW_CONNECTIONS)
+    }
+
     /// Reserves memory for the rest of a large command, from a pool that all connections share. If the pool is
     /// exhausted, it waits, and finally closes the connection with an error.
     async fn reserve_input(&mut self, missing_bytes: usize) -> io::Result<()> {
@@ -560,7 +568,7 @@ impl Serving<'_> {
             }
             let began = Instant::now();
             let is_late = began > self.pipeline.context.patient_since() + wait_max;
-            if is_late || self.redis.service.in_flight.budget.has_full_sockets() {
+            if is_late || self.is_crowding_sockets() {
                 self.pipeline.refuse(&error.into());
                 self.pipeline.replies.are_last = true;
                 return self.pipeline.send().await;

@@ -3,7 +3,8 @@
 //! 1. Left to itself, the kernel grows each receive buffer to megabytes. Here it has a fixed, small size.
 //! 2. That size limits a distant client to one buffer for each round trip. So a few connections that send large requests get a *wide* one.
 //!    They keep it, because the kernel drops the input that it has already invited if a buffer shrinks.
-//! 3. A receive buffer counts as full from a read that may have left input until one that has not. A send buffer does while it takes no more.
+//! 3. The input that a read has left counts until the next read. If that is much, more is likely to come, and the whole buffer counts.
+//! 4. A send buffer counts while it takes no more.
 
 use std::{
     io, mem,
@@ -24,6 +25,7 @@ const WIDE_BYTES: u32 = 2 << 20;
 const WIDE_DIVISOR: usize = 16;
 /// A connection asks for a wide buffer each time it has read so much without a reply.
 const LARGE_REQUEST_BYTES: usize = 256 << 10;
+const MUCH_INPUT_BYTES: u64 = 32 << 10;
 /// The limit on the data that a socket cannot send yet. The kernel may add one segment.
 pub(super) const UNSENT_BYTES_MAX: u32 = 32 << 10;
 const SEGMENT_BYTES: u32 = 64 << 10;
@@ -42,7 +44,7 @@ impl Buffers {
         Arc::new(Self { held_bytes: 0.into(), wide })
     }
 
-    /// The size of the buffers that count as full.
+    /// About how much they hold.
     pub fn held_bytes(&self) -> usize {
         self.held_bytes.load(Relaxed)
     }
@@ -70,7 +72,14 @@ impl Tally {
             self.widen(socket)?;
         }
         let size = if self.wide.is_some() { WIDE_BYTES } else { NARROW_BYTES };
-        self.hold([if may_leave_input { size } else { 0 }, self.held_bytes[1]]);
+        let input_bytes = match self.held_bytes[0] {
+            _ if !may_leave_input => 0,
+            NARROW_BYTES.. => size,
+            _ => Some(platform::unread_bytes(socket)?)
+                .filter(|bytes| *bytes < MUCH_INPUT_BYTES)
+                .map_or(size, |it| it as u32),
+        };
+        self.hold([input_bytes, self.held_bytes[1]]);
         Ok(())
     }
 

@@ -113,13 +113,18 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_buffer_counts_while_it_may_be_full() {
+    async fn unread_input_and_stalled_output_count() {
         let (listener, buffers) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), Buffers::new(0));
         let mut socket = connect(&listener, &buffers).await;
         let mut other_end = listener.accept().await.unwrap().0;
         other_end.write_all(b"abc").await.unwrap();
-        assert_eq!((socket.read(&mut [0; 2]).await.unwrap(), buffers.held_bytes()), (2, 128 << 10));
-        assert_eq!((socket.read(&mut [0; 2]).await.unwrap(), buffers.held_bytes()), (1, 0));
+        assert_eq!((socket.read(&mut [0; 2]).await.unwrap(), buffers.held_bytes()), (2, 1));
+        other_end.write_all(&[0; 60_000]).await.unwrap();
+        while buffers.held_bytes() != 128 << 10 {
+            socket.read_u8().await.unwrap();
+        }
+        while socket.read(&mut [0; 1 << 16]).now_or_never().is_some() {}
+        assert_eq!(buffers.held_bytes(), 0);
         while socket.write(&[0; 1 << 16]).now_or_never().is_some() {}
         assert_eq!(buffers.held_bytes(), 96 << 10);
         drop(socket);
