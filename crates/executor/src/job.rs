@@ -142,6 +142,11 @@ impl Job {
         self.request.plain.is_some() || self.is_large_write()
     }
 
+    /// How many commands of its kind are worth [gathering](crate::worker::gather) for one batch. Beyond that, the measured rate falls.
+    pub(crate) fn worth_gathering(&self) -> usize {
+        if self.request.plain.is_some() || (self.is_blind() && self.request.store == Store::Cache) { 24 } else { 64 }
+    }
+
     /// Moves the deadline as [`Submitter::allow_delay`] has asked, now that the worker has begun.
     pub(crate) fn end_delay(&mut self) {
         if self.sender.mailbox().delay_ms.load(Ordering::Acquire) == DELAY_UNKNOWN {

@@ -71,6 +71,11 @@ impl Queues {
         self.0.lock().len()
     }
 
+    /// As [`Job::worth_gathering`], for the oldest job.
+    pub(crate) fn worth_gathering(&self, id: QueueId) -> usize {
+        self.0.lock().get(&id).and_then(|queue| queue.jobs.front()).map_or(0, Job::worth_gathering)
+    }
+
     /// The commands of the queue's first so many jobs.
     pub(crate) fn waiting(&self, id: QueueId, jobs_max: usize) -> usize {
         self.0.lock().get(&id).map_or(0, |queue| queue.jobs.iter().take(jobs_max).map(|job| job.request.count()).sum())

@@ -485,7 +485,7 @@ async fn a_listing_does_not_run_ahead() {
 async fn a_worker_gathers_while_commands_arrive_and_they_are_few() {
     let looks = async |counts: &[usize]| {
         let looks = std::cell::Cell::new(0);
-        crate::worker::gather(|| counts[looks.replace(looks.get() + 1)]).await;
+        crate::worker::gather(|| counts[looks.replace(looks.get() + 1)], 64).await;
         looks.get()
     };
     assert_eq!(looks(&[1]).await, 1, "a lone command");

@@ -30,8 +30,7 @@ const PASS_QUEUES_MIN: usize = 8;
 /// If reading has taken longer, the pass is too long for a commit to wait for its end.
 const PASS_READING_MAX: Duration = Duration::from_millis(5);
 
-/// A worker gathers no further jobs once so many commands wait, or after this time.
-const GATHERED_MAX: usize = 64;
+/// A worker gathers jobs for no longer than this.
 const GATHERING_MAX: Duration = Duration::from_millis(3);
 
 /// Serves a queue until it is empty, or until it hands it over.
@@ -117,7 +116,8 @@ impl Worker {
             // Connections of this thread that are ready add their jobs first.
             yield_now().await;
             if fair::is_crowded() && service.commits_quickly(id.1) {
-                gather(|| queues.waiting(id, GATHERED_MAX)).await;
+                let enough = queues.worth_gathering(id);
+                gather(|| queues.waiting(id, enough), enough).await;
             }
             return;
         }
@@ -162,14 +162,14 @@ impl Worker {
     }
 }
 
-/// Lets the thread serve its connections for as long as that adds `waiting` commands.
+/// Lets the thread serve its connections for as long as that adds `waiting` commands, and they are not `enough`.
 ///
 /// The clients that a commit has answered then join those that have waited for it. Otherwise the two groups would commit in turns, which is
 /// faster only while each has a processor.
-pub(crate) async fn gather(waiting: impl Fn() -> usize) {
+pub(crate) async fn gather(waiting: impl Fn() -> usize, enough: usize) {
     let (until, mut last) = (fair::now() + GATHERING_MAX, 1);
-    while let count @ ..GATHERED_MAX = waiting()
-        && count > mem::replace(&mut last, count)
+    while let count = waiting()
+        && (mem::replace(&mut last, count) + 1..enough).contains(&count)
         && fair::now() < until
     {
         yield_now().await;
