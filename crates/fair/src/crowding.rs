@@ -1,6 +1,6 @@
 //! Tells whether the machine is *crowded*: a thread that serves tenants is often ready to run, and has no processor.
 //!
-//! Overlapping two pieces of work then gains nothing, and what counts is how much work there is.
+//! Overlapping two batches then gains nothing, so the executor prefers fewer and larger ones.
 
 use std::{cell::Cell, time::Duration};
 
@@ -12,7 +12,7 @@ use crate::pass;
 const WINDOW: Duration = Duration::from_millis(20);
 /// A thread is crowded if it has waited for this part of the time. Waking on an idle processor takes about a hundredth.
 const WAITING_DIVISOR: u32 = 25;
-/// What a crowded node does makes it wait less. So it keeps that up for a while before it looks again.
+/// Larger batches shorten the waits for a processor. So a thread counts as crowded for this long after its last long wait.
 const HOLD: Duration = Duration::from_secs(1);
 
 thread_local! {

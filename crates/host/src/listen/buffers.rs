@@ -44,7 +44,7 @@ impl Buffers {
         Arc::new(Self { held_bytes: 0.into(), wide })
     }
 
-    /// About how much they hold.
+    /// An estimate of the bytes in all buffers.
     pub fn held_bytes(&self) -> usize {
         self.held_bytes.load(Relaxed)
     }
